@@ -85,7 +85,7 @@ impl<'a> EffectWriter<'a> {
     /// When the storage fails.
     pub(super) fn finish(mut self) -> Result<WriteBatch, Error> {
         for (collection, counts) in &self.counts {
-            put_figures(&mut self.batch, keys::collection_counts(*collection), counts);
+            put_counters(&mut self.batch, keys::collection_counts(*collection), counts);
         }
         self.indexes.finish(self.store, &mut self.batch)?;
         let mut documents: Vec<_> = self.documents.into_iter().collect();
@@ -103,13 +103,13 @@ impl<'a> EffectWriter<'a> {
         Ok(self.batch)
     }
 
-    pub(super) fn membership(&mut self, log_id: proto::LogId, membership: proto::Membership) {
+    pub(super) fn put_membership(&mut self, log_id: proto::LogId, membership: proto::Membership) {
         let stored = proto::StoredMembership { log_id: Some(log_id), membership: Some(membership) };
         self.batch.put(META, keys::MEMBERSHIP, stored.encode_to_vec());
     }
 
     /// Applies the commands and acknowledgements of one log entry.
-    pub(super) fn batch(&mut self, batch: proto::Batch) -> Result<(), Error> {
+    pub(super) fn apply_batch(&mut self, batch: proto::Batch) -> Result<(), Error> {
         let clock_ms = match batch.clock_ms {
             0 => batch.time_ms,
             clock_ms => clock_ms,
@@ -128,8 +128,8 @@ impl<'a> EffectWriter<'a> {
         }
         self.counts_history = batch.feature_level >= proto::FEATURE_LEVEL_HISTORY_BYTES;
         self.indexes.counts_roles = batch.feature_level >= proto::FEATURE_LEVEL_ROLES;
-        self.indexes.repairs = batch.feature_level >= proto::FEATURE_LEVEL_7;
-        self.absent = self.look_for_new(&batch)?.into_iter();
+        self.indexes.can_rebuild = batch.feature_level >= proto::FEATURE_LEVEL_7;
+        self.absent = self.check_new_are_absent(&batch)?.into_iter();
         for effects in batch.effects {
             self.apply_effects(effects)?;
         }
@@ -155,7 +155,7 @@ impl<'a> EffectWriter<'a> {
 
     /// Checks in one batch that the documents declared as new are absent. Individual lookups would
     /// each wait for the Bloom filters of all SST files.
-    fn look_for_new(&self, batch: &proto::Batch) -> Result<Vec<bool>, Error> {
+    fn check_new_are_absent(&self, batch: &proto::Batch) -> Result<Vec<bool>, Error> {
         let mut keys = PackedKeys::default();
         for effect in batch.effects.iter().flat_map(|effects| &effects.effects) {
             if let Some(Kind::PutDoc(put)) = &effect.kind
@@ -196,7 +196,7 @@ impl<'a> EffectWriter<'a> {
             self.apply_effect(kind, position as u32)?;
         }
         if effects.session != 0 {
-            self.outcomes.note(effects.session, effects.number, outcome);
+            self.outcomes.record(effects.session, effects.number, outcome);
         }
         if let Some(record) = effects.idempotency {
             let bytes = record.encode_to_vec();
@@ -223,13 +223,13 @@ impl<'a> EffectWriter<'a> {
                 self.counts.remove(&dropped.collection_id);
                 self.batch.delete(META, keys::collection_counts(dropped.collection_id));
                 self.indexes.forget_collection(dropped.collection_id);
-                for (from, to) in keys::index_notes(dropped.collection_id) {
+                for (from, to) in keys::index_meta_ranges(dropped.collection_id) {
                     self.batch.delete_range(META, from, to);
                 }
                 self.meta.catalog_revision = self.meta.revision;
             }
             Kind::ChangeCollection(change) => self.change_collection(change)?,
-            Kind::IndexStep(step) => self.index_step(step)?,
+            Kind::IndexStep(step) => self.apply_index_step(step)?,
             Kind::NewSession(session) => self.new_session(session.node_id)?,
             Kind::Identity(identity) => {
                 self.batch.put(META, keys::IDENTITY, identity.encode_to_vec())
@@ -256,7 +256,7 @@ impl<'a> EffectWriter<'a> {
         let key = keys::doc(collection, &put.id);
         let retired = self.copy_to_history(collection, &put.id, &key, put.previous_revision)?;
         let document = DocumentRecord { revision, created_ms: put.created_ms, body: put.body };
-        let came = document.body.len();
+        let added_bytes = document.body.len();
         self.documents.insert(key, Some(document.encode().into()));
         let kind = if put.previous_revision == 0 { ChangeKind::Insert } else { ChangeKind::Update };
         // A document that did not exist has no index entries: its deletion removed them.
@@ -268,10 +268,10 @@ impl<'a> EffectWriter<'a> {
             &put.indexes,
             fresh,
         )?;
-        self.note_lacking(collection)?;
+        self.mark_inconsistent_indexes(collection)?;
         let (previous, id) = (put.previous_revision, put.id);
         let event = ChangeRecord { kind, previous, written: 0, id, former_entries };
-        self.record_event(collection, position, event, Some(came), retired)
+        self.record_event(collection, position, event, Some(added_bytes), retired)
     }
 
     fn delete_doc(&mut self, delete: &proto::DeleteDoc, position: u32) -> Result<(), Error> {
@@ -292,38 +292,38 @@ impl<'a> EffectWriter<'a> {
             &delete.indexes,
             false,
         )?;
-        self.note_lacking(collection)?;
+        self.mark_inconsistent_indexes(collection)?;
         let (kind, id) = (ChangeKind::Delete, delete.id.clone());
         let event = ChangeRecord { kind, previous, written: 0, id, former_entries };
         self.record_event(collection, position, event, None, retired)
     }
 
-    /// Records a change event and updates the collection's counts. `came` is the size of the new
-    /// body, and `went` the size of the version that moved to history.
+    /// Records a change event and updates the collection's counts. `added_bytes` is the size of the
+    /// new body, and `retired` the size of the version that moved to history.
     fn record_event(
         &mut self,
         collection: u32,
         position: u32,
         mut event: ChangeRecord,
-        came: Option<usize>,
-        went: Option<HistoryRecordSize>,
+        added_bytes: Option<usize>,
+        retired: Option<HistoryRecordSize>,
     ) -> Result<(), Error> {
         let counts = match self.counts.entry(collection) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(vacant) => vacant
                 .insert(state::collection_counts(&|key| self.store.get(META, key), collection)?),
         };
-        if let Some(body) = came {
+        if let Some(body) = added_bytes {
             counts.documents += 1;
             counts.bytes += body as u64;
         }
-        if let Some(HistoryRecordSize { body, .. }) = went {
+        if let Some(HistoryRecordSize { body, .. }) = retired {
             counts.documents = counts.documents.saturating_sub(1);
             counts.bytes = counts.bytes.saturating_sub(body as u64);
         }
         if self.counts_history {
             counts.history_bytes_written +=
-                event.bytes() + went.map_or(0, |went| went.history) as u64;
+                event.bytes() + retired.map_or(0, |retired| retired.history) as u64;
             event.written = counts.history_bytes_written;
         }
         self.batch.put(
@@ -409,9 +409,9 @@ impl<'a> EffectWriter<'a> {
 
     /// Marks the indexes in which the last change found entries missing. They are not used until
     /// they have been rebuilt.
-    fn note_lacking(&mut self, collection: u32) -> Result<(), Error> {
-        let lacking = self.indexes.take_lacking();
-        if lacking.is_empty() {
+    fn mark_inconsistent_indexes(&mut self, collection: u32) -> Result<(), Error> {
+        let inconsistent = self.indexes.take_inconsistent();
+        if inconsistent.is_empty() {
             return Ok(());
         }
         let key = keys::collection(collection);
@@ -419,7 +419,8 @@ impl<'a> EffectWriter<'a> {
         let mut collection =
             proto::Collection::decode(stored).map_err(|e| Error::malformed("a collection", e))?;
         let mut is_new = false;
-        for index in collection.indexes.iter_mut().filter(|index| lacking.contains(&index.id)) {
+        for index in collection.indexes.iter_mut().filter(|index| inconsistent.contains(&index.id))
+        {
             is_new |= !std::mem::replace(&mut index.lacks_entries, true);
         }
         if is_new {
@@ -429,7 +430,7 @@ impl<'a> EffectWriter<'a> {
         Ok(())
     }
 
-    fn index_step(&mut self, step: proto::IndexStep) -> Result<(), Error> {
+    fn apply_index_step(&mut self, step: proto::IndexStep) -> Result<(), Error> {
         let (collection, index) = (step.collection_id, step.index_id);
         for document in step.documents {
             let change = proto::IndexChange {
@@ -533,14 +534,15 @@ impl<'a> EffectWriter<'a> {
 
 /// Writes counters, or deletes their record if all are zero. Adding and then removing something
 /// thus leaves the same state in one run as in two.
-pub(super) fn put_figures<M: Message + Default + PartialEq>(
+pub(super) fn put_counters<M: Message + Default + PartialEq>(
     batch: &mut WriteBatch,
     key: Vec<u8>,
-    figures: &M,
+    counters: &M,
 ) {
-    match *figures == M::default() {
-        true => batch.delete(META, key),
-        false => batch.put(META, key, figures.encode_to_vec()),
+    if *counters == M::default() {
+        batch.delete(META, key)
+    } else {
+        batch.put(META, key, counters.encode_to_vec())
     }
 }
 

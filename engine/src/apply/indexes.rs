@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, btree_map};
 
-use super::effects::put_figures;
+use super::effects::put_counters;
 use crate::base::hash_maps::HashMap;
 use crate::document::index::EntryRole;
 use crate::storage::error::Error;
@@ -37,9 +37,9 @@ pub(super) struct IndexWrites {
     /// Whether the current log entry's feature level counts entries by role.
     pub(super) counts_roles: bool,
     /// Whether an inconsistent index is marked for a rebuild. Otherwise it is a fatal error.
-    pub(super) repairs: bool,
+    pub(super) can_rebuild: bool,
     /// The indexes that the last change found to be inconsistent.
-    lacking: Vec<u32>,
+    inconsistent: Vec<u32>,
 }
 
 /// Changes to one index in this run.
@@ -79,16 +79,16 @@ impl IndexDelta {
         if !counts_roles {
             self.has_members |= role == EntryRole::Member;
             self.has_unsortable |= role == EntryRole::Unsortable;
-        } else if let Some(of_role) = self.select_delta(role) {
-            of_role.entries += 1;
+        } else if let Some(delta) = self.select_delta(role) {
+            delta.entries += 1;
         }
     }
 
     fn remove(&mut self, role: EntryRole, revision: u64, counts_roles: bool) {
         self.entries -= 1;
-        if let Some(of_role) = self.select_delta(role).filter(|_| counts_roles) {
-            of_role.entries -= 1;
-            of_role.gone_revision = revision;
+        if let Some(delta) = self.select_delta(role).filter(|_| counts_roles) {
+            delta.entries -= 1;
+            delta.gone_revision = revision;
         }
     }
 
@@ -96,18 +96,18 @@ impl IndexDelta {
         counts.entries = counts.entries.saturating_add_signed(self.entries);
         counts.has_members |= self.has_members;
         counts.has_unsortable |= self.has_unsortable;
-        for (of_role, counted) in [
+        for (delta, counted) in [
             (self.members, &mut counts.members),
             (self.unsortable, &mut counts.unsortable),
             (self.inexact, &mut counts.untold),
             (self.whole_floats, &mut counts.whole_floats),
         ] {
-            if of_role != RoleDelta::default() {
+            if delta != RoleDelta::default() {
                 let counted = counted.get_or_insert_default();
                 // Entries from below the feature level were not counted, so this can become
                 // negative. Clamping it at 0 would give different sums in one run and in two.
-                counted.entries += of_role.entries;
-                counted.gone_revision = counted.gone_revision.max(of_role.gone_revision);
+                counted.entries += delta.entries;
+                counted.gone_revision = counted.gone_revision.max(delta.gone_revision);
             }
         }
     }
@@ -181,8 +181,8 @@ impl IndexWrites {
                     if change.building {
                         continue;
                     }
-                    if self.repairs {
-                        self.lacking.push(index);
+                    if self.can_rebuild {
+                        self.inconsistent.push(index);
                         continue;
                     }
                     return Err(Error::Inconsistent(format!(
@@ -207,8 +207,8 @@ impl IndexWrites {
                     true => self.fresh.push((key, entry)),
                     false => {
                         let stored = self.read_entry(store, &key)?;
-                        if stored.is_some() && self.repairs {
-                            self.lacking.push(index);
+                        if stored.is_some() && self.can_rebuild {
+                            self.inconsistent.push(index);
                             self.entries.insert(key, Some(entry));
                         } else {
                             self.add(key, entry, stored)?;
@@ -222,8 +222,8 @@ impl IndexWrites {
     }
 
     /// Takes the IDs of the indexes that the last change found to be inconsistent.
-    pub(super) fn take_lacking(&mut self) -> Vec<u32> {
-        std::mem::take(&mut self.lacking)
+    pub(super) fn take_inconsistent(&mut self) -> Vec<u32> {
+        std::mem::take(&mut self.inconsistent)
     }
 
     /// Adds an entry. `stored` is the store's value for the key, and applies only if this run has
@@ -299,7 +299,7 @@ impl IndexWrites {
             }
             let mut counts = state::index_counts(&|key| store.get(META, key), collection, index)?;
             delta.add_to(&mut counts);
-            put_figures(batch, keys::index_counts(collection, index), &counts);
+            put_counters(batch, keys::index_counts(collection, index), &counts);
         }
         Ok(())
     }

@@ -85,7 +85,7 @@ pub(crate) fn plan(
         applied.push(match &entry.payload {
             ApplyPayload::Blank => ApplyResult::Internal,
             ApplyPayload::Membership(membership) => {
-                writer.membership(entry.log_id, membership.clone());
+                writer.put_membership(entry.log_id, membership.clone());
                 ApplyResult::Internal
             }
             ApplyPayload::Batch(bytes) => {
@@ -114,10 +114,10 @@ fn apply_batch(
         );
         return Err(Error::UnknownOperation(problem));
     }
-    let builds_on_this = batch.decided_term == term && batch.base_seq == writer.meta.seq;
-    if !builds_on_this && !planted!("base-seq-ignored") {
+    let matches_state = batch.decided_term == term && batch.base_seq == writer.meta.seq;
+    if !matches_state && !planted!("base-seq-ignored") {
         return Ok(ApplyResult::Void);
     }
-    writer.batch(batch)?;
+    writer.apply_batch(batch)?;
     Ok(ApplyResult::Effective)
 }

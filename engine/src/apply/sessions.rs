@@ -21,7 +21,7 @@ pub(super) struct SessionOutcomes {
 }
 
 impl SessionOutcomes {
-    pub(super) fn note(&mut self, session: u64, number: u64, outcome: proto::Outcome) {
+    pub(super) fn record(&mut self, session: u64, number: u64, outcome: proto::Outcome) {
         let outcome = proto::NumberedOutcome { number, outcome: Some(outcome) };
         self.entry.entry(session).or_default().push(outcome);
     }
@@ -66,11 +66,11 @@ impl EffectWriter<'_> {
         let mut session =
             proto::Session::decode(&*bytes).map_err(|e| Error::malformed("a session", e))?;
         let mut acknowledged = RangeSet::from_proto(&session.acknowledged);
-        let before = acknowledged.full_until();
+        let before = acknowledged.contiguous_end();
         for range in &ack.ranges {
             acknowledged.insert(range.first, range.last);
         }
-        self.forget_outcomes(ack.session, before, acknowledged.full_until())?;
+        self.forget_outcomes(ack.session, before, acknowledged.contiguous_end())?;
         session.acknowledged = acknowledged.to_proto();
         self.put_meta(key, session.encode_to_vec());
         Ok(())
@@ -90,13 +90,13 @@ impl EffectWriter<'_> {
             self.batch.delete(META, key.to_vec());
         }
         drop(scan);
-        let of_this_run: Vec<_> = self
+        let unwritten: Vec<_> = self
             .outcomes
             .records
             .range((session, before + 1)..=(session, until))
             .copied()
             .collect();
-        for record in of_this_run {
+        for record in unwritten {
             self.outcomes.records.remove(&record);
             self.batch.delete(META, keys::outcomes(record.0, record.1));
         }

@@ -27,10 +27,10 @@ impl PackedKeys {
         self.ends.len()
     }
 
-    /// The key at position `place`, or an empty one if that is out of range.
-    pub(crate) fn get(&self, place: usize) -> &[u8] {
-        let begin = place.checked_sub(1).map_or(Some(&0), |before| self.ends.get(before));
-        match (begin, self.ends.get(place)) {
+    /// The key at `position`, or an empty one if that is out of range.
+    pub(crate) fn get(&self, position: usize) -> &[u8] {
+        let begin = position.checked_sub(1).map_or(Some(&0), |before| self.ends.get(before));
+        match (begin, self.ends.get(position)) {
             (Some(begin), Some(end)) => &self.bytes[*begin..*end],
             _ => &[],
         }
@@ -38,7 +38,7 @@ impl PackedKeys {
 
     /// All keys, in order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &[u8]> {
-        (0..self.len()).map(|place| self.get(place))
+        (0..self.len()).map(|position| self.get(position))
     }
 
     /// Removes all keys, keeping the allocation.

@@ -57,7 +57,7 @@ impl RangeSet {
     }
 
     /// The largest `n` for which the set contains `1..=n`, or 0 if it lacks 1.
-    pub fn full_until(&self) -> u64 {
+    pub fn contiguous_end(&self) -> u64 {
         self.ranges.first().filter(|&&(begin, _)| begin <= 1).map_or(0, |&(_, end)| end)
     }
 
@@ -104,7 +104,7 @@ mod tests {
             for number in 0..50 {
                 prop_assert_eq!(set.contains(number), model.contains(&number));
             }
-            prop_assert_eq!(set.full_until(), (1..).take_while(|number| model.contains(number)).last().unwrap_or(0));
+            prop_assert_eq!(set.contiguous_end(), (1..).take_while(|number| model.contains(number)).last().unwrap_or(0));
             let ranges: Vec<_> = set.iter().collect();
             prop_assert!(ranges.windows(2).all(|pair| pair[0].1 + 1 < pair[1].0), "{:?}", ranges);
             prop_assert_eq!(RangeSet::from_proto(&set.to_proto()), set);

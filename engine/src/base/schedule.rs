@@ -15,7 +15,7 @@ pub struct CronSchedule {
     /// represents the wall-clock time.
     crontab: Crontab,
     time_zone: TimeZone,
-    names_hours: bool,
+    has_fixed_hours: bool,
 }
 
 /// Why a schedule cannot be read.
@@ -48,9 +48,9 @@ impl CronSchedule {
                  or `UTC`"
             ))
         })?;
-        let names_hours =
+        let has_fixed_hours =
             !expression.split_whitespace().nth(1).is_some_and(|hours| hours.starts_with('*'));
-        let counted_in = if names_hours { "UTC" } else { time_zone };
+        let counted_in = if has_fixed_hours { "UTC" } else { time_zone };
         let crontab = cronexpr::parse_crontab(&format!("{expression} {counted_in}"));
         let crontab = crontab.map_err(|error| {
             // The reason is on the last line, after a caret that points into the expression.
@@ -58,13 +58,17 @@ impl CronSchedule {
             let reason = text.lines().last().unwrap_or_default().trim_start_matches([' ', '^']);
             InvalidSchedule(format!("invalid schedule {expression:?}: {reason}"))
         })?;
-        Ok(Self { crontab, time_zone: found, names_hours })
+        Ok(Self { crontab, time_zone: found, has_fixed_hours })
     }
 
     /// The first time after `ms`, both in milliseconds since the epoch; `None` if there is none.
     pub fn next_after_ms(&self, ms: u64) -> Option<u64> {
         let after = Timestamp::from_millisecond(i64::try_from(ms).ok()?).ok()?;
-        let next = if self.names_hours { self.next_on_the_wall(after)? } else { self.next(after)? };
+        let next = if self.has_fixed_hours {
+            self.find_next_by_wall_clock(after)?
+        } else {
+            self.next(after)?
+        };
         u64::try_from(next.as_millisecond()).ok()
     }
 
@@ -72,12 +76,12 @@ impl CronSchedule {
         Some(self.crontab.find_next(MakeTimestamp(after)).ok()?.timestamp())
     }
 
-    fn next_on_the_wall(&self, after: Timestamp) -> Option<Timestamp> {
-        let on_the_wall = after.to_zoned(self.time_zone.clone()).datetime();
-        let mut shown = on_the_wall.to_zoned(TimeZone::UTC).ok()?.timestamp();
+    fn find_next_by_wall_clock(&self, after: Timestamp) -> Option<Timestamp> {
+        let local = after.to_zoned(self.time_zone.clone()).datetime();
+        let mut wall_clock = local.to_zoned(TimeZone::UTC).ok()?.timestamp();
         loop {
-            shown = self.next(shown)?;
-            let next = shown
+            wall_clock = self.next(wall_clock)?;
+            let next = wall_clock
                 .to_zoned(TimeZone::UTC)
                 .datetime()
                 .to_zoned(self.time_zone.clone())

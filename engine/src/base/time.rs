@@ -33,9 +33,9 @@ fn civil_bytes(utc: DateTime) -> [u8; RFC3339_BYTES] {
         (17..19, utc.second().into()),
         (20..23, utc.millisecond().into()),
     ];
-    for (place, number) in parts {
+    for (range, number) in parts {
         let mut rest = number.unsigned_abs();
-        for digit in text[place].iter_mut().rev() {
+        for digit in text[range].iter_mut().rev() {
             *digit = b'0' + (rest % 10) as u8;
             rest /= 10;
         }
@@ -74,18 +74,18 @@ impl ParsedTime {
     pub(crate) fn parse(text: &str) -> Option<Self> {
         let mut rest = TimeParser(text.as_bytes());
         let year = rest.parse_digits(4)?;
-        rest.one_of(b"-")?;
+        rest.take_one_of(b"-")?;
         let month = rest.parse_digits(2)?;
-        rest.one_of(b"-")?;
+        rest.take_one_of(b"-")?;
         let date = Date::new(year, month as i8, rest.parse_digits(2)? as i8).ok()?;
         if rest.0.is_empty() {
             return Some(Self(date.to_datetime(Time::midnight())));
         }
-        rest.one_of(b"Tt ")?;
+        rest.take_one_of(b"Tt ")?;
         let (hour, mut minute, mut second, mut nanosecond) = (rest.parse_digits(2)?, 0, 0, 0);
-        if rest.one_of(b":").is_some() {
+        if rest.take_one_of(b":").is_some() {
             minute = rest.parse_digits(2)?;
-            if rest.one_of(b":").is_some() {
+            if rest.take_one_of(b":").is_some() {
                 second = rest.parse_digits(2)?;
                 nanosecond = rest.parse_fraction()?;
             }
@@ -154,7 +154,7 @@ impl TimeParser<'_> {
     }
 
     /// The next byte, if it is one of these.
-    fn one_of(&mut self, bytes: &[u8]) -> Option<u8> {
+    fn take_one_of(&mut self, bytes: &[u8]) -> Option<u8> {
         let (first, rest) = self.0.split_first().filter(|(first, _)| bytes.contains(first))?;
         self.0 = rest;
         Some(*first)
@@ -162,7 +162,7 @@ impl TimeParser<'_> {
 
     /// The fraction of a second in nanoseconds, 0 without one; `None` for a point without digits.
     fn parse_fraction(&mut self) -> Option<i32> {
-        if self.one_of(b".,").is_none() {
+        if self.take_one_of(b".,").is_none() {
             return Some(0);
         }
         let length = self.0.iter().take_while(|byte| byte.is_ascii_digit()).count();
@@ -175,15 +175,15 @@ impl TimeParser<'_> {
     /// Minutes east of UTC: `Z`, `+02:00`, `+0200`, `+02`, or nothing.
     fn offset_minutes(&mut self) -> Option<i32> {
         // A `+` that was not encoded in a URL arrives as a space.
-        let is_behind_space = self.one_of(b" ").is_some();
-        let sign = match self.one_of(b"Zz+-") {
+        let follows_space = self.take_one_of(b" ").is_some();
+        let sign = match self.take_one_of(b"Zz+-") {
             Some(b'Z' | b'z') => return Some(0),
             Some(b'-') => -1,
-            None if !is_behind_space => return Some(0),
+            None if !follows_space => return Some(0),
             _ => 1,
         };
         let hours = self.parse_digits(2)?;
-        let minutes = match self.one_of(b":") {
+        let minutes = match self.take_one_of(b":") {
             None if self.0.is_empty() => 0,
             _ => self.parse_digits(2)?,
         };

@@ -84,7 +84,7 @@ impl Catalog {
 
     /// This catalog, reusing what `previous` has compiled of its SQL definitions.
     pub(crate) fn following(self, previous: &Self) -> Self {
-        Self { sql: previous.sql.succeed(), ..self }
+        Self { sql: previous.sql.create_successor(), ..self }
     }
 
     /// The compiled SQL definitions. The first call after a change compiles them.
@@ -329,7 +329,7 @@ impl Catalog {
                     .insert(collection.id, CollectionIndexes { all, members: Arc::new(members) });
             }
         }
-        match SchemaVersions::of(&collection, self.schemas.get(&collection.id)) {
+        match SchemaVersions::from_collection(&collection, self.schemas.get(&collection.id)) {
             Some(schemas) => drop(self.schemas.insert(collection.id, schemas)),
             None => drop(self.schemas.remove(&collection.id)),
         }
@@ -343,7 +343,7 @@ impl Catalog {
             false if has_same_policies => {}
             false => {
                 let former = self.policies.get(&collection.id).cloned().unwrap_or_default();
-                let policies = former.changed_to(&collection.policies)?;
+                let policies = former.parse_reusing(&collection.policies)?;
                 self.policies.insert(collection.id, Arc::new(policies.in_collection(&collection)));
             }
         }
@@ -360,9 +360,10 @@ impl Catalog {
         if let Some(restore) = collection.restore() {
             unsettled.push(RevisionRange { first: restore.before + 1, last: u64::MAX });
         }
-        match unsettled.is_empty() {
-            true => drop(self.unsettled.remove(&collection.id)),
-            false => drop(self.unsettled.insert(collection.id, unsettled)),
+        if unsettled.is_empty() {
+            self.unsettled.remove(&collection.id);
+        } else {
+            self.unsettled.insert(collection.id, unsettled);
         }
         let changes = collection.column_changes.iter().filter(|it| column_changes::alters_rows(it));
         let changes: Arc<[ColumnChange]> = changes.cloned().collect();
@@ -385,7 +386,7 @@ impl Catalog {
             self.by_id.remove(&former.id);
         }
         self.by_id.insert(collection.id, collection);
-        self.sql = self.sql.succeed();
+        self.sql = self.sql.create_successor();
         Ok(())
     }
 
@@ -399,7 +400,7 @@ impl Catalog {
             self.unsettled.remove(&collection.id);
             self.column_changes.remove(&collection.id);
             self.update_referrers(collection.id, true);
-            self.sql = self.sql.succeed();
+            self.sql = self.sql.create_successor();
         }
     }
 }

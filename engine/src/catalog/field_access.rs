@@ -88,18 +88,18 @@ pub(crate) fn top_field(path: &FieldPath) -> &str {
 }
 
 impl FieldAccess {
-    /// The fields of `collection` to which `who` can apply `operation`.
-    pub fn of(collection: &Collection, who: &Principal, operation: AccessOperation) -> Self {
+    /// The fields of `collection` to which `principal` can apply `operation`.
+    pub fn of(collection: &Collection, principal: &Principal, operation: AccessOperation) -> Self {
         let applies =
             |policy: &&Policy| is_field_policy(policy) && covers_operation(policy, operation);
         let mut policies = collection.policies.iter().filter(applies).peekable();
-        if policies.peek().is_none() || !who.is_bound_by_policies() {
+        if policies.peek().is_none() || !principal.is_bound_by_policies() {
             return Self::default();
         }
         // An operation of a newer version restricts everything and allows nothing.
         let own = policies.filter(|policy| {
             policy.operation() != PolicyOperation::Unknown
-                && policy.roles.iter().any(|role| has_role(who, role))
+                && policy.roles.iter().any(|role| has_role(principal, role))
         });
         let names: BTreeSet<String> = own.flat_map(|policy| &policy.fields).cloned().collect();
         if names.contains(ALL_FIELDS) {

@@ -29,17 +29,17 @@ pub(crate) fn settle(
     }
     let wanted = list_date_time_fields(collection);
     let changes =
-        collection.indexes.iter().any(|index| index.replaces != 0 || is_made_again(index));
+        collection.indexes.iter().any(|index| index.replaces != 0 || needs_rebuild(index));
     if wanted == collection.date_time_fields() && !changes {
         return Ok(Vec::new());
     }
-    let mut gone = drop_useless(collection, &wanted)?;
-    gone.extend(build_references_again(collection, revision));
+    let mut removed = drop_obsolete(collection, &wanted)?;
+    removed.extend(rebuild_references(collection, revision));
     let mut new = Vec::new();
     for index in collection.indexes.iter().filter(|index| is_replaceable(index)) {
-        let reads = read_by(index, &wanted)?;
+        let reads = select_read_fields(index, &wanted)?;
         let is_replaced = collection.indexes.iter().any(|other| other.replaces == index.id);
-        if (reads != index.date_time_fields || is_made_again(index)) && !is_replaced {
+        if (reads != index.date_time_fields || needs_rebuild(index)) && !is_replaced {
             collection.next_index_id += 1;
             new.push(Index {
                 id: collection.next_index_id,
@@ -61,13 +61,13 @@ pub(crate) fn settle(
     let is_pending = |index: &Index| index.replaces != 0 && !failed.contains(&index.id);
     let mut replacements = collection.indexes.iter().filter(|index| is_pending(index));
     if !replacements.all(|index| index.state() == IndexState::Ready) {
-        return Ok(gone);
+        return Ok(removed);
     }
     let (replacements, mut indexes): (Vec<_>, Vec<_>) =
         std::mem::take(&mut collection.indexes).into_iter().partition(is_pending);
     for replacement in replacements {
         if let Some(replaced) = indexes.iter_mut().find(|index| index.id == replacement.replaces) {
-            gone.push(replaced.id);
+            removed.push(replaced.id);
             *replaced = Index { replaces: 0, ..replacement };
         }
     }
@@ -75,7 +75,7 @@ pub(crate) fn settle(
     if collection.date_time_fields() != wanted {
         collection.date_times = Some(Box::new(DateTimeFields { paths: wanted, revision }));
     }
-    Ok(gone)
+    Ok(removed)
 }
 
 /// The fields that the active schema declares as `date-time`, except references, which always hold
@@ -96,7 +96,7 @@ fn is_replaceable(index: &Index) -> bool {
 }
 
 /// Whether an index needs a rebuild regardless of its fields.
-fn is_made_again(index: &Index) -> bool {
+fn needs_rebuild(index: &Index) -> bool {
     index.lacks_entries || index.vector.as_ref().is_some_and(|vector| vector.next.is_some())
 }
 
@@ -111,8 +111,8 @@ fn with_next_centers(vector: VectorIndex) -> VectorIndex {
 
 /// Removes obsolete replacements: those of dropped indexes, and those for a schema that is no
 /// longer active.
-fn drop_useless(collection: &mut Collection, wanted: &[String]) -> Result<Vec<u32>, Error> {
-    let mut gone = Vec::new();
+fn drop_obsolete(collection: &mut Collection, wanted: &[String]) -> Result<Vec<u32>, Error> {
+    let mut removed = Vec::new();
     for replacement in collection.indexes.iter().filter(|index| index.replaces != 0) {
         let replaced = collection
             .indexes
@@ -120,36 +120,36 @@ fn drop_useless(collection: &mut Collection, wanted: &[String]) -> Result<Vec<u3
             .find(|index| index.id == replacement.replaces && is_replaceable(index));
         let is_needed = match replaced {
             Some(index) => {
-                let reads = read_by(index, wanted)?;
+                let reads = select_read_fields(index, wanted)?;
                 // A text index may also be rebuilt on request.
-                let has_reason = is_made_again(index) || index.text.is_some();
+                let has_reason = needs_rebuild(index) || index.text.is_some();
                 reads == replacement.date_time_fields
                     && (reads != index.date_time_fields || has_reason)
             }
             None => false,
         };
         if !is_needed {
-            gone.push(replacement.id);
+            removed.push(replacement.id);
         }
     }
-    collection.indexes.retain(|index| !gone.contains(&index.id));
-    Ok(gone)
+    collection.indexes.retain(|index| !removed.contains(&index.id));
+    Ok(removed)
 }
 
 /// Restarts the build of each reference whose index lacks entries, and returns the former IDs. This
 /// happens in place, because two references on one field would both act on a delete.
-fn build_references_again(collection: &mut Collection, revision: u64) -> Vec<u32> {
-    let mut gone = Vec::new();
+fn rebuild_references(collection: &mut Collection, revision: u64) -> Vec<u32> {
+    let mut removed = Vec::new();
     for index in &mut collection.indexes {
         if index.reference.is_some() && index.lacks_entries {
-            gone.push(index.id);
+            removed.push(index.id);
             collection.next_index_id += 1;
             index.id = collection.next_index_id;
             (index.created_revision, index.ready_revision) = (revision, 0);
             (index.state, index.lacks_entries) = (IndexState::Building.into(), false);
         }
     }
-    gone
+    removed
 }
 
 /// Removes replacements that have failed, so that they are tried again; returns their ids.
@@ -162,7 +162,7 @@ pub(crate) fn retry_failed(collection: &mut Collection) -> Vec<u32> {
 }
 
 /// The `fields` that an index reads, as indexed fields or in its filter.
-pub(crate) fn read_by(index: &Index, fields: &[String]) -> Result<Vec<String>, Error> {
+pub(crate) fn select_read_fields(index: &Index, fields: &[String]) -> Result<Vec<String>, Error> {
     let mut members = Vec::new();
     if !index.filter.is_empty() {
         let filter = json::parse(&index.filter, &json::STORED)

@@ -88,7 +88,7 @@ pub(super) fn link_staged_entries(
 ) -> Result<Option<Effect>, DecideError> {
     let Some(log) = writer.overlay.catalog().get(AUDIT) else { return Ok(None) };
     let (target, mut entries) = (TargetCollection::from(&**log), Vec::new());
-    for id in writer.overlay.staged_of(target.id) {
+    for id in writer.overlay.list_staged_ids(target.id) {
         if let Some((None, Some(entry))) = writer.overlay.written(target.id, id) {
             let fields = fields_of(parse_stored(&entry)?).to_bytes().into();
             entries.push(NewDocument { id: id.to_owned(), fields });
@@ -112,7 +112,7 @@ fn extend_chain(
     writer: &mut OverlayWriter<'_>,
     extend: impl FnOnce(&mut ChainEnd),
 ) -> Result<Option<Effect>, DecideError> {
-    let (target, created) = open(writer, AUDIT_CHAIN)?;
+    let (target, created) = ensure_collection(writer, AUDIT_CHAIN)?;
     let existing = writer.overlay.document(target.id, AUDIT_CHAIN_END)?;
     let mut end = match &existing {
         Some(end) => serde_json::from_slice(&end.body).map_err(|error| {
@@ -129,13 +129,13 @@ fn extend_chain(
 }
 
 /// A system collection, which is created if it is missing.
-fn open(
+fn ensure_collection(
     writer: &mut OverlayWriter<'_>,
     name: &str,
 ) -> Result<(TargetCollection, Option<Effect>), DecideError> {
     let wanted = SystemCollection { name: name.to_owned(), ..SystemCollection::default() };
     let created = system::ensure(writer.overlay, &wanted, writer.stamp)?;
-    Ok((TargetCollection::of_any(writer.overlay, name, "nothing was written")?, created))
+    Ok((TargetCollection::find_any(writer.overlay, name, "nothing was written")?, created))
 }
 
 /// A command's writes to one collection, as an audit entry records them.
@@ -229,7 +229,7 @@ pub(super) fn record_document_writes(
     writes.retain(|_, found| !found.ids.is_empty());
     let reads = std::mem::take(&mut writer.overlay.sql.audited_reads);
     let (actor, stamp) = (describe_actor(writer), writer.stamp);
-    let (target, created) = open(writer, AUDIT)?;
+    let (target, created) = ensure_collection(writer, AUDIT)?;
     let mut effects: Vec<Effect> = created.into_iter().collect();
     let mut entries = Vec::new();
     effects.extend(extend_chain(writer, |end| {
@@ -268,7 +268,7 @@ fn entry_id(stamp: CommitStamp, index: usize) -> String {
 
 /// The caller's name in the audit log.
 fn describe_actor(writer: &OverlayWriter<'_>) -> String {
-    match (writer.who, writer.caller) {
+    match (writer.principal, writer.caller) {
         (Some(Principal::User(user)), _) => format!("user {}", user.id),
         (Some(Principal::Service), Some(caller)) => caller.key_id.clone(),
         (Some(Principal::Scoped(_)), Some(caller)) => caller.client_key_id.clone(),
@@ -305,7 +305,7 @@ pub(super) fn with_audit_entry(
         let entry = command.audit.as_ref().filter(|_| level >= proto::FEATURE_LEVEL_6);
         let recorded = match entry {
             Some(entry) => system::write(writer, entry)?,
-            None => writer.settle_and_finish(DONE)?,
+            None => writer.enforce_and_finish(DONE)?,
         };
         if let OperationDecision::Change { effects: recorded, .. } = recorded {
             effects.extend(recorded);

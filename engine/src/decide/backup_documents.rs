@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use aerodb_proto as proto;
 use proto::{BackupDocument, NewDocument};
 
-use super::documents::{CREATE_IT, DecideError, OverlayWriter, TargetCollection, parse_stored};
+use super::documents::{CREATE_ADVICE, DecideError, OverlayWriter, TargetCollection, parse_stored};
 use super::upkeep::DONE;
 use super::upsert::check_bytes;
 use super::{OperationDecision, refusal};
@@ -33,12 +33,12 @@ pub(super) fn restore_documents(
     }
     let mut collections = Vec::with_capacity(restore.documents.len());
     for (index, saved) in restore.documents.iter().enumerate() {
-        collections.push(stage_as_saved(writer, saved).map_err(|stop| stop.with_index(index))?);
+        collections.push(stage_as_saved(writer, saved).map_err(|error| error.with_index(index))?);
     }
     for (collection, saved) in collections.into_iter().zip(&restore.documents) {
         omit_pending_references(writer, collection, saved)?;
     }
-    writer.settle_and_finish(DONE)
+    writer.enforce_and_finish(DONE)
 }
 
 /// Stages `saved` unless the stored document equals it. Returns the ID of its collection.
@@ -46,7 +46,7 @@ fn stage_as_saved(
     writer: &mut OverlayWriter<'_>,
     saved: &BackupDocument,
 ) -> Result<u32, DecideError> {
-    let to = TargetCollection::of(writer.overlay, &saved.collection, CREATE_IT)?;
+    let target = TargetCollection::find(writer.overlay, &saved.collection, CREATE_ADVICE)?;
     let document = NewDocument { id: saved.id.clone(), fields: saved.fields.clone() };
     if writer.overlay.feature_level() < proto::FEATURE_LEVEL_9
         && json::parse(&saved.fields, &json::STORED).is_ok_and(|it| it.has_decimal(|_| true))
@@ -55,14 +55,14 @@ fn stage_as_saved(
     }
     let render =
         |revision: u64| body::render(&document, saved.created_ms, saved.updated_ms, revision);
-    let existing = writer.overlay.document(to.id, &saved.id)?;
+    let existing = writer.overlay.document(target.id, &saved.id)?;
     if existing.as_ref().is_some_and(|existing| existing.body == render(existing.revision)) {
-        return Ok(to.id);
+        return Ok(target.id);
     }
     let body = render(writer.stamp.revision);
-    writer.stage_created_at(&to, &document, body, saved.created_ms, existing)?;
+    writer.stage_created_at(&target, &document, body, saved.created_ms, existing)?;
     check_bytes(writer)?;
-    Ok(to.id)
+    Ok(target.id)
 }
 
 /// Removes the references of a staged document to pending documents that do not exist yet. The
@@ -91,7 +91,8 @@ fn omit_pending_references(
     let mut value = parse_stored(&staged)?;
     for index in writer.overlay.catalog().indexes(collection) {
         let Some(reference) = index.reference() else { continue };
-        let targets = missing.iter().filter(|(of, _)| *of == reference.collection_id);
+        let targets =
+            missing.iter().filter(|(collection_id, _)| *collection_id == reference.collection_id);
         let ids: BTreeSet<String> = targets.map(|&(_, id)| id.clone()).collect();
         index.remove_ids(&mut value, &ids);
     }

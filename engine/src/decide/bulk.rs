@@ -10,10 +10,10 @@ use proto::bulk_write::Action;
 use proto::{BulkWrite, outcome};
 
 use self::matching::MatchingIds;
-pub(super) use self::matching::{candidates_by_index, some_by_index};
+pub(super) use self::matching::{candidates_by_index, sample_by_index};
 use super::change::DocumentPatch;
-use super::documents::{CREATE_IT, DecideError, OverlayWriter, TargetCollection};
-use super::overlay::FETCHED_MAX;
+use super::documents::{CREATE_ADVICE, DecideError, OverlayWriter, TargetCollection};
+use super::overlay::FETCH_BATCH_MAX;
 use super::{OperationDecision, references, refusal};
 use crate::catalog::credential::AccessOperation;
 
@@ -23,8 +23,8 @@ pub(super) fn write(
     writer: &mut OverlayWriter<'_>,
     bulk: &BulkWrite,
 ) -> Result<OperationDecision, DecideError> {
-    let to = TargetCollection::of(writer.overlay, &bulk.collection, CREATE_IT)?;
-    if to.id != bulk.collection_id {
+    let target = TargetCollection::find(writer.overlay, &bulk.collection, CREATE_ADVICE)?;
+    if target.id != bulk.collection_id {
         // The collection was dropped and recreated after the search.
         return Err(refusal(
             "prepared_too_early",
@@ -32,7 +32,7 @@ pub(super) fn write(
         )
         .into());
     }
-    let collection = writer.overlay.catalog().by_id(to.id);
+    let collection = writer.overlay.catalog().by_id(target.id);
     let date_times = collection.and_then(|collection| collection.date_times.as_ref());
     if date_times.is_some_and(|fields| fields.revision > bulk.read_revision) {
         return Err(refusal(
@@ -45,7 +45,7 @@ pub(super) fn write(
         Some(Action::Delete(_)) => AccessOperation::Delete,
         Some(Action::Patch(_)) | None => AccessOperation::Update,
     };
-    let filter = writer.filter(&to, &bulk.filter)?;
+    let filter = writer.parse_filter(&target, &bulk.filter)?;
     if collection.is_some_and(|it| filter.search_indexes(it) != bulk.search_indexes) {
         return Err(refusal(
             "prepared_too_early",
@@ -59,17 +59,17 @@ pub(super) fn write(
             .check_bulk_level(collection, writer.overlay.feature_level())
             .map_err(|detail| refusal(crate::base::levels::UPGRADE_UNFINISHED, detail))?;
     }
-    let filter = writer.with_policies(&to, filter, operation)?;
+    let filter = writer.with_policies(&target, filter, operation)?;
     let max = match bulk.max_affected {
         0 => writer.limits.bulk_documents_max,
         max => usize::try_from(max).unwrap_or(usize::MAX).min(writer.limits.bulk_documents_max),
     };
     let MatchingIds { ids: matching, more } =
-        matching::find_permitted(writer, (&to, operation), bulk, (&filter, max))?;
+        matching::find_permitted(writer, (&target, operation), bulk, (&filter, max))?;
     if matching.len() > max {
         let detail = format!("more than {max} documents match: nothing was changed");
-        let asked = bulk.max_affected == max as u64;
-        let code = if asked { "too_many_affected" } else { "too_large" };
+        let is_request_limit = bulk.max_affected == max as u64;
+        let code = if is_request_limit { "too_many_affected" } else { "too_large" };
         return Err(refusal(code, detail).into());
     }
     if more {
@@ -93,26 +93,28 @@ pub(super) fn write(
         }
     };
     // Check this even if no document matches.
-    change.iter().try_for_each(|change| writer.check_patched_fields(&to, change))?;
+    change.iter().try_for_each(|change| writer.check_patched_fields(&target, change))?;
     let ids: Vec<&str> = matching.iter().map(String::as_str).collect();
-    let (mut bytes, mut matched, mut own) = (0, 0, 0);
-    for ids in ids.chunks(FETCHED_MAX) {
-        for (id, existing) in ids.iter().zip(writer.overlay.documents(to.id, ids)?) {
+    let (mut bytes, mut matched, mut directly_modified) = (0, 0, 0);
+    for ids in ids.chunks(FETCH_BATCH_MAX) {
+        for (id, existing) in ids.iter().zip(writer.overlay.documents(target.id, ids)?) {
             if let Some(document) = &existing
-                && !writer.is_still_permitted(&to, document, operation)?
+                && !writer.is_still_permitted(&target, document, operation)?
             {
                 continue;
             }
             let (is_matched, is_modified) = match &change {
                 Some(change) => {
-                    let written = writer.change(&to, id, change, existing)?;
+                    let written = writer.patch_existing(&target, id, change, existing)?;
                     bytes += written.reference.body.len();
                     (!written.is_skipped, written.reference.revision == writer.stamp.revision)
                 }
-                None => writer.remove(&to, id, existing).map(|removed| (removed, removed))?,
+                None => writer
+                    .delete_existing(&target, id, existing)
+                    .map(|removed| (removed, removed))?,
             };
             matched += u64::from(is_matched);
-            own += u64::from(is_modified);
+            directly_modified += u64::from(is_modified);
             let max = writer.limits.transaction_bytes_max;
             if bytes > max || writer.overlay.staged_bytes() > 2 * max {
                 let detail =
@@ -122,9 +124,9 @@ pub(super) fn write(
         }
     }
     let staged = writer.overlay.staged_count();
-    references::settle(writer)?;
+    references::enforce(writer)?;
     // Callers under policies do not learn how many documents refer to the deleted ones.
     let cascaded = if writer.guard.is_some() { 0 } else { writer.overlay.staged_count() - staged };
-    let modified = own + cascaded as u64;
+    let modified = directly_modified + cascaded as u64;
     writer.finish(outcome::Result::Affected(proto::Affected { matched, modified }))
 }

@@ -46,29 +46,36 @@ pub(super) fn check(
     if internal || by_service {
         return Ok(Ok(None));
     }
-    let nobody = proto::Caller::default();
-    let caller = command.caller.as_ref().unwrap_or(&nobody);
+    let anonymous = proto::Caller::default();
+    let caller = command.caller.as_ref().unwrap_or(&anonymous);
     let find = |collection: &str, id: &str| {
-        let collection = match collection == SERVICE_KEYS.name {
-            true => Some(API_KEYS),
-            false => overlay.catalog().get(collection).map(|found| found.id),
+        let collection = if collection == SERVICE_KEYS.name {
+            Some(API_KEYS)
+        } else {
+            overlay.catalog().get(collection).map(|found| found.id)
         };
         let Some(collection) = collection else { return Ok::<_, Error>(None) };
         Ok(overlay.document(collection, id)?.map(|document| document.body))
     };
     Ok(match identify(caller, now_ms, overlay.catalog().has_postgres_rules(), find)? {
         Err(invalid) => Err(refusal(invalid.code(), invalid.detail())),
-        Ok(who) if who.is_owner() => Ok(Some(who)),
-        Ok(who) if who.is_read_only_key() => {
+        Ok(principal) if principal.is_owner() => Ok(Some(principal)),
+        Ok(principal) if principal.is_read_only_key() => {
             Err(refusal("forbidden", "a read-only API key cannot write"))
         }
-        Ok(who) if command.skips_triggers && !who.is_developer() => Err(refusal(
+        Ok(principal) if command.skips_triggers && !principal.is_developer() => Err(refusal(
             "forbidden",
             "skipping triggers requires the service key or the `developer` role",
         )),
-        Ok(who) if who.is_bound_by_policies() && is_of_documents(caller, command) => Ok(Some(who)),
-        Ok(who) if !who.is_bound_by_policies() && is_allowed(&who, caller, command) => {
-            Ok(Some(who))
+        Ok(principal)
+            if principal.is_bound_by_policies() && accesses_only_documents(caller, command) =>
+        {
+            Ok(Some(principal))
+        }
+        Ok(principal)
+            if !principal.is_bound_by_policies() && is_allowed(&principal, caller, command) =>
+        {
+            Ok(Some(principal))
         }
         Ok(Principal::Anonymous) => Err(refusal(
             "unauthorized",
@@ -94,7 +101,7 @@ fn is_index_upkeep(change: &proto::ChangeSettings) -> bool {
 }
 
 /// Whether the command only accesses documents, so that policies can authorize it.
-fn is_of_documents(caller: &proto::Caller, command: &Command) -> bool {
+fn accesses_only_documents(caller: &proto::Caller, command: &Command) -> bool {
     match &command.op {
         // The service that built the command has checked the caller's request.
         Some(Op::System(_)) => !caller.operates,
@@ -114,10 +121,10 @@ fn is_of_documents(caller: &proto::Caller, command: &Command) -> bool {
 }
 
 /// Whether a scoped key, or an operator who is not an owner, may run the command.
-fn is_allowed(who: &Principal, caller: &proto::Caller, command: &Command) -> bool {
+fn is_allowed(principal: &Principal, caller: &proto::Caller, command: &Command) -> bool {
     let Some(op) = &command.op else { return false };
     let may = |collection: &str, operations: &[AccessOperation]| {
-        operations.iter().all(|operation| who.may(*operation, collection))
+        operations.iter().all(|operation| principal.may(*operation, collection))
     };
     // The response contains the changed document, so the caller must be allowed to read it.
     let update: &[_] = if command.minimal {
@@ -129,7 +136,7 @@ fn is_allowed(who: &Principal, caller: &proto::Caller, command: &Command) -> boo
     let patch_or_create = || [&[AccessOperation::Insert], update].concat();
     match op {
         // The service that built the command has checked the caller's request.
-        Op::System(_) => !caller.operates || who.operator().is_some(),
+        Op::System(_) => !caller.operates || principal.operator().is_some(),
         Op::CreateCollection(_)
         | Op::DropCollection(_)
         | Op::CreateIndex(_)
@@ -138,7 +145,7 @@ fn is_allowed(who: &Principal, caller: &proto::Caller, command: &Command) -> boo
         | Op::ChangePolicies(_)
         | Op::CreateSnapshot(_)
         | Op::BeginRestore(_)
-        | Op::RestoreDocuments(_) => who.is_developer(),
+        | Op::RestoreDocuments(_) => principal.is_developer(),
         Op::Insert(insert) => may(&insert.collection, &[AccessOperation::Insert]),
         Op::Upsert(insert) => may(&insert.collection, upsert),
         Op::Put(put) => may(&put.collection, upsert),
@@ -167,10 +174,10 @@ fn is_allowed(who: &Principal, caller: &proto::Caller, command: &Command) -> boo
             }
         }),
         // Grants, and the caller's rights on each table, are checked while the SQL runs.
-        Op::RunSql(run) => run.call.is_some() || run.is_generated || who.is_developer(),
-        Op::ChangeCatalog(change) => who.is_developer() && is_sql_change(change),
+        Op::RunSql(run) => run.call.is_some() || run.is_generated || principal.is_developer(),
+        Op::ChangeCatalog(change) => principal.is_developer() && is_sql_change(change),
         Op::ApplyMigration(apply) => {
-            who.is_developer() && apply.catalog.as_ref().is_some_and(is_sql_change)
+            principal.is_developer() && apply.catalog.as_ref().is_some_and(is_sql_change)
         }
         _ => false,
     }

@@ -15,7 +15,7 @@ use crate::catalog::{API_KEYS, API_KEYS_NAME, is_system};
 pub(super) fn create(
     overlay: &mut Overlay,
     create: &proto::CreateCollection,
-    place: CommitStamp,
+    stamp: CommitStamp,
     limits: &Limits,
 ) -> Result<OperationDecision, DecideError> {
     if overlay.catalog().get(&create.name).is_some() {
@@ -28,13 +28,13 @@ pub(super) fn create(
         .iter()
         .any(|found| found.restore().is_some_and(|restore| restore.name == create.name))
     {
-        return Err(snapshots::under_restore(&create.name).into());
+        return Err(snapshots::refuse_during_restore(&create.name).into());
     }
-    check_room(overlay, limits)?;
+    check_collection_limit(overlay, limits)?;
     let mut effects = Vec::new();
     if create.integer_ids {
         overlay.require_level(proto::FEATURE_LEVEL_6, "A collection with integer IDs")?;
-        effects.extend(system::ensure(overlay, &numbers::sequences(), place)?);
+        effects.extend(system::ensure(overlay, &numbers::declare_sequences(), stamp)?);
     }
     if !create.defaults.is_empty() {
         overlay.require_level(proto::FEATURE_LEVEL_6, "Defaults")?;
@@ -53,8 +53,8 @@ pub(super) fn create(
     let mut collection = Collection {
         id,
         name: create.name.clone(),
-        created_revision: place.revision,
-        created_ms: place.time_ms,
+        created_revision: stamp.revision,
+        created_ms: stamp.time_ms,
         history_retention_seconds: match create.history_retention_seconds {
             0 => limits.history_seconds_default,
             seconds => seconds,
@@ -65,17 +65,17 @@ pub(super) fn create(
         schema: create
             .schema
             .as_ref()
-            .map(|schema| Box::new(schema::initial_schema(schema, place))),
+            .map(|schema| Box::new(schema::initial_schema(schema, stamp))),
         defaults: schema::new_defaults(&create.defaults),
-        schema_version: if create.schema.is_some() { place.revision } else { 0 },
+        schema_version: if create.schema.is_some() { stamp.revision } else { 0 },
         integer_ids: create.integer_ids,
         audit: create.audit,
         id_name: create.id_name.clone(),
         quota_bytes: create.quota_bytes,
         ..Collection::default()
     };
-    references::create_references(overlay, &mut collection, &create.references, place, limits)?;
-    index_replacements::settle(&mut collection, overlay.feature_level(), place.revision)?;
+    references::create_references(overlay, &mut collection, &create.references, stamp, limits)?;
+    index_replacements::settle(&mut collection, overlay.feature_level(), stamp.revision)?;
     overlay.take_collection_id();
     overlay.catalog_mut().insert(collection.clone())?;
     let info = proto::CollectionInfo { collection: Some(Box::new(collection.clone())) };
@@ -85,7 +85,10 @@ pub(super) fn create(
 
 /// Rejects a new collection if the limit is reached. The same limit applies separately to the
 /// dropped collections that snapshots retain.
-pub(super) fn check_room(overlay: &Overlay, limits: &Limits) -> Result<(), proto::Refusal> {
+pub(super) fn check_collection_limit(
+    overlay: &Overlay,
+    limits: &Limits,
+) -> Result<(), proto::Refusal> {
     let (max, catalog) = (limits.collections_max, overlay.catalog());
     let dropped = catalog.iter().filter(|found| found.dropped().is_some()).count();
     let detail = if catalog.len() - dropped >= max {
@@ -104,7 +107,7 @@ pub(super) fn drop(
     writer: &mut OverlayWriter<'_>,
     drop: &proto::DropCollection,
 ) -> Result<OperationDecision, DecideError> {
-    let collection = droppable(writer.overlay, &drop.name, |_| false)?;
+    let collection = find_droppable(writer.overlay, &drop.name, |_| false)?;
     Ok(OperationDecision::Change {
         effects: snapshots::drop_collection(writer, &collection)?,
         result: outcome::Result::Done(proto::Done::default()),
@@ -112,29 +115,32 @@ pub(super) fn drop(
 }
 
 /// The collection called `name`, or a refusal if it cannot be dropped. A referring collection
-/// prevents the drop unless `goes_too` says that the command drops it too.
-pub(super) fn droppable(
+/// prevents the drop unless `is_also_dropped` says that the command drops it too.
+pub(super) fn find_droppable(
     overlay: &Overlay,
     name: &str,
-    goes_too: impl Fn(&str) -> bool,
+    is_also_dropped: impl Fn(&str) -> bool,
 ) -> Result<Arc<Collection>, DecideError> {
     // System collections cannot be dropped. Without its API keys, a cluster would reject every
     // command.
     let Some(collection) = overlay.catalog().get(name).filter(|_| !is_system(name)).cloned() else {
-        return Err(documents::no_collection(name, "nothing was dropped").into());
+        return Err(documents::collection_not_found(name, "nothing was dropped").into());
     };
     let catalog = overlay.catalog();
-    let stays = |id: u32| catalog.by_id(id).is_none_or(|found| !goes_too(&found.name));
+    let stays = |id: u32| catalog.by_id(id).is_none_or(|found| !is_also_dropped(&found.name));
     let mut referrers = catalog.referrers(collection.id).iter();
-    if let Some((by, index)) = referrers.find(|(by, _)| *by != collection.id && stays(*by)) {
-        let (by, path) = (references::name(catalog, *by), index.path());
+    if let Some((referrer, index)) =
+        referrers.find(|(referrer, _)| *referrer != collection.id && stays(*referrer))
+    {
+        let (referrer, path) = (references::name_collection(catalog, *referrer), index.path());
         let detail = format!(
-            "collection {by:?} references {name:?} in field {path:?}: drop that reference first"
+            "collection {referrer:?} references {name:?} in field {path:?}: drop that reference \
+             first"
         );
         return Err(refusal("collection_referenced", detail).into());
     }
     if collection.restore().is_some() {
-        return Err(snapshots::under_restore(name).into());
+        return Err(snapshots::refuse_during_restore(name).into());
     }
     Ok(collection)
 }
@@ -144,9 +150,9 @@ pub(super) fn bootstrap(
     writer: &mut OverlayWriter<'_>,
     bootstrap: &proto::Bootstrap,
 ) -> Result<OperationDecision, DecideError> {
-    let OverlayWriter { overlay, stamp: place, .. } = writer;
+    let OverlayWriter { overlay, stamp, .. } = writer;
     if overlay.bootstrapped() {
-        let revision = place.revision - 1;
+        let revision = stamp.revision - 1;
         return Ok(OperationDecision::Noop {
             revision,
             result: outcome::Result::Done(proto::Done::default()),
@@ -160,18 +166,18 @@ pub(super) fn bootstrap(
     let collection = Collection {
         id: overlay.take_collection_id().max(API_KEYS),
         name: API_KEYS_NAME.to_owned(),
-        created_revision: place.revision,
-        created_ms: place.time_ms,
+        created_revision: stamp.revision,
+        created_ms: stamp.time_ms,
         ..Collection::default()
     };
     overlay.catalog_mut().insert(collection.clone())?;
-    let to = TargetCollection::from(&collection);
+    let target = TargetCollection::from(&collection);
     let mut effects = vec![
         Effect { kind: Some(Kind::Identity(identity)) },
         Effect { kind: Some(Kind::CreateCollection(collection)) },
     ];
     if let Some(key) = &bootstrap.service_key {
-        writer.write(&to, key, None)?;
+        writer.write(&target, key, None)?;
         effects.extend(writer.overlay.staged_effects()?);
     }
     let level = bootstrap.feature_level.min(proto::FEATURE_LEVEL);

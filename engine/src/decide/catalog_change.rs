@@ -52,14 +52,14 @@ pub(super) fn change(
         sql_definitions::check_revision(writer.overlay, change)?;
         sql_definitions::check_empty_tables(writer.overlay, change)?;
     }
-    let is_careful = writer.snapshot_first;
-    let named = if is_careful {
+    let needs_snapshot = writer.snapshot_first;
+    let named = if needs_snapshot {
         find_collections_at_risk(writer.overlay, command)
     } else {
         BTreeSet::new()
     };
     let (decision, changed) = change_after_snapshot(writer, command, &named)?;
-    if !is_careful || changed == named {
+    if !needs_snapshot || changed == named {
         return Ok(decision);
     }
     // Some collections did not change, so retry without them in the snapshot.
@@ -84,11 +84,11 @@ fn find_sql_change(command: &ChangeCatalog) -> Option<(usize, &proto::ChangeSql)
 }
 
 /// Adds the document's index within the request to a refusal that occurred after staging.
-pub(super) fn with_document_index(stop: DecideError, command: &Command) -> DecideError {
-    let Some(Op::ChangeCatalog(change)) = &command.op else { return stop };
+pub(super) fn with_document_index(error: DecideError, command: &Command) -> DecideError {
+    let Some(Op::ChangeCatalog(change)) = &command.op else { return error };
     let transactions = change.documents.iter().flat_map(|documents| &documents.transaction);
     let mut operations = transactions.flat_map(|transaction| &transaction.operations);
-    stop.with_index_of_document(|id| {
+    error.with_index_of_document(|id| {
         Some(change.changes.len() + operations.position(|operation| operation.id == id)?)
     })
 }
@@ -113,7 +113,7 @@ fn change_after_snapshot(
     command: &ChangeCatalog,
     saved: &BTreeSet<u32>,
 ) -> Result<(OperationDecision, BTreeSet<u32>), DecideError> {
-    let mut changes = CatalogChanges::of(command);
+    let mut changes = CatalogChanges::new(command);
     let sql_change =
         find_sql_change(command).map(|change| (change, writer.overlay.catalog().sql().clone()));
     if let Some(documents) = &command.documents {
@@ -129,24 +129,24 @@ fn change_after_snapshot(
         changes.needed = snapshots::needed_collections(writer.overlay)?;
     }
     for (at, change) in command.changes.iter().enumerate() {
-        changes.make(writer, at, change).map_err(|stop| stop.with_index(at))?;
+        changes.decide_change(writer, at, change).map_err(|error| error.with_index(at))?;
     }
-    changes.make_waiting_references(writer)?;
+    changes.declare_waiting_references(writer)?;
     if let Some(((at, change), before)) = sql_change {
         let effects = sql_definitions::change_definitions(writer, change, &before);
-        changes.effects.extend(effects.map_err(|stop| stop.with_index(at))?);
+        changes.effects.extend(effects.map_err(|error| error.with_index(at))?);
     }
     changes.complete_new_collections(writer)?;
     if let Some(documents) = &command.documents {
         let created = system::stage(writer, documents)
-            .map_err(|stop| stop.with_index_behind(command.changes.len()))?;
+            .map_err(|error| error.with_index_offset(command.changes.len()))?;
         changes.effects.extend(created);
     }
-    let (effects, endangered) = (changes.effects.into_effects(), changes.endangered);
+    let (effects, at_risk) = (changes.effects.into_effects(), changes.at_risk);
     if effects.is_empty() && writer.overlay.staged_count() == 0 {
         writer.overlay.discard();
         let revision = writer.stamp.revision - 1;
-        return Ok((OperationDecision::Noop { revision, result: DONE }, endangered));
+        return Ok((OperationDecision::Noop { revision, result: DONE }, at_risk));
     }
     let records: usize = effects.iter().map(Message::encoded_len).sum();
     // An entry that is too large to replicate would block all writes.
@@ -159,5 +159,5 @@ fn change_after_snapshot(
         );
         return Err(refusal("too_large", detail).into());
     }
-    Ok((OperationDecision::Change { effects, result: DONE }, endangered))
+    Ok((OperationDecision::Change { effects, result: DONE }, at_risk))
 }

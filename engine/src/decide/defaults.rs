@@ -14,10 +14,10 @@ impl OverlayWriter<'_> {
     /// Adds missing defaults to a new document. Returns `None` if none is missing.
     pub(super) fn with_defaults(
         &self,
-        to: &TargetCollection,
+        target: &TargetCollection,
         document: &NewDocument,
     ) -> Result<Option<NewDocument>, DecideError> {
-        let Some(defaults) = self.overlay.catalog().defaults(to.id) else { return Ok(None) };
+        let Some(defaults) = self.overlay.catalog().defaults(target.id) else { return Ok(None) };
         let fields = json::parse(&document.fields, &prepare::command_limits(self.limits));
         let Value::Object(mut fields) =
             fields.map_err(|error| refusal(error.code(), error.to_string()))?
@@ -26,10 +26,10 @@ impl OverlayWriter<'_> {
         };
         // A write without a caller comes from a service, which has no user variables.
         let variables =
-            PolicyVariables::of(self.who.unwrap_or(&Principal::Service), self.stamp.time_ms);
-        let brought = fields.len();
+            PolicyVariables::of(self.principal.unwrap_or(&Principal::Service), self.stamp.time_ms);
+        let sent_count = fields.len();
         add_defaults(&mut fields, defaults, &variables, self.limits);
-        let fields = (fields.len() > brought).then(|| Value::Object(fields).to_bytes().into());
+        let fields = (fields.len() > sent_count).then(|| Value::Object(fields).to_bytes().into());
         Ok(fields.map(|fields| NewDocument { id: document.id.clone(), fields }))
     }
 }
@@ -41,9 +41,9 @@ pub(super) fn add_defaults(
     variables: &PolicyVariables<'_>,
     limits: &Limits,
 ) {
-    let brought = fields.len();
+    let sent_count = fields.len();
     for (name, value) in defaults.as_object().unwrap_or_default() {
-        if fields[..brought].iter().all(|(known, _)| known != name)
+        if fields[..sent_count].iter().all(|(known, _)| known != name)
             && let Some(value) = variables.resolved(value)
             && prepare::is_storable(&value, limits)
         {

@@ -107,8 +107,8 @@ pub(super) fn can_detach(command: &Command) -> bool {
 
 /// Whether the caller gets the size limits of a large write on the worker. This needs feature level
 /// 9, because older nodes buffer whole revisions.
-pub(super) fn may_write_large(who: Option<&Principal>, feature_level: u32) -> bool {
-    feature_level >= proto::FEATURE_LEVEL_9 && !matches!(who, Some(Principal::Anonymous))
+pub(super) fn may_write_large(principal: Option<&Principal>, feature_level: u32) -> bool {
+    feature_level >= proto::FEATURE_LEVEL_9 && !matches!(principal, Some(Principal::Anonymous))
 }
 
 impl DetachedRun {
@@ -185,17 +185,17 @@ impl Decider {
             let (revision, result) = (stamp.revision - 1, Some(result));
             RunResult::Read(Outcome { revision, time_ms, result, ..Outcome::default() })
         };
-        let who = match caller::check(&self.overlay, command, now_ms)? {
-            Ok(who) => who,
+        let principal = match caller::check(&self.overlay, command, now_ms)? {
+            Ok(principal) => principal,
             Err(refusal) => return Ok(read(outcome::Result::Refusal(refusal))),
         };
-        let may_be_large = may_write_large(who.as_ref(), self.feature_level());
+        let may_be_large = may_write_large(principal.as_ref(), self.feature_level());
         if may_be_large {
             self.raise_size_limits();
         }
         let meter = WorkMeter::with_limit(self.limits.command_steps_max);
-        let evaluated = self.evaluate(command, who.as_ref(), &meter, (time_ms, now_ms));
-        self.report_sql(command, who.as_ref(), &meter);
+        let evaluated = self.evaluate(command, principal.as_ref(), &meter, (time_ms, now_ms));
+        self.report_sql(command, principal.as_ref(), &meter);
         let Some(state) = self.overlay.detached.take() else {
             return Err(Error::Inconsistent("a detached run has lost its snapshot".into()));
         };
@@ -249,8 +249,11 @@ impl Decider {
     /// that.
     pub(super) fn conclude_run(
         &mut self,
-        (number, remember): (Option<super::CommandNumber>, Option<idempotency::IdempotencyDigest>),
-        (command, who): (&Command, Option<&Principal>),
+        (number, idempotency_key): (
+            Option<super::CommandNumber>,
+            Option<idempotency::IdempotencyDigest>,
+        ),
+        (command, principal): (&Command, Option<&Principal>),
         run: DetachedRun,
         time_ms: u64,
     ) -> Result<Result<CommandVerdict, WriteHold>, Error> {
@@ -261,18 +264,20 @@ impl Decider {
             {
                 Ok(OperationDecision::Noop { revision, result })
             }
-            RunResult::Read(outcome) => return Ok(Ok(self.read(outcome))),
+            RunResult::Read(outcome) => return Ok(Ok(self.respond_as_read(outcome))),
             RunResult::Staged(run) => {
                 let Some(journal) = journal else { return Ok(Err(WriteHold::All)) };
                 let hold = journal.find_conflicts(&run.reads, run.stamp.revision)?;
                 if hold != WriteHold::Nothing {
                     return Ok(Err(hold));
                 }
-                self.stage_run((command, who), *run, time_ms)
+                self.stage_run((command, principal), *run, time_ms)
             }
         };
         match decided {
-            Ok(decision) => Ok(Ok(self.conclude(number, remember, decision, time_ms))),
+            Ok(decision) => {
+                Ok(Ok(self.accept_decision(number, idempotency_key, decision, time_ms)))
+            }
             Err(DecideError::Refused(refused)) => Ok(Ok(self.refuse(refused))),
             Err(DecideError::Failed(error)) => Err(error),
         }
@@ -281,7 +286,7 @@ impl Decider {
     /// Stages the documents of a valid run, and does the steps that depend on their revision.
     fn stage_run(
         &mut self,
-        (command, who): (&Command, Option<&Principal>),
+        (command, principal): (&Command, Option<&Principal>),
         run: StagedRun,
         time_ms: u64,
     ) -> Result<OperationDecision, DecideError> {
@@ -310,7 +315,7 @@ impl Decider {
             limits: &self.limits,
             meter: &WorkMeter::with_limit(self.limits.command_steps_max),
             caller: command.caller.as_ref(),
-            who,
+            principal,
             guard: None,
             snapshot_first: command.snapshot_first,
         };

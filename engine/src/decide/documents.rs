@@ -9,7 +9,7 @@ use proto::{Collection, DocumentRef, Effect, NewDocument, Precondition, Refusal,
 use super::change::DocumentPatch;
 use super::file_names::OBJECTS;
 use super::guard::PolicyGuard;
-use super::overlay::{FETCHED_MAX, Overlay};
+use super::overlay::{FETCH_BATCH_MAX, Overlay};
 use super::sql::native::{InsertOptions, WriteOrigin};
 use super::{OperationDecision, audit, references, refusal, schema, snapshots};
 use crate::base::limits::Limits;
@@ -71,7 +71,7 @@ impl From<WorkExceeded> for DecideError {
 
 impl DecideError {
     /// Names the document `id` in a refusal.
-    pub(super) fn of_document(self, id: &str) -> Self {
+    pub(super) fn with_document_id(self, id: &str) -> Self {
         match self {
             DecideError::Refused(refusal) => {
                 DecideError::Refused(Refusal { document_id: id.to_owned(), ..refusal })
@@ -92,7 +92,7 @@ impl DecideError {
     }
 
     /// Shifts the index of a refusal past `count` earlier parts of the request.
-    pub(super) fn with_index_behind(self, count: usize) -> Self {
+    pub(super) fn with_index_offset(self, count: usize) -> Self {
         match self {
             DecideError::Refused(refusal) => {
                 let index = refusal.index.map(|index| index + count as u32);
@@ -159,7 +159,7 @@ pub(super) struct OverlayWriter<'a> {
     /// The credentials in the command.
     pub(super) caller: Option<&'a proto::Caller>,
     /// The authenticated caller; `None` for the nodes' own commands.
-    pub(super) who: Option<&'a Principal>,
+    pub(super) principal: Option<&'a Principal>,
     /// The caller's policies, if any apply.
     pub(super) guard: Option<&'a PolicyGuard<'a>>,
     /// Whether to take a snapshot before a large delete or change.
@@ -169,41 +169,43 @@ pub(super) struct OverlayWriter<'a> {
 impl OverlayWriter<'_> {
     pub(super) fn insert(
         &mut self,
-        to: &TargetCollection,
+        target: &TargetCollection,
         document: &NewDocument,
         options: InsertOptions<'_>,
     ) -> Result<WrittenDocument, DecideError> {
-        self.check_open(to, AccessOperation::Insert)?;
-        let is_there = self.overlay.document(to.id, &document.id)?.is_some();
+        self.check_operation_allowed(target, AccessOperation::Insert)?;
+        let exists = self.overlay.document(target.id, &document.id)?.is_some();
         let body =
             body::render(document, self.stamp.time_ms, self.stamp.time_ms, self.stamp.revision);
-        self.insert_new(to, document, body, is_there, options)
+        self.insert_new(target, document, body, exists, options)
     }
 
     /// Inserts a document that would be stored as `body` if its collection had no defaults.
     fn insert_new(
         &mut self,
-        to: &TargetCollection,
+        target: &TargetCollection,
         document: &NewDocument,
         body: Bytes,
-        is_there: bool,
+        exists: bool,
         options: InsertOptions<'_>,
     ) -> Result<WrittenDocument, DecideError> {
-        self.check_inserted_fields(to, document, options)?;
-        let completed = self.with_defaults(to, document)?;
-        if let Some(table) = self.find_sql_table(to, &document.id, None, Some(&document.fields))? {
-            let unchecked = completed.as_ref().map(|_| to.unchecked());
-            let target = (unchecked.as_ref().unwrap_or(to), &*table);
+        self.check_inserted_fields(target, document, options)?;
+        let completed = self.with_defaults(target, document)?;
+        if let Some(table) =
+            self.find_sql_table(target, &document.id, None, Some(&document.fields))?
+        {
+            let unchecked = completed.as_ref().map(|_| target.unchecked());
+            let destination = (unchecked.as_ref().unwrap_or(target), &*table);
             let document = completed.as_ref().unwrap_or(document);
-            let options = InsertOptions { is_id_free: !is_there, ..options };
-            return self.write_sql_row(target, document, None, WriteOrigin::Insert(options));
+            let options = InsertOptions { is_id_free: !exists, ..options };
+            return self.write_sql_row(destination, document, None, WriteOrigin::Insert(options));
         }
         if options.on_conflict.is_some() {
             let detail = "the table's definition changed after the request was prepared: retry it";
             return Err(refusal("prepared_too_early", detail).into());
         }
         match completed {
-            None => self.create(to, document, body, is_there),
+            None => self.create(target, document, body, exists),
             Some(document) => {
                 let body = body::render(
                     &document,
@@ -211,146 +213,148 @@ impl OverlayWriter<'_> {
                     self.stamp.time_ms,
                     self.stamp.revision,
                 );
-                self.create(&to.unchecked(), &document, body, is_there)
+                self.create(&target.unchecked(), &document, body, exists)
             }
         }
     }
 
-    /// Inserts a document with the stored form `body`. Fails if one already `is_there`.
+    /// Inserts a document with the stored form `body`. Fails if one already `exists`.
     fn create(
         &mut self,
-        to: &TargetCollection,
+        target: &TargetCollection,
         document: &NewDocument,
         body: Bytes,
-        is_there: bool,
+        exists: bool,
     ) -> Result<WrittenDocument, DecideError> {
         // Check this first, so that a caller who cannot insert does not learn which IDs exist.
-        self.check_after(to, &document.id, &body, AccessOperation::Insert)?;
-        if is_there {
-            return Err(already_exists(&to.name, &document.id).into());
+        self.check_after(target, &document.id, &body, AccessOperation::Insert)?;
+        if exists {
+            return Err(already_exists(&target.name, &document.id).into());
         }
-        self.stage(to, document, body, None)
+        self.stage(target, document, body, None)
     }
 
     pub(super) fn put(
         &mut self,
-        to: &TargetCollection,
+        target: &TargetCollection,
         document: &NewDocument,
         preconditions: &[Precondition],
     ) -> Result<WrittenDocument, DecideError> {
-        let existing = self.overlay.document(to.id, &document.id)?;
-        self.check_before_upsert(to, &document.id, existing.as_ref())?;
-        self.check(to, &document.id, preconditions, existing.as_ref())?;
-        self.write_for_caller(to, document, existing)
+        let existing = self.overlay.document(target.id, &document.id)?;
+        self.check_before_upsert(target, &document.id, existing.as_ref())?;
+        self.check_preconditions(target, &document.id, preconditions, existing.as_ref())?;
+        self.write_for_caller(target, document, existing)
     }
 
     /// Stages `document` over `existing`, if the caller's policies allow the result.
     pub(super) fn write_for_caller(
         &mut self,
-        to: &TargetCollection,
+        target: &TargetCollection,
         document: &NewDocument,
         existing: Option<DocumentRecord>,
     ) -> Result<WrittenDocument, DecideError> {
         let Some(existing) = existing else {
             let (time_ms, revision) = (self.stamp.time_ms, self.stamp.revision);
             let body = body::render(document, time_ms, time_ms, revision);
-            return self.insert_new(to, document, body, false, InsertOptions::default());
+            return self.insert_new(target, document, body, false, InsertOptions::default());
         };
-        if let Some(completed) = self.complete_replacement(to, document, &existing)? {
-            return self.update(&to.unchecked(), &completed, existing, WriteOrigin::Replace);
+        if let Some(completed) = self.complete_replacement(target, document, &existing)? {
+            return self.update(&target.unchecked(), &completed, existing, WriteOrigin::Replace);
         }
-        self.update(to, document, existing, WriteOrigin::Replace)
+        self.update(target, document, existing, WriteOrigin::Replace)
     }
 
     /// Stages a new version of `existing`, subject to the table's SQL and the caller's policies.
     fn update(
         &mut self,
-        to: &TargetCollection,
+        target: &TargetCollection,
         document: &NewDocument,
         existing: DocumentRecord,
         origin: WriteOrigin<'_>,
     ) -> Result<WrittenDocument, DecideError> {
         if let Some(table) =
-            self.find_sql_table(to, &document.id, Some(&existing), Some(&document.fields))?
+            self.find_sql_table(target, &document.id, Some(&existing), Some(&document.fields))?
         {
-            return self.write_sql_row((to, &table), document, Some(existing), origin);
+            return self.write_sql_row((target, &table), document, Some(existing), origin);
         }
         if matches!(origin, WriteOrigin::Patch(patch) if patch.assigns_id()) {
             return Err(refusal("id_mismatch", "a document's ID cannot be changed").into());
         }
         let body =
             body::render(document, existing.created_ms, self.stamp.time_ms, self.stamp.revision);
-        self.check_after(to, &document.id, &body, AccessOperation::Update)?;
-        self.stage(to, document, body, Some(existing))
+        self.check_after(target, &document.id, &body, AccessOperation::Update)?;
+        self.stage(target, document, body, Some(existing))
     }
 
     pub(super) fn patch(
         &mut self,
-        to: &TargetCollection,
+        target: &TargetCollection,
         id: &str,
         change: &DocumentPatch,
         missing: OnMissing,
         preconditions: &[Precondition],
     ) -> Result<WrittenDocument, DecideError> {
-        let existing = self.overlay.document(to.id, id)?;
+        let existing = self.overlay.document(target.id, id)?;
         match missing {
             OnMissing::Refuse => {
-                self.check_before(to, id, existing.as_ref(), AccessOperation::Update)?
+                self.check_before(target, id, existing.as_ref(), AccessOperation::Update)?
             }
-            OnMissing::Create => self.check_before_upsert(to, id, existing.as_ref())?,
+            OnMissing::Create => self.check_before_upsert(target, id, existing.as_ref())?,
         }
-        self.check(to, id, preconditions, existing.as_ref())?;
+        self.check_preconditions(target, id, preconditions, existing.as_ref())?;
         match (existing, missing) {
             (None, OnMissing::Create) => {
                 let fields = change.apply(Value::empty_object(), self.limits);
                 let fields =
-                    fields.map_err(|refusal| DecideError::from(refusal).of_document(id))?;
+                    fields.map_err(|refusal| DecideError::from(refusal).with_document_id(id))?;
                 let document = NewDocument { id: id.to_owned(), fields: fields.to_bytes().into() };
-                self.write_for_caller(to, &document, None)
+                self.write_for_caller(target, &document, None)
             }
             // This is not an update, so no trigger fires. Bulk writes in batches use an empty patch
             // to record where a batch ends.
-            (Some(existing), _) if to.may_run_sql && change.list_fields().is_empty() => {
-                self.check_after(to, id, &existing.body, AccessOperation::Update)?;
+            (Some(existing), _) if target.may_run_sql && change.list_fields().is_empty() => {
+                self.check_after(target, id, &existing.body, AccessOperation::Update)?;
                 Ok(WrittenDocument::unchanged(id, existing))
             }
-            (existing, _) => self.change(to, id, change, existing),
+            (existing, _) => self.patch_existing(target, id, change, existing),
         }
     }
 
     /// Patches the document `existing`.
-    pub(super) fn change(
+    pub(super) fn patch_existing(
         &mut self,
-        to: &TargetCollection,
+        target: &TargetCollection,
         id: &str,
         change: &DocumentPatch,
         existing: Option<DocumentRecord>,
     ) -> Result<WrittenDocument, DecideError> {
-        let Some(existing) = existing else { return Err(no_document(&to.name, id).into()) };
-        self.check_patched_fields(to, change)?;
-        let fields = self.apply(change, &existing)?;
-        let fields = fields.map_err(|refusal| DecideError::from(refusal).of_document(id))?;
+        let Some(existing) = existing else {
+            return Err(document_not_found(&target.name, id).into());
+        };
+        self.check_patched_fields(target, change)?;
+        let fields = self.compute_patched_fields(change, &existing)?;
+        let fields = fields.map_err(|refusal| DecideError::from(refusal).with_document_id(id))?;
         // As in PostgreSQL, triggers and `check` also apply to an update that changes nothing.
         let fields = match fields {
             Some(fields) => fields,
-            None if self.writes_hidden_field(to, change)
+            None if self.writes_hidden_field(target, change)
                 || self
-                    .find_sql_table(to, id, Some(&existing), Some(&existing.body))?
+                    .find_sql_table(target, id, Some(&existing), Some(&existing.body))?
                     .is_some() =>
             {
                 fields_of(parse_stored(&existing)?).to_bytes()
             }
             None => {
-                self.check_after(to, id, &existing.body, AccessOperation::Update)?;
+                self.check_after(target, id, &existing.body, AccessOperation::Update)?;
                 return Ok(WrittenDocument::unchanged(id, existing));
             }
         };
         let document = NewDocument { id: id.to_owned(), fields: fields.into() };
-        self.update(to, &document, existing, WriteOrigin::Patch(change))
+        self.update(target, &document, existing, WriteOrigin::Patch(change))
     }
 
     /// The fields of `existing` after `change`; `None` if they stay the same.
-    fn apply(
+    fn compute_patched_fields(
         &self,
         change: &DocumentPatch,
         existing: &DocumentRecord,
@@ -373,88 +377,90 @@ impl OverlayWriter<'_> {
     /// Returns false if a BEFORE trigger keeps the document.
     pub(super) fn delete(
         &mut self,
-        to: &TargetCollection,
+        target: &TargetCollection,
         id: &str,
         preconditions: &[Precondition],
     ) -> Result<bool, DecideError> {
-        let existing = self.overlay.document(to.id, id)?;
-        self.check_before(to, id, existing.as_ref(), AccessOperation::Delete)?;
-        self.check(to, id, preconditions, existing.as_ref())?;
-        self.remove(to, id, existing)
+        let existing = self.overlay.document(target.id, id)?;
+        self.check_before(target, id, existing.as_ref(), AccessOperation::Delete)?;
+        self.check_preconditions(target, id, preconditions, existing.as_ref())?;
+        self.delete_existing(target, id, existing)
     }
 
     /// Deletes the document `existing`. Returns false if a BEFORE trigger keeps it.
-    pub(super) fn remove(
+    pub(super) fn delete_existing(
         &mut self,
-        to: &TargetCollection,
+        target: &TargetCollection,
         id: &str,
         existing: Option<DocumentRecord>,
     ) -> Result<bool, DecideError> {
-        let Some(existing) = existing else { return Err(no_document(&to.name, id).into()) };
+        let Some(existing) = existing else {
+            return Err(document_not_found(&target.name, id).into());
+        };
         self.allow_work_for(self.overlay.staged_count());
-        if let Some(table) = self.find_sql_table(to, id, Some(&existing), None)? {
-            return self.delete_sql_row((to, &table), id, existing);
+        if let Some(table) = self.find_sql_table(target, id, Some(&existing), None)? {
+            return self.delete_sql_row((target, &table), id, existing);
         }
-        self.overlay.stage_document(to.id, id, Some(existing), None);
+        self.overlay.stage_document(target.id, id, Some(existing), None);
         Ok(true)
     }
 
     /// Stages `document` over `existing`, regardless of policies.
     pub(super) fn write(
         &mut self,
-        to: &TargetCollection,
+        target: &TargetCollection,
         document: &NewDocument,
         existing: Option<DocumentRecord>,
     ) -> Result<WrittenDocument, DecideError> {
         if let Some(table) =
-            self.find_sql_table(to, &document.id, existing.as_ref(), Some(&document.fields))?
+            self.find_sql_table(target, &document.id, existing.as_ref(), Some(&document.fields))?
         {
             let origin = match existing {
                 Some(_) => WriteOrigin::Internal,
                 None => WriteOrigin::Insert(InsertOptions::default()),
             };
-            return self.write_sql_row((to, &table), document, existing, origin);
+            return self.write_sql_row((target, &table), document, existing, origin);
         }
         let created_ms =
             existing.as_ref().map_or(self.stamp.time_ms, |existing| existing.created_ms);
         let body = body::render(document, created_ms, self.stamp.time_ms, self.stamp.revision);
-        self.stage(to, document, body, existing)
+        self.stage(target, document, body, existing)
     }
 
     /// Stages `document`, which is stored as `body`, over `existing`.
     fn stage(
         &mut self,
-        to: &TargetCollection,
+        target: &TargetCollection,
         document: &NewDocument,
         body: Bytes,
         existing: Option<DocumentRecord>,
     ) -> Result<WrittenDocument, DecideError> {
         let created_ms =
             existing.as_ref().map_or(self.stamp.time_ms, |existing| existing.created_ms);
-        self.stage_created_at(to, document, body, created_ms, existing)
+        self.stage_created_at(target, document, body, created_ms, existing)
     }
 
     /// Like [`Self::stage`], for a `body` whose creation time is `created_ms`. No SQL default,
     /// trigger or check runs, so only restores and the code that runs them may call this.
     pub(super) fn stage_created_at(
         &mut self,
-        to: &TargetCollection,
+        target: &TargetCollection,
         document: &NewDocument,
         body: Bytes,
         created_ms: u64,
         existing: Option<DocumentRecord>,
     ) -> Result<WrittenDocument, DecideError> {
         if existing.is_none() {
-            self.check_number(to, &document.id)?;
+            self.check_new_id(target, &document.id)?;
         }
-        if self.who.is_none() {
+        if self.principal.is_none() {
             // A node's own command, such as a step of a restore, cannot be split by a caller: the
             // budget applies to each of its documents.
             self.meter.reset();
         }
         self.allow_work_for(self.overlay.staged_count());
-        schema::check(self.overlay, to, document, self.meter)
-            .map_err(|stop| self.redact_violations(to, stop))?;
+        schema::check(self.overlay, target, document, self.meter)
+            .map_err(|error| self.redact_violations(target, error))?;
         if body.len() > self.limits.document_bytes_max {
             let (bytes, max) = (body.len(), self.limits.document_bytes_max);
             let detail = format!(
@@ -467,18 +473,22 @@ impl OverlayWriter<'_> {
             }
             .into());
         }
-        self.meter_partial_indexes(to, &body)?;
+        self.meter_partial_indexes(target, &body)?;
         let (created, revision) = (existing.is_none(), self.stamp.revision);
         let now = DocumentRecord { revision, created_ms, body: body.clone() };
-        self.overlay.stage_document(to.id, &document.id, existing, Some(now));
+        self.overlay.stage_document(target.id, &document.id, existing, Some(now));
         let reference = DocumentRef { id: document.id.clone(), revision, body };
         Ok(WrittenDocument { reference, created, is_skipped: false })
     }
 
     /// Evaluates the regular expressions of partial indexes within the budget. Computing the
     /// entries evaluates them again without one.
-    fn meter_partial_indexes(&self, to: &TargetCollection, body: &[u8]) -> Result<(), DecideError> {
-        let indexes = self.overlay.catalog().indexes(to.id).iter();
+    fn meter_partial_indexes(
+        &self,
+        target: &TargetCollection,
+        body: &[u8],
+    ) -> Result<(), DecideError> {
+        let indexes = self.overlay.catalog().indexes(target.id).iter();
         for filter in indexes.filter_map(|index| index.filter.as_ref()) {
             if filter.has_pattern() {
                 FilterMatcher::new(filter).matches_within::<DecideError>(body, self.meter)?;
@@ -488,9 +498,9 @@ impl OverlayWriter<'_> {
     }
 
     /// Fails if a precondition does not hold for the document `existing`.
-    pub(super) fn check(
+    pub(super) fn check_preconditions(
         &self,
-        to: &TargetCollection,
+        target: &TargetCollection,
         id: &str,
         preconditions: &[Precondition],
         existing: Option<&DocumentRecord>,
@@ -499,8 +509,8 @@ impl OverlayWriter<'_> {
             return Ok(());
         }
         // Revision preconditions refer to the state before the command.
-        let base = match self.overlay.base(to.id, id)? {
-            Some(document) if self.is_visible(to, &document)? => Some(document.revision),
+        let base = match self.overlay.base(target.id, id)? {
+            Some(document) if self.is_visible(target, &document)? => Some(document.revision),
             _ => None,
         };
         for condition in preconditions {
@@ -512,7 +522,7 @@ impl OverlayWriter<'_> {
                 Some(Condition::IfExists(wanted)) => !wanted || existing.is_some(),
                 Some(Condition::IfAbsent(wanted)) => !wanted || existing.is_none(),
                 Some(Condition::IfMatches(filter)) => match existing {
-                    Some(document) => FilterMatcher::new(&self.filter(to, filter)?)
+                    Some(document) => FilterMatcher::new(&self.parse_filter(target, filter)?)
                         .matches_within::<DecideError>(&document.body, self.meter)?,
                     None => false,
                 },
@@ -526,18 +536,18 @@ impl OverlayWriter<'_> {
         Ok(())
     }
 
-    /// Parses a filter for documents of `to`, and charges the compilation of its patterns.
-    pub(super) fn filter(
+    /// Parses a filter for documents of `target`, and charges the compilation of its patterns.
+    pub(super) fn parse_filter(
         &self,
-        to: &TargetCollection,
+        target: &TargetCollection,
         bytes: &[u8],
     ) -> Result<Filter, DecideError> {
         let value = json::parse(bytes, &prepare::command_limits(self.limits));
         let value = value.map_err(|error| refusal(error.code(), error.to_string()))?;
         let filter = Filter::parse_metered(&value, self.meter)?;
         let filter = filter.map_err(|error| refusal(error.code(), error.to_string()))?;
-        self.check_filtered_fields(to, &filter)?;
-        Ok(match self.overlay.catalog().by_id(to.id) {
+        self.check_filtered_fields(target, &filter)?;
+        Ok(match self.overlay.catalog().by_id(target.id) {
             Some(collection) => filter.in_collection(collection),
             None => filter,
         })
@@ -568,7 +578,10 @@ pub(super) fn parse_stored(document: &DocumentRecord) -> Result<Value, Error> {
 }
 
 /// Parses only these members of a document.
-pub(super) fn read(document: &DocumentRecord, members: &json::MemberNames) -> Result<Value, Error> {
+pub(super) fn parse_members(
+    document: &DocumentRecord,
+    members: &json::MemberNames,
+) -> Result<Value, Error> {
     body::read(&document.body, members).map_err(|e| Error::malformed("a document", e))
 }
 
@@ -584,24 +597,24 @@ pub(super) struct TargetCollection {
 }
 
 impl TargetCollection {
-    /// The user collection called `name`. `so` is the advice in the refusal if it does not exist.
-    pub(super) fn of(overlay: &Overlay, name: &str, so: &str) -> Result<Self, Refusal> {
+    /// The user collection called `name`. `advice` ends the error message if it does not exist.
+    pub(super) fn find(overlay: &Overlay, name: &str, advice: &str) -> Result<Self, Refusal> {
         // Callers cannot name system collections.
         match overlay.catalog().get(name).filter(|collection| !is_system(&collection.name)) {
             Some(collection) => Self::open(collection),
-            None => Err(no_collection(name, so)),
+            None => Err(collection_not_found(name, advice)),
         }
     }
 
     /// The collection called `name`, for services: system collections included.
-    pub(super) fn of_any(overlay: &Overlay, name: &str, so: &str) -> Result<Self, Refusal> {
-        Self::open(overlay.catalog().get(name).ok_or_else(|| no_collection(name, so))?)
+    pub(super) fn find_any(overlay: &Overlay, name: &str, advice: &str) -> Result<Self, Refusal> {
+        Self::open(overlay.catalog().get(name).ok_or_else(|| collection_not_found(name, advice))?)
     }
 
     /// Fails while a restore writes to `collection`, because its contents are incomplete.
     fn open(collection: &Collection) -> Result<Self, Refusal> {
         match collection.restore() {
-            Some(_) => Err(snapshots::under_restore(&collection.name)),
+            Some(_) => Err(snapshots::refuse_during_restore(&collection.name)),
             None => Ok(Self::from(collection)),
         }
     }
@@ -627,31 +640,32 @@ pub(super) fn insert(
     writer: &mut OverlayWriter<'_>,
     insert: &proto::InsertDocuments,
 ) -> Result<OperationDecision, DecideError> {
-    let mut to = TargetCollection::of(writer.overlay, &insert.collection, CREATE_IT)?;
-    writer.check_open(&to, AccessOperation::Insert)?;
-    let numbered = writer.with_next_ids(&to, &insert.documents)?;
+    let mut target = TargetCollection::find(writer.overlay, &insert.collection, CREATE_ADVICE)?;
+    writer.check_operation_allowed(&target, AccessOperation::Insert)?;
+    let numbered = writer.with_next_ids(&target, &insert.documents)?;
     let new = numbered.as_ref().unwrap_or(&insert.documents);
     let mut documents = Vec::with_capacity(new.len());
-    for (chunk, some) in new.chunks(FETCHED_MAX).enumerate() {
-        let ids: Vec<&str> = some.iter().map(|document| &*document.id).collect();
-        let bodies = body::render_new(some, writer.stamp.time_ms, writer.stamp.revision);
-        let found = writer.overlay.documents(to.id, &ids)?;
-        for (place, ((document, body), existing)) in some.iter().zip(bodies).zip(found).enumerate()
+    for (chunk, batch) in new.chunks(FETCH_BATCH_MAX).enumerate() {
+        let ids: Vec<&str> = batch.iter().map(|document| &*document.id).collect();
+        let bodies = body::render_new(batch, writer.stamp.time_ms, writer.stamp.revision);
+        let found = writer.overlay.documents(target.id, &ids)?;
+        for (offset, ((document, body), existing)) in
+            batch.iter().zip(bodies).zip(found).enumerate()
         {
-            let index = chunk * FETCHED_MAX + place;
-            to.checked_version = checked_version(insert, index);
+            let index = chunk * FETCH_BATCH_MAX + offset;
+            target.checked_version = checked_version(insert, index);
             // The request itself may contain an ID twice.
-            let is_there = existing.is_some() || writer.overlay.is_staged(to.id, &document.id);
-            let is_id_generated = to.may_run_sql && is_listed(&insert.generated_ids, index);
+            let exists = existing.is_some() || writer.overlay.is_staged(target.id, &document.id);
+            let is_id_generated = target.may_run_sql && is_listed(&insert.generated_ids, index);
             let options = InsertOptions { is_id_generated, ..InsertOptions::default() };
-            let written = writer.insert_new(&to, document, body, is_there, options);
-            documents.extend(written.map_err(|stop| stop.with_index(index))?.into_reference());
+            let written = writer.insert_new(&target, document, body, exists, options);
+            documents.extend(written.map_err(|error| error.with_index(index))?.into_reference());
         }
     }
     let created = !documents.is_empty();
-    let decision = writer.settle_and_finish(result(to, documents, insert.many, created));
-    decision.map_err(|stop| {
-        stop.with_index_of_document(|id| new.iter().position(|document| document.id == id))
+    let decision = writer.enforce_and_finish(build_result(target, documents, insert.many, created));
+    decision.map_err(|error| {
+        error.with_index_of_document(|id| new.iter().position(|document| document.id == id))
     })
 }
 
@@ -665,22 +679,22 @@ pub(super) fn is_listed(positions: &[u32], index: usize) -> bool {
     positions.binary_search(&(index as u32)).is_ok()
 }
 
-fn single_result(to: TargetCollection, written: WrittenDocument) -> outcome::Result {
+fn single_result(target: TargetCollection, written: WrittenDocument) -> outcome::Result {
     let created = written.created;
-    result(to, written.into_reference().into_iter().collect(), false, created)
+    build_result(target, written.into_reference().into_iter().collect(), false, created)
 }
 
 pub(super) fn put(
     writer: &mut OverlayWriter<'_>,
     put: &proto::PutDocument,
 ) -> Result<OperationDecision, DecideError> {
-    let to = TargetCollection {
+    let target = TargetCollection {
         checked_version: put.schema_version,
-        ..TargetCollection::of(writer.overlay, &put.collection, CREATE_IT)?
+        ..TargetCollection::find(writer.overlay, &put.collection, CREATE_ADVICE)?
     };
     let document = put.document.clone().unwrap_or_default();
-    let written = writer.put(&to, &document, &put.preconditions)?;
-    writer.settle_and_finish(single_result(to, written))
+    let written = writer.put(&target, &document, &put.preconditions)?;
+    writer.enforce_and_finish(single_result(target, written))
 }
 
 pub(super) fn patch(
@@ -688,42 +702,42 @@ pub(super) fn patch(
     patch: &proto::PatchDocument,
     missing: OnMissing,
 ) -> Result<OperationDecision, DecideError> {
-    let to = TargetCollection::of(writer.overlay, &patch.collection, CREATE_IT)?;
+    let target = TargetCollection::find(writer.overlay, &patch.collection, CREATE_ADVICE)?;
     let change = DocumentPatch::parse(&patch.patch, writer.limits)
-        .map_err(|refusal| DecideError::from(refusal).of_document(&patch.id))?;
-    let written = writer.patch(&to, &patch.id, &change, missing, &patch.preconditions)?;
-    writer.settle_and_finish(single_result(to, written))
+        .map_err(|refusal| DecideError::from(refusal).with_document_id(&patch.id))?;
+    let written = writer.patch(&target, &patch.id, &change, missing, &patch.preconditions)?;
+    writer.enforce_and_finish(single_result(target, written))
 }
 
 pub(super) fn delete(
     writer: &mut OverlayWriter<'_>,
     delete: &proto::DeleteDocument,
 ) -> Result<OperationDecision, DecideError> {
-    let to = TargetCollection::of(writer.overlay, &delete.collection, "nothing was deleted")?;
-    writer.delete(&to, &delete.id, &delete.preconditions)?;
-    writer.settle_and_finish(outcome::Result::Deleted(proto::Deleted { id: delete.id.clone() }))
+    let target = TargetCollection::find(writer.overlay, &delete.collection, "nothing was deleted")?;
+    writer.delete(&target, &delete.id, &delete.preconditions)?;
+    writer.enforce_and_finish(outcome::Result::Deleted(proto::Deleted { id: delete.id.clone() }))
 }
 
 impl OverlayWriter<'_> {
-    /// The decision of a command whose operations are all staged.
+    /// Enforces references once all operations are staged, and returns the decision.
     ///
     /// # Errors
     /// If a reference or an index is violated.
-    pub(super) fn settle_and_finish(
+    pub(super) fn enforce_and_finish(
         &mut self,
         result: outcome::Result,
     ) -> Result<OperationDecision, DecideError> {
-        references::settle(self)?;
+        references::enforce(self)?;
         self.finish(result)
     }
 
-    /// Fires the remaining AFTER triggers of a command whose references are settled, and returns
+    /// Fires the remaining AFTER triggers of a command whose references are enforced, and returns
     /// its decision.
     pub(super) fn finish(
         &mut self,
         mut result: outcome::Result,
     ) -> Result<OperationDecision, DecideError> {
-        self.fire_after_triggers().map_err(|stop| self.prefer_unique_violation(stop))?;
+        self.fire_after_triggers().map_err(|error| self.prefer_unique_violation(error))?;
         self.check_deferred_constraints()?;
         if let outcome::Result::Documents(written) = &mut result
             && self.overlay.sql.native.has_run
@@ -744,9 +758,10 @@ impl OverlayWriter<'_> {
             return Ok(OperationDecision::Change { effects: Vec::new(), result });
         }
         let effects = self.collect_effects()?;
-        Ok(match effects.is_empty() {
-            true => OperationDecision::Noop { revision: self.stamp.revision - 1, result },
-            false => OperationDecision::Change { effects, result },
+        Ok(if effects.is_empty() {
+            OperationDecision::Noop { revision: self.stamp.revision - 1, result }
+        } else {
+            OperationDecision::Change { effects, result }
         })
     }
 
@@ -759,13 +774,13 @@ impl OverlayWriter<'_> {
     }
 }
 
-pub(super) fn result(
-    to: TargetCollection,
+pub(super) fn build_result(
+    target: TargetCollection,
     documents: Vec<DocumentRef>,
     many: bool,
     created: bool,
 ) -> outcome::Result {
-    let TargetCollection { id: collection_id, name: collection, .. } = to;
+    let TargetCollection { id: collection_id, name: collection, .. } = target;
     outcome::Result::Documents(proto::Documents {
         collection,
         collection_id,
@@ -776,10 +791,10 @@ pub(super) fn result(
 }
 
 /// Advice in the error for a missing collection.
-pub(super) const CREATE_IT: &str = "create it first";
+pub(super) const CREATE_ADVICE: &str = "create it first";
 
-pub(super) fn no_collection(name: &str, so: &str) -> Refusal {
-    refusal("collection_not_found", format!("collection {name:?} does not exist: {so}"))
+pub(super) fn collection_not_found(name: &str, advice: &str) -> Refusal {
+    refusal("collection_not_found", format!("collection {name:?} does not exist: {advice}"))
 }
 
 pub(super) fn already_exists(collection: &str, id: &str) -> Refusal {
@@ -787,7 +802,7 @@ pub(super) fn already_exists(collection: &str, id: &str) -> Refusal {
     Refusal { document_id: id.to_owned(), ..refusal("already_exists", detail) }
 }
 
-pub(super) fn no_document(collection: &str, id: &str) -> Refusal {
+pub(super) fn document_not_found(collection: &str, id: &str) -> Refusal {
     let detail = format!("document {id:?} does not exist in collection {collection:?}");
     Refusal { document_id: id.to_owned(), ..refusal("not_found", detail) }
 }

@@ -35,12 +35,12 @@ pub(super) fn expire(
     let index = index.filter(|_| !is_restoring);
     let is_referred_to = !writer.overlay.catalog().referrers(expire.collection_id).is_empty();
     let collection = writer.overlay.catalog().by_id(expire.collection_id);
-    let to = collection.map(|collection| TargetCollection::from(&**collection));
-    let mut settlement = ReferenceChecks::default();
+    let target = collection.map(|collection| TargetCollection::from(&**collection));
+    let mut reference_checks = ReferenceChecks::default();
     let mut done = proto::Done::default();
     for seen in &expire.documents {
         // The index may have been dropped meanwhile.
-        let (Some(index), Some(to)) = (&index, &to) else { break };
+        let (Some(index), Some(target)) = (&index, &target) else { break };
         // The leader and every subscriber hold a revision in memory. The rest expires with the
         // next command.
         if writer.overlay.staged_bytes() > 2 * writer.limits.transaction_bytes_max
@@ -55,15 +55,17 @@ pub(super) fn expire(
         if index.expires_ms(&parse_stored(&document)?).is_none_or(|end_ms| end_ms > now_ms) {
             continue;
         }
-        if !is_referred_to && !to.may_run_sql {
-            writer.remove(to, &seen.id, Some(document))?;
+        if !is_referred_to && !target.may_run_sql {
+            writer.delete_existing(target, &seen.id, Some(document))?;
             continue;
         }
-        let alone = writer.overlay.staged_count() == 0 && !settlement.has_looked();
-        let Err(refusal) = delete(writer, &mut settlement, (to, &seen.id), document)? else {
+        let is_first = writer.overlay.staged_count() == 0 && !reference_checks.has_lookups();
+        let Err(refusal) =
+            delete_with_cascades(writer, &mut reference_checks, (target, &seen.id), document)?
+        else {
             continue;
         };
-        if refusal.code == "too_large" && !alone {
+        if refusal.code == "too_large" && !is_first {
             // The limit is exceeded only together with the earlier deletions, so leave the rest to
             // the next command.
             break;
@@ -77,22 +79,22 @@ pub(super) fn expire(
     }
     // Documents that lose a reference are written again. A reference that is being built relies on
     // this check.
-    settlement.check_new_ids(writer)?;
+    reference_checks.check_new_ids(writer)?;
     writer.finish(outcome::Result::Done(done))
 }
 
 /// Deletes one document with all its cascades and triggers. On a refusal, all of that is rolled
 /// back.
-fn delete(
+fn delete_with_cascades(
     writer: &mut OverlayWriter<'_>,
-    settlement: &mut ReferenceChecks,
-    (to, id): (&TargetCollection, &str),
+    reference_checks: &mut ReferenceChecks,
+    (target, id): (&TargetCollection, &str),
     document: DocumentRecord,
 ) -> Result<Result<(), proto::Refusal>, DecideError> {
     writer.overlay.set_savepoint();
-    let deleted = writer.remove(to, id, Some(document)).and_then(|is_removed| {
+    let deleted = writer.delete_existing(target, id, Some(document)).and_then(|is_removed| {
         if is_removed {
-            settlement.delete(writer, vec![(to.id, id.to_owned())])?;
+            reference_checks.apply_deletion_rules(writer, vec![(target.id, id.to_owned())])?;
             writer.fire_after_triggers()?;
         }
         writer.check_deferred_constraints()?;

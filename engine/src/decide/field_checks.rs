@@ -56,12 +56,14 @@ fn into_members(value: Value) -> Vec<(String, Value)> {
 impl OverlayWriter<'_> {
     pub(super) fn find_field_access(
         &self,
-        to: &TargetCollection,
+        target: &TargetCollection,
         operation: AccessOperation,
     ) -> FieldAccess {
-        let Some(guard) = self.guard(to) else { return FieldAccess::default() };
-        let collection = self.overlay.catalog().by_id(to.id);
-        collection.map(|found| FieldAccess::of(found, guard.who(), operation)).unwrap_or_default()
+        let Some(guard) = self.guard(target) else { return FieldAccess::default() };
+        let collection = self.overlay.catalog().by_id(target.id);
+        collection
+            .map(|found| FieldAccess::of(found, guard.principal(), operation))
+            .unwrap_or_default()
     }
 
     fn parse_sent(&self, document: &NewDocument) -> Result<Vec<(String, Value)>, DecideError> {
@@ -73,15 +75,15 @@ impl OverlayWriter<'_> {
     /// Refuses a new document with a field that the caller cannot insert.
     pub(super) fn check_inserted_fields(
         &self,
-        to: &TargetCollection,
+        target: &TargetCollection,
         document: &NewDocument,
         options: InsertOptions<'_>,
     ) -> Result<(), DecideError> {
-        let mut required = vec![self.find_field_access(to, AccessOperation::Insert)];
+        let mut required = vec![self.find_field_access(target, AccessOperation::Insert)];
         if options.on_conflict.is_some_and(|conflict| !conflict.ignores_duplicates) {
             // PostgreSQL requires these for `SET c = excluded.c`, even if no row conflicts.
-            required.push(self.find_field_access(to, AccessOperation::Update));
-            required.push(self.find_field_access(to, AccessOperation::Select));
+            required.push(self.find_field_access(target, AccessOperation::Update));
+            required.push(self.find_field_access(target, AccessOperation::Select));
         }
         required.retain(|access| !access.is_all());
         if required.is_empty() {
@@ -89,9 +91,9 @@ impl OverlayWriter<'_> {
         }
         // Any caller can choose the ID of a document, but a table's key is a column like any other.
         let names_key = !options.is_id_generated
-            && !to.integer_ids
-            && to.may_run_sql
-            && self.overlay.catalog().sql().table(to.id).is_some_and(|table| {
+            && !target.integer_ids
+            && target.may_run_sql
+            && self.overlay.catalog().sql().table(target.id).is_some_and(|table| {
                 !table.table.definition.is_schemaless && table.id_column().is_some()
             });
         let sent = self.parse_sent(document)?;
@@ -105,14 +107,14 @@ impl OverlayWriter<'_> {
     /// hidden one.
     pub(super) fn check_patched_fields(
         &self,
-        to: &TargetCollection,
+        target: &TargetCollection,
         patch: &DocumentPatch,
     ) -> Result<(), DecideError> {
-        let writable = self.find_field_access(to, AccessOperation::Update);
+        let writable = self.find_field_access(target, AccessOperation::Update);
         if !writable.is_all() {
             patch.list_fields().into_iter().try_for_each(|name| writable.check(name))?;
         }
-        let readable = self.find_field_access(to, AccessOperation::Select);
+        let readable = self.find_field_access(target, AccessOperation::Select);
         if !readable.is_all() {
             patch.list_read_fields().into_iter().try_for_each(|name| readable.check(name))?;
         }
@@ -121,8 +123,12 @@ impl OverlayWriter<'_> {
 
     /// Whether `patch` writes a hidden field. It must then create a new version even if nothing
     /// changes, or the caller would learn that it has guessed the value.
-    pub(super) fn writes_hidden_field(&self, to: &TargetCollection, patch: &DocumentPatch) -> bool {
-        let readable = self.find_field_access(to, AccessOperation::Select);
+    pub(super) fn writes_hidden_field(
+        &self,
+        target: &TargetCollection,
+        patch: &DocumentPatch,
+    ) -> bool {
+        let readable = self.find_field_access(target, AccessOperation::Select);
         !readable.is_all() && patch.list_fields().into_iter().any(|name| !readable.allows(name))
     }
 
@@ -130,12 +136,12 @@ impl OverlayWriter<'_> {
     /// if the caller can read and update all fields.
     pub(super) fn complete_replacement(
         &self,
-        to: &TargetCollection,
+        target: &TargetCollection,
         document: &NewDocument,
         existing: &DocumentRecord,
     ) -> Result<Option<NewDocument>, DecideError> {
-        let readable = self.find_field_access(to, AccessOperation::Select);
-        let writable = self.find_field_access(to, AccessOperation::Update);
+        let readable = self.find_field_access(target, AccessOperation::Select);
+        let writable = self.find_field_access(target, AccessOperation::Update);
         if readable.is_all() && writable.is_all() {
             return Ok(None);
         }
@@ -169,13 +175,13 @@ impl OverlayWriter<'_> {
     /// Refuses a precondition or a bulk filter that reads a hidden field.
     pub(super) fn check_filtered_fields(
         &self,
-        to: &TargetCollection,
+        target: &TargetCollection,
         filter: &Filter,
     ) -> Result<(), DecideError> {
-        let readable = self.find_field_access(to, AccessOperation::Select);
-        match self.overlay.catalog().by_id(to.id) {
+        let readable = self.find_field_access(target, AccessOperation::Select);
+        match self.overlay.catalog().by_id(target.id) {
             Some(table)
-                if self.guard(to).is_some()
+                if self.guard(target).is_some()
                     && self.overlay.catalog().find_client_rules(table).is_some() =>
             {
                 Ok(readable.hide_stamps(table).check_filter(table, filter)?)
@@ -188,11 +194,11 @@ impl OverlayWriter<'_> {
     /// Removes from a schema violation whatever could quote a hidden field.
     pub(super) fn redact_violations(
         &self,
-        to: &TargetCollection,
-        stop: DecideError,
+        target: &TargetCollection,
+        error: DecideError,
     ) -> DecideError {
-        let readable = self.find_field_access(to, AccessOperation::Select);
-        let mut found = match stop {
+        let readable = self.find_field_access(target, AccessOperation::Select);
+        let mut found = match error {
             DecideError::Refused(found) if !readable.is_all() && !found.violations.is_empty() => {
                 found
             }
@@ -211,7 +217,8 @@ impl OverlayWriter<'_> {
             }
         }
         let first = found.violations.first().map_or("", |violation| violation.message.as_str());
-        let detail = format!("the document does not match the schema of {:?}: {first}", to.name);
+        let detail =
+            format!("the document does not match the schema of {:?}: {first}", target.name);
         DecideError::Refused(Refusal { detail, ..found })
     }
 }

@@ -11,7 +11,7 @@ use super::bulk;
 use super::documents::{DecideError, TargetCollection};
 use super::guard::PolicyGuard;
 use super::overlay::Overlay;
-use super::policy_lookups::{SCANNED_MAX, candidate_ids, scan};
+use super::policy_lookups::{SCANNED_MAX, candidate_ids, scan_ids};
 use super::refusal;
 use crate::catalog::credential::{AccessOperation, Principal};
 use crate::catalog::file_fields::FileField;
@@ -36,7 +36,7 @@ const NAME_BYTES_MAX: usize = 900;
 const ADDED_MAX: usize = 1_000;
 /// The maximum number of documents that one command examines for files that its caller does not
 /// own.
-const LOOKED_AT_MAX: usize = 20_000;
+const EXAMINED_DOCUMENTS_MAX: usize = 20_000;
 
 /// A command's cached lookups for files that its caller does not own.
 #[derive(Default)]
@@ -44,7 +44,7 @@ pub(super) struct FileNameLookups {
     /// Names in documents that the caller may read, with their collection and field.
     readable: RefCell<HashSet<(u32, String, String)>>,
     /// The number of documents examined.
-    looked_at: Cell<usize>,
+    examined: Cell<usize>,
 }
 
 impl PolicyGuard<'_> {
@@ -53,7 +53,7 @@ impl PolicyGuard<'_> {
     pub(super) fn check_file_names(
         &self,
         overlay: &Overlay,
-        to: &TargetCollection,
+        target: &TargetCollection,
         id: &str,
         body: &[u8],
     ) -> Result<(), DecideError> {
@@ -61,14 +61,14 @@ impl PolicyGuard<'_> {
         if overlay.feature_level() < aerodb_proto::FEATURE_LEVEL_7 {
             return Ok(());
         }
-        let Some(schemas) = overlay.catalog().schemas(to.id) else { return Ok(()) };
+        let Some(schemas) = overlay.catalog().schemas(target.id) else { return Ok(()) };
         for field in &schemas.file_fields {
-            let mut names = names_in(body, field)?;
+            let mut names = list_file_names(body, field)?;
             if names.is_empty() {
                 continue;
             }
-            if let Some(before) = overlay.base(to.id, id)? {
-                let former = names_in(&before.body, field)?;
+            if let Some(before) = overlay.base(target.id, id)? {
+                let former = list_file_names(&before.body, field)?;
                 names.retain(|name| !former.contains(name));
             }
             if names.len() > ADDED_MAX {
@@ -77,19 +77,21 @@ impl PolicyGuard<'_> {
                     field.name
                 );
                 return Err(
-                    DecideError::from(refusal("query_too_expensive", detail)).of_document(id)
+                    DecideError::from(refusal("query_too_expensive", detail)).with_document_id(id)
                 );
             }
             for name in names {
                 if !self.may_delete_file(overlay, &field.bucket, &name)?
-                    && !self.reads_file_name(overlay, to, field, &name)?
+                    && !self.reads_file_name(overlay, target, field, &name)?
                 {
                     let detail = format!(
                         "field {:?} references file {name:?}, which does not exist or belongs to \
                          another user: upload the file before you reference it",
                         field.name
                     );
-                    return Err(DecideError::from(refusal("forbidden", detail)).of_document(id));
+                    return Err(
+                        DecideError::from(refusal("forbidden", detail)).with_document_id(id)
+                    );
                 }
             }
         }
@@ -116,8 +118,8 @@ impl PolicyGuard<'_> {
                 continue;
             }
             let owner = read_member(&file.body, OWNER)?;
-            let is_owner =
-                matches!(self.who(), Principal::User(user) if owner.as_str() == Some(&*user.id));
+            let is_owner = matches!(self.principal(), Principal::User(user)
+                if owner.as_str() == Some(&*user.id));
             return Ok(is_owner || self.admits(overlay, &objects, AccessOperation::Delete, &file)?);
         }
         Ok(false)
@@ -128,24 +130,24 @@ impl PolicyGuard<'_> {
     fn reads_file_name(
         &self,
         overlay: &Overlay,
-        to: &TargetCollection,
+        target: &TargetCollection,
         field: &FileField,
         name: &str,
     ) -> Result<bool, DecideError> {
-        let place = (to.id, field.name.clone(), name.to_owned());
-        if self.file_names.readable.borrow().contains(&place) {
+        let cache_key = (target.id, field.name.clone(), name.to_owned());
+        if self.file_names.readable.borrow().contains(&cache_key) {
             return Ok(true);
         }
         let Some(condition) = build_equality(&field.name, name) else { return Ok(false) };
         let filter = Filter { conditions: vec![condition] };
         let mut matcher = FilterMatcher::new(&filter);
         let ids: Vec<String> =
-            match bulk::some_by_index(overlay, to, &filter, SCANNED_MAX, self.meter)? {
+            match bulk::sample_by_index(overlay, target, &filter, SCANNED_MAX, self.meter)? {
                 Some(ids) => ids.into_iter().collect(),
-                None => scan(overlay, to)?.unwrap_or_default(),
+                None => scan_ids(overlay, target)?.unwrap_or_default(),
             };
-        let looked_at = self.file_names.looked_at.get() + ids.len();
-        if looked_at > LOOKED_AT_MAX {
+        let examined = self.file_names.examined.get() + ids.len();
+        if examined > EXAMINED_DOCUMENTS_MAX {
             let detail = format!(
                 "too many references to other users' files in one write: reference fewer files, \
                  or create an index on {:?}",
@@ -153,13 +155,13 @@ impl PolicyGuard<'_> {
             );
             return Err(refusal("query_too_expensive", detail).into());
         }
-        self.file_names.looked_at.set(looked_at);
+        self.file_names.examined.set(examined);
         for id in ids {
-            if let Some(document) = overlay.base(to.id, &id)?
+            if let Some(document) = overlay.base(target.id, &id)?
                 && matcher.matches_within::<DecideError>(&document.body, self.meter)?
-                && self.admits(overlay, to, AccessOperation::Select, &document)?
+                && self.admits(overlay, target, AccessOperation::Select, &document)?
             {
-                self.file_names.readable.borrow_mut().insert(place);
+                self.file_names.readable.borrow_mut().insert(cache_key);
                 return Ok(true);
             }
         }
@@ -169,11 +171,12 @@ impl PolicyGuard<'_> {
     fn admits(
         &self,
         overlay: &Overlay,
-        to: &TargetCollection,
+        target: &TargetCollection,
         operation: AccessOperation,
         document: &DocumentRecord,
     ) -> Result<bool, DecideError> {
-        let outcome = self.check(overlay, to, (operation, PolicySide::Before), &document.body)?;
+        let outcome =
+            self.check(overlay, target, (operation, PolicySide::Before), &document.body)?;
         Ok(outcome == TrialOutcome::Allowed)
     }
 }
@@ -186,7 +189,7 @@ fn build_equality(member: &str, value: &str) -> Option<FilterCondition> {
 
 /// The file names in a field that are within the folder whose files are deleted with their
 /// documents.
-fn names_in(body: &[u8], field: &FileField) -> Result<BTreeSet<String>, DecideError> {
+fn list_file_names(body: &[u8], field: &FileField) -> Result<BTreeSet<String>, DecideError> {
     let value = read_member(body, &field.name)?;
     let names: Vec<&str> = match &value {
         Value::Array(items) => items.iter().filter_map(Value::as_str).collect(),

@@ -13,7 +13,7 @@ use std::rc::Rc;
 use aerodb_proto as proto;
 use proto::Refusal;
 
-use super::documents::{DecideError, OverlayWriter, TargetCollection, no_document};
+use super::documents::{DecideError, OverlayWriter, TargetCollection, document_not_found};
 use super::file_names::FileNameLookups;
 use super::overlay::Overlay;
 use super::policy_lookups::{LookupCache, StatementLookup};
@@ -39,23 +39,23 @@ type AccessKey = (u32, AccessPath, AccessOperation, bool);
 
 /// Evaluates and caches the policies of one caller for the duration of a command.
 pub(super) struct PolicyGuard<'w> {
-    who: &'w Principal,
+    principal: &'w Principal,
     now_ms: u64,
     /// For a service's write, the collections whose policies apply.
-    services: Option<Vec<String>>,
+    policy_collections: Option<Vec<String>>,
     /// The command's work budget.
     pub(super) meter: &'w WorkMeter<'w>,
     /// Access that is already resolved.
-    known: RefCell<HashMap<AccessKey, Rc<DocumentAccess>>>,
+    resolved: RefCell<HashMap<AccessKey, Rc<DocumentAccess>>>,
     /// The documents that the caller writes must also pass its read policies.
     pub(super) is_read_back: Cell<bool>,
-    /// The lookups that `known` depends on.
+    /// The lookups that `resolved` depends on.
     lookups: LookupCache,
     /// The IDs of the documents that the request addresses. Errors may reveal only these.
     named: RefCell<HashSet<String>>,
     /// Set once the caller's own operations are staged. Later refusals can be about other
     /// documents.
-    is_settling: Cell<bool>,
+    is_checking_references: Cell<bool>,
     /// Cached lookups for the files that the caller names.
     pub(super) file_names: FileNameLookups,
     /// Detects a SQL setting that the command changes and a policy reads, until it is dropped.
@@ -63,23 +63,23 @@ pub(super) struct PolicyGuard<'w> {
 }
 
 impl<'w> PolicyGuard<'w> {
-    /// For a service's write, `services` lists the collections whose policies apply.
+    /// For a service's write, `policy_collections` lists the collections whose policies apply.
     pub(super) fn new(
-        who: &'w Principal,
+        principal: &'w Principal,
         now_ms: u64,
-        services: Option<Vec<String>>,
+        policy_collections: Option<Vec<String>>,
         meter: &'w WorkMeter<'w>,
     ) -> Self {
         Self {
-            who,
+            principal,
             now_ms,
-            services,
+            policy_collections,
             meter,
-            known: RefCell::default(),
+            resolved: RefCell::default(),
             is_read_back: Cell::new(false),
             lookups: LookupCache::default(),
             named: RefCell::default(),
-            is_settling: Cell::new(false),
+            is_checking_references: Cell::new(false),
             file_names: FileNameLookups::default(),
             _settings: Some(policy::SettingScope::begin()),
         }
@@ -92,20 +92,20 @@ impl<'w> PolicyGuard<'w> {
 
     /// Marks the end of the caller's own operations, and the start of cascades and reference
     /// checks.
-    pub(super) fn begin_settling(&self) {
-        self.is_settling.set(true);
+    pub(super) fn begin_reference_checks(&self) {
+        self.is_checking_references.set(true);
     }
 
-    fn binds(&self, to: &TargetCollection) -> bool {
-        match &self.services {
-            Some(services) => services.contains(&to.name),
-            None => !is_system(&to.name),
+    fn applies_to(&self, target: &TargetCollection) -> bool {
+        match &self.policy_collections {
+            Some(policy_collections) => policy_collections.contains(&target.name),
+            None => !is_system(&target.name),
         }
     }
 
     /// The caller.
-    pub(super) fn who(&self) -> &Principal {
-        self.who
+    pub(super) fn principal(&self) -> &Principal {
+        self.principal
     }
 
     /// Brings cached policy lookups up to the start of the current statement, and discards the
@@ -113,7 +113,7 @@ impl<'w> PolicyGuard<'w> {
     fn follow_statement(&self, overlay: &Overlay) -> Result<(), DecideError> {
         let followed = self.lookups.follow_statement(overlay, self.meter);
         if !matches!(followed, Ok(false)) {
-            self.known.borrow_mut().clear();
+            self.resolved.borrow_mut().clear();
         }
         followed.map(drop)
     }
@@ -122,45 +122,51 @@ impl<'w> PolicyGuard<'w> {
     pub(super) fn access(
         &self,
         overlay: &Overlay,
-        to: &TargetCollection,
+        target: &TargetCollection,
         operation: AccessOperation,
         side: PolicySide,
     ) -> Result<Rc<DocumentAccess>, DecideError> {
-        self.resolve_access(overlay, (to, AccessPath::Direct), operation, side)
+        self.resolve_access(overlay, (target, AccessPath::Direct), operation, side)
     }
 
     /// As [`Self::access`], for a collection that is reached by `path`.
     pub(super) fn resolve_access(
         &self,
         overlay: &Overlay,
-        (to, path): (&TargetCollection, AccessPath),
+        (target, path): (&TargetCollection, AccessPath),
         operation: AccessOperation,
         side: PolicySide,
     ) -> Result<Rc<DocumentAccess>, DecideError> {
         self.follow_statement(overlay)?;
-        let key = (to.id, path, operation, side == PolicySide::After);
-        if let Some(known) = self.known.borrow().get(&key) {
-            return Ok(known.clone());
+        let key = (target.id, path, operation, side == PolicySide::After);
+        if let Some(resolved) = self.resolved.borrow().get(&key) {
+            return Ok(resolved.clone());
         }
-        crate::query::sql::check_available(overlay.catalog(), &to.name, self.who)
+        crate::query::sql::check_available(overlay.catalog(), &target.name, self.principal)
             .map_err(|error| crate::catalog::sql::to_refusal(&error))?;
-        let Some(policies) = overlay.catalog().policies(to.id) else {
+        let Some(policies) = overlay.catalog().policies(target.id) else {
             return Ok(Rc::new(DocumentAccess::Closed));
         };
         let is_for_write = operation != AccessOperation::Select;
         let lookup =
             StatementLookup { overlay, cache: &self.lookups, meter: self.meter, is_for_write };
-        let rules = policies.resolve(path, self.who, (operation, side), self.now_ms, &lookup)?;
+        let rules =
+            policies.resolve(path, self.principal, (operation, side), self.now_ms, &lookup)?;
         self.meter.spend(rules.count() * POLICY_STEPS)?;
         let mut access = rules.access();
         // Defaults and BEFORE triggers run before PostgreSQL rejects the row.
         if operation == AccessOperation::Insert
-            && crate::query::sql::affects_no_rows(overlay.catalog(), &to.name, self.who, operation)
+            && crate::query::sql::affects_no_rows(
+                overlay.catalog(),
+                &target.name,
+                self.principal,
+                operation,
+            )
         {
             access = access.or_match_nothing();
         }
         let access = Rc::new(access);
-        self.known.borrow_mut().insert(key, access.clone());
+        self.resolved.borrow_mut().insert(key, access.clone());
         Ok(access)
     }
 
@@ -168,12 +174,12 @@ impl<'w> PolicyGuard<'w> {
     pub(super) fn check(
         &self,
         overlay: &Overlay,
-        to: &TargetCollection,
+        target: &TargetCollection,
         (operation, side): (AccessOperation, PolicySide),
         body: &[u8],
     ) -> Result<TrialOutcome, DecideError> {
         check_document(operation, side, |checked| {
-            let access = self.access(overlay, to, checked, side)?;
+            let access = self.access(overlay, target, checked, side)?;
             self.test_access(overlay, &access, body)
         })
     }
@@ -203,27 +209,32 @@ impl<'w> PolicyGuard<'w> {
         }
     }
 
-    fn closed(&self, to: &TargetCollection, operation: AccessOperation) -> DecideError {
+    fn refuse_operation(
+        &self,
+        target: &TargetCollection,
+        operation: AccessOperation,
+    ) -> DecideError {
         let detail = format!(
             "no row-level security policy on {:?} allows this caller to {} documents",
-            to.name,
+            target.name,
             operation.name()
         );
-        let code = if *self.who == Principal::Anonymous { "unauthorized" } else { "forbidden" };
+        let code =
+            if *self.principal == Principal::Anonymous { "unauthorized" } else { "forbidden" };
         DecideError::Refused(refusal(code, detail))
     }
 
     /// Removes from a refusal any document that the caller has not named.
-    pub(super) fn hide_other_documents(&self, stop: DecideError) -> DecideError {
+    pub(super) fn hide_other_documents(&self, error: DecideError) -> DecideError {
         // A service can also write to user collections on behalf of its caller.
-        let is_of_caller = self
-            .services
+        let writes_user_collections = self
+            .policy_collections
             .as_ref()
             .is_none_or(|collections| collections.iter().any(|name| !is_system(name)));
-        if !self.is_settling.get() || !is_of_caller {
-            return stop;
+        if !self.is_checking_references.get() || !writes_user_collections {
+            return error;
         }
-        let DecideError::Refused(found) = stop else { return stop };
+        let DecideError::Refused(found) = error else { return error };
         // The SQL host has already left out what the caller may not know.
         if found.sql.is_some() {
             return DecideError::Refused(found);
@@ -249,9 +260,9 @@ impl<'w> PolicyGuard<'w> {
 }
 
 impl OverlayWriter<'_> {
-    /// The caller's policies, if they apply to `to`.
-    pub(super) fn guard(&self, to: &TargetCollection) -> Option<&PolicyGuard<'_>> {
-        self.guard.filter(|guard| guard.binds(to))
+    /// The caller's policies, if they apply to `target`.
+    pub(super) fn guard(&self, target: &TargetCollection) -> Option<&PolicyGuard<'_>> {
+        self.guard.filter(|guard| guard.applies_to(target))
     }
 
     /// Begins a statement of a transaction: from here on, policy lookups see the earlier ones.
@@ -264,120 +275,124 @@ impl OverlayWriter<'_> {
     /// Whether the caller may read the document.
     pub(super) fn is_visible(
         &self,
-        to: &TargetCollection,
+        target: &TargetCollection,
         document: &DocumentRecord,
     ) -> Result<bool, DecideError> {
-        let Some(guard) = self.guard(to) else { return Ok(true) };
+        let Some(guard) = self.guard(target) else { return Ok(true) };
         let read = (AccessOperation::Select, PolicySide::Before);
-        Ok(guard.check(self.overlay, to, read, &document.body)? == TrialOutcome::Allowed)
+        Ok(guard.check(self.overlay, target, read, &document.body)? == TrialOutcome::Allowed)
     }
 
     /// Rejects an operation that no policy allows for the caller.
-    pub(super) fn check_open(
+    pub(super) fn check_operation_allowed(
         &self,
-        to: &TargetCollection,
+        target: &TargetCollection,
         operation: AccessOperation,
     ) -> Result<(), DecideError> {
-        let Some(guard) = self.guard(to) else { return Ok(()) };
-        match guard.access(self.overlay, to, operation, PolicySide::Before)?.is_closed() {
-            true => Err(guard.closed(to, operation)),
-            false => Ok(()),
+        let Some(guard) = self.guard(target) else { return Ok(()) };
+        if guard.access(self.overlay, target, operation, PolicySide::Before)?.is_closed() {
+            Err(guard.refuse_operation(target, operation))
+        } else {
+            Ok(())
         }
     }
 
     /// Refuses an update or a deletion of a document that the caller may not change, or not see.
     pub(super) fn check_before(
         &self,
-        to: &TargetCollection,
+        target: &TargetCollection,
         id: &str,
         existing: Option<&DocumentRecord>,
         operation: AccessOperation,
     ) -> Result<(), DecideError> {
-        let Some(guard) = self.guard(to) else { return Ok(()) };
+        let Some(guard) = self.guard(target) else { return Ok(()) };
         guard.named.borrow_mut().insert(id.to_owned());
-        self.check_open(to, operation)?;
+        self.check_operation_allowed(target, operation)?;
         // Skip the preconditions, so that hidden and missing documents are indistinguishable.
-        let Some(existing) = existing else { return Err(no_document(&to.name, id).into()) };
-        match guard.check(self.overlay, to, (operation, PolicySide::Before), &existing.body)? {
+        let Some(existing) = existing else {
+            return Err(document_not_found(&target.name, id).into());
+        };
+        match guard.check(self.overlay, target, (operation, PolicySide::Before), &existing.body)? {
             TrialOutcome::Allowed => return Ok(()),
-            TrialOutcome::Hidden => return Err(no_document(&to.name, id).into()),
+            TrialOutcome::Hidden => return Err(document_not_found(&target.name, id).into()),
             TrialOutcome::Refused | TrialOutcome::Closed => {}
         }
         let detail = format!(
             "row-level security policies on {:?} do not allow this caller to {} document {id:?}",
-            to.name,
+            target.name,
             operation.name()
         );
-        Err(DecideError::from(refusal("forbidden", detail)).of_document(id))
+        Err(DecideError::from(refusal("forbidden", detail)).with_document_id(id))
     }
 
     /// Rejects an upsert of a document that the caller cannot change. Creating a missing document
     /// requires the insert permission, so a caller who can only update gets 404.
     pub(super) fn check_before_upsert(
         &self,
-        to: &TargetCollection,
+        target: &TargetCollection,
         id: &str,
         existing: Option<&DocumentRecord>,
     ) -> Result<(), DecideError> {
-        let Some(guard) = self.guard(to) else { return Ok(()) };
+        let Some(guard) = self.guard(target) else { return Ok(()) };
         if existing.is_some() {
-            return self.check_before(to, id, existing, AccessOperation::Update);
+            return self.check_before(target, id, existing, AccessOperation::Update);
         }
         guard.named.borrow_mut().insert(id.to_owned());
         let is_open = |operation| {
             Ok::<_, DecideError>(
-                !guard.access(self.overlay, to, operation, PolicySide::Before)?.is_closed(),
+                !guard.access(self.overlay, target, operation, PolicySide::Before)?.is_closed(),
             )
         };
         match (is_open(AccessOperation::Insert)?, is_open(AccessOperation::Update)?) {
             (true, _) => Ok(()),
-            (false, true) => Err(no_document(&to.name, id).into()),
-            (false, false) => Err(guard.closed(to, AccessOperation::Insert)),
+            (false, true) => Err(document_not_found(&target.name, id).into()),
+            (false, false) => Err(guard.refuse_operation(target, AccessOperation::Insert)),
         }
     }
 
     /// Rejects a new version of a document that the caller's policies do not allow.
     pub(super) fn check_after(
         &self,
-        to: &TargetCollection,
+        target: &TargetCollection,
         id: &str,
         body: &[u8],
         operation: AccessOperation,
     ) -> Result<(), DecideError> {
-        let Some(guard) = self.guard(to) else { return Ok(()) };
+        let Some(guard) = self.guard(target) else { return Ok(()) };
         guard.named.borrow_mut().insert(id.to_owned());
-        if guard.access(self.overlay, to, operation, PolicySide::After)?.is_closed() {
-            return Err(guard.closed(to, operation));
+        if guard.access(self.overlay, target, operation, PolicySide::After)?.is_closed() {
+            return Err(guard.refuse_operation(target, operation));
         }
-        let mut outcome = guard.check(self.overlay, to, (operation, PolicySide::After), body)?;
+        let mut outcome =
+            guard.check(self.overlay, target, (operation, PolicySide::After), body)?;
         if outcome == TrialOutcome::Allowed && guard.is_read_back.get() {
             let read = (AccessOperation::Select, PolicySide::Before);
-            outcome = guard.check(self.overlay, to, read, body)?;
+            outcome = guard.check(self.overlay, target, read, body)?;
         }
         if outcome == TrialOutcome::Allowed {
-            return guard.check_file_names(self.overlay, to, id, body);
+            return guard.check_file_names(self.overlay, target, id, body);
         }
         let what = if operation == AccessOperation::Insert { "insert" } else { "leave" };
         let detail = format!(
             "{what} of document {id:?} violates a row-level security policy on {:?}",
-            to.name
+            target.name
         );
-        Err(DecideError::from(refusal("forbidden", detail)).of_document(id))
+        Err(DecideError::from(refusal("forbidden", detail)).with_document_id(id))
     }
 
     /// Restricts `filter` to documents that the caller can read and apply `operation` to. SQL
     /// predicates are left to [`Self::keep_permitted`].
     pub(super) fn with_policies(
         &self,
-        to: &TargetCollection,
+        target: &TargetCollection,
         filter: Filter,
         operation: AccessOperation,
     ) -> Result<Filter, DecideError> {
-        let Some(guard) = self.guard(to) else { return Ok(filter) };
-        self.check_open(to, operation)?;
+        let Some(guard) = self.guard(target) else { return Ok(filter) };
+        self.check_operation_allowed(target, operation)?;
         let mut conditions = Vec::new();
         for operation in [AccessOperation::Select, operation] {
-            match &*guard.access(self.overlay, to, operation, PolicySide::Before)? {
+            match &*guard.access(self.overlay, target, operation, PolicySide::Before)? {
                 DocumentAccess::Closed => {
                     conditions.extend(crate::document::filter::nothing().conditions)
                 }
@@ -395,15 +410,16 @@ impl OverlayWriter<'_> {
     /// older policies or lookup results.
     pub(super) fn keep_permitted(
         &self,
-        to: &TargetCollection,
+        target: &TargetCollection,
         ids: BTreeSet<String>,
         operation: AccessOperation,
     ) -> Result<BTreeSet<String>, DecideError> {
-        let Some(guard) = self.guard(to) else { return Ok(ids) };
+        let Some(guard) = self.guard(target) else { return Ok(ids) };
         let (checked, mut kept) = ((operation, PolicySide::Before), BTreeSet::new());
         for id in ids {
-            if let Some(document) = self.overlay.document(to.id, &id)?
-                && guard.check(self.overlay, to, checked, &document.body)? == TrialOutcome::Allowed
+            if let Some(document) = self.overlay.document(target.id, &id)?
+                && guard.check(self.overlay, target, checked, &document.body)?
+                    == TrialOutcome::Allowed
             {
                 guard.named.borrow_mut().insert(id.clone());
                 kept.insert(id);
@@ -416,13 +432,13 @@ impl OverlayWriter<'_> {
     /// rows of the statement can change the result of a volatile function.
     pub(super) fn is_still_permitted(
         &self,
-        to: &TargetCollection,
+        target: &TargetCollection,
         document: &DocumentRecord,
         operation: AccessOperation,
     ) -> Result<bool, DecideError> {
-        let guard = self.guard(to).filter(|_| self.overlay.catalog().has_postgres_rules());
+        let guard = self.guard(target).filter(|_| self.overlay.catalog().has_postgres_rules());
         let Some(guard) = guard else { return Ok(true) };
-        let access = guard.access(self.overlay, to, operation, PolicySide::Before)?;
+        let access = guard.access(self.overlay, target, operation, PolicySide::Before)?;
         Ok(!access.runs_sql() || guard.test_access(self.overlay, &access, &document.body)?)
     }
 
@@ -430,28 +446,29 @@ impl OverlayWriter<'_> {
     /// since. Only then may the caller learn that it has changed.
     pub(super) fn was_visible(
         &self,
-        to: &TargetCollection,
+        target: &TargetCollection,
         id: &str,
         revision: u64,
     ) -> Result<bool, DecideError> {
-        if self.guard(to).is_none() {
+        if self.guard(target).is_none() {
             return Ok(true);
         }
-        if let Some(now) = self.overlay.base(to.id, id)?
-            && self.is_visible(to, &now)?
+        if let Some(now) = self.overlay.base(target.id, id)?
+            && self.is_visible(target, &now)?
         {
             return Ok(true);
         }
         let snapshot = self.overlay.snapshot();
-        let applied = snapshot.get(DOC, &keys::doc(to.id, id.as_bytes())).map_err(Error::from)?;
+        let applied =
+            snapshot.get(DOC, &keys::doc(target.id, id.as_bytes())).map_err(Error::from)?;
         let applied = applied.map(DocumentRecord::decode).transpose().map_err(Error::from)?;
         let applied = applied.filter(|applied| applied.revision <= revision);
-        if let Some(applied) = self.overlay.catalog().upgrade_record(to.id, applied)? {
-            return self.is_visible(to, &applied);
+        if let Some(applied) = self.overlay.catalog().upgrade_record(target.id, applied)? {
+            return self.is_visible(target, &applied);
         }
         let (from, end) = (
-            keys::history(to.id, id.as_bytes(), revision),
-            keys::history_end(to.id, id.as_bytes()),
+            keys::history(target.id, id.as_bytes(), revision),
+            keys::history_end(target.id, id.as_bytes()),
         );
         let mut scan = snapshot.scan(HISTORY, &from, &end, false);
         let former = scan
@@ -460,8 +477,8 @@ impl OverlayWriter<'_> {
             .map(|(_, value)| HistoryRecord::decode(value.to_vec()))
             .transpose();
         let former = former.map_err(Error::from)?.map(|former| former.document);
-        match self.overlay.catalog().upgrade_record(to.id, former)? {
-            Some(former) => self.is_visible(to, &former),
+        match self.overlay.catalog().upgrade_record(target.id, former)? {
+            Some(former) => self.is_visible(target, &former),
             None => Ok(false),
         }
     }

@@ -16,7 +16,7 @@ pub(super) enum IdempotencyState {
     /// No request has used the key yet.
     New(IdempotencyDigest),
     /// The same request succeeded before.
-    Answered(Outcome),
+    Completed(Outcome),
     /// The key cannot be used.
     Refused(Refusal),
 }
@@ -40,12 +40,12 @@ impl IdempotencyDigest {
             Some(outcome::Result::Documents(all))
                 if self.minimal && all.many && outcome.changed =>
             {
-                let none = proto::Documents {
+                let without_ids = proto::Documents {
                     collection: all.collection.clone(),
                     documents: Vec::new(),
                     ..*all
                 };
-                Outcome { result: Some(outcome::Result::Documents(none)), ..*outcome }
+                Outcome { result: Some(outcome::Result::Documents(without_ids)), ..*outcome }
             }
             _ => outcome.clone(),
         };
@@ -81,8 +81,8 @@ pub(super) fn look_up(overlay: &Overlay, command: &Command) -> Result<Idempotenc
                  key for each new request",
             )))
         }
-        Some(record) => Ok(IdempotencyState::Answered(record.outcome.unwrap_or_default())),
-        None if !overlay.idempotency_has_room() => Ok(IdempotencyState::Refused(refusal(
+        Some(record) => Ok(IdempotencyState::Completed(record.outcome.unwrap_or_default())),
+        None if !overlay.has_idempotency_capacity() => Ok(IdempotencyState::Refused(refusal(
             "idempotency_full",
             "the idempotency key store is full: retry later, or send the request without a key",
         ))),

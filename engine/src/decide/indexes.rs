@@ -34,7 +34,7 @@ use crate::storage::state::record::DocumentRecord;
 const EVENTS_MAX: usize = 50_000;
 
 /// The number of text index entries that count as one ordinary entry.
-const WORDS_OF_AN_ENTRY: usize = 8;
+const WORDS_PER_ENTRY: usize = 8;
 
 /// The size of an entry without its values: its protobuf framing, and the ID in its key.
 const ENTRY_OVERHEAD_BYTES: usize = 16;
@@ -48,20 +48,20 @@ pub(super) struct IndexChangeSet {
 }
 
 /// Approximate size of a change in the log.
-pub(super) fn bytes(change: &IndexChange) -> usize {
+pub(super) fn measure_bytes(change: &IndexChange) -> usize {
     change.removed.iter().chain(&change.added).map(|entry| entry.len() + ENTRY_OVERHEAD_BYTES).sum()
 }
 
 /// The number of entries that a change counts against the command's limit. Words count less,
 /// because they are numerous and short, and mostly belong to new documents, which need no lookups.
-pub(super) fn weight(change: &IndexChange) -> usize {
+pub(super) fn count_weighted_entries(change: &IndexChange) -> usize {
     let is_word = |entry: &&Bytes| {
         let role = entry.first().and_then(|role| EntryRole::from_byte(*role));
         matches!(role, Some(EntryRole::Word(_)))
     };
     let all = change.removed.len() + change.added.len();
     let words = change.removed.iter().chain(&change.added).filter(is_word).count();
-    all - words + words / WORDS_OF_AN_ENTRY
+    all - words + words / WORDS_PER_ENTRY
 }
 
 impl IndexChangeSet {
@@ -74,25 +74,25 @@ impl IndexChangeSet {
 #[derive(Default)]
 pub(super) struct IndexFieldReader {
     /// The last document's collection, and readers for the versions before and after a change.
-    of: Option<(u32, BodyReader, BodyReader)>,
+    readers: Option<(u32, BodyReader, BodyReader)>,
     entry: Vec<u8>,
 }
 
 impl IndexFieldReader {
-    fn of(
+    fn select_collection(
         &mut self,
         collection: u32,
         members: &MemberNames,
     ) -> (&mut BodyReader, &mut BodyReader, &mut Vec<u8>) {
-        let of = self.of.take().filter(|(of, ..)| *of == collection);
+        let readers = self.readers.take().filter(|(id, ..)| *id == collection);
         let new =
             || (collection, BodyReader::new(members.clone()), BodyReader::new(members.clone()));
-        let (_, base, now) = self.of.insert(of.unwrap_or_else(new));
+        let (_, base, now) = self.readers.insert(readers.unwrap_or_else(new));
         (base, now, &mut self.entry)
     }
 }
 
-fn read<'r>(
+fn read_indexed_fields<'r>(
     reader: &'r mut BodyReader,
     document: Option<&DocumentRecord>,
 ) -> Result<Option<&'r Value>, Error> {
@@ -113,9 +113,9 @@ fn is_unchanged(before: Option<&Value>, after: Option<&Value>) -> bool {
 }
 
 /// Changes to the indexes of `collection` when a document changes from `base` to `now`.
-pub(super) fn changes(
+pub(super) fn compute_changes(
     overlay: &Overlay,
-    reading: &mut IndexFieldReader,
+    field_reader: &mut IndexFieldReader,
     collection: u32,
     base: Option<&DocumentRecord>,
     now: Option<&DocumentRecord>,
@@ -124,12 +124,13 @@ pub(super) fn changes(
         IndexChangeSet { indexes: Vec::new(), freed: Vec::new(), claimed: Vec::new() };
     let indexes = overlay.catalog().indexes(collection);
     let Some(members) = overlay.catalog().indexed_members(collection) else { return Ok(changes) };
-    let (read_base, read_now, entry) = reading.of(collection, members);
-    let (base, now) = (read(read_base, base)?, read(read_now, now)?);
+    let (read_base, read_now, entry) = field_reader.select_collection(collection, members);
+    let (base, now) = (read_indexed_fields(read_base, base)?, read_indexed_fields(read_now, now)?);
     for index in indexes.iter().filter(|index| index.is_kept()) {
         // Fast path for an insert: there is nothing to compare, and no unique value to claim.
         if let (None, Some(now), false) = (base, now, index.definition.unique) {
-            let added = index.new_entries(now, entry).map_err(|unfit| refused(&unfit))?;
+            let added =
+                index.new_entries(now, entry).map_err(|unfit| refuse_unindexable(&unfit))?;
             if !added.is_empty() {
                 let (removed, building) = (Vec::new(), index.is_incomplete());
                 changes.indexes.push(IndexChange {
@@ -153,18 +154,20 @@ pub(super) fn changes(
             None => Ok(IndexEntries::new()),
         };
         // A value that an earlier release accepted into a ready index can still be changed.
-        let was_let_in = || {
+        let was_accepted = || {
             !index.is_building() && base.is_some_and(|base| index.check_comparable(base).is_err())
         };
         if let Some(Err(unfit)) = now.map(|now| index.check_comparable(now))
-            && !was_let_in()
+            && !was_accepted()
         {
-            return Err(refused(&unfit).into());
+            return Err(refuse_unindexable(&unfit).into());
         }
         // A document stored before the index may not fit it. The build then fails, and there is no
         // entry to remove.
-        let (before, after) =
-            (entries(base).unwrap_or_default(), entries(now).map_err(|unfit| refused(&unfit))?);
+        let (before, after) = (
+            entries(base).unwrap_or_default(),
+            entries(now).map_err(|unfit| refuse_unindexable(&unfit))?,
+        );
         // An incomplete index may lack the old entries, so all entries are removed and added again.
         // Otherwise only the differences are logged.
         let building = index.is_incomplete();
@@ -205,7 +208,7 @@ pub(super) fn changes(
 /// Stages the new owners of unique values, or fails if a value belongs to another document. All
 /// values are released before any is claimed, so that two documents can swap values in one
 /// transaction.
-pub(super) fn claim(
+pub(super) fn claim_unique_values(
     overlay: &mut Overlay,
     documents: &[(String, IndexChangeSet)],
 ) -> Result<(), DecideError> {
@@ -236,7 +239,7 @@ pub(super) fn claim(
     Ok(())
 }
 
-fn refused(unfit: &IndexingError) -> Refusal {
+fn refuse_unindexable(unfit: &IndexingError) -> Refusal {
     let detail = unfit.to_string();
     match unfit {
         // Geospatial and vector indexes constrain their field as a schema does.
@@ -254,13 +257,13 @@ fn refused(unfit: &IndexingError) -> Refusal {
 pub(super) fn create(
     overlay: &mut Overlay,
     create: &proto::CreateIndex,
-    place: CommitStamp,
+    stamp: CommitStamp,
     limits: &Limits,
 ) -> Result<OperationDecision, DecideError> {
-    let mut collection = writable(overlay, &create.collection, "create it first")?;
+    let mut collection = load_writable_collection(overlay, &create.collection, "create it first")?;
     let mut new = create.index.clone().unwrap_or_default();
     if new.replaces == proto::REPLACES_BY_NAME {
-        return index_rebuilds::begin_rebuild(overlay, collection, &new.name, place);
+        return index_rebuilds::begin_rebuild(overlay, collection, &new.name, stamp);
     }
     if new.text.as_ref().is_some_and(index_rebuilds::has_postgres_tokenizer) {
         overlay.require_level(proto::FEATURE_LEVEL_9, "A text index with PostgreSQL's rules")?;
@@ -286,12 +289,13 @@ pub(super) fn create(
     if let Some(level) = crate::document::index::find_function_level(&new) {
         overlay.require_level(level, "An index with a function")?;
     }
-    let date_time_fields = index_replacements::read_by(&new, collection.date_time_fields())?;
+    let date_time_fields =
+        index_replacements::select_read_fields(&new, collection.date_time_fields())?;
     collection.next_index_id += 1;
     collection.indexes.push(proto::Index {
         id: collection.next_index_id,
         state: IndexState::Building.into(),
-        created_revision: place.revision,
+        created_revision: stamp.revision,
         ready_revision: 0,
         failure: String::new(),
         reference: None,
@@ -301,16 +305,17 @@ pub(super) fn create(
         replaces: 0,
         ..new
     });
-    replace_collection(overlay, collection, place, Vec::new(), Vec::new())
+    replace_collection(overlay, collection, stamp, Vec::new(), Vec::new())
 }
 
 /// Drops an index immediately.
 pub(super) fn drop(
     overlay: &mut Overlay,
     drop: &proto::DropIndex,
-    place: CommitStamp,
+    stamp: CommitStamp,
 ) -> Result<OperationDecision, DecideError> {
-    let mut collection = writable(overlay, &drop.collection, "nothing was dropped")?;
+    let mut collection =
+        load_writable_collection(overlay, &drop.collection, "nothing was dropped")?;
     let Some(at) = collection.indexes.iter().position(|index| index.name == drop.name) else {
         let detail = format!("collection {:?} has no index named {:?}", collection.name, drop.name);
         return Err(refusal("index_not_found", detail).into());
@@ -324,18 +329,18 @@ pub(super) fn drop(
         return Err(refusal("index_of_reference", detail).into());
     }
     let index = collection.indexes.remove(at);
-    replace_collection(overlay, collection, place, vec![index.id], Vec::new())
+    replace_collection(overlay, collection, stamp, vec![index.id], Vec::new())
 }
 
 /// Decides a build step, which adds documents that predate the index.
 pub(super) fn build(
     overlay: &mut Overlay,
     step: &proto::BuildIndex,
-    place: CommitStamp,
+    stamp: CommitStamp,
     limits: &Limits,
 ) -> Result<OperationDecision, DecideError> {
     let noop = OperationDecision::Noop {
-        revision: place.revision - 1,
+        revision: stamp.revision - 1,
         result: outcome::Result::Done(proto::Done::default()),
     };
     let Some(collection) = overlay.catalog().by_id(step.collection_id).cloned() else {
@@ -371,7 +376,7 @@ pub(super) fn build(
                 break;
             }
             if let Err(failure) = done.add(overlay, &collection, &index, document)? {
-                return failed(overlay, &collection, &index, place, failure);
+                return fail_build(overlay, &collection, &index, stamp, failure);
             }
         }
         added += 1;
@@ -398,9 +403,15 @@ pub(super) fn build(
     }
     let change = |index: &mut proto::Index| {
         index.state = IndexState::Ready.into();
-        index.ready_revision = place.revision;
+        index.ready_revision = stamp.revision;
     };
-    replace_collection(overlay, with(&collection, &index, change), place, Vec::new(), vec![effect])
+    replace_collection(
+        overlay,
+        copy_with_index_change(&collection, &index, change),
+        stamp,
+        Vec::new(),
+        vec![effect],
+    )
 }
 
 /// A build step that is being decided.
@@ -422,13 +433,13 @@ impl IndexBuildStep {
         index: &CompiledIndex,
         read: &proto::IndexableDocument,
     ) -> Result<Result<(), String>, DecideError> {
-        if let Some(offence) = references::reference_violation(
+        if let Some(violation) = references::reference_violation(
             overlay,
             (collection.id, index),
             &read.id,
             &mut self.lookups,
         )? {
-            return Ok(Err(offence));
+            return Ok(Err(violation));
         }
         if !read.unfit.is_empty() {
             return Ok(Err(format!("{} (document {:?})", read.unfit, read.id)));
@@ -450,7 +461,7 @@ impl IndexBuildStep {
         }
         self.progress.documents += 1;
         if !read.entries.is_empty() {
-            overlay.stage_built(collection.id, index, &read.id, &read.entries);
+            overlay.stage_built_references(collection.id, index, &read.id, &read.entries);
             let id = Bytes::copy_from_slice(read.id.as_bytes());
             self.documents.push(proto::IndexedDocument { id, added: read.entries.clone() });
         }
@@ -459,21 +470,21 @@ impl IndexBuildStep {
 }
 
 /// Marks the index as failed with a reason. Writes no longer maintain it.
-fn failed(
+fn fail_build(
     overlay: &mut Overlay,
     collection: &Collection,
     index: &CompiledIndex,
-    place: CommitStamp,
+    stamp: CommitStamp,
     failure: String,
 ) -> Result<OperationDecision, DecideError> {
-    let collection = with(collection, index, |index| {
+    let collection = copy_with_index_change(collection, index, |index| {
         index.state = IndexState::Failed.into();
         index.failure = failure;
     });
-    replace_collection(overlay, collection, place, vec![index.definition.id], Vec::new())
+    replace_collection(overlay, collection, stamp, vec![index.definition.id], Vec::new())
 }
 
-fn with(
+fn copy_with_index_change(
     collection: &Collection,
     index: &CompiledIndex,
     change: impl FnOnce(&mut proto::Index),
@@ -488,12 +499,12 @@ fn with(
 pub(super) fn replace_collection(
     overlay: &mut Overlay,
     mut collection: Collection,
-    place: CommitStamp,
+    stamp: CommitStamp,
     mut cleared_indexes: Vec<u32>,
     mut effects: Vec<Effect>,
 ) -> Result<OperationDecision, DecideError> {
     let level = overlay.feature_level();
-    cleared_indexes.extend(index_replacements::settle(&mut collection, level, place.revision)?);
+    cleared_indexes.extend(index_replacements::settle(&mut collection, level, stamp.revision)?);
     for index in &cleared_indexes {
         overlay.forget_owners(keys::index_prefix(collection.id, *index));
     }
@@ -504,8 +515,12 @@ pub(super) fn replace_collection(
     Ok(OperationDecision::Change { effects, result: outcome::Result::Collection(info) })
 }
 
-pub(super) fn writable(overlay: &Overlay, name: &str, so: &str) -> Result<Collection, DecideError> {
-    let id = TargetCollection::of(overlay, name, so)?.id;
+pub(super) fn load_writable_collection(
+    overlay: &Overlay,
+    name: &str,
+    advice: &str,
+) -> Result<Collection, DecideError> {
+    let id = TargetCollection::find(overlay, name, advice)?.id;
     let found = overlay.catalog().by_id(id).map(Arc::clone);
     let found = found.ok_or_else(|| {
         Error::Inconsistent(format!("collection {id} is missing from the catalog"))

@@ -13,7 +13,7 @@ use crate::document::json;
 
 /// Whether the command may raise the level. It then starts a new entry, which is applied at the new
 /// level.
-pub(super) fn raises(overlay: &Overlay, command: &Command) -> bool {
+pub(super) fn may_raise(overlay: &Overlay, command: &Command) -> bool {
     let level = match &command.op {
         Some(Op::RaiseFeatureLevel(raise)) => raise.feature_level,
         Some(Op::Bootstrap(bootstrap)) => bootstrap.feature_level,

@@ -16,7 +16,6 @@
 //! - A *native* write uses the document API, as opposed to SQL.
 //! - *Steps* are the deterministic unit of [work budgets](crate::base::work).
 
-mod answer;
 mod audit;
 mod backup_documents;
 mod backups;
@@ -46,6 +45,7 @@ mod preview;
 mod quota;
 mod recent_changes;
 mod references;
+mod response_size;
 mod restore;
 mod restore_sql;
 mod schema;
@@ -181,7 +181,7 @@ impl Decider {
             term,
             seq: meta.seq,
             revision: meta.revision,
-            times: times::CommandClock::of(meta),
+            times: times::CommandClock::from_meta(meta),
             overlay: Overlay::new(engine.clone(), meta, catalog),
             building: EntryBuilder::default(),
             limits: Arc::new(engine.limits().clone()),
@@ -260,27 +260,29 @@ impl Decider {
                 sessions::CommandNumberState::Gone => return Ok(Ok(CommandVerdict::SessionGone)),
                 sessions::CommandNumberState::Acknowledged => return Ok(Ok(CommandVerdict::Stale)),
                 sessions::CommandNumberState::Decided(outcome) => {
-                    return Ok(Ok(self.read(outcome)));
+                    return Ok(Ok(self.respond_as_read(outcome)));
                 }
             }
         }
         if matches!(command.op, Some(Op::OpenSession(_))) && self.building.opens_session {
             return Ok(Ok(CommandVerdict::EntryFull));
         }
-        let who = match caller::check(&self.overlay, command, now_ms)? {
-            Ok(who) => who,
+        let principal = match caller::check(&self.overlay, command, now_ms)? {
+            Ok(principal) => principal,
             Err(refusal) => return Ok(Ok(self.refuse(refusal))),
         };
-        let (who, level) = (who.as_ref(), self.overlay.feature_level());
-        *holder = work_shares::name_holder(command, who, level);
-        let remember = match idempotency::look_up(&self.overlay, command)? {
+        let (principal, level) = (principal.as_ref(), self.overlay.feature_level());
+        *holder = work_shares::name_holder(command, principal, level);
+        let idempotency_key = match idempotency::look_up(&self.overlay, command)? {
             idempotency::IdempotencyState::Unused => None,
             idempotency::IdempotencyState::New(key) => Some(key),
-            idempotency::IdempotencyState::Answered(outcome) => return Ok(Ok(self.read(outcome))),
+            idempotency::IdempotencyState::Completed(outcome) => {
+                return Ok(Ok(self.respond_as_read(outcome)));
+            }
             idempotency::IdempotencyState::Refused(refusal) => return Ok(Ok(self.refuse(refusal))),
         };
         // Entries decided at the old level are also applied at it.
-        if levels::raises(&self.overlay, command) {
+        if levels::may_raise(&self.overlay, command) {
             if !self.building.effects.is_empty() {
                 return Ok(Ok(CommandVerdict::EntryFull));
             }
@@ -294,59 +296,69 @@ impl Decider {
         let may_defer = match grant {
             WorkGrant::Denied(reason) => return Ok(Ok(self.refuse(reason.to_refusal()))),
             WorkGrant::Detached(run) => {
-                let concluded = self.conclude_run((number, remember), (command, who), run, time_ms);
+                let concluded = self.conclude_run(
+                    (number, idempotency_key),
+                    (command, principal),
+                    run,
+                    time_ms,
+                );
                 return Ok(concluded?.map_err(CommandDeferral::Conflict));
             }
             WorkGrant::Whole => false,
             WorkGrant::Minimal | WorkGrant::Small | WorkGrant::Large => true,
         };
         let meter = WorkMeter::with_limit(steps);
-        let decided = self.evaluate(command, who, &meter, (time_ms, now_ms));
+        let decided = self.evaluate(command, principal, &meter, (time_ms, now_ms));
         let is_expensive = (steps < steps_max && meter.spent() > steps)
-            || work_shares::exceeds_ordinary_limits(&decided, who, level);
+            || work_shares::exceeds_ordinary_limits(&decided, principal, level);
         let is_deferred = is_expensive && may_defer && work_shares::can_defer(command, level);
         if !is_deferred {
-            self.report_sql(command, who, &meter);
+            self.report_sql(command, principal, &meter);
         }
         let deferral = match decided {
             Err(DecideError::Failed(error)) => return Err(error),
-            _ if is_deferred => work_shares::defer_expensive(command, who),
+            _ if is_deferred => work_shares::defer_expensive(command, principal),
             Err(DecideError::Refused(refusal)) => return Ok(Ok(self.refuse(refusal))),
             Ok(decision) if self.is_held(command, &decision) => CommandDeferral::Held,
-            Ok(decision) => return Ok(Ok(self.conclude(number, remember, decision, time_ms))),
+            Ok(decision) => {
+                return Ok(Ok(self.accept_decision(number, idempotency_key, decision, time_ms)));
+            }
         };
         self.overlay.discard();
         Ok(Err(deferral))
     }
 
-    /// Stages the operation of `command` under the policies that apply to `who`.
+    /// Stages the operation of `command` under the policies that apply to `principal`.
     fn evaluate(
         &mut self,
         command: &Command,
-        who: Option<&Principal>,
+        principal: Option<&Principal>,
         meter: &WorkMeter<'_>,
         (time_ms, now_ms): (u64, u64),
     ) -> Result<OperationDecision, DecideError> {
-        let guard = who
-            .filter(|who| who.is_bound_by_policies())
-            .map(|who| PolicyGuard::new(who, now_ms, guard::policy_collections(command), meter));
+        let guard =
+            principal.filter(|principal| principal.is_bound_by_policies()).map(|principal| {
+                PolicyGuard::new(principal, now_ms, guard::policy_collections(command), meter)
+            });
         let bytes_max = self.limits.answer_bytes_max;
-        self.operation(command, (who, guard.as_ref()), meter, time_ms, now_ms)
-            .and_then(|decision| answer::check_answer_size(decision, command, bytes_max))
-            .map_err(|stop| guard.iter().fold(stop, |stop, guard| guard.hide_other_documents(stop)))
+        self.dispatch_operation(command, (principal, guard.as_ref()), meter, time_ms, now_ms)
+            .and_then(|decision| response_size::check_response_size(decision, command, bytes_max))
+            .map_err(|error| {
+                guard.iter().fold(error, |error, guard| guard.hide_other_documents(error))
+            })
     }
 
     /// Dispatches the operation to its module, then checks quotas and adds the audit entry. `guard`
     /// enforces the caller's policies, if any apply.
-    fn operation(
+    fn dispatch_operation(
         &mut self,
         command: &Command,
-        (who, guard): (Option<&Principal>, Option<&PolicyGuard<'_>>),
+        (principal, guard): (Option<&Principal>, Option<&PolicyGuard<'_>>),
         meter: &WorkMeter<'_>,
         time_ms: u64,
         now_ms: u64,
     ) -> Result<OperationDecision, DecideError> {
-        let place = documents::CommitStamp { revision: self.revision + 1, time_ms };
+        let stamp = documents::CommitStamp { revision: self.revision + 1, time_ms };
         let (overlay, limits) = (&mut self.overlay, &*self.limits);
         let Some(op) = &command.op else {
             return Err(refusal(
@@ -358,11 +370,11 @@ impl Decider {
         overlay.sql.begin_command(command);
         let mut writer = documents::OverlayWriter {
             overlay,
-            stamp: place,
+            stamp,
             limits,
             meter,
             caller: command.caller.as_ref(),
-            who,
+            principal,
             guard,
             snapshot_first: command.snapshot_first,
         };
@@ -374,28 +386,28 @@ impl Decider {
             Op::Upsert(insert) => upsert::upsert(&mut writer, insert)?,
             Op::Delete(delete) => documents::delete(&mut writer, delete)?,
             Op::Transaction(transaction) => {
-                transaction::transact(&mut writer, transaction, TargetCollection::of)?
+                transaction::transact(&mut writer, transaction, TargetCollection::find)?
             }
             Op::System(write) => system::write(&mut writer, write)?,
             Op::Bulk(bulk) => bulk::write(&mut writer, bulk)?,
-            Op::CreateCollection(create) => catalog::create(overlay, create, place, limits)?,
+            Op::CreateCollection(create) => catalog::create(overlay, create, stamp, limits)?,
             Op::DropCollection(drop) => catalog::drop(&mut writer, drop)?,
             Op::ChangeSettings(change) => {
                 let snapshot = snapshots::before_settings(&mut writer, change)?;
-                let decision = schema::change(writer.overlay, change, place, limits)?;
-                snapshots::behind(&mut writer, snapshot, decision)
+                let decision = schema::change_settings(writer.overlay, change, stamp, limits)?;
+                snapshots::prepend_effects(&mut writer, snapshot, decision)
             }
-            Op::CreateIndex(create) => indexes::create(overlay, create, place, limits)?,
-            Op::DropIndex(drop) => indexes::drop(overlay, drop, place)?,
-            Op::BuildIndex(step) => indexes::build(overlay, step, place, limits)?,
-            Op::CheckSchema(step) => schema::step(overlay, step, place)?,
+            Op::CreateIndex(create) => indexes::create(overlay, create, stamp, limits)?,
+            Op::DropIndex(drop) => indexes::drop(overlay, drop, stamp)?,
+            Op::BuildIndex(step) => indexes::build(overlay, step, stamp, limits)?,
+            Op::CheckSchema(step) => schema::decide_check_step(overlay, step, stamp)?,
             Op::Expire(expire) => expire::expire(&mut writer, expire, now_ms)?,
             Op::Bootstrap(bootstrap) => catalog::bootstrap(&mut writer, bootstrap)?,
             Op::OpenSession(open) => sessions::open(overlay, open, self.seq + 1)?,
-            Op::AdvanceWatermarks(marks) => upkeep::advance_watermarks(overlay, marks, place)?,
-            Op::CollectGarbage(garbage) => upkeep::collect_garbage(overlay, garbage, place)?,
+            Op::AdvanceWatermarks(marks) => upkeep::advance_watermarks(overlay, marks, stamp)?,
+            Op::CollectGarbage(garbage) => upkeep::collect_garbage(overlay, garbage, stamp)?,
             Op::Release(_) => backups::release_outside_effects(overlay)?,
-            Op::ChangePolicies(change) => policies::change(overlay, change, place, |_| false)?,
+            Op::ChangePolicies(change) => policies::change(overlay, change, stamp, |_| false)?,
             Op::ChangeCatalog(change) => catalog_change::change(&mut writer, change)?,
             Op::NoteBackup(backup) => backups::record_backup(overlay, backup)?,
             Op::RaiseFeatureLevel(raise) => levels::raise(overlay, raise, self.revision)?,
@@ -417,24 +429,24 @@ impl Decider {
         }
         let mut writer = documents::OverlayWriter {
             overlay,
-            stamp: place,
+            stamp,
             limits,
             meter,
             caller: None,
-            who: None,
+            principal: None,
             guard: None,
             snapshot_first: false,
         };
         audit::with_audit_entry(&mut writer, command, decision)
-            .map_err(|stop| catalog_change::with_document_index(stop, command))
+            .map_err(|error| catalog_change::with_document_index(error, command))
     }
 
     /// Adds an accepted command to the entry under construction, and makes its staged writes
     /// pending. A no-op without an idempotency key becomes a read instead.
-    fn conclude(
+    fn accept_decision(
         &mut self,
         number: Option<CommandNumber>,
-        remember: Option<idempotency::IdempotencyDigest>,
+        idempotency_key: Option<idempotency::IdempotencyDigest>,
         decision: OperationDecision,
         time_ms: u64,
     ) -> CommandVerdict {
@@ -446,13 +458,13 @@ impl Decider {
                 (effects, result, false, self.revision)
             }
             // A no-op with an idempotency key must be stored, so it is written to the log (rule 6).
-            OperationDecision::Noop { revision, result } if remember.is_some() => {
+            OperationDecision::Noop { revision, result } if idempotency_key.is_some() => {
                 (Vec::new(), result, false, revision)
             }
             OperationDecision::Noop { revision, result } => {
                 // Writes that the command has undone are not part of the entry.
                 self.overlay.discard();
-                return self.read(Outcome {
+                return self.respond_as_read(Outcome {
                     may_hide_fields: field_checks::may_hide_fields(self.overlay.catalog(), &result),
                     revision,
                     time_ms,
@@ -467,7 +479,7 @@ impl Decider {
             Outcome { revision, time_ms, changed, may_hide_fields, result: Some(result) };
         let record = without_bodies(&outcome);
         let seq = self.next_seq();
-        let idempotency = remember.map(|key| key.record(time_ms, &record));
+        let idempotency = idempotency_key.map(|key| key.record(time_ms, &record));
         if let Some(record) = &idempotency {
             self.overlay.remember_idempotency(seq, record.clone());
         }
@@ -499,7 +511,7 @@ impl Decider {
     fn refuse(&mut self, refusal: Refusal) -> CommandVerdict {
         self.overlay.discard();
         let result = Some(proto::outcome::Result::Refusal(refusal));
-        self.read(Outcome {
+        self.respond_as_read(Outcome {
             revision: self.revision,
             time_ms: self.times.clock_ms,
             changed: false,
@@ -509,7 +521,7 @@ impl Decider {
     }
 
     /// A response that depends on everything decided so far.
-    fn read(&self, mut outcome: Outcome) -> CommandVerdict {
+    fn respond_as_read(&self, mut outcome: Outcome) -> CommandVerdict {
         self.overlay.unseal_outcome(&mut outcome);
         let building = !self.building.effects.is_empty();
         CommandVerdict::Read {

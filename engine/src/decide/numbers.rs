@@ -9,7 +9,7 @@ use proto::{
     NewDocument, Operation, SqlColumnSource, SystemCollection, SystemWrite, Transacted, Transaction,
 };
 
-use super::documents::{DecideError, OverlayWriter, TargetCollection, read};
+use super::documents::{DecideError, OverlayWriter, TargetCollection, parse_members};
 use super::refusal;
 use crate::catalog::credential::AccessOperation;
 use crate::catalog::is_system;
@@ -32,12 +32,12 @@ const SEQUENCES: &str = "_sequences";
 const LAST: &str = "last";
 
 /// The system collection that holds the last integer id of each collection.
-pub(super) fn sequences() -> SystemCollection {
+pub(super) fn declare_sequences() -> SystemCollection {
     SystemCollection { name: SEQUENCES.to_owned(), ..SystemCollection::default() }
 }
 
 /// The ID for a value of the counter.
-pub(super) fn number_text(number: u64) -> String {
+pub(super) fn format_counter_id(number: u64) -> String {
     format_integer_id(number.cast_signed())
 }
 
@@ -96,7 +96,7 @@ pub fn read_last_id(view: &StateView, collection_id: u32) -> Result<u64, QueryEr
 pub fn taken_ids(taken: &Transacted, count: u64) -> Option<Vec<String>> {
     let document = taken.operations.first()?.document.as_ref()?;
     let last = json::parse(&document.body, &json::STORED).ok()?.get(LAST)?.as_u64()?;
-    Some((last.checked_sub(count)? + 1..=last).map(number_text).collect())
+    Some((last.checked_sub(count)? + 1..=last).map(format_counter_id).collect())
 }
 
 impl OverlayWriter<'_> {
@@ -104,22 +104,24 @@ impl OverlayWriter<'_> {
     /// IDs.
     pub(super) fn with_next_id(
         &mut self,
-        to: &TargetCollection,
+        target: &TargetCollection,
         document: &NewDocument,
     ) -> Result<Option<NewDocument>, DecideError> {
-        if !to.integer_ids || !is_made_up(&document.id) {
+        if !target.integer_ids || !is_made_up(&document.id) {
             return Ok(None);
         }
-        let id = number_text(self.take_number(to)?);
+        let id = format_counter_id(self.take_number(target)?);
         Ok(Some(NewDocument { id, fields: document.fields.clone() }))
     }
 
     /// Takes the next integer ID of a collection.
-    pub(super) fn take_number(&mut self, to: &TargetCollection) -> Result<u64, DecideError> {
-        let (mut next, mut skips) = (self.last_number(to)? + 1, 0);
+    pub(super) fn take_number(&mut self, target: &TargetCollection) -> Result<u64, DecideError> {
+        let (mut next, mut skips) = (self.last_number(target)? + 1, 0);
         // Skip IDs that are taken. A failed command gives its number back, so a key that a user
         // chose would otherwise block all inserts.
-        while to.may_run_sql && self.overlay.document(to.id, &number_text(next))?.is_some() {
+        while target.may_run_sql
+            && self.overlay.document(target.id, &format_counter_id(next))?.is_some()
+        {
             self.meter.spend(SKIP_STEPS)?;
             skips += 1;
             next += 1 + skips / SKIPS_PER_STRIDE;
@@ -127,11 +129,11 @@ impl OverlayWriter<'_> {
         if next > NUMBER_MAX {
             return Err(refusal(
                 "too_large",
-                format!("collection {:?} has run out of integer IDs", to.name),
+                format!("collection {:?} has run out of integer IDs", target.name),
             )
             .into());
         }
-        self.note_number(to, next)?;
+        self.set_last_number(target, next)?;
         Ok(next)
     }
 
@@ -139,32 +141,32 @@ impl OverlayWriter<'_> {
     /// none.
     pub(super) fn with_next_ids(
         &mut self,
-        to: &TargetCollection,
+        target: &TargetCollection,
         documents: &[NewDocument],
     ) -> Result<Option<Vec<NewDocument>>, DecideError> {
-        if !to.integer_ids || !documents.iter().any(|document| is_made_up(&document.id)) {
+        if !target.integer_ids || !documents.iter().any(|document| is_made_up(&document.id)) {
             return Ok(None);
         }
         let numbered = documents
             .iter()
-            .map(|document| Ok(self.with_next_id(to, document)?.unwrap_or(document.clone())));
+            .map(|document| Ok(self.with_next_id(target, document)?.unwrap_or(document.clone())));
         numbered.collect::<Result<_, DecideError>>().map(Some)
     }
 
     /// Validates the ID of a new document, and advances the counter past it.
-    pub(super) fn check_number(
+    pub(super) fn check_new_id(
         &mut self,
-        to: &TargetCollection,
+        target: &TargetCollection,
         id: &str,
     ) -> Result<(), DecideError> {
         let has_level_9 = self.overlay.feature_level() >= proto::FEATURE_LEVEL_9;
-        if !to.integer_ids {
-            if !has_level_9 && !is_system(&to.name) && check_id(id).is_err() {
+        if !target.integer_ids {
+            if !has_level_9 && !is_system(&target.name) && check_id(id).is_err() {
                 self.overlay.require_level(proto::FEATURE_LEVEL_9, "This text key")?;
             }
             return Ok(());
         }
-        let collection = self.overlay.catalog().by_id(to.id);
+        let collection = self.overlay.catalog().by_id(target.id);
         let columns = collection.map(|it| list_sql_columns(it)).unwrap_or_default();
         let key = columns.iter().find(|column| column.field == "id");
         // The counter is only a fallback for a SQL key without a default.
@@ -176,10 +178,10 @@ impl OverlayWriter<'_> {
             let detail = format!(
                 "invalid ID {id:?} for collection {:?}, which uses integer IDs: send \
                  {INTEGER_ID_DIGITS} digits, such as {}, or omit the ID",
-                to.name,
-                number_text(7)
+                target.name,
+                format_counter_id(7)
             );
-            return Err(DecideError::from(refusal("invalid_id", detail)).of_document(id));
+            return Err(DecideError::from(refusal("invalid_id", detail)).with_document_id(id));
         };
         if number == 0 {
             self.overlay.require_level(proto::FEATURE_LEVEL_8, "The integer ID 0")?;
@@ -190,38 +192,38 @@ impl OverlayWriter<'_> {
             self.overlay
                 .require_level(proto::FEATURE_LEVEL_9, "A negative or 64-bit integer ID")?;
         }
-        if has_own_default || number <= self.last_number(to)? {
+        if has_own_default || number <= self.last_number(target)? {
             return Ok(());
         }
         // A caller under policies must not advance the counter, or a single insert could exhaust
         // it.
         if self.guard.is_some() && !is_callers_choice {
             if is_overridable {
-                return Ok(self.find_field_access(to, AccessOperation::Insert).check("id")?);
+                return Ok(self.find_field_access(target, AccessOperation::Insert).check("id")?);
             }
             let detail = format!(
                 "ID {id:?} has not been assigned yet in collection {:?}: omit the ID",
-                to.name
+                target.name
             );
-            return Err(DecideError::from(refusal("invalid_id", detail)).of_document(id));
+            return Err(DecideError::from(refusal("invalid_id", detail)).with_document_id(id));
         }
-        if number > NUMBER_MAX { Ok(()) } else { self.note_number(to, number) }
+        if number > NUMBER_MAX { Ok(()) } else { self.set_last_number(target, number) }
     }
 
     /// The last integer ID that a collection has assigned, or 0.
-    pub(super) fn last_number(&self, to: &TargetCollection) -> Result<u64, DecideError> {
+    pub(super) fn last_number(&self, target: &TargetCollection) -> Result<u64, DecideError> {
         let Some(sequences) = self.overlay.catalog().get(SEQUENCES) else { return Ok(0) };
-        let Some(document) = self.overlay.document(sequences.id, &to.id.to_string())? else {
+        let Some(document) = self.overlay.document(sequences.id, &target.id.to_string())? else {
             return Ok(0);
         };
         let mut members = MemberNames::default();
         members.add_name(LAST);
-        Ok(read(&document, &members)?.get(LAST).and_then(Value::as_u64).unwrap_or(0))
+        Ok(parse_members(&document, &members)?.get(LAST).and_then(Value::as_u64).unwrap_or(0))
     }
 
-    pub(super) fn note_number(
+    pub(super) fn set_last_number(
         &mut self,
-        to: &TargetCollection,
+        target: &TargetCollection,
         number: u64,
     ) -> Result<(), DecideError> {
         let Some(sequences) =
@@ -231,7 +233,7 @@ impl OverlayWriter<'_> {
                 refusal("internal", "the system collection for integer IDs is missing").into()
             );
         };
-        let id = to.id.to_string();
+        let id = target.id.to_string();
         let existing = self.overlay.document(sequences.id, &id)?;
         let fields = Value::Object(vec![(LAST.to_owned(), Value::UInt(number))]).to_bytes().into();
         self.write(&sequences, &NewDocument { id, fields }, existing)?;

@@ -46,7 +46,7 @@ use write_log::{LoggedWrite, WriteLog};
 
 /// The maximum number of documents fetched in one batch. Larger batches are no faster, and can use
 /// much memory.
-pub(super) const FETCHED_MAX: usize = 64;
+pub(super) const FETCH_BATCH_MAX: usize = 64;
 
 /// The leader's view of the state. A read tries staged writes, then pending writes, then storage.
 pub(super) struct Overlay {
@@ -75,7 +75,7 @@ pub(super) struct Overlay {
     next_collection_id: u32,
     /// The next collection ID after the last accepted command.
     decided_collection_id: u32,
-    identity_known: bool,
+    is_bootstrapped: bool,
     feature_level: u32,
     /// Pending idempotency records with their entry's `seq`, by the digest of the key.
     idempotency: HashMap<Vec<u8>, (u64, IdempotencyRecord)>,
@@ -98,7 +98,7 @@ pub(super) struct Overlay {
     /// Watermarks raised in this epoch.
     watermarks: HashMap<u32, u64>,
     /// The keys that each entry has added, in order, for pruning.
-    notes: VecDeque<(u64, OverlayKey)>,
+    prune_queue: VecDeque<(u64, OverlayKey)>,
 }
 
 /// The latest version of a document written by unapplied commands.
@@ -181,7 +181,7 @@ impl Overlay {
             sql: SqlState::default(),
             next_collection_id,
             decided_collection_id: next_collection_id,
-            identity_known: !catalog.is_empty(),
+            is_bootstrapped: !catalog.is_empty(),
             feature_level: meta.level_in_force(),
             staged_catalog: None,
             upgraded_bodies: Vec::new(),
@@ -198,7 +198,7 @@ impl Overlay {
             progress: HashMap::default(),
             staged_progress: HashMap::default(),
             watermarks: HashMap::default(),
-            notes: VecDeque::new(),
+            prune_queue: VecDeque::new(),
         }
     }
 
@@ -249,11 +249,11 @@ impl Overlay {
 
     /// True once the cluster has its identity.
     pub(super) fn bootstrapped(&self) -> bool {
-        self.identity_known
+        self.is_bootstrapped
     }
 
     pub(super) fn set_bootstrapped(&mut self) {
-        self.identity_known = true;
+        self.is_bootstrapped = true;
     }
 
     /// The document as the command sees it, including its own writes.
@@ -264,7 +264,7 @@ impl Overlay {
     ) -> Result<Option<DocumentRecord>, Error> {
         match self.staged.get(&DocRef(collection, id)) {
             Some(staged) => Ok(staged.now.clone()),
-            None => self.decided(collection, id),
+            None => self.read_decided(collection, id),
         }
     }
 
@@ -275,19 +275,19 @@ impl Overlay {
         collection: u32,
         ids: &[&str],
     ) -> Result<Vec<Option<DocumentRecord>>, Error> {
-        let (mut found, mut places, mut keys) =
+        let (mut found, mut positions, mut keys) =
             (Vec::with_capacity(ids.len()), Vec::new(), PackedKeys::default());
         for id in ids {
             let staged = self.staged.get(&DocRef(collection, id)).map(|staged| &staged.now);
-            let known = staged.or_else(|| self.pending(collection, id));
+            let known = staged.or_else(|| self.find_pending(collection, id));
             if known.is_none() {
-                places.push(found.len());
+                positions.push(found.len());
                 keys.push(keys::doc_parts(&collection.to_be_bytes(), id.as_bytes()));
             }
             found.push(known.cloned().flatten());
         }
-        for (place, document) in places.into_iter().zip(self.read_applied_many(&keys)?) {
-            found[place] = self.catalog().upgrade_record(collection, document)?;
+        for (position, document) in positions.into_iter().zip(self.read_applied_many(&keys)?) {
+            found[position] = self.catalog().upgrade_record(collection, document)?;
         }
         Ok(found)
     }
@@ -296,7 +296,7 @@ impl Overlay {
     pub(super) fn base(&self, collection: u32, id: &str) -> Result<Option<DocumentRecord>, Error> {
         match self.staged.get(&DocRef(collection, id)) {
             Some(staged) => Ok(staged.base.clone()),
-            None => self.decided(collection, id),
+            None => self.read_decided(collection, id),
         }
     }
 
@@ -319,8 +319,9 @@ impl Overlay {
         revision: u64,
     ) -> impl Iterator<Item = (&str, Option<&DocumentRecord>)> {
         let pending = self.documents.iter();
-        let pending = pending
-            .filter(move |((of, _), pending)| *of == collection && pending.revision > revision);
+        let pending = pending.filter(move |((collection_id, _), pending)| {
+            *collection_id == collection && pending.revision > revision
+        });
         pending.map(|((_, id), pending)| (id.as_str(), pending.document.as_ref()))
     }
 
@@ -334,8 +335,8 @@ impl Overlay {
         self.staged.len()
     }
 
-    fn decided(&self, collection: u32, id: &str) -> Result<Option<DocumentRecord>, Error> {
-        match self.pending(collection, id) {
+    fn read_decided(&self, collection: u32, id: &str) -> Result<Option<DocumentRecord>, Error> {
+        match self.find_pending(collection, id) {
             Some(pending) => Ok(pending.clone()),
             None => {
                 let stored = self.read_applied(&keys::doc(collection, id.as_bytes()))?;
@@ -357,7 +358,7 @@ impl Overlay {
     }
 
     /// The document after pending commands, if one of them writes it.
-    fn pending(&self, collection: u32, id: &str) -> Option<&Option<DocumentRecord>> {
+    fn find_pending(&self, collection: u32, id: &str) -> Option<&Option<DocumentRecord>> {
         let pending = self
             .documents
             .get(&DocRef(collection, id))
@@ -376,10 +377,11 @@ impl Overlay {
     }
 
     /// The ids of documents of a collection that the command has written.
-    pub(super) fn staged_of(&self, collection: u32) -> impl Iterator<Item = &str> {
+    pub(super) fn list_staged_ids(&self, collection: u32) -> impl Iterator<Item = &str> {
         let count = if self.may_have_staged(collection) { self.staged.len() } else { 0 };
         let keys = self.staged.keys().take(count);
-        keys.filter(move |(of, _)| *of == collection).map(|(_, id)| id.as_str())
+        keys.filter(move |(collection_id, _)| *collection_id == collection)
+            .map(|(_, id)| id.as_str())
     }
 
     /// False if the command has written no document of the collection.
@@ -394,12 +396,12 @@ impl Overlay {
 
     /// The documents that the command deletes from referenced collections.
     pub(super) fn staged_deletions(&self) -> Vec<DocKey> {
-        let goes = |(key, staged): &(&DocKey, &StagedDocument)| {
+        let is_deleted = |(key, staged): &(&DocKey, &StagedDocument)| {
             staged.base.is_some()
                 && staged.now.is_none()
                 && !self.catalog().referrers(key.0).is_empty()
         };
-        self.staged.iter().filter(goes).map(|(key, _)| key.clone()).collect()
+        self.staged.iter().filter(is_deleted).map(|(key, _)| key.clone()).collect()
     }
 
     /// The command's writes to collections with indexes, with the versions before and after.
@@ -475,7 +477,7 @@ impl Overlay {
     /// If an index is violated.
     pub(super) fn staged_effects(&mut self) -> Result<Vec<Effect>, DecideError> {
         let (effects, indexed) = self.staged_changes()?;
-        indexes::claim(self, &indexed)?;
+        indexes::claim_unique_values(self, &indexed)?;
         Ok(effects)
     }
 
@@ -496,7 +498,7 @@ impl Overlay {
         // The worker has checked the limits of the documents that it has staged.
         let is_limited = known.len() == 0;
         let limits = self.limits();
-        let mut reading = indexes::IndexFieldReader::default();
+        let mut field_reader = indexes::IndexFieldReader::default();
         let (mut bytes, bytes_max) = (0, limits.command_entries_bytes_max);
         let (mut entries, entries_max) = (0, limits.command_entries_max);
         let (mut substrings, substrings_max) = (0, limits.command_substring_entries_max);
@@ -506,10 +508,15 @@ impl Overlay {
                 effects.extend(describe_write(*collection, id, (base, now), indexes));
                 continue;
             }
-            let changes = indexes::changes(self, &mut reading, *collection, base, now);
-            let mut changes = changes.map_err(|stop| stop.of_document(id))?;
+            let changes = indexes::compute_changes(self, &mut field_reader, *collection, base, now);
+            let mut changes = changes.map_err(|error| error.with_document_id(id))?;
             let indexes = std::mem::take(&mut changes.indexes);
-            referring.extend(references::referring(self.catalog(), *collection, id, &indexes));
+            referring.extend(references::list_added_references(
+                self.catalog(),
+                *collection,
+                id,
+                &indexes,
+            ));
             let compiled = self.catalog().indexes(*collection);
             for change in &indexes {
                 if compiled
@@ -518,8 +525,8 @@ impl Overlay {
                 {
                     substrings += change.removed.len() + change.added.len();
                 } else {
-                    bytes += indexes::bytes(change);
-                    entries += indexes::weight(change);
+                    bytes += indexes::measure_bytes(change);
+                    entries += indexes::count_weighted_entries(change);
                 }
             }
             if is_limited && (entries > entries_max || substrings > substrings_max) {
@@ -528,14 +535,14 @@ impl Overlay {
                     "the write produces more than {entries_max} index entries: write fewer \
                      documents per request"
                 );
-                return Err(DecideError::from(refusal("too_large", detail)).of_document(id));
+                return Err(DecideError::from(refusal("too_large", detail)).with_document_id(id));
             }
             if is_limited && bytes > bytes_max {
                 let detail = format!(
                     "the write produces more than {bytes_max} bytes of index entries: write fewer \
                      documents per request"
                 );
-                return Err(DecideError::from(refusal("too_large", detail)).of_document(id));
+                return Err(DecideError::from(refusal("too_large", detail)).with_document_id(id));
             }
             effects.extend(describe_write(*collection, id, (base, now), indexes));
             if changes.is_unique() {
@@ -547,14 +554,14 @@ impl Overlay {
     }
 
     /// Stages the reference entries that an index build step adds for a document.
-    pub(super) fn stage_built(
+    pub(super) fn stage_built_references(
         &mut self,
         collection: u32,
         index: &CompiledIndex,
         id: &str,
         added: &[Bytes],
     ) {
-        self.referrers.stage(references::entries(collection, index, id, added));
+        self.referrers.stage(references::list_reference_entries(collection, index, id, added));
     }
 
     /// Documents with index entries that begin with `key` (see [`CompiledIndex::referrers_key`]),
@@ -626,11 +633,11 @@ impl Overlay {
         self.staged_collections.clear();
         self.log = WriteLog::default();
         for (key, id) in self.referrers.commit(seq) {
-            self.notes.push_back((seq, OverlayKey::Referrer(key, id)));
+            self.prune_queue.push_back((seq, OverlayKey::Referrer(key, id)));
         }
         self.sizes.commit(self.staged.iter().map(StagedDocument::versions));
         for (key, staged) in self.staged.drain(..) {
-            self.notes.push_back((seq, OverlayKey::Document(key.clone())));
+            self.prune_queue.push_back((seq, OverlayKey::Document(key.clone())));
             self.documents.insert(key, PendingDocument { seq, revision, document: staged.now });
         }
         let cleared = std::mem::take(&mut self.cleared_indexes);
@@ -640,7 +647,7 @@ impl Overlay {
         self.progress.extend(self.staged_progress.drain());
         self.decided_collection_id = self.next_collection_id;
         for (key, owner) in self.staged_owners.drain() {
-            self.notes.push_back((seq, OverlayKey::Owner(key.clone())));
+            self.prune_queue.push_back((seq, OverlayKey::Owner(key.clone())));
             self.owners.insert(key, (seq, owner));
         }
         if let Some(mut catalog) = self.staged_catalog.take() {
@@ -680,13 +687,13 @@ impl Overlay {
         record.map_err(|e| Error::malformed("an idempotency record", e))
     }
 
-    pub(super) fn idempotency_has_room(&self) -> bool {
+    pub(super) fn has_idempotency_capacity(&self) -> bool {
         self.idempotency_bytes < self.engine.limits().idempotency_bytes_max
     }
 
     pub(super) fn remember_idempotency(&mut self, seq: u64, record: IdempotencyRecord) {
         self.idempotency_bytes += record.encoded_len() as u64;
-        self.notes.push_back((seq, OverlayKey::Idempotency(record.key.to_vec())));
+        self.prune_queue.push_back((seq, OverlayKey::Idempotency(record.key.to_vec())));
         self.idempotency.insert(record.key.to_vec(), (seq, record));
     }
 
@@ -696,7 +703,7 @@ impl Overlay {
     }
 
     pub(super) fn remember_outcome(&mut self, seq: u64, number: CommandNumber, outcome: &Outcome) {
-        self.notes.push_back((seq, OverlayKey::Outcome((number.session, number.number))));
+        self.prune_queue.push_back((seq, OverlayKey::Outcome((number.session, number.number))));
         self.outcomes.insert((number.session, number.number), outcome.encode_to_vec());
     }
 
@@ -754,10 +761,10 @@ impl Overlay {
 
     /// Removes the changes of the entries up to `seq`, which are applied.
     pub(super) fn prune(&mut self, seq: u64) {
-        while self.notes.front().is_some_and(|(noted, _)| *noted <= seq) {
-            let Some((_, note)) = self.notes.pop_front() else { break };
+        while self.prune_queue.front().is_some_and(|(entry_seq, _)| *entry_seq <= seq) {
+            let Some((_, item)) = self.prune_queue.pop_front() else { break };
             // Keep a key that a later entry has written again.
-            match note {
+            match item {
                 OverlayKey::Document(key) => {
                     if self.documents.get(&key).is_some_and(|pending| pending.seq <= seq) {
                         self.documents.remove(&key);
@@ -765,7 +772,7 @@ impl Overlay {
                     }
                 }
                 OverlayKey::Owner(key) => {
-                    if self.owners.get(&key).is_some_and(|(noted, _)| *noted <= seq) {
+                    if self.owners.get(&key).is_some_and(|(entry_seq, _)| *entry_seq <= seq) {
                         self.owners.remove(&key);
                     }
                 }

@@ -5,25 +5,25 @@ use aerodb_proto as proto;
 use proto::change_policies::Change;
 use proto::{Collection, Effect, outcome};
 
-use super::documents::{CommitStamp, DecideError, no_collection};
+use super::documents::{CommitStamp, DecideError, collection_not_found};
 use super::overlay::Overlay;
 use super::{OperationDecision, indexes, refusal, system};
 use crate::catalog::is_system;
 use crate::catalog::policy::{self, POLICIES_MAX, SYSTEM_COLLECTIONS};
 
-/// Creates, replaces or drops one policy. `comes` returns whether the same command later creates a
-/// collection with the given name.
+/// Creates, replaces or drops one policy. `is_created_later` returns whether the same command later
+/// creates a collection with the given name.
 pub(super) fn change(
     overlay: &mut Overlay,
     change: &proto::ChangePolicies,
-    place: CommitStamp,
-    comes: impl Fn(&str) -> bool,
+    stamp: CommitStamp,
+    is_created_later: impl Fn(&str) -> bool,
 ) -> Result<OperationDecision, DecideError> {
     overlay.require_level(proto::FEATURE_LEVEL_6, "Policies")?;
-    let (before, created) = resolve_collection(overlay, change, place)?;
+    let (before, created) = resolve_collection(overlay, change, stamp)?;
     let mut after = before.clone();
-    let known = |name: &str| before.policies.iter().position(|policy| policy.name == name);
-    let unknown = |name: &str| {
+    let find_position = |name: &str| before.policies.iter().position(|policy| policy.name == name);
+    let refuse_unknown = |name: &str| {
         refusal(
             "policy_not_found",
             format!("collection {:?} has no policy named {name:?}", before.name),
@@ -40,7 +40,7 @@ pub(super) fn change(
             .into());
         }
     };
-    let at = known(name);
+    let at = find_position(name);
     if let Some(expected) = &change.expected
         && at.map(|at| &before.policies[at]) != Some(expected)
     {
@@ -65,7 +65,7 @@ pub(super) fn change(
         }
         (Some(policy), None) => after.policies.push(policy.clone()),
         (None, Some(at)) => drop(after.policies.remove(at)),
-        (None, None) => return Err(unknown(name).into()),
+        (None, None) => return Err(refuse_unknown(name).into()),
     }
     if wanted.is_some_and(|policy| !policy.fields.is_empty()) {
         overlay.require_level(proto::FEATURE_LEVEL_8, "A field policy")?;
@@ -87,19 +87,19 @@ pub(super) fn change(
     for membership in wanted.map(policy::memberships).transpose()?.unwrap_or_default() {
         let name = &*membership.collection;
         let found = overlay.catalog().get(name);
-        if !found.map_or_else(|| comes(name), |found| !is_system(&found.name)) {
-            let so = "a policy cannot use it in `$from`";
-            return Err(no_collection(name, so).into());
+        if !found.map_or_else(|| is_created_later(name), |found| !is_system(&found.name)) {
+            let advice = "a policy cannot use it in `$from`";
+            return Err(collection_not_found(name, advice).into());
         }
     }
     if after == before && created.is_none() {
         let info = proto::CollectionInfo { collection: Some(Box::new(after)) };
         return Ok(OperationDecision::Noop {
-            revision: place.revision - 1,
+            revision: stamp.revision - 1,
             result: outcome::Result::Collection(info),
         });
     }
-    indexes::replace_collection(overlay, after, place, Vec::new(), Vec::from_iter(created))
+    indexes::replace_collection(overlay, after, stamp, Vec::new(), Vec::from_iter(created))
 }
 
 /// The collection to change. A system collection that supports policies is created if it is
@@ -107,18 +107,20 @@ pub(super) fn change(
 fn resolve_collection(
     overlay: &mut Overlay,
     change: &proto::ChangePolicies,
-    place: CommitStamp,
+    stamp: CommitStamp,
 ) -> Result<(Collection, Option<Effect>), DecideError> {
     let created = match &change.system {
         Some(wanted)
             if SYSTEM_COLLECTIONS.contains(&&*wanted.name) && wanted.name == change.collection =>
         {
-            system::ensure(overlay, wanted, place)?
+            system::ensure(overlay, wanted, stamp)?
         }
         _ => None,
     };
-    let may = |name: &str| !is_system(name) || SYSTEM_COLLECTIONS.contains(&name);
-    let found = overlay.catalog().get(&change.collection).filter(|found| may(&found.name));
-    let found = found.ok_or_else(|| no_collection(&change.collection, "no policy was changed"))?;
+    let supports_policies = |name: &str| !is_system(name) || SYSTEM_COLLECTIONS.contains(&name);
+    let found =
+        overlay.catalog().get(&change.collection).filter(|found| supports_policies(&found.name));
+    let found =
+        found.ok_or_else(|| collection_not_found(&change.collection, "no policy was changed"))?;
     Ok((Collection::clone(found), created))
 }

@@ -9,10 +9,10 @@ use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 
 use super::bulk;
-use super::documents::{DecideError, TargetCollection, read};
+use super::documents::{DecideError, TargetCollection, parse_members};
 use super::overlay::Overlay;
 use super::refusal;
-use super::snapshots::under_restore;
+use super::snapshots::refuse_during_restore;
 use crate::base::work::WorkMeter;
 use crate::catalog::credential::Principal;
 use crate::catalog::is_system;
@@ -128,7 +128,7 @@ impl CachedLookup {
         {
             let mut members = MemberNames::default();
             members.add(&self.field);
-            policy::add_values(&self.field, &read(document, &members)?, &mut values);
+            policy::add_values(&self.field, &parse_members(document, &members)?, &mut values);
         }
         Ok(values)
     }
@@ -146,37 +146,39 @@ pub(super) struct StatementLookup<'a> {
 impl MembershipLookup for StatementLookup<'_> {
     type Error = DecideError;
 
-    fn values(&self, of: &MembershipQuery) -> Result<Option<Vec<Value>>, DecideError> {
+    fn values(&self, query: &MembershipQuery) -> Result<Option<Vec<Value>>, DecideError> {
         let Self { overlay, cache, meter, .. } = *self;
-        let found = overlay.catalog().get(&of.collection).filter(|found| !is_system(&found.name));
+        let found =
+            overlay.catalog().get(&query.collection).filter(|found| !is_system(&found.name));
         let Some(found) = found else { return Ok(None) };
         if found.restore().is_some() {
-            return Err(under_restore(&found.name).into());
+            return Err(refuse_during_restore(&found.name).into());
         }
-        let to = TargetCollection::from(&**found);
-        let filter = of.filter.clone().in_collection(found);
+        let target = TargetCollection::from(&**found);
+        let filter = query.filter.clone().in_collection(found);
         let is_same = |known: &&CachedLookup| {
-            known.collection == to.id && known.field == of.field && known.filter == filter
+            known.collection == target.id && known.field == query.field && known.filter == filter
         };
         meter.spend(cache.lookups.borrow().len())?;
         if let Some(known) = cache.lookups.borrow().iter().find(is_same) {
             meter.spend(known.values.len() * CACHED_VALUE_STEPS)?;
-            check_length(of, &known.values)?;
+            check_length(query, &known.values)?;
             return Ok(Some(known.values.clone()));
         }
-        let ids = candidate_ids(overlay, &to, &filter, meter)?.ok_or_else(|| too_expensive(of))?;
+        let ids = candidate_ids(overlay, &target, &filter, meter)?
+            .ok_or_else(|| refuse_unindexed_lookup(query))?;
         let mut members = MemberNames::default();
-        members.add(&of.field);
+        members.add(&query.field);
         let (mut matcher, mut values) = (FilterMatcher::new(&filter), Vec::new());
         for id in ids {
-            if let Some(document) = overlay.before_statement(to.id, &id)?
+            if let Some(document) = overlay.before_statement(target.id, &id)?
                 && matcher.matches_within::<DecideError>(&document.body, meter)?
             {
-                policy::add_values(&of.field, &read(&document, &members)?, &mut values);
-                check_length(of, &values)?;
+                policy::add_values(&query.field, &parse_members(&document, &members)?, &mut values);
+                check_length(query, &values)?;
             }
         }
-        let (collection, field) = (to.id, of.field.clone());
+        let (collection, field) = (target.id, query.field.clone());
         cache.lookups.borrow_mut().push(CachedLookup {
             collection,
             field,
@@ -201,8 +203,8 @@ impl MembershipLookup for StatementLookup<'_> {
     }
 }
 
-fn check_length(of: &MembershipQuery, values: &[Value]) -> Result<(), DecideError> {
-    Ok(policy::check_values(of, values.len())
+fn check_length(query: &MembershipQuery, values: &[Value]) -> Result<(), DecideError> {
+    Ok(policy::check_values(query, values.len())
         .map_err(|detail| refusal("query_too_expensive", detail))?)
 }
 
@@ -210,19 +212,19 @@ fn check_length(of: &MembershipQuery, values: &[Value]) -> Result<(), DecideErro
 /// collection is too large to scan and no index serves the filter.
 pub(super) fn candidate_ids(
     overlay: &Overlay,
-    to: &TargetCollection,
+    target: &TargetCollection,
     filter: &Filter,
     meter: &WorkMeter<'_>,
 ) -> Result<Option<Vec<String>>, DecideError> {
-    let found = match ids_asked_for(filter) {
+    let found = match list_required_ids(filter) {
         Some(ids) => Some(ids),
-        None => match bulk::candidates_by_index(overlay, to, filter, SCANNED_MAX, meter)? {
+        None => match bulk::candidates_by_index(overlay, target, filter, SCANNED_MAX, meter)? {
             Some(ids) => Some(ids.into_iter().collect()),
-            None => scan(overlay, to)?,
+            None => scan_ids(overlay, target)?,
         },
     };
     let Some(mut ids) = found else { return Ok(None) };
-    ids.extend(overlay.staged_of(to.id).map(str::to_owned));
+    ids.extend(overlay.list_staged_ids(target.id).map(str::to_owned));
     ids.sort_unstable();
     ids.dedup();
     meter.spend(ids.len() * FETCH_STEPS)?;
@@ -231,9 +233,9 @@ pub(super) fn candidate_ids(
 
 /// The refusal for a lookup that needs an index. It names only the filter's fields, because there
 /// can be many values.
-fn too_expensive(of: &MembershipQuery) -> DecideError {
+fn refuse_unindexed_lookup(query: &MembershipQuery) -> DecideError {
     let mut fields: Vec<String> = Vec::new();
-    of.filter.each_path(&mut |path| {
+    query.filter.each_path(&mut |path| {
         let name = format!("`{path}`");
         if !fields.contains(&name) {
             fields.push(name);
@@ -242,14 +244,14 @@ fn too_expensive(of: &MembershipQuery) -> DecideError {
     let detail = format!(
         "a policy looks up documents in {:?} by {}, and no index narrows the lookup to \
          {SCANNED_MAX} documents or fewer: create an index for this lookup",
-        of.collection,
+        query.collection,
         fields.join(", ")
     );
     refusal("query_too_expensive", detail).into()
 }
 
 /// The IDs that `filter` requires, or `None` if it does not restrict IDs to a list.
-fn ids_asked_for(filter: &Filter) -> Option<Vec<String>> {
+fn list_required_ids(filter: &Filter) -> Option<Vec<String>> {
     let values = filter.conditions.iter().find_map(|condition| match condition {
         FilterCondition::Field { path, tests } if *path == FieldPath::id() => {
             tests.iter().find_map(|test| match test {
@@ -264,13 +266,17 @@ fn ids_asked_for(filter: &Filter) -> Option<Vec<String>> {
 }
 
 /// The IDs of all documents in a small collection, or `None` if it is too large.
-pub(super) fn scan(
+pub(super) fn scan_ids(
     overlay: &Overlay,
-    to: &TargetCollection,
+    target: &TargetCollection,
 ) -> Result<Option<Vec<String>>, DecideError> {
     let snapshot = overlay.snapshot();
-    let mut documents =
-        snapshot.scan(DOC, &keys::collection_prefix(to.id), &keys::collection_end(to.id), false);
+    let mut documents = snapshot.scan(
+        DOC,
+        &keys::collection_prefix(target.id),
+        &keys::collection_end(target.id),
+        false,
+    );
     let mut ids = Vec::new();
     while let Some((key, _)) = documents.next().map_err(Error::from)? {
         if ids.len() == SCANNED_MAX {
@@ -279,6 +285,6 @@ pub(super) fn scan(
         let id = String::from_utf8(keys::doc_id(key).to_vec());
         ids.push(id.map_err(|e| Error::malformed("an id", e))?);
     }
-    ids.extend(overlay.pending_since(to.id, 0).map(|(id, _)| id.to_owned()));
+    ids.extend(overlay.pending_since(target.id, 0).map(|(id, _)| id.to_owned()));
     Ok(Some(ids))
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use aerodb_sql::SqlLimits;
 use bytes::Bytes;
 
-use super::documents::{DecideError, read};
+use super::documents::{DecideError, parse_members};
 use super::overlay::Overlay;
 use super::policy_lookups::StatementLookup;
 use super::refusal;
@@ -49,7 +49,8 @@ impl StatementLookup<'_> {
         let steps_left = self.meter.remaining() / WORK_STEPS_PER_SQL_STEP;
         let steps_max = SqlLimits::WRITING.steps_max.min(steps_left);
         let scans = OverlaySource { overlay: self.overlay, applied: &state.applied };
-        let is_written = |collection: u32| self.overlay.staged_of(collection).next().is_some();
+        let is_written =
+            |collection: u32| self.overlay.list_staged_ids(collection).next().is_some();
         let mut run =
             PredicateRun::new(&state, &state, SqlLimits { steps_max, ..SqlLimits::WRITING });
         if self.is_for_write && self.overlay.catalog().has_postgres_rules() {
@@ -76,8 +77,8 @@ impl StatementState<'_> {
 impl MembershipLookup for StatementState<'_> {
     type Error = QueryError;
 
-    fn values(&self, of: &MembershipQuery) -> Result<Option<Vec<Value>>, QueryError> {
-        self.lookup.values(of).map_err(|error| match error {
+    fn values(&self, query: &MembershipQuery) -> Result<Option<Vec<Value>>, QueryError> {
+        self.lookup.values(query).map_err(|error| match error {
             DecideError::Refused(refused) => QueryError::Policy(Box::new(refused)),
             DecideError::Failed(error) => error.into(),
         })
@@ -166,7 +167,7 @@ impl ScanSource for StatementState<'_> {
             let id = id.and_then(|id| std::str::from_utf8(id).ok());
             id.is_some_and(|id| !overlay.is_staged(collection, id))
         });
-        for id in overlay.staged_of(collection) {
+        for id in overlay.list_staged_ids(collection) {
             if meter.spend(std::mem::take(&mut steps) + STAGED_STEPS).is_err() {
                 return Ok(Vec::new());
             }
@@ -176,7 +177,8 @@ impl ScanSource for StatementState<'_> {
                 continue;
             };
             steps = document.body.len();
-            let entries = index.entries(&read(&document, &index.members)?).unwrap_or_default();
+            let entries =
+                index.entries(&parse_members(&document, &index.members)?).unwrap_or_default();
             found.extend(entries.into_keys().map(|values| {
                 keys::index_entry(collection, index.definition.id, &values, id.as_bytes())
             }));

@@ -7,16 +7,16 @@ use crate::catalog::credential::Principal;
 use crate::catalog::policy::PolicyVariables;
 use crate::document::json::Value;
 
-/// `document` with the `defaults` that an insert by `who` at `now_ms` adds.
+/// `document` with the `defaults` that an insert by `principal` at `now_ms` adds.
 pub fn preview_insert(
     mut document: Value,
     defaults: &Value,
-    who: &Principal,
+    principal: &Principal,
     now_ms: u64,
     limits: &Limits,
 ) -> Value {
     if let Value::Object(fields) = &mut document {
-        add_defaults(fields, defaults, &PolicyVariables::of(who, now_ms), limits);
+        add_defaults(fields, defaults, &PolicyVariables::of(principal, now_ms), limits);
     }
     document
 }

@@ -58,7 +58,9 @@ pub(super) fn check_staged_writes(overlay: &mut Overlay, op: &Op) -> Result<(), 
         let Some((id, quota_bytes @ 1..)) = found else { continue };
         let (mut removed, mut added, mut content_before, mut content_after) =
             (0_u64, 0_u64, 0_u64, 0_u64);
-        for (_, before, after) in overlay.staged_versions().filter(|(of, ..)| *of == id) {
+        for (_, before, after) in
+            overlay.staged_versions().filter(|(collection, ..)| *collection == id)
+        {
             removed += stored_bytes(before);
             added += stored_bytes(after);
             content_before += content_bytes(before);

@@ -38,7 +38,7 @@ pub(super) fn list_written(
     revision: u64,
     events_max: usize,
 ) -> Result<BTreeSet<String>, DecideError> {
-    check_kept(overlay, collection, revision)?;
+    check_history_retained(overlay, collection, revision)?;
     let snapshot = overlay.snapshot();
     let (from, end) =
         (keys::change(collection, revision.saturating_add(1), 0), keys::collection_end(collection));
@@ -58,11 +58,15 @@ pub(super) fn list_written(
         ids.insert(id.map_err(|e| Error::malformed("a change", e))?);
     }
     // Check again, because history below a watermark can be removed during the scan.
-    check_kept(overlay, collection, revision)?;
+    check_history_retained(overlay, collection, revision)?;
     Ok(ids)
 }
 
-fn check_kept(overlay: &Overlay, collection: u32, revision: u64) -> Result<(), DecideError> {
+fn check_history_retained(
+    overlay: &Overlay,
+    collection: u32,
+    revision: u64,
+) -> Result<(), DecideError> {
     if revision < state::watermark(&*overlay.snapshot(), collection)? {
         return Err(refusal(
             "prepared_too_early",

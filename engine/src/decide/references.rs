@@ -21,12 +21,14 @@ use aerodb_proto as proto;
 use proto::{Refusal, Violation};
 
 pub(super) use declare::{create_references, replace_references};
-pub(super) use pending::{PendingReferrers, ReferenceEntry, ReferrerScan, entries, referring};
+pub(super) use pending::{
+    PendingReferrers, ReferenceEntry, ReferrerScan, list_added_references, list_reference_entries,
+};
 
-use super::documents::{DecideError, OverlayWriter, read};
+use super::documents::{DecideError, OverlayWriter, parse_members};
 use super::overlay::Overlay;
 use super::refusal;
-use super::snapshots::under_restore;
+use super::snapshots::refuse_during_restore;
 use crate::base::limits::Limits;
 use crate::catalog::Catalog;
 use crate::document::index::reference::ReferencedIds;
@@ -41,20 +43,20 @@ use crate::storage::state::record::DocumentRecord;
 ///
 /// # Errors
 /// If a reference is violated.
-pub(super) fn settle(writer: &mut OverlayWriter<'_>) -> Result<(), DecideError> {
-    writer.guard.iter().for_each(|guard| guard.begin_settling());
+pub(super) fn enforce(writer: &mut OverlayWriter<'_>) -> Result<(), DecideError> {
+    writer.guard.iter().for_each(|guard| guard.begin_reference_checks());
     if !writer.overlay.catalog().has_references() || writer.overlay.staged_count() == 0 {
         return Ok(());
     }
-    let mut settlement = ReferenceChecks::default();
+    let mut checks = ReferenceChecks::default();
     let deleted = writer.overlay.staged_deletions();
     writer.overlay.sql.native.is_cascading = true;
-    let cascaded = settlement.delete(writer, deleted);
+    let cascaded = checks.apply_deletion_rules(writer, deleted);
     writer.overlay.sql.native.is_cascading = false;
     cascaded?;
-    settlement.postponed = writer.overlay.sql.native.has_run.then(Vec::new);
-    settlement.check_new_ids(writer).map_err(|stop| writer.prefer_unique_violation(stop))?;
-    settlement.postponed.into_iter().flatten().for_each(|document| writer.defer_checks(document));
+    checks.postponed = writer.overlay.sql.native.has_run.then(Vec::new);
+    checks.check_new_ids(writer).map_err(|error| writer.prefer_unique_violation(error))?;
+    checks.postponed.into_iter().flatten().for_each(|document| writer.defer_checks(document));
     Ok(())
 }
 
@@ -68,19 +70,19 @@ pub(super) struct ReferenceChecks {
     /// document.
     kept: HashMap<(u32, u32, String), ReferencedIds>,
     /// The documents that are known to exist.
-    there: HashSet<(u32, String)>,
+    existing_targets: HashSet<(u32, String)>,
     /// The documents that violate a deferred key, if an AFTER trigger can still satisfy it.
     postponed: Option<Vec<(u32, String)>>,
 }
 
 impl ReferenceChecks {
     /// True once it has looked anything up.
-    pub(super) fn has_looked(&self) -> bool {
+    pub(super) fn has_lookups(&self) -> bool {
         self.lookups > 0
     }
 
     /// Counts a lookup, and fails if it exceeds the limit.
-    fn count(&mut self, limits: &Limits) -> Result<(), Refusal> {
+    fn count_lookup(&mut self, limits: &Limits) -> Result<(), Refusal> {
         self.lookups += 1;
         let max = limits.reference_lookups_max;
         if self.lookups <= max {
@@ -98,11 +100,11 @@ impl ReferenceChecks {
         for ((collection, id), base, now) in writer.overlay.staged_writes() {
             for index in writer.overlay.catalog().indexes(*collection) {
                 let Some(reference) = index.reference() else { continue };
-                let found = index.ids(&read(now, &index.members)?);
+                let found = index.ids(&parse_members(now, &index.members)?);
                 if let Some(kind) = found.invalid_type {
                     let message =
                         format!("expected an ID, an array of IDs or null, found {}", kind.name());
-                    return Err(violation(writer, *collection, id, index, message).into());
+                    return Err(refuse_reference(writer, *collection, id, index, message).into());
                 }
                 if found.ids.len() > INDEX_ENTRIES_MAX {
                     let detail = format!(
@@ -110,26 +112,27 @@ impl ReferenceChecks {
                          field {:?}",
                         index.path()
                     );
-                    return Err(
-                        DecideError::from(refusal("index_entry_too_large", detail)).of_document(id)
-                    );
+                    return Err(DecideError::from(refusal("index_entry_too_large", detail))
+                        .with_document_id(id));
                 }
                 let before = match base
-                    .filter(|base| !found.ids.is_empty() && is_vouched_for(index, base))
+                    .filter(|base| !found.ids.is_empty() && has_checked_references(index, base))
                 {
-                    Some(base) => index.ids(&read(base, &index.members)?),
+                    Some(base) => index.ids(&parse_members(base, &index.members)?),
                     None => ReferencedIds::default(),
                 };
                 for missing in found.ids.difference(&before.ids) {
-                    if !self.is_there(writer, reference.collection_id, missing)? {
+                    if !self.target_exists(writer, reference.collection_id, missing)? {
                         if let Some(postponed) = &mut self.postponed
                             && writer.defers_reference(*collection, &index.definition.name)
                         {
                             postponed.push((*collection, id.clone()));
                             continue;
                         }
-                        let message = no_target(missing, reference);
-                        return Err(violation(writer, *collection, id, index, message).into());
+                        let message = describe_missing_target(missing, reference);
+                        return Err(
+                            refuse_reference(writer, *collection, id, index, message).into()
+                        );
                     }
                 }
             }
@@ -137,23 +140,23 @@ impl ReferenceChecks {
         Ok(())
     }
 
-    fn is_there(
+    fn target_exists(
         &mut self,
         writer: &OverlayWriter<'_>,
         collection: u32,
         id: &str,
     ) -> Result<bool, DecideError> {
         let key = (collection, id.to_owned());
-        if self.there.contains(&key) {
+        if self.existing_targets.contains(&key) {
             return Ok(true);
         }
-        self.count(writer.limits)?;
-        check_settled(writer.overlay, collection)?;
-        let there = exists(writer.overlay, collection, id)?;
-        if there {
-            self.there.insert(key);
+        self.count_lookup(writer.limits)?;
+        check_not_restoring(writer.overlay, collection)?;
+        let is_found = exists(writer.overlay, collection, id)?;
+        if is_found {
+            self.existing_targets.insert(key);
         }
-        Ok(there)
+        Ok(is_found)
     }
 
     /// Whether a document refers to `target`, and did so before the command. The result can be
@@ -171,9 +174,9 @@ impl ReferenceChecks {
         if let Some(kept) = self.kept.get(&key) {
             return Ok(kept.ids.contains(target));
         }
-        let mut kept = index.ids(&read(&now, &index.members)?);
+        let mut kept = index.ids(&parse_members(&now, &index.members)?);
         if let Some((base, _)) = overlay.written(collection, id) {
-            let before = base.map(|base| read(&base, &index.members)).transpose()?;
+            let before = base.map(|base| parse_members(&base, &index.members)).transpose()?;
             let before = before.map_or_else(ReferencedIds::default, |base| index.ids(&base));
             kept.ids.retain(|id| before.ids.contains(id));
         }
@@ -185,7 +188,7 @@ impl ReferenceChecks {
 
 /// Whether the documents that a version refers to are known to exist. While a reference is being
 /// built, versions from before it are unchecked.
-pub(super) fn is_vouched_for(index: &CompiledIndex, version: &DocumentRecord) -> bool {
+pub(super) fn has_checked_references(index: &CompiledIndex, version: &DocumentRecord) -> bool {
     !index.is_building() || version.revision >= index.definition.created_revision
 }
 
@@ -198,7 +201,7 @@ pub(super) fn reference_violation(
 ) -> Result<Option<String>, DecideError> {
     let Some(reference) = index.reference() else { return Ok(None) };
     let Some(document) = overlay.document(collection, id)? else { return Ok(None) };
-    let found = index.ids(&read(&document, &index.members)?);
+    let found = index.ids(&parse_members(&document, &index.members)?);
     if let Some(kind) = found.invalid_type {
         let what = format!("an ID, an array of IDs or null, found {}", kind.name());
         return Ok(Some(format!("field {:?} of document {id:?} must be {what}", index.path())));
@@ -209,11 +212,11 @@ pub(super) fn reference_violation(
             index.path()
         )));
     }
-    check_settled(overlay, reference.collection_id)?;
+    check_not_restoring(overlay, reference.collection_id)?;
     for missing in &found.ids {
         *lookups += 1;
         if !exists(overlay, reference.collection_id, missing)? {
-            let why = no_target(missing, reference);
+            let why = describe_missing_target(missing, reference);
             return Ok(Some(format!(
                 "document {id:?} has {missing:?} in field {:?}, but {why}",
                 index.path()
@@ -224,10 +227,11 @@ pub(super) fn reference_violation(
 }
 
 /// Fails while a restore writes to a collection, because its documents are known only at the end.
-pub(super) fn check_settled(overlay: &Overlay, collection: u32) -> Result<(), Refusal> {
-    match overlay.catalog().is_restoring(collection) {
-        true => Err(under_restore(name(overlay.catalog(), collection))),
-        false => Ok(()),
+pub(super) fn check_not_restoring(overlay: &Overlay, collection: u32) -> Result<(), Refusal> {
+    if overlay.catalog().is_restoring(collection) {
+        Err(refuse_during_restore(name_collection(overlay.catalog(), collection)))
+    } else {
+        Ok(())
     }
 }
 
@@ -236,20 +240,20 @@ pub(super) fn exists(overlay: &Overlay, collection: u32, id: &str) -> Result<boo
     Ok(id.len() <= ID_BYTES_MAX && overlay.document(collection, id)?.is_some())
 }
 
-fn no_target(id: &str, reference: &proto::Reference) -> String {
+fn describe_missing_target(id: &str, reference: &proto::Reference) -> String {
     let id: String = id.chars().take(ID_BYTES_MAX).collect();
     // The dashboard's import page matches this text.
     format!("document {id:?} does not exist in collection {:?}", reference.collection)
 }
 
-fn violation(
+fn refuse_reference(
     writer: &OverlayWriter<'_>,
     collection: u32,
     id: &str,
     index: &CompiledIndex,
     message: String,
 ) -> Refusal {
-    let name = name(writer.overlay.catalog(), collection);
+    let name = name_collection(writer.overlay.catalog(), collection);
     let detail = format!(
         "document {id:?} in {name:?} has an invalid reference in field {:?}: {message}",
         index.path()
@@ -266,7 +270,7 @@ pub(super) fn pointer_to(path: &str) -> String {
 }
 
 /// The name of a collection; for one that a restore brings back, the name that it will have.
-pub(super) fn name(catalog: &Catalog, collection: u32) -> &str {
+pub(super) fn name_collection(catalog: &Catalog, collection: u32) -> &str {
     let found = catalog.by_id(collection);
     found.map_or("", |found| found.restore().map_or(&*found.name, |restore| &*restore.name))
 }

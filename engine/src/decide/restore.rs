@@ -14,18 +14,20 @@ use aerodb_proto as proto;
 use proto::effect::Kind;
 use proto::{Collection, CollectionRestore, Effect, IndexState, NewDocument, RevisionRange};
 
-use super::catalog::check_room;
+use super::catalog::check_collection_limit;
 use super::documents::{DecideError, OverlayWriter, TargetCollection};
 use super::overlay::Overlay;
 use super::snapshots::{
-    BEFORE_RESTORE, declared, drop_collection, find, remove, replace, stage_automatic,
+    BEFORE_RESTORE, drop_collection, ensure_collection, find_snapshot, remove_collection,
+    replace_record, stage_automatic,
 };
 use super::upkeep::DONE;
 use super::{OperationDecision, refusal, restore_sql, sql_definitions};
 use crate::base::time::rfc3339;
 use crate::catalog::snapshots::{
     FILE_COLLECTIONS, NamedSnapshot, RESTORES, RestoreJob, RestoreObstacle, RestoreState,
-    RestoreTarget, SnapshotCollection, hidden_name, is_of_files, obstacle_message, stored_fields,
+    RestoreTarget, SnapshotCollection, hidden_name, is_file_collection, obstacle_message,
+    stored_fields,
 };
 use crate::catalog::{Catalog, is_system};
 use crate::document::body;
@@ -58,7 +60,7 @@ pub(super) fn begin(
         return Err(refusal("restoring", detail).into());
     }
     restore_sql::check_plan(writer.overlay, begin)?;
-    let snapshot = find(writer.overlay, &begin.snapshot)?.ok_or_else(|| {
+    let snapshot = find_snapshot(writer.overlay, &begin.snapshot)?.ok_or_else(|| {
         let detail = format!(
             "snapshot {:?} does not exist: list the snapshots to see their names",
             begin.snapshot
@@ -79,10 +81,10 @@ pub(super) fn begin(
             "restoring under a new name requires exactly one collection: specify which one";
         return Err(refusal("invalid_parameter", detail).into());
     }
-    let younger = younger_file_collections(writer.overlay.catalog(), &snapshot);
-    if wanted.iter().any(|found| is_of_files(&found.name)) && begin.new_name.is_empty() {
-        let of_files = snapshot.collections.iter().chain(&younger);
-        for other in of_files.filter(|found| is_of_files(&found.name)) {
+    let newer = list_newer_file_collections(writer.overlay.catalog(), &snapshot);
+    if wanted.iter().any(|found| is_file_collection(&found.name)) && begin.new_name.is_empty() {
+        let candidates = snapshot.collections.iter().chain(&newer);
+        for other in candidates.filter(|found| is_file_collection(&found.name)) {
             if wanted.iter().all(|known| known.name != other.name) {
                 wanted.push(other);
             }
@@ -110,30 +112,30 @@ pub(super) fn begin(
         effects.push(effect);
     }
     job.sequences = restore_sql::select_sequences(writer.overlay, &snapshot, begin, &job);
-    let (to, created) = declared(writer, &RESTORES)?;
+    let (jobs, created) = ensure_collection(writer, &RESTORES)?;
     effects.extend(created);
-    if writer.overlay.document(to.id, &begin.job)?.is_some() {
+    if writer.overlay.document(jobs.id, &begin.job)?.is_some() {
         return Err(refusal("already_exists", "a restore with this ID already exists").into());
     }
     // Store the job first, so that its snapshot counts as in use and is not evicted by the undo
     // snapshot.
-    write_job(writer, &to, &begin.job, &job)?;
+    write_job(writer, &jobs, &begin.job, &job)?;
     let (undo, created) = stage_automatic(writer, BEFORE_RESTORE, begin.made_by.clone(), before)?;
     effects.extend(created);
     job.undo = undo;
-    write_job(writer, &to, &begin.job, &job)?;
+    write_job(writer, &jobs, &begin.job, &job)?;
     Ok(OperationDecision::Change { effects, result: DONE })
 }
 
 /// The file collections that were created after the snapshot, and so had no documents at its
 /// revision.
-fn younger_file_collections(
+fn list_newer_file_collections(
     catalog: &Catalog,
     snapshot: &NamedSnapshot,
 ) -> Vec<SnapshotCollection> {
     let found = FILE_COLLECTIONS.iter().filter_map(|name| catalog.get(name));
-    let younger = found.filter(|found| found.created_revision > snapshot.revision);
-    younger.map(|found| SnapshotCollection::of(found)).collect()
+    let newer = found.filter(|found| found.created_revision > snapshot.revision);
+    newer.map(|found| SnapshotCollection::of(found)).collect()
 }
 
 fn refuse_missing_collection(snapshot: &NamedSnapshot, name: &str) -> proto::Refusal {
@@ -176,7 +178,7 @@ fn plan_restore(
         let Some(current) = current else { return Ok(None) };
         let undo = SnapshotCollection::of(&current);
         let mark = mark(&current.name, (current.id, before));
-        let effect = with_mark(writer.overlay, &current, mark)?;
+        let effect = set_restore_mark(writer.overlay, &current, mark)?;
         let target = RestoreTarget { goes: true, ..target(current.id, &wanted.name) };
         return Ok(Some(RestorePlan { target, undo, effect }));
     }
@@ -209,8 +211,10 @@ fn plan_restore(
         return Err(refusal("collection_not_found", detail).into());
     }
     // A SQL table that was created again receives the rows of its predecessor.
-    let into = current.unwrap_or_else(|| source.clone());
-    if into.id != source.id && [&into, &source].iter().any(|it| list_sql_columns(it).is_empty()) {
+    let destination = current.unwrap_or_else(|| source.clone());
+    if destination.id != source.id
+        && [&destination, &source].iter().any(|it| list_sql_columns(it).is_empty())
+    {
         let detail = format!(
             "collection {:?} has been replaced by another with the same name: drop it first, or \
              restore under a new name",
@@ -218,31 +222,31 @@ fn plan_restore(
         );
         return Err(refusal("collection_exists", detail).into());
     }
-    restore_sql::check_rows_fit(snapshot, wanted, &into)?;
+    restore_sql::check_rows_fit(snapshot, wanted, &destination)?;
     let last_id = writer.last_number(&TargetCollection::from(&*source))?;
-    let to = TargetCollection::from(&*into);
-    if into.integer_ids && last_id > writer.last_number(&to)? {
-        writer.note_number(&to, last_id)?;
+    let counted = TargetCollection::from(&*destination);
+    if destination.integer_ids && last_id > writer.last_number(&counted)? {
+        writer.set_last_number(&counted, last_id)?;
     }
-    let undo = match into.dropped() {
+    let undo = match destination.dropped() {
         Some(_) => absent(&wanted.name),
-        None => SnapshotCollection::of(&into),
+        None => SnapshotCollection::of(&destination),
     };
-    let effect = with_mark(writer.overlay, &into, mark(&wanted.name, source_at))?;
-    let derives_sequences = into.id != source.id && snapshot.sql.is_empty();
-    let target = RestoreTarget { derives_sequences, ..target(into.id, &wanted.name) };
+    let effect = set_restore_mark(writer.overlay, &destination, mark(&wanted.name, source_at))?;
+    let derives_sequences = destination.id != source.id && snapshot.sql.is_empty();
+    let target = RestoreTarget { derives_sequences, ..target(destination.id, &wanted.name) };
     Ok(Some(RestorePlan { target, undo, effect }))
 }
 
 /// Marks a collection to which a restore writes.
-fn with_mark(
+fn set_restore_mark(
     overlay: &mut Overlay,
     collection: &Collection,
     mark: CollectionRestore,
 ) -> Result<Effect, DecideError> {
     let mut marked = collection.clone();
     marked.change_past(|past| past.restore = Some(mark));
-    replace(overlay, &collection.name, marked)
+    replace_record(overlay, &collection.name, marked)
 }
 
 /// Creates the hidden collection for a restore under a new name.
@@ -261,7 +265,7 @@ fn new_collection(
         let detail = format!("collection {name:?} already exists: choose another name");
         return Err(refusal("collection_exists", detail).into());
     }
-    check_room(writer.overlay, writer.limits)?;
+    check_collection_limit(writer.overlay, writer.limits)?;
     let (revision, time_ms) = (writer.stamp.revision, writer.stamp.time_ms);
     let id = writer.overlay.take_collection_id();
     let mut new = Collection {
@@ -296,13 +300,13 @@ fn new_collection(
 /// Writes the document of a job.
 fn write_job(
     writer: &mut OverlayWriter<'_>,
-    to: &TargetCollection,
+    jobs: &TargetCollection,
     id: &str,
     job: &RestoreJob,
 ) -> Result<(), DecideError> {
-    let existing = writer.overlay.document(to.id, id)?;
+    let existing = writer.overlay.document(jobs.id, id)?;
     let document = NewDocument { id: id.to_owned(), fields: stored_fields(job)? };
-    writer.write(to, &document, existing)?;
+    writer.write(jobs, &document, existing)?;
     Ok(())
 }
 
@@ -312,10 +316,10 @@ fn find_running_job(
     id: &str,
 ) -> Result<Option<(TargetCollection, RestoreJob)>, DecideError> {
     let Some(jobs) = overlay.catalog().get(RESTORES.name) else { return Ok(None) };
-    let to = TargetCollection::from(&**jobs);
-    let Some(document) = overlay.document(to.id, id)? else { return Ok(None) };
+    let jobs = TargetCollection::from(&**jobs);
+    let Some(document) = overlay.document(jobs.id, id)? else { return Ok(None) };
     let job = RestoreJob::decode(&document.body)?;
-    Ok(Some((to, job)).filter(|(_, job)| !job.has_ended()))
+    Ok(Some((jobs, job)).filter(|(_, job)| !job.has_ended()))
 }
 
 /// Decides one step, which writes the differences from the snapshot for a range of IDs.
@@ -324,17 +328,19 @@ pub(super) fn step(
     step: &proto::RestoreStep,
 ) -> Result<OperationDecision, DecideError> {
     let noop = OperationDecision::Noop { revision: writer.stamp.revision - 1, result: DONE };
-    let Some((to, mut job)) = find_running_job(writer.overlay, &step.job)? else { return Ok(noop) };
+    let Some((jobs, mut job)) = find_running_job(writer.overlay, &step.job)? else {
+        return Ok(noop);
+    };
     // The step is out of date: its leader did not know how far the restore had progressed.
     if (job.at, &job.after) != (step.collection as usize, &step.after) {
         return Ok(noop);
     }
-    let place = job.collections.get(job.at);
-    let found = place.and_then(|target| writer.overlay.catalog().by_id(target.id)).cloned();
+    let current = job.collections.get(job.at);
+    let found = current.and_then(|target| writer.overlay.catalog().by_id(target.id)).cloned();
     let Some(found) = found else { return Ok(noop) };
     // The documents of a dropped collection are counted at the end.
     let (target, is_counted) = (TargetCollection::from(&*found), found.dropped().is_none());
-    if place.is_some_and(|target| target.derives_sequences) {
+    if current.is_some_and(|target| target.derives_sequences) {
         restore_sql::derive_sequences(writer.overlay, &found, step, &mut job.sequences);
     }
     for document in &step.documents {
@@ -346,7 +352,7 @@ pub(super) fn step(
         }
         job.written += u64::from(is_counted);
         if existing.is_none() {
-            writer.check_number(&target, &document.id)?;
+            writer.check_new_id(&target, &document.id)?;
         }
         let (revision, created_ms) = (writer.stamp.revision, document.created_ms);
         let new = NewDocument { id: document.id.clone(), fields: document.fields.clone() };
@@ -354,14 +360,15 @@ pub(super) fn step(
         let now = DocumentRecord { revision, created_ms, body };
         writer.overlay.stage_document(target.id, &document.id, existing, Some(now));
     }
-    match step.last {
-        true => (job.at, job.after) = (job.at + 1, String::new()),
-        false => job.after.clone_from(&step.up_to),
+    if step.last {
+        (job.at, job.after) = (job.at + 1, String::new())
+    } else {
+        job.after.clone_from(&step.up_to)
     }
     if job.state == RestoreState::Checking {
         job.state = RestoreState::Writing;
     }
-    write_job(writer, &to, &step.job, &job)?;
+    write_job(writer, &jobs, &step.job, &job)?;
     let effects = writer.overlay.restored_effects()?;
     Ok(OperationDecision::Change { effects, result: DONE })
 }
@@ -372,7 +379,9 @@ pub(super) fn end(
     end: &proto::EndRestore,
 ) -> Result<OperationDecision, DecideError> {
     let noop = OperationDecision::Noop { revision: writer.stamp.revision - 1, result: DONE };
-    let Some((to, mut job)) = find_running_job(writer.overlay, &end.job)? else { return Ok(noop) };
+    let Some((jobs, mut job)) = find_running_job(writer.overlay, &end.job)? else {
+        return Ok(noop);
+    };
     let is_pending =
         |target: &RestoreTarget| writer.overlay.pending_since(target.id, 0).next().is_some();
     if job.collections.iter().any(is_pending) {
@@ -394,7 +403,7 @@ pub(super) fn end(
         job.problem_count = end.problem_count;
         match job.state {
             RestoreState::Checking => {}
-            RestoreState::Writing => return revert(writer, &to, &end.job, job),
+            RestoreState::Writing => return revert(writer, &jobs, &end.job, job),
             _ => return Ok(noop),
         }
     } else if job.at < job.collections.len() {
@@ -415,7 +424,7 @@ pub(super) fn end(
     }
     job.state = if is_refused { RestoreState::Refused } else { RestoreState::Done };
     job.until = Some(rfc3339(writer.stamp.time_ms.saturating_add(JOB_KEPT_MS)));
-    write_job(writer, &to, &end.job, &job)?;
+    write_job(writer, &jobs, &end.job, &job)?;
     if !is_refused {
         match restore_sql::finish(writer, &job, definitions.as_deref()) {
             Ok(defined) => effects.extend(defined),
@@ -430,7 +439,7 @@ pub(super) fn end(
                     message: obstacle_message(&cause.detail),
                 };
                 let job = RestoreJob { problems: vec![obstacle], problem_count: 1, ..unfinished };
-                return revert(writer, &to, &end.job, job);
+                return revert(writer, &jobs, &end.job, job);
             }
             Err(error) => return Err(error),
         }
@@ -448,7 +457,7 @@ fn document_count(overlay: &Overlay, collection: &Collection) -> Result<u64, Dec
 /// Switches the job to writing back the state from before the restore.
 fn revert(
     writer: &mut OverlayWriter<'_>,
-    to: &TargetCollection,
+    jobs: &TargetCollection,
     id: &str,
     mut job: RestoreJob,
 ) -> Result<OperationDecision, DecideError> {
@@ -458,11 +467,11 @@ fn revert(
         if let Some(restore) = found.restore() {
             let (source_id, source_revision) = (found.id, restore.before);
             let mark = CollectionRestore { source_id, source_revision, ..restore.clone() };
-            effects.push(with_mark(writer.overlay, &found, mark)?);
+            effects.push(set_restore_mark(writer.overlay, &found, mark)?);
         }
     }
     (job.state, job.at, job.after) = (RestoreState::Reverting, 0, String::new());
-    write_job(writer, to, id, &job)?;
+    write_job(writer, jobs, id, &job)?;
     effects.extend(writer.overlay.staged_effects()?);
     Ok(OperationDecision::Change { effects, result: DONE })
 }
@@ -484,7 +493,7 @@ fn clear_restore_mark(
 ) -> Result<Vec<Effect>, DecideError> {
     let Some(restore) = found.restore().cloned() else { return Ok(Vec::new()) };
     if target.is_new && is_refused {
-        return Ok(vec![remove(writer.overlay, found)]);
+        return Ok(vec![remove_collection(writer.overlay, found)]);
     }
     let mut settled = Collection::clone(found);
     let last = writer.stamp.revision - 1;
@@ -500,7 +509,7 @@ fn clear_restore_mark(
     if !is_refused {
         settled.name = restore.name;
     }
-    let effect = replace(writer.overlay, &found.name, settled.clone())?;
+    let effect = replace_record(writer.overlay, &found.name, settled.clone())?;
     if !target.goes || is_refused {
         return Ok(vec![effect]);
     }

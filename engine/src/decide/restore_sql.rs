@@ -171,11 +171,12 @@ pub(super) fn finish(
         let is_behind =
             |last: i64| if sequence.increment < 0 { last > saved } else { last < saved };
         if read_last_value(writer.overlay, &id)?.is_none_or(is_behind) {
-            let to = TargetCollection::of_any(writer.overlay, SQL_COLLECTION, "define a sequence")?;
-            let existing = writer.overlay.document(to.id, &id)?;
+            let target =
+                TargetCollection::find_any(writer.overlay, SQL_COLLECTION, "define a sequence")?;
+            let existing = writer.overlay.document(target.id, &id)?;
             let fields =
                 Value::Object(vec![(LAST.to_owned(), Value::Int(saved))]).to_bytes().into();
-            writer.write(&to, &NewDocument { id, fields }, existing)?;
+            writer.write(&target, &NewDocument { id, fields }, existing)?;
         }
     }
     Ok(match decision {

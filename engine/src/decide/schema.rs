@@ -34,15 +34,15 @@ const OFFENDERS_MAX: usize = 20;
 /// already done it against the same schemas.
 pub(super) fn check(
     overlay: &Overlay,
-    to: &TargetCollection,
+    target: &TargetCollection,
     document: &proto::NewDocument,
     meter: &WorkMeter<'_>,
 ) -> Result<(), DecideError> {
-    let Some(schemas) = overlay.catalog().schemas(to.id) else { return Ok(()) };
-    if to.checked_version == schemas.version {
+    let Some(schemas) = overlay.catalog().schemas(target.id) else { return Ok(()) };
+    if target.checked_version == schemas.version {
         return Ok(());
     }
-    let exceed_limit = |exceeded| DecideError::from(exceeded).of_document(&document.id);
+    let exceed_limit = |exceeded| DecideError::from(exceeded).with_document_id(&document.id);
     for schema in schemas.binding() {
         meter.spend(estimate_parse_steps(&document.fields)).map_err(exceed_limit)?;
         let new = schemas.next.as_ref().is_some_and(|next| Arc::ptr_eq(next, schema));
@@ -52,35 +52,35 @@ pub(super) fn check(
                 let which = if new { "the pending schema" } else { "the schema" };
                 let first = violations.first().map_or("", |violation| &violation.message);
                 let detail =
-                    format!("the document does not match {which} of {:?}: {first}", to.name);
+                    format!("the document does not match {which} of {:?}: {first}", target.name);
                 Refusal { violations, ..refusal("schema_violation", detail) }
             }
             Err(ValidationFailure::TooExpensive) => return Err(exceed_limit(WorkExceeded)),
             Err(ValidationFailure::Unusable(problem)) => refusal(
                 "schema_unusable",
-                format!("the schema of {:?} is invalid: {problem}", to.name),
+                format!("the schema of {:?} is invalid: {problem}", target.name),
             ),
         };
-        return Err(DecideError::from(refusal).of_document(&document.id));
+        return Err(DecideError::from(refusal).with_document_id(&document.id));
     }
     Ok(())
 }
 
 /// Changes a collection's settings, such as its history retention, schema and references.
-pub(super) fn change(
+pub(super) fn change_settings(
     overlay: &mut Overlay,
     change: &proto::ChangeSettings,
-    place: CommitStamp,
+    stamp: CommitStamp,
     limits: &Limits,
 ) -> Result<OperationDecision, DecideError> {
     let before = match overlay.catalog().get(&change.collection) {
         // The nodes' own index repairs also apply to system collections.
         Some(found) if !change.lacking_indexes.is_empty() => Collection::clone(found),
-        _ => indexes::writable(overlay, &change.collection, "nothing was changed")?,
+        _ => indexes::load_writable_collection(overlay, &change.collection, "nothing was changed")?,
     };
     let mut after = before.clone();
     let mut cleared = match &change.columns {
-        Some(columns) => sql_definitions::change_columns(overlay, &mut after, columns, place)?,
+        Some(columns) => sql_definitions::change_columns(overlay, &mut after, columns, stamp)?,
         None => Vec::new(),
     };
     if let Some(seconds) = change.history_retention_seconds {
@@ -112,18 +112,18 @@ pub(super) fn change(
     }
     if change.drop_schema {
         (after.schema, after.next_schema) = (None, None);
-    } else if let Some(wanted) = wanted(&before, change)? {
-        set(&mut after, wanted, place);
+    } else if let Some(wanted) = resolve_requested_schema(&before, change)? {
+        set_schema(&mut after, wanted, stamp);
     }
     // The earlier schema describes other columns, and the planner knows that the rows fit this one.
     if after.column_changes != before.column_changes
-        && let Some(next) = after.next_schema.take_if(|it| it.created_revision == place.revision)
+        && let Some(next) = after.next_schema.take_if(|it| it.created_revision == stamp.revision)
     {
         after.schema = Some(next);
     }
     if let Some(wanted) = &change.references {
         let wanted = &wanted.references;
-        cleared.extend(references::replace_references(overlay, &mut after, wanted, place, limits)?);
+        cleared.extend(references::replace_references(overlay, &mut after, wanted, stamp, limits)?);
     }
     if change.schema.is_some() {
         cleared.extend(index_replacements::retry_failed(&mut after));
@@ -145,28 +145,28 @@ pub(super) fn change(
     cleared.extend(index_replacements::settle(
         &mut after,
         overlay.feature_level(),
-        place.revision,
+        stamp.revision,
     )?);
     if after == before {
         let info = proto::CollectionInfo { collection: Some(Box::new(after)) };
         return Ok(OperationDecision::Noop {
-            revision: place.revision - 1,
+            revision: stamp.revision - 1,
             result: outcome::Result::Collection(info),
         });
     }
     let mut effects = Vec::new();
     if (&after.schema, &after.next_schema) != (&before.schema, &before.next_schema) {
-        after.schema_version = place.revision;
+        after.schema_version = stamp.revision;
         // Cancel any running schema check.
-        effects.push(note(overlay, after.id, None));
+        effects.push(record_progress(overlay, after.id, None));
     } else if after.schema_version > 0 && integer_references(&after) != integer_references(&before)
     {
         // References to integer IDs affect validation, so earlier results no longer count.
-        after.schema_version = place.revision;
+        after.schema_version = stamp.revision;
     }
-    let decision = indexes::replace_collection(overlay, after, place, cleared, effects)?;
+    let decision = indexes::replace_collection(overlay, after, stamp, cleared, effects)?;
     if change.columns.is_some() {
-        overlay.upgrade_pending(before.id, place.revision)?;
+        overlay.upgrade_pending(before.id, stamp.revision)?;
     }
     Ok(decision)
 }
@@ -177,7 +177,7 @@ pub(super) fn new_defaults(json: &bytes::Bytes) -> Option<Box<proto::Defaults>> 
 }
 
 /// The schema that a change sets, or `None` if it does not affect the schema.
-fn wanted(
+fn resolve_requested_schema(
     before: &Collection,
     change: &proto::ChangeSettings,
 ) -> Result<Option<proto::Schema>, Refusal> {
@@ -207,13 +207,13 @@ fn wanted(
 
 /// Sets the schema `wanted`. It is active immediately if it rejects nothing, or equals the active
 /// one.
-fn set(collection: &mut Collection, wanted: proto::Schema, place: CommitStamp) {
+fn set_schema(collection: &mut Collection, wanted: proto::Schema, stamp: CommitStamp) {
     let same = |other: &proto::Schema| {
         (&other.json, other.validation) == (&wanted.json, wanted.validation)
     };
     // Setting the same schema again in `warn` mode checks the documents again.
-    let looked_at = |other: &proto::Schema| other.checked_documents.is_some();
-    if collection.schema.as_deref().is_some_and(|schema| same(schema) && !looked_at(schema)) {
+    let is_checked = |other: &proto::Schema| other.checked_documents.is_some();
+    if collection.schema.as_deref().is_some_and(|schema| same(schema) && !is_checked(schema)) {
         collection.next_schema = None;
         return;
     }
@@ -221,27 +221,28 @@ fn set(collection: &mut Collection, wanted: proto::Schema, place: CommitStamp) {
         return;
     }
     let strict = wanted.validation() == Validation::Strict;
-    let wanted = Box::new(proto::Schema { created_revision: place.revision, ..wanted });
-    match strict {
-        true => collection.next_schema = Some(wanted),
-        false => (collection.schema, collection.next_schema) = (Some(wanted), None),
+    let wanted = Box::new(proto::Schema { created_revision: stamp.revision, ..wanted });
+    if strict {
+        collection.next_schema = Some(wanted)
+    } else {
+        (collection.schema, collection.next_schema) = (Some(wanted), None)
     }
 }
 
 /// The schema of a new collection, which has no documents to check.
-pub(super) fn initial_schema(schema: &proto::Schema, place: CommitStamp) -> proto::Schema {
+pub(super) fn initial_schema(schema: &proto::Schema, stamp: CommitStamp) -> proto::Schema {
     let checked_documents = schema.awaits_check().then_some(0);
-    proto::Schema { created_revision: place.revision, checked_documents, ..schema.clone() }
+    proto::Schema { created_revision: stamp.revision, checked_documents, ..schema.clone() }
 }
 
 /// Decides a step of a schema check.
-pub(super) fn step(
+pub(super) fn decide_check_step(
     overlay: &mut Overlay,
     step: &proto::CheckSchema,
-    place: CommitStamp,
+    stamp: CommitStamp,
 ) -> Result<OperationDecision, DecideError> {
     let noop = OperationDecision::Noop {
-        revision: place.revision - 1,
+        revision: stamp.revision - 1,
         result: outcome::Result::Done(proto::Done::default()),
     };
     let Some(collection) = overlay.catalog().by_id(step.collection_id).cloned() else {
@@ -258,7 +259,7 @@ pub(super) fn step(
         return Ok(noop);
     }
     for seen in &step.offenders {
-        if let Some(offender) = offender(overlay, collection.id, &schema, seen)? {
+        if let Some(offender) = recheck_offender(overlay, collection.id, &schema, seen)? {
             progress.offending += 1;
             if progress.offenders.len() < OFFENDERS_MAX {
                 progress.offenders.push(offender);
@@ -268,7 +269,7 @@ pub(super) fn step(
     progress.after.clone_from(&step.up_to);
     progress.documents += step.documents;
     if !step.last {
-        let effects = vec![note(overlay, collection.id, Some(progress))];
+        let effects = vec![record_progress(overlay, collection.id, Some(progress))];
         return Ok(OperationDecision::Internal {
             effects,
             result: outcome::Result::Done(proto::Done::default()),
@@ -287,13 +288,13 @@ pub(super) fn step(
         next.failed = true;
         (next.offenders, next.offending) = (progress.offenders, progress.offending);
     }
-    let effects = vec![note(overlay, after.id, None)];
-    indexes::replace_collection(overlay, after, place, Vec::new(), effects)
+    let effects = vec![record_progress(overlay, after.id, None)];
+    indexes::replace_collection(overlay, after, stamp, Vec::new(), effects)
 }
 
 /// Why a document violates the schema. A strict schema has already validated later versions, so
 /// changed documents are skipped. In `warn` mode, the current version is checked.
-fn offender(
+fn recheck_offender(
     overlay: &Overlay,
     collection: u32,
     schema: &Schema,
@@ -313,7 +314,11 @@ fn offender(
 }
 
 /// Records the progress of the check. `None` means that it has ended.
-fn note(overlay: &mut Overlay, collection_id: u32, progress: Option<WalkProgress>) -> Effect {
+fn record_progress(
+    overlay: &mut Overlay,
+    collection_id: u32,
+    progress: Option<WalkProgress>,
+) -> Effect {
     overlay.stage_progress(collection_id, SCHEMA_WALK, progress.clone().unwrap_or_default());
     let step =
         proto::IndexStep { collection_id, index_id: SCHEMA_WALK, documents: Vec::new(), progress };

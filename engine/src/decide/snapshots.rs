@@ -12,7 +12,9 @@ use prost::Message;
 use proto::effect::Kind;
 use proto::{Collection, Effect, NewDocument, Refusal};
 
-use super::documents::{CREATE_IT, DecideError, OverlayWriter, TargetCollection, no_collection};
+use super::documents::{
+    CREATE_ADVICE, DecideError, OverlayWriter, TargetCollection, collection_not_found,
+};
 use super::overlay::Overlay;
 use super::upkeep::DONE;
 use super::{OperationDecision, refusal, restore_sql, system};
@@ -21,7 +23,8 @@ use crate::catalog::Catalog;
 use crate::catalog::credential::Principal;
 use crate::catalog::snapshots::{
     FILE_COLLECTIONS, NamedSnapshot, RESTORES, RestoreJob, SNAPSHOTS, SnapshotCollection,
-    SnapshotSummary, hidden_name, in_order_of_removal, is_covered, is_of_files, stored_fields,
+    SnapshotSummary, hidden_name, in_order_of_removal, is_covered, is_file_collection,
+    stored_fields,
 };
 use crate::prepare::{self, SystemWrite};
 use crate::storage::error::Error;
@@ -44,8 +47,8 @@ pub(super) fn create(
     create: &proto::CreateSnapshot,
 ) -> Result<OperationDecision, DecideError> {
     writer.overlay.require_level(proto::FEATURE_LEVEL_7, "A snapshot")?;
-    let (to, created) = declared(writer, &SNAPSHOTS)?;
-    if writer.overlay.document(to.id, &create.name)?.is_some() {
+    let (target, created) = ensure_collection(writer, &SNAPSHOTS)?;
+    if writer.overlay.document(target.id, &create.name)?.is_some() {
         let detail =
             format!("snapshot {:?} already exists: delete it, or choose another name", create.name);
         return Err(refusal("snapshot_exists", detail).into());
@@ -65,11 +68,11 @@ pub(super) fn create(
     }
     for name in &create.collections {
         let found = catalog.get(name).filter(|found| is_covered(found));
-        covered.push(found.ok_or_else(|| no_collection(name, "no snapshot was created"))?);
+        covered.push(found.ok_or_else(|| collection_not_found(name, "no snapshot was created"))?);
     }
     add_file_collections(catalog, &mut covered);
     if let Some(restoring) = covered.iter().find(|found| found.restore().is_some()) {
-        return Err(under_restore(&restoring.name).into());
+        return Err(refuse_during_restore(&restoring.name).into());
     }
     let snapshot = NamedSnapshot {
         revision: writer.stamp.revision - 1,
@@ -78,14 +81,14 @@ pub(super) fn create(
         collections: covered.into_iter().map(SnapshotCollection::of).collect(),
         ..NamedSnapshot::default()
     };
-    stage_snapshot(writer, &to, &create.name, snapshot)?;
+    stage_snapshot(writer, &target, &create.name, snapshot)?;
     Ok(OperationDecision::Change { effects: created.into_iter().collect(), result: DONE })
 }
 
 /// Adds all [`FILE_COLLECTIONS`] to `covered` if it contains one, because they are restored
 /// together.
 fn add_file_collections<'c>(catalog: &'c Catalog, covered: &mut Vec<&'c Collection>) {
-    if !covered.iter().any(|found| is_of_files(&found.name)) {
+    if !covered.iter().any(|found| is_file_collection(&found.name)) {
         return;
     }
     for found in FILE_COLLECTIONS.iter().filter_map(|name| catalog.get(name)) {
@@ -96,7 +99,7 @@ fn add_file_collections<'c>(catalog: &'c Catalog, covered: &mut Vec<&'c Collecti
 }
 
 /// The refusal of a write to a collection that a restore is writing to.
-pub(super) fn under_restore(name: &str) -> Refusal {
+pub(super) fn refuse_during_restore(name: &str) -> Refusal {
     let detail = format!(
         "collection {name:?} is being restored and rejects writes until the restore has finished"
     );
@@ -104,7 +107,7 @@ pub(super) fn under_restore(name: &str) -> Refusal {
 }
 
 /// A system collection, and the effect that creates it if it is missing.
-pub(super) fn declared(
+pub(super) fn ensure_collection(
     writer: &mut OverlayWriter<'_>,
     collection: &prepare::SystemCollection,
 ) -> Result<(TargetCollection, Option<Effect>), DecideError> {
@@ -114,13 +117,13 @@ pub(super) fn declared(
     for wanted in declared.message().collections {
         created = system::ensure(writer.overlay, &wanted, writer.stamp)?;
     }
-    Ok((TargetCollection::of_any(writer.overlay, collection.name, CREATE_IT)?, created))
+    Ok((TargetCollection::find_any(writer.overlay, collection.name, CREATE_ADVICE)?, created))
 }
 
 /// Stages the document of a snapshot, which is new.
 fn stage_snapshot(
     writer: &mut OverlayWriter<'_>,
-    to: &TargetCollection,
+    target: &TargetCollection,
     name: &str,
     mut snapshot: NamedSnapshot,
 ) -> Result<(), DecideError> {
@@ -128,7 +131,7 @@ fn stage_snapshot(
     let bytes_max = writer.limits.document_bytes_max.saturating_sub(used);
     snapshot.sql = restore_sql::save_sql(writer.overlay, &snapshot.collections, bytes_max)?;
     let document = NewDocument { id: name.to_owned(), fields: stored_fields(&snapshot)? };
-    match writer.write(to, &document, None) {
+    match writer.write(target, &document, None) {
         Err(DecideError::Refused(found)) if found.code == "document_too_large" => {
             let count = snapshot.collections.len();
             let detail = format!(
@@ -148,7 +151,7 @@ fn list_snapshots(overlay: &Overlay) -> Result<Vec<SnapshotSummary>, DecideError
     };
     let mut changed: BTreeSet<&str> =
         overlay.pending_since(collection, 0).map(|(name, _)| name).collect();
-    changed.extend(overlay.staged_of(collection));
+    changed.extend(overlay.list_staged_ids(collection));
     let mut found = overlay.applied_snapshots(collection)?.to_vec();
     found.retain(|applied| !changed.contains(&*applied.name));
     for name in changed {
@@ -160,7 +163,10 @@ fn list_snapshots(overlay: &Overlay) -> Result<Vec<SnapshotSummary>, DecideError
 }
 
 /// The snapshot called `name`, as the command sees it.
-pub(super) fn find(overlay: &Overlay, name: &str) -> Result<Option<NamedSnapshot>, DecideError> {
+pub(super) fn find_snapshot(
+    overlay: &Overlay,
+    name: &str,
+) -> Result<Option<NamedSnapshot>, DecideError> {
     let Some(collection) = overlay.catalog().get(SNAPSHOTS.name) else { return Ok(None) };
     let document = overlay.document(collection.id, name)?;
     Ok(document.map(|document| NamedSnapshot::decode(&document.body)).transpose()?)
@@ -180,7 +186,7 @@ fn all_documents(overlay: &Overlay, name: &str) -> Result<Vec<DocumentRecord>, D
         ids.insert(id.map_err(|e| Error::malformed("an id", e))?);
     }
     ids.extend(overlay.pending_since(collection, 0).map(|(id, _)| id.to_owned()));
-    ids.extend(overlay.staged_of(collection).map(str::to_owned));
+    ids.extend(overlay.list_staged_ids(collection).map(str::to_owned));
     let mut found = Vec::new();
     for id in ids {
         found.extend(overlay.document(collection, &id)?);
@@ -196,7 +202,7 @@ pub(super) fn stage_automatic(
     made_by: String,
     collections: Vec<SnapshotCollection>,
 ) -> Result<(String, Vec<Effect>), DecideError> {
-    let (to, created) = declared(writer, &SNAPSHOTS)?;
+    let (target, created) = ensure_collection(writer, &SNAPSHOTS)?;
     let snapshots = list_snapshots(writer.overlay)?;
     let restores = all_documents(writer.overlay, RESTORES.name)?;
     let restores: Vec<RestoreJob> =
@@ -204,8 +210,8 @@ pub(super) fn stage_automatic(
     let automatic = snapshots.iter().filter(|found| found.before.is_some()).count();
     let surplus = (automatic + 1).saturating_sub(writer.limits.automatic_snapshots_max.max(1));
     for oldest in in_order_of_removal(snapshots, &restores).iter().take(surplus) {
-        let existing = writer.overlay.document(to.id, &oldest.name)?;
-        writer.overlay.stage_document(to.id, &oldest.name, existing, None);
+        let existing = writer.overlay.document(target.id, &oldest.name)?;
+        writer.overlay.stage_document(target.id, &oldest.name, existing, None);
     }
     let kept_ms = writer.limits.automatic_snapshot_seconds.saturating_mul(1_000);
     let snapshot = NamedSnapshot {
@@ -219,11 +225,11 @@ pub(super) fn stage_automatic(
     // A caller may have chosen the same name for a snapshot.
     let first = format!("before-{reason}-{}", snapshot.revision);
     let (mut name, mut number) = (first.clone(), 1);
-    while writer.overlay.document(to.id, &name)?.is_some() {
+    while writer.overlay.document(target.id, &name)?.is_some() {
         number += 1;
         name = format!("{first}-{number}");
     }
-    stage_snapshot(writer, &to, &name, snapshot)?;
+    stage_snapshot(writer, &target, &name, snapshot)?;
     Ok((name, created.into_iter().collect()))
 }
 
@@ -250,7 +256,7 @@ fn stage_safety_snapshot(
     }
     add_file_collections(catalog, &mut covered);
     let covered = covered.into_iter().map(SnapshotCollection::of).collect();
-    let made_by = match writer.who {
+    let made_by = match writer.principal {
         Some(Principal::User(user)) => format!("user {}", user.id),
         Some(Principal::Anonymous) => "anonymous".to_owned(),
         Some(Principal::Scoped(_) | Principal::Service) => "a key".to_owned(),
@@ -309,7 +315,7 @@ pub(super) fn before_settings(
 }
 
 /// Prepends the snapshot's effects to `decision`. If nothing changes, the snapshot is discarded.
-pub(super) fn behind(
+pub(super) fn prepend_effects(
     writer: &mut OverlayWriter<'_>,
     mut snapshot: Vec<Effect>,
     decision: OperationDecision,
@@ -331,16 +337,19 @@ pub(super) fn behind(
 pub(super) fn before_large_change(
     writer: &mut OverlayWriter<'_>,
 ) -> Result<Vec<Effect>, DecideError> {
-    let least = writer.limits.snapshot_documents_min;
-    if !writer.snapshot_first || writer.overlay.staged_count() < least {
+    let documents_min = writer.limits.snapshot_documents_min;
+    if !writer.snapshot_first || writer.overlay.staged_count() < documents_min {
         return Ok(Vec::new());
     }
     let mut changed: BTreeMap<u32, usize> = BTreeMap::new();
     for collection in writer.overlay.staged_replacements() {
         *changed.entry(collection).or_default() += 1;
     }
-    let mut changed: Vec<u32> =
-        changed.into_iter().filter(|(_, count)| *count >= least).map(|(id, _)| id).collect();
+    let mut changed: Vec<u32> = changed
+        .into_iter()
+        .filter(|(_, count)| *count >= documents_min)
+        .map(|(id, _)| id)
+        .collect();
     if changed.is_empty() {
         return Ok(Vec::new());
     }
@@ -349,7 +358,7 @@ pub(super) fn before_large_change(
     for recent in list_snapshots(writer.overlay)? {
         // Timestamps in the same format compare correctly as strings.
         if recent.before.as_deref() == Some(BEFORE_CHANGE) && recent.created_at > since {
-            changed.retain(|id| recent.collections.iter().all(|of| of.id != *id));
+            changed.retain(|id| recent.collections.iter().all(|covered| covered.id != *id));
         }
     }
     stage_safety_snapshot(writer, BEFORE_CHANGE, &changed)
@@ -380,10 +389,11 @@ pub(super) fn drop_unless_needed(
     let left_over = writer.overlay.catalog().iter().filter(is_left_over);
     let left_over: Vec<_> = left_over.take(PURGED_MAX).cloned().collect();
     let mut effects: Vec<Effect> =
-        left_over.iter().map(|found| remove(writer.overlay, found)).collect();
-    effects.push(match needed.contains(&collection.id) {
-        true => hide(writer, collection)?,
-        false => remove(writer.overlay, collection),
+        left_over.iter().map(|found| remove_collection(writer.overlay, found)).collect();
+    effects.push(if needed.contains(&collection.id) {
+        hide_collection(writer, collection)?
+    } else {
+        remove_collection(writer.overlay, collection)
     });
     Ok(effects)
 }
@@ -393,13 +403,13 @@ pub(super) fn needed_collections(overlay: &Overlay) -> Result<BTreeSet<u32>, Dec
     let restores = overlay.catalog().iter().filter_map(|found| found.restore());
     let mut needed: BTreeSet<u32> = restores.map(|restore| restore.source_id).collect();
     for snapshot in list_snapshots(overlay)? {
-        needed.extend(snapshot.collections.iter().map(|of| of.id));
+        needed.extend(snapshot.collections.iter().map(|covered| covered.id));
     }
     Ok(needed)
 }
 
 /// Hides a collection by renaming it. Its data is kept.
-pub(super) fn hide(
+pub(super) fn hide_collection(
     writer: &mut OverlayWriter<'_>,
     collection: &Collection,
 ) -> Result<Effect, DecideError> {
@@ -409,11 +419,11 @@ pub(super) fn hide(
         past.dropped = Some(proto::DroppedCollection { name, revision });
         past.restore = None;
     });
-    replace(writer.overlay, &collection.name, hidden)
+    replace_record(writer.overlay, &collection.name, hidden)
 }
 
 /// Replaces the record called `former` with `collection`, which can have another name.
-pub(super) fn replace(
+pub(super) fn replace_record(
     overlay: &mut Overlay,
     former: &str,
     collection: Collection,
@@ -426,7 +436,7 @@ pub(super) fn replace(
 }
 
 /// Removes a collection and all its data.
-pub(super) fn remove(overlay: &mut Overlay, collection: &Collection) -> Effect {
+pub(super) fn remove_collection(overlay: &mut Overlay, collection: &Collection) -> Effect {
     overlay.catalog_mut().remove(&collection.name);
     let (collection_id, name) = (collection.id, collection.name.clone());
     let dropped = proto::DropCollectionEffect { collection_id, name };
@@ -443,7 +453,7 @@ pub(super) fn purge(
     let dropped = found.filter(|found| found.dropped().is_some() && found.restore().is_none());
     match dropped {
         Some(dropped) if !needed_collections(writer.overlay)?.contains(&collection) => {
-            let effects = vec![remove(writer.overlay, &dropped)];
+            let effects = vec![remove_collection(writer.overlay, &dropped)];
             Ok(OperationDecision::Change { effects, result: DONE })
         }
         _ => Ok(OperationDecision::Noop { revision: writer.stamp.revision - 1, result: DONE }),

@@ -164,10 +164,10 @@ fn change_table(
         return Ok(None);
     }
     let Some(collection) = overlay.catalog().get(name).filter(|_| !is_system(name)).cloned() else {
-        return Err(documents::no_collection(name, "no SQL definition was changed").into());
+        return Err(documents::collection_not_found(name, "no SQL definition was changed").into());
     };
     if collection.restore().is_some() {
-        return Err(snapshots::under_restore(name).into());
+        return Err(snapshots::refuse_during_restore(name).into());
     }
     let bytes = change.table.as_ref().map_or(0, Message::encoded_len);
     check_size(&format!("the SQL definitions of {name:?}"), bytes, TABLE_BYTES_MAX)?;

@@ -20,7 +20,7 @@ pub(super) fn write(
     }
     let mut transaction = write.transaction.clone().unwrap_or_default();
     effects.extend(audit::link_entries(writer, &mut transaction)?);
-    let decision = transaction::transact(writer, &transaction, TargetCollection::of_any)?;
+    let decision = transaction::transact(writer, &transaction, TargetCollection::find_any)?;
     Ok(match decision {
         OperationDecision::Change { effects: documents, result } => {
             effects.extend(documents);
@@ -33,7 +33,7 @@ pub(super) fn write(
     })
 }
 
-/// Stages the operations of a write whose collections exist. The caller settles and finishes it
+/// Stages the operations of a write whose collections exist. The caller finishes it
 /// with the command's other changes. Returns the effect of a newly created collection, if any.
 pub(super) fn stage(
     writer: &mut OverlayWriter<'_>,
@@ -41,14 +41,18 @@ pub(super) fn stage(
 ) -> Result<Option<Effect>, DecideError> {
     let mut transaction = write.transaction.clone().unwrap_or_default();
     let created = audit::link_entries(writer, &mut transaction)?;
-    transaction::stage(writer, &transaction, own_collection)?;
+    transaction::stage(writer, &transaction, find_system_collection)?;
     Ok(created)
 }
 
 /// A system collection that is written to.
-fn own_collection(overlay: &Overlay, name: &str, so: &str) -> Result<TargetCollection, Refusal> {
+fn find_system_collection(
+    overlay: &Overlay,
+    name: &str,
+    advice: &str,
+) -> Result<TargetCollection, Refusal> {
     check_name(name)?;
-    TargetCollection::of_any(overlay, name, so)
+    TargetCollection::find_any(overlay, name, advice)
 }
 
 fn check_name(name: &str) -> Result<(), Refusal> {
@@ -64,19 +68,20 @@ fn check_name(name: &str) -> Result<(), Refusal> {
 pub(super) fn ensure(
     overlay: &mut Overlay,
     wanted: &SystemCollection,
-    place: CommitStamp,
+    stamp: CommitStamp,
 ) -> Result<Option<Effect>, DecideError> {
     check_name(&wanted.name)?;
     let existing = overlay.catalog().get(&wanted.name).cloned();
     let is_new = existing.is_none();
     let mut collection = match existing {
         Some(existing) => {
-            let has = |index: &proto::Index| {
+            let has_index = |index: &proto::Index| {
                 existing.indexes.iter().any(|found| found.name == index.name)
             };
             // A policy may have created the collection before the service's first write.
-            let keeps = existing.history_retention_seconds >= wanted.history_retention_seconds;
-            if keeps && wanted.indexes.iter().all(has) {
+            let has_retention =
+                existing.history_retention_seconds >= wanted.history_retention_seconds;
+            if has_retention && wanted.indexes.iter().all(has_index) {
                 return Ok(None);
             }
             let history_retention_seconds =
@@ -86,8 +91,8 @@ pub(super) fn ensure(
         None => Collection {
             id: overlay.take_collection_id(),
             name: wanted.name.clone(),
-            created_revision: place.revision,
-            created_ms: place.time_ms,
+            created_revision: stamp.revision,
+            created_ms: stamp.time_ms,
             history_retention_seconds: wanted.history_retention_seconds,
             ..Collection::default()
         },
@@ -101,8 +106,8 @@ pub(super) fn ensure(
             id: collection.next_index_id,
             // There is nothing to build in a new collection.
             state: if is_new { IndexState::Ready } else { IndexState::Building }.into(),
-            created_revision: place.revision,
-            ready_revision: if is_new { place.revision } else { 0 },
+            created_revision: stamp.revision,
+            ready_revision: if is_new { stamp.revision } else { 0 },
             tells_values: true,
             reads_times: true,
             ..index.clone()

@@ -8,7 +8,7 @@ use crate::base::time::CLOCK_FALL_MS_MIN;
 use aerodb_proto as proto;
 
 /// Whether `time_ms` is so far ahead that it came from a wrong clock.
-pub(super) fn lies_ahead(time_ms: u64, now_ms: u64) -> bool {
+pub(super) fn is_far_ahead(time_ms: u64, now_ms: u64) -> bool {
     time_ms > now_ms.saturating_add(CLOCK_FALL_MS_MIN)
 }
 
@@ -20,7 +20,7 @@ pub(super) struct CommandClock {
 }
 
 impl CommandClock {
-    pub(super) fn of(meta: &proto::StateMeta) -> Self {
+    pub(super) fn from_meta(meta: &proto::StateMeta) -> Self {
         Self { clock_ms: meta.last_clock_ms(), largest_ms: meta.time_ms }
     }
 
@@ -29,7 +29,7 @@ impl CommandClock {
         if feature_level < proto::FEATURE_LEVEL_6 {
             return now_ms.max(self.largest_ms);
         }
-        if lies_ahead(self.clock_ms, now_ms) { now_ms } else { now_ms.max(self.clock_ms) }
+        if is_far_ahead(self.clock_ms, now_ms) { now_ms } else { now_ms.max(self.clock_ms) }
     }
 
     pub(super) fn advance_to(&mut self, time_ms: u64) {

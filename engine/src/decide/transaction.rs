@@ -10,43 +10,43 @@ use proto::{DocumentRef, NewDocument, Operated, Operation, Refusal, Transaction,
 
 use super::change::DocumentPatch;
 use super::documents::{
-    CREATE_IT, DecideError, OnMissing, OverlayWriter, TargetCollection, is_listed,
+    CREATE_ADVICE, DecideError, OnMissing, OverlayWriter, TargetCollection, is_listed,
 };
 use super::overlay::Overlay;
 use super::sql::native::InsertOptions;
 use super::{OperationDecision, references, refusal};
-use crate::catalog::credential::AccessOperation as Right;
+use crate::catalog::credential::AccessOperation;
 use crate::catalog::is_system;
 use crate::planted;
 use crate::storage::error::Error;
 use crate::storage::state::record::{DocumentRecord, HistoryRecord};
 use crate::storage::state::{self, HISTORY, keys};
 
-/// Finds the collection of an operation: [`TargetCollection::of`] for callers,
-/// [`TargetCollection::of_any`] for services.
+/// Finds the collection of an operation: [`TargetCollection::find`] for callers,
+/// [`TargetCollection::find_any`] for services.
 type CollectionLookup = fn(&Overlay, &str, &str) -> Result<TargetCollection, Refusal>;
 
 pub(super) fn transact(
     writer: &mut OverlayWriter<'_>,
     transaction: &Transaction,
-    target: CollectionLookup,
+    find_collection: CollectionLookup,
 ) -> Result<OperationDecision, DecideError> {
     if let Some(guard) = writer.guard {
         guard.is_read_back.set(transaction.is_read_back);
     }
-    let mut operations = stage(writer, transaction, target)?;
-    let place = |stop: DecideError| {
-        stop.with_index_of_document(|id| {
+    let mut operations = stage(writer, transaction, find_collection)?;
+    let add_index = |error: DecideError| {
+        error.with_index_of_document(|id| {
             transaction.operations.iter().rposition(|operation| operation.id == id)
         })
     };
-    references::settle(writer).map_err(place)?;
+    references::enforce(writer).map_err(add_index)?;
     end_statement(writer, transaction, transaction.operations.len())
-        .map_err(|stop| writer.prefer_unique_violation(stop))?;
+        .map_err(|error| writer.prefer_unique_violation(error))?;
     for operated in operations.iter_mut().filter(|_| !transaction.is_read_back) {
-        as_it_ends(writer, operated)?;
+        use_final_version(writer, operated)?;
     }
-    writer.finish(outcome::Result::Transacted(proto::Transacted { operations })).map_err(place)
+    writer.finish(outcome::Result::Transacted(proto::Transacted { operations })).map_err(add_index)
 }
 
 /// Fires the AFTER triggers of the statement that precedes the operation at `next`.
@@ -55,11 +55,11 @@ fn end_statement(
     transaction: &Transaction,
     next: usize,
 ) -> Result<(), DecideError> {
-    writer.fire_after_triggers().map_err(|stop| {
+    writer.fire_after_triggers().map_err(|error| {
         let done = &transaction.operations[..next];
         match done.iter().rposition(|operation| !is_system(&operation.collection)) {
-            Some(index) if !transaction.is_one_statement => stop.with_index(index),
-            _ => stop,
+            Some(index) if !transaction.is_one_statement => error.with_index(index),
+            _ => error,
         }
     })
 }
@@ -68,7 +68,7 @@ fn end_statement(
 pub(super) fn stage(
     writer: &mut OverlayWriter<'_>,
     transaction: &Transaction,
-    target: CollectionLookup,
+    find_collection: CollectionLookup,
 ) -> Result<Vec<Operated>, DecideError> {
     let (read_revision, max) = (transaction.read_revision, writer.limits.transaction_bytes_max);
     if read_revision >= writer.stamp.revision {
@@ -94,17 +94,17 @@ pub(super) fn stage(
             writer.begin_statement()?;
         }
         writer.detect_file_move(operation, &transaction.operations[index + 1..])?;
-        let to =
-            target(writer.overlay, &operation.collection, CREATE_IT).map_err(DecideError::from);
+        let target = find_collection(writer.overlay, &operation.collection, CREATE_ADVICE)
+            .map_err(DecideError::from);
         let options = InsertOptions {
             is_id_generated: is_listed(&transaction.generated_ids, index),
             on_conflict: transaction.on_conflict.as_ref(),
             ..InsertOptions::default()
         };
+        let operated = target
+            .and_then(|target| run_operation(writer, &target, operation, read_revision, options));
         let operated =
-            to.and_then(|to| run_operation(writer, &to, operation, read_revision, options));
-        let operated =
-            operated.map_err(|stop| add_document_id(stop, operation).with_index(index))?;
+            operated.map_err(|error| add_document_id(error, operation).with_index(index))?;
         bytes += operated.document.as_ref().map_or(0, |document| document.body.len());
         if bytes > max || writer.overlay.staged_bytes() > 2 * max {
             let detail = format!(
@@ -120,77 +120,77 @@ pub(super) fn stage(
 
 /// Returns the final version of each written document in the response. That version has the
 /// transaction's revision, and is what a retry returns.
-fn as_it_ends(writer: &OverlayWriter<'_>, operated: &mut Operated) -> Result<(), Error> {
+fn use_final_version(writer: &OverlayWriter<'_>, operated: &mut Operated) -> Result<(), Error> {
     if let Some(document) =
         operated.document.take_if(|document| document.revision == writer.stamp.revision)
     {
-        let left = writer.overlay.document(operated.collection_id, &document.id)?;
+        let last = writer.overlay.document(operated.collection_id, &document.id)?;
         operated.document =
-            left.map(|left| DocumentRef { revision: left.revision, body: left.body, ..document });
+            last.map(|last| DocumentRef { revision: last.revision, body: last.body, ..document });
     }
     Ok(())
 }
 
 fn run_operation(
     writer: &mut OverlayWriter<'_>,
-    to: &TargetCollection,
+    target: &TargetCollection,
     operation: &Operation,
     read_revision: u64,
     options: InsertOptions<'_>,
 ) -> Result<Operated, DecideError> {
     let (id, preconditions) = (&operation.id, &operation.preconditions[..]);
     // During a restore, the caller has read the state before it.
-    let read_revision = writer.overlay.catalog().settled_revision(to.id, read_revision);
+    let read_revision = writer.overlay.catalog().settled_revision(target.id, read_revision);
     if read_revision != 0 && !planted!("read-revision-ignored") {
-        match check_unchanged(writer, to, id, read_revision) {
+        match check_unchanged(writer, target, id, read_revision) {
             // Do not reveal changes to a document that the caller could not see.
-            Err(DecideError::Refused(_)) if !writer.was_visible(to, id, read_revision)? => {}
+            Err(DecideError::Refused(_)) if !writer.was_visible(target, id, read_revision)? => {}
             checked => checked?,
         }
     }
-    let find = |writer: &OverlayWriter<'_>| writer.overlay.document(to.id, id);
+    let find = |writer: &OverlayWriter<'_>| writer.overlay.document(target.id, id);
     let written = match &operation.action {
         Some(Action::Insert(fields)) => {
-            writer.check_open(to, Right::Insert)?;
+            writer.check_operation_allowed(target, AccessOperation::Insert)?;
             let found = find(writer)?;
             // A hidden document blocks the insert, but its preconditions are skipped so that they
             // reveal nothing more.
-            if !is_hidden_from_caller(writer, to, found.as_ref())? {
-                writer.check(to, id, preconditions, found.as_ref())?;
+            if !is_hidden_from_caller(writer, target, found.as_ref())? {
+                writer.check_preconditions(target, id, preconditions, found.as_ref())?;
             }
             let document = NewDocument { id: id.clone(), fields: fields.clone() };
-            let document = writer.with_next_id(to, &document)?.unwrap_or(document);
-            writer.insert(to, &document, options)?
+            let document = writer.with_next_id(target, &document)?.unwrap_or(document);
+            writer.insert(target, &document, options)?
         }
         Some(Action::Put(fields)) => writer.put(
-            to,
+            target,
             &NewDocument { id: id.clone(), fields: fields.clone() },
             preconditions,
         )?,
         Some(Action::Patch(patch)) => {
             let change = DocumentPatch::parse(patch, writer.limits)?;
-            writer.patch(to, id, &change, OnMissing::Refuse, preconditions)?
+            writer.patch(target, id, &change, OnMissing::Refuse, preconditions)?
         }
         Some(Action::PatchOrCreate(patch)) => {
             let change = DocumentPatch::parse(patch, writer.limits)?;
-            writer.patch(to, id, &change, OnMissing::Create, preconditions)?
+            writer.patch(target, id, &change, OnMissing::Create, preconditions)?
         }
         Some(Action::Delete(_)) => {
-            let is_skipped = !writer.delete(to, id, preconditions)?;
-            return Ok(Operated { collection_id: to.id, is_skipped, ..Operated::default() });
+            let is_skipped = !writer.delete(target, id, preconditions)?;
+            return Ok(Operated { collection_id: target.id, is_skipped, ..Operated::default() });
         }
         Some(Action::Get(_)) => {
-            writer.check_open(to, Right::Select)?;
+            writer.check_operation_allowed(target, AccessOperation::Select)?;
             let found = find(writer)?;
             let found =
-                if is_hidden_from_caller(writer, to, found.as_ref())? { None } else { found };
-            writer.check(to, id, preconditions, found.as_ref())?;
+                if is_hidden_from_caller(writer, target, found.as_ref())? { None } else { found };
+            writer.check_preconditions(target, id, preconditions, found.as_ref())?;
             let document = found.map(|found| DocumentRef {
                 id: id.clone(),
                 revision: found.revision,
                 body: found.body,
             });
-            return Ok(Operated { collection_id: to.id, document, ..Operated::default() });
+            return Ok(Operated { collection_id: target.id, document, ..Operated::default() });
         }
         None => {
             return Err(refusal(
@@ -201,7 +201,7 @@ fn run_operation(
         }
     };
     Ok(Operated {
-        collection_id: to.id,
+        collection_id: target.id,
         created: written.created,
         is_skipped: written.is_skipped,
         document: written.into_reference(),
@@ -211,16 +211,16 @@ fn run_operation(
 /// Whether the document exists but is hidden from the caller.
 fn is_hidden_from_caller(
     writer: &OverlayWriter<'_>,
-    to: &TargetCollection,
+    target: &TargetCollection,
     found: Option<&DocumentRecord>,
 ) -> Result<bool, DecideError> {
-    found.map_or(Ok(false), |found| Ok(!writer.is_visible(to, found)?))
+    found.map_or(Ok(false), |found| Ok(!writer.is_visible(target, found)?))
 }
 
 /// Adds the operation's document ID to a refusal. In a transaction, a failed precondition is
 /// reported as a conflict.
-fn add_document_id(stop: DecideError, operation: &Operation) -> DecideError {
-    match stop {
+fn add_document_id(error: DecideError, operation: &Operation) -> DecideError {
+    match error {
         DecideError::Refused(refusal) => DecideError::Refused(Refusal {
             // A default or a trigger may have given the document another ID.
             document_id: if refusal.code == "already_exists" {
@@ -242,39 +242,42 @@ fn add_document_id(stop: DecideError, operation: &Operation) -> DecideError {
 /// Fails if the document has changed between `read_revision` and the start of the transaction.
 fn check_unchanged(
     writer: &OverlayWriter<'_>,
-    to: &TargetCollection,
+    target: &TargetCollection,
     id: &str,
     read_revision: u64,
 ) -> Result<(), DecideError> {
     // The content of a dropped collection with the same name is unknown.
-    let created =
-        writer.overlay.catalog().by_id(to.id).map_or(0, |collection| collection.created_revision);
+    let created = writer
+        .overlay
+        .catalog()
+        .by_id(target.id)
+        .map_or(0, |collection| collection.created_revision);
     // A system collection that this command creates has no history.
     if created > read_revision && created != writer.stamp.revision {
         let detail = format!(
             "collection {:?} was created at revision {created}, after read_revision \
              {read_revision}: read again, then retry",
-            to.name
+            target.name
         );
         return Err(refusal("conflict", detail).into());
     }
-    let changed = match writer.overlay.base(to.id, id)? {
+    let changed = match writer.overlay.base(target.id, id)? {
         Some(document) => document.revision > read_revision,
-        None => match writer.overlay.pending_deletion(to.id, id) {
+        None => match writer.overlay.pending_deletion(target.id, id) {
             Some(deleted) => deleted > read_revision,
-            None => was_there(writer, to.id, id, read_revision)?,
+            None => existed_since(writer, target.id, id, read_revision)?,
         },
     };
     if !changed {
         return Ok(());
     }
     let detail =
-        format!("document {id:?} in {:?} has changed since revision {read_revision}", to.name);
+        format!("document {id:?} in {:?} has changed since revision {read_revision}", target.name);
     Err(refusal("conflict", detail).into())
 }
 
 /// Whether a document that no longer exists did exist at or after `revision`.
-fn was_there(
+fn existed_since(
     writer: &OverlayWriter<'_>,
     collection: u32,
     id: &str,

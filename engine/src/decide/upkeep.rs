@@ -18,12 +18,12 @@ pub(super) const DONE: outcome::Result =
 pub(super) fn advance_watermarks(
     overlay: &mut Overlay,
     marks: &proto::AdvanceWatermarks,
-    place: CommitStamp,
+    stamp: CommitStamp,
 ) -> Result<OperationDecision, Error> {
     let mut effects = Vec::new();
     for mark in &marks.watermarks {
         let known = overlay.catalog().iter().any(|collection| collection.id == mark.collection_id);
-        if known && mark.revision < place.revision && overlay.raise_watermark(mark)? {
+        if known && mark.revision < stamp.revision && overlay.raise_watermark(mark)? {
             effects.push(Effect { kind: Some(Kind::Watermark(*mark)) });
         }
     }
@@ -35,7 +35,7 @@ pub(super) fn advance_watermarks(
 pub(super) fn collect_garbage(
     overlay: &mut Overlay,
     garbage: &proto::CollectGarbage,
-    place: CommitStamp,
+    stamp: CommitStamp,
 ) -> Result<OperationDecision, Error> {
     let mut keys = Vec::new();
     for digest in &garbage.idempotency_keys {
@@ -51,13 +51,13 @@ pub(super) fn collect_garbage(
         let mut keys = Vec::new();
         for digest in &garbage.ahead_keys {
             if read_idempotency_record(overlay, digest)?
-                .is_some_and(|(record, _)| times::lies_ahead(record.time_ms, place.time_ms))
+                .is_some_and(|(record, _)| times::is_far_ahead(record.time_ms, stamp.time_ms))
             {
                 keys.push(digest.clone());
             }
         }
         if !keys.is_empty() {
-            let redate = proto::RedateIdempotency { keys, time_ms: place.time_ms };
+            let redate = proto::RedateIdempotency { keys, time_ms: stamp.time_ms };
             effects.push(Effect { kind: Some(Kind::RedateIdempotency(redate)) });
         }
     }

@@ -3,9 +3,10 @@
 use aerodb_proto as proto;
 
 use super::documents::{
-    CREATE_IT, DecideError, OverlayWriter, TargetCollection, checked_version, is_listed, result,
+    CREATE_ADVICE, DecideError, OverlayWriter, TargetCollection, build_result, checked_version,
+    is_listed,
 };
-use super::overlay::FETCHED_MAX;
+use super::overlay::FETCH_BATCH_MAX;
 use super::sql::native::InsertOptions;
 use super::{OperationDecision, refusal};
 
@@ -13,48 +14,48 @@ pub(super) fn upsert(
     writer: &mut OverlayWriter<'_>,
     insert: &proto::InsertDocuments,
 ) -> Result<OperationDecision, DecideError> {
-    let mut to = TargetCollection::of(writer.overlay, &insert.collection, CREATE_IT)?;
-    let numbered = writer.with_next_ids(&to, &insert.documents)?;
+    let mut target = TargetCollection::find(writer.overlay, &insert.collection, CREATE_ADVICE)?;
+    let numbered = writer.with_next_ids(&target, &insert.documents)?;
     let new = numbered.as_ref().unwrap_or(&insert.documents);
     let (mut documents, mut all_new) = (Vec::with_capacity(new.len()), true);
-    for (chunk, some) in new.chunks(FETCHED_MAX).enumerate() {
-        let ids: Vec<&str> = some.iter().map(|document| &*document.id).collect();
-        let found = writer.overlay.documents(to.id, &ids)?;
-        for (place, (document, existing)) in some.iter().zip(found).enumerate() {
-            let index = chunk * FETCHED_MAX + place;
-            to.checked_version = checked_version(insert, index);
+    for (chunk, batch) in new.chunks(FETCH_BATCH_MAX).enumerate() {
+        let ids: Vec<&str> = batch.iter().map(|document| &*document.id).collect();
+        let found = writer.overlay.documents(target.id, &ids)?;
+        for (offset, (document, existing)) in batch.iter().zip(found).enumerate() {
+            let index = chunk * FETCH_BATCH_MAX + offset;
+            target.checked_version = checked_version(insert, index);
             // The request itself may contain an ID twice. The last one wins.
-            let (was_there, existing) = match writer.overlay.written(to.id, &document.id) {
+            let (existed, existing) = match writer.overlay.written(target.id, &document.id) {
                 Some((base, now)) => (base.is_some(), now),
                 None => (existing.is_some(), existing),
             };
-            all_new &= !was_there;
-            let allowed = writer.check_before_upsert(&to, &document.id, existing.as_ref());
+            all_new &= !existed;
+            let allowed = writer.check_before_upsert(&target, &document.id, existing.as_ref());
             let written = allowed.and_then(|()| {
-                if to.may_run_sql && is_listed(&insert.generated_ids, index) {
+                if target.may_run_sql && is_listed(&insert.generated_ids, index) {
                     let options =
                         InsertOptions { is_id_generated: true, ..InsertOptions::default() };
-                    writer.insert(&to, document, options)
+                    writer.insert(&target, document, options)
                 } else {
-                    writer.write_for_caller(&to, document, existing)
+                    writer.write_for_caller(&target, document, existing)
                 }
             });
-            documents.extend(written.map_err(|stop| stop.with_index(index))?.into_reference());
-            check_bytes(writer).map_err(|stop| stop.with_index(index))?;
+            documents.extend(written.map_err(|error| error.with_index(index))?.into_reference());
+            check_bytes(writer).map_err(|error| error.with_index(index))?;
         }
     }
     if writer.overlay.staged_count() < documents.len() {
         // An ID that occurs twice returns its final version both times, as a retry would.
         for document in &mut documents {
-            if let Some((_, Some(left))) = writer.overlay.written(to.id, &document.id) {
-                document.body = left.body;
+            if let Some((_, Some(last))) = writer.overlay.written(target.id, &document.id) {
+                document.body = last.body;
             }
         }
     }
     let created = all_new && !documents.is_empty();
-    let decision = writer.settle_and_finish(result(to, documents, insert.many, created));
-    decision.map_err(|stop| {
-        stop.with_index_of_document(|id| new.iter().rposition(|document| document.id == id))
+    let decision = writer.enforce_and_finish(build_result(target, documents, insert.many, created));
+    decision.map_err(|error| {
+        error.with_index_of_document(|id| new.iter().rposition(|document| document.id == id))
     })
 }
 

@@ -125,12 +125,12 @@ impl WorkGrant {
 /// Whether a failed command could succeed on the worker, whose limits are higher.
 pub(super) fn exceeds_ordinary_limits(
     decided: &Result<OperationDecision, DecideError>,
-    who: Option<&Principal>,
+    principal: Option<&Principal>,
     feature_level: u32,
 ) -> bool {
     let Err(DecideError::Refused(refused)) = decided else { return false };
     match (refused.code.as_str(), &refused.sql) {
-        ("too_large", _) => may_write_large(who, feature_level),
+        ("too_large", _) => may_write_large(principal, feature_level),
         // The caller has used its share of the SQL steps on the decide task.
         ("rate_limited", _) => true,
         (SQL_ERROR, Some(failure)) => ["54000", "53200"].contains(&failure.sqlstate.as_str()),
@@ -143,27 +143,27 @@ pub(super) fn can_defer(command: &Command, feature_level: u32) -> bool {
     feature_level >= proto::FEATURE_LEVEL_8 && can_detach(command)
 }
 
-fn name_account(command: &Command, who: Option<&Principal>) -> String {
+fn name_account(command: &Command, principal: Option<&Principal>) -> String {
     let is_request = matches!(command.op, Some(Op::RunSql(_)));
-    sql::identify(who, command.caller.as_ref(), is_request).to_owned()
+    sql::name_bucket(principal, command.caller.as_ref(), is_request).to_owned()
 }
 
 pub(super) fn name_holder(
     command: &Command,
-    who: Option<&Principal>,
+    principal: Option<&Principal>,
     feature_level: u32,
 ) -> Option<String> {
-    let is_bound = who.is_some_and(Principal::is_bound_by_policies);
-    (is_bound && can_defer(command, feature_level)).then(|| name_account(command, who))
+    let is_bound = principal.is_some_and(Principal::is_bound_by_policies);
+    (is_bound && can_defer(command, feature_level)).then(|| name_account(command, principal))
 }
 
-pub(super) fn defer_expensive(command: &Command, who: Option<&Principal>) -> CommandDeferral {
-    let kind = match who {
+pub(super) fn defer_expensive(command: &Command, principal: Option<&Principal>) -> CommandDeferral {
+    let kind = match principal {
         Some(Principal::Anonymous) => CallerKind::Anonymous,
-        Some(who) if who.is_bound_by_policies() => CallerKind::User,
+        Some(principal) if principal.is_bound_by_policies() => CallerKind::User,
         _ => CallerKind::Trusted,
     };
-    CommandDeferral::Expensive(name_account(command, who), kind)
+    CommandDeferral::Expensive(name_account(command, principal), kind)
 }
 
 impl Decider {
@@ -182,8 +182,8 @@ impl Decider {
         command: &Command,
         now_ms: u64,
     ) -> Result<Option<String>, Error> {
-        let who = caller::check(&self.overlay, command, now_ms)?.ok().flatten();
-        Ok(name_holder(command, who.as_ref(), self.feature_level()))
+        let principal = caller::check(&self.overlay, command, now_ms)?.ok().flatten();
+        Ok(name_holder(command, principal.as_ref(), self.feature_level()))
     }
 
     /// Like [`Decider::decide`], but defers a command that exceeds `grant` or is held.

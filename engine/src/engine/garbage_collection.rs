@@ -33,22 +33,22 @@ impl Engine {
         let view = StateView::new(&current, self.limits().clone())?;
         let (snapshot, catalog) = view.storage();
         let pins = SnapshotPins::load(snapshot, catalog, &current.snapshot_index)?;
-        let mut more = drop_one(&*current.store, snapshot)?;
+        let mut more = purge_dropped_collection(&*current.store, snapshot)?;
         let mut oldest = current.meta.revision;
         for collection in catalog.iter() {
             let watermark = state::watermark(snapshot, collection.id)?;
             let kept = (pins.of(collection.id), &*current.retained);
-            more |= trim(&*current.store, snapshot, collection.id, watermark, kept)?;
+            more |= trim_history(&*current.store, snapshot, collection.id, watermark, kept)?;
             // A watermark advances only when its next event is due, so an idle collection does not
             // block this.
-            if let Some(next) = first_event(snapshot, collection.id, watermark)? {
+            if let Some(next) = find_first_event(snapshot, collection.id, watermark)? {
                 oldest = oldest.min(next);
             }
         }
         // Forgets dropped collections.
         let ids: HashSet<u32> = catalog.iter().map(|collection| collection.id).collect();
         current.retained.0.lock().retain(|id, _| ids.contains(id));
-        forget_times(&*current.store, snapshot, oldest)?;
+        trim_revision_times(&*current.store, snapshot, oldest)?;
         // In a cluster without writes, the shared view would hold what was just removed until the
         // next write.
         current.forget_view();
@@ -58,7 +58,7 @@ impl Engine {
 
 /// Removes the events up to the watermark and the versions that they replaced, except those that
 /// were current at one of the `pins`.
-fn trim(
+fn trim_history(
     store: &dyn KvStore,
     snapshot: &dyn KvSnapshot,
     collection: u32,
@@ -121,7 +121,7 @@ fn trim(
 }
 
 /// The revision of the first event after the watermark.
-fn first_event(
+fn find_first_event(
     snapshot: &dyn KvSnapshot,
     collection: u32,
     watermark: u64,
@@ -138,7 +138,7 @@ fn first_event(
 }
 
 /// Removes the ranges of one dropped collection.
-fn drop_one(store: &dyn KvStore, snapshot: &dyn KvSnapshot) -> Result<bool, Error> {
+fn purge_dropped_collection(store: &dyn KvStore, snapshot: &dyn KvSnapshot) -> Result<bool, Error> {
     let (from, to) = keys::all_dropped();
     let mut scan = snapshot.scan(META, &from, &to, false);
     let Some((key, _)) = scan.next()? else { return Ok(false) };
@@ -155,7 +155,11 @@ fn drop_one(store: &dyn KvStore, snapshot: &dyn KvSnapshot) -> Result<bool, Erro
 }
 
 /// Removes the revision times that no watermark needs any more: all below `oldest` except the last.
-fn forget_times(store: &dyn KvStore, snapshot: &dyn KvSnapshot, oldest: u64) -> Result<(), Error> {
+fn trim_revision_times(
+    store: &dyn KvStore,
+    snapshot: &dyn KvSnapshot,
+    oldest: u64,
+) -> Result<(), Error> {
     let (from, to) = keys::revision_times_until(u64::MAX - 1);
     let mut scan = snapshot.scan(META, &from, &to, false);
     let mut batch = WriteBatch::new();

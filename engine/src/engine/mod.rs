@@ -37,7 +37,7 @@ pub use state_pairs::{PairVisitor, StateLoader};
 /// One node's state. Cheap to share behind an `Arc`; every method may block on the disk.
 pub struct Engine {
     env: Arc<dyn StoreEnv>,
-    home: StateDir,
+    state_dir: StateDir,
     limits: Limits,
     /// The current store, which is replaced when a snapshot is installed. Readers keep the one that
     /// they started with.
@@ -68,13 +68,13 @@ impl Engine {
     /// # Errors
     /// When the directory cannot be used or its content is damaged.
     pub fn open(env: Arc<dyn StoreEnv>, dir: &Path, limits: Limits) -> Result<Self, Error> {
-        let home = StateDir::open(dir)?;
-        let current = open_store(&*env, home.current()?, &limits)?;
-        home.advise_older_programs(current.meta.level_in_force())?;
-        home.clean()?;
+        let state_dir = StateDir::open(dir)?;
+        let current = open_store(&*env, state_dir.current()?, &limits)?;
+        state_dir.lock_out_older_binaries(current.meta.level_in_force())?;
+        state_dir.clean()?;
         Ok(Self {
             env,
-            home,
+            state_dir,
             limits,
             uses: current.uses.clone(),
             current: ArcSwap::from_pointee(current),
@@ -162,7 +162,7 @@ impl Engine {
         if level > former {
             // This must precede the batch, so that an older binary never opens data at the new
             // level.
-            self.home.advise_older_programs(level)?;
+            self.state_dir.lock_out_older_binaries(level)?;
         }
         // These must precede the batch; each type explains why.
         current.document_cache.update(plan.batch.single_writes(DOC), plan.meta.revision);
@@ -248,11 +248,11 @@ impl Engine {
         let _writing = self.writing.lock();
         // A directory without a store must not become an empty state.
         self.inspect(dir)?;
-        let next = self.home.next()?;
+        let next = self.state_dir.next()?;
         state_dir::copy_store(dir, &next)?;
         let mut new = open_store(&*self.env, next, &self.limits)?;
         new.uses = self.uses.clone();
-        self.home.activate(new.generation.path(), new.meta.level_in_force())?;
+        self.state_dir.activate(new.generation.path(), new.meta.level_in_force())?;
         let former = self.current.swap(Arc::new(new));
         former.generation.retire();
         Ok(())
@@ -281,17 +281,22 @@ impl Engine {
     /// Metrics of the store and the caches.
     pub fn figures(&self) -> Vec<(&'static str, f64)> {
         let current = self.current();
-        let EngineState { store, document_cache: cached, derived_cache, .. } = &*current;
-        store.figures().into_iter().chain(cached.figures()).chain(derived_cache.figures()).collect()
+        let EngineState { store, document_cache, derived_cache, .. } = &*current;
+        store
+            .figures()
+            .into_iter()
+            .chain(document_cache.figures())
+            .chain(derived_cache.figures())
+            .collect()
     }
 }
 
 fn open_store(env: &dyn StoreEnv, dir: PathBuf, limits: &Limits) -> Result<EngineState, Error> {
-    current_of(env.open(&dir, &SPEC)?, dir, limits)
+    load_state(env.open(&dir, &SPEC)?, dir, limits)
 }
 
 /// Opens the state in `store`, whose files are in `dir`.
-fn current_of(
+fn load_state(
     store: Arc<dyn KvStore>,
     dir: PathBuf,
     limits: &Limits,
@@ -302,9 +307,9 @@ fn current_of(
         return Err(Error::NewerData { level, known });
     }
     let catalog = Arc::new(Catalog::load(&*store.snapshot(), meta.catalog_revision)?);
-    let touched = Arc::new(EventRevisions::new(meta.revision));
+    let event_revisions = Arc::new(EventRevisions::new(meta.revision));
     let (meta, generation) = (Arc::new(meta), Arc::new(SharedDir::new(dir)));
-    let cached = Arc::new(DocumentCache::new(limits.document_cache_bytes_max));
+    let document_cache = Arc::new(DocumentCache::new(limits.document_cache_bytes_max));
     let derived_cache = Arc::new(DerivedCache::new(limits.derived_cache_bytes_max, meta.revision));
     let helpers = Arc::new(ThreadBudget::new(limits.query_helpers_max));
     let (view, uses) = (SharedView::default(), Arc::default());
@@ -313,10 +318,10 @@ fn current_of(
         meta,
         catalog,
         view,
-        document_cache: cached,
+        document_cache,
         derived_cache,
         uses,
-        event_revisions: touched,
+        event_revisions,
         helpers,
         retained: Arc::default(),
         snapshot_index: Arc::default(),

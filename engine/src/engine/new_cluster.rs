@@ -11,7 +11,7 @@ use aerodb_proto::{
 };
 use prost::Message;
 
-use super::{Engine, current_of};
+use super::{Engine, load_state};
 use crate::apply::{ApplyEntry, ApplyPayload};
 use crate::base::limits::Limits;
 use crate::query::view::StateView;
@@ -59,7 +59,7 @@ impl Engine {
     pub fn digest_of_copy(&self, dir: &Path, pause: &mut dyn FnMut()) -> Result<String, Error> {
         let store = self.env.open_read_only(dir, &SPEC)?;
         let limits = Limits { document_cache_bytes_max: COPY_CACHE_BYTES, ..self.limits.clone() };
-        let current = current_of(store, dir.to_path_buf(), &limits)?;
+        let current = load_state(store, dir.to_path_buf(), &limits)?;
         StateView::new(&current, limits)?.collections_digest_with_pauses(pause)
     }
 
@@ -74,7 +74,7 @@ impl Engine {
     pub fn convert_to_new_cluster(&self, identity: &Identity) -> Result<(), Error> {
         self.drop_collections_of_the_former_cluster()?;
         let _writing = self.writing.lock();
-        self.home.advise_older_programs(FEATURE_LEVEL)?;
+        self.state_dir.lock_out_older_binaries(FEATURE_LEVEL)?;
         let current = self.current();
         let mut meta = *current.meta;
         let applied = meta.applied.ok_or_else(|| {

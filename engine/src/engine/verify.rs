@@ -39,7 +39,7 @@ impl Engine {
     /// If the pointer to the generation is damaged or cannot be read.
     pub fn verify_pointer(&self) -> Result<(), Error> {
         let _writing = self.writing.lock();
-        if self.home.current()? == self.current().generation.path() {
+        if self.state_dir.current()? == self.current().generation.path() {
             return Ok(());
         }
         Err(kv::Error::corruption(

@@ -7,7 +7,7 @@ use proto::PolicyOperation;
 use super::{Error, InputErrorKind, NAME_BYTES_MAX, body, check_collection_name, check_fields};
 use crate::base::limits::Limits;
 use crate::catalog::credential::ADMIN;
-use crate::catalog::policy::{ANON, AUTHENTICATED, PolicyValidation, known_variable};
+use crate::catalog::policy::{ANON, AUTHENTICATED, PolicyValidation, check_variable_name};
 use crate::document::filter::{DECIDED_TESTS_MAX, Filter, ResolvedFilter};
 use crate::document::json::Value;
 
@@ -114,9 +114,12 @@ pub fn policy(bytes: &[u8], limits: &Limits) -> Result<proto::Policy, Error> {
             return Err(invalid(if is_for_new { "/check" } else { "/using" }, message));
         }
     };
-    policy.roles = roles.unwrap_or_else(|| match policy.restrictive {
-        true => vec![ANON.to_owned(), AUTHENTICATED.to_owned()],
-        false => vec![AUTHENTICATED.to_owned()],
+    policy.roles = roles.unwrap_or_else(|| {
+        if policy.restrictive {
+            vec![ANON.to_owned(), AUTHENTICATED.to_owned()]
+        } else {
+            vec![AUTHENTICATED.to_owned()]
+        }
     });
     Ok(policy)
 }
@@ -155,7 +158,7 @@ pub fn defaults(bytes: &[u8], limits: &Limits) -> Result<bytes::Bytes, Error> {
 fn check_variables(path: &str, value: &Value) -> Result<(), Error> {
     match value {
         Value::String(name) if name.starts_with('$') && !name.starts_with("$$") => {
-            known_variable(name).map_err(|message| invalid(path, message))
+            check_variable_name(name).map_err(|message| invalid(path, message))
         }
         Value::Array(items) => items
             .iter()

@@ -31,21 +31,24 @@ pub fn references(bytes: &[u8], limits: &Limits) -> Result<Vec<proto::NewReferen
     }
     let mut references: Vec<proto::NewReference> = Vec::with_capacity(items.len());
     for (at, item) in items.iter().enumerate() {
-        let place =
+        let prefix_path =
             |error: Error| Error { path: format!("/references/{at}{}", error.path), ..error };
-        let reference = parse_reference(item).map_err(place)?;
+        let reference = parse_reference(item).map_err(prefix_path)?;
         let is_same = |other: &proto::NewReference| {
             other.field == reference.field && other.collection == reference.collection
         };
         if references.iter().any(is_same) {
-            return Err(place(invalid("/field", format!("duplicate field `{}`", reference.field))));
+            return Err(prefix_path(invalid(
+                "/field",
+                format!("duplicate field `{}`", reference.field),
+            )));
         }
         // One reference would clear the field that another one protects.
         if let Some(other) = references.iter().find(|other| overlap(&other.field, &reference.field))
         {
             let message =
                 format!("reference fields `{}` and `{}` overlap", other.field, reference.field);
-            return Err(place(invalid("/field", message)));
+            return Err(prefix_path(invalid("/field", message)));
         }
         references.push(reference);
     }

@@ -81,12 +81,13 @@ impl StateDir {
     }
 
     /// Makes older binaries reject the current state if they would misread its feature level.
-    pub(crate) fn advise_older_programs(&self, feature_level: u32) -> Result<(), Error> {
+    pub(crate) fn lock_out_older_binaries(&self, feature_level: u32) -> Result<(), Error> {
         let text = fs::read_to_string(self.dir.join(POINTER))
             .map_err(Error::files("reading the current state pointer"))?;
-        match feature_level < FEATURE_LEVEL_7 || text.ends_with(UPGRADE_SUFFIX) {
-            true => Ok(()),
-            false => self.activate(&self.current()?, feature_level),
+        if feature_level < FEATURE_LEVEL_7 || text.ends_with(UPGRADE_SUFFIX) {
+            Ok(())
+        } else {
+            self.activate(&self.current()?, feature_level)
         }
     }
 

@@ -119,7 +119,7 @@ fn membership(dice: &mut SeededRandom) -> proto::Membership {
     proto::Membership { configs: vec![proto::VoterSet { ids }], nodes }
 }
 
-/// Adding and removing an entry leaves the same state in one run as in two; see `put_figures`.
+/// Adding and removing an entry leaves the same state in one run as in two; see `put_counters`.
 #[test]
 fn index_counts_do_not_depend_on_batch_boundaries() {
     let mut leader = TestLeader::new();

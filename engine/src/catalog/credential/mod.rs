@@ -283,14 +283,14 @@ impl Principal {
     /// false for callers to whom policies apply.
     pub fn may(&self, operation: AccessOperation, collection: &str) -> bool {
         match self {
-            Self::Scoped(scope) => scope.holds(operation, collection),
+            Self::Scoped(scope) => scope.allows(operation, collection),
             _ => self.operator().is_some_and(|role| role.covers(operation)),
         }
     }
 }
 
 impl KeyScope {
-    fn holds(&self, operation: AccessOperation, collection: &str) -> bool {
+    fn allows(&self, operation: AccessOperation, collection: &str) -> bool {
         let has = |list: &Option<Vec<String>>, wanted: &str| {
             list.as_ref().is_none_or(|list| list.iter().any(|one| one == wanted))
         };
@@ -299,13 +299,14 @@ impl KeyScope {
 }
 
 /// The members that authentication reads from each kind of document.
-static OF_SESSION: LazyLock<MemberNames> =
+static SESSION_MEMBERS: LazyLock<MemberNames> =
     LazyLock::new(|| members(&["user", "epoch", "aal", "role"]));
-static OF_USER: LazyLock<MemberNames> = LazyLock::new(|| {
+static USER_MEMBERS: LazyLock<MemberNames> = LazyLock::new(|| {
     members(&["role", "operator_role", "factors", "session_epoch", "banned_until_ms"])
 });
-static OF_SETTINGS: LazyLock<MemberNames> = LazyLock::new(|| members(&["operators_need_factor"]));
-static OF_KEY: LazyLock<MemberNames> =
+static SETTINGS_MEMBERS: LazyLock<MemberNames> =
+    LazyLock::new(|| members(&["operators_need_factor"]));
+static KEY_MEMBERS: LazyLock<MemberNames> =
     LazyLock::new(|| members(&["kind", "collections", "operations"]));
 
 fn members(names: &[&str]) -> MemberNames {
@@ -337,12 +338,12 @@ pub(crate) fn identify<E: From<Error>>(
         let Some(key) = find(CLIENT_KEYS.name, client_key_id)? else {
             return Ok(Err(CredentialError::Key));
         };
-        let key = read(&key, &OF_KEY)?;
+        let key = read(&key, &KEY_MEMBERS)?;
         return Ok(match key.get("kind").and_then(Value::as_str) {
             Some("publishable") => Ok(Principal::Anonymous),
             Some("scoped") => Ok(Principal::Scoped(KeyScope {
-                collections: words(&key, "collections"),
-                operations: words(&key, "operations"),
+                collections: read_strings(&key, "collections"),
+                operations: read_strings(&key, "operations"),
                 is_read_only_key: false,
             })),
             Some("read_only") => Ok(Principal::Scoped(KeyScope {
@@ -360,26 +361,26 @@ pub(crate) fn identify<E: From<Error>>(
     let Some(session) = find(SESSIONS.name, session_id)? else {
         return Ok(Err(CredentialError::Session));
     };
-    let of_session = read(&session, &OF_SESSION)?;
-    let id = of_session.get("user").and_then(Value::as_str).unwrap_or_default();
+    let session_fields = read(&session, &SESSION_MEMBERS)?;
+    let id = session_fields.get("user").and_then(Value::as_str).unwrap_or_default();
     let Some(user) = find(USERS.name, id)? else { return Ok(Err(CredentialError::Session)) };
-    let of_user = read(&user, &OF_USER)?;
+    let user_fields = read(&user, &USER_MEMBERS)?;
     let number = |value: &Value, name: &str| value.get(name).and_then(Value::as_u64).unwrap_or(0);
     // A global sign-out increments the user's epoch, which revokes all earlier sessions.
-    if number(&of_session, "epoch") < number(&of_user, "session_epoch") {
+    if number(&session_fields, "epoch") < number(&user_fields, "session_epoch") {
         return Ok(Err(CredentialError::Session));
     }
-    if number(&of_user, "banned_until_ms") > now_ms {
+    if number(&user_fields, "banned_until_ms") > now_ms {
         return Ok(Err(CredentialError::Banned));
     }
-    let mut user = SessionUser::of(
+    let mut user = SessionUser::from_documents(
         (id, session_id),
-        &of_user,
-        of_session.get("aal").and_then(Value::as_str) == Some("aal2"),
+        &user_fields,
+        session_fields.get("aal").and_then(Value::as_str) == Some("aal2"),
         (user, session),
     );
     // An access token hook can override a session's role, but cannot grant or remove `admin`.
-    if let Some(role) = of_session.get("role").and_then(Value::as_str)
+    if let Some(role) = session_fields.get("role").and_then(Value::as_str)
         && role != ADMIN
         && user.role != ADMIN
     {
@@ -387,7 +388,7 @@ pub(crate) fn identify<E: From<Error>>(
     }
     if user.operator.is_some() && user.factor == SecondFactor::Absent {
         let settings = find(SIGN_IN_SETTINGS.0, SIGN_IN_SETTINGS.1)?;
-        let settings = settings.map(|settings| read(&settings, &OF_SETTINGS)).transpose()?;
+        let settings = settings.map(|settings| read(&settings, &SETTINGS_MEMBERS)).transpose()?;
         let needs_factor = settings.and_then(|all| all.get("operators_need_factor").cloned());
         if needs_factor == Some(Value::Bool(true)) {
             user.operator = None;
@@ -397,14 +398,14 @@ pub(crate) fn identify<E: From<Error>>(
 }
 
 impl SessionUser {
-    fn of(
+    fn from_documents(
         (id, session_id): (&str, &str),
-        of_user: &Value,
-        has_shown_factor: bool,
+        user_fields: &Value,
+        has_passed_mfa: bool,
         (user, session): (Bytes, Bytes),
     ) -> Self {
-        let text = |name: &str| of_user.get(name).and_then(Value::as_str).unwrap_or_default();
-        let factor = match (has_second_factor(of_user), has_shown_factor) {
+        let text = |name: &str| user_fields.get(name).and_then(Value::as_str).unwrap_or_default();
+        let factor = match (has_second_factor(user_fields), has_passed_mfa) {
             (false, _) => SecondFactor::Absent,
             (true, false) => SecondFactor::Awaited,
             (true, true) => SecondFactor::Shown,
@@ -430,9 +431,9 @@ impl SessionUser {
     /// # Errors
     /// When the document is damaged.
     pub fn assumed(id: &str, user: Bytes) -> Result<Self, Error> {
-        let of_user = read(&user, &OF_USER)?;
+        let user_fields = read(&user, &USER_MEMBERS)?;
         let session = Bytes::from_static(br#"{"aal":"aal1"}"#);
-        Ok(Self::of((id, ""), &of_user, true, (user, session)))
+        Ok(Self::from_documents((id, ""), &user_fields, true, (user, session)))
     }
 }
 
@@ -449,7 +450,7 @@ fn read(document: &[u8], members: &MemberNames) -> Result<Value, Error> {
 }
 
 /// The strings in the array `name`, or `None` if that member is not an array.
-fn words(value: &Value, name: &str) -> Option<Vec<String>> {
+fn read_strings(value: &Value, name: &str) -> Option<Vec<String>> {
     let items = value.get(name)?.as_array()?;
     Some(items.iter().filter_map(Value::as_str).map(str::to_owned).collect())
 }

@@ -9,7 +9,7 @@ use bytes::Bytes;
 
 use super::{
     ADMIN, CredentialError, Principal, SIGN_IN_SETTINGS, SecondFactor, SessionUser, USERS, members,
-    read, words,
+    read, read_strings,
 };
 use crate::catalog::policy::{ANON, AUTHENTICATED};
 use crate::document::json::{self, MemberNames, Value};
@@ -18,7 +18,7 @@ use crate::storage::error::Error;
 /// The maximum length of `sub`, as in OpenID Connect.
 const SUBJECT_BYTES_MAX: usize = 255;
 
-static OF_SETTINGS: LazyLock<MemberNames> = LazyLock::new(|| members(&["third_party"]));
+static SETTINGS_MEMBERS: LazyLock<MemberNames> = LazyLock::new(|| members(&["third_party"]));
 
 /// Identifies the user that the verified `claims` describe. That user is never an operator.
 pub(super) fn identify_third_party<E: From<Error>>(
@@ -29,7 +29,7 @@ pub(super) fn identify_third_party<E: From<Error>>(
     let claims = json::parse(claims.as_bytes(), &json::STORED).unwrap_or(Value::Null);
     let text = |name: &str| claims.get(name).and_then(Value::as_str);
     let settings = find(SIGN_IN_SETTINGS.0, SIGN_IN_SETTINGS.1)?;
-    let settings = settings.map(|settings| read(&settings, &OF_SETTINGS)).transpose()?;
+    let settings = settings.map(|settings| read(&settings, &SETTINGS_MEMBERS)).transpose()?;
     let trusted = settings.as_ref().zip(text("iss"));
     let Some(issuer) = trusted.and_then(|(settings, iss)| find_issuer(settings, iss)) else {
         return Ok(Err(CredentialError::Issuer));
@@ -47,7 +47,7 @@ pub(super) fn identify_third_party<E: From<Error>>(
             return Ok(Err(CredentialError::LocalSubject));
         }
     }
-    let roles = words(issuer, "roles").unwrap_or_default();
+    let roles = read_strings(issuer, "roles").unwrap_or_default();
     let role = text("role").filter(|role| *role != ADMIN && roles.iter().any(|it| it == role));
     if has_postgres_rules && role.is_none() {
         match text("role") {
@@ -80,7 +80,7 @@ fn find_issuer<'a>(settings: &'a Value, iss: &str) -> Option<&'a Value> {
 fn has_audience(issuer: &Value, claims: &Value) -> bool {
     let name = issuer.get("audience_claim").and_then(Value::as_str).unwrap_or("aud");
     let Some(claim) = claims.get(name) else { return false };
-    let accepted = words(issuer, "audiences").unwrap_or_default();
+    let accepted = read_strings(issuer, "audiences").unwrap_or_default();
     let named = claim.as_array().unwrap_or(std::slice::from_ref(claim));
     named.iter().filter_map(Value::as_str).any(|audience| accepted.iter().any(|it| it == audience))
 }

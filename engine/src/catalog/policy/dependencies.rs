@@ -77,9 +77,13 @@ impl PredicateInputs {
                     let predicates = super::list_predicates(&policy.using).into_iter();
                     pending.extend(predicates.map(str::to_lowercase));
                 }
-                let listed = policies.listed().filter_map(|name| catalog.get(name));
-                let listed = listed.filter_map(|collection| schema.table(collection.id));
-                pending.extend(listed.map(|table| table.table.definition.name.to_lowercase()));
+                let lookup_collections =
+                    policies.lookup_collections().filter_map(|name| catalog.get(name));
+                let lookup_collections =
+                    lookup_collections.filter_map(|collection| schema.table(collection.id));
+                pending.extend(
+                    lookup_collections.map(|table| table.table.definition.name.to_lowercase()),
+                );
             }
         }
         inputs

@@ -53,7 +53,7 @@ pub use trial::{
     principal_from_claims as assumed_caller,
 };
 pub(crate) use variables::{
-    PolicyValidation, PolicyVariables, check_variable_name as known_variable, has_custom_claim,
+    PolicyValidation, PolicyVariables, check_variable_name, has_custom_claim,
 };
 
 /// The role of anonymous callers.
@@ -117,7 +117,7 @@ struct ParsedPolicy {
     /// `None` means the same as `using`.
     check: Option<Value>,
     /// The collections that its `$from` lookups read, including nested lookups.
-    listed: Vec<String>,
+    lookup_collections: Vec<String>,
     has_predicates: bool,
 }
 
@@ -283,7 +283,7 @@ pub(crate) trait MembershipLookup {
 
     /// Returns `None` if the collection does not exist, which makes the policy match nothing. With
     /// an empty list, `$nin` would match everything.
-    fn values(&self, of: &MembershipQuery) -> Result<Option<Vec<Value>>, Self::Error>;
+    fn values(&self, query: &MembershipQuery) -> Result<Option<Vec<Value>>, Self::Error>;
 
     /// Whether `error` says that a lookup has too many values or documents.
     fn is_too_large(&self, _error: &Self::Error) -> bool {
@@ -308,12 +308,12 @@ impl CollectionPolicies {
     /// # Errors
     /// When one of them is damaged.
     pub fn of(policies: &[proto::Policy]) -> Result<Self, Error> {
-        Self::default().changed_to(policies)
+        Self::default().parse_reusing(policies)
     }
 
     /// Parses the new `policies` of the collection. Unchanged ones are reused, because one command
     /// can change many policies one at a time.
-    pub(crate) fn changed_to(&self, policies: &[proto::Policy]) -> Result<Self, Error> {
+    pub(crate) fn parse_reusing(&self, policies: &[proto::Policy]) -> Result<Self, Error> {
         let parse = |bytes: &[u8]| {
             json::parse(bytes, &json::STORED).map_err(|e| Error::malformed("a policy", e))
         };
@@ -324,9 +324,16 @@ impl CollectionPolicies {
             let using = parse(&definition.using)?;
             let check =
                 (!definition.check.is_empty()).then(|| parse(&definition.check)).transpose()?;
-            let listed = memberships(definition)?.into_iter().map(|one| one.collection).collect();
+            let lookup_collections =
+                memberships(definition)?.into_iter().map(|one| one.collection).collect();
             let (has_predicates, definition) = (has_predicates(definition)?, definition.clone());
-            Ok(Arc::new(ParsedPolicy { using, check, listed, has_predicates, definition }))
+            Ok(Arc::new(ParsedPolicy {
+                using,
+                check,
+                lookup_collections,
+                has_predicates,
+                definition,
+            }))
         };
         let all = policies.iter().map(policy).collect::<Result<_, Error>>()?;
         Ok(Self { all, ..Self::default() })
@@ -334,7 +341,7 @@ impl CollectionPolicies {
 
     /// Whether any policy can read other documents, which may need disk I/O.
     pub fn look_elsewhere(&self) -> bool {
-        self.all.iter().any(|policy| policy.has_predicates || !policy.listed.is_empty())
+        self.all.iter().any(|policy| policy.has_predicates || !policy.lookup_collections.is_empty())
     }
 
     /// Whether any policy has a SQL predicate.
@@ -342,9 +349,9 @@ impl CollectionPolicies {
         self.all.iter().any(|policy| policy.has_predicates)
     }
 
-    /// Whether a permissive policy applies to `who` and `operation`.
-    pub(crate) fn can_open(&self, who: &Principal, operation: AccessOperation) -> bool {
-        self.all.iter().any(|it| !it.definition.restrictive && it.is_for(operation, who))
+    /// Whether a permissive policy applies to `principal` and `operation`.
+    pub(crate) fn can_open(&self, principal: &Principal, operation: AccessOperation) -> bool {
+        self.all.iter().any(|it| !it.definition.restrictive && it.applies_to(operation, principal))
     }
 
     /// Whether the predicates of `policy` can be skipped, because another policy allows everything
@@ -353,68 +360,69 @@ impl CollectionPolicies {
     fn is_redundant(
         &self,
         policy: &ParsedPolicy,
-        who: &Principal,
+        principal: &Principal,
         operation: AccessOperation,
         side: PolicySide,
     ) -> bool {
         let opens_all = |other: &Arc<ParsedPolicy>| {
             !other.definition.restrictive
-                && other.is_for(operation, who)
+                && other.applies_to(operation, principal)
                 && other.template(side).as_object().is_some_and(<[_]>::is_empty)
         };
         let can_have_subquery = |source: &str| source.to_ascii_lowercase().contains("from");
         if policy.definition.restrictive {
-            return !self.can_open(who, operation);
+            return !self.can_open(principal, operation);
         }
         self.all.iter().any(opens_all)
             && !list_predicates(policy.template(side)).into_iter().any(can_have_subquery)
     }
 
-    /// The predicates that decide what `who` can read.
-    pub(crate) fn list_read_predicates(&self, who: &Principal) -> Vec<&str> {
-        let reading = self.all.iter().filter(|policy| policy.is_for(AccessOperation::Select, who));
+    /// The predicates that decide what `principal` can read.
+    pub(crate) fn list_read_predicates(&self, principal: &Principal) -> Vec<&str> {
+        let reading =
+            self.all.iter().filter(|policy| policy.applies_to(AccessOperation::Select, principal));
         reading.flat_map(|policy| list_predicates(&policy.using)).collect()
     }
 
     /// The names of the collections that their `$from` lookups read.
-    pub(crate) fn listed(&self) -> impl Iterator<Item = &str> {
-        self.all.iter().flat_map(|policy| &policy.listed).map(String::as_str)
+    pub(crate) fn lookup_collections(&self) -> impl Iterator<Item = &str> {
+        self.all.iter().flat_map(|policy| &policy.lookup_collections).map(String::as_str)
     }
 
-    /// The policies that apply to `who` and `operation` at the time `now_ms`.
+    /// The policies that apply to `principal` and `operation` at the time `now_ms`.
     pub(crate) fn rules<L: MembershipLookup>(
         &self,
-        who: &Principal,
+        principal: &Principal,
         operation: AccessOperation,
         side: PolicySide,
         now_ms: u64,
         lookup: &L,
     ) -> Result<EffectivePolicies<'_>, L::Error> {
-        self.resolve(AccessPath::Direct, who, (operation, side), now_ms, lookup)
+        self.resolve(AccessPath::Direct, principal, (operation, side), now_ms, lookup)
     }
 
     /// As [`Self::rules`], for a collection that is reached by `path`.
     pub(crate) fn resolve<L: MembershipLookup>(
         &self,
         path: AccessPath,
-        who: &Principal,
+        principal: &Principal,
         (operation, side): (AccessOperation, PolicySide),
         now_ms: u64,
         lookup: &L,
     ) -> Result<EffectivePolicies<'_>, L::Error> {
         let scope = PolicyScope {
-            variables: PolicyVariables::of(who, now_ms),
+            variables: PolicyVariables::of(principal, now_ms),
             lookup,
             failure: RefCell::default(),
         };
         let mut rules = EffectivePolicies { permissive: Vec::new(), restrictive: Vec::new() };
-        let applicable = self.all.iter().filter(|policy| policy.is_for(operation, who));
+        let applicable = self.all.iter().filter(|policy| policy.applies_to(operation, principal));
         if path == AccessPath::Direct && applicable.clone().any(|policy| policy.hides_schema()) {
             return Ok(rules);
         }
         for policy in applicable.filter(|policy| !policy.hides_schema()) {
             let template = policy.template(side);
-            if policy.has_predicates && self.is_redundant(policy, who, operation, side) {
+            if policy.has_predicates && self.is_redundant(policy, principal, operation, side) {
                 continue;
             }
             let mut parsed = Filter::parse_in(template, &scope);
@@ -439,7 +447,7 @@ impl CollectionPolicies {
             let filter = match filter {
                 Ok(filter) if policy.has_predicates || is_deferred => filter
                     .resolve_predicates(&mut |it| {
-                        lookup.prepare_predicate(self, (who, now_ms), it.source)
+                        lookup.prepare_predicate(self, (principal, now_ms), it.source)
                     })?
                     .ok_or(PolicyFailure::Predicate),
                 other => other,
@@ -470,7 +478,7 @@ impl ParsedPolicy {
         }
     }
 
-    fn is_for(&self, operation: AccessOperation, who: &Principal) -> bool {
+    fn applies_to(&self, operation: AccessOperation, principal: &Principal) -> bool {
         let definition = &self.definition;
         let is_for_operation = match PolicyOperation::try_from(definition.operation) {
             Ok(PolicyOperation::All) => true,
@@ -484,13 +492,13 @@ impl ParsedPolicy {
         };
         !definition.disabled
             && is_for_operation
-            && definition.roles.iter().any(|role| has_role(who, role))
+            && definition.roles.iter().any(|role| has_role(principal, role))
     }
 }
 
-/// Whether a policy for `role` applies to `who`.
-pub(crate) fn has_role(who: &Principal, role: &str) -> bool {
-    match who {
+/// Whether a policy for `role` applies to `principal`.
+pub(crate) fn has_role(principal: &Principal, role: &str) -> bool {
+    match principal {
         Principal::Anonymous => role == ANON,
         Principal::User(user) if role == AUTHENTICATED_ONLY => find_custom_role(user).is_none(),
         Principal::User(user) => role == AUTHENTICATED || role == user.role,
@@ -626,14 +634,14 @@ pub(crate) fn add_values(field: &FieldPath, document: &Value, values: &mut Vec<V
 }
 
 /// Rejects more values than a filter can list. Truncating them would change the policy's meaning.
-pub(crate) fn check_values(of: &MembershipQuery, count: usize) -> Result<(), String> {
+pub(crate) fn check_values(query: &MembershipQuery, count: usize) -> Result<(), String> {
     if count <= FILTER_LIST_LEN_MAX {
         return Ok(());
     }
     Err(format!(
         "a policy's lookup of `{}` in {:?} returns more than {FILTER_LIST_LEN_MAX} values for this \
          caller: narrow the lookup's filter",
-        of.field, of.collection
+        query.field, query.collection
     ))
 }
 
@@ -650,11 +658,11 @@ impl<L: MembershipLookup> VariableScope for PolicyScope<'_, L> {
         self.variables.value(name)
     }
 
-    fn members(&self, of: &MembershipQuery) -> Result<Option<Vec<Value>>, String> {
-        if of.is_idle {
+    fn members(&self, query: &MembershipQuery) -> Result<Option<Vec<Value>>, String> {
+        if query.is_idle {
             return Ok(None);
         }
-        match self.lookup.values(of) {
+        match self.lookup.values(query) {
             Ok(values) => Ok(values),
             Err(error) => {
                 self.failure.borrow_mut().get_or_insert(error);

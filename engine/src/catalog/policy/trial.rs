@@ -11,7 +11,7 @@ use bytes::Bytes;
 use super::variables::{CLAIMS, CUSTOM_CLAIMS};
 use super::{
     CollectionPolicies, DocumentAccess, MembershipLookup, PolicyResult, PolicySide, add_values,
-    check_document, check_values, known_variable,
+    check_document, check_values, check_variable_name,
 };
 use crate::catalog::credential::{
     ADMIN, AccessOperation, OperatorRole, Principal, SecondFactor, SessionUser,
@@ -170,15 +170,15 @@ impl CollectionPolicies {
 
 /// Runs a `$from` lookup on the `given` documents. Returns `None` if they lack the collection.
 pub(crate) fn values_given(
-    of: &MembershipQuery,
+    query: &MembershipQuery,
     given: &TrialDocuments,
 ) -> Result<Option<Vec<Value>>, String> {
-    let Some(documents) = given.get(&of.collection) else { return Ok(None) };
+    let Some(documents) = given.get(&query.collection) else { return Ok(None) };
     let mut values = Vec::new();
-    for document in documents.iter().filter(|document| of.filter.matches(document)) {
-        add_values(&of.field, document, &mut values);
+    for document in documents.iter().filter(|document| query.filter.matches(document)) {
+        add_values(&query.field, document, &mut values);
     }
-    check_values(of, values.len())?;
+    check_values(query, values.len())?;
     Ok(Some(values))
 }
 
@@ -187,8 +187,8 @@ struct TrialLookup<'a>(&'a TrialDocuments);
 impl MembershipLookup for TrialLookup<'_> {
     type Error = String;
 
-    fn values(&self, of: &MembershipQuery) -> Result<Option<Vec<Value>>, String> {
-        values_given(of, self.0)
+    fn values(&self, query: &MembershipQuery) -> Result<Option<Vec<Value>>, String> {
+        values_given(query, self.0)
     }
 
     fn prepare_predicate(
@@ -236,7 +236,7 @@ pub fn principal_from_claims(claims: &Value) -> Result<Principal, String> {
     let mut custom = Vec::new();
     let mut session = vec![("aal".to_owned(), Value::from("aal1"))];
     for (name, value) in claims {
-        known_variable(&format!("$auth.claims.{name}")).map_err(|_| {
+        check_variable_name(&format!("$auth.claims.{name}")).map_err(|_| {
             format!(
                 "invalid claim {name:?}; expected a name such as sub, role, email, aal or \
                  app_metadata"

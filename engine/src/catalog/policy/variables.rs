@@ -27,22 +27,22 @@ pub(super) const CLAIMS: [&str; 10] = [
 
 /// The variables of one caller at one time. The caller's documents are read on demand.
 pub(crate) struct PolicyVariables<'a> {
-    who: &'a Principal,
+    principal: &'a Principal,
     now_ms: u64,
     user: OnceCell<Value>,
     session: OnceCell<Value>,
 }
 
 impl<'a> PolicyVariables<'a> {
-    pub(crate) fn of(who: &'a Principal, now_ms: u64) -> Self {
-        Self { who, now_ms, user: OnceCell::new(), session: OnceCell::new() }
+    pub(crate) fn of(principal: &'a Principal, now_ms: u64) -> Self {
+        Self { principal, now_ms, user: OnceCell::new(), session: OnceCell::new() }
     }
 
     /// The value of a variable such as `$auth.uid`, or `None` if it is unset. Null and the empty
     /// string count as unset, because they would match documents that lack a value.
     pub(crate) fn value(&self, name: &str) -> Result<Option<Value>, String> {
         check_variable_name(name)?;
-        let value = match (name, self.who) {
+        let value = match (name, self.principal) {
             ("$now", _) => Some(Value::from(rfc3339(self.now_ms))),
             ("$auth.role", Principal::Anonymous) => Some(Value::from(ANON)),
             (_, Principal::User(user)) => {
@@ -56,7 +56,7 @@ impl<'a> PolicyVariables<'a> {
 
     /// The claims of a signed-in user that have a value.
     pub(crate) fn list_claims(&self) -> Vec<(String, Value)> {
-        let Principal::User(user) = self.who else { return Vec::new() };
+        let Principal::User(user) = self.principal else { return Vec::new() };
         let read_claim = |name: &&str| Some(((*name).to_owned(), self.claim(user, name)?));
         let custom = self.read_custom_claims(user).and_then(Value::as_object).unwrap_or_default();
         let custom = custom.iter().filter(|(name, _)| !CLAIMS.contains(&name.as_str()));
@@ -85,7 +85,7 @@ impl<'a> PolicyVariables<'a> {
     fn claim(&self, user: &SessionUser, path: &str) -> Option<Value> {
         let (top, rest) =
             path.split_once('.').map_or((path, None), |(top, rest)| (top, Some(rest)));
-        let of = |document: &Value| {
+        let read_path = |document: &Value| {
             let mut value = document.get(top)?;
             for name in rest.into_iter().flat_map(|rest| rest.split('.')) {
                 value = value.get(name)?;
@@ -96,25 +96,27 @@ impl<'a> PolicyVariables<'a> {
             ("uid" | "sub", None) => (!user.id.is_empty()).then(|| Value::from(user.id.as_str())),
             ("role", None) => Some(Value::from(user.role.as_str())),
             ("session_id", None) => Some(Value::from(user.session_id.as_str())),
-            ("aal" | "amr", None) => of(self.session.get_or_init(|| read(&user.session))),
+            ("aal" | "amr", None) => read_path(self.session.get_or_init(|| read(&user.session))),
             // An unverified email address may belong to someone else.
             ("email", None) => {
                 let user = self.user.get_or_init(|| read(&user.user));
                 let is_set = |name: &str| user.get(name).is_some_and(|value| !value.is_null());
-                let is_proved = is_set("email_confirmed_ms")
+                let is_verified = is_set("email_confirmed_ms")
                     && user.get("email_unproven") != Some(&Value::Bool(true));
-                if is_proved { of(user) } else { None }
+                if is_verified { read_path(user) } else { None }
             }
             ("phone", None) => {
                 let user = self.user.get_or_init(|| read(&user.user));
-                user.get("phone_confirmed_ms").filter(|at| !at.is_null()).and_then(|_| of(user))
+                user.get("phone_confirmed_ms")
+                    .filter(|at| !at.is_null())
+                    .and_then(|_| read_path(user))
             }
-            ("is_anonymous", None) => of(self.user.get_or_init(|| read(&user.user))),
+            ("is_anonymous", None) => read_path(self.user.get_or_init(|| read(&user.user))),
             ("app_metadata" | "user_metadata", _) => {
                 let custom = self.read_custom_claims(user).filter(|all| all.get(top).is_some());
-                of(custom.unwrap_or_else(|| self.user.get_or_init(|| read(&user.user))))
+                read_path(custom.unwrap_or_else(|| self.user.get_or_init(|| read(&user.user))))
             }
-            _ => of(self.read_custom_claims(user)?),
+            _ => read_path(self.read_custom_claims(user)?),
         }
     }
 }
@@ -181,8 +183,8 @@ impl VariableScope for PolicyValidation {
         check_variable_name(name).map(|()| None)
     }
 
-    fn members(&self, of: &MembershipQuery) -> Result<Option<Vec<Value>>, String> {
-        self.memberships.borrow_mut().push(of.clone());
+    fn members(&self, query: &MembershipQuery) -> Result<Option<Vec<Value>>, String> {
+        self.memberships.borrow_mut().push(query.clone());
         Ok(None)
     }
 }

@@ -131,8 +131,8 @@ fn compile(json: &[u8], unknown: UnknownFormat) -> Result<BoundedValidator, Sche
             .should_ignore_unknown_formats(unknown == UnknownFormat::Ignored)
     };
     BoundedValidator::compile(&schema, options).map_err(|error| {
-        let said = unknown_type(&error).unwrap_or_else(|| message(&error));
-        at(error.instance_path().as_str(), said)
+        let description = describe_unknown_type(&error).unwrap_or_else(|| describe_error(&error));
+        at(error.instance_path().as_str(), description)
     })
 }
 
@@ -144,19 +144,19 @@ const DIALECT: &str = "https://json-schema.org/draft/2020-12/schema";
 
 /// A clear message for an invalid `type`. The meta-schema only reports that none of several
 /// alternatives matches.
-fn unknown_type(error: &ValidationError<'_>) -> Option<String> {
-    let place = error.instance_path().as_str().strip_suffix("/type")?;
+fn describe_unknown_type(error: &ValidationError<'_>) -> Option<String> {
+    let parent = error.instance_path().as_str().strip_suffix("/type")?;
     // A field may be called `type`.
-    if place.ends_with("/properties") {
+    if parent.ends_with("/properties") {
         return None;
     }
-    let field = place.rsplit_once("/properties/").and_then(|(_, rest)| rest.split('/').next());
-    let whose = field.map(|field| format!(" for field {field:?}")).unwrap_or_default();
-    let named = cut(&error.instance().to_string());
-    Some(format!("unknown type {named}{whose}; expected one of {}", TYPES.join(", ")))
+    let field = parent.rsplit_once("/properties/").and_then(|(_, rest)| rest.split('/').next());
+    let context = field.map(|field| format!(" for field {field:?}")).unwrap_or_default();
+    let named = truncate_text(&error.instance().to_string());
+    Some(format!("unknown type {named}{context}; expected one of {}", TYPES.join(", ")))
 }
 
-fn message(error: &ValidationError<'_>) -> String {
+fn describe_error(error: &ValidationError<'_>) -> String {
     // The crate's own message describes its build features, which does not help users.
     if matches!(
         error.kind(),
@@ -168,13 +168,13 @@ fn message(error: &ValidationError<'_>) -> String {
     if matches!(error.kind(), ValidationErrorKind::Custom { .. })
         && error.schema_path().as_str().ends_with("/format")
     {
-        let named = cut(&error.instance().to_string());
+        let named = truncate_text(&error.instance().to_string());
         return format!("unknown format {named}; omit it, or use one of {}", FORMATS.join(", "));
     }
-    cut(&error.to_string())
+    truncate_text(&error.to_string())
 }
 
-fn cut(text: &str) -> String {
+fn truncate_text(text: &str) -> String {
     match text.char_indices().nth(TEXT_CHARS_MAX) {
         Some((end, _)) => format!("{}…", &text[..end]),
         None => text.to_owned(),
@@ -212,7 +212,7 @@ impl Schema {
         let mut schema = Self::new(definition);
         if !references.is_empty() {
             let json: Value = serde_json::from_slice(&schema.definition.json).unwrap_or_default();
-            let wanted = references.iter().filter(|path| wants_number(&json, path));
+            let wanted = references.iter().filter(|path| declares_number(&json, path));
             schema.numbers = wanted.cloned().collect();
         }
         schema
@@ -288,18 +288,20 @@ impl Schema {
     fn read(&self, json: &[u8]) -> Result<Value, String> {
         let mut document = serde_json::from_slice(json).map_err(|error| error.to_string())?;
         for path in &self.numbers {
-            number_ids(&mut document, &path.split('.').collect::<Vec<_>>());
+            convert_integer_ids(&mut document, &path.split('.').collect::<Vec<_>>());
         }
         Ok(document)
     }
 }
 
 /// Replaces the integer IDs at `path` with their numbers.
-fn number_ids(value: &mut Value, path: &[&str]) {
+fn convert_integer_ids(value: &mut Value, path: &[&str]) {
     match (value, path.split_first()) {
-        (Value::Array(items), _) => items.iter_mut().for_each(|item| number_ids(item, path)),
+        (Value::Array(items), _) => {
+            items.iter_mut().for_each(|item| convert_integer_ids(item, path))
+        }
         (Value::Object(members), Some((name, rest))) => {
-            members.get_mut(*name).into_iter().for_each(|member| number_ids(member, rest));
+            members.get_mut(*name).into_iter().for_each(|member| convert_integer_ids(member, rest));
         }
         (value, None) => {
             if let Some(number) = value.as_str().and_then(parse_integer_id) {
@@ -318,7 +320,7 @@ pub(crate) fn integer_references(collection: &proto::Collection) -> Vec<String> 
 }
 
 /// The schema of an array's elements, which paths pass through, or `schema` itself for other types.
-fn of_elements(schema: &Value) -> &Value {
+fn find_element_schema(schema: &Value) -> &Value {
     match &schema["items"] {
         items @ Value::Object(_) => items,
         _ => schema,
@@ -326,10 +328,10 @@ fn of_elements(schema: &Value) -> &Value {
 }
 
 /// Whether a schema declares the field at `path` as a number. Does not follow `$ref`.
-fn wants_number(schema: &Value, path: &str) -> bool {
-    let field = path
-        .split('.')
-        .fold(schema, |schema, name| of_elements(&of_elements(schema)["properties"][name]));
+fn declares_number(schema: &Value, path: &str) -> bool {
+    let field = path.split('.').fold(schema, |schema, name| {
+        find_element_schema(&find_element_schema(schema)["properties"][name])
+    });
     let is_number = |name: &Value| matches!(name.as_str(), Some("integer" | "number"));
     match &field["type"] {
         Value::Array(names) => names.iter().any(is_number),

@@ -30,7 +30,7 @@ struct Subschema {
 
 impl ReferenceGraph {
     /// The subschemas that the root of `schema` leads to; `None` if a reference cannot be resolved.
-    pub(super) fn of(schema: &Value) -> Option<Self> {
+    pub(super) fn build(schema: &Value) -> Option<Self> {
         let draft = Draft::Draft202012;
         let root = draft.create_resource_ref(schema);
         let registry = Registry::new().draft(draft).add(BASE_URI, root).ok()?.prepare().ok()?;

@@ -16,7 +16,7 @@ use super::memoized::{self, ReferenceTargets};
 use super::metered::{MeteredJson, ValidationRun};
 use super::pattern::{PATTERN_KEYWORD, SchemaPattern};
 use super::reference_graph::ReferenceGraph;
-use super::{cut, message};
+use super::{describe_error, truncate_text};
 use crate::base::work::{WorkExceeded, WorkMeter};
 
 /// The most violations that are reported for one document.
@@ -57,7 +57,7 @@ impl BoundedValidator {
             })
         };
         let plain = options().build(schema)?;
-        let graph = ReferenceGraph::of(schema).filter(|graph| graph.visits_max() > VISITS_MAX);
+        let graph = ReferenceGraph::build(schema).filter(|graph| graph.visits_max() > VISITS_MAX);
         let memoized = graph.and_then(|graph| memoized::compile(schema, &graph, options()));
         Ok(Self { plain, memoized, name_patterns: SchemaPattern::of_member_names(schema) })
     }
@@ -89,7 +89,7 @@ impl BoundedValidator {
         let run = self.begin_run(&meter);
         let listed = run.validate(document, |document| {
             let errors = self.plain.iter_errors(document).take(VIOLATIONS_MAX);
-            errors.map(|error| violation("", &error)).collect::<Vec<_>>()
+            errors.map(|error| to_violation("", &error)).collect::<Vec<_>>()
         });
         listed.ok().filter(|listed| !listed.is_empty())
     }
@@ -109,20 +109,20 @@ impl BoundedValidator {
                 ValidationErrorKind::Custom { keyword, message } if keyword != PATTERN_KEYWORD => {
                     target.clone_from(message);
                 }
-                _ => return violation(&path, &error),
+                _ => return to_violation(&path, &error),
             }
             path.push_str(error.instance_path().as_str());
         }
         let message = "the value does not match the schema".to_owned();
-        Violation { path: cut(&path), keyword: String::new(), message, reason: None }
+        Violation { path: truncate_text(&path), keyword: String::new(), message, reason: None }
     }
 }
 
 /// `error`, which was found in the value at the JSON pointer `base`.
-fn violation(base: &str, error: &ValidationError<'_>) -> Violation {
+fn to_violation(base: &str, error: &ValidationError<'_>) -> Violation {
     let reason = match error.kind() {
         ValidationErrorKind::Required { property } => {
-            property.as_str().map(|name| ReasonKind::MissingProperty(cut(name)))
+            property.as_str().map(|name| ReasonKind::MissingProperty(truncate_text(name)))
         }
         ValidationErrorKind::Type { .. } if error.instance().is_null() => {
             Some(ReasonKind::NullValue(true))
@@ -131,8 +131,8 @@ fn violation(base: &str, error: &ValidationError<'_>) -> Violation {
     };
     Violation {
         reason: reason.and_then(ReasonKind::into_field),
-        path: cut(&format!("{base}{}", error.instance_path().as_str())),
-        keyword: cut(error.schema_path().as_str().rsplit('/').next().unwrap_or_default()),
-        message: message(error),
+        path: truncate_text(&format!("{base}{}", error.instance_path().as_str())),
+        keyword: truncate_text(error.schema_path().as_str().rsplit('/').next().unwrap_or_default()),
+        message: describe_error(error),
     }
 }

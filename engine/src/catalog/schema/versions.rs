@@ -34,7 +34,10 @@ pub(crate) struct SchemaVersions {
 
 impl SchemaVersions {
     /// The schemas of `collection`, reusing the unchanged ones from `former`.
-    pub(crate) fn of(collection: &proto::Collection, former: Option<&Self>) -> Option<Self> {
+    pub(crate) fn from_collection(
+        collection: &proto::Collection,
+        former: Option<&Self>,
+    ) -> Option<Self> {
         let known = former.into_iter().flat_map(|former| former.current.iter().chain(&former.next));
         let known: Vec<_> = known.collect();
         let references = integer_references(collection);

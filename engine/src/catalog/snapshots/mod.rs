@@ -298,11 +298,11 @@ pub fn check_name(name: &str) -> Result<(), input::Error> {
 
 /// Whether snapshots cover this collection, and restores can write to it.
 pub(crate) fn is_covered(collection: &Collection) -> bool {
-    !is_system(&collection.name) || is_of_files(&collection.name)
+    !is_system(&collection.name) || is_file_collection(&collection.name)
 }
 
 /// Whether a collection is one of [`FILE_COLLECTIONS`].
-pub(crate) fn is_of_files(name: &str) -> bool {
+pub(crate) fn is_file_collection(name: &str) -> bool {
     FILE_COLLECTIONS.contains(&name)
 }
 

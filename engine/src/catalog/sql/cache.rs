@@ -27,7 +27,7 @@ pub(crate) struct SchemaCache {
 
 impl SchemaCache {
     /// Creates the cache for the next version of the catalog. It shares the last compilation.
-    pub(crate) fn succeed(&self) -> Self {
+    pub(crate) fn create_successor(&self) -> Self {
         Self { current: OnceLock::new(), latest: self.latest.clone() }
     }
 

@@ -115,7 +115,7 @@ impl SqlSchema {
         let mut sources = tables.chain(functions).chain(views).chain([&definitions.source]);
         schema.reads_request = sources.any(|source| mentions_request(source));
         schema.catalog.reset_default_grantees();
-        schema.note_broken_triggers();
+        schema.update_trigger_failures();
         schema
     }
 
@@ -346,7 +346,7 @@ impl SqlSchema {
     }
 
     /// Updates each table's `trigger_failure`, which blocks writes while a trigger is broken.
-    fn note_broken_triggers(&mut self) {
+    fn update_trigger_failures(&mut self) {
         for table in self.tables.values_mut() {
             let definition = &table.table.definition;
             let is_own = |broken: &&BrokenStatement| match (&broken.owner, &broken.name) {
@@ -431,7 +431,7 @@ impl SqlSchema {
                     self.add_statement(&broken.source, broken.owner, None);
                 }
             }
-            self.note_broken_triggers();
+            self.update_trigger_failures();
         }
         Ok(())
     }

@@ -27,7 +27,7 @@ const ADMIN_API_HINT: &str = "Use the admin API at /auth/v1/admin/users.";
 struct UserFields(Vec<(String, Value)>);
 
 impl UserFields {
-    fn of(user: &Value) -> Self {
+    fn from_document(user: &Value) -> Self {
         let members = user.as_object().unwrap_or_default().iter();
         Self(members.filter(|(name, _)| !is_header(name)).cloned().collect())
     }
@@ -77,7 +77,7 @@ pub(crate) fn refuse_operator(user: &Value) -> SqlResult<()> {
 /// The fields of `user` with the next session epoch, which ends all its sessions.
 pub(crate) fn raise_session_epoch(user: &Value) -> Value {
     let epoch = user.get("session_epoch").and_then(Value::as_u64).unwrap_or(0);
-    let mut fields = UserFields::of(user);
+    let mut fields = UserFields::from_document(user);
     fields.set("session_epoch", Value::Int(epoch.cast_signed().saturating_add(1)));
     Value::Object(fields.0)
 }
@@ -150,7 +150,7 @@ pub(crate) fn write_user(
     // Even a write that changes no column would give the operator's document a new version.
     refuse_operator(&old)?;
     let old_values = view.read_values(old.get(ID_FIELD).and_then(Value::as_str), &old)?;
-    let (columns, mut user) = (&view.table.definition.columns, UserFields::of(&old));
+    let (columns, mut user) = (&view.table.definition.columns, UserFields::from_document(&old));
     for ((column, value), old_value) in columns.iter().zip(&*values).zip(&old_values) {
         let text = if let SqlValue::Text(text) = value { &**text } else { "" };
         let is_empty = matches!(value, SqlValue::Null | SqlValue::Bool(false) | SqlValue::Int(0))
@@ -317,7 +317,7 @@ pub(crate) fn write_identities(
         identities.push(added);
     }
     let keys = identities.iter().map(build_identity_key).map(Value::from).collect();
-    let mut fields = UserFields::of(user);
+    let mut fields = UserFields::from_document(user);
     let is_linked = !identities.is_empty();
     fields.set("identity_keys", if is_linked { Value::Array(keys) } else { Value::Null });
     fields.set("identities", Value::Array(identities));

@@ -12,7 +12,7 @@ use aerodb_proto::{BulkWrite, Candidate};
 use crate::base::work::{WorkExceeded, WorkMeter};
 use crate::catalog::credential::AccessOperation;
 use crate::decide::documents::{DecideError, OverlayWriter, TargetCollection};
-use crate::decide::overlay::{FETCHED_MAX, Overlay};
+use crate::decide::overlay::{FETCH_BATCH_MAX, Overlay};
 use crate::decide::{recent_changes, refusal};
 use crate::document::filter::Filter;
 use crate::document::index::{CompiledIndex, EntryRoles, IndexScan};
@@ -38,16 +38,16 @@ pub(super) struct MatchingIds {
 /// once it has found more than `max`.
 pub(super) fn find_permitted(
     writer: &OverlayWriter<'_>,
-    (to, operation): (&TargetCollection, AccessOperation),
+    (target, operation): (&TargetCollection, AccessOperation),
     bulk: &BulkWrite,
     (filter, max): (&Filter, usize),
 ) -> Result<MatchingIds, DecideError> {
     let recheck = || {
-        let MatchingIds { ids, more } = matching_ids(writer, to, bulk, filter)?;
-        Ok(MatchingIds { ids: writer.keep_permitted(to, ids, operation)?, more })
+        let MatchingIds { ids, more } = find_matching_ids(writer, target, bulk, filter)?;
+        Ok(MatchingIds { ids: writer.keep_permitted(target, ids, operation)?, more })
     };
     let Some(state) = &writer.overlay.detached else { return recheck() };
-    state.snapshot.record_filter(to.id, filter);
+    state.snapshot.record_filter(target.id, filter);
     // The receiving node's search is reused if it is complete and recent, because it could also
     // narrow by SQL predicates.
     if !bulk.more {
@@ -57,12 +57,12 @@ pub(super) fn find_permitted(
         }
     }
     // Otherwise a detached run searches its own snapshot.
-    let Some(collection) = writer.overlay.catalog().by_id(to.id) else { return recheck() };
+    let Some(collection) = writer.overlay.catalog().by_id(target.id) else { return recheck() };
     let (mut ids, mut failure) = (BTreeSet::new(), None);
     let mut visit = |candidate: Candidate| {
-        match writer.keep_permitted(to, BTreeSet::from([candidate.id]), operation) {
+        match writer.keep_permitted(target, BTreeSet::from([candidate.id]), operation) {
             Ok(permitted) => ids.extend(permitted),
-            Err(stop) => failure = Some(stop),
+            Err(error) => failure = Some(error),
         }
         writer.allow_work_for(ids.len());
         failure.is_none() && ids.len() <= max
@@ -73,23 +73,32 @@ pub(super) fn find_permitted(
         state.view.visit_matches(collection, (filter.clone(), max + 1), &is_cancelled, &mut visit);
     match (searched, failure) {
         (Err(QueryError::Storage(error)), _) => Err(error.into()),
-        (_, Some(stop)) => Err(stop),
+        (_, Some(error)) => Err(error),
         (Err(other), None) => Err(refusal("query_too_expensive", other.to_string()).into()),
         (Ok(()), None) => Ok(MatchingIds { ids, more: false }),
     }
 }
 
-fn matching_ids(
+fn find_matching_ids(
     writer: &OverlayWriter<'_>,
-    to: &TargetCollection,
+    target: &TargetCollection,
     bulk: &BulkWrite,
     filter: &Filter,
 ) -> Result<MatchingIds, DecideError> {
     let documents_max = writer.limits.bulk_documents_max;
-    match by_index(writer.overlay, to, filter, documents_max, FilterCoverage::Whole, writer.meter)?
-    {
+    match find_by_index(
+        writer.overlay,
+        target,
+        filter,
+        documents_max,
+        FilterCoverage::Whole,
+        writer.meter,
+    )? {
         Some(ids) => Ok(MatchingIds { ids, more: false }),
-        None => Ok(MatchingIds { ids: since_the_look(writer, to, bulk, filter)?, more: bulk.more }),
+        None => Ok(MatchingIds {
+            ids: recheck_candidates(writer, target, bulk, filter)?,
+            more: bulk.more,
+        }),
     }
 }
 
@@ -108,53 +117,53 @@ enum FilterCoverage {
 /// covers the filter. Returns `None` if no index yields few enough.
 pub(in crate::decide) fn candidates_by_index(
     overlay: &Overlay,
-    to: &TargetCollection,
+    target: &TargetCollection,
     filter: &Filter,
     documents_max: usize,
     meter: &WorkMeter<'_>,
 ) -> Result<Option<BTreeSet<String>>, DecideError> {
-    match by_index(overlay, to, filter, documents_max, FilterCoverage::Whole, meter)? {
-        None => by_index(overlay, to, filter, documents_max, FilterCoverage::Part, meter),
+    match find_by_index(overlay, target, filter, documents_max, FilterCoverage::Whole, meter)? {
+        None => find_by_index(overlay, target, filter, documents_max, FilterCoverage::Part, meter),
         matches => Ok(matches),
     }
 }
 
 /// Uses an index to find candidate IDs, or only the first ones if there are too many. Returns
 /// `None` if no index serves the filter.
-pub(in crate::decide) fn some_by_index(
+pub(in crate::decide) fn sample_by_index(
     overlay: &Overlay,
-    to: &TargetCollection,
+    target: &TargetCollection,
     filter: &Filter,
     documents_max: usize,
     meter: &WorkMeter<'_>,
 ) -> Result<Option<BTreeSet<String>>, DecideError> {
-    by_index(overlay, to, filter, documents_max, FilterCoverage::Sample, meter)
+    find_by_index(overlay, target, filter, documents_max, FilterCoverage::Sample, meter)
 }
 
 /// Finds IDs through an index in the applied state, adjusted for pending writes. Returns `None` if
 /// no index provides `coverage`.
-fn by_index(
+fn find_by_index(
     overlay: &Overlay,
-    to: &TargetCollection,
+    target: &TargetCollection,
     filter: &Filter,
     documents_max: usize,
     coverage: FilterCoverage,
     meter: &WorkMeter<'_>,
 ) -> Result<Option<BTreeSet<String>>, DecideError> {
     let mut found = None;
-    for index in overlay.catalog().indexes(to.id) {
-        found = entries_within(overlay, to, index, (filter, coverage), documents_max)?;
+    for index in overlay.catalog().indexes(target.id) {
+        found = scan_index(overlay, target, index, (filter, coverage), documents_max)?;
         if found.is_some() {
-            overlay.index_usage().record_use(to.id, index.definition.id);
+            overlay.index_usage().record_use(target.id, index.definition.id);
             break;
         }
     }
     let Some(mut matching) = found else { return Ok(None) };
-    if overlay.pending_since(to.id, 0).next().is_some() {
-        matching.retain(|id| !overlay.is_pending(to.id, id));
+    if overlay.pending_since(target.id, 0).next().is_some() {
+        matching.retain(|id| !overlay.is_pending(target.id, id));
     }
     let mut matcher = FilterMatcher::new(filter);
-    for (id, document) in overlay.pending_since(to.id, 0) {
+    for (id, document) in overlay.pending_since(target.id, 0) {
         if let Some(document) = document
             && matcher.matches_within::<DecideError>(&document.body, meter)?
         {
@@ -166,15 +175,16 @@ fn by_index(
 
 /// Finds the documents through `index`, if it provides `coverage` and its entries are within the
 /// limit, including pending writes.
-fn entries_within(
+fn scan_index(
     overlay: &Overlay,
-    to: &TargetCollection,
+    target: &TargetCollection,
     index: &std::sync::Arc<CompiledIndex>,
     (filter, coverage): (&Filter, FilterCoverage),
     documents_max: usize,
 ) -> Result<Option<BTreeSet<String>>, DecideError> {
     let (revision, snapshot) = overlay.applied();
-    let counts = state::index_counts(&|key| snapshot.get(META, key), to.id, index.definition.id)?;
+    let counts =
+        state::index_counts(&|key| snapshot.get(META, key), target.id, index.definition.id)?;
     let Ok(scan) =
         IndexScan::find(index, Some(filter), EntryRoles::at(&counts, revision), revision)
     else {
@@ -183,8 +193,8 @@ fn entries_within(
     if (coverage == FilterCoverage::Whole && !scan.covers_filter) || scan.bounded == 0 {
         return Ok(None);
     }
-    let entries_max = documents_max + overlay.pending_since(to.id, 0).count();
-    let key = |values: &[u8]| keys::index_entry(to.id, index.definition.id, values, &[]);
+    let entries_max = documents_max + overlay.pending_since(target.id, 0).count();
+    let key = |values: &[u8]| keys::index_entry(target.id, index.definition.id, values, &[]);
     let mut ids = BTreeSet::new();
     for (from, end) in &scan.ranges {
         let mut entries = snapshot.scan(INDEX, &key(from), &key(end), false);
@@ -204,15 +214,15 @@ fn entries_within(
 
 /// Matching ids among the candidates of an earlier revision, and among all documents that have
 /// changed after it.
-fn since_the_look(
+fn recheck_candidates(
     writer: &OverlayWriter<'_>,
-    to: &TargetCollection,
+    target: &TargetCollection,
     bulk: &BulkWrite,
     filter: &Filter,
 ) -> Result<BTreeSet<String>, DecideError> {
     let overlay = &*writer.overlay;
     // A search during a restore has seen the state before the restore.
-    let read_revision = overlay.catalog().settled_revision(to.id, bulk.read_revision);
+    let read_revision = overlay.catalog().settled_revision(target.id, bulk.read_revision);
     let mut matcher = FilterMatcher::new(filter);
     let steps_max = (writer.limits.command_steps_max / RECHECK_SHARE).min(writer.meter.remaining());
     let meter = WorkMeter::with_limit(steps_max);
@@ -234,7 +244,7 @@ fn since_the_look(
         result => result,
     };
     let (mut matching, mut changed) = (BTreeSet::new(), HashSet::new());
-    for (id, document) in overlay.pending_since(to.id, read_revision) {
+    for (id, document) in overlay.pending_since(target.id, read_revision) {
         changed.insert(id);
         if let Some(document) = document
             && matches(&document.body)?
@@ -242,11 +252,11 @@ fn since_the_look(
             matching.insert(id.to_owned());
         }
     }
-    let applied = recent_changes::changed_since(overlay, to.id, read_revision, EVENTS_MAX)?;
+    let applied = recent_changes::changed_since(overlay, target.id, read_revision, EVENTS_MAX)?;
     let others: Vec<&str> =
         applied.iter().map(String::as_str).filter(|id| !changed.contains(id)).collect();
-    for ids in others.chunks(FETCHED_MAX) {
-        for (id, document) in ids.iter().zip(overlay.documents(to.id, ids)?) {
+    for ids in others.chunks(FETCH_BATCH_MAX) {
+        for (id, document) in ids.iter().zip(overlay.documents(target.id, ids)?) {
             changed.insert(id);
             if let Some(document) = document
                 && matches(&document.body)?

@@ -25,7 +25,7 @@ pub(super) struct CatalogChanges<'c> {
     /// Collections whose data a snapshot needs.
     pub(super) needed: BTreeSet<u32>,
     /// Existing collections that have lost data, or whose schema or references have changed.
-    pub(super) endangered: BTreeSet<u32>,
+    pub(super) at_risk: BTreeSet<u32>,
 }
 
 /// All references of a collection, to be set once their targets exist.
@@ -37,7 +37,7 @@ struct WaitingReferences {
 }
 
 impl<'c> CatalogChanges<'c> {
-    pub(super) fn of(command: &'c ChangeCatalog) -> Self {
+    pub(super) fn new(command: &'c ChangeCatalog) -> Self {
         let (mut created, mut dropped) = (HashMap::new(), HashMap::new());
         for (at, change) in command.changes.iter().enumerate() {
             match &change.change {
@@ -52,12 +52,12 @@ impl<'c> CatalogChanges<'c> {
             effects: CatalogEffects::default(),
             waiting: Vec::new(),
             needed: BTreeSet::new(),
-            endangered: BTreeSet::new(),
+            at_risk: BTreeSet::new(),
         }
     }
 
     /// Makes the change at position `at`.
-    pub(super) fn make(
+    pub(super) fn decide_change(
         &mut self,
         writer: &mut OverlayWriter<'_>,
         at: usize,
@@ -81,8 +81,8 @@ impl<'c> CatalogChanges<'c> {
             }
             Some(Change::DropIndex(drop)) => indexes::drop(writer.overlay, drop, stamp)?,
             Some(Change::ChangePolicies(change)) => {
-                let comes = |name: &str| is_later(&self.created, name, at);
-                policies::change(writer.overlay, change, stamp, comes)?
+                let is_created_later = |name: &str| is_later(&self.created, name, at);
+                policies::change(writer.overlay, change, stamp, is_created_later)?
             }
             Some(Change::RenameCollections(rename)) => {
                 self.effects.extend(super::renames::rename_collections(writer.overlay, rename)?);
@@ -113,11 +113,11 @@ impl<'c> CatalogChanges<'c> {
         at: usize,
         drop: &proto::DropCollection,
     ) -> Result<(), DecideError> {
-        let goes_too = |name: &str| is_later(&self.dropped, name, at);
-        let collection = catalog::droppable(writer.overlay, &drop.name, goes_too)?;
+        let is_also_dropped = |name: &str| is_later(&self.dropped, name, at);
+        let collection = catalog::find_droppable(writer.overlay, &drop.name, is_also_dropped)?;
         self.waiting.retain(|waiting| waiting.collection != drop.name);
         if !self.effects.is_new(collection.id) {
-            self.endangered.insert(collection.id);
+            self.at_risk.insert(collection.id);
         }
         self.effects.extend(snapshots::drop_unless_needed(writer, &collection, &self.needed)?);
         Ok(())
@@ -138,12 +138,13 @@ impl<'c> CatalogChanges<'c> {
             ),
         });
         let possible = proto::ChangeSettings { references, ..change.clone() };
-        let decision = schema::change(writer.overlay, &possible, writer.stamp, writer.limits)?;
+        let decision =
+            schema::change_settings(writer.overlay, &possible, writer.stamp, writer.limits)?;
         let has_changed = self.take_effects(decision);
         let waits = self.waiting.iter().any(|waiting| waiting.at == at);
         if (has_changed || waits) && snapshots::is_dangerous(change) {
             let found = writer.overlay.catalog().get(&change.collection).map(|found| found.id);
-            self.endangered.extend(found.filter(|id| !self.effects.is_new(*id)));
+            self.at_risk.extend(found.filter(|id| !self.effects.is_new(*id)));
         }
         Ok(())
     }
@@ -172,7 +173,7 @@ impl<'c> CatalogChanges<'c> {
         now
     }
 
-    pub(super) fn make_waiting_references(
+    pub(super) fn declare_waiting_references(
         &mut self,
         writer: &mut OverlayWriter<'_>,
     ) -> Result<(), DecideError> {
@@ -183,8 +184,9 @@ impl<'c> CatalogChanges<'c> {
                 references,
                 ..proto::ChangeSettings::default()
             };
-            let decision = schema::change(writer.overlay, &change, writer.stamp, writer.limits);
-            self.take_effects(decision.map_err(|stop| stop.with_index(at))?);
+            let decision =
+                schema::change_settings(writer.overlay, &change, writer.stamp, writer.limits);
+            self.take_effects(decision.map_err(|error| error.with_index(at))?);
         }
         Ok(())
     }

@@ -37,22 +37,22 @@ impl CatalogEffects {
     fn add(&mut self, effect: Effect) {
         match effect.kind {
             Some(Kind::CreateCollection(collection)) => {
-                let of = self.collections.entry(collection.id).or_default();
-                (of.is_new, of.record) = (true, Some(collection));
+                let net = self.collections.entry(collection.id).or_default();
+                (net.is_new, net.record) = (true, Some(collection));
             }
             Some(Kind::ChangeCollection(change)) => {
                 let Some(collection) = change.collection else { return };
-                let of = self.collections.entry(collection.id).or_default();
-                of.record = Some(collection);
-                of.cleared_indexes.extend(change.cleared_indexes);
+                let net = self.collections.entry(collection.id).or_default();
+                net.record = Some(collection);
+                net.cleared_indexes.extend(change.cleared_indexes);
             }
             Some(Kind::IndexStep(step)) => {
-                let of = self.collections.entry(step.collection_id).or_default();
-                of.ended_check = Some(step);
+                let net = self.collections.entry(step.collection_id).or_default();
+                net.ended_check = Some(step);
             }
             Some(Kind::DropCollection(dropped)) => {
-                let of = self.collections.entry(dropped.collection_id).or_default();
-                of.dropped = Some(dropped);
+                let net = self.collections.entry(dropped.collection_id).or_default();
+                net.dropped = Some(dropped);
             }
             kind => self.others.push(Effect { kind }),
         }
@@ -60,33 +60,34 @@ impl CatalogEffects {
 
     /// Whether the command has created the collection.
     pub(super) fn is_new(&self, collection: u32) -> bool {
-        self.collections.get(&collection).is_some_and(|of| of.is_new)
+        self.collections.get(&collection).is_some_and(|net| net.is_new)
     }
 
     /// The records of the collections that the command has created and not dropped.
     pub(super) fn created(&mut self) -> impl Iterator<Item = &mut Collection> {
-        let created = self.collections.values_mut().filter(|of| of.is_new && of.dropped.is_none());
-        created.filter_map(|of| of.record.as_mut())
+        let created =
+            self.collections.values_mut().filter(|net| net.is_new && net.dropped.is_none());
+        created.filter_map(|net| net.record.as_mut())
     }
 
     /// The effects for the log. A collection that was created and dropped has none, because no
     /// reader saw it.
     pub(super) fn into_effects(self) -> Vec<Effect> {
         let mut effects = Vec::with_capacity(self.collections.len());
-        for of in self.collections.into_values() {
-            let kinds = match (of.is_new, of.dropped, of.record) {
+        for net in self.collections.into_values() {
+            let kinds = match (net.is_new, net.dropped, net.record) {
                 (true, Some(_), _) => [None, None],
                 (true, None, record) => [None, record.map(Kind::CreateCollection)],
                 (false, Some(dropped), _) => [None, Some(Kind::DropCollection(dropped))],
                 (false, None, record) => {
                     let change = record.map(|record| {
-                        let (collection, cleared_indexes) = (Some(record), of.cleared_indexes);
+                        let (collection, cleared_indexes) = (Some(record), net.cleared_indexes);
                         Kind::ChangeCollection(proto::ChangeCollection {
                             collection,
                             cleared_indexes,
                         })
                     });
-                    [of.ended_check.map(Kind::IndexStep), change]
+                    [net.ended_check.map(Kind::IndexStep), change]
                 }
             };
             let kinds = kinds.into_iter().flatten();

@@ -5,7 +5,7 @@ use proto::effect::Kind;
 use proto::{Collection, Effect, RenameCollections};
 
 use crate::catalog::is_system;
-use crate::decide::documents::{DecideError, no_collection};
+use crate::decide::documents::{DecideError, collection_not_found};
 use crate::decide::overlay::Overlay;
 use crate::decide::{refusal, snapshots};
 
@@ -18,7 +18,7 @@ pub(super) fn rename_collections(
     // All names are released first, so that two collections can exchange them.
     for (from, to) in &rename.new_names {
         let found = overlay.catalog().get(from).filter(|_| !is_system(from) && !is_system(to));
-        let found = found.ok_or_else(|| no_collection(from, "nothing was renamed"))?;
+        let found = found.ok_or_else(|| collection_not_found(from, "nothing was renamed"))?;
         changed.push(Collection { name: to.clone(), ..Collection::clone(found) });
         overlay.catalog_mut().remove(from);
     }
@@ -27,7 +27,7 @@ pub(super) fn rename_collections(
         let is_reserved =
             overlay.catalog().iter().any(|it| it.restore().is_some_and(|it| it.name == *name));
         if collection.restore().is_some() || is_reserved {
-            return Err(snapshots::under_restore(name).into());
+            return Err(snapshots::refuse_during_restore(name).into());
         }
         if overlay.catalog().get(name).is_some() {
             let detail = format!("collection {name:?} already exists");

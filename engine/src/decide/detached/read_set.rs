@@ -122,7 +122,7 @@ impl ReadSet {
     /// Adds a read of the store's keys `from..to`.
     fn add_stored(&mut self, family: Cf, from: &[u8], to: &[u8]) {
         let Some(collection) = from.first_chunk().copied().map(u32::from_be_bytes) else { return };
-        let is_filtered = self.filter.as_ref().is_some_and(|(of, _)| *of == collection);
+        let is_filtered = self.filter.as_ref().is_some_and(|(filtered, _)| *filtered == collection);
         match family {
             // Counters and sessions. They are estimates, or are checked again at the commit.
             META => {}

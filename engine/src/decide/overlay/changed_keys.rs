@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use super::Overlay;
 use crate::base::hash_maps::{DocRef, HashMap};
-use crate::decide::documents::read;
+use crate::decide::documents::parse_members;
 use crate::document::index::{CompiledIndex, EntryRole};
 use crate::storage::error::Error;
 use crate::storage::state::keys;
@@ -76,7 +76,7 @@ fn compute_keys(
         return Ok(vec![(keys::doc(collection, id.as_bytes()), EntryRole::WHOLE)]);
     };
     // A document that does not fit the index is refused when its command ends.
-    let entries = index.entries(&read(document, &index.members)?).unwrap_or_default();
+    let entries = index.entries(&parse_members(document, &index.members)?).unwrap_or_default();
     let key = |values: Vec<u8>| {
         keys::index_entry(collection, index.definition.id, &values, id.as_bytes())
     };
@@ -137,14 +137,15 @@ impl Overlay {
         };
         let at = indexes.iter().position(is_wanted).unwrap_or_else(|| {
             let pending = self.pending_since(collection, 0).map(|(id, _)| id);
-            let stale = pending.chain(self.staged_of(collection)).map(str::to_owned).collect();
+            let stale =
+                pending.chain(self.list_staged_ids(collection)).map(str::to_owned).collect();
             indexes.push(TrackedIndex { index: index.cloned(), stale, ..TrackedIndex::default() });
             indexes.len() - 1
         });
         let tracked = &mut indexes[at];
         for id in std::mem::take(&mut tracked.stale) {
             let staged = self.staged.get(&DocRef(collection, &id)).map(|staged| &staged.now);
-            if let Some(Some(document)) = staged.or_else(|| self.pending(collection, &id)) {
+            if let Some(Some(document)) = staged.or_else(|| self.find_pending(collection, &id)) {
                 let keys = compute_keys((collection, index.map(Arc::as_ref)), &id, document)?;
                 for (key, role) in &keys {
                     tracked.keys.insert(key.clone());

@@ -98,7 +98,7 @@ impl Overlay {
         self.staged_owners.shrink_to_fit();
         self.documents.shrink_to_fit();
         self.owners.shrink_to_fit();
-        self.notes.shrink_to_fit();
+        self.prune_queue.shrink_to_fit();
         self.referrers.shrink();
     }
 }

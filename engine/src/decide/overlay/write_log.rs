@@ -82,7 +82,7 @@ impl Overlay {
         id: &str,
     ) -> Result<Option<DocumentRecord>, Error> {
         let Some(staged) = self.staged.get(&DocRef(collection, id)) else {
-            return self.decided(collection, id);
+            return self.read_decided(collection, id);
         };
         let mut writes =
             std::iter::successors(staged.last_write, |at| self.log.writes[*at].previous);

@@ -8,7 +8,7 @@ use crate::base::limits::Limits;
 use crate::catalog::credential::USERS;
 use crate::catalog::is_system;
 use crate::catalog::reference_names::name_reference;
-use crate::decide::documents::{CREATE_IT, CommitStamp, no_collection};
+use crate::decide::documents::{CREATE_ADVICE, CommitStamp, collection_not_found};
 use crate::decide::overlay::Overlay;
 use crate::decide::refusal;
 
@@ -17,18 +17,18 @@ pub(in crate::decide) fn create_references(
     overlay: &Overlay,
     collection: &mut Collection,
     wanted: &[NewReference],
-    place: CommitStamp,
+    stamp: CommitStamp,
     limits: &Limits,
 ) -> Result<(), Refusal> {
-    let resolved = resolve(overlay, collection, wanted, limits)?;
+    let resolved = resolve_targets(overlay, collection, wanted, limits)?;
     for (field, reference) in resolved {
-        add(collection, field, reference, place);
+        add_reference_index(collection, field, reference, stamp);
     }
     for index in &mut collection.indexes {
         index.state = IndexState::Ready.into();
-        index.ready_revision = place.revision;
+        index.ready_revision = stamp.revision;
     }
-    check_bounds(collection, limits)
+    check_index_count(collection, limits)
 }
 
 /// Replaces a collection's references, and returns the IDs of the removed indexes. Unchanged
@@ -38,11 +38,11 @@ pub(in crate::decide) fn replace_references(
     overlay: &Overlay,
     collection: &mut Collection,
     wanted: &[NewReference],
-    place: CommitStamp,
+    stamp: CommitStamp,
     limits: &Limits,
 ) -> Result<Vec<u32>, Refusal> {
-    let mut wanted = resolve(overlay, collection, wanted, limits)?;
-    let mut gone = Vec::new();
+    let mut wanted = resolve_targets(overlay, collection, wanted, limits)?;
+    let mut removed = Vec::new();
     collection.indexes.retain_mut(|index| {
         let failed = index.state() == IndexState::Failed;
         let Some(current) = &mut index.reference else { return true };
@@ -56,20 +56,20 @@ pub(in crate::decide) fn replace_references(
                 true
             }
             None => {
-                gone.push(index.id);
+                removed.push(index.id);
                 false
             }
         }
     });
     for (field, reference) in wanted {
-        add(collection, field, reference, place);
+        add_reference_index(collection, field, reference, stamp);
     }
-    check_bounds(collection, limits)?;
-    Ok(gone)
+    check_index_count(collection, limits)?;
+    Ok(removed)
 }
 
 /// Resolves the target collection of each reference.
-fn resolve(
+fn resolve_targets(
     overlay: &Overlay,
     collection: &Collection,
     wanted: &[NewReference],
@@ -82,23 +82,26 @@ fn resolve(
     }
     let mut resolved: Vec<(String, proto::Reference)> = Vec::with_capacity(wanted.len());
     for new in wanted {
-        let is_open = |name: &str| !is_system(name) || name == USERS.name;
-        let (collection_id, integer_ids) =
-            match overlay.catalog().get(&new.collection).filter(|found| is_open(&found.name)) {
-                // A self-reference. The collection may not be in the catalog yet.
-                _ if new.collection == collection.name => (collection.id, collection.integer_ids),
-                Some(found) => (found.id, found.integer_ids),
-                None => {
-                    let so =
-                        format!("{CREATE_IT}, then add the reference on field {:?}", new.field);
-                    return Err(no_collection(&new.collection, &so));
-                }
-            };
+        let can_be_referenced = |name: &str| !is_system(name) || name == USERS.name;
+        let (collection_id, integer_ids) = match overlay
+            .catalog()
+            .get(&new.collection)
+            .filter(|found| can_be_referenced(&found.name))
+        {
+            // A self-reference. The collection may not be in the catalog yet.
+            _ if new.collection == collection.name => (collection.id, collection.integer_ids),
+            Some(found) => (found.id, found.integer_ids),
+            None => {
+                let advice =
+                    format!("{CREATE_ADVICE}, then add the reference on field {:?}", new.field);
+                return Err(collection_not_found(&new.collection, &advice));
+            }
+        };
         let others = overlay
             .catalog()
             .referrers(collection_id)
             .iter()
-            .filter(|(of, _)| *of != collection.id)
+            .filter(|(referrer, _)| *referrer != collection.id)
             .count();
         let own = resolved
             .iter()
@@ -128,11 +131,11 @@ fn resolve(
     Ok(resolved)
 }
 
-fn add(
+fn add_reference_index(
     collection: &mut Collection,
     field: String,
     reference: proto::Reference,
-    place: CommitStamp,
+    stamp: CommitStamp,
 ) {
     collection.next_index_id += 1;
     let index = proto::Index {
@@ -140,7 +143,7 @@ fn add(
         name: name_reference(collection, &field),
         fields: vec![proto::IndexField { path: field, descending: false }],
         state: IndexState::Building.into(),
-        created_revision: place.revision,
+        created_revision: stamp.revision,
         reference: Some(reference),
         tells_values: true,
         ..proto::Index::default()
@@ -148,7 +151,7 @@ fn add(
     collection.indexes.push(index);
 }
 
-fn check_bounds(collection: &Collection, limits: &Limits) -> Result<(), Refusal> {
+fn check_index_count(collection: &Collection, limits: &Limits) -> Result<(), Refusal> {
     let indexes = collection.indexes.iter().filter(|index| index.replaces == 0);
     if indexes.count() > limits.indexes_max {
         let max = limits.indexes_max;

@@ -16,9 +16,11 @@ use aerodb_proto::refusal_reason::Kind as ReasonKind;
 use aerodb_proto::{NewDocument, OnDelete, Refusal};
 use aerodb_sql::SqlError;
 
-use super::{ReferenceChecks, check_settled, name};
+use super::{ReferenceChecks, check_not_restoring, name_collection};
 use crate::base::hash_maps::DocKey;
-use crate::decide::documents::{DecideError, OverlayWriter, TargetCollection, parse_stored, read};
+use crate::decide::documents::{
+    DecideError, OverlayWriter, TargetCollection, parse_members, parse_stored,
+};
 use crate::decide::refusal;
 use crate::decide::sql::native::refuse_sql;
 use crate::document::body::estimate_parse_steps;
@@ -64,7 +66,7 @@ impl ReferenceChecks {
     ///
     /// # Errors
     /// If a reference prevents the deletion, or too many documents would change.
-    pub(in crate::decide) fn delete(
+    pub(in crate::decide) fn apply_deletion_rules(
         &mut self,
         writer: &mut OverlayWriter<'_>,
         mut deleted: Vec<DocKey>,
@@ -76,18 +78,18 @@ impl ReferenceChecks {
                 depth = at..deleted.len();
             }
             at += 1;
-            self.each_referrer(
+            self.visit_referrers(
                 writer,
                 &target,
                 (OnDelete::Cascade, ReferenceScope::All),
                 &mut |writer, collection, _, id| {
                     let found = writer.overlay.document(collection, id)?;
-                    let to = find_target(writer, collection)?;
-                    if !writer.remove(&to, id, found)? {
-                        return Err(refuse_skipped(&to));
+                    let referring = find_target(writer, collection)?;
+                    if !writer.delete_existing(&referring, id, found)? {
+                        return Err(refuse_skipped(&referring));
                     }
                     deleted.push((collection, id.to_owned()));
-                    within_bounds(writer)
+                    check_size_limits(writer)
                 },
             )?;
         }
@@ -103,8 +105,8 @@ impl ReferenceChecks {
         deleted: &[DocKey],
         scope: ReferenceScope,
     ) -> Result<(), DecideError> {
-        if let Err(stop) = self.check_restrictions(writer, deleted, scope) {
-            return Err(self.prefer_trigger_error(writer, deleted, stop));
+        if let Err(error) = self.check_restrictions(writer, deleted, scope) {
+            return Err(self.prefer_trigger_error(writer, deleted, error));
         }
         self.clear_references(writer, deleted, scope)
     }
@@ -116,22 +118,24 @@ impl ReferenceChecks {
         deleted: &[DocKey],
         scope: ReferenceScope,
     ) -> Result<(), DecideError> {
+        let rule = OnDelete::Restrict;
         for target in deleted {
             let rule = (OnDelete::Restrict, scope);
-            self.each_referrer(writer, target, rule, &mut |writer, collection, index, id| {
+            self.visit_referrers(writer, target, rule, &mut |writer, collection, index, id| {
                 let catalog = writer.overlay.catalog();
-                let (of, by) = (name(catalog, target.0), name(catalog, collection));
+                let (parent, child) =
+                    (name_collection(catalog, target.0), name_collection(catalog, collection));
                 let detail = format!(
-                    "cannot delete document {:?} from {of:?}: document {id:?} of {by:?} refers to \
-                     it at {:?}",
+                    "cannot delete document {:?} from {parent:?}: document {id:?} of \
+                     {child:?} refers to it at {:?}",
                     target.1,
                     index.path()
                 );
-                let (collection, field) = (by.to_owned(), index.path().to_owned());
+                let (collection, field) = (child.to_owned(), index.path().to_owned());
                 let referrer = aerodb_proto::ReferringField { collection, field };
                 let mut refused = refusal("reference_violation", detail);
                 refused.reason = ReasonKind::Referrer(referrer).into_field();
-                Err(DecideError::from(refused).of_document(&target.1))
+                Err(DecideError::from(refused).with_document_id(&target.1))
             })?;
         }
         Ok(())
@@ -145,10 +149,10 @@ impl ReferenceChecks {
         &mut self,
         writer: &mut OverlayWriter<'_>,
         deleted: &[DocKey],
-        stop: DecideError,
+        error: DecideError,
     ) -> DecideError {
         let is_restricted =
-            matches!(&stop, DecideError::Refused(it) if it.code == "reference_violation");
+            matches!(&error, DecideError::Refused(it) if it.code == "reference_violation");
         let catalog = writer.overlay.catalog();
         let mut references = deleted.iter().flat_map(|target| catalog.referrers(target.0));
         let fires_triggers = is_restricted
@@ -158,12 +162,12 @@ impl ReferenceChecks {
                     && index.reference().is_some_and(|it| it.on_delete() == OnDelete::SetNull)
             });
         if !fires_triggers {
-            return stop;
+            return error;
         }
         match self.clear_references(writer, deleted, ReferenceScope::All) {
             Err(DecideError::Refused(found)) if precedes_restriction(&found) => found.into(),
             Err(failed @ DecideError::Failed(_)) => failed,
-            _ => stop,
+            _ => error,
         }
     }
 
@@ -176,17 +180,17 @@ impl ReferenceChecks {
     ) -> Result<(), DecideError> {
         let mut losses: BTreeMap<DocKey, LostReferences> = BTreeMap::new();
         for target in deleted {
-            self.each_referrer(
+            self.visit_referrers(
                 writer,
                 target,
                 (OnDelete::SetNull, scope),
                 &mut |writer, collection, index, id| {
                     if losses.len() >= writer.limits.bulk_documents_max {
-                        return Err(too_many(writer).into());
+                        return Err(refuse_too_many(writer).into());
                     }
                     let losses = losses.entry((collection, id.to_owned())).or_default();
                     let lost = target.1.clone();
-                    match losses.iter_mut().find(|(of, _)| of.definition.id == index.definition.id)
+                    match losses.iter_mut().find(|(it, _)| it.definition.id == index.definition.id)
                     {
                         Some((_, ids)) => drop(ids.insert(lost)),
                         None => losses.push((index.clone(), BTreeSet::from([lost]))),
@@ -195,7 +199,9 @@ impl ReferenceChecks {
                 },
             )?;
         }
-        losses.into_iter().try_for_each(|(document, losses)| lose(writer, &document, &losses))
+        losses
+            .into_iter()
+            .try_for_each(|(document, losses)| clear_lost_references(writer, &document, &losses))
     }
 
     /// Refuses to give a document another ID while others refer to it by `id`.
@@ -207,7 +213,7 @@ impl ReferenceChecks {
     ) -> Result<(), DecideError> {
         let target = (collection, id.to_owned());
         for kind in [OnDelete::Cascade, OnDelete::Restrict, OnDelete::SetNull] {
-            self.each_referrer(
+            self.visit_referrers(
                 writer,
                 &target,
                 (kind, ReferenceScope::All),
@@ -215,7 +221,7 @@ impl ReferenceChecks {
                     let message = format!(
                         "update on table \"{}\" violates a foreign key constraint: other rows \
                      reference the key",
-                        name(writer.overlay.catalog(), collection)
+                        name_collection(writer.overlay.catalog(), collection)
                     );
                     Err(refuse_sql(SqlError::new("23503", message)))
                 },
@@ -226,14 +232,14 @@ impl ReferenceChecks {
 
     /// Visits all documents that refer to `target` through references with the deletion rule
     /// `kind`, ordered by collection, reference and ID.
-    fn each_referrer(
+    fn visit_referrers(
         &mut self,
         writer: &mut OverlayWriter<'_>,
         (collection, target): &DocKey,
         (kind, scope): (OnDelete, ReferenceScope),
         found: &mut ReferrerVisitor<'_>,
     ) -> Result<(), DecideError> {
-        let leads_here = |(referrer, index): &&(u32, Arc<CompiledIndex>)| {
+        let has_rule = |(referrer, index): &&(u32, Arc<CompiledIndex>)| {
             index.reference().is_some_and(|it| it.on_delete() == kind)
                 && scope.includes(writer, *referrer, index)
         };
@@ -242,17 +248,17 @@ impl ReferenceChecks {
             .catalog()
             .referrers(*collection)
             .iter()
-            .filter(leads_here)
+            .filter(has_rule)
             .cloned()
             .collect();
         let snapshot = self.snapshot.get_or_insert_with(|| writer.overlay.snapshot()).clone();
         for (referrer, index) in &references {
-            check_settled(writer.overlay, *referrer)?;
-            self.count(writer.limits)?;
+            check_not_restoring(writer.overlay, *referrer)?;
+            self.count_lookup(writer.limits)?;
             let mut ids =
                 writer.overlay.referrers(&*snapshot, &index.referrers_key(*referrer, target));
             while let Some(id) = ids.next()? {
-                self.count(writer.limits)?;
+                self.count_lookup(writer.limits)?;
                 if self.refers(writer.overlay, (*referrer, index), &id, target)? {
                     found(writer, *referrer, index, &id)?;
                 }
@@ -264,7 +270,7 @@ impl ReferenceChecks {
 
 /// Clears a document's references to deleted documents. This is an ordinary write, subject to the
 /// rules of its collection.
-fn lose(
+fn clear_lost_references(
     writer: &mut OverlayWriter<'_>,
     (collection, id): &DocKey,
     losses: &LostReferences,
@@ -273,37 +279,41 @@ fn lose(
     writer.meter.spend(estimate_parse_steps(&existing.body))?;
     let mut fields = fields_of(parse_stored(&existing)?);
     losses.iter().for_each(|(index, ids)| index.remove_ids(&mut fields, ids));
-    let to = find_target(writer, *collection)?;
+    let target = find_target(writer, *collection)?;
     let document = NewDocument { id: id.clone(), fields: fields.to_bytes().into() };
-    let written = writer.write(&to, &document, Some(existing)).map_err(|stop| match stop {
-        // The caller may not be allowed to know the document's ID.
-        DecideError::Refused(refusal) if refusal.sql.is_some() => {
-            DecideError::Refused(Refusal { document_id: String::new(), ..refusal })
-        }
-        DecideError::Refused(mut refusal) => {
-            let lost = losses.first().map_or("", |(index, _)| index.path());
-            refusal.detail.insert_str(
-                0,
-                &format!("cannot clear field {lost:?} of document {id:?} in {:?}: ", to.name),
-            );
-            DecideError::Refused(refusal)
-        }
-        failed @ DecideError::Failed(_) => failed,
-    })?;
+    let written =
+        writer.write(&target, &document, Some(existing)).map_err(|error| match error {
+            // The caller may not be allowed to know the document's ID.
+            DecideError::Refused(refusal) if refusal.sql.is_some() => {
+                DecideError::Refused(Refusal { document_id: String::new(), ..refusal })
+            }
+            DecideError::Refused(mut refusal) => {
+                let lost = losses.first().map_or("", |(index, _)| index.path());
+                refusal.detail.insert_str(
+                    0,
+                    &format!(
+                        "cannot clear field {lost:?} of document {id:?} in {:?}: ",
+                        target.name
+                    ),
+                );
+                DecideError::Refused(refusal)
+            }
+            failed @ DecideError::Failed(_) => failed,
+        })?;
     if written.is_skipped {
-        return Err(refuse_skipped(&to));
+        return Err(refuse_skipped(&target));
     }
-    if to.may_run_sql
+    if target.may_run_sql
         && let Some(now) = writer.overlay.document(*collection, &written.reference.id)?
     {
         // A BEFORE trigger may have put a reference back.
         for (index, lost) in losses {
-            if !index.ids(&read(&now, &index.members)?).ids.is_disjoint(lost) {
-                return Err(refuse_skipped(&to));
+            if !index.ids(&parse_members(&now, &index.members)?).ids.is_disjoint(lost) {
+                return Err(refuse_skipped(&target));
             }
         }
     }
-    within_bounds(writer)
+    check_size_limits(writer)
 }
 
 /// Whether the refusal of a `set_null` action is reported instead of a restriction. Other violated
@@ -324,13 +334,15 @@ fn find_target(writer: &OverlayWriter<'_>, collection: u32) -> Result<TargetColl
 }
 
 /// The refusal when a BEFORE trigger prevents a cascade, which would leave a dangling reference.
-fn refuse_skipped(to: &TargetCollection) -> DecideError {
-    let message =
-        format!("a trigger on table \"{}\" kept a row that references the deleted row", to.name);
+fn refuse_skipped(target: &TargetCollection) -> DecideError {
+    let message = format!(
+        "a trigger on table \"{}\" kept a row that references the deleted row",
+        target.name
+    );
     refuse_sql(SqlError::new("23503", message))
 }
 
-fn too_many(writer: &OverlayWriter<'_>) -> Refusal {
+fn refuse_too_many(writer: &OverlayWriter<'_>) -> Refusal {
     let max = writer.limits.bulk_documents_max;
     let detail = format!(
         "the delete would change more than {max} documents, including referencing documents: \
@@ -340,10 +352,10 @@ fn too_many(writer: &OverlayWriter<'_>) -> Refusal {
 }
 
 /// Fails if the command changes more than its limits allow.
-fn within_bounds(writer: &OverlayWriter<'_>) -> Result<(), DecideError> {
+fn check_size_limits(writer: &OverlayWriter<'_>) -> Result<(), DecideError> {
     let (max, bytes_max) = (writer.limits.bulk_documents_max, writer.limits.transaction_bytes_max);
     if writer.overlay.staged_count() > max {
-        return Err(too_many(writer).into());
+        return Err(refuse_too_many(writer).into());
     }
     let detail = if writer.overlay.staged_bytes() > 2 * bytes_max {
         format!(

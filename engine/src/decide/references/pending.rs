@@ -17,7 +17,7 @@ use crate::storage::state::{INDEX, keys};
 pub(in crate::decide) type ReferenceEntry = (Vec<u8>, String);
 
 /// The reference entries among the entries (role and values) that a document adds to an index.
-pub(in crate::decide) fn entries(
+pub(in crate::decide) fn list_reference_entries(
     collection: u32,
     index: &CompiledIndex,
     id: &str,
@@ -33,7 +33,7 @@ pub(in crate::decide) fn entries(
 }
 
 /// The reference entries of a document in all indexes that its new version changes.
-pub(in crate::decide) fn referring(
+pub(in crate::decide) fn list_added_references(
     catalog: &Catalog,
     collection: u32,
     id: &str,
@@ -43,8 +43,10 @@ pub(in crate::decide) fn referring(
         let mut indexes = catalog.indexes(collection).iter();
         indexes.find(|index| index.definition.id == change.index_id)
     };
-    let of = |change: &IndexChange| Some(entries(collection, index(change)?, id, &change.added));
-    changes.iter().filter_map(of).flatten().collect()
+    let list_entries = |change: &IndexChange| {
+        Some(list_reference_entries(collection, index(change)?, id, &change.added))
+    };
+    changes.iter().filter_map(list_entries).flatten().collect()
 }
 
 /// References in entries that are not applied yet.
@@ -87,7 +89,7 @@ impl PendingReferrers {
     /// Removes an entry that is applied as of `seq`, unless a later log entry adds it again.
     pub(in crate::decide) fn prune(&mut self, key: &[u8], id: &str, seq: u64) {
         let Some(ids) = self.decided.get_mut(key) else { return };
-        if ids.get(id).is_some_and(|noted| *noted <= seq) {
+        if ids.get(id).is_some_and(|added_seq| *added_seq <= seq) {
             ids.remove(id);
         }
         if ids.is_empty() {
@@ -101,22 +103,22 @@ impl PendingReferrers {
         snapshot: &'s dyn KvSnapshot,
         key: &[u8],
     ) -> ReferrerScan<'s> {
-        let noted: Vec<String> =
+        let pending: Vec<String> =
             self.decided.get(key).into_iter().flat_map(BTreeMap::keys).rev().cloned().collect();
         // No ID contains 0xff, and no encoded value is a prefix of another.
         let scan = snapshot.scan(INDEX, key, &[key, &[u8::MAX]].concat(), false);
-        ReferrerScan { noted, scan, key_length: key.len(), ahead: None, ended: false }
+        ReferrerScan { pending, scan, key_length: key.len(), peeked: None, ended: false }
     }
 }
 
 /// Merges the pending and applied referrers, without duplicates.
 pub(in crate::decide) struct ReferrerScan<'s> {
     /// The pending IDs, in descending order.
-    noted: Vec<String>,
+    pending: Vec<String>,
     scan: Box<dyn KvScan + 's>,
     key_length: usize,
     /// The ID that the scan has read ahead.
-    ahead: Option<String>,
+    peeked: Option<String>,
     ended: bool,
 }
 
@@ -126,24 +128,27 @@ impl ReferrerScan<'_> {
     /// # Errors
     /// When the storage fails.
     pub(in crate::decide) fn next(&mut self) -> Result<Option<String>, Error> {
-        if self.ahead.is_none() && !self.ended {
+        if self.peeked.is_none() && !self.ended {
             let length = self.key_length;
             let found: Option<kv::KeyValue<'_>> = self.scan.next()?;
             let id = found
                 .map(|(key, _)| String::from_utf8(key.get(length..).unwrap_or_default().to_vec()));
-            self.ahead = id.transpose().map_err(|e| Error::malformed("an index entry", e))?;
-            self.ended = self.ahead.is_none();
+            self.peeked = id.transpose().map_err(|e| Error::malformed("an index entry", e))?;
+            self.ended = self.peeked.is_none();
         }
-        let order =
-            self.ahead.as_ref().zip(self.noted.last()).map(|(ahead, noted)| ahead.cmp(noted));
+        let order = self
+            .peeked
+            .as_ref()
+            .zip(self.pending.last())
+            .map(|(peeked, pending)| peeked.cmp(pending));
         Ok(match order {
             Some(std::cmp::Ordering::Equal) => {
-                self.noted.pop();
-                self.ahead.take()
+                self.pending.pop();
+                self.peeked.take()
             }
-            Some(std::cmp::Ordering::Less) => self.ahead.take(),
-            Some(std::cmp::Ordering::Greater) => self.noted.pop(),
-            None => self.ahead.take().or_else(|| self.noted.pop()),
+            Some(std::cmp::Ordering::Less) => self.peeked.take(),
+            Some(std::cmp::Ordering::Greater) => self.pending.pop(),
+            None => self.peeked.take().or_else(|| self.pending.pop()),
         })
     }
 }

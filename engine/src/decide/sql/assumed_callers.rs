@@ -27,7 +27,7 @@ impl OverlayHost<'_, '_> {
     pub(super) fn switch_caller(&mut self, claims: Option<&str>) -> SqlResult<()> {
         let deny = || SqlError::new("42501", "permission denied to set role");
         let slots = self.assumed.ok_or_else(deny)?;
-        let (mut who, mut guard) = (slots.original, None);
+        let (mut principal, mut guard) = (slots.original, None);
         if let Some(claims) = claims {
             let wanted = assume_claims(claims).map_err(|_| deny())?;
             let at = slots.callers.iter().position(|it| it.get().is_none_or(|it| *it == wanted));
@@ -41,9 +41,9 @@ impl OverlayHost<'_, '_> {
             let create =
                 || Box::new(PolicyGuard::new(caller, now_ms, None, meter).in_outer_scope());
             guard = caller.is_bound_by_policies().then(|| &**slots.guards[at].get_or_init(create));
-            who = Some(caller);
+            principal = Some(caller);
         }
-        (self.writer.who, self.writer.guard) = (who, guard);
+        (self.writer.principal, self.writer.guard) = (principal, guard);
         self.writer.overlay.sql.caller.take();
         Ok(())
     }

@@ -13,8 +13,10 @@ use aerodb_sql::{
 
 use super::host::{HostError, OverlayHost};
 use crate::catalog::sql::MappedTable;
-use crate::decide::documents::{parse_stored, read};
-use crate::decide::references::{check_settled, exists, is_vouched_for, name};
+use crate::decide::documents::{parse_members, parse_stored};
+use crate::decide::references::{
+    check_not_restoring, exists, has_checked_references, name_collection,
+};
 use crate::document::index::{CompiledIndex, INDEX_ENTRIES_MAX};
 use crate::document::json::Value;
 use crate::query::sql::ScanSource;
@@ -82,7 +84,7 @@ impl OverlayHost<'_, '_> {
     fn name_table(&self, collection: u32) -> &str {
         match self.schema.table(collection) {
             Some(table) => &table.table.definition.name,
-            None => name(self.writer.overlay.catalog(), collection),
+            None => name_collection(self.writer.overlay.catalog(), collection),
         }
     }
 
@@ -183,7 +185,7 @@ impl OverlayHost<'_, '_> {
         meter: &mut SqlMeter,
     ) -> Result<Vec<String>, HostError> {
         let overlay = &*self.writer.overlay;
-        check_settled(overlay, collection)?;
+        check_not_restoring(overlay, collection)?;
         let key = index.referrers_key(collection, target);
         let mut ids = self.list_changed_holders((collection, index), &key, limit)?;
         meter.spend(LOOKUP_STEPS + ids.len() * ENTRY_STEPS)?;
@@ -290,7 +292,7 @@ impl OverlayHost<'_, '_> {
             return Ok(None);
         };
         meter.count_read(document.body.len())?;
-        if !index.ids(&read(&document, &index.members)?).ids.contains(&target) {
+        if !index.ids(&parse_members(&document, &index.members)?).ids.contains(&target) {
             return Ok(None);
         }
         let Some(table) = self.schema.table(collection) else {
@@ -384,9 +386,9 @@ impl OverlayHost<'_, '_> {
         meter: &mut SqlMeter,
     ) -> Result<(), HostError> {
         meter.spend(now.body.len() / READ_BYTES_PER_STEP)?;
-        let entries = index.entries(&read(now, &index.members)?);
+        let entries = index.entries(&parse_members(now, &index.members)?);
         let entries = entries.map_err(|unfit| SqlError::new("54000", unfit.to_string()))?;
-        let before = before.map(|before| read(before, &index.members)).transpose()?;
+        let before = before.map(|before| parse_members(before, &index.members)).transpose()?;
         let before = before.and_then(|before| index.entries(&before).ok()).unwrap_or_default();
         for values in entries.keys().filter(|it| !before.contains_key(*it) && index.claims(it)) {
             if self.find_holder((collection, index), values, id, meter)?.is_some() {
@@ -409,14 +411,14 @@ impl OverlayHost<'_, '_> {
         let Some(reference) = index.reference() else { return Ok(()) };
         meter.spend(now.body.len() / READ_BYTES_PER_STEP)?;
         let overlay = &*self.writer.overlay;
-        let found = index.ids(&read(now, &index.members)?);
+        let found = index.ids(&parse_members(now, &index.members)?);
         let mut is_valid = found.invalid_type.is_none() && found.ids.len() <= INDEX_ENTRIES_MAX;
-        let before = before.filter(|before| is_vouched_for(index, before));
-        let before = before.map(|before| read(before, &index.members)).transpose()?;
+        let before = before.filter(|before| has_checked_references(index, before));
+        let before = before.map(|before| parse_members(before, &index.members)).transpose()?;
         let before = before.map(|before| index.ids(&before)).unwrap_or_default();
         for target in found.ids.difference(&before.ids) {
             meter.spend(LOOKUP_STEPS)?;
-            check_settled(overlay, reference.collection_id)?;
+            check_not_restoring(overlay, reference.collection_id)?;
             is_valid = is_valid && exists(overlay, reference.collection_id, target)?;
         }
         if is_valid {
@@ -462,7 +464,7 @@ impl OverlayHost<'_, '_> {
 
 /// A document's values in an index, as in `Key (email)=(ann@example.com)`.
 fn describe_key(index: &CompiledIndex, document: &DocumentRecord) -> Result<String, Error> {
-    let members = read(document, &index.members)?;
+    let members = parse_members(document, &index.members)?;
     let describe = |name: &&str| match members.get(name) {
         Some(Value::String(text)) => text.clone(),
         Some(other) => String::from_utf8_lossy(&other.to_bytes()).into_owned(),

@@ -10,7 +10,7 @@ use crate::catalog::policy::DocumentAccess;
 use crate::catalog::sql::{
     CRON_JOBS, CRON_JOBS_MAX, CronJob, JobSchedule, SQL_COLLECTION, TableKind,
 };
-use crate::decide::numbers::number_text;
+use crate::decide::numbers::format_counter_id;
 use crate::prepare::SystemCollection;
 use crate::query::sql;
 use crate::storage::error::Error;
@@ -71,8 +71,9 @@ impl OverlayHost<'_, '_> {
             CronChange::Alter { id, .. } => require_job_key(&jobs, CronJobKey::Id(id))?,
             CronChange::Unschedule(key) => require_job_key(&jobs, key)?,
         };
-        let (to, number) = (self.ensure_collection(&CRON_JOBS)?, id.parse().unwrap_or_default());
-        let existing = self.writer.overlay.document(to.id, &id)?;
+        let (target, number) =
+            (self.ensure_collection(&CRON_JOBS)?, id.parse().unwrap_or_default());
+        let existing = self.writer.overlay.document(target.id, &id)?;
         let mut job = match &existing {
             Some(record) => serde_json::from_slice(&record.body)
                 .map_err(|error| Error::malformed("a scheduled job", error))?,
@@ -90,7 +91,7 @@ impl OverlayHost<'_, '_> {
                 (schedule, command)
             }
             CronChange::Unschedule(_) => {
-                self.writer.overlay.stage_document(to.id, &id, existing, None);
+                self.writer.overlay.stage_document(target.id, &id, existing, None);
                 return Ok(number);
             }
         };
@@ -111,7 +112,7 @@ impl OverlayHost<'_, '_> {
         }
         let fields =
             serde_json::to_vec(&job).map_err(|it| Error::malformed("a scheduled job", it))?;
-        stage_system_document(self.writer, &to, (id, fields), existing)?;
+        stage_system_document(self.writer, &target, (id, fields), existing)?;
         Ok(number)
     }
 
@@ -144,7 +145,7 @@ impl OverlayHost<'_, '_> {
         self.ensure_collection(&SEQUENCES)?;
         let id = self.read_last_value(JOB_IDS)?.unwrap_or(0) + 1;
         self.sequences.insert(JOB_IDS.to_owned(), id);
-        Ok(number_text(id.cast_unsigned()))
+        Ok(format_counter_id(id.cast_unsigned()))
     }
 
     /// `pg_cron` stores any command, so one that cannot run gives only a warning.

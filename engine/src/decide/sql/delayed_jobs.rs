@@ -35,13 +35,13 @@ impl OverlayHost<'_, '_> {
         }
         let existing = self.find_job_document(PENDING_JOBS.name, &job.id, meter)?;
         if existing.is_none() {
-            self.check_room_for_job()?;
+            self.check_queue_capacity()?;
         } else if !new.replaces {
             return Ok(());
         }
-        let to = self.ensure_collection(&PENDING_JOBS)?;
+        let jobs = self.ensure_collection(&PENDING_JOBS)?;
         let fields = serde_json::to_vec(&job).map_err(|error| Error::malformed("a job", error))?;
-        Ok(stage_system_document(self.writer, &to, (job.id, fields), existing)?)
+        Ok(stage_system_document(self.writer, &jobs, (job.id, fields), existing)?)
     }
 
     /// Returns whether the job was pending.
@@ -55,8 +55,8 @@ impl OverlayHost<'_, '_> {
         if existing.is_none() {
             return Ok(false);
         }
-        let to = self.ensure_collection(&PENDING_JOBS)?;
-        self.writer.overlay.stage_document(to.id, &id, existing, None);
+        let jobs = self.ensure_collection(&PENDING_JOBS)?;
+        self.writer.overlay.stage_document(jobs.id, &id, existing, None);
         Ok(true)
     }
 
@@ -75,7 +75,7 @@ impl OverlayHost<'_, '_> {
     }
 
     /// The counts are those of the applied state, so commands in flight can exceed the limit.
-    fn check_room_for_job(&self) -> Result<(), HostError> {
+    fn check_queue_capacity(&self) -> Result<(), HostError> {
         let overlay = &*self.writer.overlay;
         let (snapshot, mut jobs, mut bytes) = (overlay.snapshot(), 0, 0);
         for name in [PENDING_JOBS.name, STARTED_JOBS.name] {

@@ -177,7 +177,7 @@ impl<'h, 'w> OverlayHost<'h, 'w> {
                 overlay.sql.catalog_effects.extend(effect);
             }
         }
-        Ok(TargetCollection::of_any(overlay, collection.name, "retry")?)
+        Ok(TargetCollection::find_any(overlay, collection.name, "retry")?)
     }
 
     /// Runs `work`, and converts its failure for the interpreter.
@@ -186,7 +186,7 @@ impl<'h, 'w> OverlayHost<'h, 'w> {
             Ok(value) => return Ok(value),
             Err(HostError::Sql(error)) => return Err(error),
             // The caller did not name the document, and may not be allowed to know it.
-            Err(HostError::Native(failure)) => failure.of_document(""),
+            Err(HostError::Native(failure)) => failure.with_document_id(""),
         };
         if let DecideError::Refused(refusal) = &failure
             && let error = sql::from_refusal(refusal)
@@ -234,14 +234,14 @@ impl<'h, 'w> OverlayHost<'h, 'w> {
 /// Stages the `fields` of the document `id` in one of SQL's own system collections.
 pub(super) fn stage_system_document(
     writer: &mut OverlayWriter<'_>,
-    to: &TargetCollection,
+    target: &TargetCollection,
     (id, fields): (String, Vec<u8>),
     existing: Option<DocumentRecord>,
 ) -> Result<(), DecideError> {
     let (document, stamp) = (NewDocument { id, fields: fields.into() }, writer.stamp);
     let created_ms = existing.as_ref().map_or(stamp.time_ms, |existing| existing.created_ms);
     let body = body::render(&document, created_ms, stamp.time_ms, stamp.revision);
-    writer.stage_created_at(to, &document, body, created_ms, existing).map(drop)
+    writer.stage_created_at(target, &document, body, created_ms, existing).map(drop)
 }
 
 impl SqlHost for OverlayHost<'_, '_> {
@@ -268,16 +268,20 @@ impl SqlHost for OverlayHost<'_, '_> {
     }
 
     fn caller(&self) -> &SqlCaller {
-        match self.writer.who {
-            Some(who) => self.writer.overlay.sql.caller.get_or_init(|| sql::describe_caller(who)),
+        match self.writer.principal {
+            Some(principal) => {
+                self.writer.overlay.sql.caller.get_or_init(|| sql::describe_caller(principal))
+            }
             None if self.has_auth_role => &super::auth_role::AUTH_CALLER,
             None => &NODE_CALLER,
         }
     }
 
     fn authorize_fields(&self, uses: &[aerodb_sql::FieldUse]) -> SqlResult<()> {
-        let Some(who) = self.writer.who.filter(|_| !self.is_definer) else { return Ok(()) };
-        sql::authorize_fields(self.writer.overlay.catalog(), self.schema, who, uses)
+        let Some(principal) = self.writer.principal.filter(|_| !self.is_definer) else {
+            return Ok(());
+        };
+        sql::authorize_fields(self.writer.overlay.catalog(), self.schema, principal, uses)
     }
 
     fn read_revision(
@@ -297,7 +301,7 @@ impl SqlHost for OverlayHost<'_, '_> {
     }
 
     fn authorize_definer(&self) -> SqlResult<()> {
-        self.writer.who.map_or(Ok(()), sql::authorize_definer)
+        self.writer.principal.map_or(Ok(()), sql::authorize_definer)
     }
 
     fn set_definer(&mut self, is_definer: bool) {
@@ -449,9 +453,9 @@ impl SqlHost for OverlayHost<'_, '_> {
     fn set_populated(&mut self, view: &SqlTable, is_populated: bool) -> SqlResult<()> {
         let record = population::describe_record(view.definition.id, is_populated);
         self.attempt(|host| {
-            let to = TargetCollection::of_any(host.writer.overlay, SQL_COLLECTION, "retry")?;
-            let existing = host.writer.overlay.document(to.id, &record.0)?;
-            Ok(stage_system_document(host.writer, &to, record, existing)?)
+            let target = TargetCollection::find_any(host.writer.overlay, SQL_COLLECTION, "retry")?;
+            let existing = host.writer.overlay.document(target.id, &record.0)?;
+            Ok(stage_system_document(host.writer, &target, record, existing)?)
         })
     }
 

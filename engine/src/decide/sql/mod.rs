@@ -44,7 +44,7 @@ use crate::query::sql::{SqlTrace, run_traced, trace_session};
 use assumed_callers::{ASSUMED_CALLERS_MAX, AssumedCallers};
 use host::OverlayHost;
 pub use outbox::{SQL_BROADCAST_JOB, SQL_HTTP_JOB, SQL_OUTBOX};
-pub(super) use shares::identify;
+pub(super) use shares::name_bucket;
 use shares::{CommandBudget, SqlShares};
 
 /// Steps of the command's `WorkMeter` that take as long as one SQL step.
@@ -168,7 +168,7 @@ fn with_host<'w, T>(
     request: Option<&RunSql>,
     run: impl FnOnce(&SqlSchema, &mut OverlayHost<'_, 'w>, SqlLimits) -> (SqlResult<T>, u64),
 ) -> Result<T, DecideError> {
-    let caller = shares::identify(writer.who, writer.caller, request.is_some());
+    let caller = shares::name_bucket(writer.principal, writer.caller, request.is_some());
     let now_ms = writer.stamp.time_ms;
     let detached_limits = writer.overlay.detached.as_ref().map(|state| state.sql_limits);
     let SqlState { shares, budget, .. } = &mut writer.overlay.sql;
@@ -232,11 +232,12 @@ fn stage_system_write(
     Ok(effects)
 }
 
-/// Whether `who` is an operator or a scoped key that cannot write to any table.
-fn is_read_only(who: &Principal, schema: &SqlSchema) -> bool {
+/// Whether `principal` is an operator or a scoped key that cannot write to any table.
+fn is_read_only(principal: &Principal, schema: &SqlSchema) -> bool {
     use AccessOperation::{Delete, Insert, Update};
-    let can_write = |name: &str| [Insert, Update, Delete].into_iter().any(|it| who.may(it, name));
-    !who.is_bound_by_policies() && !schema.tables().any(|table| can_write(&table.collection))
+    let can_write =
+        |name: &str| [Insert, Update, Delete].into_iter().any(|it| principal.may(it, name));
+    !principal.is_bound_by_policies() && !schema.tables().any(|table| can_write(&table.collection))
 }
 
 /// Decides a call or statements. The audit entry is written with them if they change anything.
@@ -247,8 +248,8 @@ pub(super) fn run(
 ) -> Result<OperationDecision, DecideError> {
     writer.overlay.require_level(proto::FEATURE_LEVEL_8, "SQL")?;
     let mut effects = Vec::new();
-    let who = match (writer.who, &command.cron_run) {
-        (Some(who), _) => who,
+    let principal = match (writer.principal, &command.cron_run) {
+        (Some(principal), _) => principal,
         (None, Some(record)) => {
             effects = stage_system_write(writer, record)?;
             &Principal::Service
@@ -258,27 +259,28 @@ pub(super) fn run(
         }
     };
     let (mut notices, mut index) = (NoticeLog::default(), None);
-    let is_script = who.is_developer() && request.call.is_none() && !request.is_generated;
+    let is_script = principal.is_developer() && request.call.is_none() && !request.is_generated;
     let slots = 0..if is_script { ASSUMED_CALLERS_MAX } else { 0 };
     let _settings = is_script.then(crate::catalog::policy::SettingScope::begin);
     let callers: Vec<_> = slots.clone().map(|_| OnceCell::new()).collect();
     let guards: Vec<_> = slots.map(|_| OnceCell::new()).collect();
-    let assumed = AssumedCallers { original: writer.who, callers: &callers, guards: &guards };
+    let assumed = AssumedCallers { original: writer.principal, callers: &callers, guards: &guards };
     let mut inner = OverlayWriter { overlay: &mut *writer.overlay, ..*writer };
     let results = with_host(&mut inner, Some(request), |schema, host, limits| {
         host.assumed = is_script.then_some(assumed);
         let SqlOutput { result, steps, failed_statement } =
-            execute(schema, host, request, who, limits, WRITE_RESULT_BYTES_MAX);
+            execute(schema, host, request, principal, limits, WRITE_RESULT_BYTES_MAX);
         let result = if is_script { host.switch_caller(None).and(result) } else { result };
         (notices, index) = (std::mem::take(&mut host.notices), failed_statement);
         (result, steps)
     });
-    let results = results.map_err(|stop| match index {
-        Some(index) => stop.with_index(index as usize),
-        None => stop,
+    let results = results.map_err(|error| match index {
+        Some(index) => error.with_index(index as usize),
+        None => error,
     })?;
     // Sequences and HTTP requests have no table whose access rules would refuse them.
-    if writer.overlay.staged_count() > 0 && is_read_only(who, writer.overlay.catalog().sql()) {
+    if writer.overlay.staged_count() > 0 && is_read_only(principal, writer.overlay.catalog().sql())
+    {
         let message = "a read-only key or operator cannot change sequences or send HTTP requests";
         return Err(native::refuse_sql(SqlError::new("42501", message)));
     }
@@ -291,7 +293,7 @@ pub(super) fn run(
         proto::SqlResults { results, notices: notices.into_notices(), ..Default::default() };
     let results = writer.overlay.seal_results(results)?;
     let decision = writer.finish(outcome::Result::Sql(results));
-    Ok(match decision.map_err(|stop| stop.of_document(""))? {
+    Ok(match decision.map_err(|error| error.with_document_id(""))? {
         OperationDecision::Change { effects: documents, result } => {
             effects.extend(documents);
             OperationDecision::Change { effects, result }
@@ -319,7 +321,7 @@ mod tests {
             limits: &Limits::default(),
             meter: &WorkMeter::with_limit(WORK_STEPS_MAX),
             caller: None,
-            who: None,
+            principal: None,
             guard: None,
             snapshot_first: false,
         };

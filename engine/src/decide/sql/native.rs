@@ -110,31 +110,31 @@ impl OverlayWriter<'_> {
     #[inline]
     pub(in crate::decide) fn find_sql_table(
         &mut self,
-        to: &TargetCollection,
+        target: &TargetCollection,
         id: &str,
         existing: Option<&DocumentRecord>,
         fields: Option<&[u8]>,
     ) -> Result<Option<Arc<MappedTable>>, DecideError> {
-        if !to.may_run_sql {
+        if !target.may_run_sql {
             return Ok(None);
         }
-        self.overlay.sql.native.writes_user |= to.name == USERS.name;
+        self.overlay.sql.native.writes_user |= target.name == USERS.name;
         let operation = match (existing, fields) {
-            (None, _) if self.find_moved_file(&to.name, id).is_some() => RowOperation::Update,
+            (None, _) if self.find_moved_file(&target.name, id).is_some() => RowOperation::Update,
             (None, _) => RowOperation::Insert,
-            (_, None) if to.name == OBJECTS && self.overlay.sql.native.file_move.is_some() => {
+            (_, None) if target.name == OBJECTS && self.overlay.sql.native.file_move.is_some() => {
                 return Ok(None);
             }
             (_, None) => RowOperation::Delete,
             _ => RowOperation::Update,
         };
-        self.overlay.sql.native.first_write.get_or_insert((to.id, operation));
+        self.overlay.sql.native.first_write.get_or_insert((target.id, operation));
         let catalog = self.overlay.catalog();
-        if !catalog.by_id(to.id).is_some_and(|it| catalog.has_sql_behavior(it, operation)) {
+        if !catalog.by_id(target.id).is_some_and(|it| catalog.has_sql_behavior(it, operation)) {
             return Ok(None);
         }
-        let Some(table) = catalog.sql().table(to.id) else {
-            let message = format!("the SQL definition of collection {:?} is invalid", to.name);
+        let Some(table) = catalog.sql().table(target.id) else {
+            let message = format!("the SQL definition of collection {:?} is invalid", target.name);
             return Err(refuse_sql(SqlError::new("42P17", message)));
         };
         let definition = &table.table.definition;
@@ -191,16 +191,16 @@ impl OverlayWriter<'_> {
 
     /// Replaces the refusal that ends a command by its unique violation, if it has one. PostgreSQL
     /// reports that before foreign keys and AFTER triggers.
-    pub(in crate::decide) fn prefer_unique_violation(&mut self, stop: DecideError) -> DecideError {
-        let DecideError::Refused(refusal) = &stop else { return stop };
+    pub(in crate::decide) fn prefer_unique_violation(&mut self, error: DecideError) -> DecideError {
+        let DecideError::Refused(refusal) = &error else { return error };
         let is_later = [SQL_ERROR, "reference_violation"].contains(&refusal.code.as_str());
         if !is_later || !self.overlay.sql.native.has_run {
-            return stop;
+            return error;
         }
         match self.overlay.staged_effects() {
             Err(DecideError::Refused(found)) if found.code == "unique_violation" => found.into(),
             Err(failed @ DecideError::Failed(_)) => failed,
-            _ => stop,
+            _ => error,
         }
     }
 
@@ -210,9 +210,9 @@ impl OverlayWriter<'_> {
         request_rows: usize,
         run: impl FnOnce(&mut SqlSession<'_>, &mut RequestRegexes) -> SqlResult<T>,
     ) -> Result<T, DecideError> {
-        let (who, guard) = (self.who, self.guard);
+        let (principal, guard) = (self.principal, self.guard);
         if self.overlay.sql.native.writes_user {
-            (self.who, self.guard) = (None, None);
+            (self.principal, self.guard) = (None, None);
         }
         let (mut regexes, mut steps) = (std::mem::take(&mut self.overlay.sql.native.regexes), 0);
         self.overlay.sql.allow_rows(request_rows);
@@ -222,11 +222,11 @@ impl OverlayWriter<'_> {
             steps = session.meter().steps() - before;
             result
         });
-        (self.who, self.guard) = (who, guard);
+        (self.principal, self.guard) = (principal, guard);
         self.overlay.sql.native.regexes = regexes;
         self.overlay.sql.native.has_run = true;
         self.overlay.sql.native.steps += steps;
-        result.map_err(|stop| match stop {
+        result.map_err(|error| match error {
             // Services retry a conflict or report it as their own, such as an email address that is
             // taken. A trigger's conflict is about another document.
             DecideError::Refused(refusal) if is_conflict(&refusal) => {

@@ -152,7 +152,7 @@ impl OverlayHost<'_, '_> {
         if self.requests.is_empty() {
             return Ok(());
         }
-        let to = self.ensure_collection(&SQL_OUTBOX)?;
+        let target = self.ensure_collection(&SQL_OUTBOX)?;
         let separator = if self.writer.overlay.detached.is_some() { "-d" } else { "-" };
         for fields in std::mem::take(&mut self.requests) {
             // The IDs are unique, and jobs that are due at the same time run in their order.
@@ -161,7 +161,7 @@ impl OverlayHost<'_, '_> {
                 format!("{:016}{separator}{:05}", self.writer.stamp.revision, state.request_count);
             state.request_count += 1;
             let fields = self.writer.overlay.seal_job(&id, fields)?;
-            stage_system_document(self.writer, &to, (id, fields), None)?;
+            stage_system_document(self.writer, &target, (id, fields), None)?;
         }
         // The triggers of one command run in many sessions, each with its own memory limit.
         let bytes_max = self.writer.limits.transaction_bytes_max;

@@ -18,7 +18,7 @@ use crate::catalog::policy::{AccessPath, DocumentAccess, PolicySide};
 use crate::catalog::sql::{MappedTable, TableKind};
 use crate::decide::detached::BATCH_ADVICE;
 use crate::decide::documents::{DecideError, TargetCollection, parse_stored};
-use crate::decide::numbers::number_text;
+use crate::decide::numbers::format_counter_id;
 use crate::decide::refusal;
 use crate::document::body;
 use crate::prepare;
@@ -56,7 +56,7 @@ fn check_operation(table: &MappedTable, operation: RowOperation) -> Result<(), S
 
 impl OverlayHost<'_, '_> {
     fn open_table(&self, table: &MappedTable) -> Result<TargetCollection, Refusal> {
-        TargetCollection::of_any(self.writer.overlay, &table.collection, "nothing was written")
+        TargetCollection::find_any(self.writer.overlay, &table.collection, "nothing was written")
     }
 
     /// The rows that the running code may apply `operation` to.
@@ -69,16 +69,16 @@ impl OverlayHost<'_, '_> {
         if self.has_auth_role && !self.is_definer && !self.admits_auth_role(table, operation)? {
             return Ok(Rc::new(DocumentAccess::Closed));
         }
-        let who = self.writer.who.unwrap_or(&Principal::Service);
-        if let Some(access) = sql::decide_access(table, who, operation, self.is_definer)? {
+        let principal = self.writer.principal.unwrap_or(&Principal::Service);
+        if let Some(access) = sql::decide_access(table, principal, operation, self.is_definer)? {
             return Ok(Rc::new(access));
         }
         let overlay = &*self.writer.overlay;
-        sql::check_privilege(overlay.catalog(), &table.collection, who, operation)?;
+        sql::check_privilege(overlay.catalog(), &table.collection, principal, operation)?;
         Ok(match (self.writer.guard, overlay.catalog().get(&table.collection)) {
             (Some(guard), Some(collection)) => {
-                let to = TargetCollection::from(&**collection);
-                guard.resolve_access(overlay, (&to, AccessPath::of(table)), operation, side)?
+                let target = TargetCollection::from(&**collection);
+                guard.resolve_access(overlay, (&target, AccessPath::of(table)), operation, side)?
             }
             _ => Rc::new(DocumentAccess::Closed),
         })
@@ -239,7 +239,7 @@ impl OverlayHost<'_, '_> {
         }
         let id = match table.derive_id(values)? {
             Some(id) => id,
-            None => number_text(self.writer.last_number(&self.open_table(table)?)? + 1),
+            None => format_counter_id(self.writer.last_number(&self.open_table(table)?)? + 1),
         };
         let fields = table.write_fields(&mut values.to_vec(), None)?.to_bytes().into();
         self.require_access(table, &checks, &self.render(&NewDocument { id, fields }, None).0)
@@ -253,9 +253,9 @@ impl OverlayHost<'_, '_> {
     }
 
     /// Generates an ID for a row that has no primary key value.
-    fn generate_id(&mut self, to: &TargetCollection) -> Result<String, HostError> {
-        if to.integer_ids {
-            return Ok(number_text(self.writer.take_number(to)?));
+    fn generate_id(&mut self, target: &TargetCollection) -> Result<String, HostError> {
+        if target.integer_ids {
+            return Ok(format_counter_id(self.writer.take_number(target)?));
         }
         let mut random = [0; 10];
         aerodb_sql::SqlHost::fill_random(self, &mut random);
@@ -266,7 +266,7 @@ impl OverlayHost<'_, '_> {
     /// The document that stores `values`, which replace the row `old` if there is one.
     fn build_document(
         &mut self,
-        (table, to): (&MappedTable, &TargetCollection),
+        (table, target): (&MappedTable, &TargetCollection),
         old: Option<(&StoredRow, &DocumentRecord)>,
         values: &mut [SqlValue],
     ) -> Result<NewDocument, HostError> {
@@ -280,7 +280,7 @@ impl OverlayHost<'_, '_> {
             (None, _) => {
                 let id = match old {
                     Some((old, _)) => old.key.to_string(),
-                    None => self.generate_id(to)?,
+                    None => self.generate_id(target)?,
                 };
                 table.set_id(values, &id)?;
                 id
@@ -307,7 +307,7 @@ impl OverlayHost<'_, '_> {
         }
         let limits = table.adjust_limits(self.writer.limits);
         prepare::put(&id, &fields.to_bytes(), &limits).map_err(|error| {
-            let message = format!("the row cannot be stored in {:?}: {error}", to.name);
+            let message = format!("the row cannot be stored in {:?}: {error}", target.name);
             SqlError::new("22023", message).into()
         })
     }
@@ -326,13 +326,15 @@ impl OverlayHost<'_, '_> {
             _ => RowOperation::Update,
         };
         check_operation(table, operation)?;
-        let to = self.open_table(table)?;
-        let indexes = self.writer.overlay.catalog().indexes(to.id).len();
+        let target = self.open_table(table)?;
+        let indexes = self.writer.overlay.catalog().indexes(target.id).len();
         meter.spend(WRITE_STEPS + indexes * INDEX_STEPS)?;
         let existing = match old {
-            Some(old) => Some(self.writer.overlay.document(to.id, &old.key)?.ok_or_else(|| {
-                SqlError::new("27000", "the row was already deleted by the current command")
-            })?),
+            Some(old) => {
+                Some(self.writer.overlay.document(target.id, &old.key)?.ok_or_else(|| {
+                    SqlError::new("27000", "the row was already deleted by the current command")
+                })?)
+            }
             None => None,
         };
         let is_invoker = !self.is_definer && !self.statement.writes.is_cascading;
@@ -347,27 +349,27 @@ impl OverlayHost<'_, '_> {
         }
         let Some(values) = new else {
             if let Some((old, existing)) = old.zip(existing) {
-                self.stage_deletion(to.id, &old.key, existing, true);
+                self.stage_deletion(target.id, &old.key, existing, true);
             }
             return self.check_staged_size();
         };
-        let document = self.build_document((table, &to), old.zip(existing.as_ref()), values)?;
+        let document = self.build_document((table, &target), old.zip(existing.as_ref()), values)?;
         let (body, created_ms) = self.render(&document, existing.as_ref());
         meter.spend(body.len() / WRITTEN_BYTES_PER_STEP)?;
         if is_invoker {
             self.require_access(table, &self.list_checks(operation), &body)?;
             if let Some(guard) = self.writer.guard {
-                guard.check_file_names(self.writer.overlay, &to, &document.id, &body)?;
+                guard.check_file_names(self.writer.overlay, &target, &document.id, &body)?;
             }
         }
         let replaced = match old.zip(existing) {
             Some((old, existing)) if *old.key == *document.id => Some(existing),
             moved => {
-                if self.writer.overlay.document(to.id, &document.id)?.is_some() {
+                if self.writer.overlay.document(target.id, &document.id)?.is_some() {
                     return Err(violate_unique(table.primary_key_name()).into());
                 }
                 if let Some((old, existing)) = moved {
-                    self.stage_deletion(to.id, &old.key, existing, false);
+                    self.stage_deletion(target.id, &old.key, existing, false);
                 }
                 None
             }
@@ -376,32 +378,32 @@ impl OverlayHost<'_, '_> {
         let guard = self.writer.guard;
         self.writer.guard = guard.filter(|_| is_invoker);
         let staged =
-            self.writer.stage_created_at(&to, &document, body, created_ms, replaced.clone());
+            self.writer.stage_created_at(&target, &document, body, created_ms, replaced.clone());
         self.writer.guard = guard;
-        staged.map_err(|stop| match stop {
+        staged.map_err(|error| match error {
             DecideError::Refused(found)
                 if found.code == "schema_violation" && !is_invoker && !self.is_privileged() =>
             {
                 // The violations quote values of a row that the caller may not be able to read.
-                let detail = format!("a row does not match the schema of {:?}", to.name);
+                let detail = format!("a row does not match the schema of {:?}", target.name);
                 refusal(&found.code, detail).into()
             }
             other => other,
         })?;
         let written = &mut self.writer.overlay.sql.written_collections;
-        if !self.statement.writes.is_cascading && !written.contains(&to.name) {
-            written.insert(to.name);
+        if !self.statement.writes.is_cascading && !written.contains(&target.name) {
+            written.insert(target.name);
         }
         if indexes > 0 {
             let change = RowChange::Written { before: replaced };
-            self.statement.writes.add(to.id, document.id, change);
+            self.statement.writes.add(target.id, document.id, change);
         }
         self.check_staged_size()
     }
 
     /// Whether the caller can read every collection.
     pub(super) fn is_privileged(&self) -> bool {
-        self.writer.who.is_some_and(Principal::is_developer)
+        self.writer.principal.is_some_and(Principal::is_developer)
     }
 
     /// Stages a deletion. `cascades` is false if only the row's primary key changes.

@@ -72,16 +72,17 @@ impl OverlayHost<'_, '_> {
         self.writer
             .overlay
             .require_level(FEATURE_LEVEL_9, "Using the sequence of a primary key")?;
-        let to = TargetCollection::of_any(self.writer.overlay, collection, "nothing was written")?;
+        let target =
+            TargetCollection::find_any(self.writer.overlay, collection, "nothing was written")?;
         let Some((value, is_called)) = restart else {
-            return Ok(self.writer.take_number(&to)?.cast_signed());
+            return Ok(self.writer.take_number(&target)?.cast_signed());
         };
         if !(1..=NUMBER_MAX).contains(&value.cast_unsigned()) {
             let message = format!("{value} is out of bounds for sequence {name} (1..{NUMBER_MAX})");
             return Err(SqlError::new("22003", message).into());
         }
         let last = value - i64::from(!is_called);
-        self.writer.note_number(&to, last.cast_unsigned())?;
+        self.writer.set_last_number(&target, last.cast_unsigned())?;
         Ok(last)
     }
 
@@ -99,16 +100,16 @@ impl OverlayHost<'_, '_> {
     }
 
     fn open_sequences(&self) -> Result<TargetCollection, DecideError> {
-        Ok(TargetCollection::of_any(self.writer.overlay, SQL_COLLECTION, "define a sequence")?)
+        Ok(TargetCollection::find_any(self.writer.overlay, SQL_COLLECTION, "define a sequence")?)
     }
 
     /// Stages the sequences that the run has changed.
     pub(super) fn stage_sequences(&mut self) -> Result<(), DecideError> {
         for (name, last) in std::mem::take(&mut self.sequences) {
             let fields = Value::Object(vec![(LAST.to_owned(), Value::Int(last))]).to_bytes();
-            let to = self.open_sequences()?;
-            let existing = self.writer.overlay.document(to.id, &name)?;
-            stage_system_document(self.writer, &to, (name, fields), existing)?;
+            let target = self.open_sequences()?;
+            let existing = self.writer.overlay.document(target.id, &name)?;
+            stage_system_document(self.writer, &target, (name, fields), existing)?;
         }
         Ok(())
     }

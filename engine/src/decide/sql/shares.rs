@@ -36,12 +36,12 @@ const WAIT_MS_MAX: u64 = 10_000;
 
 /// Names the bucket of a caller. Anonymous callers share one, and so do the nodes' own writes.
 /// Scheduled jobs, which request SQL without a caller, have their own.
-pub(in crate::decide) fn identify<'a>(
-    who: Option<&'a Principal>,
+pub(in crate::decide) fn name_bucket<'a>(
+    principal: Option<&'a Principal>,
     caller: Option<&'a Caller>,
     is_request: bool,
 ) -> &'a str {
-    match (who, caller) {
+    match (principal, caller) {
         (Some(Principal::User(user)), _) => &user.id,
         (Some(Principal::Service), Some(caller)) => &caller.key_id,
         (Some(Principal::Scoped(_)), Some(caller)) => &caller.client_key_id,

@@ -20,7 +20,7 @@ impl Decider {
     pub(in crate::decide) fn report_sql(
         &mut self,
         command: &Command,
-        who: Option<&Principal>,
+        principal: Option<&Principal>,
         meter: &WorkMeter<'_>,
     ) {
         let Some(mut trace) = self.overlay.sql.trace.take() else { return };
@@ -36,7 +36,7 @@ impl Decider {
             // Migrations, restores and expiry are not queries of the application.
             _ => return,
         };
-        let may_be_large = may_write_large(who, overlay.feature_level());
+        let may_be_large = may_write_large(principal, overlay.feature_level());
         let limits = if may_be_large { SqlLimits::LARGE } else { SqlLimits::DETACHED };
         let written = overlay.staged_count() as u64;
         // Audit entries and other system documents are not rows of the query.

@@ -99,8 +99,9 @@ impl OverlayHost<'_, '_> {
         let Some((existing, user)) = self.load_document((USERS.name, id), meter)? else {
             return Ok(());
         };
-        let (to, fields) = (self.ensure_collection(&USERS)?, raise_session_epoch(&user).to_bytes());
-        Ok(stage_system_document(self.writer, &to, (id.to_owned(), fields), Some(existing))?)
+        let (target, fields) =
+            (self.ensure_collection(&USERS)?, raise_session_epoch(&user).to_bytes());
+        Ok(stage_system_document(self.writer, &target, (id.to_owned(), fields), Some(existing))?)
     }
 
     /// Moves a new password hash from the row to the user's secrets. As in the auth service, a new
@@ -147,9 +148,9 @@ impl OverlayHost<'_, '_> {
             members.push(("password_hash".to_owned(), Value::from(hash)));
         }
         meter.spend(DOCUMENT_STEPS)?;
-        let to = self.ensure_collection(&USER_SECRETS)?;
+        let target = self.ensure_collection(&USER_SECRETS)?;
         let fields = Value::Object(members).to_bytes();
-        Ok(stage_system_document(self.writer, &to, (id, fields), existing)?)
+        Ok(stage_system_document(self.writer, &target, (id, fields), existing)?)
     }
 
     /// Queues the identities and factors of a user who is being deleted, if they have triggers.
@@ -238,9 +239,9 @@ impl OverlayHost<'_, '_> {
         };
         self.writer.overlay.sql.audited_users.insert(id.clone());
         let fields = write_identities(&user, old, new, self.writer.stamp.time_ms)?.to_bytes();
-        let to = self.ensure_collection(&USERS)?;
-        stage_system_document(self.writer, &to, (id.clone(), fields), Some(existing.clone()))?;
-        self.statement.writes.add(to.id, id, RowChange::Written { before: Some(existing) });
+        let target = self.ensure_collection(&USERS)?;
+        stage_system_document(self.writer, &target, (id.clone(), fields), Some(existing.clone()))?;
+        self.statement.writes.add(target.id, id, RowChange::Written { before: Some(existing) });
         Ok(())
     }
 }

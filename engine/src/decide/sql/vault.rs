@@ -74,11 +74,11 @@ impl OverlayHost<'_, '_> {
             let advice = "backups do not contain the Vault key: keep a copy of it";
             self.report_notice("warning", advice);
         }
-        let to = self.ensure_collection(&VAULT_SECRETS)?;
-        stage_system_document(self.writer, &to, (id.clone(), fields), existing.clone())?;
-        if let Some(now) = self.writer.overlay.document(to.id, &id)? {
-            for index in self.writer.overlay.catalog().indexes(to.id) {
-                self.check_unique((to.id, index), &id, (existing.as_ref(), &now), meter)?;
+        let target = self.ensure_collection(&VAULT_SECRETS)?;
+        stage_system_document(self.writer, &target, (id.clone(), fields), existing.clone())?;
+        if let Some(now) = self.writer.overlay.document(target.id, &id)? {
+            for index in self.writer.overlay.catalog().indexes(target.id) {
+                self.check_unique((target.id, index), &id, (existing.as_ref(), &now), meter)?;
             }
         }
         Ok(SqlValue::parse(&id, &SqlType::Uuid)?)

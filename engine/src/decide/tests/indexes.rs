@@ -78,7 +78,8 @@ fn index_build_step_skips_changed_documents() {
     assert_eq!(view.indexes(&collection).unwrap()[0].entries, 3);
 }
 
-/// Enforced by `indexes::claim`, and for unapplied writes by the owners in the overlay.
+/// Enforced by `indexes::claim_unique_values`, and for unapplied writes by the owners in the
+/// overlay.
 #[test]
 fn unique_index_refuses_duplicate_values() {
     view::CHEAP.set(view::TestCosts::Fetches);

@@ -37,7 +37,7 @@ pub(super) struct LogTail {
     /// The next entry's position.
     at: u64,
     /// The free words in the last segment.
-    room: usize,
+    free_words: usize,
     /// The number of allocated segments, all of which are part of the log.
     segments: usize,
 }
@@ -82,7 +82,7 @@ impl SegmentLog {
         // Position 0 means no entry, so the log starts later.
         let begin = segment_words as u64;
         let log = Self { segment_words, segments, order, begin: AtomicU64::new(begin) };
-        (log, LogTail { at: begin, room: 0, segments: 0 })
+        (log, LogTail { at: begin, free_words: 0, segments: 0 })
     }
 
     /// The maximum size of an entry in words. Two such entries fit in a segment.
@@ -97,17 +97,17 @@ impl SegmentLog {
     }
 
     /// The words from a position to the end of its segment. The words are valid only if
-    /// [`SegmentLog::still_holds`] returns true afterwards.
+    /// [`SegmentLog::is_still_valid`] returns true afterwards.
     fn words(&self, position: u64) -> &[AtomicU64] {
-        let Some(place) = self.find_order_slot(position) else { return &[] };
-        let segment = place.load(Ordering::Relaxed);
+        let Some(slot) = self.find_order_slot(position) else { return &[] };
+        let segment = slot.load(Ordering::Relaxed);
         let words = self.segments.get(segment as usize).and_then(OnceLock::get);
         words.map_or(&[], |words| &words[(position % self.segment_words as u64) as usize..])
     }
 
     /// Whether an earlier read at `position` was valid, because the entry has not been overwritten.
-    fn still_holds(&self, position: u64) -> bool {
-        // Pairs with the fence in `take_up_oldest`: a reader that has seen a word written after
+    fn is_still_valid(&self, position: u64) -> bool {
+        // Pairs with the fence in `recycle_oldest`: a reader that has seen a word written after
         // that fence also sees the new `begin`.
         fence(Ordering::Acquire);
         self.begin.load(Ordering::Relaxed) <= position
@@ -130,7 +130,7 @@ impl SegmentLog {
             return false;
         }
         let (found, document) = words[HEADER_WORDS..header.words()].split_at(key_words);
-        if !holds_bytes(found, key) {
+        if !starts_with_bytes(found, key) {
             return false;
         }
         let begin = into.len();
@@ -138,17 +138,17 @@ impl SegmentLog {
         for (bytes, word) in into[begin..].chunks_exact_mut(WORD_BYTES).zip(document) {
             bytes.copy_from_slice(&word.load(Ordering::Relaxed).to_le_bytes());
         }
-        let holds = self.still_holds(position);
-        into.truncate(if holds { begin + header.document_bytes } else { begin });
-        holds
+        let is_valid = self.is_still_valid(position);
+        into.truncate(if is_valid { begin + header.document_bytes } else { begin });
+        is_valid
     }
 
     /// Whether the entry at `position` has this `key`. Only for the writer.
-    pub(super) fn is_of(&self, position: u64, key: &[u8]) -> bool {
+    pub(super) fn has_key(&self, position: u64, key: &[u8]) -> bool {
         let words = self.words(position);
         let header = CacheEntryHeader::from_words(words);
         header.is_some_and(|header| {
-            header.key_bytes == key.len() && holds_bytes(&words[HEADER_WORDS..], key)
+            header.key_bytes == key.len() && starts_with_bytes(&words[HEADER_WORDS..], key)
         })
     }
 
@@ -160,69 +160,69 @@ impl SegmentLog {
     /// Appends an entry and returns its position, or `None` if it does not fit in the last segment.
     pub(super) fn append(
         &self,
-        end: &mut LogTail,
+        tail: &mut LogTail,
         header: CacheEntryHeader,
         key: &[u8],
         document: &[u8],
     ) -> Option<u64> {
-        let position = reserve_words(end, header.words())?;
-        let mut places = self.words(position).iter();
-        store_words(&mut places, &header.to_words());
-        store_bytes(&mut places, key);
-        store_bytes(&mut places, document);
+        let position = reserve_words(tail, header.words())?;
+        let mut slots = self.words(position).iter();
+        store_words(&mut slots, &header.to_words());
+        store_bytes(&mut slots, key);
+        store_bytes(&mut slots, document);
         Some(position)
     }
 
     /// Appends an entry that [`SegmentLog::oldest`] has returned.
-    pub(super) fn append_again(&self, end: &mut LogTail, words: &[u64]) -> Option<u64> {
-        let position = reserve_words(end, words.len())?;
+    pub(super) fn append_again(&self, tail: &mut LogTail, words: &[u64]) -> Option<u64> {
+        let position = reserve_words(tail, words.len())?;
         store_words(&mut self.words(position).iter(), words);
         Some(position)
     }
 
     /// The number of words between the log's start and end.
-    pub(super) fn spanned_words(&self, end: &LogTail) -> usize {
-        (end.at - self.begin.load(Ordering::Relaxed)) as usize
+    pub(super) fn spanned_words(&self, tail: &LogTail) -> usize {
+        (tail.at - self.begin.load(Ordering::Relaxed)) as usize
     }
 
     /// Whether positions could exceed `last`, which takes petabytes of writes.
-    pub(super) fn is_at_its_end(&self, end: &LogTail, last: u64) -> bool {
-        end.at + 2 * self.segment_words as u64 > last
+    pub(super) fn is_exhausted(&self, tail: &LogTail, last: u64) -> bool {
+        tail.at + 2 * self.segment_words as u64 > last
     }
 
     /// Continues in a newly allocated segment. Returns false if all are in use.
-    pub(super) fn grow(&self, end: &mut LogTail) -> bool {
-        let Some(segment) = self.segments.get(end.segments) else { return false };
+    pub(super) fn grow(&self, tail: &mut LogTail) -> bool {
+        let Some(segment) = self.segments.get(tail.segments) else { return false };
         segment.get_or_init(|| zeroed(self.segment_words));
-        end.segments += 1;
-        self.start_segment(end, end.segments as u32 - 1);
+        tail.segments += 1;
+        self.start_segment(tail, tail.segments as u32 - 1);
         true
     }
 
     /// Continues in the oldest segment, discarding its entries.
-    pub(super) fn take_up_oldest(&self, end: &mut LogTail) {
+    pub(super) fn recycle_oldest(&self, tail: &mut LogTail) {
         let begin = self.begin.load(Ordering::Relaxed);
-        let Some(segment) = self.find_order_slot(begin).map(|place| place.load(Ordering::Relaxed))
+        let Some(segment) = self.find_order_slot(begin).map(|slot| slot.load(Ordering::Relaxed))
         else {
             return;
         };
         self.begin.store(begin + self.segment_words as u64, Ordering::Relaxed);
         // A reader that sees a word written after this also sees the new start.
         fence(Ordering::Release);
-        self.start_segment(end, segment);
+        self.start_segment(tail, segment);
     }
 
-    fn start_segment(&self, end: &mut LogTail, segment: u32) {
+    fn start_segment(&self, tail: &mut LogTail, segment: u32) {
         // Marks the end of the entries in the former last segment.
-        if end.room > 0
-            && let Some(word) = self.words(end.at).first()
+        if tail.free_words > 0
+            && let Some(word) = self.words(tail.at).first()
         {
             word.store(0, Ordering::Relaxed);
         }
-        end.at += end.room as u64;
-        end.room = self.segment_words;
-        if let Some(place) = self.find_order_slot(end.at) {
-            place.store(segment, Ordering::Relaxed);
+        tail.at += tail.free_words as u64;
+        tail.free_words = self.segment_words;
+        if let Some(slot) = self.find_order_slot(tail.at) {
+            slot.store(segment, Ordering::Relaxed);
         }
     }
 
@@ -243,39 +243,39 @@ impl SegmentLog {
 }
 
 /// Reserves `words` words at the end of the last segment, if they fit.
-fn reserve_words(end: &mut LogTail, words: usize) -> Option<u64> {
-    end.room = end.room.checked_sub(words)?;
-    let position = end.at;
-    end.at += words as u64;
+fn reserve_words(tail: &mut LogTail, words: usize) -> Option<u64> {
+    tail.free_words = tail.free_words.checked_sub(words)?;
+    let position = tail.at;
+    tail.at += words as u64;
     Some(position)
 }
 
-fn store_words(places: &mut Iter<'_, AtomicU64>, words: &[u64]) {
-    words.iter().zip(places).for_each(|(word, place)| place.store(*word, Ordering::Relaxed));
+fn store_words(slots: &mut Iter<'_, AtomicU64>, words: &[u64]) {
+    words.iter().zip(slots).for_each(|(word, slot)| slot.store(*word, Ordering::Relaxed));
 }
 
-fn store_bytes(places: &mut Iter<'_, AtomicU64>, bytes: &[u8]) {
+fn store_bytes(slots: &mut Iter<'_, AtomicU64>, bytes: &[u8]) {
     let (whole, rest) = bytes.as_chunks();
-    for (word, place) in whole.iter().zip(places.by_ref()) {
-        place.store(u64::from_le_bytes(*word), Ordering::Relaxed);
+    for (word, slot) in whole.iter().zip(slots.by_ref()) {
+        slot.store(u64::from_le_bytes(*word), Ordering::Relaxed);
     }
     if !rest.is_empty()
-        && let Some(place) = places.next()
+        && let Some(slot) = slots.next()
     {
-        place.store(filled_up(rest), Ordering::Relaxed);
+        slot.store(pad_word(rest), Ordering::Relaxed);
     }
 }
 
 /// Whether `words` starts with `bytes` as [`store_bytes`] stores them.
-fn holds_bytes(words: &[AtomicU64], bytes: &[u8]) -> bool {
+fn starts_with_bytes(words: &[AtomicU64], bytes: &[u8]) -> bool {
     let (whole, rest) = bytes.as_chunks();
     let mut words = words.iter().map(|word| word.load(Ordering::Relaxed));
     whole.iter().all(|bytes| words.next() == Some(u64::from_le_bytes(*bytes)))
-        && (rest.is_empty() || words.next() == Some(filled_up(rest)))
+        && (rest.is_empty() || words.next() == Some(pad_word(rest)))
 }
 
 /// Pads less than a word of bytes with zeroes.
-fn filled_up(bytes: &[u8]) -> u64 {
+fn pad_word(bytes: &[u8]) -> u64 {
     let mut word = [0; WORD_BYTES];
     word[..bytes.len()].copy_from_slice(bytes);
     u64::from_le_bytes(word)

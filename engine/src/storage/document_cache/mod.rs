@@ -24,7 +24,7 @@ use shard::CacheShard;
 const DOCUMENT_BYTES_TYPICAL: usize = 512;
 /// The cache has one write stamp for this many bytes of documents. A reader's snapshot is only
 /// milliseconds old, so few stamps are newer than it.
-const BYTES_FOR_PLACE: usize = 4 << 10;
+const BYTES_PER_STAMP: usize = 4 << 10;
 /// The maximum number of shards, and so of concurrent writers.
 const SHARDS_MAX: usize = 16;
 /// The minimum size of a shard, if there are several.
@@ -63,7 +63,7 @@ impl DocumentCache {
         let shards = 1 << (bytes_max / SHARD_BYTES_MIN).clamp(1, SHARDS_MAX).ilog2();
         Self {
             shards: (0..shards).map(|_| CacheShard::new(bytes_max / shards)).collect(),
-            written: zeroed((bytes_max / BYTES_FOR_PLACE).next_power_of_two()),
+            written: zeroed((bytes_max / BYTES_PER_STAMP).next_power_of_two()),
             misses: AtomicU64::new(0),
             seed: RandomState::new().hash_one(bytes_max),
         }
@@ -73,9 +73,9 @@ impl DocumentCache {
     pub(crate) fn get(&self, key: &[u8]) -> Option<Bytes> {
         let mut document = Vec::new();
         let hash = self.hash(key);
-        let is_here = self.shard(hash).get(hash, key, &mut document);
-        self.note_misses(usize::from(!is_here));
-        is_here.then(|| document.into())
+        let is_hit = self.shard(hash).get(hash, key, &mut document);
+        self.count_misses(usize::from(!is_hit));
+        is_hit.then(|| document.into())
     }
 
     /// The documents at `keys`, in order. Memory latency dominates scattered reads, so all are
@@ -96,7 +96,7 @@ impl DocumentCache {
                 self.shard(hash).get(hash, key, &mut documents).then_some(begin..documents.len())
             })
             .collect();
-        self.note_misses(found.iter().filter(|range| range.is_none()).count());
+        self.count_misses(found.iter().filter(|range| range.is_none()).count());
         let documents = Bytes::from(documents);
         found.into_iter().map(|range| range.map(|range| documents.slice(range))).collect()
     }
@@ -107,7 +107,7 @@ impl DocumentCache {
         let hash = self.hash(key);
         // Relaxed is enough: the previous holder of the shard's lock stored its revision before
         // releasing it.
-        let is_latest = || at >= self.find_write_slot(hash).load(Ordering::Relaxed);
+        let is_latest = || at >= self.find_write_stamp(hash).load(Ordering::Relaxed);
         self.shard(hash).insert(hash, key, document, is_latest);
     }
 
@@ -120,7 +120,7 @@ impl DocumentCache {
     ) {
         for (key, document) in written {
             let hash = self.hash(key);
-            self.find_write_slot(hash).store(revision, Ordering::Relaxed);
+            self.find_write_stamp(hash).store(revision, Ordering::Relaxed);
             match document {
                 Some(document) => self.shard(hash).insert(hash, key, document, || true),
                 None => self.shard(hash).remove(hash, key),
@@ -128,7 +128,7 @@ impl DocumentCache {
         }
     }
 
-    fn note_misses(&self, misses: usize) {
+    fn count_misses(&self, misses: usize) {
         if misses > 0 {
             self.misses.fetch_add(misses as u64, Ordering::Relaxed);
         }
@@ -138,8 +138,8 @@ impl DocumentCache {
     pub(crate) fn figures(&self) -> [(&'static str, f64); 3] {
         let (mut documents, mut bytes) = (0, 0);
         for shard in &self.shards {
-            let held = shard.held();
-            (documents, bytes) = (documents + held.0, bytes + held.1);
+            let usage = shard.measure_usage();
+            (documents, bytes) = (documents + usage.0, bytes + usage.1);
         }
         let misses = self.misses.load(Ordering::Relaxed);
         [
@@ -163,7 +163,7 @@ impl DocumentCache {
         &self.shards[(hash >> 40) as usize & (self.shards.len() - 1)]
     }
 
-    fn find_write_slot(&self, hash: u64) -> &AtomicU64 {
+    fn find_write_stamp(&self, hash: u64) -> &AtomicU64 {
         &self.written[(hash >> 16) as usize & (self.written.len() - 1)]
     }
 }

@@ -13,13 +13,13 @@ const SEGMENT_WORDS_MAX: usize = (128 << 10) / WORD_BYTES;
 const SEGMENTS_MIN: usize = 4;
 /// The table has one slot for this many bytes of capacity, which is about the size of the smallest
 /// documents.
-const SLOT_FOR_BYTES: usize = 128;
+const BYTES_PER_SLOT: usize = 128;
 
 /// With fewer slots, the load limit of three quarters plus one would leave none free.
 const SLOTS_MIN: usize = 8;
 
 /// A slot holds a flag that its entry was read, a tag from the hash, and the entry's position.
-const ASKED_FOR: u64 = 1 << 63;
+const REFERENCED: u64 = 1 << 63;
 const TAG_MASK: u64 = 0x7fff << POSITION_BITS;
 const POSITION_BITS: u32 = 48;
 const POSITION_MASK: u64 = (1 << POSITION_BITS) - 1;
@@ -35,7 +35,7 @@ pub(super) struct CacheShard {
 }
 
 struct ShardWriter {
-    end: LogTail,
+    tail: LogTail,
     entries: usize,
     /// The size of the live entries in words. The log also contains dead ones.
     words: usize,
@@ -47,9 +47,9 @@ impl CacheShard {
     pub(super) fn new(bytes_max: usize) -> Self {
         let segment_words = (bytes_max / WORD_BYTES / SEGMENTS_MIN).min(SEGMENT_WORDS_MAX);
         let segments = (bytes_max / WORD_BYTES).checked_div(segment_words).unwrap_or(0);
-        let (log, end) = SegmentLog::new(segments, segment_words);
-        let slots = zeroed((bytes_max / SLOT_FOR_BYTES).next_power_of_two().max(SLOTS_MIN));
-        Self { slots, log, writer: Mutex::new(ShardWriter { end, entries: 0, words: 0 }) }
+        let (log, tail) = SegmentLog::new(segments, segment_words);
+        let slots = zeroed((bytes_max / BYTES_PER_SLOT).next_power_of_two().max(SLOTS_MIN));
+        Self { slots, log, writer: Mutex::new(ShardWriter { tail, entries: 0, words: 0 }) }
     }
 
     /// Prefetches the home slot of `hash`.
@@ -60,25 +60,25 @@ impl CacheShard {
     /// Prefetches the entry that the home slot of `hash` points to.
     pub(super) fn touch_entry(&self, hash: u64) -> u64 {
         match self.touch_slot(hash) {
-            slot if is_of(slot, hash) => self.log.touch(slot & POSITION_MASK),
+            slot if has_tag(slot, hash) => self.log.touch(slot & POSITION_MASK),
             _ => 0,
         }
     }
 
     /// Appends the document of `key` to `into`. Returns false on a miss.
     pub(super) fn get(&self, hash: u64, key: &[u8], into: &mut Vec<u8>) -> bool {
-        for place in self.probe_slots(hash) {
-            let slot = self.slots[place].load(Ordering::Acquire);
+        for index in self.probe_slots(hash) {
+            let slot = self.slots[index].load(Ordering::Acquire);
             if slot == FREE {
                 return false;
             }
-            if is_of(slot, hash) && self.log.read(slot & POSITION_MASK, key, into) {
-                if slot & ASKED_FOR == 0 {
+            if has_tag(slot, hash) && self.log.read(slot & POSITION_MASK, key, into) {
+                if slot & REFERENCED == 0 {
                     // The flag is lost if the slot has changed, which is harmless.
-                    let asked_for = slot | ASKED_FOR;
-                    let _ = self.slots[place].compare_exchange(
+                    let referenced = slot | REFERENCED;
+                    let _ = self.slots[index].compare_exchange(
                         slot,
-                        asked_for,
+                        referenced,
                         Ordering::Relaxed,
                         Ordering::Relaxed,
                     );
@@ -107,23 +107,23 @@ impl CacheShard {
         let is_too_large = words > self.log.entry_words_max()
             || key.is_empty()
             || key.len() > usize::from(u16::MAX);
-        if is_too_large || self.log.is_at_its_end(&writer.end, POSITION_MASK) {
-            return self.remove_of(&mut writer, hash, key);
+        if is_too_large || self.log.is_exhausted(&writer.tail, POSITION_MASK) {
+            return self.remove_locked(&mut writer, hash, key);
         }
         while writer.entries >= self.entries_max() {
-            self.make_room(&mut writer);
+            self.advance_segment(&mut writer);
         }
         let position = loop {
-            match self.log.append(&mut writer.end, header, key, document) {
+            match self.log.append(&mut writer.tail, header, key, document) {
                 Some(position) => break position,
-                None => self.make_room(&mut writer),
+                None => self.advance_segment(&mut writer),
             }
         };
-        let former = self.find(hash, |position| self.log.is_of(position, key));
+        let former = self.find(hash, |position| self.log.has_key(position, key));
         let slot = tag(hash) | position;
         match former {
-            Some(place) => {
-                let former = self.slots[place].swap(slot, Ordering::Release);
+            Some(index) => {
+                let former = self.slots[index].swap(slot, Ordering::Release);
                 writer.words -= self.words_at(former & POSITION_MASK);
             }
             None => {
@@ -136,17 +136,17 @@ impl CacheShard {
 
     /// Removes the document of `key`.
     pub(super) fn remove(&self, hash: u64, key: &[u8]) {
-        self.remove_of(&mut self.writer.lock(), hash, key);
+        self.remove_locked(&mut self.writer.lock(), hash, key);
     }
 
-    fn remove_of(&self, writer: &mut ShardWriter, hash: u64, key: &[u8]) {
-        if let Some(place) = self.find(hash, |position| self.log.is_of(position, key)) {
-            self.free_slot(writer, place);
+    fn remove_locked(&self, writer: &mut ShardWriter, hash: u64, key: &[u8]) {
+        if let Some(index) = self.find(hash, |position| self.log.has_key(position, key)) {
+            self.free_slot(writer, index);
         }
     }
 
     /// The number of documents, and their size including keys.
-    pub(super) fn held(&self) -> (usize, usize) {
+    pub(super) fn measure_usage(&self) -> (usize, usize) {
         let writer = self.writer.lock();
         (writer.entries, writer.words * WORD_BYTES)
     }
@@ -154,7 +154,7 @@ impl CacheShard {
     /// The size of the log, including dead entries.
     #[cfg(test)]
     pub(super) fn spanned_bytes(&self) -> usize {
-        self.log.spanned_words(&self.writer.lock().end) * WORD_BYTES
+        self.log.spanned_words(&self.writer.lock().tail) * WORD_BYTES
     }
 
     #[cfg(test)]
@@ -183,44 +183,44 @@ impl CacheShard {
         (0..=mask).map(move |step| (home + step) & mask)
     }
 
-    /// The slot index of the entry with this hash whose position satisfies `is_it`.
-    fn find(&self, hash: u64, is_it: impl Fn(u64) -> bool) -> Option<usize> {
+    /// The slot index of the entry with this hash whose position satisfies `is_match`.
+    fn find(&self, hash: u64, is_match: impl Fn(u64) -> bool) -> Option<usize> {
         let slots =
-            self.probe_slots(hash).map(|place| (place, self.slots[place].load(Ordering::Relaxed)));
+            self.probe_slots(hash).map(|index| (index, self.slots[index].load(Ordering::Relaxed)));
         let mut slots = slots.take_while(|(_, slot)| *slot != FREE);
         slots
-            .find(|(_, slot)| is_of(*slot, hash) && is_it(slot & POSITION_MASK))
-            .map(|(place, _)| place)
+            .find(|(_, slot)| has_tag(*slot, hash) && is_match(slot & POSITION_MASK))
+            .map(|(index, _)| index)
     }
 
     /// Stores `slot` at the first free index in the probe sequence.
     fn put(&self, hash: u64, slot: u64) {
         let free =
-            self.probe_slots(hash).find(|place| self.slots[*place].load(Ordering::Relaxed) == FREE);
-        if let Some(place) = free {
-            self.slots[place].store(slot, Ordering::Release);
+            self.probe_slots(hash).find(|index| self.slots[*index].load(Ordering::Relaxed) == FREE);
+        if let Some(index) = free {
+            self.slots[index].store(slot, Ordering::Release);
         }
     }
 
     /// Frees a slot, and shifts back later ones that probing would no longer reach.
-    fn free_slot(&self, writer: &mut ShardWriter, place: usize) {
+    fn free_slot(&self, writer: &mut ShardWriter, index: usize) {
         writer.entries -= 1;
-        writer.words -= self.words_at(self.slots[place].load(Ordering::Relaxed) & POSITION_MASK);
+        writer.words -= self.words_at(self.slots[index].load(Ordering::Relaxed) & POSITION_MASK);
         let mask = self.slots.len() - 1;
-        let (mut free, mut place) = (place, place);
+        let (mut free, mut index) = (index, index);
         loop {
-            place = (place + 1) & mask;
-            let slot = self.slots[place].load(Ordering::Relaxed);
+            index = (index + 1) & mask;
+            let slot = self.slots[index].load(Ordering::Relaxed);
             let Some(header) = Some(slot)
                 .filter(|slot| *slot != FREE)
                 .and_then(|slot| self.log.header(slot & POSITION_MASK))
             else {
                 break;
             };
-            let from_home = place.wrapping_sub(self.home_slot(header.hash)) & mask;
-            if from_home >= place.wrapping_sub(free) & mask {
+            let from_home = index.wrapping_sub(self.home_slot(header.hash)) & mask;
+            if from_home >= index.wrapping_sub(free) & mask {
                 self.slots[free].store(slot, Ordering::Release);
-                free = place;
+                free = index;
             }
         }
         self.slots[free].store(FREE, Ordering::Release);
@@ -229,29 +229,29 @@ impl CacheShard {
     /// Starts a new segment, either by allocating one or by recycling the oldest. Recycled entries
     /// that were read are appended again, up to half a segment. If most of the log is dead, it is
     /// compacted instead of grown, and unread live entries are appended again too.
-    fn make_room(&self, writer: &mut ShardWriter) {
+    fn advance_segment(&self, writer: &mut ShardWriter) {
         let has_slots = writer.entries < self.entries_max();
-        let is_mostly_dead = has_slots && 2 * writer.words < self.log.spanned_words(&writer.end);
-        if has_slots && !is_mostly_dead && self.log.grow(&mut writer.end) {
+        let is_mostly_dead = has_slots && 2 * writer.words < self.log.spanned_words(&writer.tail);
+        if has_slots && !is_mostly_dead && self.log.grow(&mut writer.tail) {
             return;
         }
         let (mut kept, mut words) = (Vec::new(), 0);
         for (position, header, entry) in self.log.oldest() {
-            let Some(place) = self.find(header.hash, |at| at == position) else { continue };
-            let asked_for = self.slots[place].load(Ordering::Relaxed) & ASKED_FOR != 0;
-            if (asked_for || is_mostly_dead) && words + entry.len() <= self.log.entry_words_max() {
+            let Some(index) = self.find(header.hash, |at| at == position) else { continue };
+            let referenced = self.slots[index].load(Ordering::Relaxed) & REFERENCED != 0;
+            if (referenced || is_mostly_dead) && words + entry.len() <= self.log.entry_words_max() {
                 words += entry.len();
                 kept.push((position, header.hash, entry));
             } else {
-                self.free_slot(writer, place);
+                self.free_slot(writer, index);
             }
         }
-        self.log.take_up_oldest(&mut writer.end);
+        self.log.recycle_oldest(&mut writer.tail);
         for (former, hash, entry) in kept {
-            if let Some(position) = self.log.append_again(&mut writer.end, &entry)
-                && let Some(place) = self.find(hash, |at| at == former)
+            if let Some(position) = self.log.append_again(&mut writer.tail, &entry)
+                && let Some(index) = self.find(hash, |at| at == former)
             {
-                self.slots[place].store(tag(hash) | position, Ordering::Release);
+                self.slots[index].store(tag(hash) | position, Ordering::Release);
             }
         }
     }
@@ -261,6 +261,6 @@ fn tag(hash: u64) -> u64 {
     hash & TAG_MASK
 }
 
-fn is_of(slot: u64, hash: u64) -> bool {
+fn has_tag(slot: u64, hash: u64) -> bool {
     slot & TAG_MASK == tag(hash) && slot & POSITION_MASK != 0
 }

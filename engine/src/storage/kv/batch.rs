@@ -64,8 +64,10 @@ impl WriteBatch {
     /// Writes to single keys of `cf` (`None`: delete), in order.
     pub(crate) fn single_writes(&self, cf: Cf) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> {
         self.writes.iter().filter_map(move |write| match write {
-            StoreWrite::Put { cf: of, key, value } if *of == cf => Some((&**key, Some(&**value))),
-            StoreWrite::Delete { cf: of, key } if *of == cf => Some((&**key, None)),
+            StoreWrite::Put { cf: family, key, value } if *family == cf => {
+                Some((&**key, Some(&**value)))
+            }
+            StoreWrite::Delete { cf: family, key } if *family == cf => Some((&**key, None)),
             _ => None,
         })
     }
@@ -77,26 +79,27 @@ impl WriteBatch {
 
     /// Splits the batch into the writes to `cf` and all others.
     pub(crate) fn split(self, cf: Cf) -> (Self, Self) {
-        let is_of = |write: &StoreWrite| match write {
-            StoreWrite::Put { cf: of, .. }
-            | StoreWrite::Delete { cf: of, .. }
-            | StoreWrite::DeleteRange { cf: of, .. } => *of == cf,
+        let is_in_family = |write: &StoreWrite| match write {
+            StoreWrite::Put { cf: family, .. }
+            | StoreWrite::Delete { cf: family, .. }
+            | StoreWrite::DeleteRange { cf: family, .. } => *family == cf,
         };
-        let (these, others) = self.writes.into_iter().partition(is_of);
+        let (these, others) = self.writes.into_iter().partition(is_in_family);
         (Self { writes: these }, Self { writes: others })
     }
 
     /// Upper bound of RocksDB's buffer for these writes, in bytes, so that it is allocated once.
     pub(crate) fn bytes_max(&self) -> usize {
         // The batch header, and each write's type, column family and two lengths.
-        const HEAD: usize = 12;
-        const EACH: usize = 16;
-        let of = |write: &StoreWrite| match write {
+        const HEADER_BYTES: usize = 12;
+        const WRITE_OVERHEAD_BYTES: usize = 16;
+        let size = |write: &StoreWrite| match write {
             StoreWrite::Put { key, value, .. } => key.len() + value.len(),
             StoreWrite::Delete { key, .. } => key.len(),
             StoreWrite::DeleteRange { from, to, .. } => from.len() + to.len(),
         };
-        HEAD + self.writes.iter().map(|write| EACH + of(write)).sum::<usize>()
+        HEADER_BYTES
+            + self.writes.iter().map(|write| WRITE_OVERHEAD_BYTES + size(write)).sum::<usize>()
     }
 
     /// True when there is nothing to write.

@@ -175,7 +175,7 @@ pub(crate) fn walk_progress(collection: u32, index: u32) -> Vec<u8> {
 }
 
 /// The ranges in `meta` of a collection's per-index records.
-pub(crate) fn index_notes(collection: u32) -> [(Vec<u8>, Vec<u8>); 2] {
+pub(crate) fn index_meta_ranges(collection: u32) -> [(Vec<u8>, Vec<u8>); 2] {
     let range = |tag: u8| {
         (key(&[&[tag], &collection.to_be_bytes()]), key(&[&[tag], &collection_end(collection)]))
     };

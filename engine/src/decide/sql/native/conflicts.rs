@@ -51,7 +51,7 @@ impl OverlayWriter<'_> {
     /// triggers. With `has_key`, the primary key is updated too.
     pub(super) fn resolve_conflict(
         &mut self,
-        (to, table): (&TargetCollection, &MappedTable),
+        (target, table): (&TargetCollection, &MappedTable),
         id: &str,
         (sent, prepared): (&NewDocument, &NewDocument),
         has_key: bool,
@@ -60,17 +60,18 @@ impl OverlayWriter<'_> {
         if on_conflict.ignores_duplicates {
             return Ok(WrittenDocument::skipped(&sent.id));
         }
-        let existing = self.overlay.document(to.id, id)?;
+        let existing = self.overlay.document(target.id, id)?;
         let needed = [AccessOperation::Update, AccessOperation::Select];
-        let is_in_scope = self.who.is_none_or(|who| {
-            who.is_bound_by_policies() || needed.iter().all(|it| who.may(*it, &to.name))
+        let is_in_scope = self.principal.is_none_or(|principal| {
+            principal.is_bound_by_policies()
+                || needed.iter().all(|it| principal.may(*it, &target.name))
         });
-        let is_allowed = match self.check_before(to, id, existing.as_ref(), AccessOperation::Update)
-        {
-            Ok(()) => is_in_scope,
-            Err(DecideError::Refused(_)) => false,
-            Err(failed) => return Err(failed),
-        };
+        let is_allowed =
+            match self.check_before(target, id, existing.as_ref(), AccessOperation::Update) {
+                Ok(()) => is_in_scope,
+                Err(DecideError::Refused(_)) => false,
+                Err(failed) => return Err(failed),
+            };
         if !is_allowed {
             // The caller may not be allowed to know the document's ID.
             let detail = format!(
@@ -87,13 +88,13 @@ impl OverlayWriter<'_> {
             });
         let mut patch: Vec<_> = values.collect();
         if let Some(new_id) = new_id {
-            self.find_field_access(to, AccessOperation::Update).check("id")?;
+            self.find_field_access(target, AccessOperation::Update).check("id")?;
             patch.push(("id".to_owned(), Value::from(new_id)));
         }
         if !patch.is_empty() {
             patch = vec![("$set".to_owned(), Value::Object(patch))];
         }
         let patch = DocumentPatch::parse(&Value::Object(patch).to_bytes(), self.limits)?;
-        self.change(to, id, &patch, existing)
+        self.patch_existing(target, id, &patch, existing)
     }
 }

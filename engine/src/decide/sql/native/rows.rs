@@ -43,12 +43,12 @@ impl OverlayWriter<'_> {
 
     fn run_row_phases(
         &mut self,
-        (to, table): (&TargetCollection, &MappedTable),
+        (target, table): (&TargetCollection, &MappedTable),
         sent: &NewDocument,
         existing: Option<DocumentRecord>,
         origin: WriteOrigin<'_>,
     ) -> Result<WrittenDocument, DecideError> {
-        let moved = self.find_moved_file(&to.name, &sent.id).cloned();
+        let moved = self.find_moved_file(&target.name, &sent.id).cloned();
         let former = existing.as_ref().or(moved.as_ref());
         let old = self.read_old_row(table, former)?;
         self.meter.spend(estimate_parse_steps(&sent.fields))?;
@@ -58,7 +58,8 @@ impl OverlayWriter<'_> {
         let (mut write, document, verdict) = if table.kind == TableKind::Collection {
             let mut fields = parse_fields(sent)?;
             table.resolve_relative_times(&mut fields, time_ms);
-            let mut write = self.describe_write((to, table), (&sent.id, &fields), old, origin)?;
+            let mut write =
+                self.describe_write((target, table), (&sent.id, &fields), old, origin)?;
             let verdict = self.prepare_row(table, &mut write)?;
             if matches!(verdict, RowVerdict::Skipped) {
                 return Ok(WrittenDocument::skipped(&sent.id));
@@ -71,7 +72,8 @@ impl OverlayWriter<'_> {
                 self.prepare_service_row(table, (sent, &render(sent)), old, former)?;
             (write, document, RowVerdict::Accepted)
         };
-        let is_unchanged = matches!(origin, WriteOrigin::Patch(it) if !self.writes_hidden_field(to, it))
+        let is_unchanged = matches!(origin, WriteOrigin::Patch(it)
+            if !self.writes_hidden_field(target, it))
             && existing.as_ref().is_some_and(|it| has_content(it, &document));
         let body = match &existing {
             Some(existing) if is_unchanged => existing.body.clone(),
@@ -80,10 +82,10 @@ impl OverlayWriter<'_> {
         if !matches!(origin, WriteOrigin::Internal) {
             let operation =
                 if existing.is_some() { AccessOperation::Update } else { AccessOperation::Insert };
-            self.check_after(to, &document.id, &body, operation)?;
+            self.check_after(target, &document.id, &body, operation)?;
         }
         if let RowVerdict::Invalid(error) = verdict {
-            return Err(refuse_sql(error).of_document(&document.id));
+            return Err(refuse_sql(error).with_document_id(&document.id));
         }
         if let WriteOrigin::Insert(options) = origin
             && let Some(on_conflict) = options.on_conflict
@@ -91,29 +93,30 @@ impl OverlayWriter<'_> {
         {
             let has_key = !options.is_id_generated && table.id_column().is_some();
             let documents = (sent, &document);
-            return self.resolve_conflict((to, table), &id, documents, has_key, on_conflict);
+            return self.resolve_conflict((target, table), &id, documents, has_key, on_conflict);
         }
         let parts = self.prepare_user_parts(table, existing.as_ref(), Some(&body))?;
         let is_created = existing.is_none();
         let is_moved = !is_created && document.id != sent.id;
         let written = match existing {
             Some(existing) if is_unchanged => {
-                self.check_not_rewritten(to, &sent.id, &existing)?;
+                self.check_not_rewritten(target, &sent.id, &existing)?;
                 WrittenDocument::unchanged(&sent.id, existing)
             }
             existing => {
-                let replaced = self.vacate_id(to, (&sent.id, &document.id), existing, origin)?;
+                let replaced =
+                    self.vacate_id(target, (&sent.id, &document.id), existing, origin)?;
                 if origin.is_id_generated() && document.id != sent.id {
                     // The caller did not choose the number, so it may be ahead of the counter.
                     let guard = self.guard.take();
-                    let counted = self.check_number(to, &document.id);
+                    let counted = self.check_new_id(target, &document.id);
                     self.guard = guard;
                     counted?;
                 }
                 // The node that prepared the command validated only what was sent.
-                let unchecked = (document.fields != sent.fields).then(|| to.unchecked());
-                let to = unchecked.as_ref().unwrap_or(to);
-                self.stage_created_at(to, &document, body, created_ms, replaced)?
+                let unchecked = (document.fields != sent.fields).then(|| target.unchecked());
+                let target = unchecked.as_ref().unwrap_or(target);
+                self.stage_created_at(target, &document, body, created_ms, replaced)?
             }
         };
         if table.kind != TableKind::Collection && !is_created && write.assigned.is_empty() {
@@ -156,7 +159,7 @@ impl OverlayWriter<'_> {
     /// Deletes `existing`. Returns false if a BEFORE trigger keeps it.
     pub(in crate::decide) fn delete_sql_row(
         &mut self,
-        (to, table): (&TargetCollection, &MappedTable),
+        (target, table): (&TargetCollection, &MappedTable),
         id: &str,
         existing: DocumentRecord,
     ) -> Result<bool, DecideError> {
@@ -167,8 +170,8 @@ impl OverlayWriter<'_> {
             return Ok(false);
         }
         let parts = self.prepare_user_parts(table, Some(&existing), None)?;
-        self.check_not_rewritten(to, id, &existing)?;
-        self.overlay.stage_document(to.id, id, Some(existing), None);
+        self.check_not_rewritten(target, id, &existing)?;
+        self.overlay.stage_document(target.id, id, Some(existing), None);
         self.queue_key_change(table, &write, None)?;
         parts.into_iter().for_each(|part| self.queue_after_triggers(part));
         self.queue_after_triggers(write);
@@ -180,7 +183,7 @@ impl OverlayWriter<'_> {
         table: &MappedTable,
         existing: Option<&DocumentRecord>,
     ) -> Result<Option<StoredRow>, DecideError> {
-        if self.who.is_none() {
+        if self.principal.is_none() {
             // As in `stage_created_at`, the budget of a node's own command is for each document.
             self.meter.reset();
         }
@@ -207,13 +210,13 @@ impl OverlayWriter<'_> {
     /// The change that a request makes to a row of a collection, before any SQL has run.
     fn describe_write(
         &self,
-        (to, table): (&TargetCollection, &MappedTable),
+        (target, table): (&TargetCollection, &MappedTable),
         (id, fields): (&str, &Value),
         old: Option<StoredRow>,
         origin: WriteOrigin<'_>,
     ) -> Result<HostWrite, DecideError> {
         let definition = &table.table.definition;
-        let is_counted = to.integer_ids
+        let is_counted = target.integer_ids
             && table
                 .id_column()
                 .is_none_or(|at| definition.columns[at].source == ColumnSource::Plain);
@@ -241,8 +244,8 @@ impl OverlayWriter<'_> {
         table.restore_json_nulls(&mut new, fields, nulled);
         let sent_id = table.id_column().filter(|_| has_id && old.is_none()).map(TableField::Column);
         if !self.overlay.sql.skips_triggers {
-            // An integer ID may come from the counter, and `check_number` checks the others.
-            let checked = assigned.iter().chain(sent_id.as_ref().filter(|_| !to.integer_ids));
+            // An integer ID may come from the counter, and `check_new_id` checks the others.
+            let checked = assigned.iter().chain(sent_id.as_ref().filter(|_| !target.integer_ids));
             check_assignable(table, checked, old.as_ref(), &new).map_err(refuse_sql)?;
             table.parse_sent_vectors(old.as_ref(), &mut new).map_err(refuse_sql)?;
         }
@@ -373,24 +376,24 @@ impl OverlayWriter<'_> {
     /// and removes it if the two differ. Returns the version that it replaces there.
     fn vacate_id(
         &mut self,
-        to: &TargetCollection,
+        target: &TargetCollection,
         (old_id, new_id): (&str, &str),
         existing: Option<DocumentRecord>,
         origin: WriteOrigin<'_>,
     ) -> Result<Option<DocumentRecord>, DecideError> {
         // This saves a second read from storage for an ordinary insert.
-        if origin.is_id_free() && old_id == new_id && !self.overlay.is_staged(to.id, new_id) {
+        if origin.is_id_free() && old_id == new_id && !self.overlay.is_staged(target.id, new_id) {
             return Ok(None);
         }
         if let Some(existing) = existing {
-            self.check_not_rewritten(to, old_id, &existing)?;
+            self.check_not_rewritten(target, old_id, &existing)?;
             if old_id == new_id {
                 return Ok(Some(existing));
             }
-            self.overlay.stage_document(to.id, old_id, Some(existing), None);
+            self.overlay.stage_document(target.id, old_id, Some(existing), None);
         }
-        if self.overlay.document(to.id, new_id)?.is_some() {
-            return Err(already_exists(&to.name, new_id).into());
+        if self.overlay.document(target.id, new_id)?.is_some() {
+            return Err(already_exists(&target.name, new_id).into());
         }
         Ok(None)
     }
@@ -398,11 +401,11 @@ impl OverlayWriter<'_> {
     /// Refuses to overwrite what a BEFORE trigger has written since `existing` was read.
     fn check_not_rewritten(
         &self,
-        to: &TargetCollection,
+        target: &TargetCollection,
         id: &str,
         existing: &DocumentRecord,
     ) -> Result<(), DecideError> {
-        match self.overlay.written(to.id, id) {
+        match self.overlay.written(target.id, id) {
             Some((_, now)) if now.as_ref().is_none_or(|now| now.body != existing.body) => {
                 let message = "the row was already modified by an operation triggered by the \
                                current command; use an AFTER trigger";

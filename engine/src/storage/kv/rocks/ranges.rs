@@ -15,7 +15,7 @@ pub(super) struct MultiRangeScan<'a> {
     /// would not read.
     shared: RawIterator<'a>,
     /// A fallback iterator over the rest of the current range, used once `shared` has given up.
-    alone: Option<RawIterator<'a>>,
+    fallback: Option<RawIterator<'a>>,
     /// The next ranges.
     ranges: std::vec::IntoIter<KeyRange>,
     /// The rest of the current range, after the last returned pair.
@@ -41,14 +41,14 @@ impl<'a> MultiRangeScan<'a> {
         options.set_max_skippable_internal_keys(SKIPPED_AT_ONCE_MAX);
         let shared = snapshot.open_iterator(cf, from, to, options)?;
         let (ranges, rest) = (ranges.into_iter(), KeyRange::default());
-        Ok(Some(Self { snapshot, cf, shared, alone: None, ranges, rest, is_within: false }))
+        Ok(Some(Self { snapshot, cf, shared, fallback: None, ranges, rest, is_within: false }))
     }
 
-    /// Returns whether the iterator is at a pair in the current range, falling back to `alone` if
+    /// Returns whether the iterator is at a pair in the current range, switching to `fallback` if
     /// needed.
     fn check_position(&mut self) -> Result<bool> {
         let (from, to) = &mut self.rest;
-        if self.alone.is_none() {
+        if self.fallback.is_none() {
             if let Some(key) = self.shared.key() {
                 let is_within = *key < **to;
                 if is_within {
@@ -66,15 +66,15 @@ impl<'a> MultiRangeScan<'a> {
             if from >= to {
                 return Ok(false);
             }
-            let mut alone =
+            let mut fallback =
                 self.snapshot.open_iterator(self.cf, from, to, self.snapshot.options())?;
-            alone.seek_to_first();
-            self.alone = Some(alone);
+            fallback.seek_to_first();
+            self.fallback = Some(fallback);
         }
-        let Some(alone) = &self.alone else { return Ok(false) };
-        match alone.valid() {
+        let Some(fallback) = &self.fallback else { return Ok(false) };
+        match fallback.valid() {
             true => Ok(true),
-            false => alone
+            false => fallback
                 .status()
                 .map(|()| false)
                 .map_err(|e| self.snapshot.error("scanning a range", &e)),
@@ -85,20 +85,20 @@ impl<'a> MultiRangeScan<'a> {
 impl KvScan for MultiRangeScan<'_> {
     fn next(&mut self) -> Result<Option<KeyValue<'_>>> {
         if self.is_within {
-            self.alone.as_mut().unwrap_or(&mut self.shared).next();
+            self.fallback.as_mut().unwrap_or(&mut self.shared).next();
             self.is_within = self.check_position()?;
         }
         while !self.is_within {
             let Some(range) = self.ranges.next() else { return Ok(None) };
             // The shared iterator may already be at the first key of this range.
-            let is_there = self.alone.take().is_none()
+            let is_positioned = self.fallback.take().is_none()
                 && self.shared.key().is_some_and(|key| *key >= *range.0);
-            if !is_there {
+            if !is_positioned {
                 self.shared.seek(&range.0);
             }
             self.rest = range;
             self.is_within = self.check_position()?;
         }
-        Ok(self.alone.as_ref().unwrap_or(&self.shared).item())
+        Ok(self.fallback.as_ref().unwrap_or(&self.shared).item())
     }
 }

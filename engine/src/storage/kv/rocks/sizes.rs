@@ -44,7 +44,13 @@ pub(super) fn unflushed_between(
 }
 
 #[allow(unsafe_code)]
-fn estimate_size(db: &DB, family: &ColumnFamily, from: &[u8], to: &[u8], of: u32) -> Result<u64> {
+fn estimate_size(
+    db: &DB,
+    family: &ColumnFamily,
+    from: &[u8],
+    to: &[u8],
+    flags: u32,
+) -> Result<u64> {
     let (from_key, from_len) = (from.as_ptr().cast::<c_char>(), from.len());
     let (to_key, to_len) = (to.as_ptr().cast::<c_char>(), to.len());
     let (mut bytes, mut error) = (0, ptr::null_mut());
@@ -59,7 +65,7 @@ fn estimate_size(db: &DB, family: &ColumnFamily, from: &[u8], to: &[u8], of: u32
             &from_len,
             &to_key,
             &to_len,
-            of as u8,
+            flags as u8,
             &mut bytes,
             &mut error,
         );

@@ -9,7 +9,7 @@ use super::documents::DecideError;
 use super::{OperationDecision, refusal};
 
 /// Rejects a decision whose response would contain more than `bytes_max` of documents.
-pub(super) fn check_answer_size(
+pub(super) fn check_response_size(
     mut decision: OperationDecision,
     command: &Command,
     bytes_max: usize,

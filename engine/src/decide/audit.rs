@@ -14,8 +14,11 @@ use proto::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::documents::{CommitStamp, DecideError, OverlayWriter, TargetCollection, parse_stored};
+use super::error::DecideError;
+use super::stored::parse_stored;
+use super::target::TargetCollection;
 use super::upkeep::DONE;
+use super::writer::{CommitStamp, OverlayWriter};
 use super::{OperationDecision, system};
 use crate::base::time::rfc3339;
 use crate::catalog::credential::{Principal, USERS};

@@ -10,9 +10,12 @@ use std::collections::BTreeSet;
 use aerodb_proto as proto;
 use proto::{BackupDocument, NewDocument};
 
-use super::documents::{CREATE_ADVICE, DecideError, OverlayWriter, TargetCollection, parse_stored};
+use super::error::DecideError;
+use super::stored::parse_stored;
+use super::target::{CREATE_ADVICE, TargetCollection};
 use super::upkeep::DONE;
 use super::upsert::check_bytes;
+use super::writer::OverlayWriter;
 use super::{OperationDecision, refusal};
 use crate::document::{body, json};
 use crate::prepare::fields_of;

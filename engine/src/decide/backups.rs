@@ -6,7 +6,7 @@ use proto::effect::Kind;
 use proto::{Effect, FEATURE_LEVEL_6};
 
 use super::OperationDecision;
-use super::documents::DecideError;
+use super::error::DecideError;
 use super::overlay::Overlay;
 use super::upkeep::DONE;
 

@@ -12,8 +12,10 @@ use proto::{BulkWrite, outcome};
 use self::matching::MatchingIds;
 pub(super) use self::matching::{candidates_by_index, sample_by_index};
 use super::change::DocumentPatch;
-use super::documents::{CREATE_ADVICE, DecideError, OverlayWriter, TargetCollection};
+use super::error::DecideError;
 use super::overlay::FETCH_BATCH_MAX;
+use super::target::{CREATE_ADVICE, TargetCollection};
+use super::writer::OverlayWriter;
 use super::{OperationDecision, references, refusal};
 use crate::catalog::credential::AccessOperation;
 

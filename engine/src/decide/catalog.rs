@@ -5,8 +5,10 @@ use std::sync::Arc;
 use aerodb_proto as proto;
 use proto::{Collection, Effect, effect::Kind, outcome};
 
-use super::documents::{self, CommitStamp, DecideError, OverlayWriter, TargetCollection};
+use super::error::{DecideError, collection_not_found};
 use super::overlay::Overlay;
+use super::target::TargetCollection;
+use super::writer::{CommitStamp, OverlayWriter};
 use super::{OperationDecision, numbers, references, refusal, schema, snapshots, system};
 use crate::base::limits::Limits;
 use crate::catalog::index_replacements;
@@ -124,7 +126,7 @@ pub(super) fn find_droppable(
     // System collections cannot be dropped. Without its API keys, a cluster would reject every
     // command.
     let Some(collection) = overlay.catalog().get(name).filter(|_| !is_system(name)).cloned() else {
-        return Err(documents::collection_not_found(name, "nothing was dropped").into());
+        return Err(collection_not_found(name, "nothing was dropped").into());
     };
     let catalog = overlay.catalog();
     let stays = |id: u32| catalog.by_id(id).is_none_or(|found| !is_also_dropped(&found.name));

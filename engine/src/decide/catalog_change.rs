@@ -23,9 +23,10 @@ use proto::catalog_change::Change;
 use proto::command::Op;
 use proto::{CatalogChange, ChangeCatalog, Command};
 
-use super::documents::{DecideError, OverlayWriter};
+use super::error::DecideError;
 use super::overlay::Overlay;
 use super::upkeep::DONE;
+use super::writer::OverlayWriter;
 use super::{OperationDecision, refusal, snapshots, sql_definitions, system};
 use changes::CatalogChanges;
 

@@ -2,8 +2,10 @@
 
 use aerodb_proto::NewDocument;
 
-use super::documents::{DecideError, OverlayWriter, TargetCollection};
+use super::error::DecideError;
 use super::refusal;
+use super::target::TargetCollection;
+use super::writer::OverlayWriter;
 use crate::base::limits::Limits;
 use crate::catalog::credential::Principal;
 use crate::catalog::policy::PolicyVariables;

@@ -23,9 +23,10 @@ use prost::Message;
 use proto::command::Op;
 use proto::{Command, Effect, Outcome, Refusal, SystemCollection, outcome};
 
-use super::documents::{CommitStamp, DecideError, OverlayWriter};
+use super::error::DecideError;
 use super::overlay::{Overlay, StagedWrites};
 use super::sql::SqlState;
+use super::writer::{CommitStamp, OverlayWriter};
 use super::{
     CommandVerdict, Decider, OperationDecision, audit, caller, idempotency, quota, refusal, system,
     without_bodies,

@@ -9,9 +9,12 @@ use aerodb_proto as proto;
 use proto::outcome;
 
 use super::OperationDecision;
-use super::documents::{DecideError, OverlayWriter, TargetCollection, parse_stored};
+use super::error::DecideError;
 use super::references::ReferenceChecks;
 use super::refusal;
+use super::stored::parse_stored;
+use super::target::TargetCollection;
+use super::writer::OverlayWriter;
 use crate::storage::state::record::DocumentRecord;
 
 /// SQL steps after which the remaining documents are left to the next command. The triggers of each

@@ -8,9 +8,12 @@ use std::collections::BTreeMap;
 use aerodb_proto::{NewDocument, Refusal, outcome};
 
 use super::change::DocumentPatch;
-use super::documents::{DecideError, OverlayWriter, TargetCollection, parse_stored};
+use super::error::DecideError;
 use super::refusal;
 use super::sql::native::InsertOptions;
+use super::stored::parse_stored;
+use super::target::TargetCollection;
+use super::writer::OverlayWriter;
 use crate::catalog::Catalog;
 use crate::catalog::credential::AccessOperation;
 use crate::catalog::field_access::{FieldAccess, FieldDenied, has_field_policies};

@@ -8,11 +8,12 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeSet, HashSet};
 
 use super::bulk;
-use super::documents::{DecideError, TargetCollection};
+use super::error::DecideError;
 use super::guard::PolicyGuard;
 use super::overlay::Overlay;
 use super::policy_lookups::{SCANNED_MAX, candidate_ids, scan_ids};
 use super::refusal;
+use super::target::TargetCollection;
 use crate::catalog::credential::{AccessOperation, Principal};
 use crate::catalog::file_fields::FileField;
 use crate::catalog::policy::{PolicySide, TrialOutcome};

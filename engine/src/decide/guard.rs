@@ -13,11 +13,13 @@ use std::rc::Rc;
 use aerodb_proto as proto;
 use proto::Refusal;
 
-use super::documents::{DecideError, OverlayWriter, TargetCollection, document_not_found};
+use super::error::{DecideError, document_not_found};
 use super::file_names::FileNameLookups;
 use super::overlay::Overlay;
 use super::policy_lookups::{LookupCache, StatementLookup};
 use super::refusal;
+use super::target::TargetCollection;
+use super::writer::OverlayWriter;
 use crate::base::work::WorkMeter;
 use crate::catalog::credential::{AccessOperation, Principal};
 use crate::catalog::is_system;

@@ -7,8 +7,9 @@ use aerodb_proto as proto;
 use aerodb_search::text::TokenizerVersion;
 use proto::{Collection, Index, IndexState, TextIndex, outcome};
 
-use super::documents::{CommitStamp, DecideError};
+use super::error::DecideError;
 use super::overlay::Overlay;
+use super::writer::CommitStamp;
 use super::{OperationDecision, indexes, refusal};
 
 /// `text` with the latest tokenizer that all nodes at `feature_level` support, unless it has

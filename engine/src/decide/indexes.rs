@@ -1,4 +1,4 @@
-//! Index changes for document writes, the owners of unique values, and online index builds.
+//! Creates and drops indexes, and decides the steps of online index builds.
 //!
 //! An index is built while writes continue. Every write maintains it from its creation on, and the
 //! leader proposes steps that add the older documents in ID order. A step has the entries of
@@ -10,248 +10,24 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use aerodb_proto as proto;
-use aerodb_proto::refusal_reason::Kind as ReasonKind;
 use bytes::Bytes;
-use proto::{
-    Collection, Effect, IndexChange, IndexState, Refusal, Violation, effect::Kind, outcome,
-};
+use proto::{Collection, Effect, IndexState, effect::Kind, outcome};
 
-use super::documents::{CommitStamp, DecideError, TargetCollection};
+use super::error::DecideError;
 use super::overlay::Overlay;
+use super::target::TargetCollection;
+use super::writer::CommitStamp;
 use super::{OperationDecision, index_rebuilds, recent_changes, references, refusal};
 use crate::base::limits::Limits;
 use crate::catalog::index_replacements;
-use crate::document::body::BodyReader;
-use crate::document::index::{CompiledIndex, EntryRole, IndexEntries, IndexingError};
-use crate::document::json::{MemberNames, Value};
+use crate::document::index::CompiledIndex;
 use crate::planted;
 use crate::storage::error::Error;
 use crate::storage::state::keys;
-use crate::storage::state::record::DocumentRecord;
 
 /// The maximum number of events to check since a build step was read. Beyond it, the step is read
 /// again.
 const EVENTS_MAX: usize = 50_000;
-
-/// The number of text index entries that count as one ordinary entry.
-const WORDS_PER_ENTRY: usize = 8;
-
-/// The size of an entry without its values: its protobuf framing, and the ID in its key.
-const ENTRY_OVERHEAD_BYTES: usize = 16;
-
-/// Changes by one command to the index entries of one document.
-pub(super) struct IndexChangeSet {
-    pub(super) indexes: Vec<IndexChange>,
-    /// The unique values that the document releases, and those that it claims.
-    freed: Vec<Vec<u8>>,
-    claimed: Vec<(Vec<u8>, String)>,
-}
-
-/// Approximate size of a change in the log.
-pub(super) fn measure_bytes(change: &IndexChange) -> usize {
-    change.removed.iter().chain(&change.added).map(|entry| entry.len() + ENTRY_OVERHEAD_BYTES).sum()
-}
-
-/// The number of entries that a change counts against the command's limit. Words count less,
-/// because they are numerous and short, and mostly belong to new documents, which need no lookups.
-pub(super) fn count_weighted_entries(change: &IndexChange) -> usize {
-    let is_word = |entry: &&Bytes| {
-        let role = entry.first().and_then(|role| EntryRole::from_byte(*role));
-        matches!(role, Some(EntryRole::Word(_)))
-    };
-    let all = change.removed.len() + change.added.len();
-    let words = change.removed.iter().chain(&change.added).filter(is_word).count();
-    all - words + words / WORDS_PER_ENTRY
-}
-
-impl IndexChangeSet {
-    pub(super) fn is_unique(&self) -> bool {
-        !self.freed.is_empty() || !self.claimed.is_empty()
-    }
-}
-
-/// Reads the indexed fields of successive documents.
-#[derive(Default)]
-pub(super) struct IndexFieldReader {
-    /// The last document's collection, and readers for the versions before and after a change.
-    readers: Option<(u32, BodyReader, BodyReader)>,
-    entry: Vec<u8>,
-}
-
-impl IndexFieldReader {
-    fn select_collection(
-        &mut self,
-        collection: u32,
-        members: &MemberNames,
-    ) -> (&mut BodyReader, &mut BodyReader, &mut Vec<u8>) {
-        let readers = self.readers.take().filter(|(id, ..)| *id == collection);
-        let new =
-            || (collection, BodyReader::new(members.clone()), BodyReader::new(members.clone()));
-        let (_, base, now) = self.readers.insert(readers.unwrap_or_else(new));
-        (base, now, &mut self.entry)
-    }
-}
-
-fn read_indexed_fields<'r>(
-    reader: &'r mut BodyReader,
-    document: Option<&DocumentRecord>,
-) -> Result<Option<&'r Value>, Error> {
-    let read = document.map(|document| reader.read(&document.body)).transpose();
-    read.map_err(|e| Error::malformed("a document", e))
-}
-
-/// Whether a member certainly has the same index entries as before. `==` does not tell `0.0` from
-/// `-0.0`, so values that can contain floats count as changed.
-fn is_unchanged(before: Option<&Value>, after: Option<&Value>) -> bool {
-    let is_plain =
-        |it: &Value| matches!(it, Value::Null | Value::Bool(_) | Value::Int(_) | Value::String(_));
-    before == after
-        && match before {
-            Some(Value::Array(items)) => items.iter().all(is_plain),
-            other => other.is_none_or(is_plain),
-        }
-}
-
-/// Changes to the indexes of `collection` when a document changes from `base` to `now`.
-pub(super) fn compute_changes(
-    overlay: &Overlay,
-    field_reader: &mut IndexFieldReader,
-    collection: u32,
-    base: Option<&DocumentRecord>,
-    now: Option<&DocumentRecord>,
-) -> Result<IndexChangeSet, DecideError> {
-    let mut changes =
-        IndexChangeSet { indexes: Vec::new(), freed: Vec::new(), claimed: Vec::new() };
-    let indexes = overlay.catalog().indexes(collection);
-    let Some(members) = overlay.catalog().indexed_members(collection) else { return Ok(changes) };
-    let (read_base, read_now, entry) = field_reader.select_collection(collection, members);
-    let (base, now) = (read_indexed_fields(read_base, base)?, read_indexed_fields(read_now, now)?);
-    for index in indexes.iter().filter(|index| index.is_kept()) {
-        // Fast path for an insert: there is nothing to compare, and no unique value to claim.
-        if let (None, Some(now), false) = (base, now, index.definition.unique) {
-            let added =
-                index.new_entries(now, entry).map_err(|unfit| refuse_unindexable(&unfit))?;
-            if !added.is_empty() {
-                let (removed, building) = (Vec::new(), index.is_incomplete());
-                changes.indexes.push(IndexChange {
-                    index_id: index.definition.id,
-                    removed,
-                    added,
-                    building,
-                });
-            }
-            continue;
-        }
-        if let (Some(base), Some(now)) = (base, now)
-            && !index.is_incomplete()
-            && !index.is_building()
-            && index.members.names().all(|name| is_unchanged(base.get(name), now.get(name)))
-        {
-            continue;
-        }
-        let entries = |document: Option<&Value>| match document {
-            Some(document) => index.entries(document),
-            None => Ok(IndexEntries::new()),
-        };
-        // A value that an earlier release accepted into a ready index can still be changed.
-        let was_accepted = || {
-            !index.is_building() && base.is_some_and(|base| index.check_comparable(base).is_err())
-        };
-        if let Some(Err(unfit)) = now.map(|now| index.check_comparable(now))
-            && !was_accepted()
-        {
-            return Err(refuse_unindexable(&unfit).into());
-        }
-        // A document stored before the index may not fit it. The build then fails, and there is no
-        // entry to remove.
-        let (before, after) = (
-            entries(base).unwrap_or_default(),
-            entries(now).map_err(|unfit| refuse_unindexable(&unfit))?,
-        );
-        // An incomplete index may lack the old entries, so all entries are removed and added again.
-        // Otherwise only the differences are logged.
-        let building = index.is_incomplete();
-        let without = |all: &IndexEntries, other: &IndexEntries| -> Vec<Bytes> {
-            let differs = |(values, role): &(&Vec<u8>, &EntryRole)| {
-                building || other.get(*values) != Some(*role)
-            };
-            all.iter().filter(differs).map(|(values, role)| role.entry(values)).collect()
-        };
-        let (mut removed, added) = (without(&before, &after), without(&after, &before));
-        if planted!("deleted-stays-indexed") && now.is_none() {
-            removed.clear();
-        }
-        if index.definition.unique {
-            let key =
-                |values: &[u8]| keys::index_entry(collection, index.definition.id, values, &[]);
-            let claims = |entries: &IndexEntries, other: &IndexEntries| -> Vec<Vec<u8>> {
-                let new = entries.keys().filter(|values| building || !other.contains_key(*values));
-                new.filter(|values| index.claims(values)).map(|values| key(values)).collect()
-            };
-            changes.freed.extend(claims(&before, &after));
-            changes.claimed.extend(
-                claims(&after, &before).into_iter().map(|key| (key, index.definition.name.clone())),
-            );
-        }
-        if !removed.is_empty() || !added.is_empty() {
-            changes.indexes.push(IndexChange {
-                index_id: index.definition.id,
-                removed,
-                added,
-                building,
-            });
-        }
-    }
-    Ok(changes)
-}
-
-/// Stages the new owners of unique values, or fails if a value belongs to another document. All
-/// values are released before any is claimed, so that two documents can swap values in one
-/// transaction.
-pub(super) fn claim_unique_values(
-    overlay: &mut Overlay,
-    documents: &[(String, IndexChangeSet)],
-) -> Result<(), DecideError> {
-    for (id, changes) in documents {
-        for key in &changes.freed {
-            // During a build, the value may not be in the index yet, or may belong to another
-            // document.
-            if overlay.owner(key)?.as_deref() == Some(id) {
-                overlay.stage_owner(key.clone(), None);
-            }
-        }
-    }
-    for (id, changes) in documents {
-        for (key, index) in &changes.claimed {
-            if overlay.owner(key)?.is_some_and(|owner| owner != *id) && !planted!("unique-ignored")
-            {
-                let detail = format!("duplicate value violates unique index {index:?}");
-                return Err(Refusal {
-                    document_id: id.clone(),
-                    reason: ReasonKind::UniqueIndex(index.clone()).into_field(),
-                    ..refusal("unique_violation", detail)
-                }
-                .into());
-            }
-            overlay.stage_owner(key.clone(), Some(id.clone()));
-        }
-    }
-    Ok(())
-}
-
-fn refuse_unindexable(unfit: &IndexingError) -> Refusal {
-    let detail = unfit.to_string();
-    match unfit {
-        // Geospatial and vector indexes constrain their field as a schema does.
-        IndexingError::NoPlace { path, .. } | IndexingError::NoVector { path, .. } => {
-            let (path, message) = (references::pointer_to(path), detail.clone());
-            let violations =
-                vec![Violation { path, keyword: "format".into(), message, reason: None }];
-            Refusal { violations, ..refusal("schema_violation", detail) }
-        }
-        _ => refusal("index_entry_too_large", detail),
-    }
-}
 
 /// Creates an index and starts its build.
 pub(super) fn create(

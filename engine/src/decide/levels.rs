@@ -4,7 +4,7 @@ use aerodb_proto as proto;
 use proto::command::Op;
 use proto::{Command, Refusal, outcome};
 
-use super::documents::DecideError;
+use super::error::DecideError;
 use super::overlay::Overlay;
 use super::{OperationDecision, refusal};
 use crate::base::levels;

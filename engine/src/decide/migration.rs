@@ -3,8 +3,9 @@
 
 use aerodb_proto::{self as proto, ApplyMigration, Command, RunSql};
 
-use super::documents::{DecideError, OverlayWriter};
+use super::error::DecideError;
 use super::overlay::Overlay;
+use super::writer::OverlayWriter;
 use super::{OperationDecision, catalog_change, recent_changes, refusal, sql};
 
 pub(super) fn apply(

@@ -27,11 +27,13 @@ mod change;
 mod defaults;
 mod detached;
 mod documents;
+mod error;
 mod expire;
 mod field_checks;
 mod file_names;
 mod guard;
 mod idempotency;
+mod index_entries;
 mod index_rebuilds;
 mod indexes;
 mod levels;
@@ -41,6 +43,7 @@ mod overlay;
 mod policies;
 mod policy_lookups;
 mod policy_predicates;
+mod preconditions;
 mod preview;
 mod quota;
 mod recent_changes;
@@ -53,7 +56,9 @@ mod sessions;
 mod snapshots;
 mod sql;
 mod sql_definitions;
+mod stored;
 mod system;
+mod target;
 #[cfg(test)]
 mod tests;
 mod times;
@@ -61,6 +66,7 @@ mod transaction;
 mod upkeep;
 mod upsert;
 mod work_shares;
+mod writer;
 
 use std::sync::Arc;
 
@@ -77,7 +83,7 @@ use crate::engine::Engine;
 use crate::storage::error::Error;
 use detached::WriteJournal;
 pub use detached::{DetachedRun, WriteHold};
-use documents::{DecideError, OnMissing, TargetCollection};
+use error::DecideError;
 use guard::PolicyGuard;
 pub use numbers::{NUMBER_MAX, is_made_up, read_last_id, take_ids, take_ids_before, taken_ids};
 use overlay::Overlay;
@@ -85,7 +91,9 @@ pub use preview::{preview_insert, preview_update};
 pub use sessions::CommandNumber;
 pub use sql::{SQL_BROADCAST_JOB, SQL_HTTP_JOB, SQL_OUTBOX};
 pub use sql_definitions::detach_copy;
+use target::TargetCollection;
 pub use work_shares::{CallerKind, CommandDeferral, DenialReason, SharedVerdict, WorkGrant};
+use writer::{CommitStamp, OnMissing, OverlayWriter};
 
 /// Outcome of a command.
 #[derive(Clone, Debug, PartialEq)]
@@ -358,7 +366,7 @@ impl Decider {
         time_ms: u64,
         now_ms: u64,
     ) -> Result<OperationDecision, DecideError> {
-        let stamp = documents::CommitStamp { revision: self.revision + 1, time_ms };
+        let stamp = CommitStamp { revision: self.revision + 1, time_ms };
         let (overlay, limits) = (&mut self.overlay, &*self.limits);
         let Some(op) = &command.op else {
             return Err(refusal(
@@ -368,7 +376,7 @@ impl Decider {
             .into());
         };
         overlay.sql.begin_command(command);
-        let mut writer = documents::OverlayWriter {
+        let mut writer = OverlayWriter {
             overlay,
             stamp,
             limits,
@@ -427,7 +435,7 @@ impl Decider {
         if matches!(decision, OperationDecision::Change { .. }) && overlay.detached.is_none() {
             quota::check_staged_writes(overlay, op)?;
         }
-        let mut writer = documents::OverlayWriter {
+        let mut writer = OverlayWriter {
             overlay,
             stamp,
             limits,

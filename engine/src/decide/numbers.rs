@@ -9,8 +9,11 @@ use proto::{
     NewDocument, Operation, SqlColumnSource, SystemCollection, SystemWrite, Transacted, Transaction,
 };
 
-use super::documents::{DecideError, OverlayWriter, TargetCollection, parse_members};
+use super::error::DecideError;
 use super::refusal;
+use super::stored::parse_members;
+use super::target::TargetCollection;
+use super::writer::OverlayWriter;
 use crate::catalog::credential::AccessOperation;
 use crate::catalog::is_system;
 use crate::document::ids::{INTEGER_ID_DIGITS, format_integer_id, parse_integer_id};

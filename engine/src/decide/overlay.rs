@@ -5,6 +5,9 @@
 //! [`Overlay::commit`] makes them *pending*, and [`Overlay::discard`] drops them.
 
 mod changed_keys;
+mod documents;
+mod effects;
+mod outcomes;
 mod pending_columns;
 mod transfer;
 mod write_log;
@@ -16,33 +19,28 @@ use std::sync::Arc;
 use aerodb_proto as proto;
 use bytes::Bytes;
 use prost::Message;
-use proto::effect::Kind;
-use proto::{Effect, IdempotencyRecord, IndexChange, Outcome};
+use proto::{IdempotencyRecord, IndexChange};
 
 use super::detached::DetachedState;
-use super::documents::DecideError;
 use super::quota::{CollectionSizes, StagedVersions};
 use super::references::{self, PendingReferrers, ReferrerScan};
-use super::sessions::{CommandNumber, SessionCache};
+use super::sessions::SessionCache;
 use super::sql::SqlState;
-use super::{indexes, refusal};
-use crate::base::hash_maps::{DocKey, DocRef, HashMap, IndexMap};
+use crate::base::hash_maps::{DocKey, HashMap, IndexMap};
 use crate::base::limits::Limits;
-use crate::base::packed_keys::PackedKeys;
 use crate::catalog::Catalog;
 use crate::catalog::snapshots::SnapshotSummary;
 use crate::document::index::CompiledIndex;
 use crate::engine::Engine;
-use crate::planted;
 use crate::query::index_usage::IndexUsage;
 use crate::storage::error::Error;
 use crate::storage::kv::KvSnapshot;
 use crate::storage::state::record::{self, DocumentRecord};
-use crate::storage::state::{DOC, INDEX, META, keys};
+use crate::storage::state::{INDEX, META, keys};
 use changed_keys::ChangedKeys;
 pub(super) use transfer::StagedWrites;
 pub(super) use write_log::OverlaySavepoint;
-use write_log::{LoggedWrite, WriteLog};
+use write_log::WriteLog;
 
 /// The maximum number of documents fetched in one batch. Larger batches are no faster, and can use
 /// much memory.
@@ -124,37 +122,6 @@ impl StagedDocument {
         (key.0, staged.base.as_ref(), staged.now.as_ref())
     }
 }
-
-/// The effect of a document's change from `base` to `now`.
-#[inline]
-fn describe_write(
-    collection_id: u32,
-    id: &str,
-    (base, now): (Option<&DocumentRecord>, Option<&DocumentRecord>),
-    indexes: Vec<IndexChange>,
-) -> Option<Effect> {
-    let previous_revision = base.map_or(0, |base| base.revision);
-    let id = Bytes::copy_from_slice(id.as_bytes());
-    let kind = match (base, now) {
-        // The document was inserted and then deleted, so no reader saw it.
-        (None, None) => return None,
-        (Some(_), None) => {
-            Kind::DeleteDoc(proto::DeleteDoc { collection_id, id, previous_revision, indexes })
-        }
-        (_, Some(now)) => Kind::PutDoc(proto::PutDoc {
-            collection_id,
-            id,
-            body: now.body.clone(),
-            previous_revision,
-            created_ms: now.created_ms,
-            indexes,
-        }),
-    };
-    Some(Effect { kind: Some(kind) })
-}
-
-/// Changes to indexes by the command, by document.
-type StagedIndexes = Vec<(String, indexes::IndexChangeSet)>;
 
 /// Identifies a pending item, which is removed once its log entry is applied.
 enum OverlayKey {
@@ -254,303 +221,6 @@ impl Overlay {
 
     pub(super) fn set_bootstrapped(&mut self) {
         self.is_bootstrapped = true;
-    }
-
-    /// The document as the command sees it, including its own writes.
-    pub(super) fn document(
-        &self,
-        collection: u32,
-        id: &str,
-    ) -> Result<Option<DocumentRecord>, Error> {
-        match self.staged.get(&DocRef(collection, id)) {
-            Some(staged) => Ok(staged.now.clone()),
-            None => self.read_decided(collection, id),
-        }
-    }
-
-    /// The documents as the command sees them, in the order of `ids`. All are held in memory, so
-    /// request only a few.
-    pub(super) fn documents(
-        &self,
-        collection: u32,
-        ids: &[&str],
-    ) -> Result<Vec<Option<DocumentRecord>>, Error> {
-        let (mut found, mut positions, mut keys) =
-            (Vec::with_capacity(ids.len()), Vec::new(), PackedKeys::default());
-        for id in ids {
-            let staged = self.staged.get(&DocRef(collection, id)).map(|staged| &staged.now);
-            let known = staged.or_else(|| self.find_pending(collection, id));
-            if known.is_none() {
-                positions.push(found.len());
-                keys.push(keys::doc_parts(&collection.to_be_bytes(), id.as_bytes()));
-            }
-            found.push(known.cloned().flatten());
-        }
-        for (position, document) in positions.into_iter().zip(self.read_applied_many(&keys)?) {
-            found[position] = self.catalog().upgrade_record(collection, document)?;
-        }
-        Ok(found)
-    }
-
-    /// The document as it was before the command.
-    pub(super) fn base(&self, collection: u32, id: &str) -> Result<Option<DocumentRecord>, Error> {
-        match self.staged.get(&DocRef(collection, id)) {
-            Some(staged) => Ok(staged.base.clone()),
-            None => self.read_decided(collection, id),
-        }
-    }
-
-    /// The revision at which a pending command has deleted the document.
-    pub(super) fn pending_deletion(&self, collection: u32, id: &str) -> Option<u64> {
-        let pending = self.documents.get(&DocRef(collection, id))?;
-        pending.document.is_none().then_some(pending.revision)
-    }
-
-    /// Whether a command that is decided and not applied yet has written the document.
-    pub(super) fn is_pending(&self, collection: u32, id: &str) -> bool {
-        self.documents.contains_key(&DocRef(collection, id))
-    }
-
-    /// The latest pending version of each document in a collection that was written after
-    /// `revision`.
-    pub(super) fn pending_since(
-        &self,
-        collection: u32,
-        revision: u64,
-    ) -> impl Iterator<Item = (&str, Option<&DocumentRecord>)> {
-        let pending = self.documents.iter();
-        let pending = pending.filter(move |((collection_id, _), pending)| {
-            *collection_id == collection && pending.revision > revision
-        });
-        pending.map(|((_, id), pending)| (id.as_str(), pending.document.as_ref()))
-    }
-
-    /// The total size of the command's writes so far and of the versions that they replace.
-    pub(super) fn staged_bytes(&self) -> usize {
-        self.staged_bytes
-    }
-
-    /// How many documents the command writes.
-    pub(super) fn staged_count(&self) -> usize {
-        self.staged.len()
-    }
-
-    fn read_decided(&self, collection: u32, id: &str) -> Result<Option<DocumentRecord>, Error> {
-        match self.find_pending(collection, id) {
-            Some(pending) => Ok(pending.clone()),
-            None => {
-                let stored = self.read_applied(&keys::doc(collection, id.as_bytes()))?;
-                self.catalog().upgrade_record(collection, stored)
-            }
-        }
-    }
-
-    #[inline]
-    fn read_applied(&self, key: &[u8]) -> Result<Option<DocumentRecord>, Error> {
-        let Some(state) = &self.detached else { return self.engine.current().document(key) };
-        Ok(state.snapshot.get(DOC, key)?.map(DocumentRecord::decode).transpose()?)
-    }
-
-    fn read_applied_many(&self, keys: &PackedKeys) -> Result<Vec<Option<DocumentRecord>>, Error> {
-        let Some(state) = &self.detached else { return self.engine.current().documents(keys) };
-        let found = state.snapshot.get_many(DOC, &keys.iter().collect::<Vec<_>>())?;
-        found.into_iter().map(|it| Ok(it.map(DocumentRecord::decode).transpose()?)).collect()
-    }
-
-    /// The document after pending commands, if one of them writes it.
-    fn find_pending(&self, collection: u32, id: &str) -> Option<&Option<DocumentRecord>> {
-        let pending = self
-            .documents
-            .get(&DocRef(collection, id))
-            .filter(|_| !planted!("decide-without-overlay"))?;
-        Some(&pending.document)
-    }
-
-    /// The document before the command and now, if the command has written it.
-    pub(super) fn written(
-        &self,
-        collection: u32,
-        id: &str,
-    ) -> Option<(Option<DocumentRecord>, Option<DocumentRecord>)> {
-        let staged = self.staged.get(&DocRef(collection, id))?;
-        Some((staged.base.clone(), staged.now.clone()))
-    }
-
-    /// The ids of documents of a collection that the command has written.
-    pub(super) fn list_staged_ids(&self, collection: u32) -> impl Iterator<Item = &str> {
-        let count = if self.may_have_staged(collection) { self.staged.len() } else { 0 };
-        let keys = self.staged.keys().take(count);
-        keys.filter(move |(collection_id, _)| *collection_id == collection)
-            .map(|(_, id)| id.as_str())
-    }
-
-    /// False if the command has written no document of the collection.
-    pub(super) fn may_have_staged(&self, collection: u32) -> bool {
-        self.staged_collections.contains(&collection)
-    }
-
-    /// Whether the command has written the document.
-    pub(super) fn is_staged(&self, collection: u32, id: &str) -> bool {
-        self.staged.contains_key(&DocRef(collection, id))
-    }
-
-    /// The documents that the command deletes from referenced collections.
-    pub(super) fn staged_deletions(&self) -> Vec<DocKey> {
-        let is_deleted = |(key, staged): &(&DocKey, &StagedDocument)| {
-            staged.base.is_some()
-                && staged.now.is_none()
-                && !self.catalog().referrers(key.0).is_empty()
-        };
-        self.staged.iter().filter(is_deleted).map(|(key, _)| key.clone()).collect()
-    }
-
-    /// The command's writes to collections with indexes, with the versions before and after.
-    pub(super) fn staged_writes(
-        &self,
-    ) -> impl Iterator<Item = (&DocKey, Option<&DocumentRecord>, &DocumentRecord)> {
-        let indexed =
-            self.staged.iter().filter(move |(key, _)| !self.catalog().indexes(key.0).is_empty());
-        indexed.filter_map(|(key, staged)| Some((key, staged.base.as_ref(), staged.now.as_ref()?)))
-    }
-
-    /// For each staged document: its collection, its ID, whether it existed before, and whether it
-    /// exists now.
-    pub(super) fn staged_documents(&self) -> impl Iterator<Item = (u32, &str, bool, bool)> {
-        self.staged.iter().map(|((collection, id), staged)| {
-            (*collection, id.as_str(), staged.base.is_some(), staged.now.is_some())
-        })
-    }
-
-    /// The versions of each staged document before and after the command.
-    pub(super) fn staged_versions(&self) -> impl Iterator<Item = StagedVersions<'_>> {
-        self.staged.iter().map(StagedDocument::versions)
-    }
-
-    /// Stages a write that replaces `found` with `now`.
-    pub(super) fn stage_document(
-        &mut self,
-        collection: u32,
-        id: &str,
-        found: Option<DocumentRecord>,
-        now: Option<DocumentRecord>,
-    ) {
-        let length = |document: &Option<DocumentRecord>| {
-            document.as_ref().map_or(0, |document| document.body.len())
-        };
-        self.staged_bytes += length(&now);
-        self.changed_keys.get_mut().invalidate(collection, id, || true);
-        let entry = self.staged.entry((collection, id.to_owned()));
-        let document = entry.index();
-        let after = self.log.is_started.then(|| now.clone());
-        let last_write = self.log.is_started.then_some(self.log.writes.len());
-        let (before, previous) = match entry {
-            indexmap::map::Entry::Occupied(staged) => {
-                let staged = staged.into_mut();
-                let previous = std::mem::replace(&mut staged.last_write, last_write);
-                (std::mem::replace(&mut staged.now, now), previous)
-            }
-            indexmap::map::Entry::Vacant(vacant) => {
-                self.staged_bytes += length(&found);
-                if !self.staged_collections.contains(&collection) {
-                    self.staged_collections.push(collection);
-                }
-                let before = after.as_ref().and_then(|_| found.clone());
-                vacant.insert(StagedDocument { base: found, now, last_write });
-                (before, None)
-            }
-        };
-        if let Some(after) = after {
-            self.log.writes.push(LoggedWrite { document, before, after, previous });
-        }
-    }
-
-    /// The collection of each existing document that the command changes or deletes.
-    pub(super) fn staged_replacements(&self) -> impl Iterator<Item = u32> {
-        let replaced = self.staged.iter().filter(|(_, staged)| staged.base.is_some());
-        replaced.map(|((collection, _), _)| *collection)
-    }
-
-    /// The command's effects: one net effect per document, however often it was written. Also
-    /// stages unique values.
-    ///
-    /// # Errors
-    /// If an index is violated.
-    pub(super) fn staged_effects(&mut self) -> Result<Vec<Effect>, DecideError> {
-        let (effects, indexed) = self.staged_changes()?;
-        indexes::claim_unique_values(self, &indexed)?;
-        Ok(effects)
-    }
-
-    /// The effects of a restore step. Uniqueness is not checked, because it need only hold at the
-    /// end of the restore, and nothing else writes to the collection until then.
-    ///
-    /// # Errors
-    /// When a document does not fit an index.
-    pub(super) fn restored_effects(&mut self) -> Result<Vec<Effect>, DecideError> {
-        Ok(self.staged_changes()?.0)
-    }
-
-    /// The command's effects, and what they do to unique values.
-    fn staged_changes(&mut self) -> Result<(Vec<Effect>, StagedIndexes), DecideError> {
-        let (mut effects, mut indexed) = (Vec::with_capacity(self.staged.len()), Vec::new());
-        let mut referring = Vec::new();
-        let mut known = std::mem::take(&mut self.index_changes).into_iter();
-        // The worker has checked the limits of the documents that it has staged.
-        let is_limited = known.len() == 0;
-        let limits = self.limits();
-        let mut field_reader = indexes::IndexFieldReader::default();
-        let (mut bytes, bytes_max) = (0, limits.command_entries_bytes_max);
-        let (mut entries, entries_max) = (0, limits.command_entries_max);
-        let (mut substrings, substrings_max) = (0, limits.command_substring_entries_max);
-        for ((collection, id), staged) in &self.staged {
-            let (base, now) = (staged.base.as_ref(), staged.now.as_ref());
-            if let Some(Some(indexes)) = known.next() {
-                effects.extend(describe_write(*collection, id, (base, now), indexes));
-                continue;
-            }
-            let changes = indexes::compute_changes(self, &mut field_reader, *collection, base, now);
-            let mut changes = changes.map_err(|error| error.with_document_id(id))?;
-            let indexes = std::mem::take(&mut changes.indexes);
-            referring.extend(references::list_added_references(
-                self.catalog(),
-                *collection,
-                id,
-                &indexes,
-            ));
-            let compiled = self.catalog().indexes(*collection);
-            for change in &indexes {
-                if compiled
-                    .iter()
-                    .any(|it| it.is_for_substrings() && it.definition.id == change.index_id)
-                {
-                    substrings += change.removed.len() + change.added.len();
-                } else {
-                    bytes += indexes::measure_bytes(change);
-                    entries += indexes::count_weighted_entries(change);
-                }
-            }
-            if is_limited && (entries > entries_max || substrings > substrings_max) {
-                let entries_max = if entries > entries_max { entries_max } else { substrings_max };
-                let detail = format!(
-                    "the write produces more than {entries_max} index entries: write fewer \
-                     documents per request"
-                );
-                return Err(DecideError::from(refusal("too_large", detail)).with_document_id(id));
-            }
-            if is_limited && bytes > bytes_max {
-                let detail = format!(
-                    "the write produces more than {bytes_max} bytes of index entries: write fewer \
-                     documents per request"
-                );
-                return Err(DecideError::from(refusal("too_large", detail)).with_document_id(id));
-            }
-            effects.extend(describe_write(*collection, id, (base, now), indexes));
-            if changes.is_unique() {
-                indexed.push((id.clone(), changes));
-            }
-        }
-        self.referrers.stage(referring);
-        Ok((effects, indexed))
     }
 
     /// Stages the reference entries that an index build step adds for a document.
@@ -676,42 +346,6 @@ impl Overlay {
         self.next_collection_id = self.decided_collection_id;
         self.staged_catalog = None;
         self.restore_pending();
-    }
-
-    pub(super) fn idempotency(&self, digest: &[u8]) -> Result<Option<IdempotencyRecord>, Error> {
-        if let Some((_, record)) = self.idempotency.get(digest) {
-            return Ok(Some(record.clone()));
-        }
-        let bytes = self.get_meta(&keys::idempotency(digest))?;
-        let record = bytes.map(|bytes| IdempotencyRecord::decode(&*bytes)).transpose();
-        record.map_err(|e| Error::malformed("an idempotency record", e))
-    }
-
-    pub(super) fn has_idempotency_capacity(&self) -> bool {
-        self.idempotency_bytes < self.engine.limits().idempotency_bytes_max
-    }
-
-    pub(super) fn remember_idempotency(&mut self, seq: u64, record: IdempotencyRecord) {
-        self.idempotency_bytes += record.encoded_len() as u64;
-        self.prune_queue.push_back((seq, OverlayKey::Idempotency(record.key.to_vec())));
-        self.idempotency.insert(record.key.to_vec(), (seq, record));
-    }
-
-    /// Subtracts the size of removed idempotency keys. The total is exact again in the next epoch.
-    pub(super) fn forget_idempotency(&mut self, bytes: u64) {
-        self.idempotency_bytes = self.idempotency_bytes.saturating_sub(bytes);
-    }
-
-    pub(super) fn remember_outcome(&mut self, seq: u64, number: CommandNumber, outcome: &Outcome) {
-        self.prune_queue.push_back((seq, OverlayKey::Outcome((number.session, number.number))));
-        self.outcomes.insert((number.session, number.number), outcome.encode_to_vec());
-    }
-
-    /// The outcome of a command that is decided and not applied yet.
-    pub(super) fn outcome(&self, number: CommandNumber) -> Result<Option<Outcome>, Error> {
-        let bytes = self.outcomes.get(&(number.session, number.number));
-        let outcome = bytes.map(|bytes| Outcome::decode(&**bytes)).transpose();
-        outcome.map_err(|e| Error::malformed("a stored idempotent result", e))
     }
 
     /// Records a watermark. Returns false if it does not increase.

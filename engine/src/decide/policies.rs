@@ -5,8 +5,9 @@ use aerodb_proto as proto;
 use proto::change_policies::Change;
 use proto::{Collection, Effect, outcome};
 
-use super::documents::{CommitStamp, DecideError, collection_not_found};
+use super::error::{DecideError, collection_not_found};
 use super::overlay::Overlay;
+use super::writer::CommitStamp;
 use super::{OperationDecision, indexes, refusal, system};
 use crate::catalog::is_system;
 use crate::catalog::policy::{self, POLICIES_MAX, SYSTEM_COLLECTIONS};

@@ -9,10 +9,12 @@ use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 
 use super::bulk;
-use super::documents::{DecideError, TargetCollection, parse_members};
+use super::error::DecideError;
 use super::overlay::Overlay;
 use super::refusal;
 use super::snapshots::refuse_during_restore;
+use super::stored::parse_members;
+use super::target::TargetCollection;
 use crate::base::work::WorkMeter;
 use crate::catalog::credential::Principal;
 use crate::catalog::is_system;

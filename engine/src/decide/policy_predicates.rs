@@ -8,11 +8,12 @@ use std::sync::Arc;
 use aerodb_sql::SqlLimits;
 use bytes::Bytes;
 
-use super::documents::{DecideError, parse_members};
+use super::error::DecideError;
 use super::overlay::Overlay;
 use super::policy_lookups::StatementLookup;
 use super::refusal;
 use super::sql::source::OverlaySource;
+use super::stored::parse_members;
 use crate::base::vault_key::VaultKey;
 use crate::catalog::Catalog;
 use crate::catalog::policy::MembershipLookup;

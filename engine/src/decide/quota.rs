@@ -6,7 +6,7 @@ use aerodb_proto as proto;
 use proto::command::Op;
 use proto::operation::Action;
 
-use super::documents::DecideError;
+use super::error::DecideError;
 use super::overlay::Overlay;
 use super::refusal;
 use crate::base::hash_maps::HashMap;

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use super::documents::DecideError;
+use super::error::DecideError;
 use super::overlay::Overlay;
 use super::refusal;
 use crate::storage::error::Error;

@@ -25,10 +25,12 @@ pub(super) use pending::{
     PendingReferrers, ReferenceEntry, ReferrerScan, list_added_references, list_reference_entries,
 };
 
-use super::documents::{DecideError, OverlayWriter, parse_members};
+use super::error::DecideError;
 use super::overlay::Overlay;
 use super::refusal;
 use super::snapshots::refuse_during_restore;
+use super::stored::parse_members;
+use super::writer::OverlayWriter;
 use crate::base::limits::Limits;
 use crate::catalog::Catalog;
 use crate::document::index::reference::ReferencedIds;

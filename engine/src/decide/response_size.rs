@@ -5,7 +5,7 @@
 use aerodb_proto as proto;
 use proto::{Command, outcome};
 
-use super::documents::DecideError;
+use super::error::DecideError;
 use super::{OperationDecision, refusal};
 
 /// Rejects a decision whose response would contain more than `bytes_max` of documents.

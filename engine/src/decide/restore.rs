@@ -15,13 +15,15 @@ use proto::effect::Kind;
 use proto::{Collection, CollectionRestore, Effect, IndexState, NewDocument, RevisionRange};
 
 use super::catalog::check_collection_limit;
-use super::documents::{DecideError, OverlayWriter, TargetCollection};
+use super::error::DecideError;
 use super::overlay::Overlay;
 use super::snapshots::{
     BEFORE_RESTORE, drop_collection, ensure_collection, find_snapshot, remove_collection,
     replace_record, stage_automatic,
 };
+use super::target::TargetCollection;
 use super::upkeep::DONE;
+use super::writer::OverlayWriter;
 use super::{OperationDecision, refusal, restore_sql, sql_definitions};
 use crate::base::time::rfc3339;
 use crate::catalog::snapshots::{

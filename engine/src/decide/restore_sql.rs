@@ -10,8 +10,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use aerodb_proto::catalog_change::Change;
 use aerodb_proto::{self as proto, ChangeCatalog, Collection, Effect, NewDocument, SnapshotSql};
 
-use super::documents::{DecideError, OverlayWriter, TargetCollection, parse_stored};
+use super::error::DecideError;
 use super::overlay::Overlay;
+use super::stored::parse_stored;
+use super::target::TargetCollection;
+use super::writer::OverlayWriter;
 use super::{OperationDecision, catalog_change, refusal, sql_definitions};
 use crate::catalog::field_access::name_field;
 use crate::catalog::snapshots::{NamedSnapshot, RestoreJob, SnapshotCollection, pack_message};

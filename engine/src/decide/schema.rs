@@ -17,8 +17,10 @@ use proto::{
     Collection, Effect, Offender, Refusal, Validation, WalkProgress, effect::Kind, outcome,
 };
 
-use super::documents::{CommitStamp, DecideError, TargetCollection};
+use super::error::DecideError;
 use super::overlay::Overlay;
+use super::target::TargetCollection;
+use super::writer::CommitStamp;
 use super::{OperationDecision, indexes, references, refusal, sql_definitions};
 use crate::base::limits::Limits;
 use crate::base::work::{WorkExceeded, WorkMeter};

@@ -7,7 +7,7 @@ use aerodb_proto as proto;
 use prost::Message;
 use proto::{NumberRange, OpenSession, Outcome, effect::Kind};
 
-use super::documents::DecideError;
+use super::error::DecideError;
 use super::overlay::Overlay;
 use super::{OperationDecision, refusal};
 use crate::base::ranges::RangeSet;

@@ -12,11 +12,11 @@ use prost::Message;
 use proto::effect::Kind;
 use proto::{Collection, Effect, NewDocument, Refusal};
 
-use super::documents::{
-    CREATE_ADVICE, DecideError, OverlayWriter, TargetCollection, collection_not_found,
-};
+use super::error::{DecideError, collection_not_found};
 use super::overlay::Overlay;
+use super::target::{CREATE_ADVICE, TargetCollection};
 use super::upkeep::DONE;
+use super::writer::OverlayWriter;
 use super::{OperationDecision, refusal, restore_sql, system};
 use crate::base::time::rfc3339;
 use crate::catalog::Catalog;

@@ -10,8 +10,9 @@ use aerodb_proto::{
 use aerodb_sql::SqlError;
 use prost::Message;
 
-use super::documents::{self, CommitStamp, DecideError, OverlayWriter};
+use super::error::{DecideError, collection_not_found};
 use super::overlay::Overlay;
+use super::writer::{CommitStamp, OverlayWriter};
 use super::{refusal, snapshots, system};
 use crate::base::levels;
 use crate::catalog::column_changes::{self, ColumnChangeError};
@@ -164,7 +165,7 @@ fn change_table(
         return Ok(None);
     }
     let Some(collection) = overlay.catalog().get(name).filter(|_| !is_system(name)).cloned() else {
-        return Err(documents::collection_not_found(name, "no SQL definition was changed").into());
+        return Err(collection_not_found(name, "no SQL definition was changed").into());
     };
     if collection.restore().is_some() {
         return Err(snapshots::refuse_during_restore(name).into());

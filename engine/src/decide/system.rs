@@ -4,8 +4,10 @@
 use aerodb_proto as proto;
 use proto::{Collection, Effect, IndexState, Refusal, SystemCollection, effect::Kind};
 
-use super::documents::{CommitStamp, DecideError, OverlayWriter, TargetCollection};
+use super::error::DecideError;
 use super::overlay::Overlay;
+use super::target::TargetCollection;
+use super::writer::{CommitStamp, OverlayWriter};
 use super::{OperationDecision, audit, refusal, transaction};
 use crate::catalog::is_system;
 

@@ -9,11 +9,12 @@ use proto::operation::Action;
 use proto::{DocumentRef, NewDocument, Operated, Operation, Refusal, Transaction, outcome};
 
 use super::change::DocumentPatch;
-use super::documents::{
-    CREATE_ADVICE, DecideError, OnMissing, OverlayWriter, TargetCollection, is_listed,
-};
+use super::documents::is_listed;
+use super::error::DecideError;
 use super::overlay::Overlay;
 use super::sql::native::InsertOptions;
+use super::target::{CREATE_ADVICE, TargetCollection};
+use super::writer::{OnMissing, OverlayWriter};
 use super::{OperationDecision, references, refusal};
 use crate::catalog::credential::AccessOperation;
 use crate::catalog::is_system;

@@ -5,9 +5,9 @@ use prost::Message;
 use proto::{Effect, IdempotencyRecord, effect::Kind, outcome};
 
 use super::OperationDecision;
-use super::documents::CommitStamp;
 use super::overlay::Overlay;
 use super::times;
+use super::writer::CommitStamp;
 use crate::storage::error::Error;
 use crate::storage::state::keys;
 

@@ -2,12 +2,12 @@
 
 use aerodb_proto as proto;
 
-use super::documents::{
-    CREATE_ADVICE, DecideError, OverlayWriter, TargetCollection, build_result, checked_version,
-    is_listed,
-};
+use super::documents::{build_result, checked_version, is_listed};
+use super::error::DecideError;
 use super::overlay::FETCH_BATCH_MAX;
 use super::sql::native::InsertOptions;
+use super::target::{CREATE_ADVICE, TargetCollection};
+use super::writer::OverlayWriter;
 use super::{OperationDecision, refusal};
 
 pub(super) fn upsert(

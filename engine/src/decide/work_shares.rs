@@ -9,7 +9,7 @@ use aerodb_proto::command::Op;
 use aerodb_proto::{self as proto, Command, Refusal};
 
 use super::detached::{DetachedRun, WriteHold, can_detach, may_write_large};
-use super::documents::DecideError;
+use super::error::DecideError;
 use super::{CommandNumber, CommandVerdict, Decider, OperationDecision, caller, refusal, sql};
 use crate::catalog::credential::Principal;
 use crate::catalog::sql::SQL_ERROR;

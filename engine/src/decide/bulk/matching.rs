@@ -11,8 +11,10 @@ use aerodb_proto::{BulkWrite, Candidate};
 
 use crate::base::work::{WorkExceeded, WorkMeter};
 use crate::catalog::credential::AccessOperation;
-use crate::decide::documents::{DecideError, OverlayWriter, TargetCollection};
+use crate::decide::error::DecideError;
 use crate::decide::overlay::{FETCH_BATCH_MAX, Overlay};
+use crate::decide::target::TargetCollection;
+use crate::decide::writer::OverlayWriter;
 use crate::decide::{recent_changes, refusal};
 use crate::document::filter::Filter;
 use crate::document::index::{CompiledIndex, EntryRoles, IndexScan};

@@ -8,8 +8,9 @@ use proto::{CatalogChange, ChangeCatalog, Collection, IndexState, NewReference};
 
 use super::effects::CatalogEffects;
 use crate::catalog::index_replacements;
-use crate::decide::documents::{CommitStamp, DecideError, OverlayWriter};
+use crate::decide::error::DecideError;
 use crate::decide::overlay::Overlay;
+use crate::decide::writer::{CommitStamp, OverlayWriter};
 use crate::decide::{OperationDecision, catalog, indexes, policies, refusal, schema, snapshots};
 use crate::storage::error::Error;
 

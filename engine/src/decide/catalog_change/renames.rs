@@ -5,7 +5,7 @@ use proto::effect::Kind;
 use proto::{Collection, Effect, RenameCollections};
 
 use crate::catalog::is_system;
-use crate::decide::documents::{DecideError, collection_not_found};
+use crate::decide::error::{DecideError, collection_not_found};
 use crate::decide::overlay::Overlay;
 use crate::decide::{refusal, snapshots};
 

@@ -8,9 +8,11 @@ use crate::base::limits::Limits;
 use crate::catalog::credential::USERS;
 use crate::catalog::is_system;
 use crate::catalog::reference_names::name_reference;
-use crate::decide::documents::{CREATE_ADVICE, CommitStamp, collection_not_found};
+use crate::decide::error::collection_not_found;
 use crate::decide::overlay::Overlay;
 use crate::decide::refusal;
+use crate::decide::target::CREATE_ADVICE;
+use crate::decide::writer::CommitStamp;
 
 /// Gives a new collection its references. It has no documents, so they are ready at once.
 pub(in crate::decide) fn create_references(

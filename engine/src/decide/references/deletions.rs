@@ -18,11 +18,12 @@ use aerodb_sql::SqlError;
 
 use super::{ReferenceChecks, check_not_restoring, name_collection};
 use crate::base::hash_maps::DocKey;
-use crate::decide::documents::{
-    DecideError, OverlayWriter, TargetCollection, parse_members, parse_stored,
-};
+use crate::decide::error::DecideError;
 use crate::decide::refusal;
 use crate::decide::sql::native::refuse_sql;
+use crate::decide::stored::{parse_members, parse_stored};
+use crate::decide::target::TargetCollection;
+use crate::decide::writer::OverlayWriter;
 use crate::document::body::estimate_parse_steps;
 use crate::document::index::CompiledIndex;
 use crate::document::order::list_sql_columns;
@@ -118,7 +119,6 @@ impl ReferenceChecks {
         deleted: &[DocKey],
         scope: ReferenceScope,
     ) -> Result<(), DecideError> {
-        let rule = OnDelete::Restrict;
         for target in deleted {
             let rule = (OnDelete::Restrict, scope);
             self.visit_referrers(writer, target, rule, &mut |writer, collection, index, id| {

@@ -13,10 +13,10 @@ use aerodb_sql::{
 
 use super::host::{HostError, OverlayHost};
 use crate::catalog::sql::MappedTable;
-use crate::decide::documents::{parse_members, parse_stored};
 use crate::decide::references::{
     check_not_restoring, exists, has_checked_references, name_collection,
 };
+use crate::decide::stored::{parse_members, parse_stored};
 use crate::document::index::{CompiledIndex, INDEX_ENTRIES_MAX};
 use crate::document::json::Value;
 use crate::query::sql::ScanSource;

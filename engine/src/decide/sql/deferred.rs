@@ -12,7 +12,7 @@ use super::foreign_keys::KeyChange;
 use super::host::{HostError, OverlayHost};
 use super::with_session;
 use crate::decide::DecideError;
-use crate::decide::documents::OverlayWriter;
+use crate::decide::writer::OverlayWriter;
 
 /// The modes that `SET CONSTRAINTS` has set, for all constraints and by name. True means deferred.
 #[derive(Clone, Default)]

@@ -35,7 +35,8 @@ use proto::effect::Kind;
 use proto::{Command, Effect, RunSql, outcome};
 
 use super::audit::DocumentReads;
-use super::documents::{DecideError, OverlayWriter};
+use super::error::DecideError;
+use super::writer::OverlayWriter;
 use super::{OperationDecision, system};
 use crate::catalog::credential::{AccessOperation, Principal};
 use crate::catalog::sql::SqlSchema;
@@ -309,7 +310,7 @@ mod tests {
     use super::*;
     use crate::base::limits::Limits;
     use crate::base::work::{WORK_STEPS_MAX, WorkMeter};
-    use crate::decide::documents::CommitStamp;
+    use crate::decide::writer::CommitStamp;
     use crate::testing::{TestLeader, insert};
 
     #[test]

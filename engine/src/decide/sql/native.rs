@@ -21,8 +21,10 @@ use super::with_session;
 use crate::catalog::credential::{ADMIN, USERS};
 use crate::catalog::sql::{MappedTable, SQL_ERROR, TableKind, to_refusal};
 use crate::decide::change::DocumentPatch;
-use crate::decide::documents::{DecideError, OverlayWriter, TargetCollection};
+use crate::decide::error::DecideError;
 use crate::decide::file_names::OBJECTS;
+use crate::decide::target::TargetCollection;
+use crate::decide::writer::OverlayWriter;
 use crate::document::json::{MemberNames, Value};
 use crate::storage::state::record::DocumentRecord;
 

@@ -4,7 +4,7 @@
 use aerodb_sql::{ChannelMessage, ErrorKind, HttpRequest, JsonValue, SqlError};
 
 use super::host::{HostError, OverlayHost, stage_system_document};
-use crate::decide::documents::DecideError;
+use crate::decide::error::DecideError;
 use crate::decide::refusal;
 use crate::document::json;
 use crate::prepare::{self, SystemCollection};

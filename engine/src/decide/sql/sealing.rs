@@ -9,7 +9,7 @@ use crate::base::vault_key::VaultKey;
 use crate::catalog::sql::rows::parse_document;
 use crate::catalog::sql::to_refusal;
 use crate::catalog::sql::vault::refuse_key;
-use crate::decide::documents::DecideError;
+use crate::decide::error::DecideError;
 use crate::decide::overlay::Overlay;
 use crate::decide::refusal;
 use crate::document::json::Value;

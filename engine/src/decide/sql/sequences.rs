@@ -9,7 +9,9 @@ use aerodb_sql::SqlError;
 use super::host::{HostError, OverlayHost, stage_system_document};
 use crate::catalog::sql::SQL_COLLECTION;
 use crate::decide::NUMBER_MAX;
-use crate::decide::documents::{DecideError, TargetCollection, parse_stored};
+use crate::decide::error::DecideError;
+use crate::decide::stored::parse_stored;
+use crate::decide::target::TargetCollection;
 use crate::document::json::Value;
 
 const LAST: &str = "last";

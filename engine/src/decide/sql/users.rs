@@ -12,7 +12,7 @@ use crate::catalog::sql::user_rows::read_user_rows;
 use crate::catalog::sql::{
     MappedTable, TableKind, raise_session_epoch, read_identities, refuse_operator, write_identities,
 };
-use crate::decide::documents::parse_stored;
+use crate::decide::stored::parse_stored;
 use crate::document::json::Value;
 use crate::storage::state::record::DocumentRecord;
 

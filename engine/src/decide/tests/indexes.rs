@@ -78,7 +78,7 @@ fn index_build_step_skips_changed_documents() {
     assert_eq!(view.indexes(&collection).unwrap()[0].entries, 3);
 }
 
-/// Enforced by `indexes::claim_unique_values`, and for unapplied writes by the owners in the
+/// Enforced by `index_entries::claim_unique_values`, and for unapplied writes by the owners in the
 /// overlay.
 #[test]
 fn unique_index_refuses_duplicate_values() {

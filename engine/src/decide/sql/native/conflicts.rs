@@ -9,8 +9,10 @@ use super::rows::parse_fields;
 use crate::catalog::credential::AccessOperation;
 use crate::catalog::sql::MappedTable;
 use crate::decide::change::DocumentPatch;
-use crate::decide::documents::{DecideError, OverlayWriter, TargetCollection, WrittenDocument};
+use crate::decide::error::DecideError;
 use crate::decide::refusal;
+use crate::decide::target::TargetCollection;
+use crate::decide::writer::{OverlayWriter, WrittenDocument};
 use crate::document::json::Value;
 
 impl OverlayWriter<'_> {

@@ -16,9 +16,10 @@ use super::super::foreign_keys::KeyChange;
 use super::{WriteOrigin, refuse_sql};
 use crate::catalog::credential::AccessOperation;
 use crate::catalog::sql::{MappedTable, TableKind};
-use crate::decide::documents::{
-    DecideError, OverlayWriter, TargetCollection, WrittenDocument, already_exists, parse_stored,
-};
+use crate::decide::error::{DecideError, already_exists};
+use crate::decide::stored::parse_stored;
+use crate::decide::target::TargetCollection;
+use crate::decide::writer::{OverlayWriter, WrittenDocument};
 use crate::decide::{references, refusal};
 use crate::document::body;
 use crate::document::body::estimate_parse_steps;

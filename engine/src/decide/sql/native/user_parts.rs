@@ -8,7 +8,7 @@ use super::rows::list_changes;
 use crate::catalog::sql::user_rows::read_user_rows;
 use crate::catalog::sql::{MappedTable, TableKind};
 use crate::decide::DecideError;
-use crate::decide::documents::OverlayWriter;
+use crate::decide::writer::OverlayWriter;
 use crate::storage::state::record::DocumentRecord;
 
 /// The writes that turn the rows `old` into `new`.

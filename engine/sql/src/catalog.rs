@@ -301,7 +301,10 @@ impl SqlCatalog {
                     types[other].clone()
                 }
                 Some(declared) if let Some(domain) = self.find_domain(declared, path) => {
-                    domain.field_types[0].clone()
+                    match declared {
+                        TypeSyntax::Array(_) => domain.field_types[0].to_array(),
+                        _ => domain.field_types[0].clone(),
+                    }
                 }
                 Some(declared) => self.resolve_type(declared, path)?,
             });

@@ -233,13 +233,24 @@ fn resolve_built_in(name: &str, types: &[&SqlType], is_operator: bool) -> SqlRes
     choose_candidate(candidates.collect(), types, is_operator, name)
 }
 
+/// Patterns match `citext` regardless of case.
+fn choose_pattern_operator<'s>(symbol: &'s str, left: &SqlType) -> &'s str {
+    match (left, symbol) {
+        (SqlType::Citext, "~~") => "~~*",
+        (SqlType::Citext, "!~~") => "!~~*",
+        (SqlType::Citext, "~") => "~*",
+        (SqlType::Citext, "!~") => "!~*",
+        _ => symbol,
+    }
+}
+
 /// An operator such as `LIKE`, for use with `ANY` or `ALL`.
 pub(super) fn find_text_predicate(
     symbol: &str,
     left: &SqlType,
     right: &SqlType,
 ) -> SqlResult<&'static BuiltInFunction> {
-    let candidate = resolve_built_in(symbol, &[left, right], true)?;
+    let candidate = resolve_built_in(choose_pattern_operator(symbol, left), &[left, right], true)?;
     let is_textual = candidate.parameters.iter().all(|parameter| parameter.1 == SqlType::Text);
     match candidate.target {
         CallTarget::BuiltIn(function) if is_textual && candidate.result == SqlType::Bool => {
@@ -327,13 +338,9 @@ impl QueryBinder<'_> {
             *index = convert(index.clone(), &SqlType::Int4)?;
         }
         let types = list_types(&operands);
-        let ignores_case = matches!(&types[..], [SqlType::Citext, _]);
-        let symbol = match symbol {
-            "~~" if ignores_case => "~~*",
-            "!~~" if ignores_case => "!~~*",
-            "~" if ignores_case => "~*",
-            "!~" if ignores_case => "!~*",
-            other => other,
+        let symbol = match &types[..] {
+            [left, _] => choose_pattern_operator(symbol, left),
+            _ => symbol,
         };
         let is_number = |it: &&SqlType| it.is_untyped() || it.category().0 == TypeCategory::Number;
         let is_string = |it: &&SqlType| it.is_untyped() || it.category().0 == TypeCategory::String;
@@ -608,6 +615,9 @@ impl QueryBinder<'_> {
         function: &'static BuiltInFunction,
         bound: BoundExpr,
     ) -> SqlResult<AggregateCall> {
+        if call.is_ordered_set() && call.order.is_empty() {
+            bail!("42809", "WITHIN GROUP is required for ordered-set aggregate {}", call.name);
+        }
         let (partition, sorted) = match &call.window {
             None if matches!(function.body, FunctionBody::Window(_)) => {
                 bail!("42809", "window function {} requires an OVER clause", call.name)

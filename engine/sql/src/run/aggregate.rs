@@ -13,7 +13,7 @@ use super::{QueryFrame, RowList, RowSink, count_row_bytes};
 use crate::builtins::{AggregateKind, CallContext, FunctionBody, add_values};
 use crate::limits::BYTES_PER_STEP;
 use crate::plan::{AggregateCall, BoundExpr, PlanNode};
-use crate::{SqlResult, SqlSession, SqlType, SqlValue};
+use crate::{SqlResult, SqlSession, SqlValue};
 
 /// The running state of one aggregate call in one group or window frame.
 #[derive(Clone, Default)]
@@ -144,7 +144,7 @@ impl<'a> SqlSession<'a> {
             (FunctionBody::Aggregate(AggregateKind::Collect(build)), _) => {
                 self.meter.reserve(SqlValue::count_bytes(&state.collected))?;
                 build(
-                    &mut CallContext { session: self, result: &SqlType::Unknown, path: None },
+                    &mut CallContext { session: self, result: &call.result, path: None },
                     &state.collected,
                 )?
             }

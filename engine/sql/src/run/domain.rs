@@ -121,7 +121,7 @@ impl SqlSession<'_> {
                 .flatten()
                 .items()
                 .iter()
-                .try_for_each(|item| self.check_domain(element, item));
+                .try_for_each(|item| self.check_domain_on(element, path, item));
         }
         let (name, types) = (&domain.definition.name, &domain.field_types);
         if value.is_null() && domain.definition.columns[0].is_not_null {

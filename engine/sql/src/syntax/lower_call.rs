@@ -113,8 +113,7 @@ impl TreeLowering<'_> {
                 call
             }
         };
-        let is_ordered_set =
-            ["percentile_cont", "percentile_disc", "mode"].contains(&&*call.name.name);
+        let is_ordered_set = call.is_ordered_set();
         match &within_group[..] {
             [] => {}
             // The sorted value becomes the first argument of an ordinary aggregate.

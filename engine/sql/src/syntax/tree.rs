@@ -94,6 +94,13 @@ pub(crate) struct CallSyntax {
 }
 
 impl CallSyntax {
+    /// Whether it names an aggregate that takes `WITHIN GROUP`.
+    pub(crate) fn is_ordered_set(&self) -> bool {
+        ["percentile_cont", "percentile_disc", "mode"].contains(&&*self.name.name)
+    }
+}
+
+impl CallSyntax {
     pub(crate) fn is_row_constructor(&self) -> bool {
         self.name.schema.is_none() && self.name.name == "row"
     }

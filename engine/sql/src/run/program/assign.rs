@@ -105,7 +105,7 @@ impl SqlSession<'_> {
             }
             (Some(_), _, _) => bail!("55000", "record \"{}\" is not assigned yet", variable.name),
         };
-        if let Some(declared @ crate::syntax::tree::TypeSyntax::Named(_)) = &variable.declared {
+        if let Some(declared) = &variable.declared {
             self.check_domain_on(declared, run.context().path, &value)?;
         }
         if variable.is_not_null && value.is_null() {

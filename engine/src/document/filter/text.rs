@@ -309,13 +309,19 @@ fn bind_vector_searches(filter: &mut Filter, indexes: &[&VectorIndex]) {
                 let path = path.to_string();
                 let index = indexes.iter().find(|index| index.path == path);
                 let distance = index.and_then(|index| VectorDistance::from_name(&index.distance));
-                for test in tests {
-                    if let FieldTest::Near(NearTest::Vector(near)) = test {
-                        near.distance = near.distance.or(distance);
-                    }
-                }
+                bind_vector_tests(tests, distance);
             }
             FilterCondition::Text(_) | FilterCondition::Predicate(_) => {}
+        }
+    }
+}
+
+fn bind_vector_tests(tests: &mut [FieldTest], distance: Option<VectorDistance>) {
+    for test in tests {
+        match test {
+            FieldTest::Near(NearTest::Vector(near)) => near.distance = near.distance.or(distance),
+            FieldTest::Not(tests) => bind_vector_tests(tests, distance),
+            _ => {}
         }
     }
 }

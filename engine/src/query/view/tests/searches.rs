@@ -272,6 +272,18 @@ fn pages_have_the_words_of_the_first_one() {
     }
 }
 
+#[test]
+fn negated_vector_searches_use_the_distance_of_the_index() {
+    let mut leader = TestLeader::new();
+    // These point in one direction, so their cosine distances are all zero.
+    fill(&mut leader, 3, |n| format!(r#""v":[{},0]"#, n + 1));
+    let index = r#"{"name":"v","vector":{"path":"v","dimensions":2,"distance":"euclidean"}}"#;
+    leader.submit(&create_index("c", index));
+    build(&mut leader);
+    let far = filter(r#"{"v":{"$not":{"$near":{"vector":[1,0],"max_distance":0.5}}}}"#);
+    assert_eq!(list(&leader, "c", &ListQuery { filter: far, ..query(9) }).unwrap().items.len(), 2);
+}
+
 /// If a policy also has a search, only the caller's search ranks documents.
 #[test]
 fn policies_do_not_rank_documents() {

@@ -33,7 +33,7 @@ fn bulk_writes_change_all_matches_at_one_revision() {
     );
 }
 
-/// The search does not see pending writes, so `bulk::matching::since_the_look` rechecks them.
+/// The search does not see pending writes, so `bulk::matching::recheck_candidates` rechecks them.
 #[test]
 fn bulk_writes_see_pending_writes() {
     check(

@@ -4,7 +4,7 @@ use super::*;
 use crate::testing::{command, insert, keyed};
 
 /// Enforced by `idempotency::look_up` before the operation, and by the record that
-/// `Decider::conclude` writes.
+/// `Decider::accept_decision` writes.
 #[test]
 fn idempotency_key_takes_effect_once() {
     check(

@@ -20,7 +20,7 @@ fn insert_without_entries(leader: &mut TestLeader, body: &str) {
     leader.apply();
 }
 
-/// Enforced by `EffectWriter::note_lacking` and `index_replacements::settle`.
+/// Enforced by `EffectWriter::mark_inconsistent_indexes` and `index_replacements::settle`.
 #[test]
 fn index_that_lacks_an_entry_is_made_again() {
     let mut leader = check(

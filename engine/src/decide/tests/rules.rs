@@ -99,7 +99,7 @@ fn entries_without_documents_advance_seq() {
 }
 
 /// Rule 4. A response depends on everything decided so far, including the entry under construction.
-/// Enforced by `Decider::read`.
+/// Enforced by `Decider::respond_as_read`.
 #[test]
 fn answers_without_effects_wait_for_pending_entries() {
     check(

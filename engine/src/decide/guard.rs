@@ -374,7 +374,7 @@ impl OverlayWriter<'_> {
         if outcome == TrialOutcome::Allowed {
             return guard.check_file_names(self.overlay, target, id, body);
         }
-        let what = if operation == AccessOperation::Insert { "insert" } else { "leave" };
+        let what = if operation == AccessOperation::Insert { "insert" } else { "update" };
         let detail = format!(
             "{what} of document {id:?} violates a row-level security policy on {:?}",
             target.name

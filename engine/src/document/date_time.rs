@@ -3,7 +3,7 @@
 //!
 //! Documents keep their original strings. Filters, orders and indexes still compare strings, but in
 //! a normalized form that sorts chronologically. A [`FieldPath`] records whether it leads to such a
-//! field, and the collection lists them (`decide/date_times.rs`).
+//! field, and the collection lists them (`catalog/index_replacements.rs`).
 
 use std::borrow::Cow;
 use std::collections::{BTreeSet, VecDeque};

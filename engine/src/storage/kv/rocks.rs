@@ -46,6 +46,8 @@ const BASE_LEVEL_BUFFERS: u64 = 2;
 /// Without this delay, an import would compact the state twice as much, and rewrite tables of the
 /// log that are about to be deleted.
 const LAST_LEVEL_DELAY: &str = "bottommost_file_compaction_delay=3600";
+/// Higher zstd levels take longer and save at most 1% more.
+const LAST_LEVEL_ZSTD: &str = "bottommost_compression_opts={enabled=true;level=1}";
 /// The bounds on concurrent flushes and compactions, of which there is one per two cores. More
 /// would compete with the log's fsync and with requests.
 const BACKGROUND_JOBS: (usize, usize) = (2, 8);
@@ -106,8 +108,9 @@ impl RocksEnv {
         block.set_cache_index_and_filter_blocks(true);
         block.set_pin_l0_filter_and_index_blocks_in_cache(true);
         block.set_format_version(5);
-        let delayed = Options::default().get_options_from_string(LAST_LEVEL_DELAY);
-        let mut options = delayed.expect("RocksDB knows the option");
+        let last_level = format!("{LAST_LEVEL_DELAY};{LAST_LEVEL_ZSTD}");
+        let parsed = Options::default().get_options_from_string(last_level);
+        let mut options = parsed.expect("RocksDB knows the options");
         match spec.logging {
             // Log tables are short-lived and are only searched for keys that exist, so neither
             // compression nor Bloom filters pay off.
@@ -118,12 +121,12 @@ impl RocksEnv {
                 // Most lookups miss the memtable, such as those for a new ID or index entry.
                 options.set_memtable_whole_key_filtering(true);
                 options.set_memtable_prefix_bloom_ratio(MEMTABLE_BLOOM_RATIO);
-                // zstd makes a million 250-byte documents and their indexes 20% smaller, but uses
-                // 10 to 17% of all CPU time during bulk inserts, because each compaction of a level
-                // rewrites its documents. Newly flushed tables are not compressed, because they are
-                // soon merged into the next level.
+                // Newly flushed tables are not compressed, because they are soon merged into the
+                // next level. zstd makes rows with UUIDs and their indexes a third smaller than
+                // LZ4, but on every level it would use 10 to 17% of the CPU time of bulk inserts.
                 options
                     .set_compression_per_level(&[DBCompressionType::None, DBCompressionType::Lz4]);
+                options.set_bottommost_compression_type(DBCompressionType::Zstd);
                 let base_bytes = spec.write_buffer_bytes as u64 * BASE_LEVEL_BUFFERS;
                 options.set_max_bytes_for_level_base(base_bytes);
             }

@@ -456,6 +456,23 @@ fn list_tables(dir: &Path) -> BTreeSet<PathBuf> {
     paths.filter(|path| path.extension().is_some_and(|extension| extension == "sst")).collect()
 }
 
+/// LZ4 cannot compress random hexadecimal digits, such as those of UUIDs.
+#[test]
+fn last_level_compresses_hexadecimal_text() {
+    let (store, dir) = store();
+    let mut random = crate::testing::SeededRandom::new(1);
+    for table in 0..4 {
+        for key in 0..100 {
+            let digits: String = (0..1_000).map(|_| format!("{:x}", random.below(16))).collect();
+            write(&*store, &format!("{key}-{table}={digits}"));
+        }
+        store.flush().unwrap();
+    }
+    store.wait_for_compactions();
+    let bytes: u64 = list_tables(dir.path()).iter().map(|it| it.metadata().unwrap().len()).sum();
+    assert!(bytes < 260_000, "400,000 digits take {bytes} bytes");
+}
+
 /// The access pattern of the Raft log: ascending keys, snapshots for reads, and a discarded prefix.
 #[test]
 fn log_tables_are_deleted_whole_and_never_rewritten() {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::retry::TIMED_OUT;
+use super::retry::AttemptFailure;
 use crate::shared::exit::Exit;
 use crate::shared::units;
 
@@ -20,7 +20,7 @@ pub(crate) enum Error {
     #[error("{}", unavailable(.tried, *.waited))]
     Unavailable {
         /// The nodes that were asked, and what each one's last word was.
-        tried: Vec<(String, String)>,
+        tried: Vec<(String, AttemptFailure)>,
         /// How long it was tried.
         waited: Duration,
     },
@@ -58,15 +58,15 @@ impl Error {
     }
 }
 
-fn unavailable(tried: &[(String, String)], waited: Duration) -> String {
+fn unavailable(tried: &[(String, AttemptFailure)], waited: Duration) -> String {
     let mut text = format!(
         "no node could handle the request (tried for {})",
         units::millis(waited.as_secs_f64() * 1e3)
     );
     for (url, why) in tried {
-        text.push_str(&format!("\n  {url}: {}", why.replace('\n', "\n    ")));
+        text.push_str(&format!("\n  {url}: {}", why.to_string().replace('\n', "\n    ")));
     }
-    text.push_str(match tried.iter().any(|(_, why)| why == TIMED_OUT) {
+    text.push_str(match tried.iter().any(|(_, why)| matches!(why, AttemptFailure::TimedOut)) {
         true => "\n  do:  increase --request-timeout, or request less data",
         false => {
             "\n  do:  check that the cluster is running (`aerodb cluster up`), and specify its \

@@ -31,7 +31,7 @@ pub(crate) use trust::TrustedCas;
 
 use crate::shared::exit::UserError;
 use crate::shared::secret::{self, Secret};
-use retry::{AttemptOutcome, RetryBackoff};
+use retry::{AttemptFailure, AttemptOutcome, RetryBackoff};
 
 /// How long a connection to one node may take.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -153,30 +153,32 @@ impl ClusterClient {
         let begun = Instant::now();
         let timeout = call.timeout.unwrap_or(self.options.timeout);
         let mut pause = RetryBackoff::new(self.options.urls.len());
-        let mut tried: Vec<(String, String)> = Vec::new();
+        let mut tried: Vec<(String, AttemptFailure)> = Vec::new();
         let mut answered = false;
         loop {
             let index = self.current.load(Ordering::Relaxed) % self.options.urls.len();
             let url = &self.options.urls[index];
             let left = timeout.saturating_sub(begun.elapsed());
-            let (why, retry_after, stay) =
-                match self.attempt(url, call, left.min(self.options.attempt_timeout)).await {
-                    AttemptOutcome::Done(answer) => return Ok(answer),
-                    AttemptOutcome::Refused(problem) => return Err(Error::Problem(problem)),
-                    AttemptOutcome::NotSent(why) => (why, None, false),
-                    AttemptOutcome::Busy { problem, retry_after } => {
-                        answered = true;
-                        let stay = problem.status == 429;
-                        (problem.to_string(), retry_after, stay)
-                    }
-                    AttemptOutcome::Unknown(why) if call.repeatable => {
-                        answered = true;
-                        (why, None, false)
-                    }
-                    AttemptOutcome::Unknown(why) => {
-                        return Err(Error::OutcomeUnknown { url: url.clone(), why });
-                    }
-                };
+            let (why, retry_after, stay) = match self
+                .attempt(url, call, left.min(self.options.attempt_timeout))
+                .await
+            {
+                AttemptOutcome::Done(answer) => return Ok(answer),
+                AttemptOutcome::Refused(problem) => return Err(Error::Problem(problem)),
+                AttemptOutcome::NotSent(why) => (why, None, false),
+                AttemptOutcome::Busy { problem, retry_after } => {
+                    answered = true;
+                    let stay = problem.status == 429;
+                    (AttemptFailure::Other(problem.to_string()), retry_after, stay)
+                }
+                AttemptOutcome::Unknown(why) if call.repeatable => {
+                    answered = true;
+                    (why, None, false)
+                }
+                AttemptOutcome::Unknown(why) => {
+                    return Err(Error::OutcomeUnknown { url: url.clone(), why: why.to_string() });
+                }
+            };
             tried.retain(|(known, _)| known != url);
             tried.push((url.clone(), why));
             if !stay {
@@ -212,7 +214,7 @@ impl ClusterClient {
         }
         let begun = Instant::now();
         let mut pause = RetryBackoff::new(self.options.urls.len());
-        let mut tried: Vec<(String, String)> = Vec::new();
+        let mut tried: Vec<(String, AttemptFailure)> = Vec::new();
         loop {
             let index = self.current.load(Ordering::Relaxed) % self.options.urls.len();
             let url = &self.options.urls[index];
@@ -224,12 +226,14 @@ impl ClusterClient {
                 Ok(answer) => match retry::classify(answer).await {
                     AttemptOutcome::Refused(problem) => return Err(Error::Problem(problem)),
                     AttemptOutcome::Busy { problem, retry_after } => {
-                        (problem.to_string(), retry_after)
+                        (AttemptFailure::Other(problem.to_string()), retry_after)
                     }
                     AttemptOutcome::NotSent(why) | AttemptOutcome::Unknown(why) => (why, None),
-                    AttemptOutcome::Done(_) => ("no response".to_owned(), None),
+                    AttemptOutcome::Done(_) => {
+                        (AttemptFailure::Other("no response".to_owned()), None)
+                    }
                 },
-                Err(_) => (retry::TIMED_OUT.to_owned(), None),
+                Err(_) => (AttemptFailure::TimedOut, None),
             };
             tried.retain(|(known, _)| known != url);
             tried.push((url.clone(), why));
@@ -249,7 +253,7 @@ impl ClusterClient {
             match self.request(url, call).timeout(self.options.timeout).send().await {
                 Ok(answer) => return Ok(answer),
                 Err(error) if error.is_connect() => {
-                    tried.push((url.clone(), retry::root_cause(&error)))
+                    tried.push((url.clone(), AttemptFailure::Other(retry::root_cause(&error))))
                 }
                 Err(error) => {
                     return Err(Error::OutcomeUnknown {
@@ -278,7 +282,7 @@ impl ClusterClient {
         let why = match retry::classify(request.send().await).await {
             AttemptOutcome::Done(answer) => return Ok(answer),
             AttemptOutcome::Refused(problem) => return Err(Error::Problem(problem)),
-            AttemptOutcome::Busy { problem, .. } => problem.to_string(),
+            AttemptOutcome::Busy { problem, .. } => AttemptFailure::Other(problem.to_string()),
             AttemptOutcome::NotSent(why) | AttemptOutcome::Unknown(why) => why,
         };
         // The next attempt is another node's.
@@ -298,7 +302,7 @@ impl ClusterClient {
             AttemptOutcome::Refused(problem) | AttemptOutcome::Busy { problem, .. } => {
                 Err(problem.to_string())
             }
-            AttemptOutcome::NotSent(why) | AttemptOutcome::Unknown(why) => Err(why),
+            AttemptOutcome::NotSent(why) | AttemptOutcome::Unknown(why) => Err(why.to_string()),
         }
     }
 

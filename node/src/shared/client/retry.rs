@@ -15,8 +15,14 @@ const RETRY_AFTER_LONGEST: Duration = Duration::from_secs(10);
 /// The largest answer that is taken as an error's description.
 const PROBLEM_BYTES_MAX: usize = 1 << 20;
 
-/// Message for a node that did not answer in time.
-pub(super) const TIMED_OUT: &str = "the request timed out";
+/// Why a node did not handle a request.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum AttemptFailure {
+    #[error("the request timed out")]
+    TimedOut,
+    #[error("{0}")]
+    Other(String),
+}
 
 /// Result of one attempt at one node.
 pub(super) enum AttemptOutcome {
@@ -27,9 +33,9 @@ pub(super) enum AttemptOutcome {
     /// It was not done: this node cannot now, and says when to come back.
     Busy { problem: Box<Problem>, retry_after: Option<Duration> },
     /// It never left this machine.
-    NotSent(String),
+    NotSent(AttemptFailure),
     /// It was sent, and what became of it is not known.
-    Unknown(String),
+    Unknown(AttemptFailure),
 }
 
 /// Sorts what came back by what may be concluded from it.
@@ -37,7 +43,7 @@ pub(super) async fn classify(result: reqwest::Result<Response>) -> AttemptOutcom
     let response = match result {
         Ok(response) => response,
         Err(error) if error.is_connect() || error.is_builder() => {
-            return AttemptOutcome::NotSent(root_cause(&error));
+            return AttemptOutcome::NotSent(AttemptFailure::Other(root_cause(&error)));
         }
         Err(error) => return unknown(&error),
     };
@@ -65,16 +71,18 @@ pub(super) async fn classify(result: reqwest::Result<Response>) -> AttemptOutcom
         StatusCode::SERVICE_UNAVAILABLE | StatusCode::TOO_MANY_REQUESTS => {
             AttemptOutcome::Busy { problem, retry_after }
         }
-        StatusCode::GATEWAY_TIMEOUT => AttemptOutcome::Unknown(problem.to_string()),
+        StatusCode::GATEWAY_TIMEOUT => {
+            AttemptOutcome::Unknown(AttemptFailure::Other(problem.to_string()))
+        }
         _ => AttemptOutcome::Refused(problem),
     }
 }
 
 fn unknown(error: &reqwest::Error) -> AttemptOutcome {
     AttemptOutcome::Unknown(if error.is_timeout() {
-        TIMED_OUT.to_owned()
+        AttemptFailure::TimedOut
     } else {
-        root_cause(error)
+        AttemptFailure::Other(root_cause(error))
     })
 }
 

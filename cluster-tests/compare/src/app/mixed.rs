@@ -1,6 +1,7 @@
 //! The app under a closed-loop load: each user has one connection, and chooses among all operations
 //! with equal probability.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,18 +16,20 @@ use crate::measured::LoadMeasurement;
 use crate::product::aerodb::code;
 use crate::product::postgres_users::{PostgresUser, PostgresUsers};
 use crate::product::{Aerodb, Postgres};
-use crate::table::{ComparisonTable, MedianSpread, millis};
+use crate::table::{ComparisonReport, ComparisonTable, MedianSpread, millis};
 
 const PRODUCTS: [&str; 2] = ["AeroDB", "PostgreSQL"];
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Measures both products in alternating rounds. Fails if a measured request does.
+/// Measures both products in alternating rounds. Rates and latencies cover successful requests;
+/// failed ones are counted, and reported as differences.
 pub(super) fn measure_mixed_load(
     args: &AppBenchmarkArgs,
     aerodb: &Aerodb,
     postgres: &Postgres,
     users: &[AppUser],
-) -> Result<ComparisonTable> {
+    report: &mut ComparisonReport,
+) -> Result<()> {
     let options = LoadOptions {
         connections: args.users,
         threads: 1,
@@ -42,7 +45,7 @@ pub(super) fn measure_mixed_load(
         keys: KeyDistribution::Uniform,
     };
     let config = Arc::new(postgres.url("app").parse::<Config>()?);
-    let columns = [" product", "per second", "p50 ms", "p99 ms", "server µs"];
+    let columns = [" product", "per second", "p50 ms", "p99 ms", "server µs", "failed"];
     let mut table = ComparisonTable::new("A multi-tenant app under a mixed load", &columns);
     let mut results: [Vec<LoadMeasurement>; 2] = Default::default();
     for round in 0..args.rounds {
@@ -53,8 +56,12 @@ pub(super) fn measure_mixed_load(
             } else {
                 measure_target(&options, &postgres.pids(), build_postgres_target(&config, users))
             };
-            let measurement = measurement.with_context(|| format!("{product}, round {round}"))?;
+            let (measurement, errors) =
+                measurement.with_context(|| format!("{product}, round {round}"))?;
             eprintln!("round {round}: {product} {:.0}/s", measurement.rate);
+            if !errors.is_empty() {
+                report.differ(format!("round {round}: requests to {product} failed: {errors:?}"));
+            }
             table.measured(measurement.value(json!({ "product": product, "round": round })));
             results[side].push(measurement);
         }
@@ -66,22 +73,27 @@ pub(super) fn measure_mixed_load(
             millis(MedianSpread::of(rounds.iter().map(|one| one.latency_us["p50"])).median),
             millis(MedianSpread::of(rounds.iter().map(|one| one.latency_us["p99"])).median),
             format!("{:.0}", MedianSpread::of(rounds.iter().map(|one| one.server_us)).median),
+            rounds.iter().map(|one| one.failed).sum::<u64>().to_string(),
         ]);
     }
-    Ok(table)
+    report.add(table);
+    Ok(())
 }
 
+/// Returns one measurement, and its failed requests by cause.
 fn measure_target(
     options: &LoadOptions,
     pids: &[u32],
     target: impl LoadTarget,
-) -> Result<LoadMeasurement> {
-    LoadMeasurement::take(options.clone(), pids, |options| {
+) -> Result<(LoadMeasurement, BTreeMap<String, u64>)> {
+    let mut errors = BTreeMap::new();
+    let measurement = LoadMeasurement::take(options.clone(), pids, |options| {
         let stats = LoadRun::start(options, target)?.finish()?;
-        ensure!(stats.errors.is_empty(), "requests failed: {:?}", stats.errors);
-        ensure!(stats.succeeded() > 0, "no request was measured: increase --time");
+        errors.clone_from(&stats.errors);
+        ensure!(stats.succeeded() > 0, "no request succeeded within --time; failures: {errors:?}");
         Ok(stats)
-    })
+    })?;
+    Ok((measurement, errors))
 }
 
 fn build_postgres_target(config: &Arc<Config>, users: &[AppUser]) -> PostgresUsers {

@@ -149,8 +149,7 @@ pub(crate) async fn run(args: &AppBenchmarkArgs, report: &mut ComparisonReport) 
             compared.with_context(|| format!("{}, tenant {tenant}", operation.name))?;
         }
     }
-    report.add(mixed::measure_mixed_load(args, &aerodb, &server, &users)?);
-    Ok(())
+    mixed::measure_mixed_load(args, &aerodb, &server, &users, report)
 }
 
 /// The SQL that makes a PostgreSQL connection act as `user`.

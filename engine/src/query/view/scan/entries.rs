@@ -113,6 +113,43 @@ impl StateView {
         }
     }
 
+    /// Passes each entry of `range` to `visit` in key order, until that returns false. Returns
+    /// whether it never did. At the view's own revision, keys are not copied.
+    pub(super) fn visit_entries(
+        &self,
+        collection: u32,
+        index: &CompiledIndex,
+        revision: u64,
+        range: &EntryRange,
+        expired: DeadlineCheck<'_>,
+        mut visit: impl FnMut(&[u8], EntryRole) -> Result<bool, Error>,
+    ) -> Result<bool, QueryError> {
+        if revision < self.revision() {
+            let mut entries =
+                self.entries(collection, index, revision, range, false).with_deadline(expired);
+            while entries.advance()? {
+                if !visit(entries.key()?, entries.role)? {
+                    return Ok(false);
+                }
+            }
+            return Ok(true);
+        }
+        let bound = |rest: &[u8]| keys::index_entry(collection, index.definition.id, rest, &[]);
+        let mut scan = self.snapshot.scan(INDEX, &bound(&range.0), &bound(&range.1), false);
+        let mut count = 0_u64;
+        while let Some((key, value)) = scan.next()? {
+            let entry = IndexEntry::decode(value)?;
+            if entry.revision <= revision && !visit(keys::index_parts(key), entry.role)? {
+                return Ok(false);
+            }
+            count += 1;
+            if count.is_multiple_of(ENTRIES_PER_CHECK) {
+                deadline::check(expired)?;
+            }
+        }
+        Ok(true)
+    }
+
     /// The number of entries in these ranges at `revision`. Checks `expired` periodically.
     pub(super) fn count_all_entries(
         &self,

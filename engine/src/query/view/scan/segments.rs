@@ -1,7 +1,6 @@
 //! Reads index entries through the derived cache, and builds the segments that it lacks.
 
 use super::deadline::{self, DeadlineCheck};
-use super::entries::IndexWalk;
 use crate::document::index::CompiledIndex;
 use crate::document::query_error::QueryError;
 use crate::query::derived_cache::{SegmentBuilder, SegmentLookup, SegmentRead};
@@ -36,15 +35,12 @@ impl SegmentSource<'_> {
         };
         deadline::check(expired)?;
         let end = prefix_end(prefix).unwrap_or_else(|| vec![u8::MAX; prefix.len() + 1]);
-        let ranges = vec![(prefix.to_vec(), end)];
-        let mut walk =
-            IndexWalk::new(view, collection, index, revision, ranges, false).with_deadline(expired);
-        while walk.advance()? {
-            builder.push(walk.key()?, walk.role())?;
-            if !build.grow(builder.bytes()) {
-                return Ok(None);
-            }
-        }
-        Ok(Some(build.finish(builder)))
+        let range = (prefix.to_vec(), end);
+        let fits =
+            view.visit_entries(collection, index, revision, &range, expired, |key, role| {
+                builder.push(key, role)?;
+                Ok(build.grow(builder.bytes()))
+            })?;
+        Ok(fits.then(|| build.finish(builder)))
     }
 }

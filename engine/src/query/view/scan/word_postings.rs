@@ -158,14 +158,18 @@ impl SegmentBuilder for PostingsBuilder<'_> {
     type Segment = PostingSegment;
 
     fn push(&mut self, key: &[u8], role: EntryRole) -> Result<(), Error> {
-        let ((term, id), weight) = (split_key(self.index, key)?, read_weight(role)?);
-        if id.len() > PostingList::ID_BYTES_MAX {
-            return Err(Error::malformed("a text index", "an entry has an overlong ID"));
-        }
-        let terms = &mut self.segment.terms;
-        if terms.last().is_none_or(|last| last.as_slice() != term) {
+        let (terms, weight) = (&mut self.segment.terms, read_weight(role)?);
+        // No encoded term is a prefix of another, so only a term's first entry needs parsing.
+        let id = if let Some(id) = terms.last().and_then(|last| key.strip_prefix(last.as_slice())) {
+            id
+        } else {
+            let (term, id) = split_key(self.index, key)?;
             terms.push(term.to_vec());
             self.terms_bytes += size_of::<Vec<u8>>() + term.len();
+            id
+        };
+        if id.len() > PostingList::ID_BYTES_MAX {
+            return Err(Error::malformed("a text index", "an entry has an overlong ID"));
         }
         if self.is_one_term {
             self.segment.list.push(id, weight);

@@ -37,7 +37,8 @@ struct ScriptResponse {
 
 impl Node {
     pub(crate) async fn start(users: &BTreeSet<User>) -> Result<Self> {
-        let cluster = Cluster::start(1, Options::unproxied()).await?;
+        let env = vec![("AERODB_VAULT_KEY".to_owned(), "0".repeat(32))];
+        let cluster = Cluster::start(1, Options { env, ..Options::unproxied() }).await?;
         cluster.define_sql("select 1").await?;
         let mut tokens = BTreeMap::new();
         for user in users {

@@ -25,6 +25,7 @@ mod seeds;
 mod services;
 mod supabase_projects;
 mod text_search;
+mod vault;
 mod views;
 
 use std::time::Duration;

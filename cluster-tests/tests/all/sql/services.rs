@@ -1,10 +1,10 @@
-//! SQL on the tables of the auth, storage and Vault services, with writes through their APIs.
+//! SQL on the tables of the auth and storage services, with writes through their APIs.
 
 use anyhow::{Result, ensure};
 use cluster_tests::{Cluster, Options, TestClient};
 use serde_json::json;
 
-use super::{PASSWORD, SOON, TestAccount, assert_checks_pass, expect_rows};
+use super::{PASSWORD, TestAccount, assert_checks_pass, expect_rows};
 
 const DEFINITIONS: &str = "
     alter database postgres set aerodb.postgres_rules = on;
@@ -106,29 +106,42 @@ async fn check_current_password(service: &TestClient) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_nodes_with_the_vault_key_decrypt_secrets() -> Result<()> {
-    let mut cluster = Cluster::start(1, Options::unproxied()).await?;
-    cluster.define_sql("select 1").await?;
-    cluster.client(1).query_rows("select vault.create_secret('sesame', 'door')").await?;
-    let (right, wrong) =
-        (cluster.node(1).data_dir().join("vault-key"), cluster.folder().join("key"));
-    std::fs::write(&wrong, "x".repeat(32))?;
-    cluster.add(2, &[&format!("--vault-key-file={}", right.display())])?;
-    cluster.add(3, &[&format!("--vault-key-file={}", wrong.display())])?;
-    cluster.add(4, &[])?;
-    (2..=4).try_for_each(|id| cluster.node(id).start())?;
-    cluster.wait_ready(SOON * 4).await?;
-    let read = "select decrypted_secret from vault.decrypted_secrets";
-    expect_rows(&cluster.client(2), read, json!([["sesame"]])).await?;
-    for node in [3, 4].map(|id| cluster.client(id)) {
-        let refused = node.run_sql(read).await?;
-        ensure!(refused.body["sql"]["sqlstate"] == "55000", "{refused}");
-        expect_rows(&node, "select name from vault.secrets", json!([["door"]])).await?;
-    }
-    for role in ["support", "viewer"] {
-        let operator = TestAccount::create_operator(&cluster.client(1), role).await?;
-        let refused = operator.client.run_sql(read).await?;
-        ensure!(refused.status.is_client_error(), "{refused}");
+async fn auth_triggers_have_the_privileges_of_the_auth_role() -> Result<()> {
+    let cluster = Cluster::start(1, Options::unproxied()).await?;
+    let definitions = "
+        create table events (id uuid primary key default gen_random_uuid(), who text);
+        create table profiles (id uuid primary key references auth.users on delete cascade);
+        create function note() returns trigger language plpgsql as $$ begin
+          insert into public.events (who) values (tg_table_name || ' ' || current_user);
+          return null; end $$;
+        create trigger note after delete on auth.users for each row execute function note();
+        create trigger note after delete on profiles for each row execute function note();";
+    cluster.define_sql(definitions).await?;
+    let service = cluster.client(1);
+    let (owner, auth) = (Some("users postgres"), Some("users supabase_auth_admin"));
+    let steps = [
+        ("select 1", owner),
+        ("alter database postgres set aerodb.postgres_rules = on", None),
+        ("grant insert on events to supabase_auth_admin", auth),
+        ("alter table events enable row level security", None),
+        ("create policy p on events for insert to supabase_auth_admin with check (true)", auth),
+        ("alter policy p on events with check (who = '')", None),
+        ("alter policy p on events with check (true)", auth),
+        ("revoke insert on events from supabase_auth_admin", None),
+        ("alter function note() security definer", owner),
+    ];
+    for (number, (change, expected)) in steps.into_iter().enumerate() {
+        cluster.define_sql(change).await?;
+        let user = json!({ "email": format!("user{number}@example.com") });
+        let user = service.post("/auth/v1/admin/users", &user).await?.ok()?;
+        let id = user.body["id"].as_str().unwrap_or_default();
+        service
+            .query_rows(&format!("delete from events; insert into profiles values ('{id}')"))
+            .await?;
+        let deleted = service.delete(&format!("/auth/v1/admin/users/{id}")).await?;
+        ensure!(deleted.status.is_success() == expected.is_some(), "{change}: {deleted}");
+        let events = expected.map_or(json!([]), |it| json!([["profiles postgres"], [it]]));
+        expect_rows(&service, "select who from events order by 1", events).await?;
     }
     Ok(())
 }

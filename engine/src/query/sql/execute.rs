@@ -122,7 +122,13 @@ pub fn execute(
             if who.is_developer() {
                 execution.session.allow_identity_changes();
             }
-            execution.run_statements(&run.statements)
+            // In invalid SQL, a value can look like a name, as in `values ("secret")`, and would
+            // not be redacted. The statistics still need statements that exceed a limit.
+            execution.run_statements(&run.statements).inspect_err(|error| {
+                if !matches!(error.kind, ErrorKind::Limit | ErrorKind::Host) {
+                    super::trace::discard_trace();
+                }
+            })
         }
         None => Err(SqlError::new("42501", "only owners and developers can run SQL statements")),
     });

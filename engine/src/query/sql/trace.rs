@@ -135,6 +135,11 @@ pub(crate) fn trace_session(meter: &SqlMeter) {
     });
 }
 
+/// Leaves the running SQL out of the statistics.
+pub(super) fn discard_trace() {
+    TRACE.set(None);
+}
+
 /// Records one page of a scan. `suggest_index` is called until it returns an index.
 pub(crate) fn trace_page(
     collection: &str,

@@ -513,10 +513,9 @@ impl<'a> DocumentReader<'a> {
             let result = view.list_measured(&collection, &query, expired);
             let cost = match &result {
                 Ok((_, cost)) => *cost,
-                // The query did not finish, so count it as a full scan.
+                // The query did not finish, so its row counts are unknown and suggest no index.
                 Err(QueryError::OutOfTime { .. } | QueryError::TooExpensive(_)) => {
-                    let documents = view.stats(&collection).map_or(0, |stats| stats.documents);
-                    QueryCost { examined: documents, ..QueryCost::default() }
+                    QueryCost::default()
                 }
                 Err(_) => return result.map(|(page, _)| page),
             };

@@ -9,6 +9,8 @@ use utoipa::ToSchema;
 
 use super::references;
 use super::settings::{SchemaChange, SchemaCheck, ValidationMode, raw};
+use super::sql_literals::{hides_literals, redact_collection};
+use aerodb_api_core::caller::Caller;
 use aerodb_api_http::error::Problem;
 
 /// A collection.
@@ -193,6 +195,21 @@ impl CollectionDescription {
         let builds = view.builds_of(collection)?.into_iter().map(build).collect();
         let sql_triggers = list_sql_triggers(view, collection);
         Ok(Self { builds, sql_triggers, ..Self::of(collection, &progress)? })
+    }
+
+    /// Like [`Self::described`], without the literals that `caller` must not see.
+    pub(super) fn describe_for(
+        caller: &Caller,
+        view: &StateView,
+        collection: &proto::Collection,
+    ) -> Result<Self, Problem> {
+        if !hides_literals(caller, collection) {
+            return Self::described(view, collection);
+        }
+        let mut shown = Self::described(view, &redact_collection(caller, collection)?)?;
+        shown.schema_change.iter_mut().for_each(SchemaChange::redact_messages);
+        shown.schema_check.iter_mut().for_each(SchemaCheck::redact_messages);
+        Ok(shown)
     }
 }
 

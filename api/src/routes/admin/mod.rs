@@ -34,7 +34,7 @@ use serde::{Deserialize, Serialize};
 pub use sql::restore::SqlBackupScripts;
 pub(super) use sql::snapshot_tables::plan_restored_tables;
 pub(super) use sql::stored::read_catalog;
-use sql_literals::{redact_collection, redact_indexes};
+use sql_literals::redact_indexes;
 use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
@@ -195,9 +195,9 @@ async fn list(
     let freshness = only_freshness(&request)?;
     let (view, age) = state.read(&caller, freshness.consistency()).await?;
     let collections = view.collections();
-    let items = collections.iter().map(|collection| {
-        CollectionDescription::described(&view, &redact_collection(&caller, collection)?)
-    });
+    let items = collections
+        .iter()
+        .map(|collection| CollectionDescription::describe_for(&caller, &view, collection));
     let items = items.collect::<Result<_, _>>()?;
     let answer = serialized(
         StatusCode::OK,
@@ -230,8 +230,8 @@ async fn describe(
     request: Request,
 ) -> Result<Response, Problem> {
     let reading = state.read_collection(&caller, only_freshness(&request)?, &name).await?;
-    let shown = redact_collection(&caller, &reading.collection)?;
-    let described = CollectionDescription::described(&reading.view, &shown)?;
+    let described =
+        CollectionDescription::describe_for(&caller, &reading.view, &reading.collection)?;
     Ok(reading.at.add_to(serialized(StatusCode::OK, &described)?))
 }
 

@@ -153,7 +153,18 @@ impl From<&proto::Offender> for InvalidDocument {
     }
 }
 
+impl InvalidDocument {
+    /// Replaces the message, which can quote the literals of the schema.
+    fn redact(&mut self) {
+        "the value does not match the schema".clone_into(&mut self.message);
+    }
+}
+
 impl SchemaChange {
+    pub(super) fn redact_messages(&mut self) {
+        self.offenders.iter_mut().for_each(InvalidDocument::redact);
+    }
+
     pub(super) fn of(
         next: &proto::Schema,
         progress: &proto::WalkProgress,
@@ -187,6 +198,10 @@ pub(super) struct SchemaCheck {
 }
 
 impl SchemaCheck {
+    pub(super) fn redact_messages(&mut self) {
+        self.offenders.iter_mut().for_each(InvalidDocument::redact);
+    }
+
     /// Nothing where the schema does more than to warn, or less.
     pub(super) fn of(schema: &proto::Schema, progress: &proto::WalkProgress) -> Option<Self> {
         if schema.validation() != proto::Validation::Warn {

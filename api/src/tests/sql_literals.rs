@@ -94,6 +94,9 @@ async fn assert_literals_are_hidden(api: &TestApi) {
     for (token, is_shown) in [(&developer, true), (&key, false)] {
         let result = api.done("POST", "/admin/policies/test", Some(token.as_str()), &test).await;
         assert_eq!(result.to_string().contains(MARKER), is_shown, "{result}");
+        let path = "/admin/collections/notes/policies";
+        let listed = api.ask("GET", path, Some(token.as_str()), "").await.json();
+        assert_eq!(listed["redacted"].is_null(), is_shown, "{listed}");
     }
     let query = json!({ "filter": { "kind": "a" } });
     let plan = api.done("POST", "/api/notes/explain", Some(&key), &query).await;

@@ -6650,6 +6650,8 @@ export interface components {
             items: components["schemas"]["Policy"][];
             /** @description Always null, because this list is not paginated. */
             next_cursor?: string | null;
+            /** @description Whether `?` replaces strings that the caller cannot see. Absent if false. */
+            redacted?: boolean;
             /** Format: int64 */
             revision: number;
         };

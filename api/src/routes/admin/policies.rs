@@ -22,7 +22,7 @@ use utoipa::ToSchema;
 use super::only_freshness;
 use super::policy_warnings::{PolicyCatalog, PolicyWarning};
 use super::settings::raw;
-use super::sql_literals::redact_collection;
+use super::sql_literals::{hides_literals, redact_collection};
 use aerodb_api_core::audit::command_with_audit_entry;
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::request::body::{self, BufferedBody};
@@ -119,6 +119,10 @@ pub(crate) struct PolicyList {
     items: Vec<PolicyDescription>,
     /// Always null, because this list is not paginated.
     next_cursor: Option<String>,
+    /// Whether `?` replaces strings that the caller cannot see. Absent if false.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[schema(required = false)]
+    redacted: bool,
     revision: u64,
 }
 
@@ -179,11 +183,13 @@ pub(super) async fn list(
     request: Request,
 ) -> Result<Response, Problem> {
     let (view, age) = state.read(&caller, only_freshness(&request)?.consistency()).await?;
-    let shown = list_redacted_policies(&view, &caller, &name)?;
+    let collection = find_collection(&view, &name)?;
+    let redacted = hides_literals(&caller, &collection);
+    let shown = redact_collection(&caller, &collection)?.policies;
     let items = shown.iter().map(PolicyDescription::of).collect::<Result<_, _>>()?;
     let answer = serialized(
         StatusCode::OK,
-        &PolicyList { items, next_cursor: None, revision: view.revision() },
+        &PolicyList { items, next_cursor: None, redacted, revision: view.revision() },
     )?;
     let age = only_freshness(&request)?.shows_age().then_some(age);
     Ok(ReadRevision { revision: view.revision(), age }.add_to(answer))
@@ -202,7 +208,8 @@ pub(super) async fn describe(
     request: Request,
 ) -> Result<Response, Problem> {
     let (view, _) = state.read(&caller, only_freshness(&request)?.consistency()).await?;
-    let shown = list_redacted_policies(&view, &caller, &name)?;
+    let collection = find_collection(&view, &name)?;
+    let shown = redact_collection(&caller, &collection)?.policies;
     let found = shown.into_iter().find(|found| found.name == policy);
     let found = found.ok_or_else(|| unknown(&name, &policy))?;
     Ok(ReadRevision::revision(view.revision())
@@ -337,15 +344,6 @@ pub(super) async fn delete(
 /// The policies of a collection, which may be one of the system's that has some.
 pub(super) fn policies(view: &StateView, name: &str) -> Result<Vec<proto::Policy>, Problem> {
     Ok(find_collection(view, name)?.policies.clone())
-}
-
-fn list_redacted_policies(
-    view: &StateView,
-    caller: &Caller,
-    name: &str,
-) -> Result<Vec<proto::Policy>, Problem> {
-    let collection = find_collection(view, name)?;
-    Ok(redact_collection(caller, &collection)?.policies)
 }
 
 /// A collection that can have policies.

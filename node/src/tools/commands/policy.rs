@@ -115,6 +115,9 @@ pub(crate) async fn run(command: PolicyCommand, output: CommandOutput) -> anyhow
         PolicyCommand::List { collection, connect } => {
             let found: Value =
                 connect.client()?.send(&ApiRequest::get(path(&collection))).await?.json()?;
+            if found["redacted"] == true {
+                output.note("warning: this token sees `?` instead of the strings in policies");
+            }
             Ok(output.result(&found, || match items(&found, "policies") {
                 [] => format!(
                     "{collection} has no policies: only admins and secret API keys can access \
@@ -275,6 +278,11 @@ async fn test(file: &Path, connect: &ConnectArgs, output: CommandOutput) -> anyh
         let client = connect.client()?;
         for collection in missing {
             let found: Value = client.send(&ApiRequest::get(path(&collection))).await?.json()?;
+            if found["redacted"] == true {
+                let message = format!("this token cannot read the full policies of {collection:?}");
+                let remedy = "use the service key, or the token of an owner or developer";
+                return Err(UserError::failed(message).remedy(remedy).into());
+            }
             tests.set_policies(&collection, items(&found, "policies").to_vec());
             // System collections have policies, but no description and no defaults.
             if !collection.starts_with('_') {

@@ -38,7 +38,8 @@ pub(super) struct DescribeCollection {
 impl McpTool for DescribeCollection {
     const NAME: &'static str = "describe_collection";
     const DESCRIPTION: &'static str = "Returns the row-level security policies, indexes, JSON \
-        Schema, references and settings of a collection or table.";
+        Schema, references and settings of a collection or table. A read-only key sees '?' \
+        instead of the string literals of SQL.";
 
     async fn run(self, client: &ClusterClient) -> anyhow::Result<ToolOutput> {
         let path = format!("/admin/collections/{}", encode_collection(&self.collection)?);

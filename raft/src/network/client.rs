@@ -25,6 +25,7 @@ use crate::types::{MemberAddresses, TypeConfig, Vote, no_leader_vote};
 
 use super::channels::{Lane, Lanes, PeerConnections, PeerRpcClient};
 use super::errors::{self, RpcError};
+use super::heartbeat_rounds::HeartbeatRounds;
 use super::identity::NodeIdentity;
 use super::options::NetworkOptions;
 use super::wire::{
@@ -45,6 +46,7 @@ pub(crate) struct PeerClientFactory {
     spawner: Arc<dyn Spawner>,
     first_log_index: FirstLogIndex,
     announced_commit: Arc<AtomicU64>,
+    pub(crate) heartbeat_rounds: HeartbeatRounds,
     verifier: Option<SnapshotVerifier>,
 }
 
@@ -65,6 +67,7 @@ impl PeerClientFactory {
             spawner,
             first_log_index,
             announced_commit: Arc::default(),
+            heartbeat_rounds: HeartbeatRounds::default(),
             verifier: None,
         }
     }
@@ -109,6 +112,7 @@ impl PeerClientFactory {
             to: target,
             first_log_index: self.first_log_index.clone(),
             announced_commit: self.announced_commit.clone(),
+            heartbeat_rounds: self.heartbeat_rounds.clone(),
         };
         RaftPeerClient {
             link,
@@ -145,6 +149,7 @@ pub(super) struct PeerLink {
     to: u64,
     first_log_index: FirstLogIndex,
     announced_commit: Arc<AtomicU64>,
+    pub(super) heartbeat_rounds: HeartbeatRounds,
 }
 
 impl PeerLink {

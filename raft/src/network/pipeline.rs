@@ -81,7 +81,8 @@ struct Pipeline<S> {
     last_response_at: Instant,
     stall_timeout: Duration,
     commit_delay: CommitDelay,
-    /// A request without entries that the next request replaces, and when to send it otherwise.
+    /// A commit notice, which is a request without entries, and when to send it unless a later
+    /// request replaces it.
     delayed_notice: Option<(Append, Instant)>,
 }
 
@@ -89,6 +90,8 @@ struct Pipeline<S> {
 struct PendingAppend {
     sent: Instant,
     bytes: usize,
+    /// openraft would credit its response to the notice (`heartbeat_rounds.rs`).
+    precedes_notice: bool,
 }
 
 /// The next event on a stream.
@@ -118,7 +121,12 @@ impl<S: Stream<Item = Append> + Send + Unpin> Pipeline<S> {
                 }
                 PipelineEvent::NoticeDue => self.send_delayed_notice(),
                 PipelineEvent::Response(Ok(Some(response))) => {
-                    return Some(self.handle_response(&response));
+                    let is_misleading = self.in_flight.front().is_some_and(|it| it.precedes_notice)
+                        && self.link.heartbeat_rounds.are_in_progress();
+                    match self.handle_response(&response) {
+                        Ok(Ok(_)) if is_misleading => {}
+                        result => return Some(result),
+                    }
                 }
                 PipelineEvent::Response(Ok(None))
                     if self.input.is_none() && self.in_flight.is_empty() =>
@@ -188,9 +196,12 @@ impl<S: Stream<Item = Append> + Send + Unpin> Pipeline<S> {
                 && self.in_flight_bytes < options.append_in_flight_bytes_max)
     }
 
-    /// openraft matches responses to requests by log ID, so it does not miss a replaced notice.
+    /// openraft matches responses to requests by log ID, so a replaced notice needs no response.
     fn send_or_delay(&mut self, request: Append) {
         self.delayed_notice = None;
+        if let Some(previous) = self.in_flight.back_mut() {
+            previous.precedes_notice |= request.entries.is_empty();
+        }
         if !request.entries.is_empty() {
             self.commit_delay.record_entries(Instant::now());
         } else if let Some(due) = self.commit_delay.record_notice(Instant::now()) {
@@ -215,7 +226,11 @@ impl<S: Stream<Item = Append> + Send + Unpin> Pipeline<S> {
             // the stream has failed and its response side reports why.
             let _ = requests.try_send(message);
         }
-        self.in_flight.push_back(PendingAppend { sent: Instant::now(), bytes });
+        self.in_flight.push_back(PendingAppend {
+            sent: Instant::now(),
+            bytes,
+            precedes_notice: false,
+        });
         self.in_flight_bytes += bytes;
     }
 

@@ -19,7 +19,7 @@ use crate::Raft;
 use crate::error::Error;
 use crate::leadership::Leadership;
 use crate::members::peers::Peers;
-use crate::network::Lane;
+use crate::network::{HeartbeatRounds, Lane};
 
 /// The log index that a read must wait for, confirmed by a quorum in `term`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,14 +34,11 @@ pub(crate) type LeaderRound = SharedRounds<Result<ReadPoint, Error>>;
 /// Confirms that this node is still the leader. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct LeaderReads {
-    raft: Raft,
+    heartbeats: HeartbeatCheck,
     rounds: LeaderRound,
     sole_voter: SoleVoter,
     voter_check: VoterCheck,
     round_timeout: Duration,
-    /// True while this leader has suspended its heartbeats (`upkeep/silence.rs`). Rounds that need
-    /// heartbeats wait.
-    silent: watch::Sender<bool>,
     /// Set by reads and cleared by the proposer, which throttles bulk commands while reads are
     /// active.
     was_asked: Arc<AtomicBool>,
@@ -56,27 +53,28 @@ impl LeaderReads {
         raft: Raft,
         sole_voter: SoleVoter,
         voter_check: VoterCheck,
+        heartbeat_rounds: HeartbeatRounds,
         round_timeout: Duration,
     ) -> Self {
-        let silent = watch::Sender::new(false);
-        let asking = (raft.clone(), sole_voter.clone(), voter_check.clone(), silent.clone());
+        let heartbeats =
+            HeartbeatCheck { raft, silent: watch::Sender::new(false), rounds: heartbeat_rounds };
+        let asking = (sole_voter.clone(), voter_check.clone(), heartbeats.clone());
         let rounds = SharedRounds::start(move || {
-            let (raft, sole_voter, voter_check, silent) = asking.clone();
+            let (sole_voter, voter_check, heartbeats) = asking.clone();
             Box::pin(async move {
                 // The timeout also covers the Raft core, because all later reads wait for this
                 // round.
-                let round = run_round(&raft, &sole_voter, &voter_check, &silent);
+                let round = run_round(&sole_voter, &voter_check, &heartbeats);
                 let round = tokio::time::timeout(round_timeout, round);
                 round.await.unwrap_or(Err(Error::QuorumLost))
             })
         });
         Self {
-            raft,
+            heartbeats,
             rounds,
             sole_voter,
             voter_check,
             round_timeout,
-            silent,
             was_asked: Arc::default(),
             #[cfg(planted)]
             former: Default::default(),
@@ -85,12 +83,12 @@ impl LeaderReads {
 
     /// Suspends or resumes the heartbeats that reads trigger.
     pub(crate) fn set_silent(&self, silent: bool) {
-        self.silent.send_replace(silent);
+        self.heartbeats.silent.send_replace(silent);
     }
 
     /// Whether this leader has suspended its heartbeats, so that the others can elect a successor.
     pub(crate) fn is_silent(&self) -> bool {
-        *self.silent.borrow()
+        *self.heartbeats.silent.borrow()
     }
 
     /// Whether a read has asked for a round since the last call.
@@ -124,7 +122,7 @@ impl LeaderReads {
     /// A read index by Raft's heartbeats, which also renew the leader's lease. The voter check does
     /// not renew it.
     pub(crate) async fn confirm_by_heartbeats(&self) -> Result<ReadPoint, Error> {
-        tokio::time::timeout(self.round_timeout, confirm_with_heartbeats(&self.raft, &self.silent))
+        tokio::time::timeout(self.round_timeout, self.heartbeats.request_read_point())
             .await
             .unwrap_or(Err(Error::QuorumLost))
     }
@@ -151,33 +149,43 @@ impl LeaderReads {
 }
 
 async fn run_round(
-    raft: &Raft,
     sole_voter: &SoleVoter,
     voter_check: &VoterCheck,
-    silent: &watch::Sender<bool>,
+    heartbeats: &HeartbeatCheck,
 ) -> Result<ReadPoint, Error> {
     if let Some(point) = sole_voter.request_read_point().await? {
         return Ok(point);
     }
     match voter_check.request_read_point().await? {
         Some(point) => Ok(point),
-        None => confirm_with_heartbeats(raft, silent).await,
+        None => heartbeats.request_read_point().await,
     }
 }
 
-async fn confirm_with_heartbeats(
-    raft: &Raft,
-    silent: &watch::Sender<bool>,
-) -> Result<ReadPoint, Error> {
-    // An error means that the node is stopping, which Raft also reports.
-    drop(silent.subscribe().wait_for(|silent| !silent).await);
-    let linearizer = raft
-        .get_read_linearizer(ReadPolicy::ReadIndex)
-        .await
-        .map_err(|error| convert_read_error(&error))?;
-    // The read log ID never precedes the leader's first entry, so its term is the confirmed one.
-    let point = linearizer.read_log_id();
-    Ok(ReadPoint { term: point.committed_leader_id().term, index: point.index() })
+/// openraft's own ReadIndex, by a round of heartbeats.
+#[derive(Clone)]
+struct HeartbeatCheck {
+    raft: Raft,
+    /// True while this leader has suspended its heartbeats (`upkeep/silence.rs`). Rounds that need
+    /// heartbeats wait.
+    silent: watch::Sender<bool>,
+    rounds: HeartbeatRounds,
+}
+
+impl HeartbeatCheck {
+    async fn request_read_point(&self) -> Result<ReadPoint, Error> {
+        // An error means that the node is stopping, which Raft also reports.
+        drop(self.silent.subscribe().wait_for(|silent| !silent).await);
+        let _round = self.rounds.begin();
+        let linearizer = self
+            .raft
+            .get_read_linearizer(ReadPolicy::ReadIndex)
+            .await
+            .map_err(|error| convert_read_error(&error))?;
+        // The read log ID never precedes the leader's first entry, so it has the confirmed term.
+        let point = linearizer.read_log_id();
+        Ok(ReadPoint { term: point.committed_leader_id().term, index: point.index() })
+    }
 }
 
 type ReadIndexError = openraft::errors::RaftError<

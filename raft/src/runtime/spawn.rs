@@ -115,7 +115,7 @@ impl Spawner for ThreadSpawner {
             let runtime = Builder::new_current_thread()
                 .enable_all()
                 .build()
-                .expect("events can be waited for");
+                .expect("the consensus runtime can be built");
             let (handle, end) = (runtime.handle().clone(), CancellationToken::new());
             let ended = end.clone();
             let body = move || runtime.block_on(ended.cancelled());

@@ -416,10 +416,11 @@ impl StartingNode {
         let voter_check = VoterCheck::new(node_id, raft.clone(), peers.clone());
         // Runs on the consensus thread, where most of its requests arrive from other nodes.
         let leader_reads = {
+            let rounds = self.network.heartbeat_rounds.clone();
             let (raft, sole_voter) =
                 (raft.clone(), SoleVoter::new(node_id, raft.clone(), peers.clone(), log.clone()));
             run_consensus(&**spawner, async move {
-                LeaderReads::start(raft, sole_voter, voter_check, round_timeout)
+                LeaderReads::start(raft, sole_voter, voter_check, rounds, round_timeout)
             })
             .await
         };

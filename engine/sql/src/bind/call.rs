@@ -615,7 +615,7 @@ impl QueryBinder<'_> {
         function: &'static BuiltInFunction,
         bound: BoundExpr,
     ) -> SqlResult<AggregateCall> {
-        if call.is_ordered_set() && call.order.is_empty() {
+        if call.is_ordered_set() && !call.has_within_group {
             bail!("42809", "WITHIN GROUP is required for ordered-set aggregate {}", call.name);
         }
         let (partition, sorted) = match &call.window {

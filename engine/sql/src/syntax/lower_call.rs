@@ -120,6 +120,7 @@ impl TreeLowering<'_> {
             [order] if is_ordered_set => {
                 call.arguments.insert(0, self.lower_expr(&order.expr)?);
                 call.order = vec![self.lower_order(order)?];
+                call.has_within_group = true;
             }
             _ => refuse!("WITHIN GROUP for this function", "Use a window function."),
         }

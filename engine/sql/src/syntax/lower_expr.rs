@@ -198,6 +198,7 @@ impl<'a> TreeLowering<'a> {
             is_star: false,
             is_distinct: false,
             order: Vec::new(),
+            has_within_group: false,
             filter: None,
             window: None,
             position: self.position,

@@ -88,6 +88,7 @@ pub(crate) struct CallSyntax {
     pub(crate) is_star: bool,
     pub(crate) is_distinct: bool,
     pub(crate) order: Vec<OrderSyntax>,
+    pub(crate) has_within_group: bool,
     pub(crate) filter: Option<SyntaxExpr>,
     pub(crate) window: Option<WindowSyntax>,
     pub(crate) position: SourcePosition,
@@ -98,9 +99,7 @@ impl CallSyntax {
     pub(crate) fn is_ordered_set(&self) -> bool {
         ["percentile_cont", "percentile_disc", "mode"].contains(&&*self.name.name)
     }
-}
 
-impl CallSyntax {
     pub(crate) fn is_row_constructor(&self) -> bool {
         self.name.schema.is_none() && self.name.name == "row"
     }

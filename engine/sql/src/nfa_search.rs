@@ -41,7 +41,8 @@ pub enum MatchDetail {
 struct NfaPath {
     state: StateID,
     start: usize,
-    /// The start and end of each group, once the path has entered one.
+    /// The start and end offsets of group `n`, in the slots `2n` and `2n + 1`. `None` until the
+    /// path enters a group.
     offsets: Option<Arc<[Option<usize>]>>,
 }
 
@@ -71,13 +72,14 @@ impl NfaSearch {
     ) -> SqlResult<Option<MatchGroups>> {
         let (nfa, bytes, slot_count) =
             (&self.nfa, text.as_bytes(), self.nfa.group_info().slot_len());
-        let name_lookahead = |group: usize| {
+        let find_lookahead_name = |group: usize| {
             nfa.group_info().to_name(PatternID::ZERO, group).filter(|it| it.starts_with(LOOKAHEAD))
         };
         // The NFA reports `(?!^)` as anchored, because it sees the lookahead as a plain group.
         let is_anchored = nfa.is_always_start_anchored()
-            && (1..slot_count / 2).filter_map(name_lookahead).all(|it| !it.ends_with(NEGATED));
-        // Paths are in the order of precedence in `next`, and in the reverse order in `stack`.
+            && (1..slot_count / 2).filter_map(find_lookahead_name).all(|it| !it.ends_with(NEGATED));
+        // `stack` has the paths to advance in this round, with the highest priority on top. `next`
+        // collects the paths for the next round, with the highest priority first.
         let (mut stack, mut next, mut found) = (Vec::new(), Vec::new(), None);
         for at in from..=bytes.len() {
             let can_start = found.is_none() && (at == 0 || !is_anchored);
@@ -123,8 +125,10 @@ impl NfaSearch {
                             break None;
                         }
                         State::Capture { next, group_index, .. }
-                            if let Some(name) = name_lookahead(group_index.as_usize()) =>
+                            if let Some(name) = find_lookahead_name(group_index.as_usize()) =>
                         {
+                            // A lookahead consumes no input. If it is satisfied, the path skips to
+                            // the state after its group.
                             let mut end = find_group_end(nfa, *next, Some((bytes, at)), charge)?;
                             if name.ends_with(NEGATED) {
                                 end = if end.is_some() {
@@ -148,6 +152,8 @@ impl NfaSearch {
                         }
                         State::Match { .. } => {
                             found = Some((path.start..at, path.offsets.take()));
+                            // Drop the paths with a lower priority. Those in `next` have a higher
+                            // one, and can still replace this match.
                             stack.clear();
                             if detail == MatchDetail::Existence {
                                 next.clear();
@@ -166,7 +172,7 @@ impl NfaSearch {
             let read = |slot: usize| offsets.as_ref()?[slot];
             let groups = (2..slot_count)
                 .step_by(2)
-                .filter(|slot| name_lookahead(slot / 2).is_none())
+                .filter(|slot| find_lookahead_name(slot / 2).is_none())
                 .map(|slot| Some(read(slot)?..read(slot + 1)?));
             std::iter::once(Some(whole)).chain(groups).collect()
         }))

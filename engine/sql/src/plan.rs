@@ -85,7 +85,8 @@ pub(crate) enum ExprKind {
     Subquery(ByIdentity<BoundSubquery>),
     /// Whether the subquery has the operand among its rows. The result is never null.
     Exists(ByIdentity<BoundSubquery>),
-    /// The operand, whose value is kept for the statement. Copies share that value.
+    /// Evaluates the operand once, and caches its value for the statement. The identity is the
+    /// cache key, so clones of the expression share the value.
     Once(ByIdentity<()>),
 }
 
@@ -112,7 +113,7 @@ pub(crate) enum ElementTest {
 /// A comparison operator, as the orderings that it accepts.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct ValueComparison {
-    /// For less, equal and greater.
+    /// The result when the left operand is less than, equal to and greater than the right one.
     pub(crate) accepts: [bool; 3],
     pub(crate) nulls: NullHandling,
 }
@@ -152,6 +153,7 @@ impl ValueComparison {
         match self.nulls {
             NullHandling::Comparable => Some(accepts(a.cmp(b))),
             _ if a.is_null() || b.is_null() => None,
+            // `=` and `<>` treat less and greater alike, so they need no collation.
             NullHandling::Strict if self.accepts[0] == self.accepts[2] => Some(accepts(a.cmp(b))),
             NullHandling::Strict => Some(accepts(a.collate(b))),
             NullHandling::Fieldwise => {
@@ -190,7 +192,7 @@ impl BoundExpr {
         test(&self.kind) || with_stack(|| self.operands.iter().any(|operand| operand.any(test)))
     }
 
-    /// Whether it reads a slot that passes `test`, itself or in a subquery.
+    /// Whether the expression or one of its subqueries reads a slot that passes `test`.
     pub(crate) fn reads(&self, mut test: impl FnMut(usize) -> bool) -> bool {
         self.any(&mut |kind| match kind {
             ExprKind::Slot(slot) => test(*slot),
@@ -225,7 +227,8 @@ pub(crate) struct BoundSubquery {
     pub(crate) probe: Option<ProbePlan>,
 }
 
-/// An alternative plan for a subquery, which looks up only the key in `slot`.
+/// An alternative plan for an `IN` or `EXISTS` subquery. Instead of producing all rows, it looks up
+/// one key, which the executor first writes to `slot`.
 #[derive(Debug)]
 pub(crate) struct ProbePlan {
     pub(crate) plan: PlanNode,
@@ -261,9 +264,10 @@ pub(crate) struct BoundQuery {
 #[derive(Debug)]
 pub(crate) struct ViewUse {
     pub(crate) view: Arc<SqlView>,
-    /// Whether another view names it.
+    /// Whether the view is used through another view, and not named by the statement.
     pub(crate) is_nested: bool,
-    /// Whether a definer view names it, so that the caller needs no privilege on it.
+    /// Whether the view is used through a definer view (one that runs with its owner's rights), so
+    /// that the caller needs no privilege on it.
     pub(crate) as_owner: bool,
     /// The write that the statement makes. `None` if it reads.
     pub(crate) write: Option<RowOperation>,
@@ -334,6 +338,7 @@ pub(crate) enum PlanNode {
         carried: Vec<usize>,
     },
     Sort(Box<SortPlan>),
+    /// Keeps the first row for each combination of values in the given slots.
     Distinct(Box<PlanNode>, Vec<usize>),
     Limit {
         input: Box<PlanNode>,
@@ -360,7 +365,7 @@ pub(crate) enum PlanNode {
 }
 
 impl PlanNode {
-    /// The scan, if it only scans and filters.
+    /// Returns the scan if the plan consists only of a scan and filters.
     pub(crate) fn as_scan(&self) -> Option<&ScanPlan> {
         match self {
             Self::Scan(scan) => Some(scan),
@@ -369,7 +374,7 @@ impl PlanNode {
         }
     }
 
-    /// The scan that its joins start with.
+    /// Returns the leftmost scan, which drives the plan's joins.
     pub(crate) fn find_first_scan(&self) -> Option<&ScanPlan> {
         match self {
             Self::Filter(input, _) | Self::Project(input, ..) => input.find_first_scan(),
@@ -435,6 +440,7 @@ pub(crate) struct BoundCte {
 pub(crate) struct ScanPlan {
     pub(crate) table: Arc<SqlTable>,
     pub(crate) base: usize,
+    /// The write that the rows are read for, which selects the policies. `None` for a plain read.
     pub(crate) purpose: Option<RowOperation>,
     pub(crate) conditions: Vec<ConditionPlan>,
     pub(crate) order: Option<ScanOrder>,
@@ -469,7 +475,8 @@ pub(crate) struct JoinPlan {
     pub(crate) lookup: Option<PlanNode>,
     /// Whether a left row is expected to have at most one match.
     pub(crate) is_unique: bool,
-    /// The first slot of the scan in `lookup`, if a sort relies on its order for one left row.
+    /// Identifies the scan in `lookup` by its `base`, if a sort above the join can use that scan's
+    /// order. The order is valid only if the left side has a single row.
     pub(crate) ordered_scan: Option<usize>,
 }
 
@@ -499,9 +506,10 @@ impl JoinPlan {
 #[derive(Clone, Debug)]
 pub(crate) struct JoinCandidate {
     pub(crate) plan: PlanNode,
-    /// Whether it starts as selectively as the preferred one, so that a sort can choose it.
+    /// Whether its first table is as selective as that of the preferred candidate, so that it is
+    /// worth choosing to satisfy an `ORDER BY`.
     pub(crate) can_provide_order: bool,
-    /// Whether a sort has asked it for an order, so that it can stop at a limit.
+    /// Whether an `ORDER BY` was pushed down into the plan, so that it can stop at a limit.
     pub(crate) is_ordered: bool,
     /// Whether it has lookups that can each find any number of rows.
     pub(crate) fans_out: bool,
@@ -516,7 +524,7 @@ pub(crate) struct SortPlan {
     pub(crate) slots: Range<usize>,
     /// Positions in `slots`.
     pub(crate) keys: Vec<(usize, SortDirection)>,
-    /// The first slot of the scan below that is asked for the order.
+    /// The `base` of the input scan that the sort order was pushed down to, if any.
     pub(crate) ordered_scan: Option<usize>,
     /// Slots that are computed only for the rows that a limit keeps.
     pub(crate) deferred: Vec<(usize, BoundExpr)>,
@@ -545,11 +553,12 @@ pub(crate) struct AggregateCall {
     pub(crate) result: SqlType,
     pub(crate) is_distinct: bool,
     pub(crate) filter: Option<BoundExpr>,
-    /// For a window, the partition keys come first.
+    /// The sort keys. For a window function, the partition keys come first.
     pub(crate) order: Vec<BoundExpr>,
     pub(crate) directions: Vec<(usize, SortDirection)>,
     /// The number of partition keys, and the frame.
     pub(crate) window: Option<(usize, WindowFrame)>,
+    /// The slot that receives the result.
     pub(crate) slot: usize,
 }
 
@@ -598,9 +607,12 @@ impl ModifyPlan {
 
 #[derive(Clone, Debug)]
 pub(crate) struct ConflictPlan {
+    /// The unique indexes that `ON CONFLICT` checks, as positions in the table's index list.
     pub(crate) indexes: Vec<usize>,
-    /// What both rows must meet for a conflict in a partial index to count.
+    /// The `WHERE` of the conflict target. A conflict in a partial index counts only if both the
+    /// proposed and the existing row satisfy it.
     pub(crate) predicate: Vec<BoundExpr>,
+    /// The first slot of the `excluded` row.
     pub(crate) excluded_base: usize,
     /// `None` is `DO NOTHING`.
     pub(crate) assignments: Option<FieldAssignments>,

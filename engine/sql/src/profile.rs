@@ -77,12 +77,14 @@ fn add_work<'e>(
 fn suggest_index(request: &ScanRequest<'_>, conditions: &[ScanCondition<'_>]) -> Option<String> {
     use ScanOperator::*;
     let table = request.table;
-    let (mut keys, mut last, mut other) = (Vec::new(), None, None);
+    // A key is a pair of an index field and its SQL text.
+    let (mut keys, mut trailing_key, mut fallback) = (Vec::new(), None, None);
     for condition in conditions {
         let test = match condition {
             ScanCondition::Test(test) => test,
             ScanCondition::AnyOf(branches) => {
-                other = other.or_else(|| branches.iter().find_map(|it| suggest_index(request, it)));
+                fallback =
+                    fallback.or_else(|| branches.iter().find_map(|it| suggest_index(request, it)));
                 continue;
             }
         };
@@ -91,19 +93,19 @@ fn suggest_index(request: &ScanRequest<'_>, conditions: &[ScanCondition<'_>]) ->
         let key = (table.find_index_field(test.field, test.functions), source);
         match test.operator {
             Equal | In | IsNull if !keys.contains(&key) => keys.push(key),
-            Less | LessOrEqual | Greater | GreaterOrEqual => last = Some(key),
-            Contains | Overlaps => other = Some(format!("using gin ({})", key.1)),
-            Like | ILike => other = Some(format!("using gin ({} gin_trgm_ops)", key.1)),
+            Less | LessOrEqual | Greater | GreaterOrEqual => trailing_key = Some(key),
+            Contains | Overlaps => fallback = Some(format!("using gin ({})", key.1)),
+            Like | ILike => fallback = Some(format!("using gin ({} gin_trgm_ops)", key.1)),
             _ => {}
         }
     }
     let ordered = request.limit.and(request.order).and_then(|order| order.keys.first());
     let ordered = ordered
         .map(|(at, _)| (TableField::Column(*at), table.definition.columns[*at].name.clone()));
-    let last = last.or(ordered).filter(|key| !keys.contains(key));
-    keys.extend(last);
+    let trailing_key = trailing_key.or(ordered).filter(|key| !keys.contains(key));
+    keys.extend(trailing_key);
     if keys.is_empty() {
-        return other;
+        return fallback;
     }
     let mut prefixes = table.definition.indexes.iter().filter_map(|it| it.fields.get(..keys.len()));
     let exists = prefixes.any(|fields| keys.iter().all(|key| fields.contains(&key.0)));
@@ -134,8 +136,9 @@ impl QueryProfile {
         add_work(&mut self.operators, table, ScanPath { access, index: None }, work);
     }
 
-    /// If `error` is an exceeded limit, names the scan that took many of the call's `steps`.
-    /// It gives no counts, because they include rows that policies hide.
+    /// If `error` is an exceeded limit, adds the most expensive scan to it, provided that the scan
+    /// took at least a quarter of the call's `steps`. Row counts are omitted, because they include
+    /// rows that policies hide.
     pub(crate) fn explain_limit(&self, error: &mut SqlError, steps: u64) {
         let is_about_reads = matches!(
             error.cause,

@@ -35,6 +35,7 @@ pub struct SqlSession<'a> {
     pub(crate) meter: SqlMeter,
     pub(crate) call_depth: usize,
     pub(crate) trigger_depth: usize,
+    /// Whether SQL currently runs with the owner's rights, as in a `SECURITY DEFINER` function.
     pub(crate) is_definer: bool,
     /// A default, check or trigger condition is running. PostgreSQL resolves their names when they
     /// are defined, so they need no `USAGE` on schemas.
@@ -55,7 +56,8 @@ pub struct SqlSession<'a> {
     pub(crate) settings: crate::builtins::SessionSettings,
     /// The regular expressions that this session has been charged for compiling.
     pub(crate) regexes: BTreeMap<String, crate::NfaSearch>,
-    /// Counts the vector searches that ended before their last row.
+    /// Counts the vector searches that stopped at their candidate limit, so that a sort can tell
+    /// whether a wider search would find more rows.
     pub(crate) truncated_searches: u64,
     /// The running function whose `search_path` applies to the functions that set none.
     pub(crate) path_owner: Option<Arc<FunctionSyntax>>,
@@ -199,6 +201,8 @@ impl<'a> SqlSession<'a> {
             }
             session.authorize_call(function)?;
             let parameters = function.inputs.iter().map(|at| &function.syntax.parameters[*at]);
+            // A missing privilege on a parameter's type is an error only if that argument is
+            // passed.
             let denied: Vec<_> = parameters
                 .filter_map(|it| Some((&it.name, session.authorize_argument(&it.declared).err()?)))
                 .collect();
@@ -244,7 +248,7 @@ impl<'a> SqlSession<'a> {
         if let Err(error) = &mut result {
             self.meter.profile.explain_limit(error, self.meter.steps());
         }
-        // Only a panic leaves any of this behind.
+        // Reset the per-call state, including the savepoints that a panic left open.
         for _ in 0..std::mem::take(&mut self.open_savepoints) {
             self.host.close_savepoint(false);
         }

@@ -84,9 +84,9 @@ pub struct SqlTable {
     /// The columns, followed by [`UNDECLARED_FIELDS`] if the table is schemaless.
     pub row_type: Arc<RowType>,
     pub(crate) field_types: Vec<SqlType>,
-    /// The expression of each column's source.
+    /// For each column, its parsed default or generation expression.
     pub(crate) sources: Vec<Option<ProgramSyntax>>,
-    /// In the order of their names, in which PostgreSQL tests them.
+    /// The check constraints, sorted by name, which is the order in which PostgreSQL tests them.
     pub(crate) checks: Vec<(String, ProgramSyntax)>,
 }
 
@@ -98,6 +98,7 @@ impl SqlTable {
         let names: Vec<_> = row_type.fields.iter().map(|(name, _)| name.as_str()).collect();
         let parse = |source: &str, names: &[&str]| {
             let mut program = parse_standalone(&tokenize(source)?, names)?;
+            // Columns are the expression's variables. The label lets it write `table.column`.
             program.variables.iter_mut().for_each(|it| it.label = Some(definition.name.clone()));
             SqlResult::Ok(program)
         };

@@ -44,7 +44,8 @@ pub struct SqlView {
     pub definition: ViewDefinition,
     /// The columns.
     pub row_type: Arc<RowType>,
-    /// For each column that copies one of a table, the table's id and the name of that column.
+    /// For each column that comes directly from a table, that table's ID and the column's name
+    /// there.
     pub origins: Vec<Option<(u32, String)>>,
     /// A synthetic table with the same columns, to which `INSTEAD OF` triggers attach. The host
     /// does not store it.
@@ -71,7 +72,8 @@ impl SqlCatalog {
         query: Arc<SqlStatement>,
     ) -> SqlResult<()> {
         let program = find_program(&query)?;
-        // Whether a statement can write is inferred without looking into its views.
+        // Views must not write, because statements are classified as read-only without looking into
+        // their views.
         if self.can_statement_write(&query) {
             refuse!("a view that calls a function that can write", "Use a function instead.");
         }

@@ -29,13 +29,15 @@ pub(super) struct EffectWriter<'a> {
     cached: &'a DocumentCache,
     pub(super) meta: StateMeta,
     pub(super) batch: WriteBatch,
-    /// This run's writes to `meta` so far (`None`: deleted). Later effects read them.
+    /// This run's writes to the `meta` column family so far (`None`: deleted). Later effects read
+    /// them.
     pending: HashMap<Vec<u8>, Option<Bytes>>,
     /// Last version of each document that this run writes (`None`: deleted), by its key in `doc`.
     documents: HashMap<Vec<u8>, Option<Bytes>>,
     /// For each document that the entry declares as new, in order: whether it was absent from the
     /// store before this run.
     absent: std::vec::IntoIter<bool>,
+    /// The keys and values that this run adds to the `history` column family.
     history: Vec<(Vec<u8>, Vec<u8>)>,
     indexes: IndexWrites,
     /// The counts of each collection, including this run's changes.
@@ -110,6 +112,8 @@ impl<'a> EffectWriter<'a> {
 
     /// Applies the commands and acknowledgements of one log entry.
     pub(super) fn apply_batch(&mut self, batch: proto::Batch) -> Result<(), Error> {
+        // `time_ms` never decreases. `clock_ms` is the leader's actual clock, or 0 if the two are
+        // equal.
         let clock_ms = match batch.clock_ms {
             0 => batch.time_ms,
             clock_ms => clock_ms,
@@ -122,7 +126,8 @@ impl<'a> EffectWriter<'a> {
         self.meta.seq += 1;
         self.meta.time_ms = batch.time_ms;
         self.meta.clock_ms = batch.clock_ms;
-        // The field stays unset while nodes of the first release apply the same log.
+        // Store the level only when it rises. The field must stay unset while nodes of the first
+        // release, which do not know it, apply the same log.
         if batch.feature_level > self.meta.level_in_force() {
             self.meta.feature_level = batch.feature_level;
         }
@@ -153,8 +158,9 @@ impl<'a> EffectWriter<'a> {
         Ok(())
     }
 
-    /// Checks in one batch that the documents declared as new are absent. Individual lookups would
-    /// each wait for the Bloom filters of all SST files.
+    /// Returns whether each document that `batch` inserts is absent from the store, using one
+    /// batched read. Individual lookups would each wait for the Bloom filters of all SST files.
+    /// With fewer than two inserts, returns an empty list, and `copy_to_history` does the lookup.
     fn check_new_are_absent(&self, batch: &proto::Batch) -> Result<Vec<bool>, Error> {
         let mut keys = PackedKeys::default();
         for effect in batch.effects.iter().flat_map(|effects| &effects.effects) {
@@ -172,6 +178,7 @@ impl<'a> EffectWriter<'a> {
         Ok(found.iter().map(Option::is_none).collect())
     }
 
+    /// Applies one command. Its revision is 0 if it changes nothing that readers see.
     fn apply_effects(&mut self, mut effects: Effects) -> Result<(), Error> {
         if effects.revision != 0 {
             if effects.revision != self.meta.revision + 1 {
@@ -235,6 +242,7 @@ impl<'a> EffectWriter<'a> {
                 self.batch.put(META, keys::IDENTITY, identity.encode_to_vec())
             }
             Kind::Watermark(mark) => self.advance_watermark(mark)?,
+            // Resumes the email, webhooks and schedules that were suspended after a restore.
             Kind::Release(_) => self.meta.outside_effects_held = false,
             Kind::Backup(backup) => self.batch.put(META, keys::BACKUP, backup.encode_to_vec()),
             Kind::ForgetIdempotency(forget) => {
@@ -418,18 +426,20 @@ impl<'a> EffectWriter<'a> {
         let stored = self.get_meta(&key)?.unwrap_or_default();
         let mut collection =
             proto::Collection::decode(stored).map_err(|e| Error::malformed("a collection", e))?;
-        let mut is_new = false;
+        let mut has_changed = false;
         for index in collection.indexes.iter_mut().filter(|index| inconsistent.contains(&index.id))
         {
-            is_new |= !std::mem::replace(&mut index.lacks_entries, true);
+            has_changed |= !std::mem::replace(&mut index.lacks_entries, true);
         }
-        if is_new {
+        if has_changed {
             self.put_meta(key, collection.encode_to_vec());
             self.meta.catalog_revision = self.meta.revision;
         }
         Ok(())
     }
 
+    /// Applies one step of an online index build: adds the entries of a batch of documents, and
+    /// records the progress.
     fn apply_index_step(&mut self, step: proto::IndexStep) -> Result<(), Error> {
         let (collection, index) = (step.collection_id, step.index_id);
         for document in step.documents {

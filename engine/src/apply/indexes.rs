@@ -1,7 +1,9 @@
 //! Adds and removes index entries as the leader computed them. A removed entry moves to history
 //! with the revision interval in which it was valid.
 //!
-//! Changes are buffered for a *run*: the log entries that are applied as one atomic batch.
+//! Changes are buffered for a *run*: the log entries that are applied as one atomic batch. Each
+//! index also counts its entries by [`EntryRole`], which tells whether an entry is, for example, a
+//! document's sort key or one of its array elements.
 
 use std::collections::{BTreeMap, btree_map};
 
@@ -27,12 +29,13 @@ pub(super) struct IndexWrites {
     entries: BTreeMap<Vec<u8>, Option<IndexEntry>>,
     /// The stored values of the entries that the current command removes.
     prefetched: HashMap<Vec<u8>, IndexEntry>,
-    /// Entries of documents that had none before. These are the majority, so they are kept
-    /// separately and sorted once, unless an existing document changes.
+    /// Entries of documents that had none before. Most entries are of this kind, so they are
+    /// appended here and sorted once at the end. A change to an existing document first merges them
+    /// into `entries`.
     fresh: Vec<(Vec<u8>, IndexEntry)>,
     /// Historical entries, by key in [`INDEX_HISTORY`].
-    former: BTreeMap<Vec<u8>, IndexEntry>,
-    /// By collection and index.
+    historical: BTreeMap<Vec<u8>, IndexEntry>,
+    /// The changes to the counters, by collection ID and index ID.
     counts: BTreeMap<(u32, u32), IndexDelta>,
     /// Whether the current log entry's feature level counts entries by role.
     pub(super) counts_roles: bool,
@@ -46,12 +49,17 @@ pub(super) struct IndexWrites {
 #[derive(Clone, Copy, Default, PartialEq)]
 struct IndexDelta {
     entries: i64,
-    /// Set by writes below the feature level that counts roles.
+    /// Whether an entry with the role `Member` was added. This flag and the next replace the counts
+    /// at feature levels that do not count roles.
     has_members: bool,
     has_unsortable: bool,
+    /// Entries that are one of several for their document, such as array elements.
     members: RoleDelta,
+    /// Entries of documents that cannot be sorted by the indexed fields.
     unsortable: RoleDelta,
+    /// Entries that do not hold their document's exact values.
     inexact: RoleDelta,
+    /// Entries with floats that have no fraction.
     whole_floats: RoleDelta,
 }
 
@@ -104,8 +112,8 @@ impl IndexDelta {
         ] {
             if delta != RoleDelta::default() {
                 let counted = counted.get_or_insert_default();
-                // Entries from below the feature level were not counted, so this can become
-                // negative. Clamping it at 0 would give different sums in one run and in two.
+                // The count can become negative, because entries added before roles were counted
+                // can be removed. Clamping it at 0 would make the sum depend on the run boundaries.
                 counted.entries += delta.entries;
                 counted.gone_revision = counted.gone_revision.max(delta.gone_revision);
             }
@@ -147,8 +155,8 @@ impl IndexWrites {
         self.prefetched.reserve(count);
         let snapshot = store.snapshot();
         for batch in removed.chunks_mut(PREFETCH_BATCH_ENTRIES) {
-            let wanted: Vec<&[u8]> = batch.iter().map(Vec::as_slice).collect();
-            let found = snapshot.get_many(INDEX, &wanted)?;
+            let batch_keys: Vec<&[u8]> = batch.iter().map(Vec::as_slice).collect();
+            let found = snapshot.get_many(INDEX, &batch_keys)?;
             for (key, stored) in batch.iter_mut().zip(found) {
                 if let Some(stored) = stored {
                     self.prefetched.insert(std::mem::take(key), IndexEntry::decode(&stored)?);
@@ -168,7 +176,7 @@ impl IndexWrites {
         changes: &[IndexChange],
         fresh: bool,
     ) -> Result<Vec<Vec<u8>>, Error> {
-        let mut former = Vec::new();
+        let mut historical = Vec::new();
         if !fresh {
             self.merge_fresh()?;
         }
@@ -178,6 +186,7 @@ impl IndexWrites {
                 let (_, values) = split_entry(entry)?;
                 let key = keys::index_entry(collection, index, values, id);
                 let Some(entry) = self.read_entry(store, &key)? else {
+                    // An index that is still being built may not have reached this document.
                     if change.building {
                         continue;
                     }
@@ -190,8 +199,8 @@ impl IndexWrites {
                     )));
                 };
                 let past = keys::index_past(&key, entry.revision);
-                self.former.insert(past.clone(), IndexEntry { revision, role: entry.role });
-                former.push(past);
+                self.historical.insert(past.clone(), IndexEntry { revision, role: entry.role });
+                historical.push(past);
                 self.entries.insert(key, None);
                 self.counts.entry((collection, index)).or_default().remove(
                     entry.role,
@@ -218,7 +227,7 @@ impl IndexWrites {
                 self.counts.entry((collection, index)).or_default().add(role, self.counts_roles);
             }
         }
-        Ok(former)
+        Ok(historical)
     }
 
     /// Takes the IDs of the indexes that the last change found to be inconsistent.
@@ -259,7 +268,7 @@ impl IndexWrites {
         let prefix = keys::index_prefix(collection, index);
         self.fresh.retain(|(key, _)| !key.starts_with(&prefix));
         self.entries.retain(|key, _| !key.starts_with(&prefix));
-        self.former.retain(|key, _| !key.starts_with(&prefix));
+        self.historical.retain(|key, _| !key.starts_with(&prefix));
         self.counts.remove(&(collection, index));
     }
 
@@ -290,7 +299,7 @@ impl IndexWrites {
                 None => batch.delete(INDEX, key),
             }
         }
-        for (key, entry) in std::mem::take(&mut self.former) {
+        for (key, entry) in std::mem::take(&mut self.historical) {
             batch.put(INDEX_HISTORY, key, entry.encode());
         }
         for ((collection, index), delta) in std::mem::take(&mut self.counts) {
@@ -316,6 +325,7 @@ impl IndexWrites {
 }
 
 fn duplicate_entry_error(key: &[u8]) -> Error {
+    // An index key starts with the collection ID and the index ID, four bytes each.
     let number = |at: usize| {
         key.get(at..).and_then(<[u8]>::first_chunk).map_or(0, |bytes| u32::from_be_bytes(*bytes))
     };

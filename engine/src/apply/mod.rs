@@ -114,6 +114,8 @@ fn apply_batch(
         );
         return Err(Error::UnknownOperation(problem));
     }
+    // The entry is valid only if it was logged in the term in which it was decided, and directly
+    // follows the batch that it was decided on.
     let matches_state = batch.decided_term == term && batch.base_seq == writer.meta.seq;
     if !matches_state && !planted!("base-seq-ignored") {
         return Ok(ApplyResult::Void);

@@ -90,6 +90,7 @@ impl EffectWriter<'_> {
             self.batch.delete(META, key.to_vec());
         }
         drop(scan);
+        // Also delete the records of this run, which are not in the store yet.
         let unwritten: Vec<_> = self
             .outcomes
             .records

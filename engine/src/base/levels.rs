@@ -18,8 +18,9 @@ pub fn check(in_force: u32, needed: u32, what: &str) -> Result<(), String> {
     ))
 }
 
-/// Checks that nodes at `level` enforce all of `definitions`. The node that plans them checks too,
-/// because an older leader would drop the fields that it does not know.
+/// Fails if `definitions` use a feature that nodes at `level` do not enforce. The node that plans
+/// the definitions must call this as well as the leader, because an older leader would drop the
+/// fields that it does not know.
 ///
 /// # Errors
 /// As [`check`].
@@ -32,14 +33,14 @@ pub fn check_definitions(
             && function.source.to_ascii_lowercase().contains("timezone")
             && aerodb_sql::SqlStatement::parse(&function.source).is_ok_and(|it| it.sets_time_zone())
     };
-    let is_on_user_part = |trigger: &String| {
+    let is_on_other_auth_table = |trigger: &String| {
         let name = || aerodb_sql::SqlStatement::parse(trigger).ok()?.created_name();
         level < aerodb_proto::FEATURE_LEVEL_9
             && name().is_some_and(|it| it.schema == "auth" && it.name != "users")
     };
     let what = match definitions {
         Some(it) if it.functions.iter().any(sets_time_zone) => "SET timezone on a function",
-        Some(it) if it.service_triggers.iter().any(is_on_user_part) => {
+        Some(it) if it.service_triggers.iter().any(is_on_other_auth_table) => {
             "A trigger on auth.identities or auth.mfa_factors"
         }
         Some(it) if it.api_settings.is_some() => "This API setting",

@@ -12,7 +12,8 @@ pub struct Limits {
     /// The nesting depth of a JSON document.
     pub json_depth_max: usize,
     /// Whether names below the top level can contain `.` or start with `$`, as the keys in a JSON
-    /// column can. No path reaches such a member. IDs can then be any text key, too.
+    /// column can. A field path cannot address such a member. This also allows any text primary key
+    /// as a document ID.
     pub allows_any_nested_names: bool,
     /// Whether numbers keep all of their digits instead of being rounded to 64 bits.
     pub keeps_digits: bool,
@@ -27,8 +28,8 @@ pub struct Limits {
     pub answer_bytes_max: usize,
     /// Documents that one command may change by a filter.
     pub bulk_documents_max: usize,
-    /// Documents that a large write changes: 100,000 rows, and an allowance for their parents and
-    /// for the documents of services.
+    /// Documents that a large write (one that runs outside the decide task) may change: 100,000
+    /// rows, and an allowance for their parents and for the documents of services.
     pub large_documents_max: usize,
     /// The size of a large write's log entry. It must stay well below the peers' message size.
     pub large_bytes_max: usize,
@@ -38,8 +39,8 @@ pub struct Limits {
     /// The number of index entries that one command adds and removes. Each needs its own lookup and
     /// write.
     pub command_entries_max: usize,
-    /// The same for substring indexes, whose entries count toward neither of those limits. One
-    /// index cannot exceed it with `bulk_documents_max` documents.
+    /// The number of substring index entries that one command adds and removes. They do not count
+    /// toward the two limits above. It allows for `bulk_documents_max` documents in one index.
     pub command_substring_entries_max: usize,
     /// Work that one command may spend on filters, policies, patches and schemas, in the steps of
     /// [`crate::base::work`].
@@ -69,7 +70,7 @@ pub struct Limits {
     pub collections_max: usize,
     /// Indexes of a collection.
     pub indexes_max: usize,
-    /// References that a collection has.
+    /// References (foreign keys) from one collection.
     pub references_max: usize,
     /// References to one collection. Every delete there checks each of them.
     pub referrers_max: usize,
@@ -103,9 +104,11 @@ pub struct Limits {
     /// A command that changes or deletes this many documents of a collection takes a snapshot
     /// first.
     pub snapshot_documents_min: usize,
-    /// For this long, the snapshot before a large change also covers later ones.
+    /// After an automatic snapshot before a large change, further large changes take no new
+    /// snapshot for this long.
     pub snapshot_pause_seconds: u64,
-    /// Without it, requests can neither store nor decrypt the secrets of Vault.
+    /// The key that encrypts Vault's secrets. Without it, requests can neither store nor decrypt
+    /// them.
     pub vault_key: Option<VaultKey>,
 }
 

@@ -11,8 +11,8 @@ use jiff::tz::TimeZone;
 /// schedule for all hours follows elapsed time.
 #[derive(Clone, Debug)]
 pub struct CronSchedule {
-    /// In the time zone for a schedule that covers all hours. Otherwise in UTC, which then
-    /// represents the wall-clock time.
+    /// The parsed expression. With fixed hours, it is evaluated in UTC, and its results are
+    /// reinterpreted as wall-clock times in `time_zone`. Otherwise it is evaluated in `time_zone`.
     crontab: Crontab,
     time_zone: TimeZone,
     has_fixed_hours: bool,

@@ -21,8 +21,8 @@ pub(crate) fn rfc3339_bytes(unix_ms: u64) -> [u8; RFC3339_BYTES] {
 
 /// Formats a UTC time as RFC 3339, truncated to milliseconds.
 fn civil_bytes(utc: DateTime) -> [u8; RFC3339_BYTES] {
-    // Every write formats two timestamps, and a general formatter would parse its pattern each
-    // time.
+    // Fill in the digits directly: every write formats two timestamps, and a general formatter
+    // would parse its pattern each time.
     let mut text = *b"0000-00-00T00:00:00.000Z";
     let parts = [
         (0..4, i32::from(utc.year())),
@@ -46,12 +46,12 @@ fn civil_bytes(utc: DateTime) -> [u8; RFC3339_BYTES] {
 /// Parses RFC 3339 in UTC, ending in `Z`, into milliseconds since the epoch. Returns 0 for earlier
 /// times, and `None` for any other format.
 pub(crate) fn unix_ms(text: &str) -> Option<u64> {
-    // The parser also accepts other formats, which do not sort chronologically.
+    // Check the format first, because `jiff` also accepts formats that do not sort chronologically.
     let form = b"0000-00-00T00:00:00";
     let (seconds, fraction) = text.strip_suffix('Z')?.split_at_checked(form.len())?;
     let digits = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
-    let fits = |(found, wanted): (u8, &u8)| {
-        if *wanted == b'0' { found.is_ascii_digit() } else { found == *wanted }
+    let fits = |(found, expected): (u8, &u8)| {
+        if *expected == b'0' { found.is_ascii_digit() } else { found == *expected }
     };
     let well_formed = seconds.bytes().zip(form).all(fits)
         && (fraction.is_empty()

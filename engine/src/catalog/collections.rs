@@ -45,17 +45,19 @@ pub struct Catalog {
     by_id: BTreeMap<u32, Arc<Collection>>,
     /// The indexes of each collection that has some, by the collection's id.
     indexes: BTreeMap<u32, CollectionIndexes>,
-    /// The schemas of each collection that has some, by the collection's id.
+    /// The JSON Schemas of each collection that has some, by the collection's id.
     schemas: BTreeMap<u32, SchemaVersions>,
     /// The policies of each collection that has some, by the collection's id.
     policies: BTreeMap<u32, Arc<CollectionPolicies>>,
     /// The default fields of each collection that has some, by the collection's ID.
     defaults: BTreeMap<u32, Arc<Value>>,
-    /// References to each collection, by its id: the referring collection and its index.
+    /// The references (foreign keys) to each collection, by its ID: the referring collection and
+    /// the index that defines the reference.
     referrers: BTreeMap<u32, Vec<(u32, Arc<CompiledIndex>)>>,
     /// The revision ranges in which a restore was incomplete, by the collection's ID.
     unsettled: BTreeMap<u32, Vec<RevisionRange>>,
-    /// The column changes that alter stored versions, for each table that has some, by its ID.
+    /// The added, renamed and dropped columns that must be applied when older rows are read, by the
+    /// collection's ID.
     column_changes: BTreeMap<u32, Arc<[ColumnChange]>>,
     sql: SchemaCache,
 }
@@ -132,12 +134,15 @@ impl Catalog {
             }
         };
         let fires_on = |operation| self.sql().has_triggers(collection.id, operation);
-        // A new user's confirmation counts as an update.
+        // Inserting a user can also fire update triggers, because confirming the new user counts as
+        // an update.
         let may_confirm = || {
             operation == RowOperation::Insert
                 && collection.name == USERS.name
                 && self.has_postgres_rules()
         };
+        // `auth.identities` and `auth.mfa_factors` are stored in the user's document, so any write
+        // to it can fire their triggers.
         let has_watched_parts = || {
             collection.name == USERS.name && self.sql().list_watched_user_parts().next().is_some()
         };
@@ -198,7 +203,7 @@ impl Catalog {
         self.column_changes.get(&collection).map_or(&[], |changes| changes)
     }
 
-    /// A stored version with the collection's current columns.
+    /// Converts a stored document version to the collection's current columns.
     #[inline]
     pub(crate) fn upgrade_record(
         &self,
@@ -211,8 +216,8 @@ impl Catalog {
         Ok(record)
     }
 
-    /// A catalog through which the rows of `collection` have the columns that they had at
-    /// `revision`. The indexes and policies of that collection do not match them.
+    /// A copy of the catalog that reads the rows of `collection` with the columns that they had at
+    /// `revision`. The collection's indexes and policies still refer to its current columns.
     pub(crate) fn with_columns_at(&self, collection: u32, revision: u64) -> Self {
         let earlier = self.column_changes(collection).iter().filter(|it| it.revision <= revision);
         let mut catalog = self.clone();
@@ -292,7 +297,8 @@ impl Catalog {
         self.defaults.get(&collection)
     }
 
-    /// The first schema that waits for its check, and the id of its collection.
+    /// The first JSON Schema that existing documents have yet to be validated against, and its
+    /// collection's ID.
     pub(crate) fn unchecked_schema(&self) -> Option<(u32, &Arc<Schema>)> {
         self.schemas.iter().find_map(|(&id, schemas)| Some((id, schemas.unchecked()?)))
     }
@@ -358,6 +364,7 @@ impl Catalog {
         let mut unsettled =
             collection.past.as_ref().map_or_else(Vec::new, |past| past.unsettled.clone());
         if let Some(restore) = collection.restore() {
+            // A running restore has an open-ended range.
             unsettled.push(RevisionRange { first: restore.before + 1, last: u64::MAX });
         }
         if unsettled.is_empty() {
@@ -380,6 +387,8 @@ impl Catalog {
             self.update_referrers(collection.id, is_dropped);
         }
         let collection = Arc::new(collection);
+        // If the name belonged to another collection, remove that ID, unless it has since been
+        // renamed.
         if let Some(former) = self.collections.insert(collection.name.clone(), collection.clone())
             && self.by_id.get(&former.id).is_some_and(|it| it.name == former.name)
         {

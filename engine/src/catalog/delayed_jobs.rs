@@ -124,7 +124,7 @@ impl PendingJob {
         limits: &Limits,
     ) -> Result<Self, InvalidJob> {
         let refuse = |argument, message| Err(InvalidJob { argument, message });
-        // A key is a segment of a URL's path.
+        // The key must be usable as a segment of a URL path.
         if !(1..=KEY_BYTES_MAX).contains(&key.len())
             || key.chars().any(char::is_control)
             || matches!(key, "." | "..")
@@ -134,7 +134,8 @@ impl PendingJob {
             );
             return refuse("key", message);
         }
-        // Escaping can double the size, and the outbox adds fields.
+        // Keep the payload well below the document limit: escaping can double its size, and the
+        // outbox adds fields.
         let bytes_max = PAYLOAD_BYTES_MAX.min(limits.document_bytes_max / 4);
         if payload.len() > bytes_max {
             return refuse("payload", format!("exceeds {bytes_max} bytes: send an ID instead"));

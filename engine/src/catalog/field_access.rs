@@ -54,7 +54,8 @@ struct FieldList {
     collection: String,
     operation: AccessOperation,
     names: BTreeSet<String>,
-    /// The [`STAMP_FIELDS`] are not readable. Only then can `names` be [`ALL_FIELDS`].
+    /// Whether the [`STAMP_FIELDS`] are hidden. `names` can contain [`ALL_FIELDS`] only in that
+    /// case, because unrestricted access has no `FieldList`.
     hides_stamps: bool,
 }
 
@@ -96,12 +97,14 @@ impl FieldAccess {
         if policies.peek().is_none() || !principal.is_bound_by_policies() {
             return Self::default();
         }
-        // An operation of a newer version restricts everything and allows nothing.
-        let own = policies.filter(|policy| {
+        // Fail closed on an unknown operation from a newer version: its policy restricts every
+        // operation, but grants no fields.
+        let caller_policies = policies.filter(|policy| {
             policy.operation() != PolicyOperation::Unknown
                 && policy.roles.iter().any(|role| has_role(principal, role))
         });
-        let names: BTreeSet<String> = own.flat_map(|policy| &policy.fields).cloned().collect();
+        let names: BTreeSet<String> =
+            caller_policies.flat_map(|policy| &policy.fields).cloned().collect();
         if names.contains(ALL_FIELDS) {
             return Self::default();
         }
@@ -113,8 +116,8 @@ impl FieldAccess {
         })))
     }
 
-    /// This read access without the fields that are not columns, if `collection` is a SQL table.
-    /// Earlier versions of its rows can have the fields of dropped columns.
+    /// Restricts read access to the current columns if `collection` is a SQL table, because older
+    /// row versions can still have the fields of dropped columns.
     #[must_use]
     pub fn limit_to_columns(self, collection: &Collection) -> Self {
         let columns = crate::document::order::list_sql_columns(collection);
@@ -199,7 +202,8 @@ impl FieldAccess {
             }
         });
         result?;
-        // Relevance and spelling corrections come from the statistics of the whole index.
+        // Every field of a searched text index must be readable, because relevance and spelling
+        // corrections come from the statistics of the whole index.
         let searched: Vec<String> =
             filter.searched_fields(collection).iter().map(ToString::to_string).collect();
         for index in collection.indexes.iter().filter_map(|index| index.text.as_ref()) {

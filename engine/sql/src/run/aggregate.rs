@@ -110,9 +110,10 @@ impl<'a> SqlSession<'a> {
                 state.value =
                     if state.count == 1 { value } else { add_values(&state.value, &value)? };
             }
-            AggregateKind::Extreme(wanted) => {
+            AggregateKind::Extreme(winning_order) => {
+                // `min` or `max`. On a tie, the later value wins.
                 self.meter.spend(count_collation_steps(&value))?;
-                if state.count == 1 || value.collate(&state.value) != wanted.reverse() {
+                if state.count == 1 || value.collate(&state.value) != winning_order.reverse() {
                     self.meter.retain(value.measure().0.saturating_sub(state.value.measure().0))?;
                     state.value = value;
                 }
@@ -131,6 +132,8 @@ impl<'a> SqlSession<'a> {
         let mut inputs = std::mem::take(&mut state.deferred);
         self.charge_sort(inputs.len(), inputs.iter().map(|input| count_row_bytes(input)).sum())?;
         if call.is_distinct {
+            // PostgreSQL removes duplicates by sorting, so the inputs are ordered by their
+            // arguments. The stable sort below then applies `ORDER BY`.
             let first = call.order.len();
             self.charge_collation(&[(first + 1, Default::default())], &inputs)?;
             inputs.sort_by(|a, b| SqlValue::collate_lists(&a[first..], &b[first..]));
@@ -172,6 +175,7 @@ impl<'a> SqlSession<'a> {
         sink: RowSink<'_, 'a>,
     ) -> SqlResult<bool> {
         let mut group_by_key = BTreeMap::<Vec<SqlValue>, usize>::new();
+        // Each group has the values of its `carried` slots, and one state for each call.
         let mut groups: Vec<(Vec<SqlValue>, Vec<AggregateState>)> = Vec::new();
         let new_states = || vec![AggregateState::default(); calls.len()];
         let (mut key, mut values) = (Vec::new(), Vec::new());

@@ -25,12 +25,14 @@ use crate::{
 #[derive(Clone, Debug)]
 pub struct RowCondition {
     expr: BoundExpr,
-    /// The slots of the row's fields. The next one is not null if there is a row.
+    /// The slots that hold the row's fields. The slot after them is for the row's key, and is
+    /// non-null whenever a row is present.
     row_slots: Range<usize>,
     /// The query that selects `expr` from the table.
     query: Arc<BoundQuery>,
     variable_count: usize,
-    /// The names that can be undeclared fields, if the table is schemaless.
+    /// For a schemaless table, every word in the condition, because any of them can name an
+    /// undeclared field.
     names: Option<BTreeSet<String>>,
     tables: Vec<u32>,
 }
@@ -52,6 +54,7 @@ impl RowCondition {
         let from = table.map_or_else(String::new, |table| {
             format!("from {}.{}", quote(&table.definition.schema), quote(&table.definition.name))
         });
+        // `and true` forces a boolean type, and the newline ends a trailing `--` comment.
         let statement = SqlStatement::parse(&format!("select ({source}\n) and true {from}"))?;
         contain_panics(|| Self::bind_statement(catalog, table, &statement, &tokenize(source)?))
     }
@@ -98,7 +101,7 @@ impl RowCondition {
         })
     }
 
-    /// Whether it holds, if that is the same for all rows.
+    /// Returns the result of the condition if it is the same for all rows.
     pub fn as_constant(&self) -> Option<bool> {
         match &self.expr.kind {
             ExprKind::Constant(value) => Some(value.is_true()),
@@ -110,6 +113,7 @@ impl RowCondition {
     /// source counts as one.
     pub fn list_fields(&self) -> Vec<TableField> {
         let mut positions = BTreeSet::new();
+        // The callback returns false, so that `reads` visits every slot.
         self.expr.reads(|slot| {
             if self.row_slots.contains(&slot) {
                 positions.insert(slot - self.row_slots.start);
@@ -167,8 +171,9 @@ fn varies_by_row(expr: &BoundExpr, keeps_calls: bool) -> bool {
 }
 
 impl SqlSession<'_> {
-    /// `condition` with each part that does not read the row replaced by its value. With
-    /// `keeps_calls`, calls of defined functions stay, unless an uncorrelated subquery makes them.
+    /// Returns `condition` with each part that does not read the row replaced by its value. If
+    /// `keeps_calls` is set, calls of user-defined functions are not folded, except inside an
+    /// uncorrelated subquery.
     pub fn fold_condition(
         &mut self,
         condition: &RowCondition,
@@ -199,6 +204,7 @@ impl SqlSession<'_> {
         })
     }
 
+    /// Calls `run` with a frame whose slots hold `row`. An empty `row` means that there is none.
     fn with_row<T>(
         &mut self,
         condition: &RowCondition,

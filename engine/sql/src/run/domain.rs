@@ -72,7 +72,8 @@ impl SqlCatalog {
 }
 
 impl SqlSession<'_> {
-    /// Fails if a domain does not allow `result`. This applies only under PostgreSQL's rules.
+    /// Fails if a column of a function's `result` violates its declared domain. The check runs only
+    /// if the catalog has `has_postgres_rules` set.
     pub(super) fn check_result_domains(
         &mut self,
         function: &SqlFunction,
@@ -108,6 +109,7 @@ impl SqlSession<'_> {
         self.check_domain_on(declared, None, value)
     }
 
+    /// Like [`Self::check_domain`], but resolves the type name in the search path `path`.
     pub(super) fn check_domain_on(
         &mut self,
         declared: &TypeSyntax,

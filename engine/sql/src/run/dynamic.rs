@@ -22,7 +22,8 @@ type CommandOutput = (QueryResult, bool, bool);
 #[derive(Clone, Copy, Debug)]
 pub struct BlockQuery<'q> {
     source: &'q str,
-    /// The block and its innermost visible variable. Without one, the values are `$1`, `$2`, etc.
+    /// The block, and the index of its innermost visible variable. `None` for `EXECUTE`, where
+    /// `values` are the parameters `$1`, `$2`, etc.
     scope: Option<(&'q ProgramSyntax, Option<usize>)>,
     values: &'q [SqlValue],
     types: &'q [SqlType],
@@ -81,7 +82,8 @@ impl SqlSession<'_> {
         })
     }
 
-    /// Lets the host run the query `id`, if it is one of a delegated block.
+    /// Runs the query `id` on the host if the program is a delegated block. Otherwise returns
+    /// `None`.
     pub(super) fn try_delegate(
         &mut self,
         context: &QueryContext<'_>,
@@ -138,7 +140,8 @@ impl SqlSession<'_> {
             } else {
                 self.run_source(&query, context.path, context.is_stable, rows_max).map(Some)
             };
-            // A position in the string would be taken for one in the function.
+            // Drop the error's position: it refers to the executed string, but would be reported as
+            // a position in the function.
             output = result.map_err(|mut error| {
                 error.position = None;
                 error

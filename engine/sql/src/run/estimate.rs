@@ -10,18 +10,19 @@ use crate::limits::with_stack;
 use crate::plan::{JoinCandidate, PlanNode, ScanPlan};
 use crate::{ScanRequest, SqlResult, SqlSession};
 
-/// The bounds of successive estimates.
+/// The row counts at which successive rounds of estimation stop counting.
 const ESTIMATED_ROWS_MAX: [usize; 3] = [64, 512, 4_096];
 /// A plan that is no more costly than this is not worth replacing.
 const SMALL_COST_MAX: usize = 256;
-/// A join that starts from fewer rows is sorted, even if another order could stop at the limit.
+/// Below this row count, sorting a join's result is preferred to a join order that produces sorted
+/// rows and stops at the limit.
 const SORTED_ROWS_MAX: usize = 512;
 /// The cost of starting a lookup.
 const LOOKUP_COST: usize = 3;
 /// The rows that are assumed for a lookup that is not unique, and for a function or CTE.
 const ASSUMED_ROWS: usize = 30;
 /// An estimate can examine one row for this many of the call's remaining steps.
-const STEPS_PER_OPTIONAL_ROW: u64 = 256;
+const STEPS_PER_ESTIMATED_ROW: u64 = 256;
 
 /// The expected row count and cost of a plan. The default means that nothing is known.
 #[derive(Clone, Copy, Default)]
@@ -51,12 +52,13 @@ impl LookupCost {
 }
 
 impl SqlSession<'_> {
-    fn count_optional_rows(&self) -> usize {
-        (self.meter.remaining_steps() / STEPS_PER_OPTIONAL_ROW) as usize
+    /// How many rows an estimate may examine, given the call's remaining work budget.
+    fn count_affordable_rows(&self) -> usize {
+        (self.meter.remaining_steps() / STEPS_PER_ESTIMATED_ROW) as usize
     }
 
     pub(super) fn list_estimate_bounds(&self) -> Vec<usize> {
-        ESTIMATED_ROWS_MAX.into_iter().filter(|it| *it <= self.count_optional_rows()).collect()
+        ESTIMATED_ROWS_MAX.into_iter().filter(|it| *it <= self.count_affordable_rows()).collect()
     }
 
     pub(super) fn estimate_scan(
@@ -112,6 +114,7 @@ impl SqlSession<'_> {
                         ..left
                     });
                 }
+                // A hash join reads each side once, and also buffers the right rows.
                 let right = self.estimate_plan(frame, &join.sides[1], rows_max)?;
                 Ok(PlanEstimate {
                     rows: rows.min(left.rows.max(right.rows)),
@@ -126,8 +129,8 @@ impl SqlSession<'_> {
         })
     }
 
-    /// Whether running `plan` once costs at most half as much as the lookups so far. It is
-    /// estimated each time that their cost has doubled.
+    /// Whether running `plan` once costs less than half as much as the lookups so far. To limit the
+    /// overhead, `plan` is estimated again only after the cost of the lookups has doubled.
     pub(super) fn compare_with_lookups(
         &mut self,
         frame: &mut QueryFrame<'_>,
@@ -138,7 +141,7 @@ impl SqlSession<'_> {
             return Ok(false);
         }
         lookups.compared = lookups.total;
-        let rows_max = (lookups.total / 2).min(self.count_optional_rows());
+        let rows_max = (lookups.total / 2).min(self.count_affordable_rows());
         let estimate = self.estimate_plan(frame, plan, rows_max)?;
         Ok(estimate.is_complete && estimate.cost < rows_max)
     }
@@ -164,18 +167,22 @@ impl SqlSession<'_> {
             _ => self.find_cheapest(frame, candidates)?,
         };
         frame.join_orders.insert(identity, at);
+        // Drop the limit if the chosen candidate's rows must all be read and sorted.
         frame.rows_wanted = limit.filter(|_| ordered.is_none_or(|ordered| ordered == at));
         Ok(&candidates[at].plan)
     }
 
-    /// A candidate with so few rows that sorting them is safer than searching for them in order.
+    /// Finds an unordered candidate with few enough rows to sort. That is safer than an ordered
+    /// scan, which may read a whole table before it finds enough matches.
     fn find_small_candidate(
         &mut self,
         frame: &mut QueryFrame<'_>,
         candidates: &[JoinCandidate],
     ) -> SqlResult<Option<usize>> {
-        let rows_max = SORTED_ROWS_MAX.min(self.count_optional_rows());
+        let rows_max = SORTED_ROWS_MAX.min(self.count_affordable_rows());
         for (at, candidate) in candidates.iter().enumerate().filter(|it| !it.1.is_ordered) {
+            // Skip candidates whose lookups can return far more rows than estimated. The preferred
+            // candidate, at position 0, is skipped only if its first table is also unfiltered.
             let is_risky = if at == 0 { candidate.is_unselective } else { candidate.fans_out };
             if !is_risky && self.estimate_plan(frame, &candidate.plan, rows_max)?.is_complete {
                 return Ok(Some(at));
@@ -193,9 +200,11 @@ impl SqlSession<'_> {
     ) -> SqlResult<usize> {
         for rows_max in self.list_estimate_bounds() {
             let preferred = self.estimate_plan(frame, &candidates[0].plan, rows_max)?;
+            // Keep the preferred candidate if its cost is unknown (0) or small.
             if preferred.cost == 0 || preferred.is_complete && preferred.cost <= SMALL_COST_MAX {
                 break;
             }
+            // The cost to beat, and the position of the best candidate so far.
             let mut best = (preferred.cost / 2, 0);
             for (at, other) in
                 candidates.iter().enumerate().skip(1).filter(|it| !it.1.is_unselective)

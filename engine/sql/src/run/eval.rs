@@ -94,6 +94,7 @@ impl SqlSession<'_> {
         b: &SqlValue,
     ) -> SqlResult<Option<bool>> {
         self.meter.spend(1 + a.measure().0.max(b.measure().0) / (4 * BYTES_PER_STEP))?;
+        // Only operators that distinguish less from greater use the collation.
         if comparison.accepts[0] != comparison.accepts[2] {
             self.meter.spend(super::rows::count_collation_steps(a))?;
         }
@@ -173,6 +174,8 @@ impl SqlSession<'_> {
                 if let Some((keys, _)) = operands[1].as_probed()
                     && let Some(is_found) = self.probe_key(frame, keys, &subject)?
                 {
+                    // `NULL IN (subquery)` is null if the subquery has any row, and false
+                    // otherwise.
                     return Ok(from_truth((!is_found || !subject.is_null()).then_some(is_found)));
                 }
                 let array = self.eval(frame, &operands[1])?;
@@ -332,6 +335,7 @@ impl SqlSession<'_> {
         let value = match subquery.kind {
             SubqueryKind::Scalar => self.eval_single(frame, &subquery.plan, &subquery.output)?,
             SubqueryKind::Exists => {
+                // The sink stops at the first row, so the plan finishes only if it has no rows.
                 SqlValue::Bool(!self.run_plan(frame, &subquery.plan, &mut |_, _| Ok(false))?)
             }
             SubqueryKind::Array | SubqueryKind::Rows => {

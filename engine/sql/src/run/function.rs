@@ -29,11 +29,13 @@ impl SqlSession<'_> {
         if self.is_definer || caller.is_owner {
             return true;
         }
+        // A known role has the privileges that are granted to it or to a role that it inherits.
         if let Some(held) = catalog.role_grantees.get(&caller.role) {
             return !held.is_disjoint(grantees);
         }
         let is_user = caller.claims.as_ref().is_some_and(|claims| claims.get("sub").is_some());
-        // Operators have the role `admin`, which SQL does not define.
+        // Under PostgreSQL's rules, a user with an undefined role has no privileges. Operators are
+        // exempt: their role, `admin`, is never defined in SQL.
         if is_user && catalog.has_postgres_rules && caller.role != "admin" {
             return false;
         }
@@ -42,9 +44,9 @@ impl SqlSession<'_> {
             || (is_user && grantees.contains("authenticated"))
     }
 
-    /// Like [`Self::is_granted`], but the service key needs the privilege where it acts for an app:
-    /// in `rpc()`, and in the triggers of a native write. Scripts and migrations use the same key,
-    /// as the owner.
+    /// Like [`Self::is_granted`], but `service_role` is not treated as the owner in `rpc()` or in
+    /// the triggers of a document API write. There it acts for an app and needs a grant. In scripts
+    /// and migrations, it is still the owner.
     fn is_granted_to_request(&self, grantees: &BTreeSet<String>) -> bool {
         let is_request = self.is_in_rpc || self.trigger_depth > 0 && !self.is_in_script;
         if is_request && !self.is_definer && self.host.caller().role == "service_role" {
@@ -62,7 +64,8 @@ impl SqlSession<'_> {
         Ok(())
     }
 
-    /// PostgREST names the type of each argument that it passes, which needs `USAGE` on its schema.
+    /// Requires `USAGE` on the schema of an argument's type. PostgREST needs this privilege,
+    /// because its SQL names the type of each argument.
     pub(crate) fn authorize_argument(&self, declared: &TypeSyntax) -> SqlResult<()> {
         match declared {
             TypeSyntax::Array(element) => self.authorize_argument(element),
@@ -73,14 +76,16 @@ impl SqlSession<'_> {
         }
     }
 
-    /// The function whose `search_path` applies to `function`, unless that path is the default.
+    /// Returns the function whose `SET search_path` applies while `function` runs: `function`
+    /// itself, or the nearest caller that sets a path. `None` means the default path.
     fn find_path_owner(&self, function: &SqlFunction) -> Option<Arc<FunctionSyntax>> {
         let syntax = &function.syntax;
         let Some(path) = &syntax.options.search_path else {
             return self.path_owner.clone().filter(|_| !syntax.program.is_resolved_early);
         };
-        let is_empty = |schema: &&String| ["pg_catalog", "pg_temp"].contains(&schema.as_str());
-        let is_default = path.iter().filter(|schema| !is_empty(schema)).eq(["public"]);
+        let is_system_schema =
+            |schema: &&String| ["pg_catalog", "pg_temp"].contains(&schema.as_str());
+        let is_default = path.iter().filter(|schema| !is_system_schema(schema)).eq(["public"]);
         (!is_default).then(|| syntax.clone())
     }
 
@@ -110,7 +115,8 @@ impl SqlSession<'_> {
         let owner = self.find_path_owner(function);
         let path = owner.as_ref().and_then(|owner| owner.options.search_path.as_deref());
         let cache = if function.is_polymorphic {
-            // Its calls differ in their types, so each one binds its own plans and is charged.
+            // The argument types of a polymorphic function vary, so its plans are not cached, and
+            // each call pays for binding them.
             let cache =
                 self.catalog.prepare_program(&syntax.program, &function.parameter_types, path)?;
             self.meter.spend(4 * (cache.plans.len() + cache.variable_types.len()))?;
@@ -124,7 +130,7 @@ impl SqlSession<'_> {
             let parameter = &syntax.parameters[slot];
             run.values[slot] = match (input, &parameter.default) {
                 (Some(value), _) => value,
-                // A default can call the function itself.
+                // A default counts toward the call depth, because it can call the function itself.
                 (None, Some(default)) => self.descend(|it| {
                     it.evaluate_standalone(default, &[], &[], &function.parameter_types[slot])
                 })?,
@@ -167,6 +173,7 @@ impl SqlSession<'_> {
         let mut run = ProgramRun::new(&syntax.program, &cache, Some(function), result);
         run.path = path;
         let arguments = &trigger.syntax.arguments;
+        // The trigger variables follow `FOUND`, and start with `NEW` and `OLD`.
         let first = syntax.program.found + 1;
         // In the order of `TRIGGER_VARIABLES`.
         let values = [
@@ -242,7 +249,7 @@ impl SqlSession<'_> {
         function: &'p SqlFunction,
         mut run: ProgramRun<'p>,
     ) -> SqlResult<SqlValue> {
-        let (options, held) = (&function.syntax.options, self.meter.function_bytes);
+        let (options, outer_bytes) = (&function.syntax.options, self.meter.function_bytes);
         self.meter.spend(16 + run.values.len())?;
         self.meter.function_bytes += SqlValue::count_bytes(&run.values);
         let was_definer = self.set_definer(self.is_definer || options.is_definer);
@@ -261,7 +268,7 @@ impl SqlSession<'_> {
         self.path_owner = outer_owner;
         self.is_in_stored_expression = was_stored;
         self.set_definer(was_definer);
-        self.meter.function_bytes = held;
+        self.meter.function_bytes = outer_bytes;
         // A SQL function that finds no row returns null, whatever its domain.
         let has_no_row = options.is_sql && run.results.is_empty();
         let result = match flow? {

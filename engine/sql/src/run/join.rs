@@ -22,7 +22,8 @@ struct JoinBuffer {
     by_key: BTreeMap<Vec<SqlValue>, Vec<usize>>,
     /// Whether each row has matched a left row, for `FULL JOIN`.
     is_matched: Vec<bool>,
-    /// Whether it has all rows. Otherwise it has those of the keys in `by_key`.
+    /// Whether the whole right side is buffered. Otherwise the buffer only caches the results of
+    /// earlier lookups.
     is_complete: bool,
     bytes: usize,
 }
@@ -56,7 +57,8 @@ impl<'a> SqlSession<'a> {
         self.meter.statement_bytes < self.meter.limits.memory_bytes_max / 8
     }
 
-    /// Reads the whole right side. A join that has lookups gives up if that takes much memory.
+    /// Reads the whole right side into the buffer. If that takes too much memory and the join has a
+    /// lookup plan, the rows are discarded and the join continues with lookups.
     fn fill_buffer(&mut self, frame: &mut QueryFrame<'_>, run: &mut JoinRun<'_>) -> SqlResult<()> {
         let (join, mut buffer) = (run.join, JoinBuffer::default());
         frame.rows_wanted = None;
@@ -78,6 +80,7 @@ impl<'a> SqlSession<'a> {
         } else {
             run.lookups.stop_comparing();
         }
+        // `buffer` is now the discarded one: the old lookup cache, or the incomplete read.
         self.meter.release(buffer.bytes);
         Ok(())
     }
@@ -196,8 +199,9 @@ impl<'a> SqlSession<'a> {
         let mut wants_more = if let Some(scan) = join.ordered_scan {
             run.rows_wanted = frame.rows_wanted;
             let rows = self.collect_rows(frame, left, |_, it| Ok(it.save(left_slots.clone())))?;
-            // The lookup provides the sort order only for a single left row. Even a unique index
-            // has duplicates while it is being built, or until a statement ends.
+            // Lookups return sorted rows only if there is a single left row, so otherwise withdraw
+            // the order. This is checked at run time, because even a unique index has duplicates
+            // while it is being built, or until a statement ends.
             if rows.len() > 1 {
                 frame.ordered_keys.remove(&scan);
             }

@@ -17,7 +17,8 @@ fn quote_relation(schema: &str, name: &str) -> String {
 pub(crate) struct RefreshOptions {
     /// False for `WITH NO DATA`, after which the view cannot be read.
     pub(crate) has_data: bool,
-    /// It follows `CREATE ... IF NOT EXISTS`, and must not change a view that existed.
+    /// Whether the refresh is part of `CREATE ... IF NOT EXISTS`, which must not change an existing
+    /// view.
     pub(crate) is_initial: bool,
     /// `CONCURRENTLY`, which needs a populated view.
     pub(crate) is_concurrent: bool,

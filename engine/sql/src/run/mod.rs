@@ -66,19 +66,20 @@ struct QueryFrame<'p> {
     used_slots: &'p [bool],
     /// The value of the innermost `ExprKind::Let`.
     subject: SqlValue,
-    /// The values of stable expressions, by their identity.
+    /// The cached values of `ExprKind::Once` expressions, keyed by the address of their identity.
     stable_values: BTreeMap<usize, SqlValue>,
-    /// The chosen candidate of each join, by its identity.
+    /// The position of the chosen order of each join, keyed by the address of its candidate list.
     join_orders: BTreeMap<usize, usize>,
-    /// The cost of the probes into each subquery, by its buffer.
+    /// The cost so far of single-key lookups in each subquery, keyed by its buffer number.
     probe_costs: BTreeMap<usize, estimate::LookupCost>,
-    /// For each scan that a sort asks for an order, by its first slot: how many keys it provides.
+    /// How many leading `ORDER BY` keys each scan satisfies, keyed by the scan's first slot. A sort
+    /// requests an order by inserting 0, and the scan then stores the actual count.
     ordered_keys: BTreeMap<usize, usize>,
     /// The results of CTEs and uncorrelated subqueries, once they are computed.
     buffers: Vec<Option<Rc<RowList>>>,
     /// Whether scans must finish before their rows are used, so that they see no later writes.
     drains_scans: bool,
-    /// The rows after which the next scan is likely to stop.
+    /// A hint for the next scan: how many rows its consumer is likely to need.
     rows_wanted: Option<usize>,
     /// The writes whose AFTER triggers fire when the statement ends.
     events: Vec<write::RowEvent>,
@@ -161,7 +162,8 @@ impl SqlSession<'_> {
             drains_scans: query.writes_while_reading,
             ..QueryFrame::default()
         };
-        let (held, mark) =
+        // `mark` tells the host where this statement's writes begin, for its constraint checks.
+        let (outer_bytes, mark) =
             (self.meter.statement_bytes, query.is_write.then(|| self.host.mark_writes()));
         self.host.begin_statement();
         let result = run(self, query, &mut frame).and_then(|result| {
@@ -169,12 +171,12 @@ impl SqlSession<'_> {
             Ok(result)
         });
         self.host.end_statement();
-        self.meter.statement_bytes = held;
+        self.meter.statement_bytes = outer_bytes;
         result
     }
 
-    /// Runs a query and keeps its first `rows_max` rows. Also tells whether it returns rows, and
-    /// whether it writes.
+    /// Runs a query and keeps its first `rows_max` rows. If `rows_max` is 0, the query runs to its
+    /// end and keeps none. Returns `(result, returns_rows, is_write)`.
     pub(crate) fn run_query(
         &mut self,
         context: &QueryContext<'_>,
@@ -264,7 +266,8 @@ impl SqlSession<'_> {
             QueryContext { program, cache: &cache, path: None, values, types, is_stable: true };
         let was_stored = std::mem::replace(&mut self.is_in_stored_expression, true);
         let value = self.evaluate(&context, 0).and_then(|(value, source)| {
-            // A string is the literal of a default, which was defined in UTC.
+            // Cast strings in UTC, so that a default such as `'2024-01-01'` does not depend on the
+            // session's time zone.
             let zone = (source == SqlType::Text).then(crate::SessionZone::default);
             self.with_zone(zone, |session| value.cast(&source, target, &mut session.meter))
         });

@@ -108,23 +108,24 @@ fn report_closed_cursor() -> SqlError {
 /// Fails unless the columns of `RETURN QUERY` have exactly the declared types. Unlike the last
 /// statement of an SQL function, they are not converted.
 fn check_returned_types(function: &SqlFunction, given: &RowType) -> SqlResult<()> {
-    let wanted: Vec<_> = match &function.result {
+    let expected: Vec<_> = match &function.result {
         SqlType::Row(row_type) => row_type.fields.iter().map(|field| &field.1).collect(),
         other => vec![other],
     };
-    let is_loose = |it: &SqlType| it.is_untyped() || it.is_row();
-    for (at, ((_, given), wanted)) in given.fields.iter().zip(wanted).enumerate() {
-        // `varchar` without a length has the same representation as `text`.
+    let is_unchecked = |it: &SqlType| it.is_untyped() || it.is_row();
+    for (at, ((_, given), expected)) in given.fields.iter().zip(expected).enumerate() {
+        // `varchar(n)` does not match a column declared as `text`. Check how the column was
+        // written, because `varchar` without a length is also represented as `text`.
         let is_text =
             function.outputs.get(at).is_some_and(|it| function.syntax.parameters[*it].is_text);
         let differs =
-            given.base() != wanted.base() || is_text && matches!(given, SqlType::Varchar(_));
-        if differs && !is_loose(given) && !is_loose(wanted) {
+            given.base() != expected.base() || is_text && matches!(given, SqlType::Varchar(_));
+        if differs && !is_unchecked(given) && !is_unchecked(expected) {
             let mut error =
                 error!("42804", "structure of query does not match function result type");
             let column = at + 1;
             error.detail = Some(format!(
-                "Returned type {given} does not match expected type {wanted} in column {column}."
+                "Returned type {given} does not match expected type {expected} in column {column}."
             ));
             return Err(error);
         }
@@ -186,6 +187,7 @@ impl SqlSession<'_> {
         Ok(ControlFlow::Next)
     }
 
+    /// Evaluates `condition`. A missing condition is true.
     fn test_optional(
         &mut self,
         run: &ProgramRun<'_>,
@@ -299,11 +301,13 @@ impl SqlSession<'_> {
         is_strict: bool,
         discards_rows: bool,
     ) -> SqlResult<()> {
+        // `INTO` needs one row, and `STRICT` needs a second one to detect too many.
         let (mut result, returns_rows, is_write) = self.run_command(
             &run.context(),
             query,
             if into.is_empty() { 0 } else { 1 + usize::from(is_strict) },
         )?;
+        // A statement must have `INTO` exactly if it returns rows.
         if !discards_rows && returns_rows == into.is_empty() {
             bail!(
                 "42601",
@@ -335,6 +339,7 @@ impl SqlSession<'_> {
     fn push_result(&mut self, run: &mut ProgramRun<'_>, value: SqlValue) -> SqlResult<()> {
         self.meter.function_bytes += SqlValue::count_bytes(std::slice::from_ref(&value));
         run.results.push(value);
+        // Reserving nothing checks the new total against the memory limit.
         self.meter.reserve(0)
     }
 
@@ -361,15 +366,17 @@ impl SqlSession<'_> {
         let rows_max =
             if run.function.is_some_and(SqlFunction::returns_set) { usize::MAX } else { 1 };
         let (result, returns_rows, _) = self.run_command(&run.context(), query, rows_max)?;
-        let (fields, wanted) = (&result.row_type.fields, run.result_type);
-        let is_single = matches!(&fields[..], [(_, only)] if !wanted.is_row() || only.is_row() && only.casts_to(wanted, crate::value::types::CastContext::Assignment));
+        let (fields, expected) = (&result.row_type.fields, run.result_type);
+        // Whether the query's only column is the whole result value. Otherwise its columns are the
+        // fields of a result row.
+        let is_single = matches!(&fields[..], [(_, only)] if !expected.is_row() || only.is_row() && only.casts_to(expected, crate::value::types::CastContext::Assignment));
         let source =
             if is_single { fields[0].1.clone() } else { SqlType::Row(result.row_type.clone()) };
-        let fits = match (&source, wanted) {
-            (SqlType::Row(given), SqlType::Row(wanted)) => {
-                given.fields.len() == wanted.fields.len()
+        let fits = match (&source, expected) {
+            (SqlType::Row(given), SqlType::Row(expected)) => {
+                given.fields.len() == expected.fields.len()
             }
-            _ => is_single || wanted.is_row(),
+            _ => is_single || expected.is_row(),
         };
         if !returns_rows || !fits {
             let is_sql = run.function.is_some_and(|function| function.syntax.options.is_sql);
@@ -386,7 +393,7 @@ impl SqlSession<'_> {
         for mut row in result.rows {
             let value =
                 if is_single { row.remove(0) } else { SqlValue::row(&result.row_type, row) };
-            let value = value.cast(&source, wanted, &mut self.meter)?;
+            let value = value.cast(&source, expected, &mut self.meter)?;
             self.push_result(run, value)?;
         }
         Ok(())
@@ -420,6 +427,7 @@ impl SqlSession<'_> {
                 return Err(error);
             };
             self.meter.spend(32 + error.message.len() / crate::limits::BYTES_PER_STEP)?;
+            // Set `SQLSTATE` and `SQLERRM`.
             for (slot, text) in (block.error_variables..).zip([&error.code, &error.message]) {
                 self.assign(run, &slot.into(), SqlValue::text(&**text), &SqlType::Text)?;
             }
@@ -533,6 +541,7 @@ impl SqlSession<'_> {
                 let element = array_type
                     .element()
                     .ok_or_else(|| error!("42804", "FOREACH expression must yield an array"))?;
+                // `SLICE` iterates over subarrays, and a plain `FOREACH` over all elements.
                 let element = if *is_sliced { &array_type } else { element };
                 if !is_sliced {
                     if array.is_multidimensional() {
@@ -584,9 +593,11 @@ impl SqlSession<'_> {
                 "detail" => error.detail = Some(text),
                 "constraint" => error.constraint = Some(text),
                 "hint" => error.hint = Some(text),
-                // Neither a response nor a handler can read these.
+                // These options are ignored, because neither a response nor a handler can read
+                // them.
                 "column" | "table" | "schema" | "datatype" => {}
                 _ => {
+                    // `ERRCODE`, whose value is also the default message.
                     error.code = find_sqlstate(&text)?.to_owned();
                     if !has_message {
                         (error.message, has_message) = (text, true);
@@ -597,6 +608,7 @@ impl SqlSession<'_> {
         if !has_message {
             error.message = error.code.clone();
         }
+        // `RAISE EXCEPTION` has no notice level, and fails the statement.
         let Some(level) = raise.level else {
             let parts = raise.format.iter().map(|part| part.replace('{', "{{").replace('}', "}}"));
             return Err(error.with_template(parts.collect::<Vec<_>>().join("{}")));

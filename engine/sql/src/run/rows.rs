@@ -21,6 +21,7 @@ pub(crate) fn compare_rows(
     b: &[SqlValue],
 ) -> Ordering {
     let compare = |&(at, direction): &(usize, SortDirection)| {
+        // `collate` sorts nulls last, so reversing it puts them first.
         let is_reversed = if a[at].is_null() || b[at].is_null() {
             direction.nulls_first
         } else {
@@ -131,7 +132,8 @@ impl<'a> SqlSession<'a> {
             }
             PlanNode::With(ctes, input) => {
                 ctes.iter().for_each(|cte| frame.buffers[cte.buffer] = None);
-                // The CTEs that precede a write must not see it.
+                // Run all CTEs up to the last writing one now, in order, so that earlier CTEs do
+                // not see its writes. The rest run when they are first read.
                 let eager = ctes.iter().rposition(|cte| cte.is_write).map_or(0, |last| last + 1);
                 for cte in &ctes[..eager] {
                     self.load_cte(frame, cte)?;
@@ -205,7 +207,7 @@ impl<'a> SqlSession<'a> {
         self.meter.spend((count + bytes / (16 * BYTES_PER_STEP)) * count.max(1).ilog2() as usize)
     }
 
-    /// Charges for the text among the `keys` of a sort.
+    /// Charges the work budget for the string comparisons of sorting `rows` by `keys`.
     pub(super) fn charge_collation(
         &mut self,
         keys: &[(usize, SortDirection)],
@@ -344,7 +346,7 @@ impl<'a> SqlSession<'a> {
         }
     }
 
-    /// `INTERSECT` if it `keeps_common` rows, otherwise `EXCEPT`.
+    /// Runs `INTERSECT` if `keeps_common` is set, and `EXCEPT` otherwise.
     fn run_intersect_or_except(
         &mut self,
         frame: &mut QueryFrame<'_>,
@@ -362,6 +364,7 @@ impl<'a> SqlSession<'a> {
         self.run_plan(frame, &sides[0], &mut |session, frame| {
             let row = frame.save(slots.clone());
             session.charge_lookup(&row)?;
+            // With `ALL`, each right row matches only one left row.
             let is_common = counts
                 .get_mut(&row)
                 .filter(|count| **count > 0)

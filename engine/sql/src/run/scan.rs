@@ -22,8 +22,8 @@ impl TestPlan {
         ScanCondition::Test(ScanTest { field, functions, operator: *operator, value })
     }
 
-    /// Whether it compares a plain column. As for an index condition in PostgreSQL, an invalid
-    /// value then fails the statement even if there is no row.
+    /// Whether the test compares a plain column with a value. An error in computing that value
+    /// fails the statement even if the table is empty, as for an index condition in PostgreSQL.
     fn is_comparison(&self) -> bool {
         use ScanOperator::*;
         matches!(self.operator, Equal | In | Less | LessOrEqual | Greater | GreaterOrEqual)
@@ -41,6 +41,8 @@ impl<'a> SqlSession<'a> {
         run: impl FnOnce(&mut Self, &mut QueryFrame<'_>) -> SqlResult<T>,
     ) -> SqlResult<Option<T>> {
         let subject = frame.subject.clone();
+        // `drains_scans` means that the statement's functions can write. Undo such writes on
+        // failure.
         let result = if frame.drains_scans {
             self.with_savepoint(|session| run(session, frame))
         } else {
@@ -80,6 +82,8 @@ impl<'a> SqlSession<'a> {
                 conditions.is_impossible = value.is_some_and(|it| !it.is_true());
             }
             ConditionPlan::Test(test) => {
+                // A subquery can narrow the scan only if its full result is already loaded.
+                // Otherwise the filter looks up each row's key in it.
                 if let Some((keys, _)) = test.value.as_probed()
                     && frame.buffers[keys.buffer].is_none()
                 {
@@ -99,6 +103,8 @@ impl<'a> SqlSession<'a> {
                         self.eval_conditions(frame, plan)?;
                     match &mut list[..] {
                         _ if is_impossible => {}
+                        // A branch without conditions accepts every row, so the `OR` cannot narrow
+                        // the scan.
                         [] => return Ok(()),
                         [ScanCondition::AnyOf(nested)] => branches.append(nested),
                         _ => branches.push(list),
@@ -155,7 +161,8 @@ impl<'a> SqlSession<'a> {
         if let Some(profile) = self.host.profile() {
             profile.record_page(&scan.table, request, path.clone(), work);
         }
-        // An error must not name tables and columns that only a definer can read.
+        // The meter's profile appears in limit errors. Omit scans made with a definer's rights, so
+        // that an error names nothing that the caller cannot read.
         if !(self.is_definer || scan.as_owner) || self.host.caller().is_owner {
             self.meter.profile.record_page(&scan.table, request, path, work);
         }
@@ -190,7 +197,8 @@ impl<'a> SqlSession<'a> {
             ..ScanRequest::new(&scan.table, &conditions.list)
         };
         if conditions.is_impossible {
-            // The host still has to check the caller's privileges.
+            // No row can match, but read a minimal page so that the host checks the caller's
+            // privileges.
             (request.order, request.limit, request.rows_wanted) = (None, Some(1), 1);
             return self.read_page(scan, &request).map(|_| true);
         }
@@ -198,6 +206,8 @@ impl<'a> SqlSession<'a> {
         loop {
             let mut page = self.read_page(scan, &request)?;
             if let Some(order) = request.order.filter(|_| request.cursor.is_none()) {
+                // Tell the sort above how many of its keys the scan satisfies. If none, the sort
+                // needs every row, so read full pages.
                 frame.ordered_keys.insert(scan.base, page.ordered_keys.min(order.keys.len()));
                 if page.ordered_keys == 0 {
                     request.rows_wanted = PAGE_ROWS_MAX;
@@ -217,6 +227,8 @@ impl<'a> SqlSession<'a> {
                 self.meter.retain(bytes.sum())?;
             }
             rows.append(&mut page.rows);
+            // If the statement can write while it reads, emit nothing until the last page is read,
+            // so that the scan does not see those writes.
             if !frame.drains_scans || page.next.is_none() {
                 for mut row in rows.drain(..) {
                     self.meter.spend(1 + row.values.len() / 4)?;

@@ -6,8 +6,8 @@ use crate::plan::{ScanPlan, TextConversion};
 use crate::{ScanSearch, SearchKind, SqlResult, SqlSession, SqlValue};
 
 impl SqlSession<'_> {
-    /// The search of `scan`, if an index serves it. Nearest rows are searched only if their number
-    /// `is_limited`.
+    /// Returns the search request for `scan`, if an index can serve it. A vector search is used
+    /// only if the query has a limit (`is_limited`).
     pub(super) fn prepare_search<'p>(
         &mut self,
         frame: &mut QueryFrame<'_>,
@@ -26,7 +26,9 @@ impl SqlSession<'_> {
             (Some(_), _) => None,
             (None, query) => {
                 let search = read_text_query(&query, plan.conversion == TextConversion::Stored);
-                // An index analyzes text in the language of the query, and PostgreSQL does not.
+                // Use the index only if `to_tsvector` and the query have the same language. The
+                // index analyzes text in the query's language, whereas PostgreSQL uses that of
+                // `to_tsvector`.
                 let search = search.filter(|it| match plan.conversion {
                     TextConversion::Analyzed(language) if it.analysis().is_postgres() => {
                         language == Some(it.analysis().language())

@@ -25,7 +25,8 @@ impl SqlSession<'_> {
         else {
             return Ok(None);
         };
-        // `IN` must not see what the functions of its statement write.
+        // Do not probe for `IN` if the statement's functions can write: later probes would see
+        // those writes.
         if frame.drains_scans && !probe.is_exists {
             return Ok(None);
         }
@@ -63,7 +64,7 @@ impl SqlSession<'_> {
                 && let Some((keys, probe)) = test.value.as_probed()
                 && !frame.probe_costs.contains_key(&keys.buffer)
             {
-                // Without a clear difference, the subquery runs as it was written.
+                // If the estimates are inconclusive, load the keys for `IN` and probe for `EXISTS`.
                 if self
                     .compare_with_scan(frame, keys, scan, is_limited)?
                     .unwrap_or(!probe.is_exists)
@@ -85,18 +86,20 @@ impl SqlSession<'_> {
         scan: &ScanPlan,
         is_limited: bool,
     ) -> SqlResult<Option<bool>> {
+        // A scan with a limit may stop early, so spend less on estimating it.
         let rounds = if is_limited { 2 } else { usize::MAX };
         for rows_max in self.list_estimate_bounds().into_iter().take(rounds) {
             let outer = self.estimate_scan(frame, scan, rows_max / KEYS_PER_PROBE)?;
-            let probes = outer.cost.saturating_mul(KEYS_PER_PROBE).min(rows_max);
+            let probe_cost = outer.cost.saturating_mul(KEYS_PER_PROBE).min(rows_max);
             if outer.is_complete && outer.cost <= 1 {
                 return Ok(Some(false));
             }
-            if probes == 0 {
+            // The outer scan has no estimate.
+            if probe_cost == 0 {
                 break;
             }
-            let inner = self.estimate_plan(frame, &keys.plan, probes)?;
-            let is_cheaper = inner.is_complete && inner.cost < probes;
+            let inner = self.estimate_plan(frame, &keys.plan, probe_cost)?;
+            let is_cheaper = inner.is_complete && inner.cost < probe_cost;
             if is_cheaper || outer.is_complete {
                 return Ok(Some(is_cheaper));
             }

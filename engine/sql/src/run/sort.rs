@@ -16,11 +16,11 @@ use crate::{OperatorWork, SqlResult, SqlSession};
 struct SortRun<'p> {
     sort: &'p SortPlan,
     rows: RowList,
-    /// How many more rows can be needed.
+    /// How many more rows the limit allows.
     rows_max: usize,
     /// The position in `rows` of the last row within the limit. New rows must sort before it.
     cutoff: Option<usize>,
-    /// The leading keys that the input is sorted by.
+    /// How many leading sort keys the input is already ordered by.
     ordered_keys: usize,
     work: OperatorWork,
 }
@@ -115,6 +115,7 @@ impl<'a> SqlSession<'a> {
             }
         }
         run.rows.push(self.retain_row(frame.save(sort.list_slots()))?);
+        // Trim only once the buffer has twice the rows needed, which amortizes the sorting.
         if run.rows.len() / 2 > run.rows_max.max(16) {
             self.trim_rows(run)?;
         }
@@ -133,11 +134,13 @@ impl<'a> SqlSession<'a> {
             (limit.unwrap_or(usize::MAX), OperatorWork { runs: 1, ..OperatorWork::default() });
         let mut run =
             SortRun { sort, rows: Vec::new(), rows_max, cutoff: None, ordered_keys: 0, work };
+        // For a vector search, how many nearest rows to request from the index.
         let mut candidates = (sort.is_by_distance && rows_max <= NEAREST_ROWS_MAX)
             .then(|| (2 * rows_max).clamp(NEAREST_ROWS_MIN, NEAREST_ROWS_MAX));
         let wants_more = loop {
             let truncated = self.truncated_searches;
             if let Some(scan) = sort.ordered_scan {
+                // Request the order. The scan replaces 0 by the number of keys that it satisfies.
                 frame.ordered_keys.insert(scan, 0);
             } else {
                 frame.rows_wanted = candidates;
@@ -145,6 +148,7 @@ impl<'a> SqlSession<'a> {
             let is_complete = self.run_plan(frame, &sort.input, &mut |session, frame| {
                 session.add_sorted_row(frame, &mut run, sink)
             })?;
+            // Finish unless a vector search was cut short, left too few rows and can be widened.
             if run.rows.len() >= rows_max
                 || truncated == self.truncated_searches
                 || candidates.is_none_or(|count| count == NEAREST_ROWS_MAX)

@@ -18,7 +18,8 @@ impl<'a> SqlSession<'a> {
             if !as_owner && !self.is_granted(grantees) {
                 bail!("42501", "permission denied for view {}", definition.name);
             }
-            // In PostgreSQL, this would bypass the table's policies.
+            // Refuse the write, because with PostgreSQL's semantics it would bypass the table's
+            // policies.
             if *writes_as_owner && !self.is_definer && !self.host.caller().is_owner {
                 refuse!(
                     format!("writing with the owner's rights through view {}", definition.name),

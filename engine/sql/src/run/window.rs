@@ -102,6 +102,7 @@ impl<'a> SqlSession<'a> {
                         SqlValue::Float((last_peer + 1) as f64 / count as f64)
                     }
                     FunctionBody::Window(WindowKind::Shift(direction)) => {
+                        // `lag` and `lead` take a value, an offset and a default.
                         match argument(row, 1).unwrap_or(SqlValue::Int(1)) {
                             SqlValue::Int(offset) => argument(row + direction * offset, 0)
                                 .or_else(|| argument(row, 2))

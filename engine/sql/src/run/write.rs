@@ -146,6 +146,7 @@ impl<'a> SqlSession<'a> {
             }
             write.assigned.push(field);
         }
+        // A schemaless row has one more value: a JSON object with its undeclared fields.
         if let Some(rest) = row.get_mut(columns.len()) {
             members.splice(0..0, rest.to_json()?.members().iter().cloned());
             *rest = self.meter.charge_value(SqlValue::Json(JsonValue::object(members)))?;
@@ -163,6 +164,7 @@ impl<'a> SqlSession<'a> {
         Ok(write)
     }
 
+    /// Whether triggers are enabled and the `WHEN` condition of `trigger`, if any, is true.
     fn meets_condition(&mut self, trigger: &SqlTrigger, change: &RowChange) -> SqlResult<bool> {
         if self.host.skips_triggers() {
             return Ok(false);
@@ -324,7 +326,7 @@ impl<'a> SqlSession<'a> {
             if let (ColumnSource::Generated(text), Some(source)) =
                 (&column.source, &table.sources[at])
             {
-                // A null can be a value that a migration has yet to fill.
+                // Always recompute a null, because a migration may not have filled the column yet.
                 if let Some(old) =
                     old.filter(|it| catalog.has_postgres_rules && !it.values[at].is_null())
                     && !catalog.triggers(table).iter().any(can_change_row)
@@ -336,6 +338,8 @@ impl<'a> SqlSession<'a> {
                             || (!matches!(columns[input].source, ColumnSource::Generated(_))
                                 && row[input] != old.values[input])
                     };
+                    // A substring search approximates which columns the expression reads. A false
+                    // match only causes a recomputation.
                     let is_read = |input: usize| {
                         input == at || text.contains(&columns[input].name.to_lowercase())
                     };
@@ -410,6 +414,7 @@ impl<'a> SqlSession<'a> {
         *expected_writes += 1;
         let mut firings = self.catalog.triggers(write.table).iter().map(|it| &it.syntax.firing);
         let has_transitions = firings.any(|firing| !firing.transitions.is_empty());
+        // Transition tables need every changed row, even if no row trigger fires for it.
         let mut event = has_transitions.then(|| (write.describe(), Vec::new()));
         for (at, trigger) in self
             .catalog
@@ -446,10 +451,12 @@ impl<'a> SqlSession<'a> {
             return self.run_instead_triggers(frame, modify, sink);
         }
         let (table, slots) = (&modify.table, modify.base..modify.base + modify.table.width());
+        // A `DO INSTEAD NOTHING` rule turns the statement into a no-op.
         if self.catalog.has_rule(table, modify.operation) && !self.host.skips_triggers() {
             return Ok(true);
         }
         let update = modify.conflict.as_ref().and_then(|conflict| conflict.assignments.as_ref());
+        // An upsert fires the statement triggers of both `INSERT` and `UPDATE`.
         let parts = [(modify.operation, modify.rows.first()), (RowOperation::Update, update)];
         for (operation, assignments) in parts {
             let Some(assignments) = assignments else { continue };
@@ -459,6 +466,7 @@ impl<'a> SqlSession<'a> {
         let (mut inputs, mut seen, mut expected_writes) =
             (Vec::new(), BTreeSet::new(), self.write_count);
         if modify.reads_earlier_rows {
+            // A CTE may have changed the input rows, so make `store_write` read them again.
             expected_writes = 0;
         }
         // All input is read first, so that the statement does not see its own writes.
@@ -467,6 +475,7 @@ impl<'a> SqlSession<'a> {
             let mut old = None;
             if modify.operation != RowOperation::Insert {
                 let key: Arc<str> = frame.slots[slots.end].str().into();
+                // A join can produce a target row several times. Only the first one is written.
                 if !seen.insert(key.clone()) {
                     return Ok(true);
                 }
@@ -549,6 +558,8 @@ impl<'a> SqlSession<'a> {
                     modify.base..,
                     existing.values.iter().cloned().chain([SqlValue::Int(1)]),
                 );
+                // As for every row, the slot after the fields of `excluded` is non-null to mark it
+                // as present.
                 frame.restore(
                     conflict.excluded_base..,
                     proposed.iter().cloned().chain([SqlValue::Bool(true)]),

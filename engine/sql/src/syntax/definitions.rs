@@ -134,7 +134,8 @@ pub(crate) struct FunctionSyntax {
 #[derive(Debug, Default)]
 pub(crate) struct FunctionOptions {
     pub(crate) returns_set: bool,
-    /// `ROWS 1`, which makes a computed relationship to-one.
+    /// Whether it is declared with `ROWS 1`. PostgREST then embeds its result as one object instead
+    /// of an array.
     pub(crate) has_one_row: bool,
     pub(crate) is_trigger: bool,
     pub(crate) is_procedure: bool,
@@ -276,6 +277,7 @@ fn read_statement(cursor: &mut TokenCursor<'_>, source: &str) -> SqlResult<TopLe
         None => {
             let tokens = cursor.take_until(&[]);
             let is_parameter = |token: &TokenWithSpan| matches!(token.token, Token::Placeholder(_));
+            // `$1`, `$2`, etc. are declared as unnamed variables.
             let count = if tokens.iter().any(is_parameter) { STATEMENT_PARAMETERS_MAX } else { 0 };
             let program = ProgramParser::new(tokens, "", &vec![""; count], ReturnRules::default())?
                 .parse_sql(true)?;
@@ -343,6 +345,7 @@ fn read_parameter(cursor: &mut TokenCursor<'_>) -> SqlResult<ParameterSyntax> {
 /// Tokenizes a body that is given as a string literal. Positions refer to the whole statement.
 fn read_body(cursor: &mut TokenCursor<'_>) -> SqlResult<Vec<TokenWithSpan>> {
     let mut origin = cursor.position();
+    // Skip the opening quote or `$tag$`.
     origin.column += match cursor.peek() {
         Token::DollarQuotedString(quoted) => 2 + quoted.tag.as_ref().map_or(0, String::len) as u64,
         _ => 1,
@@ -427,7 +430,8 @@ fn read_function(
             match setting.to_lowercase().as_str() {
                 "search_path" => options.search_path = Some(values),
                 "timezone" => options.zone = Some(SessionZone::find(&values.join(","))?),
-                // `off` makes a query fail if a policy applies, and none does to a definer.
+                // `off` makes a query fail if a policy applies. It is accepted only with `SECURITY
+                // DEFINER`, where no policy applies and so it has no effect.
                 "row_security" => requires_definer = !matches!(&*value, "on" | "true"),
                 name if is_tuning_setting(name) => {}
                 _ => refuse!(format!("this SET {setting}"), "Remove it from the function."),
@@ -450,7 +454,8 @@ fn read_function(
         refuse!("SET row_security = off without SECURITY DEFINER", "Remove it from the function.");
     }
     if is_for_events {
-        // Dumps contain such functions, but no event trigger exists that could call them.
+        // Accept an event trigger function, because dumps contain them, but replace its body. No
+        // event trigger exists that could call it.
         body = Some(tokenize("begin raise exception 'this is an event trigger function'; end")?);
     }
     let has_outputs = parameters.iter().any(|parameter| parameter.is_output);
@@ -473,6 +478,7 @@ fn read_function(
     let rules =
         ReturnRules { returns_set: options.returns_set, has_value: !has_outputs && !is_void };
     let is_sql = options.is_sql;
+    // The body of an SQL function cannot refer to its output parameters.
     let is_visible = |parameter: &ParameterSyntax| parameter.is_input || !is_sql;
     let names: Vec<_> =
         parameters.iter().map(|it| if is_visible(it) { it.name.as_str() } else { "" }).collect();
@@ -501,7 +507,7 @@ fn read_trigger(cursor: &mut TokenCursor<'_>, source: &str) -> SqlResult<Trigger
         .read_list("or", |cursor| match cursor.eat_any(&events) {
             Some("insert") => Ok(Some(RowOperation::Insert)),
             Some("delete") => Ok(Some(RowOperation::Delete)),
-            // No function or request can truncate a table.
+            // The event is dropped, because no function or request can truncate a table.
             Some("truncate") => Ok(None),
             Some(_) => {
                 if cursor.eat("of") {

@@ -65,6 +65,7 @@ impl Dialect for MeteredDialect {
             {
                 (UnaryOperator::Not, Precedence::UnaryNot)
             }
+            // Give these prefix operators the precedence that they have in PostgreSQL.
             Token::Minus => (UnaryOperator::Minus, Precedence::AtTz),
             Token::Tilde => (UnaryOperator::BitwiseNot, Precedence::PgOther),
             _ => return None,
@@ -90,7 +91,7 @@ impl Dialect for MeteredDialect {
             return None;
         }
         parser.advance_token();
-        // The operand must be copied, so a chain would take quadratic time.
+        // Limit the uses of `ISNULL`: each copies its operand, so a chain takes quadratic time.
         self.null_tests.set(self.null_tests.get() + 1);
         if self.null_tests.get() > ISNULL_OPERATORS_MAX {
             let message = format!("more than {ISNULL_OPERATORS_MAX} uses of ISNULL: write IS NULL");

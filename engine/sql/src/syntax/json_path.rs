@@ -92,7 +92,8 @@ impl<'a> PathParser<'a> {
     }
 
     fn reject(&self) -> SqlError {
-        // PostgreSQL accepts comments, and escapes outside strings.
+        // Report comments, and escapes outside strings, as unsupported instead of invalid, because
+        // PostgreSQL accepts them.
         if self.rest.starts_with(['\\', '*']) {
             return SqlError::unsupported("this syntax in a JSON path", "Quote the name.");
         }
@@ -173,7 +174,7 @@ impl<'a> PathParser<'a> {
         if matches!(expr, PathExpr::Predicate(_)) { Err(self.reject()) } else { Ok(expr) }
     }
 
-    /// Reads a list of operands of `||`, or of `&&`.
+    /// Reads operands joined by `||` if `is_or` is set, and by `&&` otherwise.
     fn read_logic(&mut self, is_or: bool) -> SqlResult<PathExpr> {
         let read = |this: &mut Self| if is_or { this.read_logic(false) } else { this.read_test() };
         let mut left = read(self)?;
@@ -240,7 +241,7 @@ impl<'a> PathParser<'a> {
         self.require_value(expr)
     }
 
-    /// Reads a sum, or a product.
+    /// Reads a sum if `is_sum` is set, and a product otherwise.
     fn read_arithmetic(&mut self, is_sum: bool) -> SqlResult<PathExpr> {
         let read = |this: &mut Self| {
             if is_sum { this.read_arithmetic(false) } else { this.descend(Self::read_operand) }

@@ -20,6 +20,8 @@ impl TreeLowering<'_> {
         use ast::FunctionArgOperator::{Assignment, RightArrow};
         use ast::{FunctionArg::*, FunctionArgExpr as Argument};
         let name = self.lower_name(name)?;
+        // Refuse functions that are known to be unsupported. A PL/pgSQL body may still name those
+        // of the pgsodium extension, and fails only if it reaches the call.
         if !(self.summary.is_resolved_late && crate::builtins::is_pgsodium_object(&name)) {
             crate::builtins::refuse_known_gap(&name)?;
         }
@@ -63,7 +65,8 @@ impl TreeLowering<'_> {
                 }
             }
         }
-        // Dumps write the arguments of a variadic built-in function as an array.
+        // Expand `VARIADIC ARRAY[a, b]` to plain arguments. Dumps call variadic built-in functions
+        // in this form.
         if call.argument_names == [VARIADIC_ARGUMENT]
             && !crate::builtins::find_function(&call.name).is_empty()
             && let Some(SyntaxExpr::Array(items)) =
@@ -152,6 +155,7 @@ impl TreeLowering<'_> {
     fn lower_window(&mut self, window: &ast::WindowSpec) -> SqlResult<WindowSyntax> {
         use ast::WindowFrameBound::*;
         let ast::WindowSpec { window_name, partition_by, order_by, window_frame } = window;
+        // The default frame is `RANGE BETWEEN UNBOUNDED PRECEDING AND CURRENT ROW`.
         let mut frame = WindowFrame { start: None, end: Some(0), includes_peers: true };
         let (mut partition, mut order) = (Vec::new(), Vec::new());
         if let Some(name) = window_name {
@@ -159,7 +163,7 @@ impl TreeLowering<'_> {
         }
         if let Some(ast::WindowFrame { units, start_bound, end_bound }) = window_frame {
             frame.includes_peers = *units != ast::WindowFrameUnits::Rows;
-            let mut lower_bound = |bound: &ast::WindowFrameBound| match bound {
+            let mut lower_frame_bound = |bound: &ast::WindowFrameBound| match bound {
                 CurrentRow => Ok(Some(0)),
                 Preceding(None) | Following(None) => Ok(None),
                 Preceding(Some(offset)) | Following(Some(offset)) => {
@@ -178,8 +182,8 @@ impl TreeLowering<'_> {
                 bail!("42P20", "the frame cannot start after its end");
             }
             (frame.start, frame.end) = (
-                lower_bound(start_bound)?,
-                lower_bound(end_bound.as_ref().unwrap_or(&CurrentRow))?,
+                lower_frame_bound(start_bound)?,
+                lower_frame_bound(end_bound.as_ref().unwrap_or(&CurrentRow))?,
             );
         }
         partition.extend(self.lower_all(partition_by, Self::lower_expr)?);
@@ -195,6 +199,7 @@ impl TreeLowering<'_> {
         } = order;
         let expr = match expr {
             Expr::Collate { expr, collation } if self.is_binary_collation(collation)? => {
+                // Sorting by the UTF-8 bytes gives the order of `COLLATE "C"`.
                 let arguments = vec![self.lower_expr(expr)?, make_literal("UTF8")];
                 self.call_built_in("convert_to", arguments)
             }

@@ -23,6 +23,7 @@ pub(super) struct TreeLowering<'a> {
     pub(super) summary: &'a mut SyntaxSummary,
     /// The position of the last name or literal, for nodes that have none.
     pub(super) position: SourcePosition,
+    /// The number of `FROM` items and CTEs so far, for the limit on relations.
     pub(super) relations: usize,
     /// The `WINDOW` clause of the innermost `SELECT`.
     pub(super) windows: BTreeMap<String, Rc<ast::WindowSpec>>,
@@ -67,6 +68,8 @@ fn lower_number(digits: &str) -> SqlResult<SyntaxExpr> {
     }
 }
 
+/// Lowers a type by printing it and parsing it with this crate's type parser. Errors have no
+/// position, because it would refer to the printed string.
 pub(super) fn lower_type(data_type: &ast::DataType) -> SqlResult<TypeSyntax> {
     let tokens = tokenize(&data_type.to_string())?;
     let mut cursor = TokenCursor::new(&tokens);
@@ -83,8 +86,8 @@ pub(super) fn lower_type(data_type: &ast::DataType) -> SqlResult<TypeSyntax> {
     })
 }
 
-/// The operand of a cast to `jsonpath`, or any other expression itself. A path is text here, so the
-/// cast is accepted only where the path is evaluated.
+/// Removes a cast to `jsonpath` from `expr`, if it has one. Paths are represented as `text`, so the
+/// cast is accepted only on an operand that is evaluated as a path.
 pub(super) fn strip_path_cast(expr: &Expr) -> &Expr {
     match expr {
         Expr::Cast { kind: _, expr, data_type, format: None }
@@ -268,6 +271,7 @@ impl<'a> TreeLowering<'a> {
             None => self.lower_expr(pattern)?,
         };
         Ok(match pattern {
+            // `rewrite` encodes `LIKE ALL (array)` as a call of `ALL_PATTERNS`.
             SyntaxExpr::Call(mut call)
                 if call.name.name == ALL_PATTERNS && call.arguments.len() == 1 =>
             {
@@ -331,6 +335,8 @@ impl<'a> TreeLowering<'a> {
                 SyntaxExpr::Field(Box::new(base), self.lower_ident(field)?)
             }
             (Subscript(Index { index }), mut base) => {
+                // In `a[1][2]`, each subscript but the last selects a subarray, with the internal
+                // operator `[row]`.
                 if let SyntaxExpr::Operator(symbol, ..) = &mut base
                     && symbol == "[]"
                     && !before.is_empty()
@@ -354,7 +360,8 @@ impl<'a> TreeLowering<'a> {
 
     fn lower_node(&mut self, expr: &Expr) -> SqlResult<SyntaxExpr> {
         use ast::{BinaryOperator as Binary, UnaryOperator as Unary};
-        let whole = ast::CeilFloorKind::DateTimeField(ast::DateTimeField::NoDateTime);
+        // `sqlparser`'s marker for a plain `ceil(x)` or `floor(x)`, without `TO unit`.
+        let no_unit = ast::CeilFloorKind::DateTimeField(ast::DateTimeField::NoDateTime);
         Ok(match expr {
             Expr::Identifier(ident) => match (self.lower_ident(ident)?, ident.quote_style) {
                 (name, None) if name == "default" => SyntaxExpr::Default,
@@ -403,6 +410,7 @@ impl<'a> TreeLowering<'a> {
                 self.negate_if(*negated, test)
             }
             Expr::BinaryOp { left: _, op: chained @ (Binary::And | Binary::Or), right: _ } => {
+                // Flatten `a AND b AND c` into one operator, so that a long chain adds no depth.
                 let (mut operands, mut rest) = (Vec::new(), expr);
                 while let Expr::BinaryOp { left, op, right } = rest
                     && op == chained
@@ -429,6 +437,7 @@ impl<'a> TreeLowering<'a> {
                 let left = self.lower_expr(left)?;
                 let (symbol, right) = (self.lower_symbol(op)?, self.lower_expr(right)?);
                 match right {
+                    // `rewrite` encodes `% ANY (array)` as a call of `ANY_ELEMENT`.
                     SyntaxExpr::Call(mut call)
                         if call.name.name == ANY_ELEMENT && call.arguments.len() == 1 =>
                     {
@@ -498,7 +507,8 @@ impl<'a> TreeLowering<'a> {
                     (SyntaxExpr::Constant(SqlValue::Text(words), SqlType::Unknown), _)
                         if data_type.to_string().eq_ignore_ascii_case("tsvector") =>
                     {
-                        // The literal is sorted and quoted even where `tsvector` is `text`.
+                        // Normalize the literal now, because without `aerodb.postgres_rules` the
+                        // type is `text`, and the cast would not sort and quote the lexemes.
                         let parsed = aerodb_search::text::TextVector::parse(&words);
                         let text = parsed.map(|it| SqlValue::text(it.to_string()));
                         let text = text.unwrap_or(SqlValue::Text(words));
@@ -510,7 +520,7 @@ impl<'a> TreeLowering<'a> {
             }
             Expr::TypedString(ast::TypedString { data_type, value, uses_odbc_syntax: false }) => {
                 let target = match (lower_type(data_type)?, data_type) {
-                    // Unlike a cast, a literal has no default length.
+                    // `char 'abc'` keeps its length, whereas a cast to `char` means `char(1)`.
                     (
                         TypeSyntax::BuiltIn(padded),
                         ast::DataType::Char(None) | ast::DataType::Character(None),
@@ -550,10 +560,10 @@ impl<'a> TreeLowering<'a> {
                 ];
                 self.call_built_in("extract", arguments)
             }
-            Expr::Ceil { expr, field } if *field == whole => {
+            Expr::Ceil { expr, field } if *field == no_unit => {
                 self.lower_built_in("ceil", [&**expr])?
             }
-            Expr::Floor { expr, field } if *field == whole => {
+            Expr::Floor { expr, field } if *field == no_unit => {
                 self.lower_built_in("floor", [&**expr])?
             }
             Expr::Position { expr, r#in } => self.lower_built_in("position", [&**r#in, expr])?,

@@ -21,6 +21,7 @@ macro_rules! refuse_foreign {
     };
 }
 
+/// Whether `expr` is `row.*`.
 fn is_spread(expr: &ast::Expr) -> bool {
     matches!(expr, ast::Expr::QualifiedWildcard(..))
 }
@@ -65,7 +66,8 @@ impl TreeLowering<'_> {
         let mut lowered = self.lower_body(body)?;
         if let Some(ast::With { with_token: _, recursive, cte_tables }) = with {
             lowered.is_recursive = *recursive;
-            // Every CTE is materialized, which gives the same rows either way.
+            // `[NOT] MATERIALIZED` is ignored: every CTE is materialized, which gives the same
+            // rows.
             lowered.ctes = self.lower_all(
                 cte_tables,
                 |this, ast::Cte { alias, query, from, materialized: _, closing_paren_token: _ }| {
@@ -102,7 +104,8 @@ impl TreeLowering<'_> {
             }
             Some(_) => refuse!("this form of FETCH", "Use LIMIT, or filter on rank()."),
         }
-        // Writes are serial, so no row is ever locked by another transaction.
+        // The lock strength, `NOWAIT` and `SKIP LOCKED` are ignored: writes run serially, so no row
+        // is ever locked by another transaction.
         lowered.locks =
             self.lower_all(locks, |this, ast::LockClause { lock_type: _, of, nonblock: _ }| {
                 of.as_ref().map(|table| this.lower_column(table)).transpose()
@@ -142,7 +145,7 @@ impl TreeLowering<'_> {
                         sides,
                     }
                 }
-                // As in `VALUES (NEW.*)`.
+                // `VALUES (NEW.*)` becomes `SELECT NEW.*`, which expands the fields.
                 SetExpr::Values(values)
                     if let [row] = &values.rows[..]
                         && row.content.iter().any(is_spread) =>
@@ -228,8 +231,8 @@ impl TreeLowering<'_> {
             refuse!("GROUP BY ALL", "List the expressions.");
         };
         refuse_foreign!(modifiers);
-        // Parentheses in `GROUP BY` make a list of keys, not a row. Without any key there is one
-        // group, as with `HAVING` alone.
+        // Parentheses in `GROUP BY` make a list of keys, not a row. `GROUP BY ()` becomes `HAVING
+        // true`, which also puts all rows in one group.
         let keys = group.iter().flat_map(|key| match key {
             ast::Expr::Tuple(keys) => &keys[..],
             key => std::slice::from_ref(key),
@@ -359,7 +362,7 @@ impl TreeLowering<'_> {
             alias.as_ref().map(|it| this.lower_alias(it)).transpose()
         };
         let (calls, alias, has_ordinality) = match relation {
-            // No table has descendants, so `ONLY` changes nothing.
+            // `ONLY` is ignored, because there is no table inheritance.
             TableFactor::Table {
                 name,
                 alias,
@@ -441,6 +444,8 @@ impl TreeLowering<'_> {
         column: &str,
     ) -> SqlResult<SyntaxExpr> {
         self.count_relation()?;
+        // Set the earlier calls aside, so that only the subquery's calls are checked for
+        // volatility.
         let mut calls = std::mem::take(&mut self.summary.calls);
         let query = Box::new(self.lower_query(query)?);
         if self
@@ -454,6 +459,7 @@ impl TreeLowering<'_> {
         }
         calls.extend(std::mem::take(&mut self.summary.calls));
         self.summary.calls = calls;
+        // Build `(SELECT column FROM (query) AS "assigned row" (columns))`.
         let (name, columns) = ("assigned row", columns.iter().map(|it| (it.clone(), None)));
         let alias = Some(AliasSyntax { name: name.to_owned(), columns: columns.collect() });
         let value = SyntaxExpr::Name(vec![name.to_owned(), column.to_owned()], self.position);
@@ -466,6 +472,7 @@ impl TreeLowering<'_> {
         Ok(SyntaxExpr::Subquery(SubqueryKind::Scalar, Box::new(query)))
     }
 
+    /// Lowers the `SET` and `WHERE` clauses of a write.
     fn lower_change(
         &mut self,
         assignments: &[ast::Assignment],

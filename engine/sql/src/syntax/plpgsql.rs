@@ -20,8 +20,9 @@ use super::tree::TypeSyntax;
 use crate::limits::{COLUMNS_MAX, check_syntax_depth, too_complex, with_stack};
 use crate::{SqlResult, SqlType};
 
-/// Statements that a function can contain but not run. They are usually behind a check for an
-/// administrator, and refusing the function would fail its whole migration.
+/// The first words of statements that are accepted in a function, but fail if they are reached.
+/// They are usually behind a check for an administrator, and refusing the function would fail its
+/// whole migration.
 const ADMINISTRATIVE_VERBS: [&str; 8] =
     ["create", "alter", "drop", "grant", "revoke", "comment", "truncate", "reindex"];
 
@@ -93,8 +94,10 @@ impl<'a> ProgramParser<'a> {
         Self { is_delegated: true, ..parser }.parse_plpgsql(false)
     }
 
-    /// Parses statements. The last one gives the result if `has_result` is set.
+    /// Parses a list of plain SQL statements. The last one gives the result if `has_result` is set.
     pub(crate) fn parse_sql(mut self, has_result: bool) -> SqlResult<ProgramSyntax> {
+        // The interpreter needs a `found` variable, but plain SQL must not see it, so restore the
+        // scope after declaring it.
         let scope = self.scope;
         self.program.found = self.declare_typed("found", SqlType::Bool)?;
         (self.scope, self.program.name_conflict) = (scope, NameConflict::UseColumn);
@@ -175,6 +178,7 @@ impl<'a> ProgramParser<'a> {
         Ok(self.program.queries.len() - 1)
     }
 
+    /// Stores a query as unparsed source for the host to run.
     fn delegate(&mut self, source: String) -> QueryId {
         self.program.delegated.push((source, self.scope));
         self.program.delegated.len() - 1
@@ -448,6 +452,8 @@ fn read_condition(cursor: &mut TokenCursor<'_>) -> SqlResult<String> {
 /// Turns the dots of `1..n` into one token. The SQL tokenizer attaches them to the numbers.
 pub(crate) fn separate_ranges(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     let mut result: Vec<TokenWithSpan> = Vec::with_capacity(tokens.len());
+    // Returns `None` if the token has no dot on the inner side. Otherwise returns what remains
+    // without the dot: a number, or nothing.
     let strip_dot = |token: &Token, is_left: bool| match token {
         Token::Period => Some(None),
         Token::Number(digits, _) => {

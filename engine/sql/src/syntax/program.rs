@@ -51,7 +51,8 @@ pub(crate) struct ProgramSyntax {
     pub(crate) body: Vec<ProgramStatement>,
     pub(crate) name_conflict: NameConflict,
     pub(crate) summary: SyntaxSummary,
-    /// Replaces `queries` in a block whose host runs them. They are not parsed.
+    /// The unparsed source and the scope of each query in a delegated block: a migration's `DO`
+    /// block, whose queries the host runs. Such a block uses this instead of `queries`.
     pub(crate) delegated: Vec<(String, Option<usize>)>,
     /// Whether PostgreSQL resolves the names at definition, as in `RETURN expression`.
     pub(crate) is_resolved_early: bool,
@@ -137,6 +138,7 @@ pub(crate) struct ProgramStatement {
 pub(crate) enum StatementKind {
     Block(Box<BlockSyntax>),
     Assign(AssignTarget, QueryId),
+    /// `IF` or `CASE`. `selector` is the hidden variable and the expression of `CASE expression`.
     /// `otherwise` is `None` for a `CASE` without `ELSE`.
     Branch {
         selector: Option<(usize, QueryId)>,
@@ -157,7 +159,8 @@ pub(crate) enum StatementKind {
     ReturnNext(Option<QueryId>),
     /// `RETURN QUERY`, or the last statement of an SQL function.
     ReturnQuery(RowCommand),
-    /// An administrative statement, by its first word.
+    /// A statement such as `CREATE` or `GRANT`, which fails when it is reached. Holds its first
+    /// word.
     Refused(&'static str),
     /// The source of a statement that only the host of a delegated block can run.
     Definition(String),

@@ -22,6 +22,8 @@ const LOCK_STRENGTHS: [&str; 4] = ["for update", "for share", "for no key update
 pub(super) fn write_tokens(tokens: &[TokenWithSpan]) -> String {
     let (mut source, mut end) = (String::new(), None);
     for TokenWithSpan { token, span } in tokens {
+        // Keep adjacent tokens together. Generated tokens, which are on line 0, are always
+        // separated.
         if end.is_some_and(|end| end != span.start || span.start.line == 0) {
             source.push(' ');
         }
@@ -46,8 +48,8 @@ fn quote_name(name: &str) -> Token {
 /// Rewrites one statement whose nesting has been checked. Each token is read at most twice.
 pub(super) fn rewrite_query(tokens: &[TokenWithSpan]) -> Vec<TokenWithSpan> {
     let (mut cursor, mut output) = (TokenCursor::new(tokens), Vec::with_capacity(tokens.len()));
-    // Locking clauses wait for the end of their query, because `sqlparser` wants them after
-    // `LIMIT`. Each has the depth of its parentheses.
+    // Move locking clauses to the end of their query, because `sqlparser` expects them after
+    // `LIMIT`. `locks` holds the pending clauses, each with its parenthesis depth.
     let (mut locks, mut depth) = (Vec::<(usize, Vec<Token>)>::new(), 0_usize);
     while let Some(next) = cursor.rest.first() {
         let ends_query = next.token == Token::RParen
@@ -95,7 +97,7 @@ pub(super) fn rewrite_refresh(mut cursor: TokenCursor<'_>) -> crate::SqlResult<V
     let is_concurrent = cursor.eat("concurrently");
     let name = write_tokens(cursor.take_until(&["with"])).replace('\'', "''");
     let has_data = cursor.eat_any(&["with no data", "with data"]) != Some("with no data");
-    // Only the expansion of `CREATE ... IF NOT EXISTS` writes this.
+    // An internal clause, generated only for `CREATE MATERIALIZED VIEW IF NOT EXISTS`.
     let is_initial = cursor.eat("aerodb if new");
     cursor.expect_end()?;
     let call =
@@ -131,8 +133,8 @@ fn append(output: &mut Vec<TokenWithSpan>, tokens: Vec<Token>, span: Span) {
     output.extend(tokens.into_iter().map(|token| TokenWithSpan::new(token, span)));
 }
 
-/// Reads a locking clause as one `FOR UPDATE` for each of its tables. No lock ever waits, so their
-/// strengths and options need not differ.
+/// Reads a locking clause, and returns one plain `FOR UPDATE` for each of its tables. The strength
+/// and options are dropped, because no lock ever waits.
 fn read_lock(cursor: &mut TokenCursor<'_>) -> Option<Vec<Token>> {
     cursor.eat_any(&LOCK_STRENGTHS)?;
     let (words, mut tokens) = (["FOR", "UPDATE", "OF"].map(Token::make_keyword), Vec::new());
@@ -174,6 +176,8 @@ fn read_replacement(cursor: &mut TokenCursor<'_>) -> Option<Vec<Token>> {
 fn read_index_key(cursor: &mut TokenCursor<'_>) -> crate::SqlResult<String> {
     let mut openings = Vec::new();
     while let Some(opening) = cursor.eat_any(&["(", "lower (", "upper (", "trim (", "btrim ("]) {
+        // Keep only the function name, which is empty for a plain parenthesis. `btrim` becomes
+        // `trim`.
         openings.push(opening.trim_end_matches(['(', ' ']).trim_start_matches('b'));
     }
     let mut path = cursor.read_name()?;

@@ -50,7 +50,7 @@ pub(crate) fn tokenize_at(source: &str, origin: SourcePosition) -> SqlResult<Vec
         error!("42601", "syntax error: {}", error.message).at(locate(Span::new(at, at)))
     })?;
     tokens.retain(|token| !matches!(token.token, Token::Whitespace(_)));
-    // A string continues in another one on a later line.
+    // Concatenate string literals that are separated by a line break, as SQL requires.
     tokens.dedup_by(|next, first| match (&mut first.token, &next.token) {
         (Token::SingleQuotedString(text), Token::SingleQuotedString(more))
             if next.span.start.line > first.span.end.line =>
@@ -96,16 +96,18 @@ pub fn split_script(source: &str) -> SqlResult<Vec<&str>> {
     };
     let tokens = tokenize_at(source, SourcePosition { line: 1, column: 1 })?;
     let (mut previous, mut is_definition, mut depth) = (Token::SemiColon, false, 0_usize);
-    // The statements of a `BEGIN ATOMIC` body belong to their function.
+    // Do not split inside a `BEGIN ATOMIC` body. `depth` counts the `END`s that are still expected:
+    // one for the body, and one for each open `CASE`.
     let statements = tokens.split(|TokenWithSpan { token, .. }| {
-        let is_label = previous == Token::Period || is_token(&previous, "as");
+        // After `.` or `AS`, a keyword is an ordinary name.
+        let is_name_position = previous == Token::Period || is_token(&previous, "as");
         if depth == 0 && previous == Token::SemiColon {
             is_definition = is_token(token, "create");
         } else if depth == 0 {
             depth = usize::from(
                 is_definition && is_token(&previous, "begin") && is_token(token, "atomic"),
             );
-        } else if !is_label {
+        } else if !is_name_position {
             depth =
                 depth + usize::from(is_token(token, "case")) - usize::from(is_token(token, "end"));
         }
@@ -135,7 +137,9 @@ fn check_chain_length(tokens: &[TokenWithSpan]) -> SqlResult<()> {
     struct BracketLevel {
         since_comma: usize,
         set_operations: usize,
+        /// The longest chain in brackets that were closed since the last comma.
         deepest_child: usize,
+        /// The longest chain at this level so far, including those in nested brackets.
         longest: usize,
     }
     let mut levels = vec![BracketLevel::default()];
@@ -307,11 +311,13 @@ impl<'a> TokenCursor<'a> {
         if self.is_done() { Ok(()) } else { Err(self.reject("the end of the statement")) }
     }
 
+    /// A syntax error at the next token.
     pub(crate) fn reject(&self, expected: &str) -> SqlError {
         error!("42601", "syntax error at or near \"{}\": expected {expected}", self.peek())
             .at(self.position())
     }
 
+    /// An error for valid but unsupported syntax at the next token.
     pub(crate) fn refuse(&self, what: &str, alternative: &str) -> SqlError {
         SqlError::unsupported(what, alternative).at(self.position())
     }
@@ -374,19 +380,26 @@ impl<'a> TokenCursor<'a> {
 
     /// Takes the tokens before the first of `stops` that is outside brackets and `CASE`.
     pub(crate) fn take_until(&mut self, stops: &[&str]) -> &'a [TokenWithSpan] {
-        let (start, mut brackets, mut cases, mut is_label) = (self.rest, 0_usize, 0_usize, false);
+        let (start, mut brackets, mut cases, mut is_name_position) =
+            (self.rest, 0_usize, 0_usize, false);
         while !self.is_done() && *self.peek() != Token::SemiColon {
-            if brackets + cases == 0 && !is_label && stops.iter().any(|stop| self.is_at(stop)) {
+            if brackets + cases == 0
+                && !is_name_position
+                && stops.iter().any(|stop| self.is_at(stop))
+            {
                 break;
             }
             match self.peek() {
                 Token::LParen | Token::LBracket => brackets += 1,
                 Token::RParen | Token::RBracket => brackets = brackets.saturating_sub(1),
-                Token::Word(_) if !is_label && self.is_at("case") => cases += 1,
-                Token::Word(_) if !is_label && self.is_at("end") => cases = cases.saturating_sub(1),
+                Token::Word(_) if !is_name_position && self.is_at("case") => cases += 1,
+                Token::Word(_) if !is_name_position && self.is_at("end") => {
+                    cases = cases.saturating_sub(1)
+                }
                 _ => {}
             }
-            is_label = *self.peek() == Token::Period || self.is_at("as");
+            // After `.` or `AS`, a keyword is an ordinary name.
+            is_name_position = *self.peek() == Token::Period || self.is_at("as");
             self.advance();
         }
         &start[..start.len() - self.rest.len()]
@@ -433,6 +446,7 @@ impl<'a> TokenCursor<'a> {
             *last = format!("{last} {zone}");
         }
         let name = QualifiedName::from_parts(parts)?;
+        // The extension types `vector` and `citext` can be in any schema.
         let is_system = matches!(name.name.as_str(), "vector" | "citext")
             || matches!(name.schema.as_deref(), None | Some("pg_catalog"));
         let built_in = match name.name.as_str() {

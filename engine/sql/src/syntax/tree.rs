@@ -33,9 +33,11 @@ pub(crate) enum TypeSyntax {
 pub(crate) struct SyntaxSummary {
     pub(crate) calls: BTreeSet<QualifiedName>,
     pub(crate) has_writes: bool,
-    /// The first words of the administrative statements, which fail when they are reached.
+    /// The first words of statements such as `CREATE` and `GRANT`, which a function can contain but
+    /// not run.
     pub(crate) refused_verbs: BTreeSet<&'static str>,
-    /// The tables of pgsodium that it names, which fail when they are reached.
+    /// The tables of the unsupported pgsodium extension that the SQL names. Using one fails at run
+    /// time.
     pub(crate) pgsodium_tables: BTreeSet<QualifiedName>,
     /// It is the body of a PL/pgSQL function, whose names are resolved only when it runs.
     pub(crate) is_resolved_late: bool,
@@ -208,7 +210,7 @@ pub(crate) enum FromSyntax {
         alias: Option<AliasSyntax>,
         is_lateral: bool,
     },
-    /// Several calls are the arguments of one `unnest`.
+    /// A function call in `FROM`. `unnest(a, b)` becomes one call for each array.
     Functions {
         calls: Vec<CallSyntax>,
         alias: Option<AliasSyntax>,

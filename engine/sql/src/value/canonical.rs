@@ -37,6 +37,7 @@ fn parse_uuid(text: &[u8; 36]) -> Option<[u8; 16]> {
         all_bits |= high | low;
         *byte = (high << 4) | low;
     }
+    // Any invalid digit has set a high bit in `all_bits`.
     (all_bits < 16 && [text[8], text[13], text[18], text[23]] == *b"----").then_some(bytes)
 }
 

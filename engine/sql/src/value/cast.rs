@@ -9,7 +9,8 @@ use crate::{
     ExactDecimal, JsonValue, SqlMeter, SqlResult, SqlType, SqlValue, StructuredType, TimeInterval,
 };
 
-/// The value of an integer of type `target`. `None` stands for an overflow.
+/// Returns `number` if it fits the integer type `target`. `None` means that its computation
+/// overflowed, which is the same error.
 #[inline]
 pub(crate) fn check_integer(number: Option<i64>, target: &SqlType) -> SqlResult<SqlValue> {
     let fits = |number: &i64| match target {
@@ -100,7 +101,7 @@ impl SqlValue {
             }
             (_, To::Dynamic) => {
                 charge_formatting(&self, meter)?;
-                // This is the stored form of an undeclared field.
+                // Convert in UTC, because the result is the stored form of an undeclared field.
                 let zone = std::mem::take(&mut meter.zone);
                 let json = convert_to_json(&self, meter);
                 meter.zone = zone;
@@ -161,6 +162,7 @@ impl SqlValue {
             }
             (Real(_) | Float(_), To::Numeric(_)) => {
                 meter.spend(16)?;
+                // PostgreSQL keeps this many significant digits.
                 let digits = if matches!(self, Real(_)) { 6 } else { 15 };
                 Numeric(ExactDecimal::from_float(self.float(), digits)?)
                     .cast(source, target, meter)?
@@ -232,7 +234,8 @@ impl SqlValue {
                     target,
                     To::Json | To::Jsonb | To::Array(_) | To::Vector(_) | To::Row(_)
                 );
-                // One byte of text can become a whole element.
+                // Estimate the result's memory. In a nested type, one byte of text can become a
+                // whole element.
                 let bytes = text.len() * if is_nested { 32 } else { 1 };
                 meter.check_memory(bytes)?;
                 meter.convert(8 + bytes / BYTES_PER_STEP, |charge| {

@@ -46,7 +46,8 @@ fn divide_rounding(dividend: &BigInt, divisor: &BigInt, mode: RoundingMode) -> B
     quotient + i32::from(grows) * if is_negative { -1 } else { 1 }
 }
 
-/// The size for accounting of a number with this many 64-bit words.
+/// The weight of a number with this many 64-bit words: the bytes that it counts for in the memory
+/// and work budgets.
 fn weigh_words(words: usize) -> usize {
     48 + 32 * words + 2 * words * words
 }
@@ -65,6 +66,7 @@ impl ExactDecimal {
     /// `units / 10^scale`. A negative scale multiplies.
     pub(crate) fn new(units: impl Into<BigInt>, scale: i64) -> SqlResult<Self> {
         let (mut units, digits_max) = (units.into(), i64::from(NUMERIC_DIGITS_MAX));
+        // A bit is about 0.3 decimal digits.
         if scale.unsigned_abs() > u64::from(NUMERIC_DIGITS_MAX)
             || units.bits() as i64 * 3 / 10 - scale > digits_max
         {
@@ -115,18 +117,20 @@ impl ExactDecimal {
             .to_i64()
     }
 
-    /// The size for accounting. It grows quadratically, like the cost of arithmetic.
+    /// The bytes that the number counts for in budgets. This grows quadratically, like the cost of
+    /// arithmetic. A 64-bit word holds 19 digits.
     pub(crate) fn weight(&self) -> usize {
         weigh_words((self.units.bits() as usize / 64).max(self.scale as usize / 19) + 1)
     }
 
-    /// About the size for accounting that `number` has as a decimal.
+    /// Estimates the bytes that `number` counts for in budgets once it is converted to a decimal.
     pub fn estimate_weight(number: f64) -> usize {
+        // The magnitude of the binary exponent in the IEEE 754 representation.
         let exponent = (number.abs().to_bits() >> 52).abs_diff(1_023) as usize;
         weigh_words(if number == 0.0 { 1 } else { exponent / 64 + 1 })
     }
 
-    /// About the size for accounting of a decimal with this many digits.
+    /// Estimates the bytes that a decimal with this many digits counts for in budgets.
     pub fn weigh_digits(digits: usize) -> usize {
         weigh_words(digits / 19 + 1)
     }
@@ -193,6 +197,8 @@ impl ExactDecimal {
     }
 
     pub(crate) fn divide(&self, other: &Self) -> SqlResult<Self> {
+        // Choose the scale as PostgreSQL does: estimate the quotient's magnitude in groups of four
+        // digits, and keep at least `SIGNIFICANT_DIGITS_MIN` significant digits.
         let (a, b) = (self.leading_group(), other.leading_group());
         let groups = a.0 - b.0 - i64::from(a.1 <= b.1);
         let scale = (SIGNIFICANT_DIGITS_MIN - groups * 4).max(self.scale()).max(other.scale());
@@ -235,10 +241,12 @@ impl ExactDecimal {
             bail!("2201F", "cannot take square root of a negative number");
         }
         let scale = (SIGNIFICANT_DIGITS_MIN - 2 * self.leading_group().0 - 1).max(self.scale());
+        // Compute one extra digit for rounding.
         let widened = &*self.units * power_of_ten(2 * (scale as u32 + 1) - self.scale);
         Self::new(widened.sqrt(), scale + 1)?.round(scale, RoundingMode::HalfAwayFromZero)
     }
 
+    /// Raises the number to an integer power.
     pub(crate) fn raise(&self, exponent: i64) -> SqlResult<Self> {
         let times = exponent.unsigned_abs();
         let digits = (self.units.bits() * 3 / 10).max(self.scale.into()).max(1);

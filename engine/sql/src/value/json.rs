@@ -40,6 +40,8 @@ impl JsonValue {
 
     /// An object. Of members with equal keys, the last one is kept.
     pub fn object(mut members: Vec<(Arc<str>, Self)>) -> Self {
+        // After reversing, the stable sort puts the last duplicate first, where `dedup_by` keeps
+        // it.
         members.reverse();
         members.sort_by(|a, b| compare_keys(&a.0, &b.0));
         members.dedup_by(|a, b| a.0 == b.0);
@@ -66,7 +68,8 @@ impl JsonValue {
         object
     }
 
-    /// The members of an object. With `keeps_order`, those of a `json` one are as written.
+    /// The members of an object in `jsonb` order or, with `keeps_order`, in their written order if
+    /// the object has one.
     pub fn list_members(&self, keeps_order: bool) -> impl Iterator<Item = &(Arc<str>, Self)> {
         let order: &[usize] = match self {
             Self::Object(list) if keeps_order => &list.0.order,
@@ -169,7 +172,8 @@ impl JsonValue {
         }
     }
 
-    /// The order of whole values, in which PostgreSQL puts the empty array first.
+    /// Compares top-level values. Unlike [`Ord`], it sorts an empty array first, as PostgreSQL
+    /// does.
     pub(crate) fn compare_documents(&self, other: &Self) -> Ordering {
         let is_empty = |json: &Self| matches!(json, Self::Array(items) if items.is_empty());
         is_empty(other).cmp(&is_empty(self)).then_with(|| self.cmp(other))
@@ -372,6 +376,7 @@ impl JsonReader<'_> {
                         if code == 0 {
                             bail!("22P05", "unsupported Unicode escape sequence");
                         }
+                        // A high surrogate must be followed by an escaped low surrogate.
                         if (0xD800..0xDC00).contains(&code) {
                             let is_escape = characters.by_ref().take(2).eq(['\\', 'u']);
                             let low = read_unit(&mut characters)

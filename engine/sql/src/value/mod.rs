@@ -21,7 +21,7 @@ use std::sync::Arc;
 
 use crate::{EnumType, ExactDecimal, JsonValue, RowType, StructuredValue, TimeInterval};
 
-/// The size for accounting of a list, and of each of its items without their content.
+/// The overhead that a list, and each of its items, counts for in the memory budget.
 const ITEM_BYTES: usize = 16;
 
 /// A SQL value. Clones are cheap. Under [`Ord`], nulls are equal and sort last, and strings sort by
@@ -73,7 +73,7 @@ pub enum SqlValue {
     Row(Arc<RowType>, SharedList<SqlValue>),
 }
 
-/// An immutable list that knows its size and depth, so that charging for it takes constant time.
+/// An immutable list that caches its size and depth, so that memory accounting takes constant time.
 #[derive(Clone, Debug)]
 pub struct SharedList<T>(Arc<ListContent<T>>);
 
@@ -121,7 +121,7 @@ impl SqlValue {
     /// A row with one value for each field of `row_type`.
     pub fn row(row_type: &Arc<RowType>, values: Vec<Self>) -> Self {
         let mut list = SharedList::measured(values, Self::measure);
-        // Conversion to JSON copies the names.
+        // Count the field names too, because conversion to JSON copies them.
         if let Some(ListContent { size: (bytes, _), .. }) = Arc::get_mut(&mut list.0) {
             *bytes += row_type.name_bytes;
         }

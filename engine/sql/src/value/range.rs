@@ -79,7 +79,7 @@ impl ValueRange {
         Self::new(read(lower)?, read(upper)?, &[&text[..1], &text[text.len() - 1..]].concat())
     }
 
-    /// The range that `value` is, or else the one that contains only `value`.
+    /// Decodes a range value. Any other value becomes the range that contains only that value.
     pub(crate) fn from_value(value: &SqlValue) -> Self {
         let SqlValue::Structured(range) = value else {
             let bound = || RangeBound { infinity: 0, value: value.clone(), side: 0 };
@@ -104,7 +104,8 @@ impl ValueRange {
         self.0.zip(other.0).map_or(Self(None), |(a, b)| Self::between(a.0.max(b.0), a.1.min(b.1)))
     }
 
-    /// Ranges of integers and dates include their lower bound and exclude their upper one.
+    /// Converts a range of integers or dates to the form `[lower, upper)`. Other ranges are
+    /// unchanged.
     fn canonicalize(self, element: &SqlType) -> SqlResult<Self> {
         let Some((lower, upper)) = self.0 else { return Ok(Self(None)) };
         let shift = |bound: RangeBound, side: i64| -> SqlResult<RangeBound> {

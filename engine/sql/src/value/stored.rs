@@ -65,8 +65,9 @@ impl SqlValue {
         })
     }
 
-    /// Parses a stored string. A `tsvector` that was stored without `aerodb.postgres_rules` is
-    /// source text instead of lexemes. It is kept unchanged, because its language is unknown.
+    /// Parses a stored string. Without `aerodb.postgres_rules`, a `tsvector` column stores the
+    /// original, unanalyzed text instead of lexemes. Such a value is kept unchanged, because the
+    /// language to analyze it in is unknown.
     pub fn parse_stored(
         text: &str,
         target: &SqlType,
@@ -101,7 +102,8 @@ impl SqlValue {
             (JsonValue::Null, _) => Self::Null,
             (_, SqlType::Json | SqlType::Jsonb | SqlType::Dynamic) => Self::Json(json.clone()),
             (JsonValue::String(text), SqlType::Text) => Self::Text(text.clone()),
-            // The rows that a function has returned are read from JSON again.
+            // Accept an unanalyzed `tsvector` here too, because stored rows that a function returns
+            // are read back from JSON.
             (JsonValue::String(text), _)
                 if *target == SqlType::TEXT_VECTOR && is_source_text(text) =>
             {
@@ -174,7 +176,8 @@ impl RowType {
         for ((name, field_type), value) in self.fields.iter().zip(values) {
             let json = convert(value, field_type)?;
             if name == UNDECLARED_FIELDS {
-                // In front, so that they never replace a declared column.
+                // Put undeclared fields first. The last duplicate key wins, so they never replace a
+                // declared column.
                 members.splice(0..0, json.members().iter().cloned());
             } else {
                 members.push((name.as_str().into(), json));

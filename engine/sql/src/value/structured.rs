@@ -13,7 +13,8 @@ use super::time::{DateTimeInput, MINUTE, format_time};
 use super::zone::format_offset;
 use crate::{SqlResult, SqlType, SqlValue};
 
-/// The length of `char(n)`. Padding is allocated before it is charged for.
+/// The maximum `n` of `char(n)`. It is small because padding is allocated before the memory budget
+/// is checked.
 pub(crate) const PADDED_CHARS_MAX: u32 = 1_024;
 
 /// The memory that the lexemes of a text or `tsvector` take for each of its bytes.
@@ -121,7 +122,8 @@ impl StructuredType {
                 .map(|it| it.into_value(self)),
             Self::MacAddress => parse_mac_address(trimmed),
             Self::Point => parse_point(trimmed),
-            // Functions put these values into dynamic SQL, so only a lookup may create one.
+            // Never parse a `regclass` from a string. Functions put these values into dynamic SQL,
+            // so only a catalog lookup may create one.
             Self::Relation => {
                 refuse!("this conversion to regclass", "Cast one name with ::regclass.")
             }
@@ -138,8 +140,10 @@ impl StructuredValue {
     /// The result of a cast to `text`, which can differ from the text form.
     pub(crate) fn cast_to_text(&self) -> SqlValue {
         match self.kind {
+            // The content without its padding.
             StructuredType::Char(_) => self.parts[0].clone(),
             StructuredType::Inet if !self.text.contains('/') => {
+                // Append the prefix length.
                 SqlValue::text(format!("{}/{}", self.text, self.parts[2]))
             }
             _ => SqlValue::text(&*self.text),
@@ -159,7 +163,8 @@ fn pad_text(text: &str, length: Option<u32>) -> SqlResult<SqlValue> {
     Ok(StructuredType::Char(None).build(padded, vec![SqlValue::text(content)]))
 }
 
-/// Reads binary digits, or hexadecimal ones after an `x`. A cast truncates or pads them.
+/// Reads binary digits, or hexadecimal ones after an `x`. With `is_resized`, as in a cast, they are
+/// truncated or padded to `length`. Otherwise the length must match.
 pub(crate) fn read_bits(text: &str, length: u32, is_resized: bool) -> SqlResult<SqlValue> {
     let (digits, width) = match text.strip_prefix(['x', 'X']) {
         Some(hex) => (hex, 4),
@@ -182,6 +187,7 @@ pub(crate) fn read_bits(text: &str, length: u32, is_resized: bool) -> SqlResult<
 /// `offset` is in microseconds east of UTC.
 pub(crate) fn build_zoned_time(micros: i64, offset: i64) -> SqlValue {
     let text = format_time(micros) + &format_offset(offset / MINUTE * MINUTE, false);
+    // Values sort by their UTC time, and then by their offset.
     let parts =
         vec![SqlValue::Int(micros - offset), SqlValue::Int(-offset), SqlValue::Time(micros)];
     StructuredType::TimeTz.build(text, parts)

@@ -11,7 +11,7 @@ use crate::{
     limit_conversion,
 };
 
-/// Dimensions of a vector, as in pgvector.
+/// The maximum number of dimensions of a vector, as in pgvector.
 const VECTOR_DIMENSIONS_MAX: usize = 16_000;
 
 const HEX_DIGITS: &[u8; 16] = b"0123456789abcdef";
@@ -297,6 +297,8 @@ impl SqlValue {
                 let value = value.map_err(|_| invalid())?;
                 let mantissa = trimmed.split(['e', 'E']).next().unwrap_or("");
                 let is_nonzero = mantissa.contains(|digit| matches!(digit, '1'..='9'));
+                // Rust rounds an underflow to zero and an overflow to infinity. PostgreSQL rejects
+                // both.
                 if is_nonzero && (value.float() == 0.0 || value.float().is_infinite()) {
                     return Err(too_large());
                 }
@@ -358,7 +360,7 @@ impl SqlValue {
                 kind.parse(text)?
             }
             SqlType::Enum(enum_type) => match enum_type.labels.iter().position(|it| it == text) {
-                // Each label that was compared counts as a byte.
+                // Account for the linear search: each label compared counts as one byte.
                 Some(index) => charge(index).map(|()| Self::Enum(enum_type.clone(), index))?,
                 None => bail!("22P02", "invalid input value for enum {target}: \"{text}\""),
             },

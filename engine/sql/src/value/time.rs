@@ -72,9 +72,13 @@ pub(crate) fn join_date(year: i64, month: i64, day: i64) -> SqlResult<i64> {
     {
         return Err(out_of_range());
     }
-    let past = year - 1;
+    let past_years = year - 1;
     let in_year: i64 = (1..month).map(|month| count_month_days(year, month)).sum();
-    Ok(SUPPORTED_DAYS.start() + past * 365 + past / 4 - past / 100 + past / 400 + in_year + day - 1)
+    Ok(SUPPORTED_DAYS.start() + past_years * 365 + past_years / 4 - past_years / 100
+        + past_years / 400
+        + in_year
+        + day
+        - 1)
 }
 
 /// The year, month and day.
@@ -202,6 +206,7 @@ impl<'a> DateTimeInput<'a> {
             }
             input.micros = Some(hours * HOUR + micros);
         }
+        // Validate the time zone.
         input.to_utc(0).map_err(|_| invalid_input(text))?;
         Ok(input)
     }
@@ -215,7 +220,8 @@ impl<'a> DateTimeInput<'a> {
         part.ok_or_else(|| invalid_input(text))
     }
 
-    /// The offset east of UTC. That of a named zone would depend on the date.
+    /// The input's offset east of UTC. Fails for a zone such as `Europe/Paris`, whose offset
+    /// depends on the date.
     pub(crate) fn find_fixed_offset(&self, text: &str) -> SqlResult<i64> {
         if self.zone.contains('/') {
             return Err(invalid_input(text));
@@ -379,6 +385,7 @@ impl TimeInterval {
                 rest = after;
                 let unit = match unit {
                     "" if rest.is_empty() => "second",
+                    // In ISO 8601, `M` means months before the `T`, and minutes after it.
                     "M" if !is_time => "month",
                     other => other,
                 };

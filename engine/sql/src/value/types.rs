@@ -90,7 +90,10 @@ pub struct EnumType {
 #[derive(Debug, PartialEq, Eq)]
 pub struct RowType {
     pub(crate) fields: Vec<(String, SqlType)>,
+    /// The total length of the field names.
     pub(crate) name_bytes: usize,
+    /// The number of fields, with those of nested rows counted twice. Limiting it bounds both the
+    /// width and the depth.
     weight: usize,
 }
 
@@ -201,7 +204,7 @@ impl SqlType {
         }
     }
 
-    /// The type, with `text` for a literal that no context has given one.
+    /// This type, or `text` if it is still `Unknown`.
     pub(crate) fn or_text(&self) -> Self {
         if *self == Self::Unknown { Self::Text } else { self.clone() }
     }
@@ -303,7 +306,7 @@ impl SqlType {
         }
         Some(match common {
             Self::Unknown if has_dynamic => Self::Dynamic,
-            // The field may hold a fraction.
+            // Widen to `numeric`, because a dynamically typed field may hold a fraction.
             _ if has_dynamic && common.is_integer() => Self::NUMERIC,
             _ => common.or_text(),
         })

@@ -207,7 +207,8 @@ impl SqlValue {
         Ok(match self {
             Self::TimestampTz(micros) => {
                 meter.spend(CONVERSION_STEPS)?;
-                // At the ends of the supported years, only the form in UTC can be read back.
+                // Fall back to UTC if the local time is outside the supported years, because it
+                // could not be parsed again.
                 let local = meter.zone.to_local(*micros).unwrap_or(*micros);
                 let offset = format_offset(local - micros, is_json);
                 Self::text(format_timestamp(local, if is_json { 'T' } else { ' ' }, &offset))
@@ -235,7 +236,8 @@ impl SqlValue {
         })
     }
 
-    /// The value whose cast in UTC equals the cast of this one in the session's zone.
+    /// Applies the session's time zone before a cast to `target`, so that the cast itself can
+    /// assume UTC.
     pub(super) fn prepare_cast(self, target: &SqlType, meter: &mut SqlMeter) -> SqlResult<Self> {
         use {SqlType as To, SqlValue::*};
         if meter.zone.is_utc() || self.is_infinite() {

@@ -24,7 +24,8 @@ pub struct WorkExceeded;
 /// Counts steps against a limit or a deadline.
 pub struct WorkMeter<'a> {
     spent: Cell<u64>,
-    /// The limit or, with a deadline, the count at which it is checked next.
+    /// The step limit or, for a meter with a deadline, the step count at which the deadline is
+    /// checked next.
     checkpoint: Cell<u64>,
     expired: Option<&'a (dyn Fn() -> bool + Sync)>,
     /// An evaluation has failed, so the work must stop although time is left.
@@ -108,6 +109,7 @@ impl Metering for &WorkMeter<'_> {
 
     fn halt(self) {
         self.is_halted.set(true);
+        // Keep `spent` above the checkpoint, so that every later check fails.
         self.checkpoint.set(0);
         self.spent.set(self.spent.get().max(1));
     }

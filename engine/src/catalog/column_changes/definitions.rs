@@ -25,35 +25,37 @@ pub enum ColumnChangeError {
     Storage(#[from] Error),
 }
 
-/// Records `wanted` in `collection` at `revision`. Indexes follow a renamed field and keep their
-/// entries. An index on a field whose values change is built again in the same position, and its
-/// former ID is returned.
+/// Records the changes of `request` in `collection` at `revision`. An index on a renamed field is
+/// updated and keeps its entries. An index on a field whose values change gets a new ID and is
+/// rebuilt. Returns the former IDs of the rebuilt indexes.
 ///
 /// # Errors
 /// When the list would exceed its limits.
 pub fn change_columns(
     collection: &mut Collection,
-    wanted: &ChangeColumns,
+    request: &ChangeColumns,
     revision: u64,
 ) -> Result<Vec<u32>, ColumnChangeError> {
-    if let Some(name) = &wanted.id_name {
+    if let Some(name) = &request.id_name {
         collection.id_name.clone_from(name);
     }
     let mut record = ChangedRecord { collection, revision, cleared: Vec::new() };
-    if let Some(since) = wanted.revert_revision {
+    if let Some(since) = request.revert_revision {
         record.revert(since)?;
     }
-    for change in &wanted.changes {
+    for change in &request.changes {
         record.adjust_indexes(change)?;
         let change = ColumnChange { revision, first_revision: 0, ..change.clone() };
         record.collection.column_changes.push(change);
     }
     let ChangedRecord { collection, cleared, .. } = record;
     let changes = &mut collection.column_changes;
-    changes.retain(|change| change.revision > wanted.oldest_revision);
+    // Forget the changes that every readable document version already includes.
+    changes.retain(|change| change.revision > request.oldest_revision);
     let bytes: usize = changes.iter().map(Message::encoded_len).sum();
-    // A revert must always succeed. It never adds more changes than it removes.
-    if !wanted.changes.is_empty()
+    // A pure revert is exempt from the limits: it must always succeed, and never adds more changes
+    // than it removes.
+    if !request.changes.is_empty()
         && (changes.len() > COLUMN_CHANGES_MAX || bytes > COLUMN_CHANGES_BYTES_MAX)
     {
         return Err(ColumnChangeError::TooMany(collection.name.clone()));
@@ -64,17 +66,20 @@ pub fn change_columns(
 struct ChangedRecord<'c> {
     collection: &'c mut Collection,
     revision: u64,
+    /// The former IDs of the rebuilt indexes, whose entries must be deleted.
     cleared: Vec<u32>,
 }
 
 impl ChangedRecord<'_> {
-    /// Removes the changes after `since`, so that earlier versions read as they did then. Versions
-    /// that were written after one of them get its inverse.
+    /// Undoes the changes after the revision `since`. Each is removed, which restores the rows
+    /// written before it. Rows written after it are converted back by an inverse change, which has
+    /// a nonzero `first_revision` and is never reverted itself.
     fn revert(&mut self, since: u64) -> Result<(), Error> {
         let is_reverted =
             |change: &mut ColumnChange| change.revision > since && change.first_revision == 0;
         let reverted: Vec<_> = self.collection.column_changes.extract_if(.., is_reverted).collect();
         for change in reverted.into_iter().rev() {
+            // A drop, whose `to` is empty, needs no inverse: later rows do not have the column.
             if change.to.is_empty() {
                 self.rebuild_indexes(&change.from)?;
                 continue;
@@ -102,10 +107,12 @@ impl ChangedRecord<'_> {
         if !from.is_empty() && !to.is_empty() {
             self.rename_field(from, to)?;
         }
-        // After a rename, only a filter that could not follow it still reads the field.
+        // Rebuild the indexes that still read `from`. After a rename, those are only partial
+        // indexes whose filter could not be rewritten.
         self.rebuild_indexes(from)
     }
 
+    /// Restarts the build of each index that reads `field`, under a new ID.
     fn rebuild_indexes(&mut self, field: &str) -> Result<(), Error> {
         if field.is_empty() {
             return Ok(());
@@ -133,7 +140,8 @@ impl ChangedRecord<'_> {
             let index = &mut collection.indexes[at];
             let before = index.fields.clone();
             rename_in_index(index, from, to)?;
-            // SQL finds the name of a foreign key by the name of its index.
+            // Rename a foreign key's index after its new field, because SQL finds the constraint's
+            // name by the index's name.
             if index.reference.is_some() && index.fields != before {
                 let path = index.fields.first().map(|it| it.path.clone()).unwrap_or_default();
                 index.name.clear();

@@ -24,7 +24,8 @@ pub const COLUMN_CHANGES_MAX: usize = 1_600;
 /// The maximum total size of those changes, including the values of added columns.
 pub const COLUMN_CHANGES_BYTES_MAX: usize = 256 << 10;
 
-/// Whether `change` alters any version. An added column without a value is simply absent.
+/// Whether `change` affects how stored rows are read. Adding a column without a value does not,
+/// because the field is simply absent.
 pub fn alters_rows(change: &ColumnChange) -> bool {
     !change.from.is_empty() || !change.value.is_empty()
 }
@@ -42,6 +43,8 @@ impl<'c> LaterChanges<'c> {
         Self { changes: &all[all.partition_point(|it| it.revision <= revision)..], revision }
     }
 
+    /// Whether `change` affects this document version. `first_revision` is 0, except in a change
+    /// that reverts another, which applies only to versions written since that other change.
     fn applies(self, change: &ColumnChange) -> bool {
         change.first_revision <= self.revision && alters_rows(change)
     }

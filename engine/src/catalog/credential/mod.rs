@@ -20,8 +20,8 @@ use crate::document::input::SystemCollection;
 use crate::document::json::{MemberNames, Value};
 use crate::storage::error::Error;
 
-/// Service keys. Every key stored here has full access, even under an older leader that supports no
-/// other kind of caller.
+/// Service keys. Restricted keys must not be stored here, because an older leader gives full access
+/// to every key in this collection.
 pub const SERVICE_KEYS: SystemCollection =
     SystemCollection { name: API_KEYS_NAME, indexes: &[], history_seconds: 0 };
 
@@ -291,8 +291,8 @@ impl Principal {
 
 impl KeyScope {
     fn allows(&self, operation: AccessOperation, collection: &str) -> bool {
-        let has = |list: &Option<Vec<String>>, wanted: &str| {
-            list.as_ref().is_none_or(|list| list.iter().any(|one| one == wanted))
+        let has = |list: &Option<Vec<String>>, name: &str| {
+            list.as_ref().is_none_or(|list| list.iter().any(|one| one == name))
         };
         has(&self.collections, collection) && has(&self.operations, operation.name())
     }
@@ -328,6 +328,7 @@ pub(crate) fn identify<E: From<Error>>(
         return Ok(match find(SERVICE_KEYS.name, key_id)? {
             None => Err(CredentialError::Key),
             Some(_) if external_claims.is_empty() => Ok(Principal::Service),
+            // A service key with claims impersonates the caller that they describe.
             Some(_) => assumed::assume_claims(external_claims),
         });
     }
@@ -386,6 +387,8 @@ pub(crate) fn identify<E: From<Error>>(
     {
         role.clone_into(&mut user.role);
     }
+    // If the settings require MFA for operators, an admin without a factor has no operator
+    // permissions.
     if user.operator.is_some() && user.factor == SecondFactor::Absent {
         let settings = find(SIGN_IN_SETTINGS.0, SIGN_IN_SETTINGS.1)?;
         let settings = settings.map(|settings| read(&settings, &SETTINGS_MEMBERS)).transpose()?;

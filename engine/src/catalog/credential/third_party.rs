@@ -41,6 +41,7 @@ pub(super) fn identify_third_party<E: From<Error>>(
     let Some(subject) = subject.filter(|_| text("role") != Some(ANON)) else {
         return Ok(Err(CredentialError::Subject));
     };
+    // Refuse a subject that would act as a local user, under any spelling of that user's UUID.
     let alias = normalize_uuid(subject).filter(|uuid| uuid != subject);
     for id in std::iter::once(subject).chain(alias.as_deref()) {
         if find(USERS.name, id)?.is_some() {
@@ -48,6 +49,9 @@ pub(super) fn identify_third_party<E: From<Error>>(
         }
     }
     let roles = read_strings(issuer, "roles").unwrap_or_default();
+    // The token's role counts only if the issuer may assign it. Otherwise the caller is
+    // `authenticated`, except under PostgreSQL's rules: there, a token without a role is anonymous,
+    // and any other unlisted role is refused.
     let role = text("role").filter(|role| *role != ADMIN && roles.iter().any(|it| it == role));
     if has_postgres_rules && role.is_none() {
         match text("role") {
@@ -104,6 +108,8 @@ fn build_user(claims: &Value) -> Bytes {
     let mut user = copy_claims(claims, &["email", "app_metadata", "user_metadata"]);
     user.push(("is_anonymous".to_owned(), Value::from(is_anonymous)));
     if is_true("email_verified") {
+        // The token has no confirmation time, so a placeholder marks the email address as
+        // confirmed.
         user.push(("email_confirmed_ms".to_owned(), Value::from(1_u64)));
     }
     Value::Object(user).to_bytes().into()

@@ -29,6 +29,8 @@ impl SqlSession<'_> {
         row.resize(row_type.fields.len(), SqlValue::Null);
         let sources = row.iter().cloned().zip(row_type.fields.iter().map(|field| &field.1));
         let sources = sources.chain(std::iter::repeat((SqlValue::Null, &SqlType::Unknown)));
+        // A single record or row variable receives the whole row. Otherwise each target receives
+        // one column.
         match (targets, &run.cache.variable_types[targets[0].variable]) {
             ([whole @ AssignTarget { field: None, .. }], SqlType::Record) => self.assign(
                 run,
@@ -36,11 +38,11 @@ impl SqlSession<'_> {
                 SqlValue::row(row_type, row),
                 &SqlType::Row(row_type.clone()),
             ),
-            ([whole @ AssignTarget { field: None, .. }], declared @ SqlType::Row(wanted)) => {
+            ([whole @ AssignTarget { field: None, .. }], declared @ SqlType::Row(target_type)) => {
                 let fields = sources
-                    .zip(&wanted.fields)
+                    .zip(&target_type.fields)
                     .map(|((value, source), field)| value.cast(source, &field.1, &mut self.meter));
-                let value = SqlValue::row(wanted, fields.collect::<SqlResult<_>>()?);
+                let value = SqlValue::row(target_type, fields.collect::<SqlResult<_>>()?);
                 self.assign(run, whole, value, declared)
             }
             _ => targets
@@ -61,6 +63,7 @@ impl SqlSession<'_> {
     ) -> SqlResult<()> {
         let slot = target.variable;
         let (variable, current) = (&run.program.variables[slot], &run.values[slot]);
+        // Match on the assigned field, the variable's current type and its declared type.
         let value = match (&target.field, &run.types[slot], &run.cache.variable_types[slot]) {
             (None, _, SqlType::Unknown) => {
                 run.types[slot] = source.clone();
@@ -90,6 +93,7 @@ impl SqlSession<'_> {
                             source,
                         )?
                     }
+                    // A schemaless row keeps its undeclared fields in one JSON object.
                     (None, Some(rest))
                         if target.index.is_none() && target.inner_fields.is_empty() =>
                     {
@@ -120,23 +124,25 @@ impl SqlSession<'_> {
         self.meter.function_bytes =
             self.meter.function_bytes + bytes - run.values[slot].measure().0;
         run.values[slot] = value;
+        // Reserving nothing checks the new total against the memory limit.
         self.meter.reserve(0)
     }
 
-    /// `current` with the field that `path` leads to, or its element, replaced by `value`.
+    /// Returns a copy of the row `current` in which `value` is assigned to the nested field at
+    /// `path`.
     fn merge_field(
         &mut self,
         run: &ProgramRun<'_>,
         (target, path): (&AssignTarget, &[String]),
-        (current, wanted): (&SqlValue, &SqlType),
+        (current, target_type): (&SqlValue, &SqlType),
         value: SqlValue,
         source: &SqlType,
     ) -> SqlResult<SqlValue> {
         let Some((name, rest)) = path.split_first() else {
-            return self.merge_element(run, target, current, wanted, value, source);
+            return self.merge_element(run, target, current, target_type, value, source);
         };
-        let SqlType::Row(row_type) = wanted else {
-            bail!("42804", "cannot assign to the field \"{name}\" of the type {wanted}")
+        let SqlType::Row(row_type) = target_type else {
+            bail!("42804", "cannot assign to the field \"{name}\" of the type {target_type}")
         };
         let Some(at) = row_type.find(name) else {
             bail!("42703", "the record has no field \"{name}\"")
@@ -149,19 +155,22 @@ impl SqlSession<'_> {
         Ok(SqlValue::row(row_type, fields))
     }
 
-    /// `value` as a value of `wanted`, or `current` with the element that `target` names replaced.
+    /// If `target` has a subscript, returns a copy of the array `current` with that element set to
+    /// `value`. Otherwise returns `value`, cast to `target_type`.
     fn merge_element(
         &mut self,
         run: &ProgramRun<'_>,
         target: &AssignTarget,
         current: &SqlValue,
-        wanted: &SqlType,
+        target_type: &SqlType,
         value: SqlValue,
         source: &SqlType,
     ) -> SqlResult<SqlValue> {
-        let Some(index) = target.index else { return value.cast(source, wanted, &mut self.meter) };
-        let Some(element) = wanted.element() else {
-            refuse!(format!("assigning to a subscript of {wanted}"), "Use jsonb_set.")
+        let Some(index) = target.index else {
+            return value.cast(source, target_type, &mut self.meter);
+        };
+        let Some(element) = target_type.element() else {
+            refuse!(format!("assigning to a subscript of {target_type}"), "Use jsonb_set.")
         };
         let at = match self.evaluate_as(&run.context(), index, &SqlType::Int4)? {
             SqlValue::Int(index) if index == 1 || index > 1 && !current.items().is_empty() => {

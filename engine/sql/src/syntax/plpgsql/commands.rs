@@ -18,6 +18,8 @@ impl ProgramParser<'_> {
             if !self.cursor.is_at("into") {
                 break;
             }
+            // The `INTO` of `INSERT INTO` or `MERGE INTO`, or a second `INTO`, stays in the
+            // statement.
             if !into.is_empty()
                 || tokens.last().is_some_and(|last| {
                     is_token(&last.token, "insert") || is_token(&last.token, "merge")
@@ -87,8 +89,9 @@ impl ProgramParser<'_> {
         Ok(StatementKind::Query { query, into, is_strict, discards_rows })
     }
 
-    /// Skips a statement that has no effect here: writes are serial, plans use no statistics, and
-    /// no client can listen for notifications.
+    /// Skips `LOCK`, `ANALYZE`, `NOTIFY` or the `SET` of a tuning setting, and returns whether it
+    /// did. They have no effect: writes are serial, plans use no statistics, and no client can
+    /// listen for notifications.
     pub(super) fn skip_inert_statement(&mut self) -> bool {
         let mut ahead = self.cursor.clone();
         let is_inert = match ahead.eat_any(&["lock", "notify", "analyze", "set local", "set"]) {
@@ -117,12 +120,13 @@ impl ProgramParser<'_> {
         let value = value.or_else(|_| self.cursor.read_number().map(|it| it.to_string()))?;
         let [name, value] = [name, value].map(|text| text.replace('\'', "''"));
         let call = tokenize(&format!("pg_catalog.set_config('{name}', '{value}', true) is null"))?;
-        // Unlike `PERFORM`, a condition leaves `FOUND` as it is.
+        // Run the call as the condition of an empty `IF`, because `PERFORM` would change `FOUND`.
         let arms = vec![(self.add_expression(&call)?, Vec::new())];
         Ok(StatementKind::Branch { selector: None, arms, otherwise: Some(Vec::new()) })
     }
 
-    /// Names are resolved with one path in a function, so it can be set only before any query.
+    /// Reads `SET LOCAL search_path`. A function resolves all its names with one path, so no query
+    /// can precede it, except the initializers of variables.
     fn read_local_search_path(&mut self) -> SqlResult<StatementKind> {
         let initial = self.program.variables.iter().filter(|it| it.initial.is_some()).count();
         if !self.is_function || self.depth > 1 || self.program.queries.len() > initial {

@@ -82,6 +82,7 @@ impl ProgramParser<'_> {
         word: &str,
         label: Option<String>,
     ) -> SqlResult<StatementKind> {
+        // `preparation` runs before the loop, and assigns the arguments of a cursor.
         let (scope, mut preparation) = (self.scope, Vec::new());
         let source = match word {
             "loop" => LoopSource::While(None),

@@ -20,7 +20,8 @@ impl ProgramParser<'_> {
         let (slot, value) = if let Some(name) = read_creation(&mut ahead) {
             let head = tokenize("array(select aerodb_row from (")?;
             let tokens = [&head, ahead.take_until(&[]), &tokenize(") aerodb_row)")?].concat();
-            // The function stays valid, and the statement is refused when it is reached.
+            // If the query does not parse, treat this as any other `CREATE`: the function is
+            // accepted, and the statement fails when it is reached.
             let Ok(rows) = self.add_expression(&tokens) else { return Ok(None) };
             match self.program.find_variable(self.scope, None, &name) {
                 Some(slot) => (slot, rows),

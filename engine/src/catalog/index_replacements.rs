@@ -27,19 +27,21 @@ pub(crate) fn settle(
     if feature_level < proto::FEATURE_LEVEL_7 {
         return Ok(Vec::new());
     }
-    let wanted = list_date_time_fields(collection);
-    let changes =
+    let declared_fields = list_date_time_fields(collection);
+    // `replaces` is the ID of the index that a replacement will succeed, and 0 in other indexes.
+    let has_pending_rebuilds =
         collection.indexes.iter().any(|index| index.replaces != 0 || needs_rebuild(index));
-    if wanted == collection.date_time_fields() && !changes {
+    if declared_fields == collection.date_time_fields() && !has_pending_rebuilds {
         return Ok(Vec::new());
     }
-    let mut removed = drop_obsolete(collection, &wanted)?;
+    let mut removed = drop_obsolete(collection, &declared_fields)?;
     removed.extend(rebuild_references(collection, revision));
+    // Start a replacement for each outdated index that has none yet.
     let mut new = Vec::new();
     for index in collection.indexes.iter().filter(|index| is_replaceable(index)) {
-        let reads = select_read_fields(index, &wanted)?;
+        let read_fields = select_read_fields(index, &declared_fields)?;
         let is_replaced = collection.indexes.iter().any(|other| other.replaces == index.id);
-        if (reads != index.date_time_fields || needs_rebuild(index)) && !is_replaced {
+        if (read_fields != index.date_time_fields || needs_rebuild(index)) && !is_replaced {
             collection.next_index_id += 1;
             new.push(Index {
                 id: collection.next_index_id,
@@ -48,7 +50,7 @@ pub(crate) fn settle(
                 ready_revision: 0,
                 tells_values: true,
                 reads_times: true,
-                date_time_fields: reads,
+                date_time_fields: read_fields,
                 replaces: index.id,
                 lacks_entries: false,
                 vector: index.vector.clone().map(with_next_centers),
@@ -57,6 +59,7 @@ pub(crate) fn settle(
         }
     }
     collection.indexes.extend(new);
+    // Swap in all replacements together, once the last one is ready.
     let failed = find_failed_rebuilds(collection);
     let is_pending = |index: &Index| index.replaces != 0 && !failed.contains(&index.id);
     let mut replacements = collection.indexes.iter().filter(|index| is_pending(index));
@@ -72,8 +75,8 @@ pub(crate) fn settle(
         }
     }
     collection.indexes = indexes;
-    if collection.date_time_fields() != wanted {
-        collection.date_times = Some(Box::new(DateTimeFields { paths: wanted, revision }));
+    if collection.date_time_fields() != declared_fields {
+        collection.date_times = Some(Box::new(DateTimeFields { paths: declared_fields, revision }));
     }
     Ok(removed)
 }
@@ -100,6 +103,7 @@ fn needs_rebuild(index: &Index) -> bool {
     index.lacks_entries || index.vector.as_ref().is_some_and(|vector| vector.next.is_some())
 }
 
+/// Switches `vector` to its newly trained centroids, if it has any.
 fn with_next_centers(vector: VectorIndex) -> VectorIndex {
     match vector.next {
         Some(VectorCenters { centers, trained_documents }) => {
@@ -111,7 +115,10 @@ fn with_next_centers(vector: VectorIndex) -> VectorIndex {
 
 /// Removes obsolete replacements: those of dropped indexes, and those for a schema that is no
 /// longer active.
-fn drop_obsolete(collection: &mut Collection, wanted: &[String]) -> Result<Vec<u32>, Error> {
+fn drop_obsolete(
+    collection: &mut Collection,
+    declared_fields: &[String],
+) -> Result<Vec<u32>, Error> {
     let mut removed = Vec::new();
     for replacement in collection.indexes.iter().filter(|index| index.replaces != 0) {
         let replaced = collection
@@ -120,11 +127,11 @@ fn drop_obsolete(collection: &mut Collection, wanted: &[String]) -> Result<Vec<u
             .find(|index| index.id == replacement.replaces && is_replaceable(index));
         let is_needed = match replaced {
             Some(index) => {
-                let reads = select_read_fields(index, wanted)?;
+                let read_fields = select_read_fields(index, declared_fields)?;
                 // A text index may also be rebuilt on request.
                 let has_reason = needs_rebuild(index) || index.text.is_some();
-                reads == replacement.date_time_fields
-                    && (reads != index.date_time_fields || has_reason)
+                read_fields == replacement.date_time_fields
+                    && (read_fields != index.date_time_fields || has_reason)
             }
             None => false,
         };
@@ -174,7 +181,7 @@ pub(crate) fn select_read_fields(index: &Index, fields: &[String]) -> Result<Vec
         });
     }
     let is_read = |field: &&String| {
-        index.fields.iter().any(|own| own.path == **field)
+        index.fields.iter().any(|indexed| indexed.path == **field)
             || members.iter().any(|member| field.split('.').next() == Some(member))
     };
     Ok(fields.iter().filter(is_read).cloned().collect())

@@ -43,6 +43,7 @@ impl ChainEnd {
     /// Appends `entry` to the chain, and returns it with its link fields.
     fn link(&mut self, entry: &NewDocument, stamp: CommitStamp) -> NewDocument {
         self.sequence += 1;
+        // Append the link fields to the serialized JSON object, before its closing brace.
         let mut fields = entry.fields.strip_suffix(b"}").unwrap_or_default().to_vec();
         fields.extend(format!(",\"sequence\":{}", self.sequence).as_bytes());
         if self.sequence > 1 {
@@ -69,7 +70,8 @@ pub(super) fn link_entries(
     };
     // Older nodes would not extend the chain.
     let is_chained = writer.overlay.feature_level() >= proto::FEATURE_LEVEL_7;
-    // A detached run links its entries at its commit.
+    // A detached run (a large command decided on a snapshot) links its entries only when it
+    // commits, because the chain can grow in the meantime.
     let is_chained = is_chained && writer.overlay.detached.is_none();
     if !is_chained || !transaction.operations.iter().any(is_entry) {
         return Ok(None);
@@ -136,8 +138,8 @@ fn ensure_collection(
     writer: &mut OverlayWriter<'_>,
     name: &str,
 ) -> Result<(TargetCollection, Option<Effect>), DecideError> {
-    let wanted = SystemCollection { name: name.to_owned(), ..SystemCollection::default() };
-    let created = system::ensure(writer.overlay, &wanted, writer.stamp)?;
+    let declaration = SystemCollection { name: name.to_owned(), ..SystemCollection::default() };
+    let created = system::ensure(writer.overlay, &declaration, writer.stamp)?;
     Ok((TargetCollection::find_any(writer.overlay, name, "nothing was written")?, created))
 }
 
@@ -205,6 +207,7 @@ pub(super) fn record_document_writes(
                 *last.insert((collection, found.filter(|it| it.audit() != AuditScope::None)))
             }
         };
+        // The users in `audited_users` are audited even if their collection is not.
         let audited = audited.or_else(|| {
             let users =
                 audited_users.get(id).and_then(|_| writer.overlay.catalog().get(USERS.name));

@@ -1,4 +1,5 @@
-//! Writes by filter, which change all matching documents at one revision (rule 7).
+//! Writes by filter, which change all matching documents at one revision (rule 7 in
+//! `docs/design/replication.md`).
 //!
 //! The search can take long, so the receiving node runs it at an earlier revision. Decide only
 //! brings its result up to date (`matching.rs`).
@@ -75,7 +76,8 @@ pub(super) fn write(
         return Err(refusal(code, detail).into());
     }
     if more {
-        // Some candidates no longer match, and documents beyond the search's limit may.
+        // The search stopped at its limit, but some of its results no longer match. Documents that
+        // it never reached could match, so it must be repeated.
         return Err(refusal(
             "prepared_too_early",
             "the documents that match the filter changed while the request was being processed: \
@@ -94,7 +96,7 @@ pub(super) fn write(
             .into());
         }
     };
-    // Check this even if no document matches.
+    // Check field permissions even if no document matches.
     change.iter().try_for_each(|change| writer.check_patched_fields(&target, change))?;
     let ids: Vec<&str> = matching.iter().map(String::as_str).collect();
     let (mut bytes, mut matched, mut directly_modified) = (0, 0, 0);
@@ -118,6 +120,7 @@ pub(super) fn write(
             matched += u64::from(is_matched);
             directly_modified += u64::from(is_modified);
             let max = writer.limits.transaction_bytes_max;
+            // `staged_bytes` counts both the old and the new version of each document.
             if bytes > max || writer.overlay.staged_bytes() > 2 * max {
                 let detail =
                     format!("the updated documents would exceed {max} bytes: narrow the filter");

@@ -30,8 +30,9 @@ use super::writer::OverlayWriter;
 use super::{OperationDecision, refusal, snapshots, sql_definitions, system};
 use changes::CatalogChanges;
 
-/// Decides `command`. If it asks for a snapshot, that first includes every collection at risk. The
-/// command is decided a second time if some of those turn out to be unchanged.
+/// Decides `command`. If it asks for a snapshot, the first attempt saves every collection that
+/// could lose data. If some of them turn out to be unchanged, the command is decided again with a
+/// smaller snapshot.
 pub(super) fn change(
     writer: &mut OverlayWriter<'_>,
     command: &ChangeCatalog,
@@ -54,13 +55,13 @@ pub(super) fn change(
         sql_definitions::check_empty_tables(writer.overlay, change)?;
     }
     let needs_snapshot = writer.snapshot_first;
-    let named = if needs_snapshot {
+    let at_risk_ids = if needs_snapshot {
         find_collections_at_risk(writer.overlay, command)
     } else {
         BTreeSet::new()
     };
-    let (decision, changed) = change_after_snapshot(writer, command, &named)?;
-    if !needs_snapshot || changed == named {
+    let (decision, changed) = change_after_snapshot(writer, command, &at_risk_ids)?;
+    if !needs_snapshot || changed == at_risk_ids {
         return Ok(decision);
     }
     // Some collections did not change, so retry without them in the snapshot.
@@ -118,8 +119,8 @@ fn change_after_snapshot(
     let sql_change =
         find_sql_change(command).map(|change| (change, writer.overlay.catalog().sql().clone()));
     if let Some(documents) = &command.documents {
-        for wanted in &documents.collections {
-            let created = system::ensure(writer.overlay, wanted, writer.stamp)?;
+        for declaration in &documents.collections {
+            let created = system::ensure(writer.overlay, declaration, writer.stamp)?;
             changes.effects.extend(created);
         }
     }

@@ -8,8 +8,9 @@
 //!    Otherwise it would have the same result now, so its documents get the current revision and
 //!    time, and are committed as one command.
 //!
-//! A run stores nothing, so it can be dropped at any time. The proposer in `raft` schedules the
-//! runs.
+//! After a conflict, the run can be retried under a *hold* ([`WriteHold`]), which makes conflicting
+//! writes wait. A run stores nothing, so it can be dropped at any time. The proposer in `raft`
+//! schedules the runs.
 
 mod journal;
 mod read_set;
@@ -76,7 +77,7 @@ enum RunResult {
 /// A run that has writes to validate and commit.
 struct StagedRun {
     reads: ReadSet,
-    /// The stamp that the documents have until they are committed.
+    /// The provisional revision and time that the documents have until they are committed.
     stamp: CommitStamp,
     writes: StagedWrites,
     sql: SqlState,
@@ -296,11 +297,12 @@ impl Decider {
         if !run.ensured.is_empty() {
             overlay.set_next_collection_id(run.next_collection_id);
         }
-        for wanted in &run.ensured {
-            effects.extend(system::ensure(overlay, wanted, stamp)?);
+        for declaration in &run.ensured {
+            effects.extend(system::ensure(overlay, declaration, stamp)?);
         }
         overlay.sql.adopt(run.sql);
         overlay.adopt_staged(run.writes, run.stamp, stamp)?;
+        // Give the documents in the response their final revision and time too.
         let mut result = run.result;
         for (collection, document) in proto::documents_of(&mut result) {
             if document.revision == run.stamp.revision {

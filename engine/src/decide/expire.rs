@@ -17,8 +17,8 @@ use super::target::TargetCollection;
 use super::writer::OverlayWriter;
 use crate::storage::state::record::DocumentRecord;
 
-/// SQL steps after which the remaining documents are left to the next command. The triggers of each
-/// document therefore have at least half of the command's budget.
+/// Once triggers have used this many SQL steps, the remaining documents are left to the next
+/// command. The triggers of each document therefore have at least half of the command's budget.
 const TRIGGER_STEPS_MAX: u64 = aerodb_sql::SqlLimits::WRITING.steps_max / 2;
 
 /// Deletes the documents that are unchanged since they were found and have expired by the leader's
@@ -44,8 +44,8 @@ pub(super) fn expire(
     for seen in &expire.documents {
         // The index may have been dropped meanwhile.
         let (Some(index), Some(target)) = (&index, &target) else { break };
-        // The leader and every subscriber hold a revision in memory. The rest expires with the
-        // next command.
+        // Limit the command's size, because the leader and every subscriber hold a whole revision
+        // in memory. The remaining documents expire with the next command.
         if writer.overlay.staged_bytes() > 2 * writer.limits.transaction_bytes_max
             || writer.overlay.sql.native.steps > TRIGGER_STEPS_MAX
         {
@@ -74,14 +74,15 @@ pub(super) fn expire(
             break;
         }
         if done.kept.is_empty() {
+            // Report only the SQLSTATE if the message could contain a secret.
             let hidden = refusal.sql.filter(|it| it.may_quote_secret);
             done.kept_because =
                 hidden.map_or(refusal.detail, |it| format!("SQL error {}", it.sqlstate));
         }
         done.kept.push(seen.id.clone());
     }
-    // Documents that lose a reference are written again. A reference that is being built relies on
-    // this check.
+    // Check the references of the documents that `set_null` has rewritten. The build of a new
+    // reference skips rewritten documents, so it relies on this check.
     reference_checks.check_new_ids(writer)?;
     writer.finish(outcome::Result::Done(done))
 }

@@ -154,7 +154,8 @@ impl OverlayWriter<'_> {
         let mut omitted: BTreeMap<&str, &Value> =
             stored.iter().map(|(name, value)| (name.as_str(), value)).collect();
         for (name, value) in &mut sent {
-            // A client that writes back what it has read also sends the read-only fields.
+            // Accept a read-only field if its value is unchanged, because a client that writes back
+            // what it has read sends those too.
             match omitted.remove(name.as_str()) {
                 Some(old)
                     if !writable.allows(name) && readable.allows(name) && old.equals(value) =>
@@ -164,6 +165,7 @@ impl OverlayWriter<'_> {
                 _ => writable.check(name)?,
             }
         }
+        // Omitting a visible field removes it, which is a write. A hidden field keeps its value.
         for (name, value) in stored.iter().filter(|(name, _)| omitted.contains_key(name.as_str())) {
             if readable.allows(name) {
                 writable.check(name)?;

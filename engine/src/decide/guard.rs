@@ -87,7 +87,8 @@ impl<'w> PolicyGuard<'w> {
         }
     }
 
-    /// Tracks SQL settings in the enclosing scope instead, which all guards of one script share.
+    /// Ends this guard's own tracking of SQL settings. They are then tracked in the enclosing
+    /// scope, which all guards of one script share.
     pub(super) fn in_outer_scope(self) -> Self {
         Self { _settings: None, ..self }
     }
@@ -156,7 +157,8 @@ impl<'w> PolicyGuard<'w> {
             policies.resolve(path, self.principal, (operation, side), self.now_ms, &lookup)?;
         self.meter.spend(rules.count() * POLICY_STEPS)?;
         let mut access = rules.access();
-        // Defaults and BEFORE triggers run before PostgreSQL rejects the row.
+        // Let a denied insert proceed and fail on its row instead, because PostgreSQL runs defaults
+        // and BEFORE triggers before it rejects the row.
         if operation == AccessOperation::Insert
             && crate::query::sql::affects_no_rows(
                 overlay.catalog(),
@@ -241,16 +243,17 @@ impl<'w> PolicyGuard<'w> {
         if found.sql.is_some() {
             return DecideError::Refused(found);
         }
-        let is_own =
+        let is_named_by_caller =
             found.document_id.is_empty() || self.named.borrow().contains(&found.document_id);
-        // The caller named the referenced document, but not the referring ones.
+        // Such a refusal describes referring documents, but the caller named only the referenced
+        // one.
         let names_others = found.code == "reference_violation" && found.violations.is_empty();
-        if is_own && !names_others {
+        if is_named_by_caller && !names_others {
             return DecideError::Refused(found);
         }
         let detail =
             "cannot delete the documents because other documents still reference them".to_owned();
-        let document_id = if is_own { found.document_id } else { String::new() };
+        let document_id = if is_named_by_caller { found.document_id } else { String::new() };
         DecideError::Refused(Refusal {
             code: found.code,
             detail,
@@ -460,6 +463,8 @@ impl OverlayWriter<'_> {
         {
             return Ok(true);
         }
+        // The current version is missing or hidden. Find the version at `revision`: the applied one
+        // if it is old enough, and otherwise one from the history.
         let snapshot = self.overlay.snapshot();
         let applied =
             snapshot.get(DOC, &keys::doc(target.id, id.as_bytes())).map_err(Error::from)?;

@@ -1,4 +1,5 @@
-//! `Idempotency-Key` (rule 6): a retry of a successful request gets the original response.
+//! `Idempotency-Key`: a retry of a successful request gets the original response (rule 6 in
+//! `docs/design/replication.md`).
 
 use aerodb_proto as proto;
 use proto::{Command, IdempotencyRecord, Outcome, Refusal, outcome};
@@ -33,8 +34,8 @@ impl IdempotencyDigest {
         Self { digest, body_digest: key.body_digest.clone(), minimal: key.minimal }
     }
 
-    /// The record to keep. Ids of very large commands are left out, so that they do not displace
-    /// other keys.
+    /// The record to store. A multi-document write that asked for a minimal response is stored
+    /// without its document IDs, so that large writes do not fill the key store.
     pub(super) fn record(self, time_ms: u64, outcome: &Outcome) -> IdempotencyRecord {
         let outcome = match &outcome.result {
             Some(outcome::Result::Documents(all))

@@ -25,8 +25,9 @@ const ENTRY_OVERHEAD_BYTES: usize = 16;
 /// Changes by one command to the index entries of one document.
 pub(super) struct IndexChangeSet {
     pub(super) indexes: Vec<IndexChange>,
-    /// The unique values that the document releases, and those that it claims.
+    /// The index keys of the unique values that the document no longer has.
     freed: Vec<Vec<u8>>,
+    /// The index keys of its new unique values, each with the name of the index.
     claimed: Vec<(Vec<u8>, String)>,
 }
 
@@ -48,6 +49,7 @@ pub(super) fn count_weighted_entries(change: &IndexChange) -> usize {
 }
 
 impl IndexChangeSet {
+    /// Whether the change releases or claims a value of a unique index.
     pub(super) fn is_unique(&self) -> bool {
         !self.freed.is_empty() || !self.claimed.is_empty()
     }
@@ -112,8 +114,9 @@ pub(super) fn compute_changes(
     for index in indexes.iter().filter(|index| index.is_kept()) {
         // Fast path for an insert: there is nothing to compare, and no unique value to claim.
         if let (None, Some(now), false) = (base, now, index.definition.unique) {
-            let added =
-                index.new_entries(now, entry).map_err(|unfit| refuse_unindexable(&unfit))?;
+            let added = index
+                .new_entries(now, entry)
+                .map_err(|indexing_error| refuse_unindexable(&indexing_error))?;
             if !added.is_empty() {
                 let (removed, building) = (Vec::new(), index.is_incomplete());
                 changes.indexes.push(IndexChange {
@@ -125,6 +128,7 @@ pub(super) fn compute_changes(
             }
             continue;
         }
+        // Skip a complete index if none of the fields that it reads has changed.
         if let (Some(base), Some(now)) = (base, now)
             && !index.is_incomplete()
             && !index.is_building()
@@ -136,20 +140,21 @@ pub(super) fn compute_changes(
             Some(document) => index.entries(document),
             None => Ok(IndexEntries::new()),
         };
-        // A value that an earlier release accepted into a ready index can still be changed.
+        // Refuse a value that the index cannot compare, unless the old version had one too: an
+        // earlier release accepted such values, and their documents must stay writable.
         let was_accepted = || {
             !index.is_building() && base.is_some_and(|base| index.check_comparable(base).is_err())
         };
-        if let Some(Err(unfit)) = now.map(|now| index.check_comparable(now))
+        if let Some(Err(indexing_error)) = now.map(|now| index.check_comparable(now))
             && !was_accepted()
         {
-            return Err(refuse_unindexable(&unfit).into());
+            return Err(refuse_unindexable(&indexing_error).into());
         }
         // A document stored before the index may not fit it. The build then fails, and there is no
         // entry to remove.
         let (before, after) = (
             entries(base).unwrap_or_default(),
-            entries(now).map_err(|unfit| refuse_unindexable(&unfit))?,
+            entries(now).map_err(|indexing_error| refuse_unindexable(&indexing_error))?,
         );
         // An incomplete index may lack the old entries, so all entries are removed and added again.
         // Otherwise only the differences are logged.
@@ -222,9 +227,9 @@ pub(super) fn claim_unique_values(
     Ok(())
 }
 
-fn refuse_unindexable(unfit: &IndexingError) -> Refusal {
-    let detail = unfit.to_string();
-    match unfit {
+fn refuse_unindexable(indexing_error: &IndexingError) -> Refusal {
+    let detail = indexing_error.to_string();
+    match indexing_error {
         // Geospatial and vector indexes constrain their field as a schema does.
         IndexingError::NoPlace { path, .. } | IndexingError::NoVector { path, .. } => {
             let (path, message) = (references::pointer_to(path), detail.clone());

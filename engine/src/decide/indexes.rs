@@ -133,6 +133,7 @@ pub(super) fn build(
         // The step is out of date: its leader did not know how far the build had progressed.
         return Ok(noop);
     }
+    // Skip documents that were written after the step was read: their writes have indexed them.
     let mut rewritten: HashSet<String> = overlay
         .pending_since(collection.id, step.read_revision)
         .map(|(id, _)| id.to_owned())
@@ -146,6 +147,7 @@ pub(super) fn build(
     let mut done = IndexBuildStep { progress, ..IndexBuildStep::default() };
     let mut added = 0;
     for document in &step.documents {
+        // `planted!` enables a deliberate bug, with which tests verify their own checks.
         let skipped = planted!("build-loses-a-document") && added == 0 && !step.after.is_empty();
         if !skipped && !rewritten.contains(&document.id) {
             if done.lookups > limits.reference_lookups_max {
@@ -158,11 +160,11 @@ pub(super) fn build(
         added += 1;
         done.progress.after.clone_from(&document.id);
     }
-    let whole = added == step.documents.len();
-    if whole {
+    let is_step_complete = added == step.documents.len();
+    if is_step_complete {
         done.progress.after.clone_from(&step.up_to);
     }
-    let ready = step.last && whole;
+    let ready = step.last && is_step_complete;
     let effect = proto::IndexStep {
         collection_id: collection.id,
         index_id: index.definition.id,
@@ -221,6 +223,7 @@ impl IndexBuildStep {
             return Ok(Err(format!("{} (document {:?})", read.unfit, read.id)));
         }
         if index.definition.unique {
+            // The first byte of an entry is its kind, and the rest encodes the indexed values.
             let values = read.entries.iter().filter_map(|entry| entry.get(1..));
             for values in values.filter(|values| index.claims(values)) {
                 let key = keys::index_entry(collection.id, index.definition.id, values, &[]);

@@ -23,9 +23,11 @@ pub(super) fn apply(
     let defined = catalog_change::change(writer, change)?;
     let request = RunSql { statements: migration.statements.clone(), ..RunSql::default() };
     let written = sql::run(writer, &request, command);
-    // The tracked indexes belong to the staged catalog, which may be discarded.
+    // Clear the cached index keys of unapplied documents. They were computed for the staged
+    // catalog, which may be discarded.
     writer.overlay.forget_changed_keys();
-    // System collections that the statements create have higher IDs than the new tables.
+    // Log the effects of the definitions first. Collections must be created in ID order, and system
+    // collections that the statements create have higher IDs than the new tables.
     Ok(match (defined, writer.overlay.sql.add_catalog_effects(written?)) {
         (
             OperationDecision::Change { mut effects, .. },
@@ -41,7 +43,7 @@ pub(super) fn apply(
 
 fn check_unchanged(overlay: &Overlay, name: &str, revision: u64) -> Result<(), DecideError> {
     let Some(collection) = overlay.catalog().get(name) else { return Ok(()) };
-    // With a limit of zero events, the first one is a refusal.
+    // With a limit of zero events, `list_written` refuses if anything was written after `revision`.
     match recent_changes::list_written(overlay, collection.id, revision, 0) {
         Ok(_) if overlay.pending_since(collection.id, revision).next().is_none() => Ok(()),
         Err(DecideError::Failed(error)) => Err(error.into()),

@@ -2,9 +2,10 @@
 //! [overlay](overlay::Overlay) of decided but unapplied changes. Each command yields effects for
 //! the log, or a response that writes nothing.
 //!
-//! The caller (`raft`) manages epochs. It creates a [`Decider`] when the first entry of its term is
-//! applied, submits every batch to the log in order, and drops the decider when Raft rejects an
-//! entry or an entry is void.
+//! The caller (`raft`) manages epochs, which are the lifetimes of a [`Decider`]. It creates one
+//! when the first entry of its term is applied, submits every batch to the log in order, and drops
+//! the decider when Raft rejects an entry or an entry is void. Numbered rules refer to
+//! `docs/design/replication.md`.
 //!
 //! Terms used throughout this module:
 //!
@@ -251,10 +252,10 @@ impl Decider {
         verdict.map_err(|_| Error::Inconsistent("a command was decided during a hold".into()))
     }
 
-    /// Decides `command` within `grant`. It deduplicates the command by its sequence number,
-    /// authorizes the caller, checks the idempotency key, evaluates the operation, and then
-    /// accepts, refuses or defers it. If policies apply to the caller, `holder` receives the
-    /// account to charge.
+    /// Decides `command` within the work that `grant` allows. It deduplicates the command by its
+    /// sequence number, authorizes the caller, checks the idempotency key, evaluates the operation,
+    /// and then accepts, refuses or defers it. If policies apply to the caller, `holder` is set to
+    /// the name under which its use of the leader's time is counted.
     fn try_decide(
         &mut self,
         (number, command): (Option<CommandNumber>, &Command),
@@ -289,7 +290,8 @@ impl Decider {
             }
             idempotency::IdempotencyState::Refused(refusal) => return Ok(Ok(self.refuse(refusal))),
         };
-        // Entries decided at the old level are also applied at it.
+        // Raise the feature level only at the start of an entry, so that commands decided at the
+        // old level are also applied at it.
         if levels::may_raise(&self.overlay, command) {
             if !self.building.effects.is_empty() {
                 return Ok(Ok(CommandVerdict::EntryFull));
@@ -317,6 +319,8 @@ impl Decider {
         };
         let meter = WorkMeter::with_limit(steps);
         let decided = self.evaluate(command, principal, &meter, (time_ms, now_ms));
+        // A command that exceeded a reduced budget, or the limits of an ordinary write, is retried
+        // later with larger limits if possible.
         let is_expensive = (steps < steps_max && meter.spent() > steps)
             || work_shares::exceeds_ordinary_limits(&decided, principal, level);
         let is_deferred = is_expensive && may_defer && work_shares::can_defer(command, level);

@@ -25,8 +25,8 @@ use crate::query::view::StateView;
 
 /// Steps for skipping an ID that is taken.
 const SKIP_STEPS: usize = 500;
-/// The stride grows by one after this many skipped IDs. That passes a long run of taken IDs
-/// quickly, yet a few IDs chosen by a caller cannot exhaust the counter.
+/// When searching for a free ID, the increment grows by one after this many taken IDs. That passes
+/// a long run of taken IDs quickly, yet a few IDs chosen by a caller cannot exhaust the counter.
 const SKIPS_PER_STRIDE: u64 = 8;
 /// The largest integer that JavaScript represents safely.
 pub const NUMBER_MAX: u64 = (1 << 53) - 1;
@@ -48,6 +48,7 @@ pub(super) fn format_counter_id(number: u64) -> String {
 /// with a number. Nodes generate one for a request without an ID, and so do offline clients.
 pub fn is_made_up(id: &str) -> bool {
     let bytes = id.as_bytes();
+    // Check the positions of a UUID's hyphens and its version digit.
     bytes.len() == 36 && [8, 13, 18, 23].iter().all(|at| bytes[*at] == b'-') && bytes[14] == b'7'
 }
 
@@ -172,9 +173,13 @@ impl OverlayWriter<'_> {
         let collection = self.overlay.catalog().by_id(target.id);
         let columns = collection.map(|it| list_sql_columns(it)).unwrap_or_default();
         let key = columns.iter().find(|column| column.field == "id");
-        // The counter is only a fallback for a SQL key without a default.
-        let is_callers_choice = key.is_some_and(|it| it.source() == SqlColumnSource::Plain);
+        // A SQL key without a default is normally chosen by the caller; the counter is only a
+        // fallback.
+        let key_has_no_default = key.is_some_and(|it| it.source() == SqlColumnSource::Plain);
+        // A key with its own default expression does not use the counter.
         let has_own_default = key.is_some_and(|it| !it.expression.is_empty());
+        // If the counter is only the key's default, as for `serial`, a caller may supply another
+        // value.
         let is_overridable =
             has_level_9 && key.is_some_and(|it| it.source() == SqlColumnSource::Default);
         let Some(number) = parse_integer_id(id) else {
@@ -200,7 +205,7 @@ impl OverlayWriter<'_> {
         }
         // A caller under policies must not advance the counter, or a single insert could exhaust
         // it.
-        if self.guard.is_some() && !is_callers_choice {
+        if self.guard.is_some() && !key_has_no_default {
             if is_overridable {
                 return Ok(self.find_field_access(target, AccessOperation::Insert).check("id")?);
             }

@@ -1,5 +1,6 @@
 //! The overlay holds writes that are decided but not yet applied, on top of the state. Each has the
-//! `seq` of its log entry, and is removed once that entry is applied.
+//! sequence number (`seq`) of its log entry, and is removed once that entry is applied. An overlay
+//! lasts for one *epoch*, an uninterrupted period of deciding on one leader.
 //!
 //! The writes of the current command are *staged*. Its later operations see them immediately.
 //! [`Overlay::commit`] makes them *pending*, and [`Overlay::discard`] drops them.
@@ -49,7 +50,8 @@ pub(super) const FETCH_BATCH_MAX: usize = 64;
 /// The leader's view of the state. A read tries staged writes, then pending writes, then storage.
 pub(super) struct Overlay {
     engine: Arc<Engine>,
-    /// Set on the worker, which reads a snapshot instead of the engine's current state.
+    /// Set on the worker, the thread that runs large commands. It reads a snapshot instead of the
+    /// engine's current state.
     pub(super) detached: Option<Box<DetachedState>>,
     /// The pending documents.
     documents: HashMap<DocKey, PendingDocument>,
@@ -78,8 +80,8 @@ pub(super) struct Overlay {
     /// Pending idempotency records with their entry's `seq`, by the digest of the key.
     idempotency: HashMap<Vec<u8>, (u64, IdempotencyRecord)>,
     idempotency_bytes: u64,
-    /// The outcomes of commands. They are kept encoded, because they can be large and are rarely
-    /// read.
+    /// The outcomes of pending commands, by session and command number. They are kept encoded,
+    /// because they can be large and are rarely read.
     outcomes: HashMap<(u64, u64), Vec<u8>>,
     pub(super) sessions: SessionCache,
     pub(super) sizes: CollectionSizes,
@@ -113,7 +115,7 @@ struct StagedDocument {
     base: Option<DocumentRecord>,
     /// The document after the operations so far.
     now: Option<DocumentRecord>,
-    /// The position of its last write in the log, once that is started.
+    /// The position of its last write in the command's undo log ([`WriteLog`]), if that is in use.
     last_write: Option<usize>,
 }
 
@@ -254,7 +256,8 @@ impl Overlay {
             return Ok(owner.clone());
         }
         let snapshot = self.snapshot();
-        // No ID contains 0xff, and no encoded value is a prefix of another.
+        // This range has exactly the entries of the value: no ID contains 0xff, and no encoded
+        // value is a prefix of another.
         let end = [key, &[u8::MAX]].concat();
         let mut scan = snapshot.scan(INDEX, key, &end, false);
         let id = |found: &[u8]| String::from_utf8(found[key.len()..].to_vec());

@@ -30,7 +30,7 @@ pub(super) fn change(
             format!("collection {:?} has no policy named {name:?}", before.name),
         )
     };
-    let (name, wanted) = match &change.change {
+    let (name, requested) = match &change.change {
         Some(Change::Create(policy) | Change::Put(policy)) => (&policy.name, Some(policy)),
         Some(Change::Drop(name)) => (name, None),
         None => {
@@ -51,7 +51,7 @@ pub(super) fn change(
         )
         .into());
     }
-    match (wanted, at) {
+    match (requested, at) {
         (Some(_), Some(_)) if matches!(change.change, Some(Change::Create(_))) => {
             let detail =
                 format!("collection {:?} already has a policy named {name:?}", before.name);
@@ -68,24 +68,24 @@ pub(super) fn change(
         (None, Some(at)) => drop(after.policies.remove(at)),
         (None, None) => return Err(refuse_unknown(name).into()),
     }
-    if wanted.is_some_and(|policy| !policy.fields.is_empty()) {
+    if requested.is_some_and(|policy| !policy.fields.is_empty()) {
         overlay.require_level(proto::FEATURE_LEVEL_8, "A field policy")?;
         if is_system(&before.name) {
             let detail = format!("the policies of {:?} cannot have `fields`", before.name);
             return Err(refusal("invalid_policy", detail).into());
         }
     }
-    if wanted.map(policy::has_nested_lists).transpose()?.unwrap_or_default() {
+    if requested.map(policy::has_nested_lists).transpose()?.unwrap_or_default() {
         overlay.require_level(proto::FEATURE_LEVEL_7, policy::NESTED_LISTS)?;
     }
-    if wanted.map(policy::has_predicates).transpose()?.unwrap_or_default() {
+    if requested.map(policy::has_predicates).transpose()?.unwrap_or_default() {
         overlay.require_level(proto::FEATURE_LEVEL_8, policy::SQL_PREDICATES)?;
     }
-    if let Some(policy) = wanted {
+    if let Some(policy) = requested {
         overlay.require_claims_level(&policy.using)?;
         overlay.require_claims_level(&policy.check)?;
     }
-    for membership in wanted.map(policy::memberships).transpose()?.unwrap_or_default() {
+    for membership in requested.map(policy::memberships).transpose()?.unwrap_or_default() {
         let name = &*membership.collection;
         let found = overlay.catalog().get(name);
         if !found.map_or_else(|| is_created_later(name), |found| !is_system(&found.name)) {
@@ -111,10 +111,11 @@ fn resolve_collection(
     stamp: CommitStamp,
 ) -> Result<(Collection, Option<Effect>), DecideError> {
     let created = match &change.system {
-        Some(wanted)
-            if SYSTEM_COLLECTIONS.contains(&&*wanted.name) && wanted.name == change.collection =>
+        Some(requested)
+            if SYSTEM_COLLECTIONS.contains(&&*requested.name)
+                && requested.name == change.collection =>
         {
-            system::ensure(overlay, wanted, stamp)?
+            system::ensure(overlay, requested, stamp)?
         }
         _ => None,
     };

@@ -73,7 +73,8 @@ impl LookupCache {
         if from == to && !is_undone {
             return Ok(false);
         }
-        // The cache stays empty if this fails, or if it reflects writes that were undone.
+        // Take the lookups out, so that the cache stays empty after an error or if it reflects
+        // writes that were undone.
         let mut lookups = self.lookups.take();
         let mut has_changed = self.has_predicates.take();
         if is_undone {
@@ -81,6 +82,8 @@ impl LookupCache {
         }
         for lookup in lookups.iter_mut().filter(|it| overlay.may_have_staged(it.collection)) {
             meter.spend(from.abs_diff(to) * PASSED_WRITE_STEPS)?;
+            // At most one of these ranges has writes. Going backward undoes each by swapping its
+            // versions.
             let forward = overlay.list_writes(from.min(to)..to);
             let backward = overlay.list_writes(to..from.max(to)).rev();
             let backward = backward.map(|(collection, before, after)| (collection, after, before));
@@ -141,7 +144,8 @@ pub(super) struct StatementLookup<'a> {
     pub(super) overlay: &'a Overlay,
     pub(super) cache: &'a LookupCache,
     pub(super) meter: &'a WorkMeter<'a>,
-    /// The policies can be those of a write, whose volatile functions run for each row.
+    /// Whether the policies may be checking a write. Their volatile functions then run for each
+    /// row.
     pub(super) is_for_write: bool,
 }
 

@@ -54,6 +54,7 @@ impl StatementLookup<'_> {
             |collection: u32| self.overlay.list_staged_ids(collection).next().is_some();
         let mut run =
             PredicateRun::new(&state, &state, SqlLimits { steps_max, ..SqlLimits::WRITING });
+        // As in PostgreSQL, volatile functions also see the current statement's own writes.
         if self.is_for_write && self.overlay.catalog().has_postgres_rules() {
             run.current = Some(CurrentState { scans: &scans, is_written: &is_written });
         }
@@ -151,7 +152,7 @@ impl ScanSource for StatementState<'_> {
         if !overlay.may_have_staged(collection) {
             return list(limit);
         }
-        // A meter stays exceeded, so the command is refused whatever is returned after that.
+        // An empty result is safe here: the meter stays exceeded, so the command will be refused.
         if meter.spend(overlay.staged_count()).is_err() {
             return Ok(Vec::new());
         }

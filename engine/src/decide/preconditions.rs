@@ -35,12 +35,12 @@ impl OverlayWriter<'_> {
         };
         for condition in preconditions {
             let holds = match &condition.kind {
-                Some(Condition::IfRevision(wanted)) => base == Some(*wanted),
-                Some(Condition::IfAnyRevision(wanted)) => {
-                    base.is_some_and(|found| wanted.revisions.contains(&found))
+                Some(Condition::IfRevision(expected)) => base == Some(*expected),
+                Some(Condition::IfAnyRevision(expected)) => {
+                    base.is_some_and(|found| expected.revisions.contains(&found))
                 }
-                Some(Condition::IfExists(wanted)) => !wanted || existing.is_some(),
-                Some(Condition::IfAbsent(wanted)) => !wanted || existing.is_none(),
+                Some(Condition::IfExists(expected)) => !expected || existing.is_some(),
+                Some(Condition::IfAbsent(expected)) => !expected || existing.is_none(),
                 Some(Condition::IfMatches(filter)) => match existing {
                     Some(document) => FilterMatcher::new(&self.parse_filter(target, filter)?)
                         .matches_within::<DecideError>(&document.body, self.meter)?,

@@ -130,7 +130,8 @@ fn decided_bytes(overlay: &mut Overlay, collection: u32) -> Result<u64, Error> {
         let applied = applied.map(DocumentRecord::decode).transpose()?;
         bytes = (bytes + stored_bytes(pending)).saturating_sub(stored_bytes(applied.as_ref()));
     }
-    // After a column change, decide does not see the stored size of the versions that it replaces.
+    // Cache the size only if it can be kept up to date. After a column change, documents are
+    // converted when read, so decide does not see the stored size of the versions that it replaces.
     if overlay.catalog().column_changes(collection).is_empty() {
         overlay.sizes.bytes.insert(collection, bytes);
     }

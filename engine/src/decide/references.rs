@@ -56,6 +56,8 @@ pub(super) fn enforce(writer: &mut OverlayWriter<'_>) -> Result<(), DecideError>
     let cascaded = checks.apply_deletion_rules(writer, deleted);
     writer.overlay.sql.native.is_cascading = false;
     cascaded?;
+    // If SQL has run, collect violations of deferred keys instead of failing: an AFTER trigger may
+    // still fix them.
     checks.postponed = writer.overlay.sql.native.has_run.then(Vec::new);
     checks.check_new_ids(writer).map_err(|error| writer.prefer_unique_violation(error))?;
     checks.postponed.into_iter().flatten().for_each(|document| writer.defer_checks(document));
@@ -70,7 +72,7 @@ pub(super) struct ReferenceChecks {
     lookups: usize,
     /// The ids that a document had before the command and still has, by collection, index and
     /// document.
-    kept: HashMap<(u32, u32, String), ReferencedIds>,
+    retained: HashMap<(u32, u32, String), ReferencedIds>,
     /// The documents that are known to exist.
     existing_targets: HashSet<(u32, String)>,
     /// The documents that violate a deferred key, if an AFTER trigger can still satisfy it.
@@ -117,6 +119,7 @@ impl ReferenceChecks {
                     return Err(DecideError::from(refusal("index_entry_too_large", detail))
                         .with_document_id(id));
                 }
+                // IDs that the previous version had need no lookup, if that version was checked.
                 let before = match base
                     .filter(|base| !found.ids.is_empty() && has_checked_references(index, base))
                 {
@@ -173,17 +176,17 @@ impl ReferenceChecks {
     ) -> Result<bool, Error> {
         let Some(now) = overlay.document(collection, id)? else { return Ok(false) };
         let key = (collection, index.definition.id, id.to_owned());
-        if let Some(kept) = self.kept.get(&key) {
-            return Ok(kept.ids.contains(target));
+        if let Some(retained) = self.retained.get(&key) {
+            return Ok(retained.ids.contains(target));
         }
-        let mut kept = index.ids(&parse_members(&now, &index.members)?);
+        let mut retained = index.ids(&parse_members(&now, &index.members)?);
         if let Some((base, _)) = overlay.written(collection, id) {
             let before = base.map(|base| parse_members(&base, &index.members)).transpose()?;
             let before = before.map_or_else(ReferencedIds::default, |base| index.ids(&base));
-            kept.ids.retain(|id| before.ids.contains(id));
+            retained.ids.retain(|id| before.ids.contains(id));
         }
-        let refers = kept.ids.contains(target);
-        self.kept.insert(key, kept);
+        let refers = retained.ids.contains(target);
+        self.retained.insert(key, retained);
         Ok(refers)
     }
 }

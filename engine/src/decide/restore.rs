@@ -69,31 +69,33 @@ pub(super) fn begin(
         );
         refusal("snapshot_not_found", detail)
     })?;
-    let mut wanted = Vec::new();
+    let mut requested = Vec::new();
     for name in &begin.collections {
-        wanted.push(
+        requested.push(
             snapshot.collection(name).ok_or_else(|| refuse_missing_collection(&snapshot, name))?,
         );
     }
     if begin.collections.is_empty() {
-        wanted.extend(&snapshot.collections);
+        requested.extend(&snapshot.collections);
     }
-    if !begin.new_name.is_empty() && wanted.len() != 1 {
+    if !begin.new_name.is_empty() && requested.len() != 1 {
         let detail =
             "restoring under a new name requires exactly one collection: specify which one";
         return Err(refusal("invalid_parameter", detail).into());
     }
+    // The file collections depend on each other, so restoring one in place restores them all.
     let newer = list_newer_file_collections(writer.overlay.catalog(), &snapshot);
-    if wanted.iter().any(|found| is_file_collection(&found.name)) && begin.new_name.is_empty() {
+    if requested.iter().any(|found| is_file_collection(&found.name)) && begin.new_name.is_empty() {
         let candidates = snapshot.collections.iter().chain(&newer);
         for other in candidates.filter(|found| is_file_collection(&found.name)) {
-            if wanted.iter().all(|known| known.name != other.name) {
-                wanted.push(other);
+            if requested.iter().all(|known| known.name != other.name) {
+                requested.push(other);
             }
         }
     }
     let mut plans = Vec::new();
-    for collection in wanted {
+    for collection in requested {
+        // The change of SQL definitions is stored only once, with the first collection.
         let definitions = begin.definitions.as_deref().filter(|_| plans.is_empty());
         plans.extend(plan_restore(writer, begin, &snapshot, collection, definitions)?);
     }
@@ -150,17 +152,17 @@ fn refuse_missing_collection(snapshot: &NamedSnapshot, name: &str) -> proto::Ref
     refusal("collection_not_in_snapshot", detail)
 }
 
-/// Plans the restore of `wanted` and marks it. Returns `None` if it exists neither now nor in the
-/// snapshot.
+/// Plans the restore of `requested` and marks it. Returns `None` if it exists neither now nor in
+/// the snapshot.
 fn plan_restore(
     writer: &mut OverlayWriter<'_>,
     begin: &proto::BeginRestore,
     snapshot: &NamedSnapshot,
-    wanted: &SnapshotCollection,
+    requested: &SnapshotCollection,
     definitions: Option<&proto::ChangeCatalog>,
 ) -> Result<Option<RestorePlan>, DecideError> {
     let before = writer.stamp.revision - 1;
-    let current = writer.overlay.catalog().get(&wanted.name).cloned();
+    let current = writer.overlay.catalog().get(&requested.name).cloned();
     let mark = |name: &str, source: (u32, u64)| CollectionRestore {
         job: begin.job.clone(),
         before,
@@ -176,25 +178,25 @@ fn plan_restore(
     };
     let absent = |name: &str| SnapshotCollection { name: name.to_owned(), ..Default::default() };
     // The collection did not exist at the snapshot's revision, so the restore drops it.
-    if wanted.id == 0 {
+    if requested.id == 0 {
         let Some(current) = current else { return Ok(None) };
         let undo = SnapshotCollection::of(&current);
         let mark = mark(&current.name, (current.id, before));
         let effect = set_restore_mark(writer.overlay, &current, mark)?;
-        let target = RestoreTarget { goes: true, ..target(current.id, &wanted.name) };
+        let target = RestoreTarget { goes: true, ..target(current.id, &requested.name) };
         return Ok(Some(RestorePlan { target, undo, effect }));
     }
-    let Some(source) = writer.overlay.catalog().by_id(wanted.id).cloned() else {
+    let Some(source) = writer.overlay.catalog().by_id(requested.id).cloned() else {
         let detail = format!(
             "collection {:?} of this snapshot is no longer available: choose a later snapshot",
-            wanted.name
+            requested.name
         );
         return Err(refusal("collection_not_found", detail).into());
     };
     let source_at = (source.id, snapshot.revision);
     if !begin.new_name.is_empty() {
         let name = &begin.new_name;
-        let mut marked = new_collection(writer, &source, wanted, name)?;
+        let mut marked = new_collection(writer, &source, requested, name)?;
         let id = marked.id;
         marked.change_past(|past| past.restore = Some(mark(name, source_at)));
         writer.overlay.catalog_mut().insert(marked.clone())?;
@@ -202,13 +204,14 @@ fn plan_restore(
         let target = RestoreTarget { is_new: true, ..target(id, name) };
         return Ok(Some(RestorePlan { target, undo: absent(name), effect }));
     }
-    // The definitions of a renamed table do not fit its earlier name.
+    // Refuse to restore a renamed table under its earlier name, which its SQL definitions no longer
+    // use.
     let last_name = source.dropped().map_or(&source.name, |dropped| &dropped.name);
-    if *last_name != wanted.name && (source.dropped().is_none() || current.is_none()) {
+    if *last_name != requested.name && (source.dropped().is_none() || current.is_none()) {
         let detail = format!(
             "table {:?} has been renamed to {last_name:?}: rename it back, or restore under a new \
              name",
-            wanted.name
+            requested.name
         );
         return Err(refusal("collection_not_found", detail).into());
     }
@@ -220,23 +223,24 @@ fn plan_restore(
         let detail = format!(
             "collection {:?} has been replaced by another with the same name: drop it first, or \
              restore under a new name",
-            wanted.name
+            requested.name
         );
         return Err(refusal("collection_exists", detail).into());
     }
-    restore_sql::check_rows_fit(snapshot, wanted, &destination)?;
+    restore_sql::check_rows_fit(snapshot, requested, &destination)?;
+    // Carry the ID counter over, so that new rows do not get the IDs of restored ones.
     let last_id = writer.last_number(&TargetCollection::from(&*source))?;
-    let counted = TargetCollection::from(&*destination);
-    if destination.integer_ids && last_id > writer.last_number(&counted)? {
-        writer.set_last_number(&counted, last_id)?;
+    let counter_owner = TargetCollection::from(&*destination);
+    if destination.integer_ids && last_id > writer.last_number(&counter_owner)? {
+        writer.set_last_number(&counter_owner, last_id)?;
     }
     let undo = match destination.dropped() {
-        Some(_) => absent(&wanted.name),
+        Some(_) => absent(&requested.name),
         None => SnapshotCollection::of(&destination),
     };
-    let effect = set_restore_mark(writer.overlay, &destination, mark(&wanted.name, source_at))?;
+    let effect = set_restore_mark(writer.overlay, &destination, mark(&requested.name, source_at))?;
     let derives_sequences = destination.id != source.id && snapshot.sql.is_empty();
-    let target = RestoreTarget { derives_sequences, ..target(destination.id, &wanted.name) };
+    let target = RestoreTarget { derives_sequences, ..target(destination.id, &requested.name) };
     Ok(Some(RestorePlan { target, undo, effect }))
 }
 
@@ -255,12 +259,14 @@ fn set_restore_mark(
 fn new_collection(
     writer: &mut OverlayWriter<'_>,
     source: &Collection,
-    wanted: &SnapshotCollection,
+    requested: &SnapshotCollection,
     name: &str,
 ) -> Result<Collection, DecideError> {
-    if is_system(&wanted.name) {
-        let detail =
-            format!("{:?} is a system collection and can only be restored in place", wanted.name);
+    if is_system(&requested.name) {
+        let detail = format!(
+            "{:?} is a system collection and can only be restored in place",
+            requested.name
+        );
         return Err(refusal("invalid_collection_name", detail).into());
     }
     if writer.overlay.catalog().get(name).is_some() {
@@ -277,14 +283,14 @@ fn new_collection(
         created_ms: time_ms,
         past: None,
         next_schema: None,
-        ..wanted.settings().unwrap_or_else(|| source.clone())
+        ..requested.settings().unwrap_or_else(|| source.clone())
     };
     sql_definitions::detach_copy(&mut new);
     // No build is needed, because each restored document adds its own entries.
     new.indexes.retain(|index| index.state() != IndexState::Failed && index.replaces == 0);
     for index in &mut new.indexes {
-        // An incomplete index is dated after the snapshot, so that its unique values are checked
-        // first.
+        // Mark an incomplete index as ready only since now. The restore then checks its unique
+        // values before it writes, as for any index that is newer than the snapshot.
         if index.state() != IndexState::Ready || index.lacks_entries {
             index.ready_revision = revision;
         }
@@ -347,6 +353,7 @@ pub(super) fn step(
     }
     for document in &step.documents {
         let existing = writer.overlay.document(target.id, &document.id)?;
+        // Empty fields mean that the document is to be deleted.
         if document.fields.is_empty() {
             job.deleted += u64::from(is_counted && existing.is_some());
             writer.overlay.stage_document(target.id, &document.id, existing, None);
@@ -417,6 +424,7 @@ pub(super) fn end(
     let (mut effects, unfinished) = (Vec::new(), job.clone());
     for target in &job.collections {
         let Some(found) = writer.overlay.catalog().by_id(target.id).cloned() else { continue };
+        // `goes` means that the restore drops the collection.
         if !is_refused && target.goes {
             job.deleted += document_count(writer.overlay, &found)?;
         } else if !is_refused && found.dropped().is_some() {
@@ -430,8 +438,8 @@ pub(super) fn end(
     if !is_refused {
         match restore_sql::finish(writer, &job, definitions.as_deref()) {
             Ok(defined) => effects.extend(defined),
-            // Native indexes, policies or collections have changed since the definitions were
-            // planned.
+            // The SQL definitions no longer apply, because indexes, policies or collections have
+            // changed since they were planned. Revert the restore.
             Err(DecideError::Refused(cause)) => {
                 writer.overlay.discard();
                 let collection = job.collections.first().map(|it| it.name.clone());
@@ -499,6 +507,8 @@ fn clear_restore_mark(
     }
     let mut settled = Collection::clone(found);
     let last = writer.stamp.revision - 1;
+    // Record, for reads at past revisions, when the collection was partly restored (`unsettled`)
+    // and when it was dropped (`absent`).
     settled.change_past(|past| {
         past.restore = None;
         if !target.goes {

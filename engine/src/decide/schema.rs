@@ -114,18 +114,20 @@ pub(super) fn change_settings(
     }
     if change.drop_schema {
         (after.schema, after.next_schema) = (None, None);
-    } else if let Some(wanted) = resolve_requested_schema(&before, change)? {
-        set_schema(&mut after, wanted, stamp);
+    } else if let Some(requested) = resolve_requested_schema(&before, change)? {
+        set_schema(&mut after, requested, stamp);
     }
-    // The earlier schema describes other columns, and the planner knows that the rows fit this one.
+    // Activate a schema that accompanies a column change without checking the documents. The old
+    // schema describes the old columns, and the DDL planner knows that the rows fit the new schema.
     if after.column_changes != before.column_changes
         && let Some(next) = after.next_schema.take_if(|it| it.created_revision == stamp.revision)
     {
         after.schema = Some(next);
     }
-    if let Some(wanted) = &change.references {
-        let wanted = &wanted.references;
-        cleared.extend(references::replace_references(overlay, &mut after, wanted, stamp, limits)?);
+    if let Some(requested) = &change.references {
+        let requested = &requested.references;
+        cleared
+            .extend(references::replace_references(overlay, &mut after, requested, stamp, limits)?);
     }
     if change.schema.is_some() {
         cleared.extend(index_replacements::retry_failed(&mut after));
@@ -202,16 +204,16 @@ fn resolve_requested_schema(
             }
         }
     };
-    let known = before.schema.as_ref().map(|schema| schema.validation());
-    let validation = validation.or(known).unwrap_or(Validation::Strict);
+    let current_validation = before.schema.as_ref().map(|schema| schema.validation());
+    let validation = validation.or(current_validation).unwrap_or(Validation::Strict);
     Ok(Some(proto::Schema { json, validation: validation.into(), ..proto::Schema::default() }))
 }
 
-/// Sets the schema `wanted`. It is active immediately if it rejects nothing, or equals the active
-/// one.
-fn set_schema(collection: &mut Collection, wanted: proto::Schema, stamp: CommitStamp) {
+/// Sets the schema `requested`. It is active immediately if it rejects nothing, or equals the
+/// active one.
+fn set_schema(collection: &mut Collection, requested: proto::Schema, stamp: CommitStamp) {
     let same = |other: &proto::Schema| {
-        (&other.json, other.validation) == (&wanted.json, wanted.validation)
+        (&other.json, other.validation) == (&requested.json, requested.validation)
     };
     // Setting the same schema again in `warn` mode checks the documents again.
     let is_checked = |other: &proto::Schema| other.checked_documents.is_some();
@@ -222,12 +224,12 @@ fn set_schema(collection: &mut Collection, wanted: proto::Schema, stamp: CommitS
     if collection.next_schema.as_deref().is_some_and(|next| same(next) && !next.failed) {
         return;
     }
-    let strict = wanted.validation() == Validation::Strict;
-    let wanted = Box::new(proto::Schema { created_revision: stamp.revision, ..wanted });
+    let strict = requested.validation() == Validation::Strict;
+    let requested = Box::new(proto::Schema { created_revision: stamp.revision, ..requested });
     if strict {
-        collection.next_schema = Some(wanted)
+        collection.next_schema = Some(requested)
     } else {
-        (collection.schema, collection.next_schema) = (Some(wanted), None)
+        (collection.schema, collection.next_schema) = (Some(requested), None)
     }
 }
 
@@ -308,7 +310,8 @@ fn recheck_offender(
         return Ok(None);
     };
     let violation = match schema.first_violation_of(&document.body) {
-        // Nodes of earlier versions would store it without the reason.
+        // Omit `reason`: older nodes would drop that field when they store the violation, and the
+        // replicas would differ.
         Ok(violation) => violation.map(|it| proto::Violation { reason: None, ..it }),
         Err(message) => Some(proto::Violation { message, ..proto::Violation::default() }),
     };

@@ -1,5 +1,6 @@
-//! Sessions (rule 5). Each command has a sequence number in the session of the node that received
-//! it, so a command that is resent after a leader change is recognized and takes effect only once.
+//! Deduplicates commands (rule 5 in `docs/design/replication.md`). Each command has a sequence
+//! number in the session of the node that received it, so a command that is resent after a leader
+//! change is recognized and takes effect only once.
 
 use std::collections::HashMap;
 
@@ -34,7 +35,8 @@ pub(super) enum CommandNumberState {
     Decided(Outcome),
 }
 
-/// The sessions as of the last decision. This epoch is the only writer, so the cache stays valid.
+/// The sessions as of the last decision, with `None` for one that has ended. The cache stays valid,
+/// because only the decider that owns it changes sessions.
 #[derive(Default)]
 pub(super) struct SessionCache {
     sessions: HashMap<u64, Option<SessionView>>,
@@ -125,8 +127,8 @@ pub(super) fn open(
     if open.node_id == 0 {
         return Err(refusal("invalid_request", "cannot open a session without a node ID").into());
     }
-    // This epoch may not have cached the previous session, so fall back to the state. Apply deletes
-    // it.
+    // Find the node's previous session in the cache, or else in storage. It is only marked as ended
+    // here; apply deletes its record.
     let former = match overlay.sessions.by_node.insert(open.node_id, seq) {
         Some(former) => Some(former),
         None => {

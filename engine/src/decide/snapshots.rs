@@ -1,8 +1,10 @@
 //! Creates named snapshots, and automatic ones before destructive changes. Also drops collections:
 //! while a snapshot needs one, it is only hidden.
 //!
-//! A snapshot pins the revision before its command. No earlier watermark is beyond that revision,
-//! and garbage collection for later ones sees the snapshot in the state (`garbage_collection.rs`).
+//! A snapshot *pins* the revision before its command: the document versions of that revision are
+//! kept. This cannot race with garbage collection, which deletes history below a *watermark*
+//! revision. No earlier watermark is beyond the pinned revision, and collection for a later
+//! watermark sees the snapshot in the state (`garbage_collection.rs`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -114,8 +116,8 @@ pub(super) fn ensure_collection(
     let declared = SystemWrite::new().create(collection);
     let declared = declared.map_err(|error| refusal(error.code, error.message))?;
     let mut created = None;
-    for wanted in declared.message().collections {
-        created = system::ensure(writer.overlay, &wanted, writer.stamp)?;
+    for declaration in declared.message().collections {
+        created = system::ensure(writer.overlay, &declaration, writer.stamp)?;
     }
     Ok((TargetCollection::find_any(writer.overlay, collection.name, CREATE_ADVICE)?, created))
 }
@@ -239,10 +241,10 @@ fn stage_safety_snapshot(
     reason: &str,
     collections: &[u32],
 ) -> Result<Vec<Effect>, DecideError> {
-    let is_wanted = writer.snapshot_first
+    let is_enabled = writer.snapshot_first
         && writer.limits.automatic_snapshots_max > 0
         && writer.overlay.feature_level() >= proto::FEATURE_LEVEL_7;
-    if !is_wanted {
+    if !is_enabled {
         return Ok(Vec::new());
     }
     let catalog = writer.overlay.catalog();
@@ -353,6 +355,7 @@ pub(super) fn before_large_change(
     if changed.is_empty() {
         return Ok(Vec::new());
     }
+    // Skip the collections that a recent snapshot of this kind already covers.
     let pause_ms = writer.limits.snapshot_pause_seconds.saturating_mul(1_000);
     let since = rfc3339(writer.stamp.time_ms.saturating_sub(pause_ms));
     for recent in list_snapshots(writer.overlay)? {

@@ -53,6 +53,7 @@ impl PredicateInputs {
         let mut definitions: Vec<(&str, &str)> = functions.collect();
         let views = catalog.sql_definitions().into_iter().flat_map(|all| &all.views);
         definitions.extend(views.map(|view| (view.name.as_str(), view.query.as_str())));
+        // The SQL that is still to be searched for names. Each definition is queued at most once.
         let mut pending = vec![predicate.to_lowercase()];
         while let Some(source) = pending.pop() {
             // A dynamic statement can compute any name.
@@ -62,7 +63,8 @@ impl PredicateInputs {
             let named = definitions.extract_if(.., |(name, _)| mentions(&source, name));
             pending.extend(named.map(|(_, definition)| definition.to_lowercase()));
             for table in schema.tables() {
-                // A deferred lookup names the collection.
+                // SQL uses the table's name, but a `$from` lookup that was rewritten as a predicate
+                // uses the collection's name.
                 let names = [&table.table.definition.name, &table.collection];
                 // A view of a system collection can have an ID of its own.
                 let stored_in = catalog.get(&table.collection).map_or(table.id(), |it| it.id);
@@ -70,6 +72,7 @@ impl PredicateInputs {
                 if !is_named || !inputs.collections.insert(stored_in) {
                     continue;
                 }
+                // Reading the table evaluates its policies, so their inputs count too.
                 let Some(policies) = catalog.policies(table.id()) else { continue };
                 for policy in &policies.all {
                     let filter = String::from_utf8_lossy(&policy.definition.using);

@@ -10,7 +10,9 @@
 //! variables has no value, so `{"$not": {"team": "$auth.claims.app_metadata.team"}}` grants nothing
 //! to users without a team.
 //!
-//! A filter can contain SQL predicates, which `query::predicates` evaluates.
+//! A *template* is a policy's filter as stored, before its variables are substituted. It can
+//! contain *lookups* (`$from`), which list the values of a field in another collection, and
+//! *predicates* (`$sql`), which are SQL conditions that `query::predicates` evaluates.
 
 mod checks;
 mod dependencies;
@@ -77,7 +79,8 @@ pub const UNEXPOSED_POLICY: &str = "schema is not exposed";
 /// The system collections on which an operator can set policies, which their services evaluate.
 pub const SYSTEM_COLLECTIONS: [&str; 2] = ["_objects", "_messages"];
 
-/// The bound predicates of one collection by their source, each with the schema that it is for.
+/// Caches the compiled predicates of one collection, keyed by their SQL. Each entry is valid only
+/// for the `SqlSchema` that it was compiled against.
 type ConditionCache = Mutex<BTreeMap<String, (Weak<SqlSchema>, Arc<RowCondition>)>>;
 
 /// The policies of a collection.
@@ -192,7 +195,8 @@ impl DocumentAccess {
         }
     }
 
-    /// Access to at least the same documents, without predicates. It can only narrow a search.
+    /// Removes the predicates. The result can admit more documents than `self`, so it may be used
+    /// to find candidates but never to authorize access.
     pub(crate) fn widen(self) -> Self {
         match self {
             Self::Where(filter) => Self::Where(filter.widen()),
@@ -426,6 +430,8 @@ impl CollectionPolicies {
                 continue;
             }
             let mut parsed = Filter::parse_in(template, &scope);
+            // On a SQL table, a lookup that is too large to expand into a list is deferred: it is
+            // rewritten as a predicate that runs for each row.
             let is_deferred = !self.sql_columns.is_empty()
                 && scope.failure.borrow_mut().take_if(|it| lookup.is_too_large(it)).is_some();
             if is_deferred {
@@ -464,6 +470,7 @@ impl CollectionPolicies {
 }
 
 impl ParsedPolicy {
+    /// Whether this is the generated [`UNEXPOSED_POLICY`], whose filter matches no document.
     fn hides_schema(&self) -> bool {
         let definition = &self.definition;
         definition.restrictive
@@ -659,6 +666,7 @@ impl<L: MembershipLookup> VariableScope for PolicyScope<'_, L> {
     }
 
     fn members(&self, query: &MembershipQuery) -> Result<Option<Vec<Value>>, String> {
+        // The filter already matches nothing because a variable is unset, so skip the lookup.
         if query.is_idle {
             return Ok(None);
         }

@@ -41,16 +41,21 @@ impl Drop for SettingScope {
     }
 }
 
-fn record_use(name: &str, own: &mut BTreeSet<String>, other: &BTreeSet<String>) -> SqlResult<()> {
+/// Adds `name` to `recorded`. Fails if `conflicting`, the set for the opposite kind of use, has it.
+fn record_use(
+    name: &str,
+    recorded: &mut BTreeSet<String>,
+    conflicting: &BTreeSet<String>,
+) -> SqlResult<()> {
     let name: String = name.chars().take(NAME_CHARS_MAX).collect();
-    if other.len() >= NAMES_MAX || other.contains(&name) {
+    if conflicting.len() >= NAMES_MAX || conflicting.contains(&name) {
         let message = format!("a request cannot set \"{name}\" if one of its policies reads it");
         let mut error = SqlError::new("0A000", message);
         error.hint = Some("Base the policy on the caller's claims or on a table.".to_owned());
         return Err(error.with_kind(ErrorKind::Unsupported));
     }
-    if own.len() < NAMES_MAX {
-        own.insert(name);
+    if recorded.len() < NAMES_MAX {
+        recorded.insert(name);
     }
     Ok(())
 }

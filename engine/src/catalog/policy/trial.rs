@@ -69,6 +69,8 @@ impl TrialVerdict {
 
     /// The deciding results: the policy that allows the operation, or all that deny it.
     pub fn deciding(&self) -> Vec<&PolicyResult> {
+        // If a permissive policy passes, a denial comes from the failing restrictive policies.
+        // Otherwise it comes from the permissive ones.
         let is_open = self.findings.iter().any(|finding| !finding.restrictive && finding.holds);
         match self.is_allowed() {
             true => self
@@ -147,6 +149,7 @@ impl CollectionPolicies {
         if rules(trial.operation, PolicySide::Before)?.access().is_closed() {
             return verdict(TrialOutcome::Closed, PolicySide::Before, Vec::new());
         }
+        // The side and the policy results of the latest check, which explain the verdict.
         let mut last = (PolicySide::Before, Vec::new());
         for (side, document) in
             [(PolicySide::Before, trial.before), (PolicySide::After, trial.after)]

@@ -82,6 +82,8 @@ impl<'a> PolicyVariables<'a> {
         }
     }
 
+    /// The claim at the dotted `path`. It is read from the stored user and session, not from the
+    /// token.
     fn claim(&self, user: &SessionUser, path: &str) -> Option<Value> {
         let (top, rest) =
             path.split_once('.').map_or((path, None), |(top, rest)| (top, Some(rest)));

@@ -14,7 +14,8 @@ use super::metered::{MeteredJson, MeteredValue};
 use super::reference_graph::{REFERENCE_KEYWORDS, ReferenceGraph};
 use super::validator::ValidatorOptions;
 
-/// Steps that following a reference costs. It also bounds the memo, to about 100 MB.
+/// The work budget steps that following a reference costs. Each reference adds at most one cached
+/// result, so this also limits the cache to about 100 MB.
 const REFERENCE_STEPS: usize = 200;
 
 /// The maximum nesting of references, which bounds the stack.
@@ -23,7 +24,8 @@ const NESTING_MAX: usize = 512;
 /// A validator for each subschema, by `#` and its JSON pointer.
 pub(super) type ReferenceTargets = ValidatorMap<MeteredJson>;
 
-/// The results of one validation, by target and by the address of the value.
+/// The cached results of one validation, keyed by the memory addresses of the subschema's validator
+/// and of the value.
 #[derive(Default)]
 pub(super) struct ReferenceMemo {
     results: RefCell<HashMap<(usize, usize), bool>>,
@@ -41,6 +43,7 @@ pub(super) fn compile(
     graph: &ReferenceGraph,
     mut options: ValidatorOptions,
 ) -> Option<ReferenceTargets> {
+    // A custom keyword sees the object that contains it, so store each resolved target there.
     let mut annotated = schema.clone();
     for (pointer, keyword, target) in graph.references() {
         annotated.pointer_mut(pointer)?[annotation(keyword)] = format!("#{target}").into();
@@ -64,7 +67,8 @@ fn annotation(keyword: &str) -> String {
 }
 
 impl<'i> Keyword<'i, MeteredJson> for MemoizedReference {
-    /// The message of the error is the target, where validation continues to find the cause.
+    /// On failure, the error's message is the key of the referenced subschema.
+    /// `BoundedValidator::first_violation` validates against that subschema to find the cause.
     fn validate(&self, instance: MeteredValue<'i>) -> Result<(), ValidationError<'i>> {
         if self.is_valid(instance) { Ok(()) } else { Err(ValidationError::custom(&self.target)) }
     }

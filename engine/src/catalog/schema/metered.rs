@@ -83,7 +83,7 @@ impl<'a> ValidationRun<'a> {
     }
 }
 
-/// The representation, as the crate's type parameter.
+/// Tells the `jsonschema` crate to access documents through [`MeteredValue`].
 pub(super) struct MeteredJson;
 
 /// A value, or a part of one, that belongs to a validation.
@@ -135,7 +135,7 @@ impl<'a> json::Node<'a, MeteredJson> for MeteredValue<'a> {
 
     fn as_string(&self) -> Option<Cow<'a, str>> {
         let text = self.read().as_str()?;
-        // A pattern, a format or a length is about to scan it.
+        // Count one step per byte, because a pattern, format or length check will scan the string.
         self.run.spend(text.len());
         Some(Cow::Borrowed(text))
     }
@@ -199,8 +199,8 @@ impl<'a> json::Object<'a, MeteredJson> for Metered<'a, &'a Map<String, Value>> {
     ) -> ControlFlow<B> {
         for name in self.value.keys() {
             self.run.spend(ACCESS_STEPS + name.len());
-            // Use a separate run, because the memo is keyed by address and every name gets the same
-            // one.
+            // Validate each name in a separate run. Results are cached by memory address, and the
+            // temporary values of all names have the same address.
             let run = ValidationRun::new(self.run.meter, self.run.targets);
             f(Metered { value: &Value::from(name.as_str()), run: &run })?;
         }

@@ -35,8 +35,8 @@ pub const SCHEMA_BYTES_MAX: usize = 64 << 10;
 /// The maximum length of a violation's message, path and keyword, which can quote the document.
 const TEXT_CHARS_MAX: usize = 200;
 
-/// Larger documents get only one violation reported, because the crate finds all of them first, and
-/// decide would have to wait.
+/// The size above which only a document's first violation is reported. To list violations, the
+/// crate must find all of them, which would hold up the leader's decide task.
 const LISTED_BYTES_MAX: usize = 4 << 10;
 
 /// Memory that a compiled pattern may take, in bytes.
@@ -212,8 +212,8 @@ impl Schema {
         let mut schema = Self::new(definition);
         if !references.is_empty() {
             let json: Value = serde_json::from_slice(&schema.definition.json).unwrap_or_default();
-            let wanted = references.iter().filter(|path| declares_number(&json, path));
-            schema.numbers = wanted.cloned().collect();
+            let numeric_paths = references.iter().filter(|path| declares_number(&json, path));
+            schema.numbers = numeric_paths.cloned().collect();
         }
         schema
     }

@@ -1,9 +1,10 @@
 //! `pattern` and `patternProperties`, with a cost that depends only on the pattern and the string.
 //!
-//! A search by the `jsonschema` crate can take the size of the pattern times the length of the
-//! string, and cannot be interrupted. `pattern` is therefore matched here. The crate also needs
-//! `patternProperties` for other keywords, so it keeps matching those, and each member name is
-//! charged beforehand.
+//! A search by the `jsonschema` crate can take time proportional to the size of the pattern times
+//! the length of the string, and cannot be interrupted. `pattern` is therefore matched here. The
+//! crate still matches `patternProperties`, because other keywords depend on it. The cost of those
+//! searches is *charged*, that is, deducted from the work budget, before the crate sees each member
+//! name.
 
 use std::collections::BTreeSet;
 use std::sync::OnceLock;
@@ -23,8 +24,8 @@ use crate::document::filter::simulate_nfa;
 /// The keyword that [`SchemaPattern`] implements.
 pub(super) const PATTERN_KEYWORD: &str = "pattern";
 
-/// The NFA simulation of filters overstates its cost by this factor. Schemas are charged the real
-/// cost, so that no write that validates in about a second is rejected.
+/// `simulate_nfa`, which is shared with query filters, overstates its cost by this factor. Schemas
+/// divide by it, so that no write that validates in about a second is rejected.
 const SIMULATION_DISCOUNT: usize = 8;
 
 /// A member name up to this length is charged like a search with a DFA, if the pattern has one. If
@@ -73,7 +74,7 @@ impl SchemaPattern {
         sources.into_iter().filter_map(|source| Self::compile(source)).collect()
     }
 
-    /// Charges the crate's search in `name`.
+    /// Deducts from `meter` the estimated cost of the crate's search for this pattern in `name`.
     pub(super) fn charge_name(
         &self,
         name: &str,
@@ -116,7 +117,8 @@ fn compile_matcher(source: &str) -> Option<PatternMatcher> {
         Some(Search::Collapsed(collapsed)) => collapsed,
         None => translated.into_owned(),
     };
-    // Without captures it is smaller than the crate's, which has the same limit.
+    // The crate's NFA has the same size limit. Omitting captures makes this NFA smaller, so every
+    // pattern that the crate accepts fits.
     let config = thompson::Config::new()
         .nfa_size_limit(Some(PATTERN_BYTES_MAX))
         .which_captures(WhichCaptures::None);

@@ -38,7 +38,8 @@ impl PatternTable {
         if nfa.has_empty() && nfa.look_set_any().contains_word() {
             return None;
         }
-        // The lazy DFA fails when its cache is full, so its state IDs stay valid.
+        // Make the lazy DFA fail instead of clearing a full cache, which would invalidate state
+        // IDs.
         let config =
             DFA::config().cache_capacity(PATTERN_BYTES_MAX).minimum_cache_clear_count(Some(0));
         let dfa = DFA::builder().configure(config).build_from_nfa(nfa.clone()).ok()?;
@@ -46,6 +47,8 @@ impl PatternTable {
         let start = dfa.start_state_forward(&mut cache, &Input::new("")).ok()?;
         let (mut states, mut numbers) = (vec![start], HashMap::from([(start, 0)]));
         let mut transitions = Vec::new();
+        // Explore the states breadth-first. The number of finished rows is the index of the next
+        // state.
         while let Some(&state) = states.get(transitions.len() / classes.alphabet_len()) {
             for unit in classes.representatives(..) {
                 let next = match unit.as_u8() {

@@ -57,6 +57,8 @@ impl ReferenceGraph {
             }
             for child in draft.subresources_of(value) {
                 let child_pointer = pointer_of(child)?;
+                // Classify the child by the keyword that contains it. Definitions apply only
+                // through references.
                 match child_pointer[pointer.len()..].split('/').nth(1) {
                     Some("$defs" | "definitions") => continue,
                     Some("properties") => subschema.properties.push(child_pointer.clone()),
@@ -96,6 +98,7 @@ impl ReferenceGraph {
         let Some(subschema) = self.0.get(pointer).filter(|_| depth < DEPTH_MAX) else {
             return u64::MAX;
         };
+        // Store a provisional count, so that a cycle back to this subschema ends here.
         known.insert(pointer, 1);
         let mut count = |child: &'g String| self.count_visits(child, depth + 1, known);
         let property = subschema.properties.iter().map(&mut count).max().unwrap_or(0);

@@ -10,8 +10,9 @@ use crate::base::work::{WORK_STEPS_MAX, WorkMeter, WorkNeed, offload};
 use crate::catalog::Catalog;
 use crate::catalog::file_fields::{FileField, file_fields};
 
-/// The steps that prevalidation may spend on any request: about 2 ms. Expensive validation is left
-/// to the leader.
+/// The work budget of prevalidation for any request: about 2 ms. Prevalidation checks documents on
+/// the node that receives them, so that the leader need not. Expensive validation is left to the
+/// leader.
 const PREVALIDATION_BASE_STEPS: u64 = 1_000_000;
 /// The further steps that it may spend for each byte of the documents.
 const PREVALIDATION_BYTE_STEPS: u64 = 16;
@@ -25,8 +26,8 @@ pub(crate) struct SchemaVersions {
     pub(crate) current: Option<Arc<Schema>>,
     /// The schema that replaces it once all documents are found to be valid.
     pub(crate) next: Option<Arc<Schema>>,
-    /// The latest version number. A document that satisfies all schemas stays valid until it
-    /// changes.
+    /// The latest version number. A document that satisfies all schemas need not be validated again
+    /// while this number stays the same.
     pub(crate) version: u64,
     /// The fields whose files are deleted with their document, according to the active schema.
     pub(crate) file_fields: Vec<FileField>,
@@ -67,7 +68,8 @@ impl SchemaVersions {
         self.current.iter().chain(next).filter(|schema| schema.is_strict())
     }
 
-    /// The schema that waits for its check: a new one first, then one that only warns.
+    /// The schema against which the existing documents still have to be checked: `next` if it is
+    /// pending, or else an active schema that only warns.
     pub(crate) fn unchecked(&self) -> Option<&Arc<Schema>> {
         let next = self.next.as_ref().filter(|next| !next.definition.failed);
         next.or_else(|| self.current.as_ref().filter(|current| current.definition.awaits_check()))

@@ -190,7 +190,7 @@ pub struct RestoreJob {
     pub problems: Vec<RestoreObstacle>,
     /// The total number of problems.
     pub problem_count: u64,
-    /// The values that SQL sequences have at least at the end, by `schema.name`.
+    /// The minimum value of each SQL sequence after the restore, by `schema.name`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub sequences: BTreeMap<String, i64>,
     /// When this record expires, in RFC 3339.
@@ -311,7 +311,8 @@ pub(crate) fn hidden_name(id: u32) -> String {
     format!("_dropped_{id}")
 }
 
-/// The revisions whose versions are kept below the watermarks, by collection.
+/// The pinned revisions of each collection. Garbage collection keeps the document versions that
+/// were current at a pinned revision, even after the history retention has passed.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct SnapshotPins(BTreeMap<u32, Vec<u64>>);
 

@@ -21,7 +21,7 @@ struct CompiledSchema {
 #[derive(Clone, Default)]
 pub(crate) struct SchemaCache {
     current: OnceLock<Arc<SqlSchema>>,
-    /// The last compilation of any catalog that descends from the same one.
+    /// The most recent compilation, shared by all versions of the catalog.
     latest: Arc<Mutex<Option<CompiledSchema>>>,
 }
 

@@ -61,8 +61,10 @@ fn shorten_steps(expression: &str) -> String {
     let fields = expression.split_whitespace().map(|field| {
         let step = field.strip_prefix("*/").and_then(|step| step.parse::<u32>().ok());
         match (step, ranges.next()) {
-            // Keep the asterisk, which decides how day of month and day of week combine.
+            // Day of month and month start at 1. Keep their asterisk, which decides how day of
+            // month and day of week combine.
             (Some(step), Some((1, last))) if step > last => format!("*/{last}"),
+            // Minute and hour.
             (Some(step), Some((first, last))) if step > last && last > 7 => first.to_string(),
             _ => field.to_owned(),
         }

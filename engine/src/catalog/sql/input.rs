@@ -13,7 +13,8 @@ const INEXACT_FLOAT_MIN: f64 = 1e15;
 
 fn resolve_times(value: &mut Value, column_type: &SqlType, now_micros: i64) {
     match value {
-        // Each relative word has one of these letters, and an ISO 8601 timestamp has none.
+        // A quick test before parsing: `now`, `today`, `tomorrow` and `yesterday` each contain one
+        // of these letters, and an ISO 8601 timestamp contains none.
         Value::String(text) if text.contains(['o', 'O', 'y', 'Y']) => {
             if let Some(resolved) = column_type.resolve_relative_times(text, now_micros) {
                 *text = resolved;
@@ -127,7 +128,8 @@ impl MappedTable {
                     column.name
                 ));
             }
-            // Clients print floats with surplus digits, so a fraction in JSON is not refused.
+            // In a JSON column, refuse only integers that would be rounded. Fractions are accepted,
+            // because clients print floats with surplus digits.
             if matches!(column.column_type, SqlType::Json | SqlType::Jsonb)
                 && !storage.is_exact
                 && sent().has_decimal(|it| !it.digits().contains('.'))

@@ -47,7 +47,8 @@ struct LayoutColumn {
 type RenamedColumns<'a> = BTreeMap<&'a str, &'a str>;
 
 impl RowLayout {
-    /// The layout of `table`, unless SQL has only added triggers to a collection.
+    /// The layout of `table`, or `None` if it declares no columns, as when SQL has only added
+    /// triggers to a collection.
     pub fn of(table: Option<&SqlTableSchema>) -> Option<Self> {
         let table = table.filter(|table| !table.columns.is_empty())?;
         let columns = table.columns.iter().map(|column| LayoutColumn {
@@ -178,8 +179,10 @@ impl LayoutColumn {
     }
 }
 
-/// Whether `field` was added after `revision` with a value for the rows of that revision.
+/// Whether `field` was added after `revision` with a default that the rows of that revision
+/// receive.
 fn is_filled<'a>(collection: &'a Collection, mut field: &'a str, revision: u64) -> bool {
+    // Follow renames backward to the change that added the column, which has an empty `from`.
     let changes = collection.column_changes.iter().rev();
     for change in changes.filter(|it| it.revision > revision && it.first_revision <= revision) {
         if change.to == field {
@@ -195,6 +198,8 @@ fn is_filled<'a>(collection: &'a Collection, mut field: &'a str, revision: u64) 
 /// Whether two expressions differ at most in the names of renamed columns.
 fn is_same_sql(saved: &str, current: &str, renamed: &RenamedColumns<'_>) -> bool {
     let is_separator = |it: char| !it.is_alphanumeric() && it != '_';
+    // Apply the renames to each word of `saved` outside string literals, and compare without
+    // quotes.
     let (mut translated, mut is_in_string) = (String::new(), false);
     for part in saved.split_inclusive(is_separator) {
         let word = part.strip_suffix(is_separator).unwrap_or(part);

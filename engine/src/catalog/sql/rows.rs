@@ -75,7 +75,9 @@ impl MappedTable {
             if column.is_not_null
                 && matches!(column.column_type, SqlType::Json | SqlType::Jsonb)
                 && matches!(fields.get(&storage.field), Some(Value::Null))
-                && !assigned.iter().any(|it| matches!(it, TableField::Column(own) if *own == at))
+                && !assigned
+                    .iter()
+                    .any(|it| matches!(it, TableField::Column(position) if *position == at))
             {
                 values[at] = SqlValue::Json(JsonValue::Null);
             }
@@ -165,7 +167,8 @@ impl MappedTable {
                     assignments.push((TableField::Column(at), self.read_column(at, stored)?));
                 }
                 Some(field) => assignments.push((field, SqlValue::Json(to_sql_json(stored)))),
-                // A member that a view does not show, or that the name of the ID hides.
+                // Ignore a field that a view of a system collection omits, or that has the same
+                // name as the ID column of a schemaless table.
                 None if self.kind != TableKind::Collection
                     || self.table.definition.is_schemaless => {}
                 None => {
@@ -231,6 +234,7 @@ impl MappedTable {
     /// value are normalized, because indexes compare what is stored.
     fn can_keep(&self, at: usize, stored: &Value, value: &SqlValue) -> bool {
         let definition = &self.table.definition;
+        // Whether this column may keep an existing representation. All others are encoded again.
         let is_comparable = match (&definition.columns[at].column_type, stored) {
             (SqlType::Dynamic, Value::Int(_) | Value::Array(_)) => false,
             _ if definition.is_schemaless => true,
@@ -240,7 +244,7 @@ impl MappedTable {
             }
             _ => false,
         };
-        // Equality ignores the scale of a number and the order of keys.
+        // `==` ignores the scale of a number and the order of keys, so compare those explicitly.
         let is_same = |old: SqlValue| match (&definition.columns[at].column_type, &old, value) {
             (SqlType::Json, SqlValue::Json(old), SqlValue::Json(new)) => {
                 format!("{old:#}") == format!("{new:#}")
@@ -281,6 +285,8 @@ impl MappedTable {
                 None if values[at].is_null() && (old.is_some() || is_schemaless) => continue,
                 Some(stored) if self.can_keep(at, stored, &values[at]) => stored.clone(),
                 _ => {
+                    // Storing can round numbers, so read such values back to make the row match the
+                    // document.
                     let stored = self.write_column(at, &values[at])?;
                     if matches!(
                         values[at],

@@ -1,4 +1,7 @@
-//! The stored SQL definitions, compiled into a catalog of the interpreter.
+//! Compiles the stored SQL definitions into a [`SqlSchema`], which describes the whole database to
+//! the SQL interpreter. A `schema` string, in contrast, is a PostgreSQL namespace such as `public`.
+//! A *service view* presents a system collection as a table, such as `auth.users`; other views come
+//! from `CREATE VIEW`.
 //!
 //! Compiling never fails. A definition that does not compile is reported as a problem and kept, so
 //! that it is stored again unchanged until a statement replaces or drops it.
@@ -18,7 +21,7 @@ use super::service_views::{SERVICE_VIEWS, describe_view};
 use super::tables::{MappedTable, TableDraft, TableKind};
 use crate::catalog::is_system;
 
-/// The schema of tables whose own name is taken.
+/// The namespace in which a table is registered if another object already has its name.
 const CONFLICTS_SCHEMA: &str = "pg_conflicts";
 
 /// A stored definition that does not compile.
@@ -58,7 +61,8 @@ type ParsedStatements = HashMap<Arc<str>, SqlResult<Arc<SqlStatement>>>;
 pub struct SqlSchema {
     catalog: SqlCatalog,
     tables: BTreeMap<u32, Arc<MappedTable>>,
-    /// The stored definitions without functions and triggers, which `catalog` has.
+    /// The definitions that [`Self::definitions`] returns as they are. Functions and triggers are
+    /// left out, because it takes their current versions from `catalog`.
     stored: SqlDefinitions,
     /// The API settings of `stored`, or the defaults.
     api_settings: aerodb_proto::SqlApiSettings,
@@ -84,21 +88,25 @@ impl SqlSchema {
         // If names collide, a table that SQL defined keeps its name, and then the older one.
         collections.sort_by_key(|collection| (collection.sql_table.is_none(), collection.id));
         let mut schema = Self::default();
-        schema.add_types(definitions);
-        let late = super::named_types::add_early_composites(&mut schema.catalog, definitions);
+        schema.add_settings_and_basic_objects(definitions);
+        // Composite types that do not resolve yet are retried after the tables have been added.
+        let unresolved_composites =
+            super::named_types::add_early_composites(&mut schema.catalog, definitions);
         schema.problems.extend(super::named_types::add_domains(&mut schema.catalog, definitions));
         for (position, (kind, _, _, name)) in SERVICE_VIEWS.into_iter().enumerate() {
             let collection = collections.iter().copied().find(|it| it.name == name);
             let mut view = describe_view(position, collection);
             view.layout.referenced_by = list_referrers(&collections, name);
-            // Only an enum can have taken the name, and `add_types` refuses these schemas.
+            // This cannot fail: only an enum could have taken the name, and enums with the name of
+            // a service view were refused above.
             let _ = schema.add_table(view, (name, kind), None, previous);
         }
         collections.retain(|collection| !is_system(&collection.name));
         for collection in &collections {
             schema.add_collection(collection, previous);
         }
-        let problems = super::named_types::add_late_composites(&mut schema.catalog, late);
+        let problems =
+            super::named_types::add_late_composites(&mut schema.catalog, unresolved_composites);
         schema.problems.extend(problems);
         schema.add_functions_and_views(definitions, previous);
         for collection in &collections {
@@ -130,7 +138,9 @@ impl SqlSchema {
         &self.api_settings
     }
 
-    fn add_types(&mut self, definitions: &SqlDefinitions) {
+    /// Registers what tables can depend on: settings, extensions, roles, privileges, enums and
+    /// sequences.
+    fn add_settings_and_basic_objects(&mut self, definitions: &SqlDefinitions) {
         self.api_settings = definitions.api_settings.clone().unwrap_or_default();
         self.stored = SqlDefinitions {
             enums: definitions.enums.clone(),
@@ -184,6 +194,8 @@ impl SqlSchema {
         }
     }
 
+    /// Registers a table, reusing its compiled form from `previous` if the definition is unchanged.
+    /// `column_failure` makes it a placeholder that refuses reads and writes.
     fn add_table(
         &mut self,
         TableDraft { definition, layout }: TableDraft,
@@ -220,8 +232,8 @@ impl SqlSchema {
             .and_then(|draft| self.add_table(draft, target, None, previous));
         let Err(error) = added else { return };
         // Register a placeholder table, which refuses reads and writes with this error.
-        let stand_in = TableDraft::describe_schemaless(collection);
-        if self.add_table(stand_in, target, Some(error.clone()), None).is_err() {
+        let placeholder = TableDraft::describe_schemaless(collection);
+        if self.add_table(placeholder, target, Some(error.clone()), None).is_err() {
             let renamed = TableDraft::new(collection.id, CONFLICTS_SCHEMA, &collection.name);
             // Collection names are unique, and a table without columns always compiles.
             let _ = self.add_table(renamed, target, Some(error.clone()), None);
@@ -230,8 +242,9 @@ impl SqlSchema {
             .push(DefinitionProblem { object: format!("table {}", collection.name), error });
     }
 
-    /// A view can call functions and read views, and a function can return the rows of a view, so
-    /// they are added in rounds.
+    /// Adds functions and views, retrying those that fail until a round makes no progress. No fixed
+    /// order works: a view can call functions and read views, and a function can return a view's
+    /// rows.
     fn add_functions_and_views(&mut self, definitions: &SqlDefinitions, previous: Option<&Self>) {
         let mut functions: Vec<_> = definitions.functions.iter().collect();
         let mut views: Vec<_> = definitions.views.iter().collect();
@@ -243,6 +256,7 @@ impl SqlSchema {
                 break;
             }
         }
+        // Try the remaining definitions once more, and this time record their errors.
         for view in views {
             if let Err(error) = self.compile_view(view, previous) {
                 let object = format!("view {}.{}", view.schema, view.name);
@@ -269,6 +283,7 @@ impl SqlSchema {
             columns: view.columns.clone(),
             is_invoker: view.is_invoker,
             grantees: view.grantees.iter().cloned().chain(["service_role".to_owned()]).collect(),
+            // Each write grant is stored as an operation and a role, such as `insert anon`.
             writers: ["insert ", "update ", "delete "].map(|operation| {
                 let roles = view.write_grants.iter().filter_map(|it| it.strip_prefix(operation));
                 roles.map(str::to_owned).collect()
@@ -305,6 +320,7 @@ impl SqlSchema {
         parsed
     }
 
+    /// Defines a stored function or trigger, or records it in `broken` if it does not compile.
     fn add_statement(&mut self, source: &str, owner: StatementOwner, previous: Option<&Self>) {
         let statement = self.parse(source, previous);
         let name = statement.as_ref().ok().and_then(|statement| statement.created_name());
@@ -331,6 +347,8 @@ impl SqlSchema {
         self.broken.push(BrokenStatement { source: source.to_owned(), owner, name, problem });
     }
 
+    /// Whether `name` is an object that `owner` may define: a function, or a trigger on the right
+    /// table.
     fn belongs_to(&self, name: &DefinitionName, owner: &StatementOwner) -> bool {
         let table = self.catalog.table(&name.schema, &name.name).filter(|_| name.trigger.is_some());
         let table = table.and_then(|table| self.table(table.definition.id));
@@ -349,15 +367,17 @@ impl SqlSchema {
     fn update_trigger_failures(&mut self) {
         for table in self.tables.values_mut() {
             let definition = &table.table.definition;
-            let is_own = |broken: &&BrokenStatement| match (&broken.owner, &broken.name) {
+            let is_on_table = |broken: &&BrokenStatement| match (&broken.owner, &broken.name) {
                 (StatementOwner::Function(_), _) => false,
                 (StatementOwner::Collection(id), _) => *id == definition.id,
                 (StatementOwner::Services, _) if table.kind == TableKind::Collection => false,
+                // Fail closed: block every service view in the trigger's namespace, or all of them
+                // if the statement does not parse.
                 (StatementOwner::Services, name) => {
                     name.as_ref().is_none_or(|name| name.schema == definition.schema)
                 }
             };
-            let failure = self.broken.iter().find(is_own).map(|it| it.problem.error.clone());
+            let failure = self.broken.iter().find(is_on_table).map(|it| it.problem.error.clone());
             if failure != table.trigger_failure {
                 Arc::make_mut(table).trigger_failure = failure;
             }
@@ -409,25 +429,33 @@ impl SqlSchema {
         let mut names = statement.dropped_names();
         let is_drop = !names.is_empty();
         names.extend(statement.created_name());
-        let is_named = |it: &BrokenStatement| it.name.as_ref().is_some_and(|it| names.contains(it));
+        let is_superseded =
+            |it: &BrokenStatement| it.name.as_ref().is_some_and(|it| names.contains(it));
+        // A broken definition is not in `catalog`, so dropping it reports an undefined function
+        // (42883) or object (42704). Ignore that error if `broken` has the name.
         match self.catalog.define(&statement) {
             Err(error)
                 if is_drop && matches!(&*error.code, "42883" | "42704") && names.len() == 1 =>
             {
-                if !self.broken.iter().any(is_named) {
+                if !self.broken.iter().any(is_superseded) {
                     return Err(error);
                 }
             }
             other => other?,
         }
+        // Rebuild `broken` and its entries at the end of `problems`, without the definitions that
+        // this statement replaced or dropped.
         if !self.broken.is_empty() {
             self.problems.truncate(self.problems.len() - self.broken.len());
-            for broken in std::mem::take(&mut self.broken).into_iter().filter(|it| !is_named(it)) {
+            for broken in
+                std::mem::take(&mut self.broken).into_iter().filter(|it| !is_superseded(it))
+            {
                 if let StatementOwner::Function(_) = broken.owner {
                     self.problems.push(broken.problem.clone());
                     self.broken.push(broken);
                 } else {
-                    // The statement may have created the trigger's function.
+                    // Compile the trigger again, because the statement may have created its
+                    // function.
                     self.add_statement(&broken.source, broken.owner, None);
                 }
             }
@@ -452,8 +480,9 @@ impl SqlSchema {
             let views = self.tables().filter(|table| table.kind == kind);
             definitions.service_triggers.extend(views.flat_map(|view| self.list_triggers(view)));
         }
-        let replacing = self.catalog.views().flat_map(|view| self.catalog.triggers(&view.table));
-        definitions.service_triggers.extend(replacing.map(|it| it.source().to_owned()));
+        let view_triggers =
+            self.catalog.views().flat_map(|view| self.catalog.triggers(&view.table));
+        definitions.service_triggers.extend(view_triggers.map(|it| it.source().to_owned()));
         for BrokenStatement { source, owner, .. } in self.broken.iter().cloned() {
             match owner {
                 StatementOwner::Function(grantees) => {
@@ -475,9 +504,9 @@ impl SqlSchema {
         let Some(table) = self.tables().find(|table| table.collection == collection) else {
             return Vec::new();
         };
-        let is_own = |it: &&BrokenStatement| matches!(it.owner, StatementOwner::Collection(id) if id == table.id());
+        let is_on_table = |it: &&BrokenStatement| matches!(it.owner, StatementOwner::Collection(id) if id == table.id());
         let mut sources = self.list_triggers(table);
-        sources.extend(self.broken.iter().filter(is_own).map(|it| it.source.clone()));
+        sources.extend(self.broken.iter().filter(is_on_table).map(|it| it.source.clone()));
         sources
     }
 
@@ -498,8 +527,7 @@ impl SqlSchema {
 
     /// The mapping of a table that the interpreter passed to its host.
     ///
-    /// # Errors
-    /// When the table belongs to another schema.
+    /// When the table is not part of this `SqlSchema`.
     pub fn mapped(&self, table: &SqlTable) -> SqlResult<&Arc<MappedTable>> {
         self.table(table.definition.id).ok_or_else(|| {
             let message = format!("relation \"{}\" does not exist", table.definition.name);
@@ -522,16 +550,16 @@ impl SqlSchema {
 
     /// Those of `auth.identities` and `auth.mfa_factors` that have triggers.
     pub(crate) fn list_watched_user_parts(&self) -> impl Iterator<Item = &Arc<MappedTable>> {
-        // Views without a collection of their own have the highest IDs.
+        // Search only the end of the map: these service views have synthetic IDs near `u32::MAX`.
         let views = self.tables.values().rev().take(SERVICE_VIEWS.len());
         views.filter(|it| it.kind.is_part_of_user() && !self.catalog.triggers(&it.table).is_empty())
     }
 
     fn find_broken_function(&self, schema: &str, name: &str) -> Option<&BrokenStatement> {
-        let is_wanted = |it: &DefinitionName| {
+        let has_name = |it: &DefinitionName| {
             it.trigger.is_none() && (it.schema.as_str(), it.name.as_str()) == (schema, name)
         };
-        self.broken.iter().find(|broken| broken.name.as_ref().is_some_and(is_wanted))
+        self.broken.iter().find(|broken| broken.name.as_ref().is_some_and(has_name))
     }
 
     /// Whether a function has this name, even one that does not compile.
@@ -570,8 +598,9 @@ impl SqlSchema {
             return Ok(run.returned_rows.is_empty() && self.catalog.can_call_write(function));
         }
         let mut can_write = false;
-        // The API says which generated statements write. In the others, a computed column that
-        // writes fails with `25006`.
+        // Skip statements that the API generated, because it knows which of them write. If a
+        // generated read calls a computed column that writes, it fails with `25006` (read-only
+        // transaction).
         for source in run.statements.iter().filter(|_| !run.is_generated) {
             can_write |= self.catalog.can_statement_write(&SqlStatement::parse(source)?);
         }

@@ -177,8 +177,9 @@ fn list_columns(kind: TableKind) -> Vec<ViewColumn> {
     }
 }
 
-/// The table of the view at `position` in [`SERVICE_VIEWS`]. A collection does not exist until its
-/// first write. Only the views whose native writes can run SQL take its ID and its indexes.
+/// Describes the view at `position` in [`SERVICE_VIEWS`] as a table. `collection` is `None` until
+/// the first write creates it. Users, objects and buckets use their collection's ID and indexes,
+/// because writes through their APIs can run SQL. Other views get a synthetic ID near `u32::MAX`.
 pub(crate) fn describe_view(position: usize, collection: Option<&Collection>) -> TableDraft {
     let (kind, schema, name, _) = SERVICE_VIEWS[position];
     let collection = collection.filter(|_| {
@@ -220,6 +221,8 @@ pub(crate) fn describe_view(position: usize, collection: Option<&Collection>) ->
     draft
 }
 
+/// Adds the constraints and indexes of `auth.identities`. Columns are addressed by position: 0 is
+/// `provider_id`, 1 `user_id`, 2 `identity_data`, 3 `provider`, 7 `email` and 8 `id`.
 fn constrain_identities(draft: &mut TableDraft) {
     let columns = &mut draft.definition.columns;
     columns[..4].iter_mut().for_each(|column| column.is_not_null = true);
@@ -317,7 +320,7 @@ pub(crate) fn write_fields(
     for (at, column) in view.table.definition.columns.iter().enumerate() {
         match column.name.as_str() {
             _ if values[at] == old_values[at] => {}
-            // Every write sets it.
+            // Ignore this change, because every write overwrites the column.
             "updated_at" => {}
             // `old` is a document that has not been stored yet.
             "id" | "created_at" | "last_accessed_at" if old_values[at].is_null() => {}

@@ -1,4 +1,5 @@
-//! Collections as tables: their columns, the fields that store them, and their indexes.
+//! Collections as tables: their columns, the fields that store them, and their indexes. *Native*
+//! indexes and references are those of the document engine, as opposed to their SQL definitions.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -180,7 +181,7 @@ impl MappedTable {
         &self.layout.foreign_keys
     }
 
-    /// The collections that have such a key to this table.
+    /// The collections whose [`Self::foreign_keys`] point to this table.
     pub(crate) fn referenced_by(&self) -> &[String] {
         &self.layout.referenced_by
     }
@@ -260,6 +261,8 @@ impl TableDraft {
             draft.layout.foreign_keys.clone_from(&table.foreign_keys);
             draft.layout.referenced_by.clone_from(&table.referenced_by);
             draft.layout.deferrable.clone_from(&table.deferrable);
+            // A materialized view is stored as a table, and is recognized by its generated guard
+            // trigger.
             draft.layout.is_materialized =
                 table.triggers.iter().any(|it| it.contains("aerodb_guards.materialized_view("));
             if !table.primary_key_name.is_empty() {
@@ -336,6 +339,8 @@ impl TableDraft {
             }
             let reference = list_references(collection).find(|(path, _)| *path == field);
             let is_integer = matches!(column_type, SqlType::Int2 | SqlType::Int4 | SqlType::Int8);
+            // IDs, and references to them, are stored as strings. The boolean in `reference` says
+            // whether the referenced collection has integer IDs.
             let form = match reference {
                 _ if column.stores_integer_id || is_id && is_integer => StoredForm::IntegerId,
                 _ if is_id => StoredForm::TextId,
@@ -344,9 +349,9 @@ impl TableDraft {
                 _ => StoredForm::Plain,
             };
             // The host fills this ID from the collection's counter, after `NOT NULL` is checked.
-            let is_counted = is_id && collection.integer_ids && column.expression.is_empty();
+            let uses_id_counter = is_id && collection.integer_ids && column.expression.is_empty();
             let is_key = table.primary_key.contains(&column.name);
-            if is_counted && column.source() != SqlColumnSource::Plain {
+            if uses_id_counter && column.source() != SqlColumnSource::Plain {
                 draft.layout.id_sequence =
                     Some(format!("{}_{}_seq", draft.definition.name, column.name));
             }
@@ -355,7 +360,7 @@ impl TableDraft {
             draft.definition.columns.push(ColumnDefinition {
                 name: column.name.clone(),
                 column_type,
-                is_not_null: (column.not_null || is_key) && !is_counted,
+                is_not_null: (column.not_null || is_key) && !uses_id_counter,
                 source: read_source(column)?,
             });
         }
@@ -398,7 +403,8 @@ impl TableDraft {
             {
                 continue;
             }
-            // An expression is not a column, but `ON CONFLICT` without a target needs its index.
+            // Map each indexed path to a column. An indexed expression is represented as an
+            // undeclared field, because `ON CONFLICT` without a target must still see its index.
             let fields = index.fields.iter().map(|it| {
                 let path = it.path.trim_end_matches(".$nulls");
                 // The index of a `citext` column holds its values in lowercase.
@@ -417,7 +423,9 @@ impl TableDraft {
             else {
                 continue;
             };
-            // Documents that were inserted with their own IDs collide only in this index.
+            // A unique index on exactly the composite primary key is treated as that key's index.
+            // It detects duplicates among documents whose IDs were supplied rather than derived
+            // from the key.
             if key.len() > 1 && fields == key && index.unique && !is_partial {
                 layout.native_indexes[0] = Some(index.id);
                 layout.constraint_names.insert(index.name.clone(), layout.primary_key_name.clone());

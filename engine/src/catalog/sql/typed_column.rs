@@ -87,12 +87,12 @@ impl<'t> TypedColumn<'t> {
         {
             return Ok(build_object(self.field, tests));
         }
-        let narrowed = if is_negated { None } else { self.narrow(&comparison) };
+        let prefilter = if is_negated { None } else { self.build_index_prefilter(&comparison) };
         let typed =
             TypedComparison::new(self.column_type, self.is_not_null, comparison, is_negated)?;
         let exact = build_object(self.field, build_object("$typed", typed.to_value()));
-        Ok(match narrowed {
-            Some(narrowed) => build_object("$and", Value::Array(vec![narrowed, exact])),
+        Ok(match prefilter {
+            Some(prefilter) => build_object("$and", Value::Array(vec![prefilter, exact])),
             None => exact,
         })
     }
@@ -148,6 +148,7 @@ impl<'t> TypedColumn<'t> {
             _ => return Ok(None),
         };
         let test = operand.map(|operand| build_object(name, operand));
+        // In SQL, a comparison with null is not true even when negated, so exclude nulls.
         let negate = |test| Value::Object(vec![("$ne".into(), Value::Null), ("$not".into(), test)]);
         Ok(if is_negated { test.map(negate) } else { test })
     }
@@ -189,7 +190,8 @@ impl<'t> TypedColumn<'t> {
             },
             _ => write_value(value, self.column_type, self.form).ok()?,
         };
-        // The filter on any other column may reach an older leader, which would round a decimal.
+        // Use a decimal only for a column that stores exact numbers. A filter on any other column
+        // may reach a leader of an older version, which would round it.
         (self.is_exact || !matches!(stored, Value::Decimal(_))).then_some(stored)
     }
 
@@ -204,8 +206,9 @@ impl<'t> TypedColumn<'t> {
         (stored.len() <= FILTER_LIST_LEN_MAX).then_some(Value::Array(stored))
     }
 
-    /// A wider filter that an index on a JSON path can serve.
-    fn narrow(&self, comparison: &ColumnComparison) -> Option<Value> {
+    /// A filter that an index on a JSON path can serve. It matches a superset of the rows that
+    /// `comparison` matches, so the exact test must be applied too.
+    fn build_index_prefilter(&self, comparison: &ColumnComparison) -> Option<Value> {
         let ColumnComparison { steps, operator, literal, .. } = comparison;
         let mut path = self.field.to_owned();
         for step in steps {

@@ -153,6 +153,7 @@ pub(crate) fn write_user(
     let (columns, mut user) = (&view.table.definition.columns, UserFields::from_document(&old));
     for ((column, value), old_value) in columns.iter().zip(&*values).zip(&old_values) {
         let text = if let SqlValue::Text(text) = value { &**text } else { "" };
+        // Null, false, 0 and the empty string all mean that the column is not set.
         let is_empty = matches!(value, SqlValue::Null | SqlValue::Bool(false) | SqlValue::Int(0))
             || *value == SqlValue::text("");
         match column.name.as_str() {
@@ -204,7 +205,7 @@ pub(crate) fn write_user(
     Ok(fields)
 }
 
-fn list_linked(user: &Value) -> &[Value] {
+fn list_identities(user: &Value) -> &[Value] {
     user.get("identities").and_then(Value::as_array).unwrap_or_default()
 }
 
@@ -238,7 +239,7 @@ pub(crate) fn read_identities(user: &Value) -> SqlResult<Vec<StoredRow>> {
         ];
         Ok(StoredRow { key: format!("{user_id}/{}", build_identity_key(identity)).into(), values })
     };
-    list_linked(user).iter().map(read_row).collect()
+    list_identities(user).iter().map(read_row).collect()
 }
 
 /// The rows of `auth.mfa_factors` in the document of a user, which has no secrets.
@@ -275,7 +276,8 @@ fn store_identity(values: &mut [SqlValue], now_ms: u64) -> SqlResult<Value> {
     }
     let data = store_metadata("identity_data", &values[2])?;
     values[2] = SqlValue::Json(to_sql_json(&data));
-    // The auth service requires all three.
+    // Default `last_sign_in_at`, `created_at` and `updated_at` to now: the auth service requires
+    // them.
     for time in values[4..7].iter_mut().filter(|time| time.is_null()) {
         *time = SqlValue::TimestampTz(now_ms.cast_signed() * 1_000);
     }
@@ -299,7 +301,7 @@ pub(crate) fn write_identities(
     now_ms: u64,
 ) -> SqlResult<Value> {
     refuse_operator(user)?;
-    let mut identities = list_linked(user).to_vec();
+    let mut identities = list_identities(user).to_vec();
     let old_key = old.and_then(|old| old.key.split_once('/')).map(|(_, key)| key);
     identities.retain(|identity| Some(&*build_identity_key(identity)) != old_key);
     if let Some(values) = new {

@@ -48,10 +48,12 @@ pub(super) fn find_permitted(
         let MatchingIds { ids, more } = find_matching_ids(writer, target, bulk, filter)?;
         Ok(MatchingIds { ids: writer.keep_permitted(target, ids, operation)?, more })
     };
+    // The decide task only rechecks the candidates. A detached run, which executes a large command
+    // on a snapshot in another thread, can afford a full search.
     let Some(state) = &writer.overlay.detached else { return recheck() };
     state.snapshot.record_filter(target.id, filter);
-    // The receiving node's search is reused if it is complete and recent, because it could also
-    // narrow by SQL predicates.
+    // Prefer the receiving node's search if it is complete and recent. Unlike the search below, it
+    // could use the SQL predicates of policies to narrow its scan.
     if !bulk.more {
         match recheck() {
             Err(DecideError::Refused(refused)) if refused.code == "prepared_too_early" => {}
@@ -161,6 +163,8 @@ fn find_by_index(
         }
     }
     let Some(mut matching) = found else { return Ok(None) };
+    // The index does not reflect pending writes yet, so test those documents against the filter
+    // instead.
     if overlay.pending_since(target.id, 0).next().is_some() {
         matching.retain(|id| !overlay.is_pending(target.id, id));
     }
@@ -192,6 +196,8 @@ fn scan_index(
     else {
         return Ok(None);
     };
+    // If `bounded` is 0, the filter restricts no indexed field, so the scan would read the whole
+    // index.
     if (coverage == FilterCoverage::Whole && !scan.covers_filter) || scan.bounded == 0 {
         return Ok(None);
     }
@@ -231,13 +237,15 @@ fn recheck_candidates(
     let mut matches_counted = |body: &[u8]| {
         let before = meter.spent();
         let result = matcher.matches_within(body, &meter);
-        // The command pays too, so that the work counts against its caller's share.
+        // Add these steps to the command's meter too, so that they count against the caller's share
+        // of the leader's time.
         let steps = meter.spent().min(steps_max + 1).saturating_sub(before);
         writer.meter.spend(usize::try_from(steps).unwrap_or(usize::MAX))?;
         Ok::<_, WorkExceeded>(result)
     };
     let mut matches = |body: &[u8]| match matches_counted(body)? {
-        // The node searches again, where the cost does not delay other writes.
+        // The recheck budget ran out. Ask the receiving node to search again, which does not delay
+        // other writes.
         Err(DecideError::Refused(_)) => Err(refusal(
             "prepared_too_early",
             "too many documents changed after the request was prepared: retry the request",

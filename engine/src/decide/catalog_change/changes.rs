@@ -23,7 +23,8 @@ pub(super) struct CatalogChanges<'c> {
     pub(super) effects: CatalogEffects,
     /// References to collections that a later change creates.
     waiting: Vec<WaitingReferences>,
-    /// Collections whose data a snapshot needs.
+    /// The collections that a snapshot still covers. Dropping one only hides it, and keeps its
+    /// data.
     pub(super) needed: BTreeSet<u32>,
     /// Existing collections that have lost data, or whose schema or references have changed.
     pub(super) at_risk: BTreeSet<u32>,
@@ -67,9 +68,9 @@ impl<'c> CatalogChanges<'c> {
         let (stamp, limits) = (writer.stamp, writer.limits);
         let decision = match &change.change {
             Some(Change::CreateCollection(create)) => {
-                let wanted = &create.references;
+                let requested = &create.references;
                 let references =
-                    self.select_declarable_references(writer.overlay, at, &create.name, wanted);
+                    self.select_declarable_references(writer.overlay, at, &create.name, requested);
                 let create = proto::CreateCollection { references, ..create.clone() };
                 catalog::create(writer.overlay, &create, stamp, limits)?
             }
@@ -130,17 +131,21 @@ impl<'c> CatalogChanges<'c> {
         at: usize,
         change: &proto::ChangeSettings,
     ) -> Result<(), DecideError> {
-        let references = change.references.as_ref().map(|wanted| proto::NewReferences {
+        let references = change.references.as_ref().map(|requested| proto::NewReferences {
             references: self.select_declarable_references(
                 writer.overlay,
                 at,
                 &change.collection,
-                &wanted.references,
+                &requested.references,
             ),
         });
-        let possible = proto::ChangeSettings { references, ..change.clone() };
-        let decision =
-            schema::change_settings(writer.overlay, &possible, writer.stamp, writer.limits)?;
+        let declarable_change = proto::ChangeSettings { references, ..change.clone() };
+        let decision = schema::change_settings(
+            writer.overlay,
+            &declarable_change,
+            writer.stamp,
+            writer.limits,
+        )?;
         let has_changed = self.take_effects(decision);
         let waits = self.waiting.iter().any(|waiting| waiting.at == at);
         if (has_changed || waits) && snapshots::is_dangerous(change) {
@@ -150,14 +155,14 @@ impl<'c> CatalogChanges<'c> {
         Ok(())
     }
 
-    /// The references in `wanted` that can be declared now. If any refer to a collection that a
+    /// The references in `requested` that can be declared now. If any refer to a collection that a
     /// later change creates, all are declared again after the last change.
     fn select_declarable_references(
         &mut self,
         overlay: &Overlay,
         at: usize,
         collection: &str,
-        wanted: &[NewReference],
+        requested: &[NewReference],
     ) -> Vec<NewReference> {
         self.waiting.retain(|waiting| waiting.collection != collection);
         let waits = |reference: &NewReference| {
@@ -166,9 +171,9 @@ impl<'c> CatalogChanges<'c> {
                 && overlay.catalog().get(target).is_none()
                 && is_later(&self.created, target, at)
         };
-        let (later, now): (Vec<_>, Vec<_>) = wanted.iter().cloned().partition(waits);
+        let (later, now): (Vec<_>, Vec<_>) = requested.iter().cloned().partition(waits);
         if !later.is_empty() {
-            let (collection, references) = (collection.to_owned(), wanted.to_vec());
+            let (collection, references) = (collection.to_owned(), requested.to_vec());
             self.waiting.push(WaitingReferences { at, collection, references });
         }
         now

@@ -15,6 +15,7 @@ use crate::decide::sql_definitions::drops_column;
 /// The IDs of the existing collections whose data `command` puts at risk.
 pub(super) fn find_collections(overlay: &Overlay, command: &ChangeCatalog) -> BTreeSet<u32> {
     let catalog = overlay.catalog();
+    // `deleting` collects the collections whose documents can be deleted as a result of the change.
     let (mut deleting, mut at_risk) = (Vec::new(), BTreeSet::new());
     for change in command.changes.iter().filter_map(|change| change.change.as_ref()) {
         match change {
@@ -29,13 +30,13 @@ pub(super) fn find_collections(overlay: &Overlay, command: &ChangeCatalog) -> BT
                 if shortens_history(collection, change) {
                     at_risk.insert(collection.id);
                 }
-                let Some(wanted) = &change.references else { continue };
+                let Some(requested) = &change.references else { continue };
                 let current = list_references(collection);
-                let mut added = wanted.references.iter().filter(|new| !current.contains(new));
+                let mut added = requested.references.iter().filter(|new| !current.contains(new));
                 if added.any(|new| new.on_delete() == OnDelete::Cascade) {
                     deleting.push(collection.id);
                 }
-                let removed = current.iter().filter(|old| !wanted.references.contains(old));
+                let removed = current.iter().filter(|old| !requested.references.contains(old));
                 deleting.extend(removed.filter_map(|old| find_retained_target(overlay, old)));
             }
             Change::DropCollection(dropped) => {

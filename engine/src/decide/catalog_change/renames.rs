@@ -35,6 +35,7 @@ pub(super) fn rename_collections(
         }
         overlay.catalog_mut().insert(collection.clone())?;
     }
+    // Log each renamed collection, and each collection whose references name a renamed one.
     let find_name = |id: u32| changed.iter().find(|it| it.id == id).map(|it| &it.name);
     let mut effects = Vec::new();
     for stored in overlay.catalog().iter().cloned().collect::<Vec<_>>() {

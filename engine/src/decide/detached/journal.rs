@@ -20,7 +20,8 @@ use crate::storage::state::{DOC, INDEX, META, keys};
 const JOURNAL_BYTES_MAX: usize = 64 << 20;
 /// The memory of a record besides its key or document.
 const RECORD_BYTES: usize = 48;
-/// The work of testing the written documents against a run's filter. More counts as a conflict.
+/// The work budget for testing written documents against a run's filter. Exceeding it counts as a
+/// conflict.
 const FILTER_STEPS_MAX: u64 = 50_000_000;
 
 /// The writes that wait while a run is in progress.
@@ -39,11 +40,13 @@ pub enum WriteHold {
 pub(in crate::decide) struct WriteJournal {
     hold: WriteHold,
     keys: HashMap<KeySpace, Vec<(u64, Vec<u8>)>>,
-    /// The collection that the run searches by a filter, and the new versions of its documents.
+    /// The ID of the collection that the run searches by a filter, if it does.
     filtered: Option<u32>,
+    /// The new document versions in `filtered`. One that matches the filter is a conflict.
     documents: Vec<(u64, Bytes)>,
     bytes: usize,
-    /// The last revision that conflicts with any run.
+    /// The revision of the latest change that is not tracked by key, such as a catalog change.
+    /// Every run that has not seen it conflicts.
     barrier: u64,
 }
 
@@ -120,6 +123,9 @@ impl WriteJournal {
 
     fn record_entries(&mut self, index: (u32, u32), id: &[u8], entries: &[Bytes], revision: u64) {
         let (collection, index) = index;
+        // An entry's first byte is its role (its kind). Some roles change how the index must be
+        // scanned, so adding such an entry also conflicts with runs whose plans assumed that there
+        // were none.
         for (role, values) in entries.iter().filter_map(|entry| entry.split_first()) {
             let key = keys::index_entry(collection, index, values, id);
             self.record_key((INDEX, collection), key, revision);

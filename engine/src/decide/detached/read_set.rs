@@ -16,12 +16,12 @@ use crate::planted;
 use crate::storage::kv::{self, Cf, KeyValue, KvScan, KvSnapshot, StoreErrorKind};
 use crate::storage::state::{CHANGE, DOC, INDEX, META, keys};
 
-/// The maximum size of a read set. Beyond it, the largest part counts as a read of its whole
-/// collection.
+/// The maximum size of a read set. Beyond it, the key space whose ranges take the most memory drops
+/// them and counts as read entirely.
 const READ_SET_BYTES_MAX: usize = 64 << 20;
 
-/// The entry roles that affect query plans: once an index has such an entry, scans of it must read
-/// different ranges.
+/// The roles (kinds) of index entries that affect query plans: once an index has such an entry,
+/// scans of it must read different ranges.
 pub(super) const PLANNED_ROLES: [EntryRole; 2] = [EntryRole::Member, EntryRole::Unsortable];
 
 /// A column family and a collection.
@@ -83,6 +83,8 @@ impl ReadRanges {
             let (range, others) = bytes.split_at(length + rest);
             let (from, rest) = range.split_at(length);
             bytes = others;
+            // Find the first key at or after the range's start, and test whether it precedes the
+            // end.
             let first = sorted.get(sorted.partition_point(|key| *key < from));
             first.is_some_and(|key| key.iter().lt(from[..shared].iter().chain(rest)))
         })
@@ -95,6 +97,7 @@ impl ReadSet {
     }
 
     fn add_key(&mut self, space: KeySpace, key: &[u8]) {
+        // Appending a zero byte gives the next possible key, so the range contains only `key`.
         self.add_range(space, key, &[key, &[0]].concat());
     }
 
@@ -124,10 +127,12 @@ impl ReadSet {
         let Some(collection) = from.first_chunk().copied().map(u32::from_be_bytes) else { return };
         let is_filtered = self.filter.as_ref().is_some_and(|(filtered, _)| *filtered == collection);
         match family {
-            // Counters and sessions. They are estimates, or are checked again at the commit.
+            // Counters and sessions are not recorded. They serve as estimates, or are checked again
+            // at the commit.
             META => {}
             DOC | INDEX => self.add_range((family, collection), from, to),
-            // A write by filter reads events only to find new matches.
+            // A write by filter reads change events only to find new matches, which `filter`
+            // already covers.
             CHANGE if is_filtered => {}
             _ => self.add_whole((DOC, collection)),
         }

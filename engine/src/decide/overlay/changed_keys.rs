@@ -16,7 +16,7 @@ use crate::storage::error::Error;
 use crate::storage::state::keys;
 use crate::storage::state::record::DocumentRecord;
 
-/// The roles that restrict how an index can be scanned.
+/// The roles (kinds) of index entries whose presence restricts how an index can be scanned.
 const TRACKED_ROLES: [EntryRole; 2] = [EntryRole::Member, EntryRole::Unsortable];
 
 /// The tracked indexes, by collection.
@@ -75,7 +75,7 @@ fn compute_keys(
     let Some(index) = index else {
         return Ok(vec![(keys::doc(collection, id.as_bytes()), EntryRole::WHOLE)]);
     };
-    // A document that does not fit the index is refused when its command ends.
+    // Ignore an indexing error here. The document is refused when its command ends.
     let entries = index.entries(&parse_members(document, &index.members)?).unwrap_or_default();
     let key = |values: Vec<u8>| {
         keys::index_entry(collection, index.definition.id, &values, id.as_bytes())
@@ -132,10 +132,10 @@ impl Overlay {
     ) -> Result<T, Error> {
         let mut changed = self.changed_keys.borrow_mut();
         let indexes = changed.0.entry(collection).or_default();
-        let is_wanted = |tracked: &TrackedIndex| {
+        let is_same_index = |tracked: &TrackedIndex| {
             tracked.index.as_ref().map(Arc::as_ptr) == index.map(Arc::as_ptr)
         };
-        let at = indexes.iter().position(is_wanted).unwrap_or_else(|| {
+        let at = indexes.iter().position(is_same_index).unwrap_or_else(|| {
             let pending = self.pending_since(collection, 0).map(|(id, _)| id);
             let stale =
                 pending.chain(self.list_staged_ids(collection)).map(str::to_owned).collect();

@@ -96,6 +96,7 @@ impl Overlay {
         self.staged.len()
     }
 
+    /// The document after all earlier commands: its pending version, or else the applied one.
     pub(super) fn read_decided(
         &self,
         collection: u32,
@@ -212,6 +213,7 @@ impl Overlay {
         self.changed_keys.get_mut().invalidate(collection, id, || true);
         let entry = self.staged.entry((collection, id.to_owned()));
         let document = entry.index();
+        // Versions are copied to the undo log only if a statement or savepoint has started it.
         let after = self.log.is_started.then(|| now.clone());
         let last_write = self.log.is_started.then_some(self.log.writes.len());
         let (before, previous) = match entry {

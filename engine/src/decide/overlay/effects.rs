@@ -21,8 +21,8 @@ impl Overlay {
     /// # Errors
     /// If an index is violated.
     pub(in crate::decide) fn staged_effects(&mut self) -> Result<Vec<Effect>, DecideError> {
-        let (effects, indexed) = self.staged_changes()?;
-        index_entries::claim_unique_values(self, &indexed)?;
+        let (effects, unique_changes) = self.staged_changes()?;
+        index_entries::claim_unique_values(self, &unique_changes)?;
         Ok(effects)
     }
 
@@ -37,11 +37,12 @@ impl Overlay {
 
     /// The command's effects, and what they do to unique values.
     fn staged_changes(&mut self) -> Result<(Vec<Effect>, StagedIndexes), DecideError> {
-        let (mut effects, mut indexed) = (Vec::with_capacity(self.staged.len()), Vec::new());
-        let mut referring = Vec::new();
-        let mut known = std::mem::take(&mut self.index_changes).into_iter();
-        // The worker has checked the limits of the documents that it has staged.
-        let is_limited = known.len() == 0;
+        let (mut effects, mut unique_changes) = (Vec::with_capacity(self.staged.len()), Vec::new());
+        let mut added_references = Vec::new();
+        let mut precomputed = std::mem::take(&mut self.index_changes).into_iter();
+        // Index changes are precomputed if the command ran on the worker thread for large writes.
+        // The worker has then already checked the limits.
+        let is_limited = precomputed.len() == 0;
         let limits = self.limits();
         let mut field_reader = index_entries::IndexFieldReader::default();
         let (mut bytes, bytes_max) = (0, limits.command_entries_bytes_max);
@@ -49,7 +50,7 @@ impl Overlay {
         let (mut substrings, substrings_max) = (0, limits.command_substring_entries_max);
         for ((collection, id), staged) in &self.staged {
             let (base, now) = (staged.base.as_ref(), staged.now.as_ref());
-            if let Some(Some(indexes)) = known.next() {
+            if let Some(Some(indexes)) = precomputed.next() {
                 effects.extend(describe_write(*collection, id, (base, now), indexes));
                 continue;
             }
@@ -57,12 +58,13 @@ impl Overlay {
                 index_entries::compute_changes(self, &mut field_reader, *collection, base, now);
             let mut changes = changes.map_err(|error| error.with_document_id(id))?;
             let indexes = std::mem::take(&mut changes.indexes);
-            referring.extend(references::list_added_references(
+            added_references.extend(references::list_added_references(
                 self.catalog(),
                 *collection,
                 id,
                 &indexes,
             ));
+            // Entries of substring indexes count against a separate limit.
             let compiled = self.catalog().indexes(*collection);
             for change in &indexes {
                 if compiled
@@ -92,11 +94,11 @@ impl Overlay {
             }
             effects.extend(describe_write(*collection, id, (base, now), indexes));
             if changes.is_unique() {
-                indexed.push((id.clone(), changes));
+                unique_changes.push((id.clone(), changes));
             }
         }
-        self.referrers.stage(referring);
-        Ok((effects, indexed))
+        self.referrers.stage(added_references);
+        Ok((effects, unique_changes))
     }
 }
 

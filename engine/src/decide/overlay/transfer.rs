@@ -23,7 +23,7 @@ pub(in crate::decide) struct StagedWrites {
 
 /// Whether the index entries of a collection's documents can change at the commit: they contain the
 /// revision or a time, or the commit itself may write the documents again.
-fn is_indexed_late(catalog: &Catalog, collection: u32) -> bool {
+fn needs_reindexing_at_commit(catalog: &Catalog, collection: u32) -> bool {
     let is_stamp = |name: &str| SYSTEM_FIELDS.contains(&name);
     catalog.by_id(collection).is_none_or(|found| is_system(&found.name))
         || catalog.indexed_members(collection).is_some_and(|it| it.names().any(is_stamp))
@@ -65,24 +65,28 @@ impl Overlay {
         from: CommitStamp,
         to: CommitStamp,
     ) -> Result<(), Error> {
-        let mut late = writes.collections.clone();
-        late.retain(|collection| is_indexed_late(self.catalog(), *collection));
+        let mut reindexed = writes.collections.clone();
+        reindexed.retain(|collection| needs_reindexing_at_commit(self.catalog(), *collection));
         let documents = writes.documents.iter_mut().zip(&mut writes.index_changes);
         for (((collection, _), staged), index_changes) in documents {
             staged.last_write = None;
-            if late.contains(collection) {
+            if reindexed.contains(collection) {
                 *index_changes = None;
             }
             let Some(now) = &mut staged.now else { continue };
-            // Earlier commands can have the same time, if the clock is behind.
+            // Detect whether the run created the document. Its creation time alone does not prove
+            // that, because earlier commands can have the same time if the clock is behind.
             let is_created = now.created_ms == from.time_ms
                 && staged.base.as_ref().is_none_or(|base| base.created_ms != from.time_ms);
             let created_ms = is_created.then_some(to.time_ms);
             now.body = body::restamp(&now.body, created_ms, to.into())?;
             (now.revision, now.created_ms) = (to.revision, created_ms.unwrap_or(now.created_ms));
         }
-        // The keys of an index start with its collection.
-        writes.owners.retain(|key, _| !late.iter().any(|it| key.starts_with(&it.to_be_bytes())));
+        // Drop the unique values of those collections too. An index key starts with its
+        // collection's ID.
+        writes
+            .owners
+            .retain(|key, _| !reindexed.iter().any(|it| key.starts_with(&it.to_be_bytes())));
         self.forget_changed_keys();
         self.staged = writes.documents;
         self.staged_collections = writes.collections;

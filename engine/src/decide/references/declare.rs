@@ -18,11 +18,11 @@ use crate::decide::writer::CommitStamp;
 pub(in crate::decide) fn create_references(
     overlay: &Overlay,
     collection: &mut Collection,
-    wanted: &[NewReference],
+    requested: &[NewReference],
     stamp: CommitStamp,
     limits: &Limits,
 ) -> Result<(), Refusal> {
-    let resolved = resolve_targets(overlay, collection, wanted, limits)?;
+    let resolved = resolve_targets(overlay, collection, requested, limits)?;
     for (field, reference) in resolved {
         add_reference_index(collection, field, reference, stamp);
     }
@@ -39,22 +39,22 @@ pub(in crate::decide) fn create_references(
 pub(in crate::decide) fn replace_references(
     overlay: &Overlay,
     collection: &mut Collection,
-    wanted: &[NewReference],
+    requested: &[NewReference],
     stamp: CommitStamp,
     limits: &Limits,
 ) -> Result<Vec<u32>, Refusal> {
-    let mut wanted = resolve_targets(overlay, collection, wanted, limits)?;
+    let mut requested = resolve_targets(overlay, collection, requested, limits)?;
     let mut removed = Vec::new();
     collection.indexes.retain_mut(|index| {
         let failed = index.state() == IndexState::Failed;
         let Some(current) = &mut index.reference else { return true };
         let path = index.fields.first().map_or("", |field| &field.path);
-        let stays = wanted.iter().position(|(field, reference)| {
+        let matching_request = requested.iter().position(|(field, reference)| {
             field == path && reference.collection_id == current.collection_id && !failed
         });
-        match stays {
+        match matching_request {
             Some(at) => {
-                current.on_delete = wanted.remove(at).1.on_delete;
+                current.on_delete = requested.remove(at).1.on_delete;
                 true
             }
             None => {
@@ -63,7 +63,7 @@ pub(in crate::decide) fn replace_references(
             }
         }
     });
-    for (field, reference) in wanted {
+    for (field, reference) in requested {
         add_reference_index(collection, field, reference, stamp);
     }
     check_index_count(collection, limits)?;
@@ -74,16 +74,16 @@ pub(in crate::decide) fn replace_references(
 fn resolve_targets(
     overlay: &Overlay,
     collection: &Collection,
-    wanted: &[NewReference],
+    requested: &[NewReference],
     limits: &Limits,
 ) -> Result<Vec<(String, proto::Reference)>, Refusal> {
     let max = limits.references_max;
-    if wanted.len() > max {
+    if requested.len() > max {
         let detail = format!("a collection can have at most {max} references");
         return Err(refusal("too_many_references", detail));
     }
-    let mut resolved: Vec<(String, proto::Reference)> = Vec::with_capacity(wanted.len());
-    for new in wanted {
+    let mut resolved: Vec<(String, proto::Reference)> = Vec::with_capacity(requested.len());
+    for new in requested {
         let can_be_referenced = |name: &str| !is_system(name) || name == USERS.name;
         let (collection_id, integer_ids) = match overlay
             .catalog()
@@ -99,18 +99,20 @@ fn resolve_targets(
                 return Err(collection_not_found(&new.collection, &advice));
             }
         };
-        let others = overlay
+        // Count the references to the target: those of other collections, and those resolved so
+        // far.
+        let others_count = overlay
             .catalog()
             .referrers(collection_id)
             .iter()
             .filter(|(referrer, _)| *referrer != collection.id)
             .count();
-        let own = resolved
+        let own_count = resolved
             .iter()
             .filter(|(_, reference)| reference.collection_id == collection_id)
             .count();
         let max = limits.referrers_max;
-        if others + own >= max {
+        if others_count + own_count >= max {
             let detail = format!(
                 "at most {max} references can point to one collection, and {:?} has reached that \
                  limit",
@@ -118,7 +120,7 @@ fn resolve_targets(
             );
             return Err(refusal("too_many_references", detail));
         }
-        if others + own >= limits.references_max {
+        if others_count + own_count >= limits.references_max {
             overlay
                 .require_level(proto::FEATURE_LEVEL_8, "Another reference to this collection")?;
         }

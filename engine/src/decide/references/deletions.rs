@@ -6,8 +6,9 @@
 //! If one of their triggers raises an error, it is reported even if the deletion is also
 //! restricted.
 //!
-//! PostgreSQL works breadth-first instead, so a row that only a deeper cascade deletes still
-//! restricts the deletion or is updated. Under its rules, SQL tables do the same.
+//! PostgreSQL instead applies all rules at one level of the cascade before it starts the next. A
+//! row that only a deeper level deletes therefore still restricts the deletion or is updated. SQL
+//! tables do the same if the catalog has PostgreSQL's rules enabled.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -72,11 +73,13 @@ impl ReferenceChecks {
         writer: &mut OverlayWriter<'_>,
         mut deleted: Vec<DocKey>,
     ) -> Result<(), DecideError> {
-        let (mut at, mut depth) = (0, 0..deleted.len());
+        // `deleted` is a breadth-first queue, and `level` is its range for the current cascade
+        // level.
+        let (mut at, mut level) = (0, 0..deleted.len());
         while let Some(target) = deleted.get(at).cloned() {
-            if at == depth.end && writer.overlay.catalog().has_postgres_rules() {
-                self.finish_deletions(writer, &deleted[depth], ReferenceScope::Immediate)?;
-                depth = at..deleted.len();
+            if at == level.end && writer.overlay.catalog().has_postgres_rules() {
+                self.finish_deletions(writer, &deleted[level], ReferenceScope::Immediate)?;
+                level = at..deleted.len();
             }
             at += 1;
             self.visit_referrers(
@@ -94,7 +97,9 @@ impl ReferenceChecks {
                 },
             )?;
         }
-        let (earlier, last) = deleted.split_at(depth.start);
+        // Earlier levels have handled their immediate references, but the last level has handled
+        // none.
+        let (earlier, last) = deleted.split_at(level.start);
         self.finish_deletions(writer, earlier, ReferenceScope::Postponed)?;
         self.finish_deletions(writer, last, ReferenceScope::All)
     }
@@ -141,10 +146,10 @@ impl ReferenceChecks {
         Ok(())
     }
 
-    /// Replaces the refusal of a restricted deletion by the error that a trigger raises for one of
-    /// its `set_null` actions, as in a SQL `DELETE`. PostgreSQL follows the order in which the keys
-    /// were created, which neither the catalog nor a dump records. The deletion fails either way,
-    /// so the writes are discarded.
+    /// If a deletion is restricted, runs its `set_null` actions anyway and prefers an error that
+    /// their triggers raise, as a SQL `DELETE` does. PostgreSQL chooses between the two errors by
+    /// the order in which the keys were created, which neither the catalog nor a dump records. The
+    /// deletion fails either way, so the writes are discarded.
     fn prefer_trigger_error(
         &mut self,
         writer: &mut OverlayWriter<'_>,
@@ -316,12 +321,13 @@ fn clear_lost_references(
     check_size_limits(writer)
 }
 
-/// Whether the refusal of a `set_null` action is reported instead of a restriction. Other violated
-/// constraints and exceeded limits (SQLSTATE classes 23, 53 and 54) explain no more than it does.
+/// Whether the refusal of a `set_null` action is reported instead of the `restrict` violation.
+/// Violated constraints and exceeded limits (SQLSTATE classes 23, 53 and 54) are not, because they
+/// are no more informative.
 fn precedes_restriction(refusal: &Refusal) -> bool {
     match &refusal.sql {
         Some(sql) => !matches!(sql.sqlstate.get(..2), Some("23" | "53" | "54")),
-        // The command may be run again with a larger grant of work.
+        // Report an exhausted budget, so that the command can be retried with a larger one.
         None => refusal.code == "query_too_expensive",
     }
 }

@@ -16,7 +16,8 @@ use crate::storage::state::{INDEX, keys};
 /// referring document's ID.
 pub(in crate::decide) type ReferenceEntry = (Vec<u8>, String);
 
-/// The reference entries among the entries (role and values) that a document adds to an index.
+/// The reference entries among those that a document adds to an index. Each of `added` is one byte
+/// for the entry's kind, followed by the encoded values.
 pub(in crate::decide) fn list_reference_entries(
     collection: u32,
     index: &CompiledIndex,
@@ -49,7 +50,7 @@ pub(in crate::decide) fn list_added_references(
     changes.iter().filter_map(list_entries).flatten().collect()
 }
 
-/// References in entries that are not applied yet.
+/// The index entries of references that are not applied yet.
 #[derive(Default)]
 pub(in crate::decide) struct PendingReferrers {
     /// The entries of the current command.
@@ -64,8 +65,8 @@ impl PendingReferrers {
         self.staged.extend(entries);
     }
 
-    /// Makes the staged values part of the entry `seq`. Returns the new entries, which are released
-    /// with it.
+    /// Assigns the staged index entries to the log entry `seq`. Returns them, so that the caller
+    /// can prune them once that log entry is applied.
     pub(in crate::decide) fn commit(&mut self, seq: u64) -> Vec<ReferenceEntry> {
         let staged = std::mem::take(&mut self.staged);
         for (key, id) in &staged {

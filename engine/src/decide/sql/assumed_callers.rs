@@ -29,14 +29,15 @@ impl OverlayHost<'_, '_> {
         let slots = self.assumed.ok_or_else(deny)?;
         let (mut principal, mut guard) = (slots.original, None);
         if let Some(claims) = claims {
-            let wanted = assume_claims(claims).map_err(|_| deny())?;
-            let at = slots.callers.iter().position(|it| it.get().is_none_or(|it| *it == wanted));
+            let requested = assume_claims(claims).map_err(|_| deny())?;
+            // Reuse this caller's slot, or take the first empty one.
+            let at = slots.callers.iter().position(|it| it.get().is_none_or(|it| *it == requested));
             let at = at.ok_or_else(|| {
                 let message =
                     format!("the script exceeded assumed_callers_max ({ASSUMED_CALLERS_MAX})");
                 SqlError::new("54000", message).with_kind(ErrorKind::Limit)
             })?;
-            let caller = slots.callers[at].get_or_init(|| wanted);
+            let caller = slots.callers[at].get_or_init(|| requested);
             let (now_ms, meter) = (self.writer.stamp.time_ms, self.writer.meter);
             let create =
                 || Box::new(PolicyGuard::new(caller, now_ms, None, meter).in_outer_scope());
@@ -44,6 +45,7 @@ impl OverlayHost<'_, '_> {
             principal = Some(caller);
         }
         (self.writer.principal, self.writer.guard) = (principal, guard);
+        // Clear the cached description of the caller.
         self.writer.overlay.sql.caller.take();
         Ok(())
     }

@@ -32,7 +32,8 @@ impl OverlayHost<'_, '_> {
             && is_auth_table(table)
     }
 
-    /// Whether the role may apply `operation` to all rows or to none. Fails without the privilege.
+    /// Returns true if `supabase_auth_admin` may apply `operation` to all rows, and false if
+    /// row-level security admits none. Fails if the role lacks the privilege.
     pub(super) fn admits_auth_role(
         &self,
         table: &MappedTable,

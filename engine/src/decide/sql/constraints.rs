@@ -57,7 +57,8 @@ pub(super) struct StatementWrites {
     pub(super) changes: Vec<(u32, String, RowChange)>,
     /// How many of `changes` were searched for cascades.
     searched: usize,
-    /// The `changes` at the depth of cascades that is being searched.
+    /// The range of `changes` at the current depth of the cascade. The statement's own writes are
+    /// the first depth, and the writes that they cause are the next.
     depth: std::ops::Range<usize>,
     cascades: VecDeque<PendingCascade>,
     /// The statement's own rows are written, and further ones are cascades.
@@ -101,7 +102,8 @@ impl OverlayHost<'_, '_> {
         key: &[u8],
         limit: usize,
     ) -> Result<Vec<String>, Error> {
-        // No ID contains this byte.
+        // The rest of an entry's key is its document's ID. No ID contains 0xff, so this ends the
+        // range.
         let end = [key, &[u8::MAX]].concat();
         let overlay = &*self.writer.overlay;
         let found =
@@ -139,6 +141,8 @@ impl OverlayHost<'_, '_> {
         if table.kind == crate::catalog::sql::TableKind::AuthIdentities {
             return self.find_duplicate_identity((table, position), values, meter);
         }
+        // `holder` is the ID of the document that may already have the key. A key without a stored
+        // index contains the document ID, so it is looked up by that.
         let mut holder = table.derive_id(values)?;
         if let Some(native) = table.native_index(position) {
             let mut fields = table.write_fields(&mut values.to_vec(), None)?;
@@ -234,7 +238,8 @@ impl OverlayHost<'_, '_> {
     fn finish_depth(&mut self, meter: &mut SqlMeter) -> Result<(), HostError> {
         let writes = &mut self.statement.writes;
         let next = writes.searched..writes.changes.len();
-        // The actions of the keys that SQL enforces do not run in the order of their depth.
+        // Continue only at the end of a depth that has a successor. Skip the check if foreign keys
+        // from `foreign_keys.rs` are involved, because their actions do not run in depth order.
         if next.start != writes.depth.end
             || next.is_empty()
             || !self.statement.keys.changes.is_empty()
@@ -266,7 +271,7 @@ impl OverlayHost<'_, '_> {
         meter: &mut SqlMeter,
     ) -> Result<VecDeque<PendingCascade>, HostError> {
         let (overlay, mut cascades) = (&*self.writer.overlay, VecDeque::new());
-        // A row that is deleted does not need its other references cleared first.
+        // Queue deletions first: a row that is deleted does not need its other references cleared.
         for rule in [OnDelete::Cascade, OnDelete::SetNull] {
             for (referrer, index) in overlay.catalog().referrers(collection) {
                 if index.reference().is_none_or(|reference| reference.on_delete() != rule) {
@@ -323,12 +328,13 @@ impl OverlayHost<'_, '_> {
         let overlay = &*self.writer.overlay;
         let mut postponed = BTreeSet::new();
         // Returns whether to check a constraint now. Otherwise it postpones the write at `at`.
-        let mut is_due = |at: usize, (collection, index): (u32, &CompiledIndex), removal| {
-            let is_deferred =
-                self.is_deferred(collection, self.name_constraint(collection, index), removal);
-            postponed.extend(is_deferred.then_some(at));
-            !is_deferred
-        };
+        let mut check_now_or_postpone =
+            |at: usize, (collection, index): (u32, &CompiledIndex), removal| {
+                let is_deferred =
+                    self.is_deferred(collection, self.name_constraint(collection, index), removal);
+                postponed.extend(is_deferred.then_some(at));
+                !is_deferred
+            };
         let mut written = Vec::new();
         for (at, (collection, id, change)) in writes.changes.iter().enumerate() {
             if let RowChange::Written { before } = change
@@ -341,7 +347,7 @@ impl OverlayHost<'_, '_> {
             for index in overlay.catalog().indexes(*collection) {
                 if index.definition.unique
                     && index.is_kept()
-                    && is_due(*at, (*collection, index), None)
+                    && check_now_or_postpone(*at, (*collection, index), None)
                 {
                     self.check_unique((*collection, index), id, (*before, now), meter)?;
                 }
@@ -349,7 +355,9 @@ impl OverlayHost<'_, '_> {
         }
         for (at, collection, _, before, now) in &written {
             for index in overlay.catalog().indexes(*collection) {
-                if index.reference().is_some() && is_due(*at, (*collection, index), None) {
+                if index.reference().is_some()
+                    && check_now_or_postpone(*at, (*collection, index), None)
+                {
                     self.check_reference((*collection, index), (*before, now), meter)?;
                 }
             }
@@ -359,12 +367,14 @@ impl OverlayHost<'_, '_> {
                 && overlay.document(*collection, id)?.is_none()
             {
                 let removal = if *cascades { RowOperation::Delete } else { RowOperation::Update };
-                // If no cascade was found, only the references that restrict can be left.
+                // If the deletions caused no cascade, no row refers to them through a key with an
+                // action. Only `RESTRICT` references then need a lookup.
                 let only_restricting = *cascades && !writes.is_cascading;
                 let is_checked = |referrer: u32, index: &CompiledIndex| {
                     let restricts =
                         index.reference().is_some_and(|it| it.on_delete() == OnDelete::Restrict);
-                    (restricts || !only_restricting) && is_due(at, (referrer, index), Some(removal))
+                    (restricts || !only_restricting)
+                        && check_now_or_postpone(at, (referrer, index), Some(removal))
                 };
                 self.check_unreferenced(*collection, id, is_checked, meter)?;
             }
@@ -387,7 +397,8 @@ impl OverlayHost<'_, '_> {
     ) -> Result<(), HostError> {
         meter.spend(now.body.len() / READ_BYTES_PER_STEP)?;
         let entries = index.entries(&parse_members(now, &index.members)?);
-        let entries = entries.map_err(|unfit| SqlError::new("54000", unfit.to_string()))?;
+        let entries =
+            entries.map_err(|indexing_error| SqlError::new("54000", indexing_error.to_string()))?;
         let before = before.map(|before| parse_members(before, &index.members)).transpose()?;
         let before = before.and_then(|before| index.entries(&before).ok()).unwrap_or_default();
         for values in entries.keys().filter(|it| !before.contains_key(*it) && index.claims(it)) {

@@ -35,11 +35,12 @@ fn check_size(what: &str, text: &str, bytes_max: usize) -> Result<(), SqlError> 
 }
 
 fn find_job_key(jobs: &[StoredRow], key: CronJobKey<'_>) -> Option<String> {
-    let is_wanted = |job: &&StoredRow| match key {
+    // `jobid` is the first column of `cron.job`, and `jobname` is the last.
+    let is_match = |job: &&StoredRow| match key {
         CronJobKey::Id(id) => job.values.first() == Some(&SqlValue::Int(id)),
         CronJobKey::Name(name) => job.values.last() == Some(&SqlValue::text(name)),
     };
-    jobs.iter().find(is_wanted).map(|job| job.key.to_string())
+    jobs.iter().find(is_match).map(|job| job.key.to_string())
 }
 
 fn require_job_key(jobs: &[StoredRow], key: CronJobKey<'_>) -> Result<String, SqlError> {

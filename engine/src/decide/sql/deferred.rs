@@ -1,7 +1,7 @@
 //! Deferrable unique and foreign keys. A statement sets aside the writes whose checks it skips, and
 //! these are checked again when the command ends.
 //!
-//! Checks read the current documents, so a write that was rolled back needs no removal.
+//! Checks read the current documents, so a write that was rolled back can safely stay queued.
 
 use std::collections::BTreeMap;
 
@@ -42,6 +42,7 @@ impl OverlayHost<'_, '_> {
         else {
             return false;
         };
+        // As in PostgreSQL, `RESTRICT` is never deferred.
         let is_restricted = match removal {
             Some(RowOperation::Delete) => deferral.restricts_delete,
             Some(_) => deferral.restricts_update,
@@ -85,10 +86,12 @@ impl OverlayHost<'_, '_> {
         self.begin_statement();
         self.statement.writes.changes.extend(rows);
         self.statement.keys.changes.extend(keys);
-        // References with actions must be checked too.
+        // This flag makes `check_statement` check references with `ON DELETE` actions too.
         self.statement.writes.is_cascading = true;
         let result = self.check_statement(meter).and_then(|()| self.check_keys(meter));
         self.end_statement();
+        // The checks have queued the writes that are still deferred a second time. Drop those
+        // copies.
         self.writer.overlay.sql.deferred.rows.truncate(row_count);
         self.writer.overlay.sql.deferred.keys.truncate(key_count);
         result

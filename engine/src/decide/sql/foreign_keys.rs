@@ -1,6 +1,7 @@
 //! Enforces the SQL foreign keys that [native references](crate::decide::references) cannot:
 //! composite keys, keys to unique columns or to the tables of services, and the actions `ON UPDATE`
-//! and `SET DEFAULT`.
+//! and `SET DEFAULT`. A key with `has_reference` is also backed by a native reference, which checks
+//! it, so only those two actions run here.
 //!
 //! When a statement ends, the referential actions run first. Then each key value that a referencing
 //! row gained, or a referenced row lost, is checked: it must not be referenced without a matching
@@ -25,7 +26,7 @@ const PAGE_ROWS_MAX: usize = 256;
 /// SQL steps for resolving one key of one row.
 const KEY_STEPS: usize = 4;
 
-/// A write to a table that has or is referenced by such keys.
+/// A write to a table on either side of a foreign key that this module enforces.
 #[derive(Clone)]
 pub(super) struct KeyChange {
     pub(super) table: u32,
@@ -203,12 +204,12 @@ impl<'h> OverlayHost<'h, '_> {
         Ok(keys)
     }
 
-    /// The IDs of the rows that have `key`. The search ends once it has found `wanted`.
+    /// The IDs of the rows that have `key`. The search ends once it has found `rows_max`.
     fn find_rows(
         &self,
         table: &MappedTable,
         key: &KeyValues,
-        wanted: usize,
+        rows_max: usize,
         meter: &mut SqlMeter,
     ) -> Result<Vec<String>, HostError> {
         let fields: Vec<_> = key.0.iter().map(|(at, _)| TableField::Column(*at)).collect();
@@ -220,8 +221,8 @@ impl<'h> OverlayHost<'h, '_> {
         let (mut ids, mut cursor) = (Vec::new(), None);
         loop {
             let request = ScanRequest {
-                limit: Some(wanted).filter(|it| *it <= PAGE_ROWS_MAX),
-                rows_wanted: wanted.min(PAGE_ROWS_MAX),
+                limit: Some(rows_max).filter(|it| *it <= PAGE_ROWS_MAX),
+                rows_wanted: rows_max.min(PAGE_ROWS_MAX),
                 cursor,
                 ..ScanRequest::new(&table.table, &conditions)
             };
@@ -229,7 +230,7 @@ impl<'h> OverlayHost<'h, '_> {
                 sql::scan_page(&self.source(), table, &request, &DocumentAccess::Open, meter)?;
             let matching = page.rows.iter().filter(|row| key.matches(row));
             ids.extend(matching.map(|row| row.key.to_string()));
-            if page.next.is_none() || ids.len() >= wanted {
+            if page.next.is_none() || ids.len() >= rows_max {
                 return Ok(ids);
             }
             cursor = page.next;
@@ -261,7 +262,8 @@ impl<'h> OverlayHost<'h, '_> {
                 }
                 (SqlKeyAction::Cascade, None) => None,
                 (SqlKeyAction::Cascade, Some(new)) => {
-                    // The referencing columns can be narrower.
+                    // Convert the new values to the types of the referencing columns, which can be
+                    // narrower.
                     let columns = &key.referrer.table.definition.columns;
                     let convert = |(from, to): (&usize, &usize)| {
                         SqlValue::from_json(&new[*from].to_json()?, &columns[*to].column_type)
@@ -275,17 +277,22 @@ impl<'h> OverlayHost<'h, '_> {
                     )
                 }
             };
-            let listed = find_columns(key.referrer, &key.definition.assigned_on_delete)?;
-            let columns =
-                if listed.is_empty() || change.new.is_some() { &key.columns } else { &listed };
+            // `ON DELETE SET NULL (columns)` and `SET DEFAULT (columns)` assign only the named
+            // columns.
+            let on_delete_columns = find_columns(key.referrer, &key.definition.assigned_on_delete)?;
+            let columns = if on_delete_columns.is_empty() || change.new.is_some() {
+                &key.columns
+            } else {
+                &on_delete_columns
+            };
             let fields = columns.iter().copied().map(TableField::Column);
             let assignments: Option<Vec<_>> = values.map(|values| fields.zip(values).collect());
-            let own = lost.transfer(&key.columns);
-            for id in self.find_rows(key.referrer, &own, usize::MAX, meter)? {
+            let referencing_values = lost.transfer(&key.columns);
+            for id in self.find_rows(key.referrer, &referencing_values, usize::MAX, meter)? {
                 actions.push(PendingAction {
                     table: key.referrer.clone(),
                     id,
-                    key: own.clone(),
+                    key: referencing_values.clone(),
                     assignments: assignments.clone(),
                     assigns_defaults: action == SqlKeyAction::SetDefault,
                 });
@@ -294,12 +301,13 @@ impl<'h> OverlayHost<'h, '_> {
         Ok(actions)
     }
 
-    /// The next write that these keys require for the current statement.
+    /// The next referential action (an update or delete) that the current statement requires.
     pub(super) fn find_key_action(
         &mut self,
         meter: &mut SqlMeter,
     ) -> Result<Option<CascadeAction>, HostError> {
-        // All referencing rows are found before any is changed, so that none follows two changes.
+        // Find all referencing rows before changing any. Otherwise, if a statement changes key 1 to
+        // 2 and key 2 to 3, a row that referenced 1 would be updated twice.
         while let Some(change) = self.statement.keys.changes.get(self.statement.keys.searched) {
             let actions = self.list_actions(change, meter)?;
             self.statement.keys.actions.extend(actions);
@@ -324,7 +332,8 @@ impl<'h> OverlayHost<'h, '_> {
         Ok(None)
     }
 
-    /// Checks these keys for the current statement's writes.
+    /// Checks the foreign keys that the current statement's writes affect, and queues deferred
+    /// checks.
     pub(super) fn check_keys(&mut self, meter: &mut SqlMeter) -> Result<(), HostError> {
         let schema: &'h SqlSchema = self.schema;
         for change in std::mem::take(&mut self.statement.keys).changes {
@@ -370,9 +379,10 @@ impl<'h> OverlayHost<'h, '_> {
         values: &KeyValues,
         meter: &mut SqlMeter,
     ) -> Result<bool, HostError> {
-        let (referenced, own) = (values.transfer(&key.referenced), values.transfer(&key.columns));
+        let (referenced, referencing_values) =
+            (values.transfer(&key.referenced), values.transfer(&key.columns));
         Ok(self.find_rows(key.target, &referenced, 1, meter)?.is_empty()
-            && !self.find_rows(key.referrer, &own, 1, meter)?.is_empty())
+            && !self.find_rows(key.referrer, &referencing_values, 1, meter)?.is_empty())
     }
 
     /// Records a write of the current statement. Migrations and restores load rows in any order, so

@@ -76,7 +76,7 @@ impl From<ScanError> for HostError {
 /// A statement that is running.
 #[derive(Default)]
 pub(super) struct RunningStatement {
-    /// Where the enclosing statement began.
+    /// The position in the overlay's undo log at which the enclosing statement began.
     outer_start: usize,
     /// The row being written is returned, so the caller must be allowed to read it.
     pub(super) is_row_returned: bool,
@@ -174,8 +174,9 @@ impl<'h, 'w> OverlayHost<'h, 'w> {
         if overlay.catalog().get(collection.name).is_none() {
             let write = SystemWrite::new().create(collection);
             let write = write.map_err(|error| Error::malformed("a system collection", error))?;
-            for wanted in &write.message().collections {
-                let effect = crate::decide::system::ensure(overlay, wanted, self.writer.stamp)?;
+            for declaration in &write.message().collections {
+                let effect =
+                    crate::decide::system::ensure(overlay, declaration, self.writer.stamp)?;
                 overlay.sql.catalog_effects.extend(effect);
             }
         }
@@ -187,9 +188,12 @@ impl<'h, 'w> OverlayHost<'h, 'w> {
         let failure = match work(self) {
             Ok(value) => return Ok(value),
             Err(HostError::Sql(error)) => return Err(error),
-            // The caller did not name the document, and may not be allowed to know it.
+            // Remove the document ID: the caller did not name it, and may not be allowed to know
+            // it.
             Err(HostError::Native(failure)) => failure.with_document_id(""),
         };
+        // SQL can catch an ordinary refusal, such as a violated constraint. Anything else ends the
+        // run.
         if let DecideError::Refused(refusal) = &failure
             && let error = sql::from_refusal(refusal)
             && error.kind == ErrorKind::Ordinary
@@ -201,8 +205,9 @@ impl<'h, 'w> OverlayHost<'h, 'w> {
         Err(SqlError::new("58000", "the host ended the call").with_kind(ErrorKind::Host))
     }
 
-    /// Like [`Self::attempt`], and raises the step limit by the cost of `read`. Otherwise a loop
-    /// that inserts missing rows would succeed once and fail when repeated.
+    /// Like [`Self::attempt`], and raises the step limit by the cost of `read`. Writes raise the
+    /// limit too. If reads did not, a loop that inserts missing rows would succeed once, and exceed
+    /// the limit when it is repeated and only reads.
     fn attempt_read<T>(
         &mut self,
         meter: &mut SqlMeter,

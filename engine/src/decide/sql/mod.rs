@@ -2,7 +2,9 @@
 //! without locks, and the log carries only its effects.
 //!
 //! [`run`] decides a call or statements, and [`native`] runs defaults, checks and triggers for
-//! other writes. Both use an [`OverlayHost`], and all SQL of one command has one budget.
+//! *native* writes, those of the document API. Both use an [`OverlayHost`]. Work is counted in
+//! *steps*. All SQL of one command has one budget of steps, and each caller has a *share*: a token
+//! bucket that limits its steps over time.
 
 mod assumed_callers;
 mod auth_role;
@@ -57,7 +59,7 @@ type LazyRandom = LazyCell<RefCell<SqlRandom>, Box<dyn FnOnce() -> RefCell<SqlRa
 /// command.
 #[derive(Default)]
 pub(super) struct SqlState {
-    /// Derived from the epoch's secret and a counter.
+    /// The random number generator, derived from the leader's secret and a counter.
     random: Option<LazyRandom>,
     shares: SqlShares,
     budget: CommandBudget,
@@ -104,7 +106,8 @@ impl SqlState {
             Some(Op::ApplyMigration(_)) => Some(BTreeMap::new()),
             _ => (!command.request_settings.is_empty()).then(|| command.request_settings.clone()),
         };
-        // The leader paces expiry itself, and a refusal would keep documents.
+        // Exempt expiry from throttling. The leader already paces it, and a refusal would leave
+        // expired documents in place.
         self.budget.is_exempt = matches!(command.op, Some(Op::Expire(_)));
     }
 
@@ -204,12 +207,15 @@ fn with_host<'w, T>(
         return Err(error.into());
     }
     let steps_max = steps_max + writer.overlay.sql.budget.added_steps - earlier_added_steps;
-    // Steps beyond the limit are those of parsing, or of work that the limit prevented.
+    // Count no more than the limit, plus one if it was exceeded. Any further steps are those of
+    // parsing, or of work that the limit prevented.
     let steps = steps.min(steps_max + u64::from(failure == Some(ErrorKind::Limit)));
-    // A command that exceeds its grant is decided again, and is charged to its share then.
+    // If this exceeds the command's work meter, return before the caller's share is charged. The
+    // command is decided again with a larger budget, and is charged then.
     let spent =
         writer.meter.spend(usize::try_from(steps * WORK_STEPS_PER_SQL_STEP).unwrap_or(usize::MAX));
-    // On the worker the limit is final, and SQL's own error says what has exceeded it.
+    // A detached run is not retried with a larger budget, so keep its SQL error, which says what
+    // exceeded the limit.
     if detached_limits.is_none() || result.is_ok() {
         spent?;
     }
@@ -226,8 +232,8 @@ fn stage_system_write(
     write: &proto::SystemWrite,
 ) -> Result<Vec<Effect>, DecideError> {
     let mut effects = Vec::new();
-    for wanted in &write.collections {
-        effects.extend(system::ensure(writer.overlay, wanted, writer.stamp)?);
+    for declaration in &write.collections {
+        effects.extend(system::ensure(writer.overlay, declaration, writer.stamp)?);
     }
     effects.extend(system::stage(writer, write)?);
     Ok(effects)
@@ -261,6 +267,7 @@ pub(super) fn run(
     };
     let (mut notices, mut index) = (NoticeLog::default(), None);
     let is_script = principal.is_developer() && request.call.is_none() && !request.is_generated;
+    // Only scripts can `SET ROLE`. Allocate the storage for the callers that they switch to.
     let slots = 0..if is_script { ASSUMED_CALLERS_MAX } else { 0 };
     let _settings = is_script.then(crate::catalog::policy::SettingScope::begin);
     let callers: Vec<_> = slots.clone().map(|_| OnceCell::new()).collect();
@@ -288,8 +295,8 @@ pub(super) fn run(
     if let Some(entry) = command.audit.as_ref().filter(|_| writer.overlay.staged_count() > 0) {
         effects.extend(stage_system_write(writer, entry)?);
     }
-    // References were checked after each statement. A remaining refusal can be about a row that
-    // the caller is not allowed to see.
+    // `finish` skips references, which were checked after each statement. Its refusals can be about
+    // a row that the caller may not see, so their document ID is removed.
     let results =
         proto::SqlResults { results, notices: notices.into_notices(), ..Default::default() };
     let results = writer.overlay.seal_results(results)?;

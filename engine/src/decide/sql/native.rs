@@ -121,6 +121,8 @@ impl OverlayWriter<'_> {
             return Ok(None);
         }
         self.overlay.sql.native.writes_user |= target.name == USERS.name;
+        // Moving a file deletes one document and inserts another, which SQL sees as a single
+        // update.
         let operation = match (existing, fields) {
             (None, _) if self.find_moved_file(&target.name, id).is_some() => RowOperation::Update,
             (None, _) => RowOperation::Insert,
@@ -143,8 +145,10 @@ impl OverlayWriter<'_> {
         let has_only_triggers = table.kind != TableKind::Collection
             || (definition.is_schemaless && definition.checks.is_empty());
         let mut versions = existing.map(|it| &it.body[..]).into_iter().chain(fields);
-        // A developer's trigger must not be able to lock an operator out or keep one in. A user
-        // who was migrated with an ID that is not a UUID has no row, but must be able to sign in.
+        // Skip SQL if the table has only triggers and the command skips those. Also skip it for
+        // operators, so that a developer's trigger can neither lock one out nor prevent one's
+        // removal. A user who was migrated with an ID that is not a UUID has no row, but must be
+        // able to sign in.
         if (has_only_triggers && self.overlay.sql.skips_triggers)
             || (table.kind == TableKind::AuthUsers
                 && (uuid::Uuid::parse_str(id).is_err() || versions.any(is_operator)))
@@ -165,7 +169,8 @@ impl OverlayWriter<'_> {
         Ok(())
     }
 
-    /// Ends a statement by settling its foreign keys and firing the AFTER triggers of its rows.
+    /// Ends a statement: runs the actions and checks of its foreign keys, and then its AFTER
+    /// triggers.
     pub(in crate::decide) fn fire_after_triggers(&mut self) -> Result<(), DecideError> {
         let NativeState { key_changes, queued, started, .. } = &self.overlay.sql.native;
         if key_changes.is_empty() && queued.is_empty() && started.is_empty() {
@@ -174,6 +179,8 @@ impl OverlayWriter<'_> {
         let key_changes = std::mem::take(&mut self.overlay.sql.native.key_changes);
         self.settle_keys(key_changes)?;
         let mut queued = std::mem::take(&mut self.overlay.sql.native.queued).into_iter();
+        // Group the rows by table and operation for statement triggers, which fire after all row
+        // triggers.
         let collect = |target| -> Vec<_> {
             queued.as_slice().iter().filter(|write| write.target() == target).cloned().collect()
         };
@@ -195,8 +202,9 @@ impl OverlayWriter<'_> {
     /// reports that before foreign keys and AFTER triggers.
     pub(in crate::decide) fn prefer_unique_violation(&mut self, error: DecideError) -> DecideError {
         let DecideError::Refused(refusal) = &error else { return error };
-        let is_later = [SQL_ERROR, "reference_violation"].contains(&refusal.code.as_str());
-        if !is_later || !self.overlay.sql.native.has_run {
+        let is_checked_after_uniqueness =
+            [SQL_ERROR, "reference_violation"].contains(&refusal.code.as_str());
+        if !is_checked_after_uniqueness || !self.overlay.sql.native.has_run {
             return error;
         }
         match self.overlay.staged_effects() {
@@ -229,8 +237,9 @@ impl OverlayWriter<'_> {
         self.overlay.sql.native.has_run = true;
         self.overlay.sql.native.steps += steps;
         result.map_err(|error| match error {
-            // Services retry a conflict or report it as their own, such as an email address that is
-            // taken. A trigger's conflict is about another document.
+            // Report a trigger's conflict as a SQL error, because it is about another document. A
+            // service would retry it, or mistake it for its own, such as an email address that is
+            // taken.
             DecideError::Refused(refusal) if is_conflict(&refusal) => {
                 DecideError::Refused(Refusal { code: SQL_ERROR.to_owned(), ..refusal })
             }

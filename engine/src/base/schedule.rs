@@ -1,8 +1,11 @@
 //! Cron expressions with a time zone, for functions, backups and SQL jobs.
 
 use cronexpr::{Crontab, MakeTimestamp};
-use jiff::Timestamp;
 use jiff::tz::TimeZone;
+use jiff::{SignedDuration, Timestamp};
+
+/// The largest shift of daylight saving time.
+const SHIFT_MAX: SignedDuration = SignedDuration::from_hours(2);
 
 /// A cron expression of five fields, in a time zone.
 ///
@@ -77,7 +80,9 @@ impl CronSchedule {
     }
 
     fn find_next_by_wall_clock(&self, after: Timestamp) -> Option<Timestamp> {
-        let local = after.to_zoned(self.time_zone.clone()).datetime();
+        // Just after clocks went forward, skipped times are still due, so use the earlier offset.
+        let earlier = self.time_zone.to_offset(after.checked_sub(SHIFT_MAX).ok()?);
+        let local = earlier.min(self.time_zone.to_offset(after)).to_datetime(after);
         let mut wall_clock = local.to_zoned(TimeZone::UTC).ok()?.timestamp();
         loop {
             wall_clock = self.next(wall_clock)?;
@@ -122,6 +127,8 @@ mod tests {
         );
         let left_out = times("30 2 * * *", "Europe/Oslo", "2026-03-28T12:00:00Z", 2);
         assert_eq!(left_out, ["2026-03-29T01:30:00Z", "2026-03-30T00:30:00Z"]);
+        let both_skipped = times("0,30 2 * * *", "Europe/Oslo", "2026-03-28T12:00:00Z", 2);
+        assert_eq!(both_skipped, ["2026-03-29T01:00:00Z", "2026-03-29T01:30:00Z"]);
         let comes_twice = times("30 2 * * *", "Europe/Oslo", "2026-10-24T12:00:00Z", 2);
         assert_eq!(comes_twice, ["2026-10-25T00:30:00Z", "2026-10-26T01:30:00Z"]);
         let hourly = times("@hourly", "Europe/Oslo", "2026-10-24T23:30:00Z", 3);

@@ -152,8 +152,10 @@ fn step(in_transaction: bool) -> impl Strategy<Value = DocumentOperation> {
         (0..4_u64).prop_map(DocumentPrecondition::Revision),
     ];
     let condition = match in_transaction {
-        true => prop_oneof![3 => simple, 1 => own_fields().prop_map(DocumentPrecondition::Matches)]
-            .boxed(),
+        true => {
+            prop_oneof![3 => simple, 1 => user_filter().prop_map(DocumentPrecondition::Matches)]
+                .boxed()
+        }
         false => simple.boxed(),
     };
     let condition = prop_oneof![3 => Just(None), 1 => condition.prop_map(Some)];
@@ -163,7 +165,7 @@ fn step(in_transaction: bool) -> impl Strategy<Value = DocumentOperation> {
 }
 
 /// A filter without system fields, because a document written in a transaction has no revision yet.
-fn own_fields() -> impl Strategy<Value = Value> {
+fn user_filter() -> impl Strategy<Value = Value> {
     text(&[r#"{"n":1}"#, r#"{"n":{"$gte":2}}"#, r#"{"m":null}"#, r#"{"s":{"$exists":true}}"#])
 }
 

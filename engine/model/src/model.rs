@@ -30,13 +30,13 @@ struct ModelCollection {
     created: u64,
     docs: BTreeMap<String, ModelDocument>,
     /// The revision at which each deleted document was deleted.
-    gone: BTreeMap<String, u64>,
+    deleted_at: BTreeMap<String, u64>,
     /// By name, with `false` for an index that documents violate: writes do not maintain it.
     indexes: BTreeMap<String, (IndexDefinition, bool)>,
     /// The active schema and its validation mode, `strict` or `warn`.
     schema: Option<(Value, &'static str)>,
     /// A strict schema that was not activated because existing documents violate it.
-    failed: Option<Value>,
+    rejected_schema: Option<Value>,
 }
 
 /// The expected state of the database.
@@ -78,7 +78,7 @@ pub type ExpectedDocument = Option<Value>;
 
 impl ModelDocument {
     /// The document as a client sees it, with `id` and `_revision`.
-    fn shown(&self, id: &str) -> Value {
+    fn to_response(&self, id: &str) -> Value {
         let mut shown = pieces::document(id, &self.fields);
         shown["_revision"] = json!(self.revision);
         shown
@@ -109,7 +109,7 @@ impl DatabaseModel {
     /// The documents of a collection that match `filter`, sorted by ID.
     pub fn list(&self, collection: &str, filter: &Value) -> Vec<Value> {
         let docs = self.collections.get(collection).into_iter().flat_map(|found| &found.docs);
-        docs.map(|(id, doc)| doc.shown(id)).filter(|shown| matches(filter, shown)).collect()
+        docs.map(|(id, doc)| doc.to_response(id)).filter(|shown| matches(filter, shown)).collect()
     }
 
     /// Executes `op`, including any background work that it starts.
@@ -125,7 +125,7 @@ impl DatabaseModel {
             }
             ModelOperation::Insert(name, documents) => self.insert(name, documents, false),
             ModelOperation::Upsert(name, documents) => self.insert(name, documents, true),
-            ModelOperation::One(step) => self.one(step),
+            ModelOperation::One(step) => self.execute_single(step),
             ModelOperation::Bulk(name, filter, change, max) => {
                 self.bulk(name, filter, change.as_ref(), *max)
             }
@@ -180,10 +180,10 @@ impl DatabaseModel {
         if collection.indexes.contains_key(&index.name) {
             return Err("index_exists");
         }
-        let good = !has_twice(index, &collection.docs);
-        collection.indexes.insert(index.name.clone(), (index.clone(), good));
+        let is_valid = !has_duplicate_key(index, &collection.docs);
+        collection.indexes.insert(index.name.clone(), (index.clone(), is_valid));
         Ok(AcceptedOperation {
-            settles: Some((name.to_owned(), good)),
+            settles: Some((name.to_owned(), is_valid)),
             ..AcceptedOperation::done(true)
         })
     }
@@ -199,26 +199,26 @@ impl DatabaseModel {
     fn set_schema(
         &mut self,
         name: &str,
-        wanted: Option<&Value>,
+        requested: Option<&Value>,
         validation: &'static str,
     ) -> Result<AcceptedOperation, RefusalCode> {
         let collection = self.collection(name)?;
-        let wanted = wanted.map(|schema| (schema.clone(), validation));
+        let requested = requested.map(|schema| (schema.clone(), validation));
         // Setting the same schema in `warn` mode repeats its check.
-        let warns = matches!(wanted, Some((_, "warn")));
-        if wanted == collection.schema && !warns {
-            return Ok(AcceptedOperation::done(collection.failed.take().is_some()));
+        let warns = matches!(requested, Some((_, "warn")));
+        if requested == collection.schema && !warns {
+            return Ok(AcceptedOperation::done(collection.rejected_schema.take().is_some()));
         }
-        collection.failed = None;
-        match wanted {
+        collection.rejected_schema = None;
+        match requested {
             Some((schema, "strict")) => {
-                let good = collection.docs.values().all(|doc| fits(&schema, &doc.fields));
-                match good {
+                let is_valid = collection.docs.values().all(|doc| fits(&schema, &doc.fields));
+                match is_valid {
                     true => collection.schema = Some((schema, "strict")),
-                    false => collection.failed = Some(schema),
+                    false => collection.rejected_schema = Some(schema),
                 }
                 Ok(AcceptedOperation {
-                    settles: Some((name.to_owned(), good)),
+                    settles: Some((name.to_owned(), is_valid)),
                     ..AcceptedOperation::done(true)
                 })
             }
@@ -232,33 +232,40 @@ impl DatabaseModel {
         }
     }
 
-    /// Inserts documents. If `over` is true, existing ones are replaced (an upsert).
+    /// Inserts documents. If `is_upsert` is true, existing ones are replaced (an upsert).
     fn insert(
         &mut self,
         name: &str,
         documents: &[(String, Value)],
-        over: bool,
+        is_upsert: bool,
     ) -> Result<AcceptedOperation, RefusalCode> {
         self.collection(name)?;
-        let mut left = DocumentChanges::new();
+        let mut staged = DocumentChanges::new();
         for (id, fields) in documents {
-            if !over && self.now(&left, name, id).is_some() {
+            if !is_upsert && self.read_current(&staged, name, id).is_some() {
                 return Err("already_exists");
             }
-            self.write(&mut left, name, id, fields.clone())?;
+            self.write(&mut staged, name, id, fields.clone())?;
         }
-        self.take(left)?;
-        Ok(self.shows(documents.iter().map(|(id, _)| (name, id.as_str())), !documents.is_empty()))
+        self.commit(staged)?;
+        Ok(self.respond_with_documents(
+            documents.iter().map(|(id, _)| (name, id.as_str())),
+            !documents.is_empty(),
+        ))
     }
 
     /// Executes a single-document operation outside a transaction.
-    fn one(&mut self, step: &DocumentOperation) -> Result<AcceptedOperation, RefusalCode> {
-        let mut left = DocumentChanges::new();
-        self.step(&mut left, step)?;
-        let changed = self.take(left)?;
+    fn execute_single(
+        &mut self,
+        step: &DocumentOperation,
+    ) -> Result<AcceptedOperation, RefusalCode> {
+        let mut staged = DocumentChanges::new();
+        self.stage_operation(&mut staged, step)?;
+        let changed = self.commit(staged)?;
         match step.action {
             DocumentAction::Delete => Ok(AcceptedOperation::done(true)),
-            _ => Ok(self.shows([(step.collection.as_str(), step.id.as_str())], changed)),
+            _ => Ok(self
+                .respond_with_documents([(step.collection.as_str(), step.id.as_str())], changed)),
         }
     }
 
@@ -272,24 +279,24 @@ impl DatabaseModel {
     ) -> Result<AcceptedOperation, RefusalCode> {
         let docs = self.collection(name)?.docs.clone();
         let found: Vec<_> =
-            docs.iter().filter(|(id, doc)| matches(filter, &doc.shown(id))).collect();
+            docs.iter().filter(|(id, doc)| matches(filter, &doc.to_response(id))).collect();
         if max.is_some_and(|max| found.len() as u64 > max) {
             return Err("too_many_affected");
         }
-        let mut left = DocumentChanges::new();
+        let mut staged = DocumentChanges::new();
         for (id, doc) in &found {
             match change {
-                None => drop(left.insert((name.to_owned(), (*id).clone()), None)),
+                None => drop(staged.insert((name.to_owned(), (*id).clone()), None)),
                 Some(change) => {
                     let after = apply_change(&doc.fields, change).ok_or("update_not_applicable")?;
                     if after != doc.fields {
-                        self.write(&mut left, name, id, after)?;
+                        self.write(&mut staged, name, id, after)?;
                     }
                 }
             }
         }
-        let (matched, modified) = (found.len() as u64, left.len() as u64);
-        let changed = self.take(left)?;
+        let (matched, modified) = (found.len() as u64, staged.len() as u64);
+        let changed = self.commit(staged)?;
         Ok(AcceptedOperation {
             changed,
             answer: OperationAnswer::Affected(matched, modified),
@@ -297,12 +304,14 @@ impl DatabaseModel {
         })
     }
 
+    /// Executes a transaction. If `read_back` is set, the client read that many revisions ago, and
+    /// any later change to a document of `steps` is a conflict.
     fn transact(
         &mut self,
         steps: &[DocumentOperation],
         read_back: Option<u64>,
     ) -> Result<AcceptedOperation, RefusalCode> {
-        let mut left = DocumentChanges::new();
+        let mut staged = DocumentChanges::new();
         let before = self.clone();
         let mut found = Vec::new();
         for step in steps {
@@ -311,20 +320,22 @@ impl DatabaseModel {
             if read.is_some_and(|read| self.last_change(&step.collection, &step.id) > read) {
                 return Err("conflict");
             }
-            let own = left.contains_key(&(step.collection.clone(), step.id.clone()));
-            let was = left.clone();
-            self.step(&mut left, step)
+            let was_written = staged.contains_key(&(step.collection.clone(), step.id.clone()));
+            let staged_before = staged.clone();
+            self.stage_operation(&mut staged, step)
                 .map_err(|code| if code == "precondition_failed" { "conflict" } else { code })?;
-            // Reads before the transaction's own write return the old version.
-            found.push(own || left != was);
+            // Record whether the transaction has written this document yet. If so, the step returns
+            // the committed version, and otherwise the version from before the transaction.
+            found.push(was_written || staged != staged_before);
         }
-        let changed = self.take(left)?;
+        let changed = self.commit(staged)?;
         let shown = steps.iter().zip(found).map(|(step, after)| match step.action {
             DocumentAction::Delete => None,
             _ => {
                 let from = if after { &*self } else { &before };
                 let revision = self.revision + u64::from(changed);
-                let shown = from.doc(&step.collection, &step.id).map(|doc| doc.shown(&step.id))?;
+                let shown =
+                    from.doc(&step.collection, &step.id).map(|doc| doc.to_response(&step.id))?;
                 debug_assert!(
                     shown["_revision"].as_u64() <= Some(revision),
                     "nothing is from later"
@@ -340,9 +351,9 @@ impl DatabaseModel {
     }
 
     /// Checks one operation's precondition and stages its write.
-    fn step(
+    fn stage_operation(
         &self,
-        left: &mut DocumentChanges,
+        staged: &mut DocumentChanges,
         step: &DocumentOperation,
     ) -> Result<(), RefusalCode> {
         let DocumentOperation { collection, id, condition, action: what } = step;
@@ -350,43 +361,43 @@ impl DatabaseModel {
             return Err("collection_not_found");
         }
         let base = self.doc(collection, id).map(|doc| doc.revision);
-        let now = self.now(left, collection, id);
+        let current = self.read_current(staged, collection, id);
         let holds = match condition {
             None => true,
-            Some(DocumentPrecondition::Exists) => now.is_some(),
-            Some(DocumentPrecondition::Absent) => now.is_none(),
+            Some(DocumentPrecondition::Exists) => current.is_some(),
+            Some(DocumentPrecondition::Absent) => current.is_none(),
             Some(DocumentPrecondition::Revision(back)) => {
                 base == Some(pieces::before(self.revision, *back))
             }
             Some(DocumentPrecondition::Matches(filter)) => {
-                now.as_ref().is_some_and(|now| matches(filter, now))
+                current.as_ref().is_some_and(|current| matches(filter, current))
             }
         };
         if !holds {
             return Err("precondition_failed");
         }
         match what {
-            DocumentAction::Insert(_) if now.is_some() => Err("already_exists"),
+            DocumentAction::Insert(_) if current.is_some() => Err("already_exists"),
             DocumentAction::Insert(fields) | DocumentAction::Put(fields) => {
-                self.write(left, collection, id, fields.clone())
+                self.write(staged, collection, id, fields.clone())
             }
             DocumentAction::Patch(change) => {
-                let now = now.ok_or("not_found")?;
-                let after = apply_change(&now, change).ok_or("update_not_applicable")?;
-                if after == now { Ok(()) } else { self.write(left, collection, id, after) }
+                let current = current.ok_or("not_found")?;
+                let after = apply_change(&current, change).ok_or("update_not_applicable")?;
+                if after == current { Ok(()) } else { self.write(staged, collection, id, after) }
             }
             DocumentAction::PatchOrCreate(change) => {
-                let after = apply_change(now.as_ref().unwrap_or(&json!({})), change)
+                let after = apply_change(current.as_ref().unwrap_or(&json!({})), change)
                     .ok_or("update_not_applicable")?;
-                if now.as_ref() == Some(&after) {
+                if current.as_ref() == Some(&after) {
                     Ok(())
                 } else {
-                    self.write(left, collection, id, after)
+                    self.write(staged, collection, id, after)
                 }
             }
             DocumentAction::Delete => {
-                now.ok_or("not_found")?;
-                left.insert((collection.clone(), id.clone()), None);
+                current.ok_or("not_found")?;
+                staged.insert((collection.clone(), id.clone()), None);
                 Ok(())
             }
             DocumentAction::Get => Ok(()),
@@ -401,13 +412,13 @@ impl DatabaseModel {
     fn last_change(&self, collection: &str, id: &str) -> u64 {
         let Some(found) = self.collections.get(collection) else { return 0 };
         let written = self.doc(collection, id).map(|doc| doc.revision);
-        written.or(found.gone.get(id).copied()).unwrap_or(0).max(found.created)
+        written.or(found.deleted_at.get(id).copied()).unwrap_or(0).max(found.created)
     }
 
     /// A document's current fields, including staged writes.
-    fn now(&self, left: &DocumentChanges, collection: &str, id: &str) -> Option<Value> {
-        match left.get(&(collection.to_owned(), id.to_owned())) {
-            Some(left) => left.clone(),
+    fn read_current(&self, staged: &DocumentChanges, collection: &str, id: &str) -> Option<Value> {
+        match staged.get(&(collection.to_owned(), id.to_owned())) {
+            Some(staged) => staged.clone(),
             None => self.doc(collection, id).map(|doc| doc.fields.clone()),
         }
     }
@@ -415,7 +426,7 @@ impl DatabaseModel {
     /// Validates a document against a strict schema and stages it.
     fn write(
         &self,
-        left: &mut DocumentChanges,
+        staged: &mut DocumentChanges,
         collection: &str,
         id: &str,
         fields: Value,
@@ -426,42 +437,44 @@ impl DatabaseModel {
         {
             return Err("schema_violation");
         }
-        left.insert((collection.to_owned(), id.to_owned()), Some(fields));
+        staged.insert((collection.to_owned(), id.to_owned()), Some(fields));
         Ok(())
     }
 
     /// Commits staged writes at the next revision and checks the unique indexes. Returns whether
     /// anything changed.
-    fn take(&mut self, left: DocumentChanges) -> Result<bool, RefusalCode> {
+    fn commit(&mut self, staged: DocumentChanges) -> Result<bool, RefusalCode> {
         let revision = self.revision + 1;
         let mut changed = false;
-        for ((collection, id), fields) in left {
-            let ModelCollection { docs, gone, .. } = self.collection(&collection)?;
+        for ((collection, id), fields) in staged {
+            let ModelCollection { docs, deleted_at, .. } = self.collection(&collection)?;
             match fields {
                 Some(fields) => drop(docs.insert(id, ModelDocument { revision, fields })),
-                None if docs.remove(&id).is_some() => drop(gone.insert(id, revision)),
+                None if docs.remove(&id).is_some() => drop(deleted_at.insert(id, revision)),
                 None => continue,
             }
             changed = true;
         }
-        let mut kept = self
+        let mut all_indexes = self
             .collections
             .values()
             .flat_map(|found| found.indexes.values().map(move |one| (one, found)));
-        match kept.any(|((index, good), found)| *good && has_twice(index, &found.docs)) {
+        match all_indexes
+            .any(|((index, is_valid), found)| *is_valid && has_duplicate_key(index, &found.docs))
+        {
             true => Err("unique_violation"),
             false => Ok(changed),
         }
     }
 
     /// Builds a response with the documents at these pairs of collection and ID.
-    fn shows<'a>(
+    fn respond_with_documents<'a>(
         &self,
         places: impl IntoIterator<Item = (&'a str, &'a str)>,
         changed: bool,
     ) -> AcceptedOperation {
         let shown =
-            places.into_iter().map(|(name, id)| self.doc(name, id).map(|doc| doc.shown(id)));
+            places.into_iter().map(|(name, id)| self.doc(name, id).map(|doc| doc.to_response(id)));
         AcceptedOperation {
             changed,
             answer: OperationAnswer::Documents(shown.collect()),
@@ -485,36 +498,42 @@ impl AcceptedOperation {
 
 /// Whether two documents have the same values in a unique index, where none of them is null or
 /// missing.
-fn has_twice(index: &IndexDefinition, docs: &BTreeMap<String, ModelDocument>) -> bool {
+fn has_duplicate_key(index: &IndexDefinition, docs: &BTreeMap<String, ModelDocument>) -> bool {
     let mut seen = BTreeSet::new();
     index.unique
-        && docs.values().flat_map(|doc| claims(index, &doc.fields)).any(|claim| !seen.insert(claim))
+        && docs
+            .values()
+            .flat_map(|doc| list_unique_keys(index, &doc.fields))
+            .any(|key| !seen.insert(key))
 }
 
 /// A document's keys in a unique index: every combination of its non-null values in the fields.
-fn claims(index: &IndexDefinition, fields: &Value) -> BTreeSet<Vec<String>> {
+fn list_unique_keys(index: &IndexDefinition, fields: &Value) -> BTreeSet<Vec<String>> {
     if index.filter.as_ref().is_some_and(|filter| !matches(filter, fields)) {
         return BTreeSet::new();
     }
     let mut all: BTreeSet<Vec<String>> = [Vec::new()].into();
     for field in &index.fields {
         let path = field.strip_suffix(".desc").unwrap_or(field);
-        let values: BTreeSet<String> =
-            reached(fields, path).into_iter().filter(|value| !value.is_null()).map(name).collect();
+        let values: BTreeSet<String> = reached(fields, path)
+            .into_iter()
+            .filter(|value| !value.is_null())
+            .map(canonicalize)
+            .collect();
         all = all
             .iter()
-            .flat_map(|claim| values.iter().map(|v| [&claim[..], std::slice::from_ref(v)].concat()))
+            .flat_map(|key| values.iter().map(|v| [&key[..], std::slice::from_ref(v)].concat()))
             .collect();
     }
     all
 }
 
 /// A canonical string for a value, in which `1` and `1.0` are equal.
-fn name(value: &Value) -> String {
+fn canonicalize(value: &Value) -> String {
     match value {
         Value::Number(number) => format!("{:?}", number.as_f64()),
         Value::Array(items) => {
-            format!("[{}]", items.iter().map(name).collect::<Vec<_>>().join(","))
+            format!("[{}]", items.iter().map(canonicalize).collect::<Vec<_>>().join(","))
         }
         other => other.to_string(),
     }

@@ -40,7 +40,7 @@ pub struct SqlCatalog {
     tables: BTreeMap<ObjectKey, Arc<SqlTable>>,
     pub(crate) views: BTreeMap<ObjectKey, Arc<SqlView>>,
     types: BTreeMap<ObjectKey, SqlType>,
-    /// The domains that have constraints.
+    /// The domains that have constraints, each as a one-column table with those constraints.
     pub(crate) domains: BTreeMap<ObjectKey, Arc<SqlTable>>,
     sequences: BTreeSet<ObjectKey>,
     functions: BTreeMap<ObjectKey, Vec<Arc<SqlFunction>>>,
@@ -51,7 +51,7 @@ pub struct SqlCatalog {
     pub(crate) regexes: Arc<RegexCache>,
     /// Replaces [`DEFAULT_GRANTEES`].
     default_grantees: Option<Vec<String>>,
-    /// The roles with `USAGE`, by schema. Every role can use the other schemas.
+    /// The roles with `USAGE`, by schema. A schema without an entry is open to every role.
     pub(crate) schema_grantees: BTreeMap<String, BTreeSet<String>>,
     /// The lowercase names of the settings whose database-wide values are unknown.
     pub(crate) database_settings: BTreeSet<String>,
@@ -61,8 +61,8 @@ pub struct SqlCatalog {
     extensions: Vec<String>,
     /// The grantees whose privileges each listed role has.
     pub(crate) role_grantees: BTreeMap<String, BTreeSet<String>>,
-    /// The roles that can call a function on a sequence, by sequence and function. Every role can
-    /// make the other calls.
+    /// The roles that can call a function such as `nextval`, by sequence and function name. A pair
+    /// without an entry is open to every role.
     pub(crate) sequence_grantees: BTreeMap<(String, String), BTreeSet<String>>,
 }
 
@@ -94,7 +94,7 @@ pub(crate) enum TriggerAction {
     Materialized,
 }
 
-/// The resolved types and the plans of one program.
+/// The resolved types and plans of one program: a function body, `DO` block or single statement.
 #[derive(Debug)]
 pub(crate) struct ProgramCache {
     pub(crate) variable_types: Vec<SqlType>,

@@ -382,11 +382,11 @@ pub trait SqlHost {
     /// before each statement, because scans return whole rows.
     fn authorize_fields(&self, uses: &[FieldUse]) -> SqlResult<()>;
 
-    /// Turns policies off for the code of a definer, or on again.
+    /// Turns policies off while code runs with the owner's rights (`security definer`), or back on.
     fn set_definer(&mut self, is_definer: bool);
 
-    /// Names the table whose trigger function starts outside any other trigger, and `None` when
-    /// that function ends. The host may report another caller in between.
+    /// Called with the table when an outermost trigger function starts, and with `None` when it
+    /// ends. In between, [`Self::caller`] may return a different caller.
     fn set_outer_trigger(&mut self, _table: Option<&SqlTable>) {}
 
     /// Says whether a volatile function is running, which sees the writes of the statement that
@@ -445,7 +445,7 @@ pub trait SqlHost {
         refuse!("xmin in this context", "Keep a version in a column.")
     }
 
-    /// Continues as the caller with these JWT claims, or without any as the original caller.
+    /// Switches to the caller with these JWT claims. `None` restores the original caller.
     fn assume_caller(&mut self, claims: Option<&str>) -> SqlResult<()> {
         if claims.is_some() {
             refuse!("setting the role in a script that only reads", "Run the script with as_user.");
@@ -526,8 +526,8 @@ pub trait SqlHost {
     }
 
     /// Inserts (no `old`), updates or deletes (no `new`) a row. An update can change the primary
-    /// key, and a duplicate one can fail at once. The host replaces values in `new` that it stores
-    /// differently.
+    /// key. A duplicate primary key may fail here, before [`Self::check_constraints`]. The host
+    /// overwrites values in `new` with their stored form.
     fn write_row(
         &mut self,
         _table: &SqlTable,

@@ -14,8 +14,8 @@ pub const AREA_POINTS_MAX: usize = 10_000;
 /// which bounds the cost of computing index ranges.
 const BOUNDING_BOXES_MAX: usize = 64;
 
-/// A margin that exceeds the error of rounding a point to its cell's center. Points near an edge
-/// are then tested individually.
+/// The margin by which bounding boxes are widened. It exceeds the error of rounding a point to its
+/// index cell's center, so that points near an edge remain candidates.
 const EDGE_DEGREES: f64 = 1e-7;
 
 /// An area on earth.
@@ -141,6 +141,7 @@ fn bound_circle(center: Place, distance: f64) -> Vec<PlaceBox> {
     if south <= -90.0 || north >= 90.0 || distance >= DISTANCE_MAX / 2.0 {
         return vec![[-180.0, south.max(-90.0), 180.0, north.min(90.0)]];
     }
+    // Half of the circle's extent in longitude, which grows toward the poles.
     let width = (angle.sin() / center.latitude.to_radians().cos()).min(1.0).asin().to_degrees();
     let wrap = |longitude: f64| match longitude {
         longitude if longitude < -180.0 => longitude + 360.0,

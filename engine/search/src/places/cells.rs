@@ -15,8 +15,9 @@ pub(super) type PlaceBox = [f64; 4];
 
 impl From<Place> for PlaceCell {
     fn from(place: Place) -> Self {
-        let part = |degrees: f64, all: f64| {
-            ((degrees / all + 0.5) * 4_294_967_296.0).clamp(0.0, 4_294_967_295.0) as u32
+        // Map a coordinate, whose range spans `extent` degrees, to one of 2^32 steps.
+        let part = |degrees: f64, extent: f64| {
+            ((degrees / extent + 0.5) * 4_294_967_296.0).clamp(0.0, 4_294_967_295.0) as u32
         };
         Self(
             spread_bits(part(place.longitude, 360.0)) << 1
@@ -28,8 +29,9 @@ impl From<Place> for PlaceCell {
 impl PlaceCell {
     /// The center of the cell.
     pub fn place(self) -> Place {
-        let degrees =
-            |part: u32, all: f64| (f64::from(part) + 0.5) / 4_294_967_296.0 * all - all / 2.0;
+        let degrees = |part: u32, extent: f64| {
+            (f64::from(part) + 0.5) / 4_294_967_296.0 * extent - extent / 2.0
+        };
         let (longitude, latitude) = (compact_bits(self.0 >> 1), compact_bits(self.0));
         Place { longitude: degrees(longitude, 360.0), latitude: degrees(latitude, 180.0) }
     }

@@ -287,7 +287,7 @@ impl TextAnalysis {
     fn join_words(&self, text: &str, parts: &[LocatedWord]) -> Option<JoinedWord> {
         let (first, last) = (parts.first()?, parts.last()?);
         let written = &text[first.0.start..last.0.end];
-        // `we'll` is not `well`.
+        // Do not join contractions: `we'll` must not match `well`.
         let is_contraction = written.contains(punctuation::is_apostrophe)
             && parts.iter().all(|(_, part)| part.kind == WordKind::Stop);
         if is_contraction || written.chars().nth(WORD_LETTERS_MAX).is_some() {
@@ -295,7 +295,7 @@ impl TextAnalysis {
         }
         let letters: String = parts.iter().map(|(range, _)| &text[range.clone()]).collect();
         let word = self.analyze_word(&letters);
-        // A possessive such as `sailor's` would count its stem twice.
+        // Skip a spelling with the first word's stem, as for `sailor's`, which would count twice.
         if word.kind == WordKind::Stop || word.stem == first.1.stem {
             return None;
         }
@@ -321,7 +321,8 @@ impl TextAnalysis {
             | TokenizerVersion::PostgresVector => None,
             TokenizerVersion::V2 => accents::restore_suffix(self.language, &form),
         };
-        // This depends only on `form`, so all spellings of a word share it.
+        // Also stem the word as if it was typed without accents. That stem depends only on `form`,
+        // so accented and unaccented spellings match each other.
         let plain = restored.as_deref().unwrap_or(&form);
         let plain_stem = (lower != plain).then(|| self.stem(plain, &form));
         let plain_stem = plain_stem.filter(|plain| *plain != stem);
@@ -348,6 +349,8 @@ impl TextAnalysis {
                 for stem in word.stems() {
                     add(stem);
                 }
+                // If the stem is not a prefix (`happi` for `happy`), also index the word itself, so
+                // that prefix searches find it.
                 if !word.form.starts_with(&word.stem) {
                     add(&whole_form(&word.form));
                 }
@@ -387,7 +390,8 @@ fn with_umlauts(form: &str) -> String {
     letters.into_iter().collect()
 }
 
-/// Emits the marked suffixes of a compound word, so that a prefix search finds the words in it.
+/// Emits the suffixes of a possible compound word as specially tagged terms. A prefix lookup among
+/// those terms then finds a word inside the compound.
 fn emit_compound_suffixes(stem: &str, add: &mut dyn FnMut(&str)) {
     let letters: Vec<usize> = stem.char_indices().map(|(at, _)| at).collect();
     if letters.len() < COMPOUND_LETTERS_MIN {

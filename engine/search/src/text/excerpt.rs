@@ -43,20 +43,20 @@ impl TextSearch {
         Some(html)
     }
 
-    /// The spans of the words in `text` that match the search, in order.
+    /// The *marks*: the spans of the words in `text` that match the search, in order.
     fn find_marks(&self, text: &str) -> Vec<TextSpan> {
-        let mut wanted = Vec::new();
+        let mut query = Vec::new();
         if let Some(root) = &self.root {
-            root.add_marked(&mut wanted);
+            root.add_marked(&mut query);
         }
         let mut marks = Vec::new();
         self.analysis().each_word_at(text, &mut |at, slice, word| {
-            let found = wanted.iter().filter(|wanted| wanted.matches(&word, self));
+            let found = query.iter().filter(|marked| marked.matches(&word, self));
             if word.kind == WordKind::Run {
-                // A run of unseparated script can be the whole text, so highlight only the matching
-                // parts.
+                // In a script without spaces, such as Chinese, one token (a run) can be the whole
+                // text, so highlight only the matching parts.
                 let mut parts: Vec<TextSpan> =
-                    found.flat_map(|wanted| find_spans_in_run(slice, &wanted.word.form)).collect();
+                    found.flat_map(|marked| find_spans_in_run(slice, &marked.word.form)).collect();
                 parts.sort_unstable();
                 for (from, to) in parts {
                     let (from, to) = (at + from, at + to);
@@ -67,13 +67,17 @@ impl TextSearch {
                 }
                 return;
             }
-            let own = (found.count() > 0).then_some(slice.len());
+            // Match the word itself, or else a hyphenated sequence that starts with it and is
+            // spelled as one word in the query (`wifi` for `Wi-Fi`).
+            let word_bytes = (found.count() > 0).then_some(slice.len());
             let joined = word
                 .joined
                 .iter()
-                .filter(|joined| wanted.iter().any(|wanted| wanted.matches(&joined.word, self)));
+                .filter(|joined| query.iter().any(|marked| marked.matches(&joined.word, self)));
             // A prefix such as `wi*` marks only the word that it matches, not all of `Wi-Fi`.
-            let Some(bytes) = own.or(joined.map(|joined| joined.text_bytes).min()) else { return };
+            let Some(bytes) = word_bytes.or(joined.map(|joined| joined.text_bytes).min()) else {
+                return;
+            };
             match marks.last_mut() {
                 Some((_, end)) if *end > at => *end = (at + bytes).max(*end),
                 _ => marks.push((at, at + bytes)),
@@ -123,11 +127,11 @@ impl SearchNode {
     }
 }
 
-/// The spans of `wanted` in a run. If none is found, as with characters of another width, the whole
+/// The spans of `query` in a run. If none is found, as with characters of another width, the whole
 /// run is highlighted.
-fn find_spans_in_run(run: &str, wanted: &str) -> Vec<TextSpan> {
+fn find_spans_in_run(run: &str, query: &str) -> Vec<TextSpan> {
     let parts: Vec<TextSpan> =
-        run.match_indices(wanted).map(|(at, part)| (at, at + part.len())).collect();
+        run.match_indices(query).map(|(at, part)| (at, at + part.len())).collect();
     if parts.is_empty() { vec![(0, run.len())] } else { parts }
 }
 
@@ -200,15 +204,15 @@ mod tests {
     use super::*;
     use crate::text::{SearchSyntax, TextAnalysis, TextLanguage};
 
-    fn excerpt(language: TextLanguage, wanted: &str, text: &str) -> Option<String> {
+    fn excerpt(language: TextLanguage, query: &str, text: &str) -> Option<String> {
         let analysis = Arc::new(TextAnalysis::of(language));
-        TextSearch::new(wanted, SearchSyntax::Web, analysis).unwrap().excerpt(text)
+        TextSearch::new(query, SearchSyntax::Web, analysis).unwrap().excerpt(text)
     }
 
     #[test]
     fn found_words_are_marked() {
         use TextLanguage::{English, German, Simple};
-        for (language, wanted, text, expected) in [
+        for (language, query, text, expected) in [
             (English, "raft -paxos", "A <Raft> log", "A &lt;<mark>Raft</mark>&gt; log"),
             (English, "elections", "One election", "One <mark>election</mark>"),
             (English, "clus*", "The cluster", "The <mark>cluster</mark>"),
@@ -221,7 +225,7 @@ mod tests {
             (English, "c++", "C and C++", "C and <mark>C++</mark>"),
             (Simple, "creme", "Crème brûlée", "<mark>Crème</mark> brûlée"),
         ] {
-            assert_eq!(excerpt(language, wanted, text).as_deref(), Some(expected), "{wanted}");
+            assert_eq!(excerpt(language, query, text).as_deref(), Some(expected), "{query}");
         }
         assert_eq!(excerpt(English, "paxos", "A raft"), None);
         assert_eq!(excerpt(English, "-raft", "A raft"), None);
@@ -248,9 +252,9 @@ mod tests {
         #[test]
         fn excerpts_are_parts_of_texts(
             text in "([a-c]{1,3}|東京|é|<b>|&| |\u{301}){0,300}",
-            wanted in "[a-c]{1,3}[*]?|東|京|e|\"a b\"",
+            query in "[a-c]{1,3}[*]?|東|京|e|\"a b\"",
         ) {
-            if let Some(found) = excerpt(TextLanguage::Simple, &wanted, &text) {
+            if let Some(found) = excerpt(TextLanguage::Simple, &query, &text) {
                 prop_assert!(found.contains("<mark>"), "{found}");
                 let plain = found.replace("<mark>", "").replace("</mark>", "");
                 let plain = plain.trim_matches(ELLIPSIS).replace("&lt;", "<").replace("&gt;", ">");

@@ -26,7 +26,7 @@ pub(crate) fn parse_web_syntax(text: &str, analysis: &TextAnalysis) -> Option<Se
                 Some((phrase, after)) => {
                     (SearchNode::phrase(analysis.tokenize_query(phrase)), after)
                 }
-                // The last word of an open quote may be half typed.
+                // Without a closing quote, the user may still be typing, so match a prefix.
                 None => (SearchNode::prefix_phrase(analysis.tokenize_query(quoted)), ""),
             };
         } else {
@@ -53,7 +53,8 @@ fn parse_web_token(token: &str, analysis: &TextAnalysis) -> Option<SearchNode> {
     let whole = words.first().and_then(|first| first.joined.iter().find(|it| it.parts == count));
     let whole = whole.map(|joined| joined.word.clone());
     let words = without_clitics(token, words);
-    // `D'Angelo` is reduced to `Angelo`, but must still match `DAngelo`.
+    // If a clitic was dropped, also accept the whole token spelled as one word: `D'Angelo` is
+    // reduced to `Angelo`, but must still match `DAngelo`.
     let whole = whole.filter(|_| words.len() < count).and_then(|whole| build(vec![whole]));
     SearchNode::any(build(words).into_iter().chain(whole).collect())
 }

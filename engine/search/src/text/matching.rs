@@ -29,15 +29,15 @@ impl SearchNode {
             texts.iter().flatten().flat_map(Word::spellings).any(|(word, _)| test(word))
         };
         match self {
-            Self::Word(wanted) => any(&|word| matches_word(wanted, word, analysis)),
-            Self::Beginning(wanted) => {
-                any(&|word| word.kind != WordKind::Stop && matches_prefix(wanted, word, analysis))
+            Self::Word(query_word) => any(&|word| matches_word(query_word, word, analysis)),
+            Self::Beginning(query_word) => any(&|word| {
+                word.kind != WordKind::Stop && matches_prefix(query_word, word, analysis)
+            }),
+            Self::Phrase(phrase) => {
+                texts.iter().any(|words| contains_phrase(words, phrase, false, analysis))
             }
-            Self::Phrase(wanted) => {
-                texts.iter().any(|words| contains_phrase(words, wanted, false, analysis))
-            }
-            Self::BegunPhrase(wanted) => {
-                texts.iter().any(|words| contains_phrase(words, wanted, true, analysis))
+            Self::BegunPhrase(phrase) => {
+                texts.iter().any(|words| contains_phrase(words, phrase, true, analysis))
             }
             Self::All(nodes) => nodes.iter().all(|node| node.matches(texts, analysis)),
             Self::Any(nodes) => nodes.iter().any(|node| node.matches(texts, analysis)),
@@ -46,27 +46,27 @@ impl SearchNode {
     }
 }
 
-/// Whether the document's `word` matches the query word `wanted`: they share a stem, or `word` is a
-/// compound or a run that contains `wanted`.
-pub(super) fn matches_word(wanted: &Word, word: &Word, analysis: &TextAnalysis) -> bool {
-    match (wanted.kind, word.kind) {
-        (WordKind::Run, WordKind::Run) => word.form.contains(&wanted.form),
+/// Whether the document's `word` matches `query_word`: they share a stem, or `word` contains it and
+/// is a compound or a run (unsegmented text in a script such as Chinese).
+pub(super) fn matches_word(query_word: &Word, word: &Word, analysis: &TextAnalysis) -> bool {
+    match (query_word.kind, word.kind) {
+        (WordKind::Run, WordKind::Run) => word.form.contains(&query_word.form),
         // Runs match only runs. Stop words are not indexed, so only a stop word can match one.
         (WordKind::Run, _)
         | (_, WordKind::Run)
         | (WordKind::Single | WordKind::Joined, WordKind::Stop) => false,
-        _ if wanted.stems().any(|stem| word.stems().any(|other| other == stem)) => true,
+        _ if query_word.stems().any(|stem| word.stems().any(|other| other == stem)) => true,
         (WordKind::Single | WordKind::Joined, WordKind::Single) if analysis.splits_compounds() => {
-            wanted.stems().any(|stem| has_component(&word.stem, stem))
+            query_word.stems().any(|stem| has_component(&word.stem, stem))
         }
         _ => false,
     }
 }
 
-/// Whether the document's `word` starts with the query word `wanted`, or matches it as a whole.
-pub(super) fn matches_prefix(wanted: &Word, word: &Word, analysis: &TextAnalysis) -> bool {
-    (word.kind != WordKind::Run && word.form.starts_with(&wanted.form))
-        || (wanted.kind != WordKind::Stop && matches_word(wanted, word, analysis))
+/// Whether the document's `word` starts with `query_word`, or matches it as a whole.
+pub(super) fn matches_prefix(query_word: &Word, word: &Word, analysis: &TextAnalysis) -> bool {
+    (word.kind != WordKind::Run && word.form.starts_with(&query_word.form))
+        || (query_word.kind != WordKind::Stop && matches_word(query_word, word, analysis))
 }
 
 /// Whether `part` can be a component of the compound `word`: the text on each side of it must be

@@ -13,13 +13,16 @@ pub(super) fn contains_phrase(
     analysis: &TextAnalysis,
 ) -> bool {
     let Some((last, before)) = phrase.split_last() else { return false };
+    // Stop words are not indexed, so a prefix may match one only if the index lookup does not
+    // depend on that prefix.
     let accepts_stop_word = may_end_in_stop_word(last, before);
-    let is_match = |wanted: &Word, word: &Word, is_last: bool| {
+    let is_match = |query_word: &Word, word: &Word, is_last: bool| {
         if !(is_prefix && is_last) {
-            return matches_word(wanted, word, analysis);
+            return matches_word(query_word, word, analysis);
         }
-        let may_be_stop_word = accepts_stop_word && wanted.kind != WordKind::Joined;
-        (may_be_stop_word || word.kind != WordKind::Stop) && matches_prefix(wanted, word, analysis)
+        let may_be_stop_word = accepts_stop_word && query_word.kind != WordKind::Joined;
+        (may_be_stop_word || word.kind != WordKind::Stop)
+            && matches_prefix(query_word, word, analysis)
     };
     // `ends[n]` holds the text positions that follow a match of the phrase's first `n` words.
     // Visiting each pair of positions once avoids the exponential cost of backtracking.
@@ -31,16 +34,16 @@ pub(super) fn contains_phrase(
         starts.dedup();
         for start in starts {
             let Some(first) = words.get(start) else { continue };
-            for (wanted, wanted_parts) in next.spellings() {
-                let is_last = at + wanted_parts >= phrase.len();
+            for (query_word, query_parts) in next.spellings() {
+                let is_last = at + query_parts >= phrase.len();
                 for (word, parts) in first.spellings() {
-                    if !is_match(wanted, word, is_last) {
+                    if !is_match(query_word, word, is_last) {
                         continue;
                     }
                     if is_last {
                         return true;
                     }
-                    ends[at + wanted_parts].push(start + parts);
+                    ends[at + query_parts].push(start + parts);
                 }
             }
         }
@@ -48,8 +51,8 @@ pub(super) fn contains_phrase(
     false
 }
 
-/// The joined spellings that include the word at `position`, each with the position that follows
-/// it.
+/// The joined spellings (`wifi` for `Wi-Fi`) that include the word at `position`. Each comes with
+/// the position of the first word after it.
 pub(super) fn find_joined_spellings(words: &[Word], position: usize) -> Vec<(&Word, usize)> {
     let mut found = Vec::new();
     let first = position.saturating_sub(JOINED_WORDS_MAX);

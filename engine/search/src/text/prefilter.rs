@@ -15,7 +15,7 @@ pub(super) struct WordPrefilter {
     /// Lowercase ASCII letters and digits. None is empty.
     prefixes: Vec<Vec<u8>>,
     /// By byte: whether it starts a prefix, in either case, or is not ASCII.
-    is_trigger: [bool; 256],
+    can_start_match: [bool; 256],
 }
 
 impl WordPrefilter {
@@ -25,13 +25,13 @@ impl WordPrefilter {
         add_prefixes(root, language, &mut prefixes);
         prefixes.sort_unstable();
         prefixes.dedup_by(|later, earlier| later.starts_with(earlier.as_slice()));
-        let mut is_trigger: [bool; 256] = std::array::from_fn(|byte| byte > 0x7f);
+        let mut can_start_match: [bool; 256] = std::array::from_fn(|byte| byte > 0x7f);
         for prefix in &prefixes {
             let first = *prefix.first()?;
-            is_trigger[usize::from(first)] = true;
-            is_trigger[usize::from(first.to_ascii_uppercase())] = true;
+            can_start_match[usize::from(first)] = true;
+            can_start_match[usize::from(first.to_ascii_uppercase())] = true;
         }
-        Some(Self { prefixes, is_trigger })
+        Some(Self { prefixes, can_start_match })
     }
 
     /// The words of `text` that may match. A placeholder stands for skipped words, so that a phrase
@@ -56,7 +56,8 @@ impl WordPrefilter {
     fn find_candidate(&self, bytes: &[u8], mut from: usize) -> Option<usize> {
         loop {
             let rest = &bytes[from..];
-            let at = from + rest.iter().position(|byte| self.is_trigger[usize::from(*byte)])?;
+            let at =
+                from + rest.iter().position(|byte| self.can_start_match[usize::from(*byte)])?;
             let starts_word = at == 0 || !bytes[at - 1].is_ascii_alphanumeric();
             if !bytes[at].is_ascii()
                 || (starts_word && self.prefixes.iter().any(|it| has_prefix(&bytes[at..], it)))
@@ -68,8 +69,8 @@ impl WordPrefilter {
     }
 }
 
-/// Whether `bytes` start with `prefix`, ignoring case and the separators of a joined spelling. One
-/// separator at most follows each letter.
+/// Whether `bytes` start with `prefix`, ignoring case and separators, so that `Wi-Fi` starts with
+/// `wifi`. At most one separator follows each letter, which bounds the bytes to examine.
 fn has_prefix(bytes: &[u8], prefix: &[u8]) -> bool {
     let mut letters = bytes.iter().take(2 * prefix.len()).filter(|it| it.is_ascii_alphanumeric());
     prefix.iter().all(|wanted| letters.next().is_some_and(|it| it.eq_ignore_ascii_case(wanted)))
@@ -103,7 +104,7 @@ fn add_word_prefixes(word: &Word, language: TextLanguage, prefixes: &mut Vec<Vec
         prefixes.push(letters.map(|letter| letter.to_ascii_lowercase()).collect());
     };
     for (word, _) in word.spellings() {
-        // It also matches inside compound words, whatever they start with.
+        // A word that can match inside compounds gets the empty prefix, which disables the filter.
         let matches_inside = language.has_compounds() && word.kind != WordKind::Stop;
         add(if matches_inside { "" } else { word.form.as_str() });
         for stem in word.stems() {

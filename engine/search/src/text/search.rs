@@ -17,13 +17,12 @@ use super::term::{INNER_LETTERS_MIN, TermGroup, TermRange, compound_part, whole_
 
 /// The maximum number of words in a search.
 pub const SEARCH_WORDS_MAX: usize = 64;
-/// The maximum length of a search. Each word takes a few hundred bytes of memory before the words
-/// are counted.
+/// The maximum length of a search. It bounds the memory for parsing, which takes a few hundred
+/// bytes per word and happens before the word limit is checked.
 pub const SEARCH_BYTES_MAX: usize = 16 << 10;
 
-/// The maximum number of term groups that are looked up for one run of unseparated script. Longer
-/// runs are rare, and these groups leave few candidates, which are then checked against the whole
-/// run.
+/// The maximum number of bigrams that are looked up for one *run*: unsegmented text in a script
+/// such as Chinese. This many leave few candidates, which are then checked against the whole run.
 const RUN_GROUPS_MAX: usize = 32;
 
 /// The syntax of a search.
@@ -252,7 +251,7 @@ impl SearchNode {
         if nodes.len() > 1 { Some(Self::All(nodes)) } else { nodes.pop() }
     }
 
-    /// Requires each of `words`, by itself or as part of a joined spelling.
+    /// Requires each of `words`, by itself or as part of a joined spelling (`wifi` for `Wi-Fi`).
     fn all_words(words: &[Word]) -> Option<Self> {
         let spellings = |(position, word): (usize, &Word)| {
             let mut nodes = vec![Self::Word(word.clone())];
@@ -282,6 +281,7 @@ impl SearchNode {
         }
     }
 
+    /// The number of words, for [`SEARCH_WORDS_MAX`].
     fn words(&self) -> usize {
         match self {
             // A joined spelling is an alternative to words that are already counted.
@@ -403,10 +403,10 @@ fn build_phrase_groups(
     };
     let mut groups = Vec::new();
     for (position, word) in words.iter().enumerate().take(count) {
-        for own in groups_up_to(word, position + 1) {
+        for word_group in groups_up_to(word, position + 1) {
             let joined = find_joined_spellings(words, position).into_iter();
             let joined = joined.flat_map(|(joined, end)| groups_up_to(joined, end));
-            groups.push(joined.fold(own, TermGroup::or));
+            groups.push(joined.fold(word_group, TermGroup::or));
         }
     }
     groups
@@ -449,8 +449,8 @@ fn build_prefix_groups(word: &Word, analysis: &TextAnalysis) -> Vec<TermGroup> {
         return vec![TermGroup::new(vec![TermRange::Beginning(word.stem.clone())])];
     }
     let form = &word.form;
-    // The stem of a matching word can be shorter than the prefix, or differ from the start of the
-    // word.
+    // The index stores stems, and a matching word's stem can be shorter than the prefix, so also
+    // look up each shorter prefix. `whole_form` finds words that do not start with their stem.
     let ends = form.char_indices().map(|(at, _)| at).skip(1);
     let mut ranges: Vec<TermRange> =
         ends.map(|end| TermRange::Exact(form[..end].to_owned())).collect();

@@ -45,7 +45,8 @@ impl TextSearch {
             let letters = word.form.chars().count();
             let is_correctable =
                 word.kind == WordKind::Single && (LETTERS_MIN..=LETTERS_MAX).contains(&letters);
-            // In PostgreSQL's rules, the parts of a hyphenated word follow the whole.
+            // Skip words inside a replaced range: PostgreSQL's tokenizer emits a hyphenated word
+            // and then its parts.
             if !is_correctable || range.start < end {
                 continue;
             }

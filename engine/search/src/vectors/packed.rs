@@ -4,7 +4,8 @@
 use super::kernel::{find_magnitude_max, multiply};
 use super::{VectorDistance, dot_product};
 
-/// Bytes before the codes: the squared norm of the vector, and the quantization step.
+/// The size of the header: the squared norm and the quantization step, each as an `f32`. It is
+/// followed by one *code* per dimension: the component divided by the step, as a signed byte.
 const HEADER_BYTES: usize = 8;
 /// The code of the component with the largest magnitude.
 const CODE_MAX: f32 = 127.0;
@@ -83,6 +84,7 @@ impl QuantizedQuery {
         let rounded = codes.iter().map(|code| f32::from(*code) * step);
         let residual: Vec<f32> = numbers.iter().zip(rounded.clone()).map(|(a, b)| a - b).collect();
         let squared_norm = dot_product(numbers, numbers);
+        // In the worst case, every packed component is off by half a step and the errors add up.
         let certain = rounded.map(f32::abs).sum::<f32>() / 2.0;
         let likely = LIKELY_ERROR * squared_norm.sqrt();
         let error_per_step = if is_certain { certain } else { certain.min(likely) };
@@ -101,6 +103,7 @@ impl QuantizedQuery {
         let (squared_norm, step) = (f32::from_be_bytes(*squared_norm), f32::from_be_bytes(*step));
         let product = multiply(&self.codes, codes) as f32 * self.step * step;
         let norm = squared_norm.sqrt();
+        // The magnitude of the summed terms, to which the floating-point error is proportional.
         let sum = match self.distance {
             VectorDistance::Cosine | VectorDistance::Product => self.squared_norm.sqrt() * norm,
             VectorDistance::Euclidean => self.squared_norm + squared_norm,

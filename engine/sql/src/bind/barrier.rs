@@ -16,18 +16,20 @@ impl BarrierPlan {
         condition: &BoundExpr,
         operands: &mut Vec<BoundExpr>,
     ) -> Option<BoundExpr> {
-        let known = operands.len();
-        let admitted = self.rewrite(condition, operands);
-        if admitted.is_none() {
-            operands.truncate(known);
+        let operands_before = operands.len();
+        let leakproof = self.rewrite(condition, operands);
+        if leakproof.is_none() {
+            operands.truncate(operands_before);
         }
-        admitted
+        leakproof
     }
 
     fn rewrite(&self, expr: &BoundExpr, operands: &mut Vec<BoundExpr>) -> Option<BoundExpr> {
         if matches!(expr.kind, ExprKind::Constant(_) | ExprKind::Slot(_) | ExprKind::Variable(_)) {
             return Some(expr.clone());
         }
+        // This part reads none of the view's slots (the positions that hold its row values).
+        // Replace it with one of the slots that are reserved for `operands` after the view's.
         if !expr.reads(|slot| self.slots.contains(&slot)) {
             if expr.is_volatile() || operands.len() == BARRIER_OPERANDS_MAX {
                 return None;

@@ -27,8 +27,9 @@ struct BodyWalker<'a> {
     catalog: &'a SqlCatalog,
     program: &'a ProgramSyntax,
     path: SearchPath<'a>,
+    /// The declared type of each variable of `program`.
     declared: Vec<SqlType>,
-    /// The current types. A record whose row type is not known has the declared one.
+    /// Each variable's type at the current statement, or its declared type if that is unknown.
     types: Vec<SqlType>,
     /// The row type of each opened cursor, if it is known, by the cursor's variable.
     cursors: BTreeMap<usize, Option<Arc<RowType>>>,
@@ -80,6 +81,8 @@ impl SqlCatalog {
         let mut common: Option<BodyErrors> = None;
         for (trigger, row_type) in triggers {
             let mut walker = BodyWalker::new(self, program, &parameters, path)?;
+            // The trigger variables follow `FOUND`. The first two are `NEW` and `OLD`, and the last
+            // is a row with one array for each transition table.
             let (first, row) = (program.found + 1, SqlType::Row(row_type.clone()));
             let transitions = trigger.syntax.firing.transitions.iter();
             let tables = transitions.map(|(name, _)| (name.clone(), row.to_array())).collect();
@@ -141,6 +144,7 @@ impl<'a> BodyWalker<'a> {
                 }
             }
         };
+        // Report the error only if the query read no variable whose type is still unknown.
         if is_certain {
             self.record(id, error);
         }
@@ -167,6 +171,7 @@ impl<'a> BodyWalker<'a> {
         }
     }
 
+    /// Tracks an assignment of a value of type `source`, which is `None` if the type is unknown.
     fn assign(&mut self, target: &AssignTarget, source: Option<SqlType>) {
         self.bind_each(target.index);
         let declared = &self.declared[target.variable];

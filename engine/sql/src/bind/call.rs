@@ -23,7 +23,8 @@ enum CallTarget {
 /// An overload that accepts the arguments.
 struct CallCandidate {
     target: CallTarget,
-    /// For each argument: the parameter's position, its type, and whether that type is declared.
+    /// For each argument: the parameter's position, its type, and whether the signature names that
+    /// exact type (false for a polymorphic parameter).
     parameters: Vec<(usize, SqlType, bool)>,
     result: SqlType,
 }
@@ -63,6 +64,7 @@ fn match_built_in(
         place_arguments(types.len(), names, &parameters)?
     };
     let pattern_at = |at: usize| &declared[at.min(declared.len() - 1)].pattern;
+    // All polymorphic parameters share one element type, which is inferred from their arguments.
     let mut elements = Vec::new();
     for (&at, &given) in positions.iter().zip(types) {
         match pattern_at(at) {
@@ -91,6 +93,7 @@ fn match_built_in(
     })
 }
 
+/// Matches a user-defined function against `count` arguments, of which the last have `names`.
 fn match_defined(
     function: &Arc<SqlFunction>,
     count: usize,
@@ -104,8 +107,8 @@ fn match_defined(
     let parameters = match variadic {
         Some(last) if names.is_empty() && count > last => {
             let element = input_type(last).element()?;
-            let wanted = |at: usize| if at < last { input_type(at) } else { element };
-            (0..count).map(|at| (at.min(last), wanted(at).clone(), true)).collect()
+            let target = |at: usize| if at < last { input_type(at) } else { element };
+            (0..count).map(|at| (at.min(last), target(at).clone(), true)).collect()
         }
         _ => {
             let is_array = variadic.is_some() && names == [VARIADIC_ARGUMENT];
@@ -120,7 +123,7 @@ fn match_defined(
     })
 }
 
-/// Like [`match_defined`], which it calls with the instance of a polymorphic function.
+/// Like [`match_defined`], but first replaces polymorphic types with the types of the arguments.
 fn match_polymorphic(
     function: &Arc<SqlFunction>,
     types: &[&SqlType],
@@ -153,39 +156,41 @@ fn choose_candidate(
     is_operator: bool,
     name: &str,
 ) -> SqlResult<CallCandidate> {
+    // Counts the non-polymorphic parameters for which `test(argument type, parameter type)` holds.
     let count = |candidate: &CallCandidate, test: &dyn Fn(&SqlType, &SqlType) -> bool| {
         candidate
             .parameters
             .iter()
             .zip(types)
-            .filter(|((_, wanted, is_declared), given)| *is_declared && test(given, wanted))
+            .filter(|((_, target, is_declared), given)| *is_declared && test(given, target))
             .count()
     };
     candidates.retain(|it| {
         it.parameters
             .iter()
             .zip(types)
-            .all(|(wanted, given)| given.casts_to(&wanted.1, CastContext::Implicit))
+            .all(|(parameter, given)| given.casts_to(&parameter.1, CastContext::Implicit))
     });
     // An operator first assumes that an untyped operand has the type of the other one.
     let known = types.iter().find(|given| !given.is_untyped()).map(|given| given.base());
-    let has_only_known = |it: &CallCandidate| {
-        count(it, &|given, wanted| {
-            Some(wanted) == known.as_ref() && (given.is_untyped() || given.base() == *wanted)
+    let takes_only_known_type = |it: &CallCandidate| {
+        count(it, &|given, target| {
+            Some(target) == known.as_ref() && (given.is_untyped() || given.base() == *target)
         }) == types.len()
     };
     if is_operator {
-        keep_best(&mut candidates, |it| has_only_known(it).into());
+        keep_best(&mut candidates, |it| takes_only_known_type(it).into());
     }
     // Prefer exact matches, and then the preferred type of each argument's category.
-    keep_best(&mut candidates, |it| count(it, &|given, wanted| given.base() == *wanted));
+    keep_best(&mut candidates, |it| count(it, &|given, target| given.base() == *target));
     keep_best(&mut candidates, |it| {
-        count(it, &|given, wanted| {
-            given.base() == *wanted
-                || wanted.is_preferred() && given.category().0 == wanted.category().0
+        count(it, &|given, target| {
+            given.base() == *target
+                || target.is_preferred() && given.category().0 == target.category().0
         })
     });
-    // An untyped argument prefers `text`.
+    // An untyped argument prefers `text`. Next, a schemaless field (`Dynamic`) prefers `numeric` or
+    // `jsonb`. The preferred type of a category comes last.
     for (at, given) in types.iter().enumerate().filter(|(_, given)| given.is_untyped()) {
         let mut categories = candidates.iter().map(|it| it.parameters[at].1.category().0);
         let first = categories.next();
@@ -193,17 +198,17 @@ fn choose_candidate(
         keep_best(&mut candidates, |it| match &it.parameters[at].1 {
             SqlType::Text => 3,
             SqlType::Numeric(_) | SqlType::Jsonb if **given == SqlType::Dynamic => 2,
-            wanted => usize::from(
-                wanted.is_preferred() && (is_one_category || **given == SqlType::Dynamic),
+            target => usize::from(
+                target.is_preferred() && (is_one_category || **given == SqlType::Dynamic),
             ),
         });
     }
-    keep_best(&mut candidates, |it| has_only_known(it).into());
-    // Of two relations with the same columns, the row's own one is the exact match.
+    keep_best(&mut candidates, |it| takes_only_known_type(it).into());
+    // If two relations have the same columns, prefer the overload for the argument's relation.
     keep_best(&mut candidates, |it| {
         count(
             it,
-            &|given, wanted| matches!((given, wanted), (SqlType::Row(a), SqlType::Row(b)) if Arc::ptr_eq(a, b)),
+            &|given, target| matches!((given, target), (SqlType::Row(a), SqlType::Row(b)) if Arc::ptr_eq(a, b)),
         )
     });
     // Built-in functions come first on every search path, except for those of extensions.
@@ -212,6 +217,7 @@ fn choose_candidate(
         CallTarget::Defined(_) => 1,
         CallTarget::BuiltIn(_) => 2,
     });
+    // Prefer a fixed parameter list to a variadic one.
     keep_best(&mut candidates, |it| match &it.target {
         CallTarget::Defined(function) => {
             function.syntax.parameters.iter().all(|it| !it.is_variadic).into()
@@ -275,7 +281,8 @@ impl CallCandidate {
                 bail!("0A000", "trigger functions can only be called as triggers")
             }
             CallTarget::Defined(function) => {
-                // The arguments of a variadic parameter have its element type.
+                // Collect variadic arguments into an array. They are recognized by having the
+                // parameter's element type instead of its array type.
                 if let Some((last, given, _)) = self.parameters.last()
                     && let array = &function.parameter_types[function.inputs[*last]]
                     && given != array
@@ -287,6 +294,7 @@ impl CallCandidate {
                 (ExprKind::Call(ByIdentity(function.clone()), positions), function.returns_set())
             }
             CallTarget::BuiltIn(function) => {
+                // Add the defaults of omitted arguments, and sort all into parameter order.
                 let mut placed: Vec<_> = positions.iter().copied().zip(arguments).collect();
                 for (at, parameter) in
                     function.parameters.iter().enumerate().filter(|(at, _)| !positions.contains(at))
@@ -346,6 +354,7 @@ impl QueryBinder<'_> {
         let is_string = |it: &&SqlType| it.is_untyped() || it.category().0 == TypeCategory::String;
         let is_json_or_bytes =
             |it: &&SqlType| it.is_untyped() || matches!(it, SqlType::Jsonb | SqlType::Bytea);
+        // The type to which all operands are cast before an overload is chosen, if any.
         let mut common = None;
         match (symbol, &types[..]) {
             ("||", [a, b]) if a.element().is_some() || b.element().is_some() => {
@@ -408,7 +417,7 @@ impl QueryBinder<'_> {
             };
         }
         if name == "overlaps" && arguments.len() == 4 {
-            // A period can be given by its length.
+            // Convert a period given as `(start, length)` to `(start, start + length)`.
             for end in [1, 3] {
                 if arguments[end].result == SqlType::Interval {
                     arguments[end] =
@@ -428,10 +437,12 @@ impl QueryBinder<'_> {
                     let (value, other) = (arguments.remove(0), arguments.remove(0));
                     let call = evaluate_once(value, |value| {
                         let test = compare("=", value.clone(), other)?;
-                        let is_kept = value.result.is_integer()
+                        // The result has the type in which the values are compared, except where
+                        // PostgreSQL has a cross-type `=` that needs no cast.
+                        let keeps_type = value.result.is_integer()
                             && test.operands[0].result.is_integer()
                             || value.result == SqlType::Float4;
-                        let value = if is_kept { value } else { test.operands[0].clone() };
+                        let value = if keeps_type { value } else { test.operands[0].clone() };
                         let result = value.result.clone();
                         Ok(BoundExpr::new(
                             ExprKind::Case,

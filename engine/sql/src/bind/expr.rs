@@ -102,7 +102,8 @@ fn find_comparison_type(a: &SqlType, b: &SqlType) -> Option<SqlType> {
         (Json, _) | (_, Json) => None,
         // The system catalog views that migrations query have names in place of OIDs.
         (Text, other) | (other, Text) if *other == SqlType::RELATION => Some(Text),
-        // As JSON, so that a document with another type in the field does not fail the query.
+        // Compare a schemaless field (`Dynamic`) as JSON, so that a document with another type in
+        // the field does not fail the query.
         (Dynamic, other) | (other, Dynamic) if other.category().0 != TypeCategory::DateTime => {
             Some(Dynamic)
         }
@@ -126,6 +127,7 @@ fn require_comparison_type(symbol: &str, a: &SqlType, b: &SqlType) -> SqlResult<
         .ok_or_else(|| error!("42883", "operator does not exist: {a} {symbol} {b}"))
 }
 
+/// The comparison for `symbol`. If `left` is a row constructor, nulls are handled field by field.
 fn choose_comparison(symbol: &str, left: &BoundExpr) -> Option<ValueComparison> {
     let mut comparison = ValueComparison::from_symbol(symbol)?;
     if comparison.nulls == NullHandling::Strict && matches!(left.kind, ExprKind::Row(_)) {
@@ -165,15 +167,17 @@ fn combine(kind: ExprKind, operands: Vec<BoundExpr>) -> BoundExpr {
 /// type, and otherwise as an `OR` of equalities.
 fn bind_in_list(mut operands: Vec<BoundExpr>) -> SqlResult<BoundExpr> {
     let subject = operands.remove(0);
-    let listed = SqlType::unify(operands.iter().chain([&subject]).map(|it| &it.result));
-    let is_plain = |it: &SqlType| {
+    let unified = SqlType::unify(operands.iter().chain([&subject]).map(|it| &it.result));
+    let can_be_element = |it: &SqlType| {
         it.element().is_none() && (!it.is_row() || matches!(subject.kind, ExprKind::Row(_)))
     };
     let common = if subject.result == SqlType::Dynamic {
         Some(SqlType::Dynamic)
     } else {
-        listed.filter(is_plain)
+        unified.filter(can_be_element)
     };
+    // A single item needs no array, and `json` has no equality. Rows fall back to a common type
+    // that is found field by field.
     let common = common.filter(|it| *it != SqlType::Json && operands.len() > 1).or_else(|| {
         let mut types = operands.iter().map(|it| &it.result);
         let first = subject.result.is_row().then(|| subject.result.clone())?;
@@ -440,6 +444,8 @@ impl QueryBinder<'_> {
             let mut subquery = self.bind_subquery(SubqueryKind::Rows, query)?;
             let (test, common) = choose_test(&subquery.output.result)?;
             subquery.output = convert(subquery.output, &common)?;
+            // `= ANY (subquery)` is a membership test, which can look up one key (a probe) instead
+            // of comparing with every row.
             let is_search = !is_all && test == ElementTest::Compare(ValueComparison::EQUAL);
             if is_search {
                 subquery.probe = self.plan_probe(&subquery)?;
@@ -504,7 +510,8 @@ impl QueryBinder<'_> {
             "between" => {
                 let (subject, low, high) =
                     (operands.remove(0), operands.remove(0), operands.remove(0));
-                // Chosen first, because sharing hides that the subject is a row constructor.
+                // Choose the comparisons first: `evaluate_once` replaces the subject with a
+                // placeholder, which hides that it is a row constructor.
                 let [at_least, at_most] = [">=", "<="].map(|it| choose_comparison(it, &subject));
                 evaluate_once(subject, |it| {
                     let mut tests = vec![compare(">=", it.clone(), low)?, compare("<=", it, high)?];

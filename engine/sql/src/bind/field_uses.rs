@@ -18,6 +18,7 @@ pub(super) struct FieldUses {
 }
 
 impl FieldUses {
+    /// Records that the operation `write` assigns `field`, or that it is read if `write` is `None`.
     fn add(&mut self, table: &Arc<SqlTable>, write: Option<RowOperation>, field: TableField) {
         let is_same = |known: &FieldUse| Arc::ptr_eq(&known.table, table) && known.write == write;
         match self.uses.iter().position(is_same) {
@@ -27,7 +28,9 @@ impl FieldUses {
         }
     }
 
-    /// Records a read of `slot`. If it holds undeclared fields, only `member` is read.
+    /// Records a read of the field in `slot`, a position in the statement's array of row values.
+    /// The slot after a schemaless table's columns holds all undeclared fields, of which only
+    /// `member` is read.
     fn add_slot(&mut self, slot: usize, member: &str) {
         let after = self.tables.partition_point(|(base, _)| *base <= slot);
         let Some((base, table)) = self.tables[..after].last().cloned() else { return };

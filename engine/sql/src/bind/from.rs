@@ -1,6 +1,10 @@
 //! Binds `FROM` clauses: tables, CTEs, subqueries, functions and joins.
 //!
-//! Each item gets its own range of slots (see `plan`), and yields a plan together with the names
+//! A running statement keeps its current row values in one array, whose positions are *slots*. Each
+//! item gets consecutive slots for its columns, starting at `base`. It also gets a *marker* slot,
+//! which is null only when an outer join found no row for the item.
+//!
+//! Binding an item yields a plan for its rows, together with the relation names and column names
 //! that it brings into scope. Joins stay in their written order until `joins` optimizes them.
 
 use std::sync::Arc;
@@ -17,6 +21,7 @@ use crate::syntax::tree::{
 };
 use crate::{RowOperation, RowType, SqlResult, SqlTable, SqlType, SqlValue};
 
+/// A bound `FROM` item: the plan for its rows, and the names that it brings into scope.
 pub(super) type BoundFrom = (PlanNode, NameScope);
 
 /// Gives the first fields the names that `alias` lists.
@@ -47,6 +52,8 @@ pub(super) fn rename_fields(
     RowType::new(fields)
 }
 
+/// An unfiltered scan of `table` into the slots from `base` on. `purpose` is the write for which
+/// rows are read, if any. With `as_owner`, they are read with the rights of a view's owner.
 pub(super) fn scan_table(
     table: &Arc<SqlTable>,
     base: usize,
@@ -64,7 +71,8 @@ pub(super) fn scan_table(
     }))
 }
 
-/// Joins two bound sides without a condition.
+/// Joins two bound sides without a condition. `is_lateral` means that the right side reads columns
+/// of the left side.
 pub(super) fn join(
     kind: JoinKind,
     left: BoundFrom,
@@ -80,6 +88,7 @@ pub(super) fn join(
         bail!("42712", "table name \"{}\" specified more than once", repeated.name);
     }
     let (mut sides, mut slots) = ([left, right], [scope.list_slots(), other.list_slots()]);
+    // A RIGHT JOIN becomes a LEFT JOIN with its sides swapped. Columns keep their written order.
     if kind == JoinKind::Right {
         sides.reverse();
         slots.reverse();
@@ -91,13 +100,15 @@ pub(super) fn join(
 }
 
 impl QueryBinder<'_> {
-    /// Allocates one slot for each field of `table`, and one for the row's key.
+    /// Allocates one slot for each field of `table`, and the marker slot, which holds the row's
+    /// key.
     pub(super) fn allocate_table(
         &mut self,
         table: &Arc<SqlTable>,
         name: &str,
     ) -> SqlResult<BoundRelation> {
         let base = self.allocate_slots(table.width() + 1)?;
+        // Track the table for column privileges, unless a view reads it with its owner's rights.
         if !self.view.as_owner {
             self.field_uses.tables.push((base, table.clone()));
         }
@@ -124,13 +135,14 @@ impl QueryBinder<'_> {
                 self.bind_table(name, alias.as_ref()).map_err(|error| error.at(*position))
             }
             FromSyntax::Subquery { query, alias, is_lateral } => {
-                let hidden = self.scopes.split_off(if *is_lateral {
+                // Hide the earlier items of the clause, unless the subquery is `LATERAL`.
+                let hidden_scopes = self.scopes.split_off(if *is_lateral {
                     self.scopes.len()
                 } else {
                     clause_start
                 });
                 let output = self.bind_statement(query, false)?;
-                self.scopes.extend(hidden);
+                self.scopes.extend(hidden_scopes);
                 let base =
                     output.columns.first().and_then(|(_, column)| column.as_slot()).unwrap_or(0);
                 self.name_relation(
@@ -161,6 +173,7 @@ impl QueryBinder<'_> {
     ) -> SqlResult<BoundFrom> {
         let (marker, name) =
             (self.allocate_slots(1)?, alias.map_or(name, |alias| &alias.name).to_owned());
+        // These rows have no key, so fill the marker slot with `true`.
         let plan = PlanNode::Project(
             Box::new(plan),
             vec![BoundExpr::constant(SqlValue::Bool(true), SqlType::Bool)],
@@ -180,6 +193,7 @@ impl QueryBinder<'_> {
         ))
     }
 
+    /// Resolves `name` as a CTE, a temporary or transition table, a view or a table, in that order.
     fn bind_table(
         &mut self,
         name: &QualifiedName,
@@ -190,6 +204,7 @@ impl QueryBinder<'_> {
         {
             let (row_type, buffer, cte) =
                 (visible.row_type.clone(), visible.buffer, visible.cte.clone());
+            // A query that reads the CTE also depends on the outer columns that the CTE reads.
             self.read_slots.extend(&visible.outer_slots);
             let base = self.allocate_slots(row_type.fields.len())?;
             return self.name_relation(
@@ -212,6 +227,8 @@ impl QueryBinder<'_> {
             self.allocate_table(table, alias.map_or(&name.name, |alias| &alias.name))?;
         relation.row_type = rename_fields(relation.row_type, alias)?;
         self.system_columns.push((relation.marker, SystemColumn::RowKey));
+        // A locking clause such as `FOR UPDATE` covers the table that its `OF` names, or all tables
+        // if it has no `OF`. A locked table is scanned as for an update.
         let is_locked =
             self.locks.iter().any(|of| of.as_ref().is_none_or(|of| *of == relation.name));
         Ok((
@@ -225,7 +242,8 @@ impl QueryBinder<'_> {
         ))
     }
 
-    /// Binds `name` if the `REFERENCING` clause of the running trigger has it.
+    /// Binds `name` if it is a trigger's transition table (`REFERENCING ... TABLE AS name`) or a
+    /// function's temporary table. Both are arrays of rows in a variable, which the plan unnests.
     fn bind_transition_table(
         &mut self,
         name: &QualifiedName,
@@ -281,6 +299,7 @@ impl QueryBinder<'_> {
         for call in syntax {
             let (mut bound, returns_set) =
                 self.resolve_call(call).map_err(|error| error.at(call.position))?;
+            // Choose the column name for a scalar result, as PostgreSQL does.
             let column = match &bound.kind {
                 ExprKind::BuiltIn(function)
                     if !matches!(function.body, FunctionBody::Scalar(_)) =>
@@ -295,6 +314,8 @@ impl QueryBinder<'_> {
                 }
                 _ => name.to_owned(),
             };
+            // A `record` result takes its columns from the alias, as in `f() AS t(a int)`. That
+            // consumes the alias's column list, so it does not rename columns afterwards.
             if bound.result == SqlType::Record {
                 let declared = names.take().into_iter().flat_map(|alias| &alias.columns);
                 let declared = declared.filter_map(|(name, it)| {
@@ -314,7 +335,8 @@ impl QueryBinder<'_> {
                 bound.result = SqlType::Row(RowType::new(declared)?);
             }
             let start = fields.len();
-            // A `tsquery` is a row only internally.
+            // A row result is spread into one column per field. A `tsquery` stays one column,
+            // because it is a row only internally.
             let is_spread = bound.result.is_row() && bound.result != text_query_type();
             match &bound.result {
                 SqlType::Row(row_type) if is_spread => {
@@ -324,6 +346,8 @@ impl QueryBinder<'_> {
             }
             calls.push(SetCall { is_spread, call: bound, returns_set, slots: start..fields.len() });
         }
+        // The extra slot holds the row number for `WITH ORDINALITY`. The calls' slot ranges were
+        // relative so far, and are now shifted to `base`.
         let base = self.allocate_slots(fields.len() + 1)?;
         let ordinal_slot = base + fields.len();
         calls
@@ -338,6 +362,7 @@ impl QueryBinder<'_> {
         Ok((plan, scope))
     }
 
+    /// Binds a join. `using` lists the `USING` columns, and is `None` for a `NATURAL JOIN`.
     fn bind_join(
         &mut self,
         sides: &[FromSyntax; 2],
@@ -351,20 +376,22 @@ impl QueryBinder<'_> {
         let (mut right, outer) =
             self.track_outer(|this| this.bind_from(&sides[1], clause_start))?;
         let mut left = (left_plan, self.scopes.pop().unwrap_or_default());
+        // The join is lateral if the right side read any slot of the left side.
         let is_lateral = left.1.list_slots().iter().any(|slot| outer.binary_search(slot).is_ok());
         if is_lateral && matches!(kind, JoinKind::Right | JoinKind::Full) {
             bail!("42P10", "the combining JOIN type must be INNER or LEFT for a LATERAL reference");
         }
         let (mut conditions, mut merged) = (Vec::new(), Vec::new());
-        let common = || {
+        let list_common_columns = || {
             let names = left.1.columns.iter().map(|(name, _)| name);
             names.filter(|name| right.1.columns.iter().any(|it| it.0 == **name)).cloned().collect()
         };
         if using.is_none() && self.edits.is_some() {
-            // A column that is added later would change the condition.
+            // `edits` is set while a view is being created. Views are stored as SQL, so a column
+            // that is added to a table later would change the join condition.
             refuse!("NATURAL JOIN in a view", "Use USING (columns).");
         }
-        let using: Vec<String> = using.map_or_else(common, <[String]>::to_vec);
+        let using: Vec<String> = using.map_or_else(list_common_columns, <[String]>::to_vec);
         // Each `USING` column adds an equality, and replaces the two columns by a merged one.
         for name in &using {
             let mut take = |scope: &mut NameScope| {
@@ -387,11 +414,12 @@ impl QueryBinder<'_> {
         }
         let (mut plan, mut scope) = join(kind, left, right, is_lateral)?;
         scope.columns.splice(0..0, merged);
-        let hidden = self.scopes.split_off(clause_start);
+        // `ON` sees the two sides and outer queries, but no other item of this `FROM` clause.
+        let hidden_scopes = self.scopes.split_off(clause_start);
         self.scopes.push(scope);
         conditions.extend(self.bind_condition(on, "argument of JOIN/ON")?);
         let scope = self.scopes.pop().unwrap_or_default();
-        self.scopes.extend(hidden);
+        self.scopes.extend(hidden_scopes);
         plan.conditions = conditions;
         Ok((PlanNode::Join(Box::new(plan)), scope))
     }

@@ -20,6 +20,7 @@ use crate::syntax::tree::JoinKind;
 #[derive(Clone)]
 struct JoinInput {
     plan: PlanNode,
+    /// The positions of this input's values in the statement's array of row values.
     slots: Vec<usize>,
     /// The `ON` conditions, if it is the right side of a left join.
     outer_on: Option<Vec<BoundExpr>>,
@@ -45,9 +46,11 @@ struct JoinGroup {
 /// An order of the inputs. The derived comparison ranks the better order first.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct JoinOrder {
+    /// How many inputs are read without an index.
     full_scans: usize,
     /// How the first input is read.
     start: AccessClass,
+    /// Indexes into `JoinGroup::inputs`, in join order.
     positions: Vec<usize>,
     /// Whether a later input is read through a lookup that can find many rows.
     fans_out: bool,
@@ -153,7 +156,8 @@ impl JoinGroup {
         JoinOrder { full_scans, start, positions, fans_out, is_unselective }
     }
 
-    /// Whether it is small and has no nested join, so that its copies cannot multiply.
+    /// Whether the group can be cloned for each candidate order. It must be small and have no
+    /// nested join, whose own candidates would multiply the size of the plan.
     fn can_copy(&self) -> bool {
         let on = self.inputs.iter().flat_map(|input| input.outer_on.iter().flatten());
         let plans = self.inputs.iter().map(|input| &input.plan);
@@ -203,6 +207,7 @@ impl JoinPlan {
         })
     }
 
+    /// Adds equalities between the two sides as join keys, and the rest as residual conditions.
     fn add_conditions(&mut self, conditions: Vec<BoundExpr>) {
         for mut condition in conditions {
             if let Some(left) = self.find_key(&condition) {
@@ -222,6 +227,9 @@ fn plan_right_side(mut join: JoinPlan, on: Vec<BoundExpr>) -> PlanNode {
     let (linked, own): (Vec<&BoundExpr>, Vec<&BoundExpr>) =
         stable.iter().partition(|it| reads_any(it, &join.slots[0]));
     let (access, is_lookup) = rate_input(&right, &own, &linked);
+    // A table that is joined only by equalities can be read once and buffered by key. It gets both
+    // that plan and any index lookup, and the executor chooses. Any other input with a lookup is
+    // rerun for each left row, like a lateral one.
     let can_buffer =
         matches!(right, PlanNode::Scan(_)) && linked.iter().all(|it| join.find_key(it).is_some());
     join.is_unique = access == AccessClass::Unique;
@@ -257,14 +265,17 @@ pub(super) fn optimize_join(mut join: JoinPlan, above: Vec<BoundExpr>) -> PlanNo
     if !(2..=REORDERED_RELATIONS_MAX).contains(&starts.len()) {
         return group.build_plan(&(0..count).collect::<Vec<_>>());
     }
-    let mut others: Vec<_> = starts.into_iter().map(|first| group.order_from(first)).collect();
-    others.sort();
-    let best = others.remove(0);
+    let mut ranked_orders: Vec<_> =
+        starts.into_iter().map(|first| group.order_from(first)).collect();
+    ranked_orders.sort();
+    let best = ranked_orders.remove(0);
+    // A smaller access class is cheaper. If the first input is cheaper than a non-unique index
+    // lookup, no alternative order is needed.
     if best.start < AccessClass::INDEXED || !group.can_copy() {
         return group.build_plan(&best.positions);
     }
     let start = best.start;
-    let orders = std::iter::once(best).chain(others).take(JOIN_ORDERS_MAX);
+    let orders = std::iter::once(best).chain(ranked_orders).take(JOIN_ORDERS_MAX);
     let candidates = orders.map(|order| JoinCandidate {
         plan: group.clone().build_plan(&order.positions),
         can_provide_order: order.start <= start,

@@ -69,6 +69,7 @@ struct VisibleCte {
     buffer: usize,
     /// `None` inside its own recursive term.
     cte: Option<Arc<BoundCte>>,
+    /// The slots of enclosing queries that the CTE reads.
     outer_slots: Vec<usize>,
 }
 
@@ -78,6 +79,7 @@ struct PendingCalls {
     aggregates: Option<Vec<AggregateCall>>,
     windows: Option<Vec<AggregateCall>>,
     sets: Option<Vec<SetCall>>,
+    /// The first slot of this query. Lower slots belong to enclosing queries.
     first_slot: usize,
 }
 
@@ -108,12 +110,13 @@ struct QueryBinder<'a> {
     /// The scans that must run before those writes, so that they do not see them.
     early_scans: Vec<Arc<BoundCte>>,
     field_uses: field_uses::FieldUses,
-    /// The marker slots that a system column can read.
+    /// The [`BoundRelation::marker`] slots that system columns can read, and what each one holds.
     system_columns: Vec<(usize, system_columns::SystemColumn)>,
     /// Whether the statement calls a user-defined function that can write.
     calls_writer: bool,
+    /// How many calls of volatile functions have been bound so far.
     volatile_calls: usize,
-    /// The locking clauses of the innermost query.
+    /// The locking clauses of the innermost query, each with the table that its `OF` names, if any.
     locks: Vec<Option<String>>,
     slot_count: usize,
     buffer_count: usize,
@@ -144,7 +147,7 @@ fn bind_and_optimize(binder: &mut QueryBinder<'_>, syntax: &QuerySyntax) -> SqlR
     let QueryOutput { plan, columns } = binder.bind_statement(syntax, true)?;
     let row_type = describe_columns(&columns)?;
     let (plan, outputs) = match optimize::optimize(plan, Vec::new()) {
-        // An expression needs no slots.
+        // Without `FROM`, evaluate the outputs directly instead of storing them in slots.
         PlanNode::Project(input, outputs, _) if matches!(*input, PlanNode::Unit) => {
             (*input, outputs)
         }
@@ -179,8 +182,8 @@ fn read_member(object: BoundExpr, name: &str) -> BoundExpr {
     BoundExpr::new(ExprKind::Member(name.to_owned()), vec![object], SqlType::Dynamic)
 }
 
-/// A field among the undeclared ones of a schemaless row. Rows lack a document's system fields, so
-/// reading one would silently give `NULL`.
+/// Reads `name` from `rest`, the object that holds a schemaless row's undeclared fields. System
+/// fields are rejected: rows lack them, so they would silently read as `NULL`.
 fn read_undeclared(rest: BoundExpr, name: &str) -> SqlResult<BoundExpr> {
     if name.starts_with('_') {
         let mut error = error!("42703", "column \"{name}\" does not exist");

@@ -112,7 +112,8 @@ impl QueryBinder<'_> {
                 let input = (self.hide_cte_writes(scan), scope);
                 self.bind_change_input(&mut plan, input, change, from.as_ref())?;
                 plan.rows.push(self.bind_assignments(table, change)?);
-                // An update that reads the row must leave it readable.
+                // If the statement reads the target row, apply the read policies as for
+                // `RETURNING`.
                 plan.is_returned |= self.read_slots[first_read..]
                     .iter()
                     .any(|slot| (plan.base..=marker).contains(slot));
@@ -125,6 +126,8 @@ impl QueryBinder<'_> {
         }
         self.check_rules(&plan, modify)?;
         self.record_writes(&plan);
+        // The marker is the extra slot after the table's columns. In `RETURNING`, it holds whether
+        // an upsert updated the row (for `xmax`) instead of the row's key.
         self.system_columns.retain(|(slot, _)| *slot != marker);
         self.system_columns.push((marker, SystemColumn::WasUpdated));
         self.bind_returning(PlanNode::Modify(Box::new(plan)), table, modify)
@@ -142,7 +145,7 @@ impl QueryBinder<'_> {
             let joined = self.bind_from(from, self.scopes.len())?;
             plan.carried = joined.1.list_slots();
             let (mut joined, scope) = join(JoinKind::Inner, input, joined, false)?;
-            // The scope of a view lacks the slots of its table.
+            // A view's scope lists only the view's columns, so add the slots of its base table.
             if !joined.slots[0].contains(&plan.base) {
                 joined.slots[0].extend(plan.base..=plan.base + plan.table.width());
             }
@@ -253,6 +256,7 @@ impl QueryBinder<'_> {
     /// The index field that `name` stands for in `ON CONFLICT`. It is resolved as in an expression,
     /// so it can collide with a variable.
     fn find_conflict_key(&self, table: &SqlTable, name: &str) -> SqlResult<TableField> {
+        // The key of an expression index, such as `lower(email)`, is encoded as a path with `.$`.
         if name.contains(".$") {
             return Ok(TableField::Undeclared(name.to_owned()));
         }

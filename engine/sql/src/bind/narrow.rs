@@ -19,6 +19,7 @@ pub(super) fn strip_utf8_encoding(expr: &BoundExpr) -> Option<&BoundExpr> {
     expr.operands.first().filter(|_| is_encoding)
 }
 
+/// The function that `expr` calls, if an expression index can have it in its key.
 fn find_key_function(expr: &BoundExpr) -> Option<ScanFunction> {
     let is_space = |it: &BoundExpr| it.kind == ExprKind::Constant(SqlValue::text(" "));
     match &expr.operands[..] {
@@ -106,7 +107,7 @@ impl ScanPlan {
                     self.find_comparison(b, [greater, equal, less], comparison.nulls, a)
                 })
             }
-            // A row is also null if all its fields are.
+            // Skip composite values, for which `IS NULL` also holds if all their fields are null.
             (ExprKind::BuiltIn(_), [operand]) if !operand.result.is_row() => {
                 let is_null = is_call_of(condition, "is null");
                 if !is_null && !is_call_of(condition, "is not null") {
@@ -171,6 +172,7 @@ impl ScanPlan {
         b: &BoundExpr,
     ) -> Option<TestPlan> {
         let has_arrays = a.result.element().is_some() && b.result.element().is_some();
+        // Each entry is (SQL operator, whether it takes arrays, indexed key, scan operator, value).
         let forms = [
             ("~~", false, a, ScanOperator::Like, b),
             ("~~*", false, a, ScanOperator::ILike, b),
@@ -198,6 +200,7 @@ impl ScanPlan {
             functions.insert(0, function);
             key = &key.operands[0];
         }
+        // Look through the cast that a `citext` column gets for `ILIKE` or a string function.
         if matches!(key.kind, ExprKind::Cast(SqlType::Citext, SqlType::Text))
             && (operator == ScanOperator::ILike || !functions.is_empty())
         {
@@ -214,6 +217,7 @@ impl ScanPlan {
 
     /// How well the indexes of the table serve the equalities among `conditions`.
     pub(crate) fn rate_access(&self, conditions: &[ConditionPlan]) -> AccessClass {
+        // `keys` lists each tested field, and whether it is fixed to one value (`=`, not `IN`).
         let (mut best, mut keys) = (AccessClass::Full, Vec::new());
         for condition in conditions {
             match condition {

@@ -27,7 +27,8 @@ pub(super) fn reads_any(expr: &BoundExpr, slots: &[usize]) -> bool {
     expr.reads(|slot| slots.contains(&slot))
 }
 
-/// Rewrites `expr` for the input of a projection, if it reads only outputs that are plain copies.
+/// Rewrites `expr` to read the input of a projection, which writes `outputs` to the slots (row
+/// value positions) from `base` on. Returns `None` if `expr` reads a computed output.
 pub(super) fn substitute(
     expr: &BoundExpr,
     outputs: &[BoundExpr],
@@ -64,9 +65,9 @@ pub(super) fn rate_plan(
     };
     with_stack(|| match plan {
         PlanNode::Scan(scan) => scan.rate_access(&scan.narrow_by(conditions.iter().copied())),
-        PlanNode::Filter(input, own) => {
+        PlanNode::Filter(input, node_conditions) => {
             let mut all = conditions.to_vec();
-            let mut rest: Vec<_> = own.iter().filter(|_| with_filters).collect();
+            let mut rest: Vec<_> = node_conditions.iter().filter(|_| with_filters).collect();
             while let Some(condition) = rest.pop() {
                 if condition.kind == ExprKind::And {
                     rest.extend(&condition.operands);
@@ -82,13 +83,13 @@ pub(super) fn rate_plan(
         }
         PlanNode::Aggregate { keys, .. } if keys.is_empty() => AccessClass::Computed,
         PlanNode::Aggregate { input, keys, calls, .. } => {
-            rate_passing(input, &|it| passes_groups(it, keys, calls))
+            rate_passing(input, &|it| can_push_below_aggregate(it, keys, calls))
         }
         PlanNode::Window { input, calls, carried } => {
-            rate_passing(input, &|it| passes_windows(it, calls, carried))
+            rate_passing(input, &|it| can_push_below_windows(it, calls, carried))
         }
         PlanNode::Distinct(input, keys) => {
-            rate_passing(input, &|it| passes_distinct(it, input, keys))
+            rate_passing(input, &|it| can_push_below_distinct(it, input, keys))
         }
         PlanNode::Sort(sort) => rate_plan(&sort.input, conditions, with_filters),
         PlanNode::Barrier(barrier) => {
@@ -100,11 +101,12 @@ pub(super) fn rate_plan(
             if a.uses_index() == b.uses_index() { a.max(b) } else { AccessClass::Full }
         }
         PlanNode::Join(join) if join.kind != JoinKind::Full => {
+            // The sides that can be read first: either side of a plain inner join, else the left.
             let starts = if join.kind == JoinKind::Inner && !join.is_lateral { 0..2 } else { 0..1 };
             let rate = |side: usize| {
                 rate_passing(&join.sides[side], &|it| !reads_any(it, &join.slots[1 - side]))
             };
-            // One row of a side can have many matches.
+            // A join is never rated unique, because one row of a side can have many matches.
             if starts.map(rate).any(AccessClass::uses_index) {
                 AccessClass::INDEXED
             } else {
@@ -118,12 +120,20 @@ pub(super) fn rate_plan(
 
 /// Whether `condition` is the same for all rows of a group. The binder has checked that everything
 /// above an aggregation reads its input only through values that the keys determine.
-fn passes_groups(condition: &BoundExpr, keys: &[BoundExpr], calls: &[AggregateCall]) -> bool {
+fn can_push_below_aggregate(
+    condition: &BoundExpr,
+    keys: &[BoundExpr],
+    calls: &[AggregateCall],
+) -> bool {
     !keys.is_empty() && !condition.reads(|slot| calls.iter().any(|call| call.slot == slot))
 }
 
 /// Whether `condition` keeps or removes whole partitions of every window.
-fn passes_windows(condition: &BoundExpr, calls: &[AggregateCall], carried: &[usize]) -> bool {
+fn can_push_below_windows(
+    condition: &BoundExpr,
+    calls: &[AggregateCall],
+    carried: &[usize],
+) -> bool {
     let varies = |slot: usize, call: &AggregateCall| {
         let partition = &call.order[..call.window.map_or(0, |(width, _)| width)];
         call.slot == slot
@@ -133,7 +143,7 @@ fn passes_windows(condition: &BoundExpr, calls: &[AggregateCall], carried: &[usi
 }
 
 /// Whether `condition` is the same for all rows of `input` that have equal `keys`.
-fn passes_distinct(condition: &BoundExpr, input: &PlanNode, keys: &[usize]) -> bool {
+fn can_push_below_distinct(condition: &BoundExpr, input: &PlanNode, keys: &[usize]) -> bool {
     let columns = match input {
         PlanNode::Sort(sort) => sort.slots.clone(),
         PlanNode::Project(_, outputs, base) => *base..*base + outputs.len(),
@@ -146,7 +156,8 @@ fn passes_distinct(condition: &BoundExpr, input: &PlanNode, keys: &[usize]) -> b
 /// `(l.a AND r.b) OR l.c` implies `l.a OR l.c`. `right` lists the slots of the right side.
 fn restrict_left_side(condition: &BoundExpr, right: &[usize]) -> Option<BoundExpr> {
     (condition.kind == ExprKind::Or && reads_any(condition, right)).then_some(())?;
-    // These would run twice for each row.
+    // Leave out volatile calls and correlated subqueries: the original condition is still tested,
+    // so they would run twice for each row.
     let mut is_costly = |kind: &ExprKind| {
         kind.is_volatile() || matches!(kind, ExprKind::Subquery(it) if !it.0.outer_slots.is_empty())
     };
@@ -168,11 +179,11 @@ pub(super) fn optimize(plan: PlanNode, mut conditions: Vec<BoundExpr>) -> PlanNo
     let descend = |input: Box<PlanNode>, conditions| Box::new(optimize(*input, conditions));
     with_stack(|| {
         let plan = match plan {
-            PlanNode::Filter(input, own) => {
-                let mut own = split_conjunction(own);
-                cache_stable_parts(&mut own);
+            PlanNode::Filter(input, node_conditions) => {
+                let mut node_conditions = split_conjunction(node_conditions);
+                cache_stable_parts(&mut node_conditions);
                 let (volatile, mut stable): (Vec<_>, Vec<_>) =
-                    own.into_iter().partition(BoundExpr::is_volatile);
+                    node_conditions.into_iter().partition(BoundExpr::is_volatile);
                 stable.append(&mut conditions);
                 filter(optimize(*input, stable), volatile)
             }
@@ -202,8 +213,9 @@ pub(super) fn optimize(plan: PlanNode, mut conditions: Vec<BoundExpr>) -> PlanNo
                 PlanNode::Project(input, outputs, base)
             }
             PlanNode::Aggregate { input, mut keys, mut calls, carried } => {
-                let pushed =
-                    conditions.extract_if(.., |it| passes_groups(it, &keys, &calls)).collect();
+                let pushed = conditions
+                    .extract_if(.., |it| can_push_below_aggregate(it, &keys, &calls))
+                    .collect();
                 let mut input = optimize(*input, pushed);
                 if keys.is_empty() {
                     input = limit_to_extreme(input, &calls);
@@ -220,6 +232,7 @@ pub(super) fn optimize(plan: PlanNode, mut conditions: Vec<BoundExpr>) -> PlanNo
                 sort.request_order(false);
                 PlanNode::Sort(sort)
             }
+            // Only leakproof conditions may enter a view that reads with its owner's rights.
             PlanNode::Barrier(mut barrier) => {
                 let (mut pushed, mut operands) = (Vec::new(), Vec::new());
                 conditions.retain(|it| {
@@ -236,13 +249,15 @@ pub(super) fn optimize(plan: PlanNode, mut conditions: Vec<BoundExpr>) -> PlanNo
                 PlanNode::Expand { input: descend(input, Vec::new()), calls, ordinal_slot }
             }
             PlanNode::Window { input, calls, carried } => {
-                let pushed =
-                    conditions.extract_if(.., |it| passes_windows(it, &calls, &carried)).collect();
+                let pushed = conditions
+                    .extract_if(.., |it| can_push_below_windows(it, &calls, &carried))
+                    .collect();
                 PlanNode::Window { input: descend(input, pushed), calls, carried }
             }
             PlanNode::Distinct(input, slots) => {
-                let pushed =
-                    conditions.extract_if(.., |it| passes_distinct(it, &input, &slots)).collect();
+                let pushed = conditions
+                    .extract_if(.., |it| can_push_below_distinct(it, &input, &slots))
+                    .collect();
                 PlanNode::Distinct(descend(input, pushed), slots)
             }
             PlanNode::Limit { input, limit, offset } => {
@@ -253,6 +268,8 @@ pub(super) fn optimize(plan: PlanNode, mut conditions: Vec<BoundExpr>) -> PlanNo
                 }
                 PlanNode::Limit { input, limit, offset }
             }
+            // Push nothing into a recursive CTE, which has a work buffer: a row that fails the
+            // conditions can still produce matching rows in the next iteration.
             PlanNode::SetOperation { operator, is_all, sides, slots, work_buffer } => {
                 let pushed = if work_buffer.is_none() {
                     std::mem::take(&mut conditions)

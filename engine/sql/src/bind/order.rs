@@ -19,6 +19,7 @@ impl ScanPlan {
     fn find_order(&self, keys: &SortKeys) -> ScanOrder {
         let mut order = ScanOrder { encoded_columns: Vec::new(), keys: Vec::new() };
         for (key, direction) in keys {
+            // A key of the form `convert_to(column, 'UTF8')` sorts the column by bytes.
             let encoded = strip_utf8_encoding(key);
             let Some(TableField::Column(at)) = self.find_field(encoded.unwrap_or(key)) else {
                 break;
@@ -39,11 +40,13 @@ impl ScanPlan {
     }
 }
 
-/// Asks the scan below `plan` for a prefix of an order, if nothing in between reorders rows.
-/// Returns the first slot of that scan.
+/// Asks the scan below `plan` to sort by the leading `keys`, if nothing in between reorders rows.
+/// Returns the slot of that scan's first column, which identifies the scan.
 fn request_order(plan: &mut PlanNode, keys: &SortKeys) -> Option<usize> {
     let (first, _) = keys.first()?;
     with_stack(|| match plan {
+        // Among alternative join orders, ask the first that can provide the sort order. Skip those
+        // whose first table has the sort column but no index on it.
         PlanNode::Choice(candidates) => {
             candidates.iter_mut().filter(|it| it.can_provide_order).find_map(|candidate| {
                 let start = candidate.plan.find_first_scan();
@@ -93,6 +96,7 @@ impl SortPlan {
         let keys: Vec<_> =
             self.keys.iter().map(|(at, direction)| (read(*at), *direction)).collect();
         self.ordered_scan = request_order(&mut self.input, &keys);
+        // `ORDER BY distance LIMIT n` can use a vector index.
         if is_limited
             && let Some((key, direction)) = keys.first()
             && !direction.is_descending
@@ -114,6 +118,7 @@ impl SortPlan {
                 matches!(kind, ExprKind::Subquery(_) | ExprKind::Exists(_) | ExprKind::Call(..))
             });
             if is_costly && self.keys.iter().all(|key| key.0 != at) {
+                // The sort must keep the values that the postponed expression reads.
                 output.reads(|slot| {
                     self.carried.push(slot);
                     false

@@ -41,6 +41,8 @@ pub(crate) fn pin_names(
     binder.bind_statement(&program.queries[0].0, false)?;
     let (mut edits, mut pinned) = (binder.edits.unwrap_or_default(), String::new());
     let (mut rest, mut at, mut columns) = (source.chars(), Location::new(1, 1), None);
+    // Copy the source up to each token, and apply the edit at that position. `columns` holds the
+    // list of an `Expand` edit until its `*` is reached.
     for token in tokenize(source)? {
         let start = token.span.start;
         while (at.line, at.column) < (start.line, start.column) {
@@ -114,6 +116,7 @@ impl QueryBinder<'_> {
         let list = match row {
             Some(SyntaxExpr::Name(path, _)) => {
                 let row: Vec<_> = path.iter().map(|part| quote_name(part)).collect();
+                // The source already has `row.` before the first name.
                 names.collect::<Vec<_>>().join(&format!(", {}.", row.join(".")))
             }
             Some(_) => refuse!("* after an expression in a view", "List the fields."),

@@ -206,7 +206,8 @@ impl QueryBinder<'_> {
             (self.allocate_slots(row_type.fields.len() + 1)?, self.allocate_buffer());
         let columns =
             name_slots(row_type.fields.iter().map(|(name, it)| (name.clone(), it.base())), base);
-        // The slot makes subqueries on the work buffer correlated, so that they are not cached.
+        // Treat each use of the CTE as a read of the outer slot `base`. Subqueries on the work
+        // buffer then count as correlated, and are not cached across iterations.
         self.ctes.push(VisibleCte {
             name: alias.name.clone(),
             row_type,

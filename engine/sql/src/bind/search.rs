@@ -29,6 +29,7 @@ impl ScanPlan {
     /// `condition` as a search of one column for a `tsquery` that is known before the scan.
     pub(super) fn find_text_search(&self, condition: &BoundExpr) -> Option<SearchPlan> {
         let [a, b] = &condition.operands[..] else { return None };
+        // `@@` takes its operands in either order. The `tsquery` is the one with a row type.
         let (text, query) = if a.result.is_row() { (b, a) } else { (a, b) };
         if !is_call_of(condition, "@@") || !self.is_row_independent(query) {
             return None;
@@ -68,7 +69,8 @@ impl ScanPlan {
 }
 
 /// Asks the scan below `plan` for the rows with the smallest `key`, if that is a vector distance.
-/// A barrier stops this, because hidden rows would take the place of candidates.
+/// Returns whether a scan accepted. The request never enters a definer view, because rows that the
+/// view hides would displace visible rows from the nearest neighbors.
 pub(super) fn request_nearest(plan: &mut PlanNode, key: &BoundExpr) -> bool {
     if let PlanNode::Choice(candidates) = plan {
         let found = candidates

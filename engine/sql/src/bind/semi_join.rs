@@ -29,13 +29,14 @@ fn split_select(subquery: &BoundSubquery) -> Option<(&PlanNode, &[BoundExpr], &[
     ))
 }
 
-/// Splits `EXISTS (... WHERE inner = outer AND rest)` into a plan for the rows that meet `rest`,
-/// `inner` and `outer`. Returns `None` unless that equality is the only correlation.
+/// Splits `EXISTS (... WHERE inner = outer AND rest)` into (a plan filtered by `rest`, `inner`,
+/// `outer`). Returns `None` unless that equality is the only correlation.
 fn decorrelate(subquery: &BoundSubquery) -> Option<(PlanNode, BoundExpr, BoundExpr)> {
     let ((from, conditions, _), outer) = (split_select(subquery)?, &subquery.outer_slots);
-    let (linked, own): (Vec<_>, Vec<_>) =
+    let (correlated, uncorrelated): (Vec<_>, Vec<_>) =
         split_conjunction(conditions.to_vec()).into_iter().partition(|it| reads_any(it, outer));
-    let [BoundExpr { kind: ExprKind::Compare(ValueComparison::EQUAL), operands, .. }] = &linked[..]
+    let [BoundExpr { kind: ExprKind::Compare(ValueComparison::EQUAL), operands, .. }] =
+        &correlated[..]
     else {
         return None;
     };
@@ -43,10 +44,11 @@ fn decorrelate(subquery: &BoundSubquery) -> Option<(PlanNode, BoundExpr, BoundEx
     if operands[1 - inner].reads(|slot| !outer.contains(&slot)) {
         return None;
     }
-    let rows = PlanNode::Filter(Box::new(from.clone()), own);
+    let rows = PlanNode::Filter(Box::new(from.clone()), uncorrelated);
     Some((rows, operands[inner].clone(), operands[1 - inner].clone()))
 }
 
+/// The probe's condition: `key` equals the outer row's value, which the executor puts in `slot`.
 fn compare_with_slot(key: &BoundExpr, slot: usize) -> BoundExpr {
     let operands = vec![key.clone(), BoundExpr::slot(slot, key.result.clone())];
     BoundExpr::new(ExprKind::Compare(ValueComparison::EQUAL), operands, SqlType::Bool)
@@ -99,6 +101,7 @@ impl QueryBinder<'_> {
         let slot = self.allocate_slots(1)?;
         let rows = PlanNode::Filter(Box::new(from.clone()), conditions.to_vec());
         let test = compare_with_slot(key, slot);
+        // Use a probe only if testing the key gives a cheaper (lower rated) access path.
         if rate_plan(&rows, &[&test], true) >= rate_plan(&rows, &[], true) {
             return Ok(None);
         }

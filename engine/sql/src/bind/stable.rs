@@ -42,6 +42,7 @@ fn cache_value(expr: &mut BoundExpr) {
         | ExprKind::Once(_) => {}
         ExprKind::Field(_) => cache_value(&mut expr.operands[0]),
         _ => {
+            // The address of this allocation identifies the cached value.
             let kind = ExprKind::Once(ByIdentity(Arc::new(())));
             let once = BoundExpr::new(kind, Vec::new(), expr.result.clone());
             let value = std::mem::replace(expr, once);

@@ -56,8 +56,8 @@ fn name_columns(output: &QueryOutput, definition: &ViewDefinition) -> SqlResult<
     RowType::new(fields)
 }
 
-/// Records the slots that hold unchanged columns of tables. The columns of a set operation have no
-/// origin, as in PostgREST.
+/// Records which slots (positions of row values) hold unchanged columns of tables. The columns of a
+/// set operation have no origin, as in PostgREST.
 fn trace_origins(plan: &PlanNode, origins: &mut BTreeMap<usize, ColumnOrigin>) {
     with_stack(|| match plan {
         PlanNode::Scan(scan) => {
@@ -124,7 +124,8 @@ impl<'a> QueryBinder<'a> {
             write: None,
             writes_as_owner: false,
         });
-        // The query sees none of the statement's names.
+        // The view's query must not see the statement's variables, relations or CTEs, so set them
+        // aside while it is bound.
         let (program, first_slot) = (find_program(&view.query)?, self.slot_count);
         let names = (self.program, self.variable_scope, self.path);
         (self.program, self.variable_scope, self.path) = (program, None, None);
@@ -135,6 +136,7 @@ impl<'a> QueryBinder<'a> {
         (self.program, self.variable_scope, self.path) = names;
         (self.scopes, self.ctes, self.edits) = hidden;
         self.view = outer;
+        // Drop the position, which refers to the view's source and not to the statement.
         let output = output.map_err(|mut error| {
             error.position = None;
             error
@@ -144,6 +146,7 @@ impl<'a> QueryBinder<'a> {
         let base = output.columns.first().and_then(|(_, column)| column.as_slot()).unwrap_or(0);
         let mut plan = output.plan;
         if !definition.is_invoker {
+            // Reserve slots for the precomputed operands of conditions that are pushed down later.
             let operand_base = self.allocate_slots(BARRIER_OPERANDS_MAX)?;
             plan = PlanNode::Barrier(Box::new(BarrierPlan {
                 input: plan,

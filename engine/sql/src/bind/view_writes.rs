@@ -16,16 +16,18 @@ use crate::{RowOperation, SqlResult, SqlTable, SqlType, SqlValue, SqlView, Table
 /// An automatically updatable view: `SELECT outputs FROM table WHERE conditions`.
 struct SimpleView {
     table: Arc<SqlTable>,
-    /// The first slot of the table.
+    /// The slot of the table's first column: its position in the statement's array of row values.
     base: usize,
     conditions: Vec<BoundExpr>,
     outputs: Vec<BoundExpr>,
+    /// The slot of the view's first column.
     output_base: usize,
 }
 
 impl SimpleView {
     /// Takes apart the plan of [`QueryBinder::bind_view`], if it has that shape.
     fn recognize(plan: PlanNode) -> Option<Self> {
+        // Skip the outermost projection, which only marks rows as present (see `mark_rows`).
         let PlanNode::Project(marked, ..) = plan else { return None };
         let mut plan = *marked;
         let (input, outputs, output_base) = loop {
@@ -42,7 +44,7 @@ impl SimpleView {
     }
 
     /// The position of the table's column that the view's column `at` copies.
-    fn find_copied(&self, at: usize) -> Option<usize> {
+    fn find_base_column(&self, at: usize) -> Option<usize> {
         let column = self.outputs[at].as_slot()?.checked_sub(self.base)?;
         (column < self.table.definition.columns.len()).then_some(column)
     }
@@ -51,7 +53,7 @@ impl SimpleView {
     fn translate(&self, view: &SqlView, fields: &mut [TableField]) -> SqlResult<()> {
         for field in fields {
             let TableField::Column(at) = field else { continue };
-            let Some(column) = self.find_copied(*at) else {
+            let Some(column) = self.find_base_column(*at) else {
                 let (name, view) = (&view.row_type.fields[*at].0, &view.definition.name);
                 bail!("0A000", "cannot write to the computed column \"{name}\" of view \"{view}\"");
             };
@@ -64,7 +66,7 @@ impl SimpleView {
     fn describe_target(&self, view: &SqlView, name: &str) -> SqlResult<NameScope> {
         let columns = &self.table.definition.columns;
         for (at, (shown, _)) in view.row_type.fields.iter().enumerate() {
-            if self.find_copied(at).is_none_or(|column| columns[column].name != *shown) {
+            if self.find_base_column(at).is_none_or(|column| columns[column].name != *shown) {
                 refuse!("ON CONFLICT on a view with computed or renamed columns", "Use its table.");
             }
         }
@@ -85,7 +87,8 @@ impl SimpleView {
     }
 }
 
-/// Sets the relation's marker slot for each row, so that a whole-row reference is not null.
+/// Sets the slot `marker`, which shows that the relation has a row. While it is null, as for an
+/// unmatched outer join, a whole-row reference is null.
 fn mark_rows(rows: PlanNode, marker: usize) -> PlanNode {
     let present = BoundExpr::constant(SqlValue::Bool(true), SqlType::Bool);
     PlanNode::Project(Box::new(rows), vec![present], marker)
@@ -114,7 +117,8 @@ impl<'a> QueryBinder<'a> {
         } else {
             let alias = AliasSyntax { name: name.clone(), columns: Vec::new() };
             let bound = self.bind_view(view, Some(&alias))?;
-            // Whether the caller reads the view is known only after the statement is bound.
+            // Drop the `SELECT` privilege that `bind_view` recorded. It is added again below if the
+            // statement turns out to read the view.
             self.views.remove(first_use);
             bound
         };
@@ -137,8 +141,8 @@ impl<'a> QueryBinder<'a> {
 
         let first_read = self.read_slots.len();
         self.bind_view_action(&mut plan, (view.as_ref(), simple.as_ref()), (rows, scope), modify)?;
-        let is_own = |slot: &usize| (base..base + view.table.width()).contains(slot);
-        plan.is_returned |= self.read_slots[first_read..].iter().any(is_own);
+        let is_view_column = |slot: &usize| (base..base + view.table.width()).contains(slot);
+        plan.is_returned |= self.read_slots[first_read..].iter().any(is_view_column);
         // The caller needs the write privilege, and also `SELECT` if the statement reads the view.
         for write in [Some(operation), None] {
             if write.is_some() || plan.is_returned {

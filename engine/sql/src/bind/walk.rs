@@ -96,7 +96,8 @@ pub(super) fn can_copy<'p>(
     false
 }
 
-/// For each slot, whether a statement needs its value. Scans and projections skip the others.
+/// For each slot (a position in the statement's array of row values), whether its value is needed.
+/// Scans and projections do not compute unused slots.
 pub(super) fn find_used_slots(plan: &PlanNode, outputs: &[BoundExpr], count: usize) -> Vec<bool> {
     let mut uses = SlotUses { is_used: vec![false; count], subqueries: BTreeSet::new() };
     outputs.iter().for_each(|output| uses.add_expr(output));

@@ -43,6 +43,7 @@ fn generate_series(
     };
     context.collect(
         std::iter::successors(Some(start.clone()), advance)
+            // Stop after passing `end` in the direction of the step.
             .take_while(|it| it.cmp(end) != direction)
             .map(Ok),
     )
@@ -58,6 +59,8 @@ fn list_labels(context: &mut CallContext<'_, '_>) -> SqlResult<Vec<SqlValue>> {
     Ok((0..enum_type.labels.len()).map(|at| Enum(enum_type.clone(), at)).collect())
 }
 
+/// Registers each function with its space-separated SQL names, its `;`-separated signatures and its
+/// body. In a body, `c` is the call context and `a` holds the arguments in signature order.
 pub(super) fn register(r: &mut FunctionRegistry) {
     for (name, body) in [
         (
@@ -101,7 +104,7 @@ pub(super) fn register(r: &mut FunctionRegistry) {
         let at = usize::try_from(a[1].int()).ok().and_then(|index| index.checked_sub(1));
         Ok(at.and_then(|at| a[0].items().get(at)).cloned().unwrap_or_default())
     });
-    // Each subscript but the last one of a multidimensional array.
+    // An internal operator that selects a subarray: `a[1][2]` uses it for `[1]`.
     r.add_accessor("[row]", "T[], int8 -> T[]", |_, a| {
         let at = usize::try_from(a[1].int()).ok().and_then(|index| index.checked_sub(1));
         let row = at.and_then(|at| a[0].items().get(at)).filter(|_| a[0].is_multidimensional());
@@ -193,7 +196,7 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     r.add_non_strict("enum_range", "T -> T[]", |c, _| list_labels(c).map(SqlValue::array));
     r.add_non_strict("enum_range", "T, T -> T[]", |c, a| {
         let mut labels = list_labels(c)?;
-        // `NULL` sorts last, so it is no upper bound.
+        // A null upper bound needs no special case, because null sorts after every label.
         labels.retain(|label| (a[0].is_null() || *label >= a[0]) && *label <= a[1]);
         Ok(SqlValue::array(labels))
     });

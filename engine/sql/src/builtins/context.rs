@@ -11,9 +11,9 @@ use crate::syntax::tree::{QualifiedName, TypeSyntax};
 use crate::value::time::DAY;
 use crate::{HttpRequest, SqlResult, SqlType};
 
-/// As in pgcrypto.
+/// The maximum length for `gen_random_bytes`, as in pgcrypto.
 const RANDOM_BYTES_MAX: i64 = 1_024;
-/// As in PostgreSQL.
+/// A payload of `pg_notify` must be shorter than this, as in PostgreSQL.
 const NOTIFICATION_BYTES_MAX: usize = 8_000;
 
 fn read_claim(context: &mut CallContext<'_, '_>, name: &str) -> SqlResult<SqlValue> {
@@ -27,7 +27,7 @@ fn draw_bytes<const N: usize>(context: &mut CallContext<'_, '_>) -> [u8; N] {
     bytes
 }
 
-/// Charges for parsing a qualified name.
+/// Counts the work and memory of parsing a qualified name against the call's limits.
 pub(super) fn charge_name(context: &mut CallContext<'_, '_>, name: &SqlValue) -> SqlResult<()> {
     /// Each byte of the name can become a token of this size.
     const TOKEN_BYTES: usize = 96;
@@ -75,6 +75,8 @@ fn enqueue(
     context.session.host.enqueue_request(request).map(Int)
 }
 
+/// Registers each function with its space-separated SQL names, its `;`-separated signatures and its
+/// body. In a body, `c` is the call context and `a` holds the arguments in signature order.
 pub(super) fn register(r: &mut FunctionRegistry) {
     // What `REFRESH MATERIALIZED VIEW` is parsed as.
     r.register(
@@ -178,11 +180,12 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     let mut add_volatile = |names, signatures, body: ScalarBody| {
         r.register(names, signatures, FunctionBody::Scalar(body), |it| it.is_volatile = true)
     };
-    // The stored form of a definition that is accepted, but fails when it is used.
+    // Stands in for an unsupported expression in a stored definition, and fails when evaluated.
     add_volatile("aerodb_guards.refuse", "text -> bool", |_, a| {
         Err(error!("0A000", "{} is not supported", a[0].str()))
     });
     add_volatile("random", "-> float8", |c, _| {
+        // Use 53 random bits, the precision of `f64`, for a uniform value in [0, 1).
         Ok(Float((u64::from_le_bytes(draw_bytes(c)) >> 11) as f64 / (1_u64 << 53) as f64))
     });
     add_volatile("gen_random_uuid uuid_generate_v4", "-> uuid", |c, _| {
@@ -211,6 +214,8 @@ pub(super) fn register(r: &mut FunctionRegistry) {
 
     let mut add_writing = |names, signatures, body: ScalarBody| {
         r.register(names, signatures, FunctionBody::Scalar(body), |it| {
+            // The sequence functions return null for a null argument. The `net.http_*` functions,
+            // which have at least four parameters, handle nulls themselves.
             (it.is_volatile, it.is_writing, it.is_strict) = (true, true, it.parameters.len() < 4);
         })
     };

@@ -9,7 +9,7 @@ const OWNER: &str = "postgres";
 
 fn change_job(context: &mut CallContext<'_, '_>, change: &CronChange<'_>) -> SqlResult<i64> {
     let session = &mut *context.session;
-    // A job runs with the owner's rights.
+    // Require the owner's rights, because the job will run with them.
     if !session.is_definer && !session.host.caller().is_owner {
         bail!("42501", "permission denied for schema cron");
     }
@@ -30,6 +30,8 @@ fn schedule_job(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<
     change_job(context, &CronChange::Schedule { name, schedule, command }).map(Int)
 }
 
+/// `cron.alter_job(job_id, schedule, command, database, username, active)`. A null argument leaves
+/// that property unchanged.
 fn alter_job(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<SqlValue> {
     let Int(id) = a[0] else { bail!("22004", "job_id must not be null") };
     let argument = |at: usize| a.get(at).unwrap_or(&Null);

@@ -12,9 +12,9 @@ use crate::value::text::encode_hex;
 
 /// What SQL reads in place of a user's password hash.
 pub const HIDDEN_PASSWORD_HASH: &str = "[hidden]";
-/// The bcrypt cost. A hash cannot be interrupted, and takes about 250 ms at this cost.
+/// The maximum bcrypt cost. A hash cannot be interrupted, and takes about 250 ms at this cost.
 const BCRYPT_COST_MAX: i64 = 12;
-/// The steps of one of the `2^cost` rounds of bcrypt.
+/// The units of the call's work budget that each of bcrypt's `2^cost` rounds consumes.
 const BCRYPT_ROUND_STEPS: usize = 1_000;
 const SALT_ENCODING: GeneralPurpose =
     GeneralPurpose::new(&BCRYPT, NO_PAD.with_decode_allow_trailing_bits(true));
@@ -35,9 +35,11 @@ fn return_digest(data: &SqlValue, algorithm: &str) -> SqlResult<SqlValue> {
     Ok(Bytes(compute_digest(data.bytes(), algorithm)?.into()))
 }
 
-/// RFC 2104. The hash crates implement different versions of the traits that `hmac` needs.
+/// HMAC (RFC 2104). It is implemented here because the hash crates use different versions of the
+/// traits that the `hmac` crate needs.
 fn compute_hmac(data: &[u8], key: &[u8], algorithm: &str) -> SqlResult<Vec<u8>> {
     let hashed_key = compute_digest(key, algorithm)?;
+    // SHA-384 and SHA-512 have 128-byte blocks, and the shorter digests 64-byte blocks.
     let block_bytes = if hashed_key.len() > 32 { 128 } else { 64 };
     let mut block = if key.len() > block_bytes { hashed_key } else { key.to_vec() };
     block.resize(block_bytes, 0);
@@ -68,6 +70,7 @@ fn read_salt(setting: &str) -> Option<(u32, [u8; 16])> {
     Some((cost, SALT_ENCODING.decode(rest.get(3..25)?).ok()?.try_into().ok()?))
 }
 
+/// `crypt(password, setting)`, where `setting` is a result of `gen_salt` or an existing hash.
 fn hash_password(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<SqlValue> {
     let setting = a[1].str();
     if setting == HIDDEN_PASSWORD_HASH {
@@ -85,6 +88,7 @@ fn hash_password(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult
     let hash = bcrypt::hash_with_salt(a[0].bytes(), cost, salt)
         .map_err(|error| error!("39000", "crypt failed: {error}"))?
         .format_for_version(bcrypt::Version::TwoA);
+    // Keep the caller's version prefix, such as `$2b$`, so that the result equals a stored hash.
     Ok(SqlValue::text([&setting[..4], &hash[4..]].concat()))
 }
 
@@ -107,6 +111,7 @@ fn generate_timed_uuid(context: &mut CallContext<'_, '_>, _: &[SqlValue]) -> Sql
     let mut bytes = [0_u8; 16];
     context.session.host.fill_random(&mut bytes);
     let [_, _, _, _, _, _, _, _, high, low, mut node @ ..] = bytes;
+    // Set the multicast and locally administered bits, so that this is no real MAC address.
     node[0] |= 0x03;
     let built = Builder::from_gregorian_timestamp(ticks, u16::from_be_bytes([high, low]), &node);
     Ok(Uuid(built.into_uuid().into_bytes()))
@@ -127,6 +132,8 @@ fn sign_token(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<Sq
     Ok(SqlValue::text(format!("{signed}.{}", URL_SAFE_NO_PAD.encode(signature))))
 }
 
+/// Registers each function with its space-separated SQL names, its `;`-separated signatures and its
+/// body. In a body, `c` is the call context and `a` holds the arguments in signature order.
 pub(super) fn register(r: &mut FunctionRegistry) {
     r.add("md5", "text -> text; bytea -> text", |_, a| {
         Ok(SqlValue::text(encode_hex(&compute_digest(a[0].bytes(), "md5")?)))

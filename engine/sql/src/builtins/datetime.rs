@@ -66,6 +66,7 @@ fn negate(interval: TimeInterval) -> SqlResult<TimeInterval> {
 
 /// Days since Monday.
 fn find_weekday(days: i64) -> i64 {
+    // Day 0, 1970-01-01, was a Thursday.
     (days + 3).rem_euclid(7)
 }
 
@@ -76,6 +77,7 @@ fn find_iso_week(days: i64) -> SqlResult<(i64, i64)> {
     Ok((year, (thursday - join_date(year, 1, 1)?) / 7 + 1))
 }
 
+/// The error for a unit that does not apply to the type (`0A000`) or does not exist (`22023`).
 fn reject_unit(unit: &str) -> SqlError {
     let known = [
         "year",
@@ -101,6 +103,8 @@ fn reject_unit(unit: &str) -> SqlError {
     )
 }
 
+/// `extract(unit FROM value)`. The value is split into a date (`days`) and a time in microseconds
+/// (`clock`), either of which its type can lack.
 fn extract(zone: &SessionZone, arguments: &[SqlValue]) -> SqlResult<ExactDecimal> {
     let (unit, value) = (normalize_unit(arguments[0].str()), &arguments[1]);
     let (days, clock) = match value {
@@ -114,6 +118,7 @@ fn extract(zone: &SessionZone, arguments: &[SqlValue]) -> SqlResult<ExactDecimal
     };
     let whole = match (unit.as_str(), value, days, clock) {
         ("epoch", Date(days), ..) => days * 86_400,
+        // `total_micros` counts 360 days per year, and PostgreSQL 365.25, so add 5.25 (21 / 4).
         ("epoch", Interval(it), ..) => {
             return ExactDecimal::new(
                 it.total_micros() + i128::from(it.months / 12) * i128::from(DAY * 21 / 4),
@@ -188,6 +193,8 @@ fn truncate_instant(
     }
 }
 
+/// `age`: subtracts the (year, month, day) and time fields separately. Negative days borrow the
+/// length of the earlier date's month, as in PostgreSQL.
 fn compute_age(later: i64, earlier: i64) -> SqlResult<TimeInterval> {
     if later < earlier {
         return negate(compute_age(earlier, later)?);
@@ -279,6 +286,7 @@ fn format_field(
         "SSSS" | "SSSSS" => number(clock / SECOND, 1),
         "ID" => number(find_weekday(days) + 1, 1),
         "W" => number((day + 6) / 7, 1),
+        // 2,440,588 is the Julian day of 1970-01-01.
         "J" => number(days + 2_440_588, 1),
         _ => word(if hour % 24 < 12 { "AM" } else { "PM" }, 2),
     })
@@ -295,16 +303,17 @@ fn format_with_pattern(
         text.get(..prefix.len()).is_some_and(|it| it.eq_ignore_ascii_case(prefix))
     };
     while let Some(first) = rest.chars().next() {
-        // The locale is English, so `TM` only removes the padding of names.
-        let (is_filled, is_translated) = (starts_with(rest, "FM"), starts_with(rest, "TM"));
-        rest = &rest[if is_filled || is_translated { 2 } else { 0 }..];
+        // The prefix `FM` (fill mode) removes padding. `TM` (translation mode) only removes the
+        // padding of names, because the locale is English.
+        let (has_fill_mode, is_translated) = (starts_with(rest, "FM"), starts_with(rest, "TM"));
+        rest = &rest[if has_fill_mode || is_translated { 2 } else { 0 }..];
         let pattern = DATE_PATTERNS.iter().find(|it| starts_with(rest, it)).filter(|pattern| {
             !LONGER_PATTERNS.iter().any(|it| it.len() > pattern.len() && starts_with(rest, it))
         });
         if let Some(pattern) = pattern {
             let is_name = matches!(*pattern, "MONTH" | "MON" | "DAY" | "DY");
-            let is_bare = is_filled || is_translated && is_name;
-            let field = format_field(context.zone(), pattern, rest, &arguments[0], !is_bare)?;
+            let omits_padding = has_fill_mode || is_translated && is_name;
+            let field = format_field(context.zone(), pattern, rest, &arguments[0], !omits_padding)?;
             output += &field;
             rest = &rest[pattern.len()..];
             if starts_with(rest, "TH") && field.ends_with(|it: char| it.is_ascii_digit()) {
@@ -312,7 +321,7 @@ fn format_with_pattern(
                 output += &if is_upper { suffix.to_uppercase() } else { suffix.to_owned() };
                 rest = &rest[2..];
             }
-        } else if is_filled
+        } else if has_fill_mode
             || is_translated
             || starts_with(rest, "TH")
             || UNSUPPORTED_PATTERNS.iter().any(|it| starts_with(rest, it))
@@ -355,6 +364,8 @@ fn bin_timestamp(c: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<SqlVa
     shift(c.zone(), &a[1], TimeInterval::from_micros(-excess))
 }
 
+/// Registers each function with its space-separated SQL names, its `;`-separated signatures and its
+/// body. In a body, `c` is the call context and `a` holds the arguments in signature order.
 pub(super) fn register(r: &mut FunctionRegistry) {
     const SHIFTS: &str = "date, interval -> timestamp; timestamp, interval -> timestamp; \
          timestamptz, interval -> timestamptz; time, interval -> time; \

@@ -129,28 +129,31 @@ fn compute_word_similarity(
     word: &SqlValue,
     text: &SqlValue,
 ) -> SqlResult<f32> {
-    let wanted = BTreeSet::from_iter(list_trigrams(context, word)?);
+    let word_trigrams = BTreeSet::from_iter(list_trigrams(context, word)?);
     let trigrams = list_trigrams(context, text)?;
-    let Some(mut start) = trigrams.iter().position(|it| wanted.contains(it)) else {
+    let Some(mut start) = trigrams.iter().position(|it| word_trigrams.contains(it)) else {
         return Ok(0.0);
     };
-    // The last position of each trigram in the extent, and how many of them are wanted.
+    // `last_seen` has the last position of each trigram in the extent, and `shared` counts those
+    // that `word` has too.
     let (mut last_seen, mut shared, mut best) = (BTreeMap::new(), 0, 0.0_f32);
     for (end, trigram) in trigrams.iter().enumerate().skip(start) {
-        let is_wanted = wanted.contains(trigram);
-        shared += usize::from(last_seen.insert(*trigram, end).is_none() && is_wanted);
-        if !is_wanted {
+        let is_in_word = word_trigrams.contains(trigram);
+        shared += usize::from(last_seen.insert(*trigram, end).is_none() && is_in_word);
+        if !is_in_word {
             continue;
         }
         context.meter().spend(end - start)?;
         // Try each later start, and keep the one with the greatest similarity.
         let (mut count, mut distinct) = (shared, last_seen.len());
-        let (previous, mut current) = (start, compute_jaccard(count, wanted.len(), distinct));
+        let (previous, mut current) =
+            (start, compute_jaccard(count, word_trigrams.len(), distinct));
         for (at, dropped) in trigrams.iter().enumerate().take(end).skip(previous) {
             if last_seen.get(dropped) == Some(&at) {
-                (count, distinct) = (count - usize::from(wanted.contains(dropped)), distinct - 1);
+                (count, distinct) =
+                    (count - usize::from(word_trigrams.contains(dropped)), distinct - 1);
             }
-            let similarity = compute_jaccard(count, wanted.len(), distinct);
+            let similarity = compute_jaccard(count, word_trigrams.len(), distinct);
             if similarity > current {
                 (current, start, shared) = (similarity, at + 1, count);
             }
@@ -185,6 +188,8 @@ fn count_edits(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<S
     Ok(Int(strsim::levenshtein(a[0].str(), a[1].str()) as i64))
 }
 
+/// Registers each function with its space-separated SQL names, its `;`-separated signatures and its
+/// body. In a body, `c` is the call context and `a` holds the arguments in signature order.
 pub(super) fn register(r: &mut FunctionRegistry) {
     const THRESHOLD: (&str, &str) = ("pg_trgm.similarity_threshold", "0.3");
     const WORD_THRESHOLD: (&str, &str) = ("pg_trgm.word_similarity_threshold", "0.6");

@@ -47,8 +47,8 @@ impl SqlSession<'_> {
         self.meter.spend(self.settings.len())?;
         self.meter.hold_for_session(value.len())?;
         let mut settings = (*self.settings).clone();
-        let lasting = IDENTITY_SETTINGS.iter().find(|it| it.0 == name && !is_local);
-        settings.extend(lasting.map(|it| (it.1.into(), value.clone())));
+        let session_level = IDENTITY_SETTINGS.iter().find(|it| it.0 == name && !is_local);
+        settings.extend(session_level.map(|it| (it.1.into(), value.clone())));
         settings.insert(name.into(), value.clone());
         self.replace_settings(Arc::new(settings))
     }
@@ -59,6 +59,7 @@ impl SqlSession<'_> {
         if IDENTITY_SETTINGS.iter().all(|it| before.get(it.0) == self.settings.get(it.0)) {
             return Ok(());
         }
+        // These three values reset the role to that of the original caller.
         let role = self.settings.get(ROLE).filter(|it| !["", "none", "postgres"].contains(&&***it));
         let Some(role) = role.cloned() else { return self.host.assume_caller(None) };
         if !["anon", "authenticated", "service_role"].contains(&&*role)
@@ -83,9 +84,9 @@ impl SqlSession<'_> {
         }
         self.meter.spend(self.settings.len())?;
         let mut settings = (*self.settings).clone();
-        for (name, lasting) in IDENTITY_SETTINGS {
+        for (name, session_level) in IDENTITY_SETTINGS {
             settings.remove(name);
-            settings.extend(self.settings.get(lasting).map(|it| (name.into(), it.clone())));
+            settings.extend(self.settings.get(session_level).map(|it| (name.into(), it.clone())));
         }
         self.replace_settings(Arc::new(settings))
     }

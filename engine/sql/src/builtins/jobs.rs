@@ -16,13 +16,15 @@ fn authorize(context: &CallContext<'_, '_>) -> SqlResult<()> {
     Err(error)
 }
 
+/// `jobs.schedule(target, payload, run_at, delay, key, replace)`. Returns the job's key.
 fn schedule_job(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<SqlValue> {
     authorize(context)?;
-    // A null time often comes from an empty column, and must not run the job immediately.
+    // Reject a null time. It often comes from an empty column, and must not run the job at once.
     let (Text(target), TimestampTz(run_at), Interval(delay)) = (&a[0], &a[2], &a[3]) else {
         bail!("22004", "the target, run_at and delay of a job must not be null")
     };
     let session = &mut *context.session;
+    // `run_at` defaults to the epoch (0), which stands for an omitted argument.
     let due_micros = if *delay == TimeInterval::default() {
         *run_at
     } else if *run_at == 0 {

@@ -13,21 +13,21 @@ fn resolve_index(items: &[JsonValue], index: i64) -> Option<usize> {
         .filter(|at| *at < items.len())
 }
 
-/// The member or element that one path step selects. With `reads_numbers`, a string such as `'0'`
+/// The member or element that one path step selects. With `parses_indexes`, a string such as `'0'`
 /// can index an array, as in `#>`.
 fn find_child<'j>(
     json: &'j JsonValue,
     step: &SqlValue,
-    reads_numbers: bool,
+    parses_indexes: bool,
 ) -> Option<&'j JsonValue> {
     match (json, step) {
         (JsonValue::Array(items), Int(index)) => Some(&items[resolve_index(items, *index)?]),
-        (JsonValue::Array(items), Text(index)) if reads_numbers => {
+        (JsonValue::Array(items), Text(index)) if parses_indexes => {
             Some(&items[resolve_index(items, index.parse::<i32>().ok()?.into())?])
         }
         (_, Text(key)) => json.get(key),
-        // PostgreSQL stores a `jsonb` scalar as an array of one element, and `->` shows it.
-        (_, Int(0 | -1)) if json.is_scalar() && !reads_numbers => Some(json),
+        // PostgreSQL stores a `jsonb` scalar as a one-element array, so `-> 0` returns the scalar.
+        (_, Int(0 | -1)) if json.is_scalar() && !parses_indexes => Some(json),
         _ => None,
     }
 }
@@ -44,7 +44,8 @@ fn as_text(found: Option<&JsonValue>) -> SqlResult<SqlValue> {
     Ok(found.and_then(JsonValue::to_text).map_or(Null, Text))
 }
 
-/// Like [`as_text`], for an accessor, which has not been charged for its argument.
+/// Like [`as_text`], but counts the formatting against the call's limits. Operators such as `->>`
+/// need this, because the size of their arguments is not counted automatically.
 fn extract_text(
     context: &mut CallContext<'_, '_>,
     found: Option<&JsonValue>,
@@ -122,6 +123,7 @@ fn contains(
     }
 }
 
+/// `outer @> inner`. Only at the top level, an array also contains each of its scalar elements.
 fn test_containment(
     context: &mut CallContext<'_, '_>,
     outer: &JsonValue,
@@ -189,6 +191,7 @@ fn edit(json: &SqlValue, path: &[SqlValue], edit: PathEdit<'_>) -> SqlResult<Sql
     if json.json().is_scalar() {
         bail!("22023", "cannot change a path in a scalar");
     }
+    // As in PostgreSQL, the path is not validated if there is nothing to delete or replace.
     let is_empty = list_elements(json.json()).is_empty()
         || matches!(json.json(), JsonValue::Object(members) if members.is_empty());
     if is_empty && matches!(edit, PathEdit::Delete | PathEdit::Set { creates: false, .. }) {
@@ -341,6 +344,8 @@ fn build_object_from_arrays(
     Ok(Json(JsonValue::object(members.collect::<SqlResult<_>>()?)))
 }
 
+/// Registers each function with its space-separated SQL names, its `;`-separated signatures and its
+/// body. In a body, `c` is the call context and `a` holds the arguments in signature order.
 pub(super) fn register(r: &mut FunctionRegistry) {
     r.add("json*_object", "text[] -> jsonb; text[], text[] -> jsonb", |c, a| {
         a.iter()

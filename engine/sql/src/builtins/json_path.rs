@@ -27,7 +27,8 @@ struct PathScope<'v> {
 struct FoundItems {
     items: Vec<JsonValue>,
     bytes: usize,
-    /// In lax mode, a test for existence does not reach the errors after the first item.
+    /// Whether evaluation ends at the first item, as for an existence test in lax mode. Errors that
+    /// later items would cause are then not raised.
     stops_at_first: bool,
 }
 
@@ -78,6 +79,7 @@ struct PathRun<'r, 'c, 'a> {
 }
 
 impl PathRun<'_, '_, '_> {
+    /// Counts a visit of `item` against the call's work limit, and checks for cancellation.
     fn charge(&mut self, item: &JsonValue) -> SqlResult<()> {
         let bytes = if item.is_scalar() { item.measure().0 } else { 0 };
         self.context.meter().spend(1 + bytes / BYTES_PER_STEP)?;
@@ -304,6 +306,7 @@ impl PathRun<'_, '_, '_> {
         Ok(match predicate {
             PathPredicate::Not(inner) => self.test(inner, scope)?.map(|is_true| !is_true),
             PathPredicate::IsUnknown(inner) => Some(self.test(inner, scope)?.is_none()),
+            // Three-valued logic: true decides an OR, and false decides an AND.
             PathPredicate::Combine(is_or, sides) => {
                 let (left, decisive) = (with_stack(|| self.test(&sides[0], scope))?, Some(*is_or));
                 if left == decisive {
@@ -341,8 +344,8 @@ impl PathRun<'_, '_, '_> {
         })
     }
 
-    /// Whether any candidate passes. An unknown result decides in strict mode, and a true one in
-    /// lax mode.
+    /// Whether any candidate passes. Strict mode returns unknown as soon as one result is unknown,
+    /// and lax mode returns true as soon as one is true.
     fn test_any<T>(
         &mut self,
         candidates: impl Iterator<Item = T>,
@@ -367,7 +370,8 @@ impl PathRun<'_, '_, '_> {
     ) -> SqlResult<Option<bool>> {
         self.charge(item)?;
         let JsonValue::String(text) = item else { return Ok(None) };
-        // The other combinations let a period and the anchors treat line breaks differently.
+        // With both or neither of `s` and `m`, `.` and the anchors disagree on whether a line break
+        // is special. The regex translation cannot express that.
         if flags.contains('s') == flags.contains('m') && text.contains('\n') {
             refuse!("this like_regex on several lines", "Give it one of the flags s and m.");
         }

@@ -57,7 +57,7 @@ struct SchemaValidator<'v, 'c, 'a> {
 }
 
 impl SchemaValidator<'_, '_, '_> {
-    /// Charges for one pass over `value`.
+    /// Counts one pass over `value` against the call's work limit.
     fn spend_on(&mut self, value: &JsonValue) -> SqlResult<()> {
         self.context.meter().spend(2 + value.measure().0 / 16)
     }
@@ -185,7 +185,7 @@ impl SchemaValidator<'_, '_, '_> {
                 is_within(keyword, operand, text.chars().count())
             }
             "pattern" => self.matches_pattern(read_string(keyword, operand)?, text),
-            // Whether it restricts values depends on the versions of the draft and the extension.
+            // Refuse `format`: whether it is enforced varies by draft and extension version.
             "format" => refuse!("the JSON Schema keyword format", "Use pattern."),
             _ => Ok(true),
         }
@@ -207,6 +207,7 @@ impl SchemaValidator<'_, '_, '_> {
                 schemas.iter().zip(items).collect()
             }
             ("items" | "additionalItems", _) => {
+                // Skip the leading items that a list of positional schemas covers.
                 let first = match keyword {
                     "items" => count_listed("prefixItems").unwrap_or(0),
                     _ => count_listed("items").unwrap_or(items.len()),
@@ -235,12 +236,12 @@ impl SchemaValidator<'_, '_, '_> {
     fn test_contains(
         &mut self,
         schema: &JsonValue,
-        wanted: &JsonValue,
+        item_schema: &JsonValue,
         items: &[JsonValue],
     ) -> SqlResult<bool> {
         let mut count = 0;
         for item in items {
-            count += usize::from(self.accepts(wanted, item)?);
+            count += usize::from(self.accepts(item_schema, item)?);
         }
         let test = |name: &str, default: bool| {
             schema.get(name).map_or(Ok(default), |bound| is_within(name, bound, count))
@@ -284,9 +285,9 @@ impl SchemaValidator<'_, '_, '_> {
                 ("propertyNames", _) => self.accepts(operand, &JsonValue::String(name.clone()))?,
                 ("patternProperties", _) => {
                     let mut is_valid = true;
-                    for (pattern, own) in operand.members() {
-                        is_valid &=
-                            !self.matches_pattern(pattern, name)? || self.accepts(own, member)?;
+                    for (pattern, member_schema) in operand.members() {
+                        is_valid &= !self.matches_pattern(pattern, name)?
+                            || self.accepts(member_schema, member)?;
                     }
                     is_valid
                 }
@@ -294,7 +295,8 @@ impl SchemaValidator<'_, '_, '_> {
                     self.is_declared(schema, name)? || self.accepts(operand, member)?
                 }
                 (_, None) => true,
-                ("properties", Some(own)) => self.accepts(own, member)?,
+                ("properties", Some(member_schema)) => self.accepts(member_schema, member)?,
+                // The dependency keywords: this member requires other members, or a further schema.
                 (_, Some(names @ JsonValue::Array(_))) => self.has_members(names, object)?,
                 (_, Some(dependent)) => self.accepts(dependent, object)?,
             };

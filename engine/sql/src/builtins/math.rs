@@ -8,14 +8,14 @@ use crate::value::cast::{check_integer, narrow_float};
 use crate::value::decimal::RoundingMode;
 use crate::{ExactDecimal, SqlResult, SqlType};
 
-const INTEGERS: &str = "int2, int2 -> int2; int4, int4 -> int4; int8, int8 -> int8";
-const NUMBERS: &str = "int2, int2 -> int2; int4, int4 -> int4; int8, int8 -> int8; \
+const BINARY_INTEGER: &str = "int2, int2 -> int2; int4, int4 -> int4; int8, int8 -> int8";
+const BINARY_NUMERIC: &str = "int2, int2 -> int2; int4, int4 -> int4; int8, int8 -> int8; \
          numeric, numeric -> numeric; float4, float4 -> float4; \
          float8, float8 -> float8; float4, float8 -> float8; \
          float8, float4 -> float8";
-const NUMBER: &str = "int2 -> int2; int4 -> int4; int8 -> int8; numeric -> numeric; \
+const UNARY_NUMERIC: &str = "int2 -> int2; int4 -> int4; int8 -> int8; numeric -> numeric; \
          float4 -> float4; float8 -> float8";
-const FRACTION: &str = "numeric -> numeric; float8 -> float8";
+const UNARY_FRACTIONAL: &str = "numeric -> numeric; float8 -> float8";
 
 fn check_bigint(number: Option<i64>) -> SqlResult<SqlValue> {
     check_integer(number, &SqlType::Int8)
@@ -127,14 +127,15 @@ fn sum_terms(a: &SqlValue, b: &SqlValue, term: fn(f32, f32) -> f32) -> SqlResult
     Ok(a.iter().zip(b).map(|(a, b)| term(*a, *b)).sum::<f32>().into())
 }
 
-fn multiply_vectors(a: &SqlValue, b: &SqlValue) -> SqlResult<f64> {
+fn dot_product(a: &SqlValue, b: &SqlValue) -> SqlResult<f64> {
     sum_terms(a, b, |a, b| a * b)
 }
 
-/// `to_char` with the patterns `9`, `0`, `,` and `.`, after an optional `FM`.
+/// `to_char` for numbers. `9` is a digit that is blank if it is a leading zero, and `0` a digit
+/// that is always shown. The prefix `FM` removes padding and optional trailing zeros.
 fn format_number(number: &ExactDecimal, template: &str) -> SqlResult<SqlValue> {
     let pattern = template.strip_prefix("FM").or(template.strip_prefix("fm")).unwrap_or(template);
-    // The locale is English.
+    // The locale is English, so the group separator `G` is a comma and `D` is a decimal point.
     let pattern = &*pattern.replace(['G', 'g'], ",").replace(['D', 'd'], ".");
     let (is_padded, has_point) = (pattern.len() == template.len(), pattern.contains('.'));
     let (whole, fraction) = pattern.split_once('.').unwrap_or((pattern, ""));
@@ -165,9 +166,10 @@ fn format_number(number: &ExactDecimal, template: &str) -> SqlResult<SqlValue> {
         .split_once('.')
         .unwrap_or((written.trim_start_matches('-'), ""));
     // A number with too many digits for the pattern is shown as `#` signs.
-    let Some(unused) = whole.matches(is_digit).count().checked_sub(digits.len()) else {
+    let Some(leading_zeros) = whole.matches(is_digit).count().checked_sub(digits.len()) else {
         return Ok(SqlValue::text(sign.to_owned() + &pattern.replace(is_digit, "#")));
     };
+    // With `FM`, drop trailing zeros, except up to the pattern's last `0`.
     let decimals = if is_padded {
         decimals
     } else {
@@ -177,10 +179,11 @@ fn format_number(number: &ExactDecimal, template: &str) -> SqlResult<SqlValue> {
     // A zero before the point is shown only if the pattern asks for it or nothing else would be.
     let hides_zero = digits == "0" && !decimals.is_empty();
     let (mut source, mut output) =
-        (std::iter::repeat_n('0', unused).chain(digits.chars()), String::new());
+        (std::iter::repeat_n('0', leading_zeros).chain(digits.chars()), String::new());
     for symbol in whole.chars() {
         let digit = if symbol == ',' { None } else { source.next() };
         let is_last = digit.is_some() && source.clone().next().is_none();
+        // Output starts at the first `0` of the pattern, the first nonzero digit or the ones digit.
         if !output.is_empty()
             || symbol == '0'
             || digit.is_some_and(|it| it != '0')
@@ -195,13 +198,15 @@ fn format_number(number: &ExactDecimal, template: &str) -> SqlResult<SqlValue> {
     ))
 }
 
+/// Registers each function with its space-separated SQL names, its `;`-separated signatures and its
+/// body. In a body, `c` is the call context and `a` holds the arguments in signature order.
 pub(super) fn register(r: &mut FunctionRegistry) {
-    r.add("+", NUMBERS, |_, a| add_values(&a[0], &a[1]));
-    r.add("-", NUMBERS, |_, a| match a {
+    r.add("+", BINARY_NUMERIC, |_, a| add_values(&a[0], &a[1]));
+    r.add("-", BINARY_NUMERIC, |_, a| match a {
         [Int(a), Int(b)] => check_bigint(a.checked_sub(*b)),
         _ => add_values(&a[0], &negate(&a[1])?),
     });
-    r.add("*", NUMBERS, |_, a| match a {
+    r.add("*", BINARY_NUMERIC, |_, a| match a {
         [Int(a), Int(b)] => check_bigint(a.checked_mul(*b)),
         [Numeric(a), Numeric(b)] => a.multiply(b).map(Numeric),
         _ => check_float(
@@ -210,12 +215,12 @@ pub(super) fn register(r: &mut FunctionRegistry) {
             a[0].float() == 0.0 || a[1].float() == 0.0,
         ),
     });
-    r.add("/", NUMBERS, |_, a| match check_divisor(&a[1]).map(|()| a)? {
+    r.add("/", BINARY_NUMERIC, |_, a| match check_divisor(&a[1]).map(|()| a)? {
         [Int(a), Int(b)] => check_bigint(a.checked_div(*b)),
         [Numeric(a), Numeric(b)] => a.divide(b).map(Numeric),
         _ => check_float(a[0].float() / a[1].float(), &[&a[0], &a[1]], a[0].float() == 0.0),
     });
-    r.add("% mod", INTEGERS, |_, a| {
+    r.add("% mod", BINARY_INTEGER, |_, a| {
         check_divisor(&a[1]).map(|()| Int(a[0].int().wrapping_rem(a[1].int())))
     });
     r.add("% mod", "numeric, numeric -> numeric", |_, a| {
@@ -224,9 +229,9 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     r.add("div", "numeric, numeric -> numeric", |_, a| {
         a[0].decimal().divide_to(a[1].decimal(), 0, RoundingMode::TowardZero).map(Numeric)
     });
-    r.add("-", NUMBER, |_, a| negate(&a[0]));
-    r.add("+", NUMBER, |_, a| Ok(a[0].clone()));
-    r.add("abs", NUMBER, |_, a| {
+    r.add("-", UNARY_NUMERIC, |_, a| negate(&a[0]));
+    r.add("+", UNARY_NUMERIC, |_, a| Ok(a[0].clone()));
+    r.add("abs", UNARY_NUMERIC, |_, a| {
         let is_negative = match &a[0] {
             Int(number) => *number < 0,
             Numeric(number) => number.sign() < 0,
@@ -234,9 +239,9 @@ pub(super) fn register(r: &mut FunctionRegistry) {
         };
         if is_negative { negate(&a[0]) } else { Ok(a[0].clone()) }
     });
-    r.add("&", INTEGERS, |_, a| Ok(Int(a[0].int() & a[1].int())));
-    r.add("|", INTEGERS, |_, a| Ok(Int(a[0].int() | a[1].int())));
-    r.add("#", INTEGERS, |_, a| Ok(Int(a[0].int() ^ a[1].int())));
+    r.add("&", BINARY_INTEGER, |_, a| Ok(Int(a[0].int() & a[1].int())));
+    r.add("|", BINARY_INTEGER, |_, a| Ok(Int(a[0].int() | a[1].int())));
+    r.add("#", BINARY_INTEGER, |_, a| Ok(Int(a[0].int() ^ a[1].int())));
     r.add("~", "int2 -> int2; int4 -> int4; int8 -> int8", |_, a| Ok(Int(!a[0].int())));
     r.add("<<", "int4, int4 -> int4", |_, a| {
         Ok(Int((a[0].int() as i32).wrapping_shl(a[1].int() as u32).into()))
@@ -250,8 +255,8 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     const SCALED: &str = "numeric -> numeric; float8 -> float8; numeric, int4 -> numeric";
     r.add("round", SCALED, |_, a| round(a, RoundingMode::HalfAwayFromZero, f64::round_ties_even));
     r.add("trunc", SCALED, |_, a| round(a, RoundingMode::TowardZero, f64::trunc));
-    r.add("floor", FRACTION, |_, a| round(a, RoundingMode::Floor, f64::floor));
-    r.add("ceil ceiling", FRACTION, |_, a| round(a, RoundingMode::Ceiling, f64::ceil));
+    r.add("floor", UNARY_FRACTIONAL, |_, a| round(a, RoundingMode::Floor, f64::floor));
+    r.add("ceil ceiling", UNARY_FRACTIONAL, |_, a| round(a, RoundingMode::Ceiling, f64::ceil));
     r.add("sign", "numeric -> numeric", |_, a| Ok(Numeric(a[0].decimal().sign().into())));
     r.add("sign", "float8 -> float8", |_, a| {
         Ok(Float(f64::from(i8::from(a[0].float() > 0.0) - i8::from(a[0].float() < 0.0))))
@@ -276,7 +281,7 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     });
     r.add("scale", "numeric -> int4", |_, a| Ok(Int(a[0].decimal().scale())));
     r.add("trim_scale", "numeric -> numeric", |_, a| Ok(Numeric(a[0].decimal().trim_scale())));
-    r.add("sqrt", FRACTION, |_, a| match &a[0] {
+    r.add("sqrt", UNARY_FRACTIONAL, |_, a| match &a[0] {
         Numeric(number) => number.square_root().map(Numeric),
         other if other.float() < 0.0 => {
             bail!("2201F", "cannot take square root of a negative number")
@@ -286,9 +291,9 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     r.add("^ power pow", "numeric, numeric -> numeric; float8, float8 -> float8", |c, a| {
         c.meter().spend(64).and_then(|()| compute_power(a))
     });
-    r.add("exp", FRACTION, |_, a| approximate(a, |it| Ok(it[0].exp())));
-    r.add("ln", FRACTION, |_, a| approximate(a, |it| check_logarithm(it[0]).map(f64::ln)));
-    r.add("log log10", FRACTION, |_, a| {
+    r.add("exp", UNARY_FRACTIONAL, |_, a| approximate(a, |it| Ok(it[0].exp())));
+    r.add("ln", UNARY_FRACTIONAL, |_, a| approximate(a, |it| check_logarithm(it[0]).map(f64::ln)));
+    r.add("log log10", UNARY_FRACTIONAL, |_, a| {
         approximate(a, |it| check_logarithm(it[0]).map(f64::log10))
     });
     r.add("log", "numeric, numeric -> numeric", |_, a| {
@@ -298,23 +303,23 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     r.add("cbrt", "float8 -> float8", |_, a| Ok(Float(a[0].float().cbrt())));
     r.add("radians", "float8 -> float8", |_, a| Ok(Float(a[0].float().to_radians())));
     r.add("degrees", "float8 -> float8", |_, a| Ok(Float(a[0].float() / 1_f64.to_radians())));
-    r.add("sin", "float8 -> float8", |_, a| apply_to_angle(&a[0], f64::sin));
-    r.add("cos", "float8 -> float8", |_, a| apply_to_angle(&a[0], f64::cos));
-    r.add("tan", "float8 -> float8", |_, a| apply_to_angle(&a[0], f64::tan));
-    r.add("asin", "float8 -> float8", |_, a| apply_to_angle(&a[0], f64::asin));
-    r.add("acos", "float8 -> float8", |_, a| apply_to_angle(&a[0], f64::acos));
-    r.add("atan", "float8 -> float8", |_, a| apply_to_angle(&a[0], f64::atan));
+    r.add("sin", "float8 -> float8", |_, a| apply_trigonometric(&a[0], f64::sin));
+    r.add("cos", "float8 -> float8", |_, a| apply_trigonometric(&a[0], f64::cos));
+    r.add("tan", "float8 -> float8", |_, a| apply_trigonometric(&a[0], f64::tan));
+    r.add("asin", "float8 -> float8", |_, a| apply_trigonometric(&a[0], f64::asin));
+    r.add("acos", "float8 -> float8", |_, a| apply_trigonometric(&a[0], f64::acos));
+    r.add("atan", "float8 -> float8", |_, a| apply_trigonometric(&a[0], f64::atan));
     r.add("atan2", "float8, float8 -> float8", |_, a| Ok(Float(a[0].float().atan2(a[1].float()))));
 
     const VECTORS: &str = "vector, vector -> float8";
     r.add("<-> l2_distance", VECTORS, |_, a| {
         Ok(Float(sum_terms(&a[0], &a[1], |a, b| (a - b) * (a - b))?.sqrt()))
     });
-    r.add("inner_product", VECTORS, |_, a| multiply_vectors(&a[0], &a[1]).map(Float));
-    r.add("<#>", VECTORS, |_, a| Ok(Float(-multiply_vectors(&a[0], &a[1])?)));
+    r.add("inner_product", VECTORS, |_, a| dot_product(&a[0], &a[1]).map(Float));
+    r.add("<#>", VECTORS, |_, a| Ok(Float(-dot_product(&a[0], &a[1])?)));
     r.add("<=> cosine_distance", VECTORS, |_, a| {
-        let lengths = (multiply_vectors(&a[0], &a[0])? * multiply_vectors(&a[1], &a[1])?).sqrt();
-        Ok(Float(1.0 - (multiply_vectors(&a[0], &a[1])? / lengths).clamp(-1.0, 1.0)))
+        let lengths = (dot_product(&a[0], &a[0])? * dot_product(&a[1], &a[1])?).sqrt();
+        Ok(Float(1.0 - (dot_product(&a[0], &a[1])? / lengths).clamp(-1.0, 1.0)))
     });
     r.add("vector_dims", "vector -> int4", |_, a| Ok(Int(a[0].vector().len() as i64)));
 
@@ -352,7 +357,7 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     }
 }
 
-fn apply_to_angle(input: &SqlValue, function: fn(f64) -> f64) -> SqlResult<SqlValue> {
+fn apply_trigonometric(input: &SqlValue, function: fn(f64) -> f64) -> SqlResult<SqlValue> {
     let result = function(input.float());
     if result.is_nan() && !input.float().is_nan() {
         Err(error!("22003", "input is out of range"))

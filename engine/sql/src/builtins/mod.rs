@@ -79,18 +79,18 @@ impl CallContext<'_, '_> {
         self.zone().to_local(self.session.host.now_micros())
     }
 
-    /// The text form of `value`, charged for.
+    /// Formats `value` as text, and counts that work against the call's limits.
     fn format(&mut self, value: &SqlValue) -> SqlResult<String> {
         crate::value::cast::charge_formatting(value, self.meter())?;
         Ok(value.localize(false, self.meter())?.to_string())
     }
 
-    /// `value` as JSON, charged for.
+    /// Converts `value` to JSON, and counts that work against the call's limits.
     fn convert_to_json(&mut self, value: &SqlValue) -> SqlResult<crate::JsonValue> {
         crate::value::cast::convert_to_json(value, self.meter())
     }
 
-    /// An array of `items`, each of which is charged for before the next is made.
+    /// Collects `items` into an array, and checks the call's limits after each item.
     fn collect(&mut self, items: impl Iterator<Item = SqlResult<SqlValue>>) -> SqlResult<SqlValue> {
         let (mut all, held) = (Vec::new(), self.meter().statement_bytes);
         for item in items {
@@ -98,6 +98,7 @@ impl CallContext<'_, '_> {
             self.meter().retain(SqlValue::count_bytes(std::slice::from_ref(&item)))?;
             all.push(item);
         }
+        // Release the items' memory, because the finished result is counted as a whole.
         self.meter().statement_bytes = held;
         Ok(SqlValue::array(all))
     }
@@ -215,6 +216,7 @@ fn parse_pattern(text: &str) -> TypePattern {
         ("tsquery", _) => TypePattern::Exact(text_query_type()),
         (_, Some(exact)) => TypePattern::Exact(if name == text { exact } else { exact.to_array() }),
         _ => {
+            // `entry TYPE` is a row of `key text, value TYPE`, as `jsonb_each` returns.
             let value =
                 text.strip_prefix("entry ").and_then(SqlType::from_name).expect("a known type");
             let entry =
@@ -286,6 +288,7 @@ impl FunctionRegistry {
                     needs_typed_argument: false,
                     postgres_rules: None,
                     reads_arguments: true,
+                    // A named function costs more than an operator.
                     steps: if name.starts_with(char::is_alphabetic) { 6 } else { 1 },
                 };
                 for pattern in function

@@ -21,7 +21,7 @@ use crate::{MatchDetail, NfaSearch, SqlError, SqlResult};
 
 /// About how many letters Unicode has.
 const LETTER_CODE_POINTS: usize = 150_000;
-/// The states of an automaton that a search visits in one step.
+/// How many visited NFA states count as one step, the unit of a call's work limit.
 const VISITS_PER_STEP: usize = 8;
 
 /// The compiled regular expressions of a catalog.
@@ -104,6 +104,7 @@ fn translate_pattern(pattern: &str, is_ascii: bool) -> SqlResult<(String, usize)
     let mut lookahead_depth = 0;
     while let Some(character) = characters.next() {
         let rest = characters.as_str();
+        // Inside brackets, add an upper bound for the size of each class escape or range.
         code_points += match (class_start.map(|_| character), rest.chars().next()) {
             (Some('\\'), Some('W' | 'S' | 'D' | 'U' | 'x')) => char::MAX as usize,
             (Some('\\'), Some('u')) => usize::from(u16::MAX),
@@ -142,6 +143,8 @@ fn translate_pattern(pattern: &str, is_ascii: bool) -> SqlResult<(String, usize)
             ('(', None)
                 if lookahead_depth == 0 && (rest.starts_with("?=") || rest.starts_with("?!")) =>
             {
+                // `regex-syntax` has no lookahead, so encode it as a specially named group, which
+                // `NfaSearch` recognizes. The remaining length makes the name unique.
                 let sign = if rest.starts_with("?!") { NEGATED } else { "" };
                 output += &format!("(?<{LOOKAHEAD}{}{sign}>", rest.len());
                 (characters, lookahead_depth) = (rest[2..].chars(), 1);
@@ -149,6 +152,7 @@ fn translate_pattern(pattern: &str, is_ascii: bool) -> SqlResult<(String, usize)
             ('(', None) if ["?=", "?!", "?<", "?P"].iter().any(|it| rest.starts_with(it)) => {
                 refuse!("lookbehind, nested lookahead or a named group", "Test several patterns.")
             }
+            // Groups inside a lookahead do not capture.
             ('(', None) if lookahead_depth > 0 => {
                 lookahead_depth += 1;
                 output += if rest.starts_with('?') { "(" } else { "(?:" };
@@ -173,7 +177,7 @@ fn translate_pattern(pattern: &str, is_ascii: bool) -> SqlResult<(String, usize)
             ('[', Some(_)) if rest.starts_with(['.', '=']) => {
                 refuse!("a collating element or equivalence class", "List the characters.")
             }
-            // In `regex-syntax`, `--` subtracts one class from another.
+            // Escape this hyphen, because `--` is class subtraction in `regex-syntax`.
             ('-', Some(start)) if output.len() == start || output.ends_with('-') => {
                 output += r"\x2d"
             }
@@ -259,6 +263,7 @@ fn search_text(
     let mut search = match context.session.regexes.remove(&source) {
         Some(active) => active,
         None => {
+            // Inline flags can turn on case folding, whose cost grows with `code_points`.
             let sets_flags =
                 pattern.split("(?").skip(1).any(|group| !group.starts_with([':', '=', '!']));
             let folded = if flags.contains('i') || sets_flags { code_points } else { 0 };
@@ -281,6 +286,7 @@ fn search_text(
         matches.push(groups);
         context.meter().reserve(bytes)?;
         context.meter().check_memory(bytes * matches.len())?;
+        // After an empty match, skip one character so that the search advances.
         start = found.end
             + if found.is_empty() {
                 text[found.end..].chars().next().map_or(1, char::len_utf8)
@@ -369,12 +375,16 @@ fn split_at_matches(
     Ok(SqlValue::array(parts))
 }
 
+/// Registers each function with its space-separated SQL names, its `;`-separated signatures and its
+/// body. In a body, `c` is the call context and `a` holds the arguments in signature order.
 pub(super) fn register(r: &mut FunctionRegistry) {
     const TEST: &str = "text, text -> bool";
+    // `~~` is `LIKE`, `~~*` is `ILIKE`, and `!` negates.
     r.add("~~", TEST, |c, a| match_like(c, a, false).map(Bool));
     r.add("~~*", TEST, |c, a| match_like(c, a, true).map(Bool));
     r.add("!~~", TEST, |c, a| Ok(Bool(!match_like(c, a, false)?)));
     r.add("!~~*", TEST, |c, a| Ok(Bool(!match_like(c, a, true)?)));
+    // Rewrites the pattern of `LIKE ... ESCAPE` to use the backslash as its escape character.
     r.add("like_escape", "text, text -> text", |_, a| {
         let (mut escapes, mut output, mut is_escaped) = (a[1].str().chars(), String::new(), false);
         let (escape, None) = (escapes.next(), escapes.next()) else {

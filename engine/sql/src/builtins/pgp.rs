@@ -31,7 +31,7 @@ const ZIP_ID: u8 = 1;
 const ZLIB_ID: u8 = 2;
 /// The random block that starts the encrypted data, and a copy of its last two bytes.
 const PREFIX_BYTES: usize = 18;
-/// The fixed cost of a call.
+/// The fixed cost of a call in steps, the unit of the work limit.
 const CALL_STEPS: usize = 200;
 /// The bytes that are encrypted and hashed in one step.
 const CIPHER_BYTES_PER_STEP: usize = 4;
@@ -55,6 +55,7 @@ struct PgpOptions {
     digest: u8,
     /// 0 is simple, 1 is salted, and 3 is salted and iterated.
     s2k_mode: u8,
+    /// The S2K iteration count in its one-byte encoding (see [`decode_count`]).
     coded_count: Option<u8>,
     is_unicode: bool,
 }
@@ -134,6 +135,7 @@ fn take_packet(input: &mut &[u8]) -> SqlResult<(u8, Vec<u8>)> {
     }
     let mut body = Vec::new();
     loop {
+        // The first byte selects the length encoding (RFC 4880, section 4.2.2).
         let first = take_number(input, 1)?;
         let (length, is_last) = match first {
             0..=191 => (first, true),
@@ -203,6 +205,7 @@ fn derive_key(
     if password.is_empty() {
         return Err(report_illegal_argument());
     }
+    // The packet starts with its version, which must be 4.
     let &[4, cipher, mode @ (0 | 1 | 3), digest] = take_bytes(&mut packet, 4)? else {
         return Err(report_corruption());
     };
@@ -272,7 +275,8 @@ fn drain_codec(mut codec: impl Read, meter: &mut SqlMeter) -> SqlResult<Vec<u8>>
     }
 }
 
-/// Charges for a call, which holds a few copies of its message, and returns its options.
+/// Counts the work and memory (a few copies of the message) against the call's limits, and parses
+/// the options. `a` is `[message, password, options]`.
 fn begin_call(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<PgpOptions> {
     let bytes = a[0].bytes().len();
     context.meter().check_memory(4 * bytes)?;
@@ -339,6 +343,7 @@ fn decrypt_message(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResu
     apply_cipher(&key, data, CipherDirection::Decrypt)?;
     let (covered, code) = data.split_last_chunk::<20>().ok_or_else(report_corruption)?;
     let expected = Sha1::digest(covered);
+    // Compare in constant time.
     if expected.iter().zip(code).fold(0, |difference, (x, y)| difference | (x ^ y)) != 0 {
         return Err(report_corruption());
     }

@@ -9,7 +9,8 @@ use crate::{ChannelMessage, JsonValue, SqlResult};
 const TOPIC_BYTES_MAX: usize = 240;
 const EVENT_BYTES_MAX: usize = 255;
 
-/// As in Supabase, a message that cannot be sent gives a warning and does not fail the write.
+/// `realtime.send(payload, event, topic, private)`. As in Supabase, a message that cannot be sent
+/// gives a warning and does not fail the write.
 fn send_message(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<SqlValue> {
     let session = &mut *context.session;
     let problem = match (&a[1], &a[2]) {
@@ -31,9 +32,12 @@ fn send_message(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<
     Ok(Null)
 }
 
+/// `realtime.broadcast_changes(topic, event, operation, table, schema, new, old, level)`. The
+/// arguments from `operation` to `old` become the payload.
 fn send_change(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<SqlValue> {
-    let is_write = ["INSERT", "UPDATE", "DELETE"].map(SqlValue::text).contains(&a[2]);
-    if !is_write || a[7] == SqlValue::text("STATEMENT") {
+    let (topic, event, operation, level) = (&a[0], &a[1], &a[2], &a[7]);
+    let is_write = ["INSERT", "UPDATE", "DELETE"].map(SqlValue::text).contains(operation);
+    if !is_write || *level == SqlValue::text("STATEMENT") {
         bail!("P0001", "realtime.broadcast_changes needs an INSERT, UPDATE or DELETE of a row");
     }
     let names = ["operation", "table", "schema", "record", "old_record"];
@@ -42,7 +46,7 @@ fn send_change(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<S
         .zip(&a[2..])
         .map(|(name, it)| Ok((name.into(), context.convert_to_json(it)?)));
     let payload = Json(JsonValue::object(members.collect::<SqlResult<_>>()?));
-    send_message(context, &[payload, a[1].clone(), a[0].clone(), Bool(true)])
+    send_message(context, &[payload, event.clone(), topic.clone(), Bool(true)])
 }
 
 pub(super) fn register(r: &mut FunctionRegistry) {

@@ -30,12 +30,14 @@ impl crate::SqlSession<'_> {
     }
 }
 
+/// `current_setting(name, missing_ok)`.
 fn read_setting(context: &mut CallContext<'_, '_>, arguments: &[SqlValue]) -> SqlResult<SqlValue> {
     let (name, host) = (arguments[0].str().to_ascii_lowercase(), &context.session.host);
     if let Some(value) = context.session.settings.get(&*name) {
         return Ok(Text(value.clone()));
     }
-    // PostgreSQL has a value here, so null or a catchable error would change the result.
+    // The setting has a database-wide value that AeroDB does not store. Refuse to read it, because
+    // null or a catchable error would silently give a different result than in PostgreSQL.
     if context.session.catalog.database_settings.contains(&name) {
         refuse!(
             format!("reading the database setting \"{name}\""),
@@ -60,6 +62,7 @@ fn read_setting(context: &mut CallContext<'_, '_>, arguments: &[SqlValue]) -> Sq
     }
 }
 
+/// `set_config(name, value, is_local)`.
 fn change_setting(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<SqlValue> {
     let Text(name) = &a[0] else { bail!("22004", "SET requires parameter name") };
     let name = name.to_ascii_lowercase();
@@ -75,7 +78,8 @@ fn change_setting(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResul
     {
         return session.change_identity(&name, &value, a[2].is_true()).map(|()| Text(value));
     }
-    // `request.*` describes the caller, and policies and the host would not see a change of it.
+    // A custom parameter has a dot in its name. `request.*` is excluded: it describes the caller,
+    // and policies and the host would not see the change.
     let is_custom = name.contains('.')
         && name != "aerodb.postgres_rules"
         && !name.starts_with("request.")

@@ -6,7 +6,7 @@ use crate::SqlValue::{self, *};
 use crate::value::decimal::RoundingMode;
 use crate::{ExactDecimal, SqlResult, SqlType};
 
-/// `lost_degrees` is 1 for a sample and 0 for a population.
+/// The variance with the divisor `n - lost_degrees`: 1 for a sample, and 0 for a population.
 fn compute_variance(
     context: &mut CallContext<'_, '_>,
     values: &[SqlValue],

@@ -59,6 +59,7 @@ pub(super) fn change_case(character: char, is_upper: bool) -> char {
         };
     }
     let mut upper = character.to_uppercase();
+    // Keep a character whose upper case has several characters, such as `ß`.
     let mapped = if is_upper {
         upper.next().filter(|_| upper.next().is_none())
     } else {
@@ -183,6 +184,7 @@ fn format_template(
         let missing = width.unwrap_or(0).saturating_sub(field.chars().count());
         context.meter().reserve(output.len() + field.len() + missing)?;
         let mut parts = [" ".repeat(missing), field];
+        // The flag `-` left-justifies the field, which moves the padding after it.
         parts.rotate_left(usize::from(rest.starts_with('-')));
         output.extend(parts);
         (next, rest) = (next + usize::from(!specifier.starts_with('%')), &specifier[1..]);
@@ -195,6 +197,7 @@ fn split_text(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<Sq
     let parts = match (&a[0], &a[1]) {
         (Text(whole), _) if whole.is_empty() => return Ok(SqlValue::array(Vec::new())),
         (Text(whole), Text(delimiter)) => split(whole, delimiter),
+        // A null delimiter splits the string into characters.
         (Text(whole), _) => Box::new(whole.split_inclusive(|_| true)),
         _ => return Ok(Null),
     };
@@ -279,6 +282,8 @@ fn require_utf8(encoding: &SqlValue) -> SqlResult<()> {
     Ok(())
 }
 
+/// Registers each function with its space-separated SQL names, its `;`-separated signatures and its
+/// body. In a body, `c` is the call context and `a` holds the arguments in signature order.
 pub(super) fn register(r: &mut FunctionRegistry) {
     const TRIMMED: &str = "text, characters: text = ' ' -> text";
     const PADDED: &str = "text, int4, fill: text = ' ' -> text";
@@ -435,6 +440,8 @@ pub(super) fn register(r: &mut FunctionRegistry) {
         "string_agg",
         "text, text -> text",
         AggregateKind::Collect(|_, a| {
+            // `a` has a value and a delimiter for each row. Each delimiter precedes its value, and
+            // the first is dropped.
             let parts = a.chunks(2).flat_map(|pair| [&pair[1], &pair[0]]).skip(1);
             text(parts.filter(|part| !part.is_null()).map(SqlValue::str).collect::<String>())
         }),

@@ -48,7 +48,7 @@ fn test_bounds(a: &[SqlValue], test: fn(RangeBound, RangeBound) -> bool) -> SqlR
     Ok(Bool(ValueRange::from_value(&a[0]).0.is_some_and(|(lower, upper)| test(lower, upper))))
 }
 
-/// Compares the lower and upper bounds of two ranges. An empty range has no position.
+/// Applies `test` to the `[lower, upper]` bounds of two ranges. It is false if either is empty.
 fn test_position(
     a: &[SqlValue],
     test: fn([RangeBound; 2], [RangeBound; 2]) -> bool,
@@ -58,6 +58,9 @@ fn test_position(
 }
 
 /// Whether the bounds have the same value, and exactly one of them includes it.
+///
+/// A bound's `side` is 0 if it is inclusive, 1 for an exclusive lower bound, and -1 for an
+/// exclusive upper bound.
 fn is_adjacent(upper: &RangeBound, lower: &RangeBound) -> bool {
     (upper.infinity, &upper.value, upper.side + 1) == (lower.infinity, &lower.value, lower.side)
 }
@@ -141,6 +144,8 @@ fn list_parts(value: &SqlValue) -> &[SqlValue] {
     if let Structured(value) = value { &value.parts } else { &[] }
 }
 
+/// Registers each function with its space-separated SQL names, its `;`-separated signatures and its
+/// body. In a body, `c` is the call context and `a` holds the arguments in signature order.
 pub(super) fn register(r: &mut FunctionRegistry) {
     register_ranges(r);
     register_addresses(r);

@@ -52,9 +52,12 @@ fn read_timestamp(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResul
     let (mut input, mut template) = (a[0].str(), a[1].str());
     context.meter().spend(template.len() * 8)?;
     let (mut year, mut month, mut day, mut hour, mut minute, mut second) = (None, 1, 1, 0, 0, 0);
+    // `half_day` is set for a 12-hour clock, to the hours to add: 0 for AM and 12 for PM.
     let (mut fraction, mut half_day) = (0, None);
     while let Some(first) = template.chars().next().filter(|_| !input.is_empty()) {
         template = strip_word(template, "FM").unwrap_or(template);
+        // Outside patterns, quoted text skips as many input characters as it has, and a separator
+        // skips at most one separator.
         let Some((pattern, width, after)) = find_pattern(template) else {
             if let Some((literal, rest)) =
                 template.strip_prefix('"').and_then(|it| it.split_once('"'))
@@ -94,6 +97,7 @@ fn read_timestamp(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResul
             "AM" | "PM" => half_day = Some(number),
             "MI" => minute = number,
             "SS" => second = number,
+            // `MS` and `US` are decimal fractions of a second, so `5` means 0.5 seconds.
             _ if digits > width => return Err(out_of_range()),
             _ => fraction += number * 10_i64.pow(6 - digits as u32),
         }

@@ -58,7 +58,7 @@ pub(crate) fn read_text_query(query: &SqlValue, is_for_vectors: bool) -> Option<
     TextSearch::new(text, SearchSyntax::from_name(syntax)?, analysis).ok()
 }
 
-/// The analysis that the optional configuration of a call stands for, and its last argument.
+/// Splits the arguments `([configuration,] value)` into the configuration's analysis and the value.
 pub(super) fn split_arguments<'v>(
     context: &CallContext<'_, '_>,
     arguments: &'v [SqlValue],
@@ -92,7 +92,7 @@ fn build_query(
     Ok(SqlValue::row(&QUERY_FIELDS, parts.map(SqlValue::text).into()))
 }
 
-/// Charges for searching `text`, and returns the search.
+/// Parses `query`, and counts the work of matching it with `text` against the call's limits.
 pub(super) fn prepare_match(
     context: &mut CallContext<'_, '_>,
     text: &str,
@@ -108,7 +108,8 @@ pub(super) fn prepare_match(
     Ok(search)
 }
 
-/// `text @@ tsquery`. It fails only at a limit, so it is safe on the rows that a view hides.
+/// `text @@ tsquery`. It must fail only at a resource limit, because the optimizer treats it as
+/// leakproof and may run it on rows that a view hides.
 fn test_match(
     context: &mut CallContext<'_, '_>,
     text: &str,
@@ -202,6 +203,8 @@ pub(super) fn rank_occurrences(mut occurrences: Vec<Vec<f32>>) -> SqlValue {
     Real(total / RANK_SCALE / occurrences.len().max(1) as f32)
 }
 
+/// Registers each function with its space-separated SQL names, its `;`-separated signatures and its
+/// body. In a body, `c` is the call context and `a` holds the arguments in signature order.
 pub(super) fn register(r: &mut FunctionRegistry) {
     const QUERY: &str = "text -> tsquery; text, text -> tsquery";
     let mut add_without_rules = |names: &str, signatures: &'static str, body: ScalarBody| {

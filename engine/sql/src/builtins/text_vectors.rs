@@ -49,7 +49,8 @@ fn collect_lexemes(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResu
         .parse(&lexemes.iter().map(quote).collect::<SqlResult<String>>()?)
 }
 
-/// `tsvector @@ tsquery`. It fails only at a limit, so it is safe on the rows that a view hides.
+/// `tsvector @@ tsquery`. It must fail only at a resource limit, because the optimizer treats it as
+/// leakproof and may run it on rows that a view hides.
 fn test_match(
     context: &mut CallContext<'_, '_>,
     vector: &SqlValue,
@@ -60,6 +61,7 @@ fn test_match(
     Ok(SqlValue::Bool(search.is_some_and(|it| it.matches([text]))))
 }
 
+/// `ts_rank`. For each query word, collects the rank weights of its occurrences in the vector.
 fn compute_rank(context: &mut CallContext<'_, '_>, arguments: &[SqlValue]) -> SqlResult<SqlValue> {
     let text = read_text_form(&arguments[0]);
     let Some(search) = prepare_match(context, text, &arguments[1], true)? else {

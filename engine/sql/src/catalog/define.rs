@@ -82,6 +82,7 @@ impl SqlCatalog {
     ) -> SqlResult<()> {
         let selected = selectors.iter().map(|selector| self.select_function(selector));
         let selected = selected
+            // `IF EXISTS` ignores a failed lookup, unless the name is ambiguous (42725).
             .filter(|it| !(is_optional && it.as_ref().is_err_and(|error| error.code != "42725")));
         let selected = selected.collect::<SqlResult<Vec<_>>>()?;
         let is_dependent = |trigger: &SqlTrigger| {
@@ -131,6 +132,7 @@ impl SqlCatalog {
         };
         let input_types: Vec<_> =
             inputs.iter().map(|&slot| parameter_types[slot].clone()).collect();
+        // `anyelement` and `anyarray` resolve to `Unknown` and an array of it.
         let is_generic = |it: &SqlType| *it.element().unwrap_or(it) == SqlType::Unknown;
         let is_polymorphic = input_types.iter().any(is_generic);
         if !is_polymorphic && parameter_types.iter().chain([&result]).any(is_generic) {
@@ -150,6 +152,8 @@ impl SqlCatalog {
             grantees,
         };
         let (schema, name) = function.name();
+        // Built-in functions such as `auth.uid` are reserved. In `public` and `jobs`, a project can
+        // reuse a built-in name.
         if schema == "pg_catalog"
             || syntax.name.schema.is_some()
                 && builtins::is_function(&syntax.name)

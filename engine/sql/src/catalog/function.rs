@@ -129,6 +129,8 @@ impl SqlCatalog {
                     .all(|argument| function.inputs().any(|(name, _, _)| name == *argument))
         });
         let mut matching: Vec<_> = matching.collect();
+        // Drop the overloads whose inputs `rpc()` cannot pass, if the call has an unnamed argument
+        // (the empty name) or another overload is callable.
         if arguments.contains(&"") || matching.iter().any(|function| function.has_rpc_inputs()) {
             // PostgREST cannot call a polymorphic overload, but counts it as a candidate.
             let is_named = |it: &SqlFunction| it.inputs().all(|input| !input.0.is_empty());

@@ -17,7 +17,8 @@ impl SqlCatalog {
         if self.find_view(name, path).is_some() {
             refuse!(format!("changing the view \"{name}\""), "Use the table that it reads.");
         }
-        // Unless the app has created the extension, PostgreSQL lacks its tables too.
+        // Report pgsodium tables as unsupported only if PostgreSQL may have them. If the app is
+        // known not to have created the extension, they are ordinary missing relations.
         if !self.has_postgres_rules || self.extensions.iter().any(|it| it == "pgsodium") {
             builtins::refuse_pgsodium_object(name)?;
         }
@@ -56,7 +57,8 @@ impl SqlCatalog {
                 let name = QualifiedName::parse(&literal.replace("''", "'"))?;
                 expand_search_path(&name, path).find(|key| self.sequences.contains(key))
             }
-            // The host fills such a column, and may have added a sequence for its counter.
+            // The engine assigns this column itself, and may expose its counter as a sequence with
+            // PostgreSQL's default name.
             _ => Some((table.schema.clone(), format!("{}_{column}_seq", table.name)))
                 .filter(|key| self.sequences.contains(key)),
         };
@@ -94,7 +96,7 @@ impl SqlCatalog {
         Ok(None)
     }
 
-    /// The overloads on the path. One hides those with the same inputs in later schemas.
+    /// The overloads on the path. A function hides any with the same input types in later schemas.
     pub(crate) fn find_functions(
         &self,
         name: &QualifiedName,

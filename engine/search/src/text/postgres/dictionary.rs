@@ -26,7 +26,7 @@ pub(super) fn find_lexeme(language: TextLanguage, token: &str, kind: TokenKind) 
         (TokenKind::AsciiWord, TextLanguage::Russian) => TextLanguage::English,
         _ => language,
     };
-    // The C library maps each character to one, whatever its context.
+    // Lowercase as the C library does: one character for each character, regardless of context.
     let word: String = token.chars().filter_map(|it| it.to_lowercase().next()).collect();
     let Some(algorithm) = language.algorithm().filter(|_| token.len() <= STEMMED_BYTES_MAX) else {
         return Some(word);
@@ -38,7 +38,7 @@ pub(super) fn find_lexeme(language: TextLanguage, token: &str, kind: TokenKind) 
     let stem = match language {
         TextLanguage::French if word.contains(['ë', 'ï']) => stem_diaeresis(&stemmer, &word),
         TextLanguage::Russian => stemmer.stem(&word.replace('ё', "е")).into_owned(),
-        // The earlier stemmer removes hyphens.
+        // Protect hyphens with the placeholder `H`, because `rust_stemmers` would remove them.
         TextLanguage::Arabic => stemmer.stem(&word.replace('-', "H")).replace('H', "-"),
         TextLanguage::Danish => restore_double_letter(stemmer.stem(&word).into_owned(), &word),
         _ => stemmer.stem(&word).into_owned(),
@@ -53,8 +53,9 @@ fn is_stop_word(language: TextLanguage, word: &str) -> bool {
     SETS[language as usize].get_or_init(collect).contains(word)
 }
 
-/// Snowball 2 stems a French `ë` or `ï` as a consonant followed by `e` or `i`. Uppercase letters
-/// are consonants to the stemmer.
+/// Stems a French word with `ë` or `ï`, which Snowball 2 treats as a consonant followed by `e` or
+/// `i`. They are temporarily written `He` and `Hi`, since the stemmer takes uppercase letters for
+/// consonants.
 fn stem_diaeresis(stemmer: &Stemmer, word: &str) -> String {
     let (letters, mut marked) = (word.chars().collect::<Vec<_>>(), String::new());
     for (at, letter) in letters.iter().enumerate() {
@@ -70,6 +71,7 @@ fn stem_diaeresis(stemmer: &Stemmer, word: &str) -> String {
         }
     }
     let mut stem = stemmer.stem(&marked).into_owned();
+    // If the stemmer removed a verb ending whose `i` was really `ï`, stem again with `ï` in place.
     if stem.ends_with('H')
         && let Some((kept, ending)) = marked.split_at_checked(stem.len())
         && FRENCH_VERB_ENDINGS.split(' ').any(|it| it == ending)
@@ -79,7 +81,8 @@ fn stem_diaeresis(stemmer: &Stemmer, word: &str) -> String {
     stem.replace("He", "ë").replace("Hi", "ï").replace('H', "")
 }
 
-/// Snowball 2 shortens only a double ASCII consonant at the end of a Danish stem.
+/// Restores a doubled non-ASCII consonant that `rust_stemmers` shortened at the end of a Danish
+/// stem. Snowball 2 shortens only ASCII consonants.
 fn restore_double_letter(mut stem: String, word: &str) -> String {
     let last = stem.chars().next_back().filter(|it| !it.is_ascii() && !"æåø".contains(*it));
     let rest = word.strip_prefix(stem.as_str()).unwrap_or_default();

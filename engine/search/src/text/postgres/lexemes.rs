@@ -1,4 +1,12 @@
 //! Finds the lexemes of plain text and of a stored `tsvector`, with their positions and weights.
+//!
+//! A *lexeme* is a normalized word, such as `cat` for `Cats`. Its *position* is the number of its
+//! token, counted from 1. A `tsvector` is stored in one of two formats:
+//!
+//! - A *literal* is PostgreSQL's output format, which lists the lexemes and their positions.
+//! - *Source text* is the unanalyzed input, with one line for each concatenated part. A line can
+//!   start with one of [`WEIGHT_MARKS`]. Values built without PostgreSQL's text search rules have
+//!   this format, and are tokenized when they are read.
 
 use std::ops::Range;
 
@@ -9,14 +17,14 @@ use crate::text::{TextAnalysis, TextLanguage, TokenizerVersion};
 
 /// The characters that give a line of source text the weight A, B, C or D.
 pub const WEIGHT_MARKS: [char; 4] = ['\u{1}', '\u{2}', '\u{3}', '\u{4}'];
-/// The weight D, as an index into [`WEIGHT_MARKS`].
+/// The weight D. Weights are numbered from 0 (A) to 3 (D), like [`WEIGHT_MARKS`].
 pub(super) const DEFAULT_WEIGHT: usize = 3;
-/// PostgreSQL ignores a longer token.
+/// The maximum length of a token. Longer tokens are ignored, as in PostgreSQL.
 const TOKEN_BYTES_MAX: usize = 2_046;
-/// PostgreSQL gives all later lexemes this position.
+/// The largest position. Higher positions are clamped to it, as in PostgreSQL.
 pub(super) const POSITION_MAX: i32 = 16_383;
 
-/// Receives a lexeme, its byte range, and its positions, each with a weight.
+/// Receives a lexeme, its byte range in the input, and its `(position, weight)` pairs.
 type LexemeVisitor<'v> = dyn FnMut(&str, Range<usize>, &[(i32, usize)]) + 'v;
 
 /// A lexeme of a `tsvector` literal.
@@ -34,6 +42,7 @@ pub(super) fn read_literal(literal: &str) -> Option<Vec<LiteralEntry>> {
         let (start, mut positions) = (literal.len() - rest.len(), Vec::new());
         let lexeme = read_operand(&mut rest, |_| false).filter(|it| it.len() <= TOKEN_BYTES_MAX)?;
         let range = start..literal.len() - rest.len();
+        // Parse the optional position list, such as `:2A,5`. Position 0 is invalid.
         while let Some(number) = rest.strip_prefix(if positions.is_empty() { ':' } else { ',' }) {
             rest = number.trim_start_matches(|it: char| it.is_ascii_digit());
             let position: i32 = number[..number.len() - rest.len()].parse().ok()?;
@@ -67,14 +76,14 @@ pub(super) fn analyze_text(
     position
 }
 
-/// Whether a stored `tsvector` was made without PostgreSQL's rules. It then has a line of source
-/// text for each part, after an optional weight mark.
+/// Whether a stored `tsvector` is source text (unanalyzed lines) rather than a literal. A literal
+/// has line breaks only inside its quoted lexemes.
 pub fn is_source_text(stored: &str) -> bool {
     stored.ends_with('\n') || (!stored.starts_with('\'') && stored.contains('\n'))
 }
 
-/// Calls `visit` with each lexeme of `value`, which is plain text or a stored `tsvector`, as
-/// `analysis` says. Source text is analyzed in the language of `analysis`.
+/// Calls `visit` with each lexeme of `value`. If the tokenizer version of `analysis` is
+/// `PostgresVector`, `value` is a stored `tsvector` in either format. Otherwise it is plain text.
 pub(in crate::text) fn each_lexeme(
     analysis: &TextAnalysis,
     value: &str,

@@ -42,6 +42,7 @@ impl QueryLexeme {
         let mut positions = BTreeSet::new();
         for (_, occurrences) in found.range(self.text.clone()..).take_while(|it| self.accepts(it.0))
         {
+            // Return `None` if this lexeme is stored without positions.
             occurrences.first()?;
             let is_accepted =
                 |weight: usize| self.weights == 0 || self.weights & (1 << weight) != 0;
@@ -70,7 +71,7 @@ impl QueryNode {
 
     fn mentions(&self, lexeme: &str) -> bool {
         match self {
-            Self::Lexeme(wanted) => wanted.accepts(lexeme),
+            Self::Lexeme(query_lexeme) => query_lexeme.accepts(lexeme),
             Self::Not(node) => node.mentions(lexeme),
             Self::Pair(_, sides) => sides.iter().any(|side| side.mentions(lexeme)),
         }
@@ -78,7 +79,9 @@ impl QueryNode {
 
     fn evaluate(&self, found: &FoundLexemes) -> bool {
         match self {
-            Self::Lexeme(wanted) => wanted.find_positions(found).is_none_or(|it| !it.is_empty()),
+            Self::Lexeme(query_lexeme) => {
+                query_lexeme.find_positions(found).is_none_or(|it| !it.is_empty())
+            }
             Self::Not(node) => !node.evaluate(found),
             Self::Pair(Connective::And, sides) => sides.iter().all(|side| side.evaluate(found)),
             Self::Pair(Connective::Or, sides) => sides.iter().any(|side| side.evaluate(found)),
@@ -91,8 +94,8 @@ impl QueryNode {
     /// Its matches inside a phrase, or `None` if they depend on a lexeme without positions.
     fn find_phrase_matches(&self, found: &FoundLexemes) -> Option<PhraseMatches> {
         let (connective, sides) = match self {
-            Self::Lexeme(wanted) => {
-                let ends = wanted.find_positions(found)?;
+            Self::Lexeme(query_lexeme) => {
+                let ends = query_lexeme.find_positions(found)?;
                 return Some(PhraseMatches { ends, ..PhraseMatches::default() });
             }
             Self::Not(node) => {
@@ -118,6 +121,8 @@ impl QueryNode {
         };
         let left_shift = width - left_width;
         let combine = |left: bool, right: bool| if is_or { left || right } else { left && right };
+        // `is_inverted` is the result at positions that neither side lists. `ends` keeps the listed
+        // positions at which the result differs from that.
         let is_inverted = combine(left.is_inverted, right.is_inverted);
         let ends = left.ends.iter().map(|at| at + left_shift);
         let ends = ends.chain(right.ends.iter().map(|at| at + right_shift)).filter(|at| {

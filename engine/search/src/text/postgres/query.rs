@@ -45,6 +45,7 @@ impl QueryNode {
                 SearchNode::Beginning(convert_to_word(text, text))
             }
             Self::Lexeme(QueryLexeme { text, .. }) => SearchNode::Word(convert_to_word(text, text)),
+            // A negation requires no term, and an empty conjunction matches everything.
             Self::Not(_) => SearchNode::All(Vec::new()),
             Self::Pair(Connective::Or, sides) => {
                 SearchNode::Any(sides.iter().map(Self::widen).collect())
@@ -56,7 +57,7 @@ impl QueryNode {
     /// The work of matching it for each token, in sixteenths of the work of analyzing the token.
     pub(in crate::text) fn estimate_work(&self, is_in_phrase: bool) -> usize {
         match self {
-            // These collect and merge positions.
+            // Phrase operands and prefixes cost more, because their positions must be merged.
             Self::Lexeme(it) if is_in_phrase || it.is_prefix => 4,
             Self::Lexeme(_) => 1,
             Self::Not(node) => node.estimate_work(is_in_phrase),

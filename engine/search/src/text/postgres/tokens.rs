@@ -90,9 +90,12 @@ struct TokenReader<'a> {
     text: &'a str,
     visit: &'a mut dyn FnMut(Range<usize>, TokenKind),
     is_in_script: bool,
-    /// This and the next two fields record failed searches, so that none is repeated.
+    /// Whether a search for `-->` has failed. Failed searches are never repeated, which keeps the
+    /// scan linear.
     has_no_comment_end: bool,
+    /// The offset at which the last failed search for a host name stopped.
     failed_host_end: usize,
+    /// The offset at which the last search for a file path stopped.
     failed_path_end: usize,
 }
 
@@ -204,7 +207,7 @@ impl<'a> TokenReader<'a> {
         let end = Some(self.skip_digits(start + 1)).filter(|end| *end > start + 1)?;
         let end = self.find_fraction(end).unwrap_or(end);
         if self.find_fraction(end).is_some() {
-            // A version has no sign.
+            // This is a version such as `1.2.3`, which has no sign, so skip only the sign.
             return Some(start + 1);
         }
         let end = self.find_exponent(end).unwrap_or(end);
@@ -254,6 +257,7 @@ impl<'a> TokenReader<'a> {
         };
         if self.peek(host) == Some('/') {
             let end = self.skip(host, |it| it.is_ascii_graphic() && !"\"<>\\^`{|}".contains(it));
+            // Emit the whole URL, then its host, then its path.
             if end > host + 1 {
                 self.emit(start, end);
                 self.emit(start, host);
@@ -316,7 +320,7 @@ impl<'a> TokenReader<'a> {
             (self.visit)(at..at + part.len(), classify_word(part));
             at += part.len() + 1;
         }
-        // Unlike after a plain word, this hyphen is not the sign of the number.
+        // Skip a hyphen before a number, so that `a-b-1` yields `1`. In contrast, `a-1` gives `-1`.
         Some(end + usize::from(is_before_number))
     }
 

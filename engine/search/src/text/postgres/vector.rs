@@ -8,7 +8,7 @@ use crate::text::{TextAnalysis, TextLanguage};
 
 /// The maximum number of positions per lexeme.
 const POSITIONS_MAX: usize = 256;
-/// `to_tsvector` keeps one less.
+/// The maximum number of positions per lexeme in the result of `to_tsvector`.
 pub(super) const ANALYZED_POSITIONS_MAX: usize = POSITIONS_MAX - 1;
 
 /// Lexemes, each with its ascending positions, if any. A position has a weight from 0 (A) to 3 (D).
@@ -33,7 +33,7 @@ impl TextVector {
         Some(vector.normalize())
     }
 
-    /// Reads a stored value. `language` applies if it is source text.
+    /// Reads a stored value, which is a literal or unanalyzed text. Text is analyzed in `language`.
     pub fn read_stored(language: TextLanguage, stored: &str) -> Self {
         let mut vector = Self::default();
         each_lexeme(&TextAnalysis::load_for_vectors(language), stored, &mut |lexeme, _, found| {
@@ -97,12 +97,15 @@ impl TextVector {
     pub fn build_sort_key(&self) -> Vec<u8> {
         let (mut size, mut entries) = (0_usize, Vec::new());
         for (lexeme, positions) in self.entries() {
+            // PostgreSQL stores a 4-byte entry header (added below) and the lexeme. Positions
+            // follow at an even offset, as a 2-byte count and 2 bytes each.
             size += lexeme.len();
             if !positions.is_empty() {
                 size = size.next_multiple_of(2) + 2 + 2 * positions.len();
             }
             entries.push(u8::from(positions.is_empty()));
             entries.extend(lexeme.bytes().chain([0]));
+            // Invert the bits of counts and positions, which PostgreSQL sorts in descending order.
             entries.extend((!(positions.len() as u16)).to_be_bytes());
             for &(position, weight) in positions {
                 entries.extend((!(position as u16)).to_be_bytes());

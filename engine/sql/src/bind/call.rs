@@ -513,7 +513,7 @@ impl QueryBinder<'_> {
             other => other?,
         };
         if let CallTarget::Defined(function) = &candidate.target {
-            self.calls_writer = self.calls_writer || self.catalog.can_call_write(function);
+            self.writing_calls += usize::from(self.catalog.can_call_write(function));
         }
         self.volatile_calls += usize::from(match &candidate.target {
             CallTarget::BuiltIn(function) => function.is_volatile,

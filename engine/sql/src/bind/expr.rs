@@ -339,7 +339,7 @@ impl QueryBinder<'_> {
                 let subquery = self.bind_subquery(*kind, query)?;
                 let result = match kind {
                     SubqueryKind::Exists => SqlType::Bool,
-                    SubqueryKind::Scalar => subquery.output.result.clone(),
+                    SubqueryKind::Scalar | SubqueryKind::Assigned => subquery.output.result.clone(),
                     SubqueryKind::Array | SubqueryKind::Rows => {
                         make_array_type(&subquery.output.result)?
                     }
@@ -400,7 +400,11 @@ impl QueryBinder<'_> {
         query: &QuerySyntax,
     ) -> SqlResult<BoundSubquery> {
         let volatile_before = self.volatile_calls;
+        let writing_before = self.writing_calls;
         let (bound, outer_slots) = self.track_outer(|this| this.bind_statement(query, false))?;
+        if matches!(kind, SubqueryKind::Assigned) && self.writing_calls > writing_before {
+            refuse!("a subquery for several columns that writes", "Use UPDATE ... FROM.");
+        }
         let is_volatile = self.volatile_calls > volatile_before && !outer_slots.is_empty();
         let row_type = describe_columns(&bound.columns)?;
         let mut columns: Vec<_> = bound.columns.into_iter().map(|(_, column)| column).collect();

@@ -112,8 +112,8 @@ struct QueryBinder<'a> {
     field_uses: field_uses::FieldUses,
     /// The [`BoundRelation::marker`] slots that system columns can read, and what each one holds.
     system_columns: Vec<(usize, system_columns::SystemColumn)>,
-    /// Whether the statement calls a user-defined function that can write.
-    calls_writer: bool,
+    /// The number of calls of user-defined functions that can write.
+    writing_calls: usize,
     /// How many calls of volatile functions have been bound so far.
     volatile_calls: usize,
     /// The locking clauses of the innermost query, each with the table that its `OF` names, if any.
@@ -163,7 +163,7 @@ fn bind_and_optimize(binder: &mut QueryBinder<'_>, syntax: &QuerySyntax) -> SqlR
             _ => true,
         },
         is_write: !binder.written_tables.is_empty(),
-        writes_while_reading: binder.calls_writer,
+        writes_while_reading: binder.writing_calls > 0,
         slot_count: binder.slot_count,
         buffer_count: binder.buffer_count,
         assumptions: std::mem::take(&mut binder.assumptions),
@@ -269,7 +269,7 @@ impl<'a> QueryBinder<'a> {
             early_scans: Vec::new(),
             field_uses: field_uses::FieldUses::default(),
             system_columns: Vec::new(),
-            calls_writer: false,
+            writing_calls: 0,
             volatile_calls: 0,
             locks: Vec::new(),
             slot_count: 0,

@@ -333,7 +333,9 @@ impl SqlSession<'_> {
         }
         frame.rows_wanted = (subquery.kind == SubqueryKind::Exists).then_some(1);
         let value = match subquery.kind {
-            SubqueryKind::Scalar => self.eval_single(frame, &subquery.plan, &subquery.output)?,
+            SubqueryKind::Scalar | SubqueryKind::Assigned => {
+                self.eval_single(frame, &subquery.plan, &subquery.output)?
+            }
             SubqueryKind::Exists => {
                 // The sink stops at the first row, so the plan finishes only if it has no rows.
                 SqlValue::Bool(!self.run_plan(frame, &subquery.plan, &mut |_, _| Ok(false))?)

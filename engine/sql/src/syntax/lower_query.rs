@@ -459,6 +459,7 @@ impl TreeLowering<'_> {
         }
         calls.extend(std::mem::take(&mut self.summary.calls));
         self.summary.calls = calls;
+        let is_repeated = columns.len() > 1;
         // Build `(SELECT column FROM (query) AS "assigned row" (columns))`.
         let (name, columns) = ("assigned row", columns.iter().map(|it| (it.clone(), None)));
         let alias = Some(AliasSyntax { name: name.to_owned(), columns: columns.collect() });
@@ -469,7 +470,8 @@ impl TreeLowering<'_> {
             ..Default::default()
         };
         let query = QuerySyntax::from(QueryBody::Select(Box::new(select)));
-        Ok(SyntaxExpr::Subquery(SubqueryKind::Scalar, Box::new(query)))
+        let kind = if is_repeated { SubqueryKind::Assigned } else { SubqueryKind::Scalar };
+        Ok(SyntaxExpr::Subquery(kind, Box::new(query)))
     }
 
     /// Lowers the `SET` and `WHERE` clauses of a write.

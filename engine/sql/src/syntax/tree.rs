@@ -75,6 +75,8 @@ pub(crate) enum SyntaxExpr {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SubqueryKind {
     Scalar,
+    /// One column of `SET (a, b) = (query)`. The query runs once for each column.
+    Assigned,
     Exists,
     Array,
     /// The operand of `IN`, `ANY` or `ALL`.

@@ -92,7 +92,8 @@ pub(super) fn change_columns(
     overlay.require_level(proto::FEATURE_LEVEL_9, "Changing columns without a rewrite")?;
     let latest = collection.column_changes.last().map_or(0, |change| change.revision);
     let mut pending = overlay.pending_since(collection.id, 0).filter_map(|(_, it)| it);
-    // The overlay has upgraded these documents, and no longer has the values that a revert needs.
+    // Refuse a revert while writes from before the latest column change are pending. The overlay
+    // has converted their documents to the new columns, and lacks the values that a revert needs.
     if columns.revert_revision.is_some() && pending.any(|it| it.revision < latest) {
         let detail = "earlier writes to the table are still being applied: retry the request";
         return Err(refusal("conflict", detail).into());
@@ -174,14 +175,15 @@ fn change_table(
     check_size(&format!("the SQL definitions of {name:?}"), bytes, TABLE_BYTES_MAX)?;
     let mut sql_table = change.table.clone().map(Box::new);
     if overlay.feature_level() < proto::FEATURE_LEVEL_9 {
-        // Older nodes cannot read decimals, so these columns round as theirs do.
+        // Older nodes support neither exact decimals nor deferrable constraints, so disable both.
         sql_table.iter_mut().flat_map(|it| &mut it.columns).for_each(|it| it.is_exact = false);
         sql_table.iter_mut().for_each(|it| it.deferrable.clear());
     }
     let mut changed = Collection { sql_table, ..Collection::clone(&collection) };
     if overlay.feature_level() >= proto::FEATURE_LEVEL_9 && has_history(overlay, &collection)? {
         track_dropped_fields(&collection, &mut changed, revision);
-        // Such a change can drop a column and add it again, which the names do not show.
+        // Hide earlier history from clients. A change that requires an empty table can drop a
+        // column and add it again, which comparing the names does not detect.
         if change.requires_empty {
             changed.client_history_start = revision;
         }
@@ -239,7 +241,8 @@ fn replace_definitions(
     let list_names = |definitions: &SqlDefinitions| -> BTreeSet<String> {
         definitions.sequences.iter().map(|it| format!("{}.{}", it.schema, it.name)).collect()
     };
-    // A later sequence with the same name starts again.
+    // Delete the last values of dropped sequences, so that a new one with the same name starts
+    // over.
     for id in list_names(&current).difference(&list_names(definitions)) {
         if let Some(existing) = overlay.document(record.id, id)? {
             overlay.stage_document(record.id, id, Some(existing), None);

@@ -44,6 +44,7 @@ pub(super) fn transact(
     references::enforce(writer).map_err(add_index)?;
     end_statement(writer, transaction, transaction.operations.len())
         .map_err(|error| writer.prefer_unique_violation(error))?;
+    // With `is_read_back`, the response has each row as its operation left it, like `RETURNING`.
     for operated in operations.iter_mut().filter(|_| !transaction.is_read_back) {
         use_final_version(writer, operated)?;
     }
@@ -88,7 +89,9 @@ pub(super) fn stage(
     let mut bytes = 0;
     for (index, operation) in transaction.operations.iter().enumerate() {
         if !transaction.is_one_statement {
-            // A service's writes, such as a user and their identity, belong together.
+            // Each operation is its own statement, except that a write to a system collection does
+            // not end the previous one: a service's writes, such as a user and their identity,
+            // belong together.
             if !is_system(&operation.collection) {
                 end_statement(writer, transaction, index)?;
             }
@@ -140,7 +143,8 @@ fn run_operation(
     options: InsertOptions<'_>,
 ) -> Result<Operated, DecideError> {
     let (id, preconditions) = (&operation.id, &operation.preconditions[..]);
-    // During a restore, the caller has read the state before it.
+    // A read during a restore saw the state from before the restore, so validate against that
+    // revision. A revision of 0 disables validation. `planted!` injects a bug in tests only.
     let read_revision = writer.overlay.catalog().settled_revision(target.id, read_revision);
     if read_revision != 0 && !planted!("read-revision-ignored") {
         match check_unchanged(writer, target, id, read_revision) {
@@ -247,7 +251,8 @@ fn check_unchanged(
     id: &str,
     read_revision: u64,
 ) -> Result<(), DecideError> {
-    // The content of a dropped collection with the same name is unknown.
+    // A collection that was created after the read is a conflict, because the caller may have read
+    // a dropped collection with the same name.
     let created = writer
         .overlay
         .catalog()

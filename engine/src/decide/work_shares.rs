@@ -98,7 +98,8 @@ pub enum CommandDeferral {
     Expensive(String, CallerKind),
     /// It must wait, because it would conflict with the detached run in progress.
     Held,
-    /// Its detached run conflicted with other writes. This hold would have prevented that.
+    /// Its detached run conflicted with other writes. The hold describes the writes that must wait
+    /// for a retry to succeed.
     Conflict(WriteHold),
 }
 
@@ -133,6 +134,7 @@ pub(super) fn exceeds_ordinary_limits(
         ("too_large", _) => may_write_large(principal, feature_level),
         // The caller has used its share of the SQL steps on the decide task.
         ("rate_limited", _) => true,
+        // `program_limit_exceeded` and `out_of_memory`.
         (SQL_ERROR, Some(failure)) => ["54000", "53200"].contains(&failure.sqlstate.as_str()),
         _ => false,
     }
@@ -143,11 +145,14 @@ pub(super) fn can_defer(command: &Command, feature_level: u32) -> bool {
     feature_level >= proto::FEATURE_LEVEL_8 && can_detach(command)
 }
 
+/// The account of a command: the name under which its caller's use of the leader's time is tracked.
 fn name_account(command: &Command, principal: Option<&Principal>) -> String {
     let is_request = matches!(command.op, Some(Op::RunSql(_)));
     sql::name_bucket(principal, command.caller.as_ref(), is_request).to_owned()
 }
 
+/// The account to charge for time on the decide task. Only deferrable commands of callers to whom
+/// policies apply are charged.
 pub(super) fn name_holder(
     command: &Command,
     principal: Option<&Principal>,

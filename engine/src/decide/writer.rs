@@ -106,7 +106,8 @@ impl OverlayWriter<'_> {
         self.insert_new(target, document, body, exists, options)
     }
 
-    /// Inserts a document that would be stored as `body` if its collection had no defaults.
+    /// Inserts `document`, applying defaults and the table's SQL. `body` is its stored form, which
+    /// is used if neither applies. `exists` says whether its ID is taken.
     pub(super) fn insert_new(
         &mut self,
         target: &TargetCollection,
@@ -116,6 +117,8 @@ impl OverlayWriter<'_> {
         options: InsertOptions<'_>,
     ) -> Result<WrittenDocument, DecideError> {
         self.check_inserted_fields(target, document, options)?;
+        // A document that defaults have completed needs schema validation again, which
+        // `target.unchecked()` requests.
         let completed = self.with_defaults(target, document)?;
         if let Some(table) =
             self.find_sql_table(target, &document.id, None, Some(&document.fields))?
@@ -236,8 +239,8 @@ impl OverlayWriter<'_> {
                 let document = NewDocument { id: id.to_owned(), fields: fields.to_bytes().into() };
                 self.write_for_caller(target, &document, None)
             }
-            // This is not an update, so no trigger fires. Bulk writes in batches use an empty patch
-            // to record where a batch ends.
+            // An empty patch is not an update, so no trigger fires. Batched bulk writes use such a
+            // patch to record where a batch ends.
             (Some(existing), _) if target.may_run_sql && change.list_fields().is_empty() => {
                 self.check_after(target, id, &existing.body, AccessOperation::Update)?;
                 Ok(WrittenDocument::unchanged(id, existing))
@@ -407,8 +410,9 @@ impl OverlayWriter<'_> {
         Ok(WrittenDocument { reference, created, is_skipped: false })
     }
 
-    /// Evaluates the regular expressions of partial indexes within the budget. Computing the
-    /// entries evaluates them again without one.
+    /// Charges the work budget for partial indexes whose filters have regular expressions, by
+    /// evaluating them once. Their later evaluation, when index entries are computed, is not
+    /// metered.
     fn meter_partial_indexes(
         &self,
         target: &TargetCollection,

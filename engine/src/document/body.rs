@@ -63,6 +63,7 @@ fn append(
     body.extend(b"\",\"_updated_at\":\"");
     body.extend(updated);
     body.push(b'"');
+    // `fields` is a JSON object. Unless it is `{}`, append it without its opening brace.
     if document.fields.len() > 2 {
         body.push(b',');
         body.extend(&document.fields[1..]);
@@ -170,7 +171,8 @@ fn find_start(body: &[u8], skips_header: bool) -> usize {
     if skips_header { find_header_end(body).unwrap_or(0) } else { 0 }
 }
 
-/// Documents up to this size are charged by their length, which saves counting their values.
+/// The parsing cost of documents up to this size is estimated from their length alone, which saves
+/// counting their values.
 const UNCOUNTED_BYTES_MAX: usize = 4 << 10;
 
 /// Steps that parsing costs for each byte of such a document.

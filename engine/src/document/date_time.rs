@@ -84,6 +84,7 @@ pub(crate) fn fields_of_schema(schema: &[u8]) -> Vec<String> {
         }
         let members = part.get("properties").and_then(Json::as_object).into_iter().flatten();
         parts.extend(members.filter_map(|(name, part)| Some((part, join_path(&path, name)?))));
+        // These keywords hold subschemas for the same path.
         let same = ["items", "then", "else"].into_iter().filter_map(|keyword| part.get(keyword));
         let lists = ["prefixItems", "allOf", "anyOf", "oneOf"].into_iter();
         let lists = lists.filter_map(|keyword| part.get(keyword)?.as_array()).flatten();

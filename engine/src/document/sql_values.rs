@@ -8,7 +8,8 @@ use aerodb_sql::{
 use crate::document::ids::{format_integer_id, parse_integer_id};
 use crate::document::json::Value;
 
-/// The size for accounting of any converted JSON value, and the additional size of an integer.
+/// The estimated memory of any converted JSON value, and the additional memory of an integer.
+/// Conversions report such estimates to a `charge` callback, which fails if a budget is exceeded.
 const JSON_VALUE_BYTES: usize = 16;
 const JSON_INTEGER_BYTES: usize = 32;
 
@@ -218,7 +219,8 @@ pub(crate) fn write_value(
     write_form(value, column_type, form, NumberPrecision::Exact)
 }
 
-/// The JSON that stores `value` in a column.
+/// The JSON that stores `value` in a column. Unless the column `is_exact`, numbers are rounded to
+/// 64 bits.
 pub(crate) fn store_value(
     value: &SqlValue,
     column_type: &SqlType,
@@ -239,7 +241,7 @@ fn write_form(
     match (form, value) {
         (StoredForm::IntegerId, _) => plain().map(format_integer_ids),
         (StoredForm::TextId, SqlValue::Null | SqlValue::Json(_)) => plain(),
-        // The plain form refuses an infinite date, which no query could return.
+        // Call `plain` only to refuse an infinite date, which no query could return.
         (
             StoredForm::TextId,
             SqlValue::Date(_) | SqlValue::Timestamp(_) | SqlValue::TimestampTz(_),
@@ -257,7 +259,8 @@ fn write_plain(
     Ok(match (value, column_type) {
         (SqlValue::Null, _) => Value::Null,
         (SqlValue::Int(int), _) => Value::Int(*int),
-        // These are not stored as integers, and as decimals they can have hundreds of digits.
+        // Store fractional and very large floats directly. They cannot become integers, and a
+        // conversion through decimals could produce hundreds of digits.
         (SqlValue::Float(float), _)
             if float.is_finite() && (float.fract() != 0.0 || float.abs() >= 1e20) =>
         {
@@ -272,7 +275,8 @@ fn write_plain(
             (Value::Decimal(_), NumberPrecision::Rounded) => {
                 from_sql_json(&value.to_stored(column_type)?)?
             }
-            // A client would read the exponent of such a float as an approximation.
+            // Keep all digits. A float of this size is written with an exponent, which a client
+            // would take for an approximation.
             (Value::Float(float), NumberPrecision::Scaled) if float.abs() >= 1e16 => {
                 write_digits(number)?
             }
@@ -283,8 +287,8 @@ fn write_plain(
         (SqlValue::Row(row_type, values), _) => {
             let members =
                 row_type.fields().iter().zip(values.iter()).map(|((name, field_type), value)| {
-                    // Realtime returns the object as it is stored, so it has the offset of
-                    // `to_json`.
+                    // Inside a composite value, a timestamp keeps the `+00:00` of `to_json` instead
+                    // of `Z`, because Realtime returns the object as it is stored.
                     let stored = if let SqlValue::TimestampTz(_) = value {
                         from_sql_json(&value.to_json()?)?
                     } else {

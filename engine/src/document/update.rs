@@ -93,7 +93,8 @@ impl DocumentUpdate {
                 let shown: String = operator.chars().take(64).collect();
                 let known = OPERATORS.join(" ");
                 return Err(match operator.starts_with('$') {
-                    // It may be intended as a field name, which would be invalid too.
+                    // The caller may have meant a field that starts with `$`, so use that error
+                    // code.
                     true => Error {
                         code: "invalid_field_name",
                         ..invalid(
@@ -223,7 +224,8 @@ fn check_disjoint(edits: &[FieldEdit]) -> Result<(), Error> {
 
 impl UpdateOperator {
     fn parse(operator: &str, path: &str, operand: &Value) -> Result<Self, Error> {
-        let wrong = |message: &str| invalid(operator, Some(path), format!("{operator} {message}"));
+        let operand_error =
+            |message: &str| invalid(operator, Some(path), format!("{operator} {message}"));
         Ok(match operator {
             "$set" => UpdateOperator::Set(operand.clone()),
             "$unset" => UpdateOperator::Unset,
@@ -231,23 +233,23 @@ impl UpdateOperator {
                 Value::Int(_) | Value::UInt(_) | Value::Float(_) | Value::Decimal(_) => {
                     UpdateOperator::Inc(operand.clone())
                 }
-                _ => return Err(wrong("expects a number")),
+                _ => return Err(operand_error("expects a number")),
             },
             "$min" => UpdateOperator::Min(operand.clone()),
             "$max" => UpdateOperator::Max(operand.clone()),
             "$push" => UpdateOperator::Push(expand_each(operand).ok_or_else(|| {
-                wrong("expects `$each` to be the only key and to contain an array")
+                operand_error("expects `$each` to be the only key and to contain an array")
             })?),
             "$addToSet" => UpdateOperator::AddToSet(expand_each(operand).ok_or_else(|| {
-                wrong("expects `$each` to be the only key and to contain an array")
+                operand_error("expects `$each` to be the only key and to contain an array")
             })?),
             _ => UpdateOperator::Pull(match operand {
                 Value::Object(_) => {
                     let wanted = ElemMatch::parse(operand)
                         .map_err(|error| filter_error(operator, path, error))?;
-                    if let Some(bound) = wanted.too_slow_reason() {
+                    if let Some(reason) = wanted.too_slow_reason() {
                         let message = format!(
-                            "$pull blocks other writes while it is evaluated, so it {bound}. Read \
+                            "$pull blocks other writes while it is evaluated, so it {reason}. Read \
                              the document, then `$set` the remaining elements with its revision \
                              in `If-Match`"
                         );
@@ -287,10 +289,10 @@ impl FieldEdit {
                 unset(segments, document);
                 Ok(())
             }
-            UpdateOperator::Pull(unwanted) => match find(segments, document) {
+            UpdateOperator::Pull(condition) => match find(segments, document) {
                 None => Ok(()),
                 Some(Value::Array(items)) => {
-                    items.retain(|item| !unwanted.matches(item));
+                    items.retain(|item| !condition.matches(item));
                     Ok(())
                 }
                 Some(other) => Err(format!(

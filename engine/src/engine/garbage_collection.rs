@@ -1,11 +1,13 @@
-//! Garbage collection of history. Each node runs it independently, in small steps, below the
-//! replicated watermarks. It removes nothing that can be read, so it needs no log entries and does
-//! not affect the digest.
+//! Garbage collection of history. A collection's *watermark* is the oldest revision that can still
+//! be read. Each node deletes the change events up to it, and the versions that they replaced,
+//! independently and in small steps. Nothing readable is removed, so this needs no log entries and
+//! does not affect the state digest.
 //!
-//! A version that was current at a snapshot's revision is kept, together with the event that ended
-//! it, so that it can be found once the snapshot is deleted. Watermarks advance through the log,
-//! and a snapshot pins a revision that no watermark had passed when it was decided. Both are read
-//! from one view, so no node deletes what a snapshot needs, even if a leader did not know of it.
+//! A stored snapshot of a collection *pins* its revision. A version that was current at a pin is
+//! kept, and so is the event that replaced it, through which the version is found and deleted once
+//! the pin is gone. A pin is only created at a revision that no watermark has passed. Pins and
+//! watermarks are both replicated and read from one view, so no node deletes a pinned version, even
+//! if the leader that advanced a watermark did not know of the pin.
 
 use std::collections::HashSet;
 
@@ -37,27 +39,29 @@ impl Engine {
         let mut oldest = current.meta.revision;
         for collection in catalog.iter() {
             let watermark = state::watermark(snapshot, collection.id)?;
-            let kept = (pins.of(collection.id), &*current.retained);
-            more |= trim_history(&*current.store, snapshot, collection.id, watermark, kept)?;
-            // A watermark advances only when its next event is due, so an idle collection does not
-            // block this.
+            let retention = (pins.of(collection.id), &*current.retained);
+            more |= trim_history(&*current.store, snapshot, collection.id, watermark, retention)?;
+            // Track the oldest remaining event rather than the oldest watermark. An idle
+            // collection's watermark does not advance, and would keep revision times from being
+            // trimmed.
             if let Some(next) = find_first_event(snapshot, collection.id, watermark)? {
                 oldest = oldest.min(next);
             }
         }
-        // Forgets dropped collections.
+        // Forget the progress of dropped collections.
         let ids: HashSet<u32> = catalog.iter().map(|collection| collection.id).collect();
         current.retained.0.lock().retain(|id, _| ids.contains(id));
         trim_revision_times(&*current.store, snapshot, oldest)?;
-        // In a cluster without writes, the shared view would hold what was just removed until the
-        // next write.
+        // Drop the view that readers share. It would otherwise keep the deleted data alive until
+        // the next write.
         current.forget_view();
         Ok(more)
     }
 }
 
-/// Removes the events up to the watermark and the versions that they replaced, except those that
-/// were current at one of the `pins`.
+/// Removes the events up to the watermark and the versions that they replaced, except versions that
+/// were current at one of the `pins`. `retained` records where to resume and how many bytes each
+/// pin keeps. Returns true if events remain.
 fn trim_history(
     store: &dyn KvStore,
     snapshot: &dyn KvSnapshot,
@@ -66,15 +70,15 @@ fn trim_history(
     (pins, retained): (&[u64], &RetainedVersions),
 ) -> Result<bool, Error> {
     let to = keys::change(collection, watermark.saturating_add(1), 0);
-    let mut kept = retained.resume(collection, pins);
+    let mut progress = retained.resume(collection, pins);
     let mut batch = WriteBatch::new();
     let (mut events, mut bytes) = (0, 0);
-    let mut stopped = None;
-    if kept.next < to {
-        let mut scan = snapshot.scan(CHANGE, &kept.next, &to, false);
+    let mut resume_key = None;
+    if progress.next < to {
+        let mut scan = snapshot.scan(CHANGE, &progress.next, &to, false);
         while let Some((key, value)) = scan.next()? {
             if events == STEP_EVENTS_MAX || bytes > STEP_BYTES_MAX {
-                stopped = Some(key.to_vec());
+                resume_key = Some(key.to_vec());
                 break;
             }
             events += 1;
@@ -83,19 +87,21 @@ fn trim_history(
             let (revision, _) = keys::change_parts(key)
                 .ok_or_else(|| Error::malformed("an event", "corrupt key"))?;
             let mut is_needed = false;
+            // `previous` is the revision of the replaced version, or 0 for an insert.
             if event.previous != 0 {
                 let version = keys::history(collection, &event.id, event.previous);
                 match last_pin(pins, event.previous, revision) {
                     Some(pin) => {
                         is_needed = true;
                         let size = snapshot.get(HISTORY, &version)?.map_or(0, |found| found.len());
-                        *kept.bytes.entry(pin).or_default() += size as u64;
+                        *progress.bytes.entry(pin).or_default() += size as u64;
                     }
                     None => batch.delete(HISTORY, version),
                 }
             }
             for former in event.former_entries {
-                // An index entry can be older than the version.
+                // Check each removed index entry's own lifetime, which can begin before the
+                // version's.
                 let added = keys::index_past_parts(&former).map_or(0, |(_, added)| added);
                 match last_pin(pins, added, revision) {
                     Some(_) => is_needed = true,
@@ -110,13 +116,13 @@ fn trim_history(
     if !batch.is_empty() {
         store.write(batch, false)?;
     }
-    let more = stopped.is_some();
-    // Starting over would step through the tombstones of all removed events, every time.
-    kept.next = match stopped {
+    let more = resume_key.is_some();
+    // Resume here next time. Starting over would scan the tombstones of all removed events.
+    progress.next = match resume_key {
         Some(key) => key,
-        None => kept.next.max(to),
+        None => progress.next.max(to),
     };
-    retained.0.lock().insert(collection, kept);
+    retained.0.lock().insert(collection, progress);
     Ok(more)
 }
 
@@ -154,7 +160,8 @@ fn purge_dropped_collection(store: &dyn KvStore, snapshot: &dyn KvSnapshot) -> R
     Ok(true)
 }
 
-/// Removes the revision times that no watermark needs any more: all below `oldest` except the last.
+/// Trims the records that map times to revisions, from which watermarks are computed. Of those
+/// below the revision `oldest`, only the last is kept.
 fn trim_revision_times(
     store: &dyn KvStore,
     snapshot: &dyn KvSnapshot,

@@ -164,10 +164,12 @@ impl Engine {
             // level.
             self.state_dir.lock_out_older_binaries(level)?;
         }
-        // These must precede the batch; each type explains why.
+        // Update the in-memory structures before writing the batch, so that they are never behind a
+        // view that already sees the batch.
         current.document_cache.update(plan.batch.single_writes(DOC), plan.meta.revision);
         current.derived_cache.record(&plan.batch, plan.meta.revision)?;
         current.event_revisions.note(plan.changed.into_iter(), plan.meta.revision);
+        // A deliberate bug that tests can enable, to check that they detect a non-atomic apply.
         if planted!("change-outside-the-batch") {
             let (changes, rest) = plan.batch.split(crate::storage::state::CHANGE);
             current.store.write(rest, false)?;

@@ -97,7 +97,7 @@ pub fn policy(bytes: &[u8], limits: &Limits) -> Result<proto::Policy, Error> {
         super::field_policy::complete_policy(&mut policy, &members)?;
         using = Some(b"{}".to_vec());
     }
-    let is_for_new = policy.operation() == PolicyOperation::Insert;
+    let is_for_insert = policy.operation() == PolicyOperation::Insert;
     policy.using = match (using, policy.operation()) {
         (_, PolicyOperation::Unknown) => {
             return Err(invalid(
@@ -107,11 +107,11 @@ pub fn policy(bytes: &[u8], limits: &Limits) -> Result<proto::Policy, Error> {
         }
         (Some(using), _) => using.into(),
         // An insert has no existing document for `using` to apply to.
-        (None, _) if is_for_new && !policy.check.is_empty() => policy.check.clone(),
+        (None, _) if is_for_insert && !policy.check.is_empty() => policy.check.clone(),
         (None, _) => {
             let message = "`using` is required: expected a filter such as `{\"owner\":\"$auth.uid\"}`, or \
                  `{}` for all documents";
-            return Err(invalid(if is_for_new { "/check" } else { "/using" }, message));
+            return Err(invalid(if is_for_insert { "/check" } else { "/using" }, message));
         }
     };
     policy.roles = roles.unwrap_or_else(|| {
@@ -173,9 +173,11 @@ fn check_variables(path: &str, value: &Value) -> Result<(), Error> {
 
 /// Checks that a name is usable in a URL path. Names can be whole sentences.
 fn check_name(name: &str) -> Result<(), Error> {
-    let is_shown = |one: char| !one.is_control() && !matches!(one, '/' | '\\' | '?' | '#' | '%');
-    let is_good = !name.trim().is_empty() && name.trim() == name && !matches!(name, "." | "..");
-    if is_good && name.len() <= NAME_BYTES_MAX && name.chars().all(is_shown) {
+    let is_allowed_char =
+        |one: char| !one.is_control() && !matches!(one, '/' | '\\' | '?' | '#' | '%');
+    let is_valid_segment =
+        !name.trim().is_empty() && name.trim() == name && !matches!(name, "." | "..");
+    if is_valid_segment && name.len() <= NAME_BYTES_MAX && name.chars().all(is_allowed_char) {
         return Ok(());
     }
     let message = format!(

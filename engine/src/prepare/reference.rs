@@ -43,7 +43,8 @@ pub fn references(bytes: &[u8], limits: &Limits) -> Result<Vec<proto::NewReferen
                 format!("duplicate field `{}`", reference.field),
             )));
         }
-        // One reference would clear the field that another one protects.
+        // Refuse nested paths, because `set_null` on one could clear a field that the other
+        // protects.
         if let Some(other) = references.iter().find(|other| overlap(&other.field, &reference.field))
         {
             let message =

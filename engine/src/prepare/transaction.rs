@@ -153,9 +153,9 @@ fn parse_condition(name: &str, path: &str, value: &Value) -> Result<Condition, E
                 let path = format!("{path}{}", error.path);
                 Error::new(InputErrorKind::Malformed, error.code(), path, error.message)
             })?;
-            if let Some(bound) = filter.too_slow_reason() {
+            if let Some(reason) = filter.too_slow_reason() {
                 let message = format!(
-                    "a condition blocks other writes while it is evaluated, so it {bound}. Read \
+                    "a condition blocks other writes while it is evaluated, so it {reason}. Read \
                      the document and pass its revision in `if_revision` instead"
                 );
                 return Err(Error::new(InputErrorKind::Malformed, "invalid_filter", path, message));
@@ -183,11 +183,11 @@ fn parse_operation(
     check_collection_name(&collection)
         .map_err(|error| Error { path: "/collection".into(), ..error })?;
     let op = members.op.ok_or_else(|| malformed("/op", "`op` is required"))?;
-    for (name, given, wanted) in [
+    for (name, given, is_required) in [
         ("document", members.document.is_some(), matches!(&*op, "insert" | "put")),
         ("patch", members.patch.is_some(), op == "patch"),
     ] {
-        if given != wanted {
+        if given != is_required {
             let message = if given {
                 format!("`{op}` does not accept `{name}`")
             } else {
@@ -200,19 +200,19 @@ fn parse_operation(
         let message = format!("`{op}` does not accept `upsert`, which applies only to `patch`");
         return Err(malformed("/upsert", message));
     }
-    let below = |name: &'static str| {
+    let prefix_path = |name: &'static str| {
         move |error: Error| Error { path: format!("/{name}{}", error.path), ..error }
     };
-    let (mut id, needed) = (members.id, op != "insert");
+    let (mut id, requires_id) = (members.id, op != "insert");
     match &id {
         Some(id) => check_id_within(id, limits)?,
-        None if needed => return Err(malformed("/id", format!("`{op}` requires `id`"))),
+        None if requires_id => return Err(malformed("/id", format!("`{op}` requires `id`"))),
         None => {}
     }
     let action = match (op.as_str(), members.document, members.patch) {
         ("insert" | "put", Some(value), _) => {
             let document =
-                document(value, id.as_deref(), new_id, limits).map_err(below("document"))?;
+                document(value, id.as_deref(), new_id, limits).map_err(prefix_path("document"))?;
             id = Some(document.id);
             if op == "insert" {
                 Action::Insert(document.fields)
@@ -221,7 +221,7 @@ fn parse_operation(
             }
         }
         ("patch", _, Some(value)) => {
-            let patch = change(value, id.as_deref(), limits).map_err(below("patch"))?;
+            let patch = change(value, id.as_deref(), limits).map_err(prefix_path("patch"))?;
             if members.upsert { Action::PatchOrCreate(patch) } else { Action::Patch(patch) }
         }
         ("delete", ..) => Action::Delete(true),

@@ -38,9 +38,10 @@ pub(crate) struct EngineState {
     pub(crate) event_revisions: Arc<EventRevisions>,
     /// The threads that are available for parallel scans.
     pub(crate) helpers: Arc<ThreadBudget>,
+    /// The progress of garbage collection, and the history that it has kept for snapshots.
     pub(crate) retained: Arc<RetainedVersions>,
     pub(crate) snapshot_index: Arc<SnapshotIndex>,
-    /// Declared after the store, so that the files outlive it.
+    /// The store's directory. It is declared after `store`, so that the files outlive the store.
     pub(crate) generation: Arc<SharedDir>,
 }
 
@@ -86,13 +87,13 @@ impl EngineState {
     ) -> Result<Vec<Option<DocumentRecord>>, Error> {
         let keys: Vec<&[u8]> = keys.iter().collect();
         let cached = self.document_cache.get_many(&keys);
-        let others: Vec<&[u8]> = keys
+        let uncached_keys: Vec<&[u8]> = keys
             .iter()
             .zip(&cached)
             .filter(|(_, cached)| cached.is_none())
             .map(|(key, _)| *key)
             .collect();
-        let mut stored = self.store.snapshot().get_many(DOC, &others)?.into_iter();
+        let mut stored = self.store.snapshot().get_many(DOC, &uncached_keys)?.into_iter();
         let bytes = cached
             .into_iter()
             .map(|cached| cached.or_else(|| stored.next().flatten().map(Bytes::from)));

@@ -62,8 +62,8 @@ fn check_request(request: &HttpRequest) -> Result<(), SqlError> {
     Err(SqlError::new("22023", format!("invalid HTTP request: {problem}")))
 }
 
-/// The data of a job, as the API's outbox worker reads it. With `keeps_digits`, a body whose
-/// numbers a job would round is queued as a string.
+/// The data of a job, as the API's outbox worker reads it. With `keeps_digits`, a body with numbers
+/// that would be rounded in a stored document is queued as the string `exact_body` instead.
 fn describe_request(request: HttpRequest, keeps_digits: bool) -> String {
     let HttpRequest { method, url, parameters, headers, body, timeout_ms } = request;
     let or_empty = |it| if it == JsonValue::Null { JsonValue::object(Vec::new()) } else { it };
@@ -163,7 +163,8 @@ impl OverlayHost<'_, '_> {
             let fields = self.writer.overlay.seal_job(&id, fields)?;
             stage_system_document(self.writer, &target, (id, fields), None)?;
         }
-        // The triggers of one command run in many sessions, each with its own memory limit.
+        // Limit the total here, because the triggers of one command run in many sessions, each with
+        // its own memory limit. The factor of 2 allows for the old versions of staged rows.
         let bytes_max = self.writer.limits.transaction_bytes_max;
         if self.writer.overlay.staged_bytes() > 2 * bytes_max {
             let detail =

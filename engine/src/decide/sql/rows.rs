@@ -61,7 +61,8 @@ impl OverlayHost<'_, '_> {
         TargetCollection::find_any(self.writer.overlay, &table.collection, "nothing was written")
     }
 
-    /// The rows that the running code may apply `operation` to.
+    /// The rows that the running code may apply `operation` to. `side` selects the policies for the
+    /// row before the write (`USING`) or after it (`WITH CHECK`).
     pub(super) fn find_access(
         &self,
         table: &MappedTable,
@@ -123,11 +124,13 @@ impl OverlayHost<'_, '_> {
     ) -> Result<ScanPage, HostError> {
         let table = self.schema.mapped(request.table)?;
         let mut access = self.find_access(table, AccessOperation::Select, PolicySide::Before)?;
+        // A scan for an `UPDATE` or `DELETE` returns only the rows that may also be written.
         if let Some(purpose) = request.purpose {
             let writable = self.find_access(table, to_access(purpose), PolicySide::Before)?;
             access = Rc::new(Rc::unwrap_or_clone(access).and(Rc::unwrap_or_clone(writable)));
         }
-        // The scan cannot evaluate predicates, which read the state before the statement.
+        // The scan cannot evaluate the SQL predicates of policies, which read the state before the
+        // statement. Scan as if they were true, then test each row against the full policies.
         let widened = access.with_predicates().map(|_| DocumentAccess::clone(&access).widen());
         let scanned = widened.as_ref().unwrap_or(&*access);
         let mut page = sql::scan_page(&self.source(), table, request, scanned, meter)?;
@@ -191,6 +194,7 @@ impl OverlayHost<'_, '_> {
         let document = match table.kind {
             TableKind::Collection => self.writer.overlay.document(table.id(), key)?,
             TableKind::AuthIdentities => {
+                // An identity's key starts with its user's ID and a slash.
                 let rows = self.list_identities(key.split('/').next().unwrap_or_default())?;
                 return Ok(rows.into_iter().find(|row| *row.key == *key));
             }
@@ -206,7 +210,8 @@ impl OverlayHost<'_, '_> {
         key: &str,
     ) -> Result<(), HostError> {
         if matches!(table.kind, TableKind::AuthUsers | TableKind::AuthIdentities) {
-            // No policy applies. Scans skip operators, but a unique index finds them.
+            // These tables have no policies, but operator accounts must be refused: scans hide
+            // them, while a conflict in a unique index can still find them.
             self.find_access(table, AccessOperation::Update, PolicySide::Before)?;
             let id = key.split('/').next().unwrap_or_default();
             let user = self.find_system_document(&table.collection, id)?;
@@ -274,7 +279,8 @@ impl OverlayHost<'_, '_> {
     ) -> Result<NewDocument, HostError> {
         let derived = table.derive_id(values)?;
         let id = match (derived, old) {
-            // A document that was written natively can have an ID that its key does not give.
+            // Keep the ID if the primary key is unchanged. A document that was written through the
+            // document API can have an ID that is not derived from its key.
             (Some(id), Some((old, _))) if table.derive_id(&old.values)?.as_ref() == Some(&id) => {
                 old.key.to_string()
             }
@@ -304,7 +310,8 @@ impl OverlayHost<'_, '_> {
         if table.kind != TableKind::Collection
             && fields.depth() <= self.writer.limits.json_depth_max
         {
-            // The metadata of users can have field names that collections do not accept.
+            // Skip the validation of field names: user metadata can have names that collections
+            // refuse.
             return Ok(NewDocument { id, fields: fields.to_bytes().into() });
         }
         let limits = table.adjust_limits(self.writer.limits);
@@ -339,11 +346,13 @@ impl OverlayHost<'_, '_> {
             }
             None => None,
         };
+        // The caller's policies apply neither to definer functions nor to foreign key actions.
         let is_invoker = !self.is_definer && !self.statement.writes.is_cascading;
         if let Some(existing) = existing.as_ref().filter(|_| is_invoker)
             && self.writer.overlay.catalog().has_postgres_rules()
         {
-            // The rows that were written since the scan can change a volatile function's result.
+            // Test the old row again if its policy runs SQL, because the rows that were written
+            // since the scan can change a volatile function's result.
             let access = self.find_access(table, to_access(operation), PolicySide::Before)?;
             if access.runs_sql() && !self.test_access(&access, &existing.body)? {
                 return Err(violate_policy(table));
@@ -376,7 +385,8 @@ impl OverlayHost<'_, '_> {
                 None
             }
         };
-        // Without the guard, a definer can choose integer IDs as an operator can.
+        // Remove the policy guard unless the caller's policies apply, so that a `SECURITY DEFINER`
+        // function can choose integer IDs as an operator can.
         let guard = self.writer.guard;
         self.writer.guard = guard.filter(|_| is_invoker);
         let staged =
@@ -429,7 +439,7 @@ impl OverlayHost<'_, '_> {
             return Err(error.into());
         }
         self.writer.allow_work_for(self.writer.overlay.staged_count());
-        // The old versions count too.
+        // The limit is doubled because `staged_bytes` includes the old versions.
         let bytes_max = self.writer.limits.transaction_bytes_max;
         if self.writer.overlay.staged_bytes() <= 2 * bytes_max {
             return Ok(());

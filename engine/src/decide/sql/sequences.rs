@@ -66,7 +66,8 @@ impl OverlayHost<'_, '_> {
         name: &str,
         restart: Option<(i64, bool)>,
     ) -> Result<i64, HostError> {
-        // The counter's name is derived, so the grants of a renamed sequence would not apply.
+        // Allow only definers and privileged callers. The counter's sequence name is derived from
+        // its table, so the grants of a renamed sequence would not apply to it.
         if !self.is_definer && !self.is_privileged() {
             let message = format!("permission denied for sequence {name}");
             return Err(SqlError::new("42501", message).into());

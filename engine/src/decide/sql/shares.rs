@@ -1,10 +1,11 @@
 //! Rate limiting of SQL on the decide task: a step budget for each command, and a token bucket for
 //! each caller, including keys and operators.
 //!
-//! Failed calls are charged too. A small amount for each command and for each row of its request is
-//! free, so ordinary functions and triggers run at any rate. Each row and each scan also raises the
-//! command's budget. A command that exceeds its budget is deferred to a detached run, which has a
-//! larger one and no bucket.
+//! A step is the interpreter's unit of work. Spent steps are charged to the bucket, even if the
+//! call fails. A small amount for each command and for each row of its request is free, so ordinary
+//! functions and triggers run at any rate. Each row and each scan also raises the command's budget.
+//! A command that exceeds its budget is deferred to a detached run on a worker thread, which has a
+//! larger budget and no bucket.
 //!
 //! A command gets its whole budget or, while the bucket is overdrawn, only the free steps. With a
 //! partial budget, early retries would fail and use up each refill, so none would ever succeed.
@@ -45,7 +46,7 @@ pub(in crate::decide) fn name_bucket<'a>(
         (Some(Principal::User(user)), _) => &user.id,
         (Some(Principal::Service), Some(caller)) => &caller.key_id,
         (Some(Principal::Scoped(_)), Some(caller)) => &caller.client_key_id,
-        // No document ID starts with `_`.
+        // These names cannot collide with a user or key, because no document ID starts with `_`.
         (Some(_), _) => "_anonymous",
         (None, _) if is_request => "_cron",
         (None, _) => "_node",
@@ -94,6 +95,7 @@ pub(super) struct CommandBudget {
     /// The part of `added_steps` that scans have added.
     pub(super) scan_steps: u64,
     spent: u64,
+    /// The refill time that this command has already been charged for its `spent` steps.
     charged_ms: u64,
     /// Set for a detached run.
     pub(super) detached_limits: Option<SqlLimits>,
@@ -114,13 +116,15 @@ impl CommandBudget {
         self.detached_limits.map_or_else(|| SCAN_STEPS_MAX - self.scan_steps, |_| u64::MAX)
     }
 
+    /// Whether the bucket was below empty when the command began.
     fn is_overdrawn(&self) -> bool {
         self.wait_ms.is_some_and(|wait_ms| wait_ms > REFILL_MS)
     }
 
     /// The steps that the command may spend in all.
     fn steps_max(&self) -> u64 {
-        // With steps for its rows, a caller could keep the leader busy with large failing requests.
+        // An overdrawn caller gets no steps per row, because it could otherwise keep the leader
+        // busy with large failing requests.
         if self.is_overdrawn() {
             return FREE_STEPS;
         }

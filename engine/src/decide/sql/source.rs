@@ -16,8 +16,9 @@ use crate::query::sql::ScanSource;
 use crate::storage::error::Error;
 use crate::storage::kv::KvSnapshot;
 
-/// The applied state and a lower bound of its revision. Lookups by ID never need it. Entries that
-/// are applied after it is taken stay in the overlay until the command ends.
+/// A lower bound of the applied revision, and a snapshot of the applied state. The snapshot is
+/// taken lazily, because lookups by ID never need it. Changes that are applied later are not
+/// missed: they stay in the overlay until the command ends.
 pub(super) type AppliedState = OnceCell<(u64, Arc<dyn KvSnapshot>)>;
 
 pub(in crate::decide) struct OverlaySource<'a> {

@@ -93,8 +93,9 @@ impl OverlayHost<'_, '_> {
         Ok(user.map_or(Ok(()), |(_, user)| refuse_operator(&user))?)
     }
 
-    /// Invalidates the sessions and authorization codes of a user. A later import also takes the
-    /// new epoch as a reason to compare passwords, and so does not restore the old one.
+    /// Invalidates the sessions and authorization codes of a user by raising its session epoch. A
+    /// later user import sees the raised epoch, compares passwords, and does not restore the old
+    /// password.
     fn revoke_sessions(&mut self, id: &str, meter: &mut SqlMeter) -> Result<(), HostError> {
         let Some((existing, user)) = self.load_document((USERS.name, id), meter)? else {
             return Ok(());
@@ -114,6 +115,7 @@ impl OverlayHost<'_, '_> {
         meter: &mut SqlMeter,
     ) -> Result<(), HostError> {
         let (row_type, hidden) = (&table.table.row_type, SqlValue::text(HIDDEN_PASSWORD_HASH));
+        // Reads show a fixed string in place of the hash, so any other value is a new hash.
         let password = row_type.find("encrypted_password").filter(|at| values[*at] != hidden);
         let mut hash = password.map(|at| std::mem::replace(&mut values[at], hidden).to_string());
         let has_new_email =
@@ -139,6 +141,8 @@ impl OverlayHost<'_, '_> {
         }
         let (existing, secrets) = self.load_document((USER_SECRETS.name, &id), meter)?.unzip();
         let mut members = secrets.as_ref().and_then(Value::as_object).unwrap_or_default().to_vec();
+        // Drop the system fields, the emailed tokens (`one_time`) and a hash that is being
+        // replaced.
         members.retain(|(name, _)| match name.as_str() {
             "id" | "one_time" => false,
             "password_hash" | "upgraded" => hash.is_none(),
@@ -207,6 +211,7 @@ impl OverlayHost<'_, '_> {
         values: &[SqlValue],
         meter: &mut SqlMeter,
     ) -> Result<Option<StoredRow>, HostError> {
+        // Column 1 is `user_id`.
         let rows = self.list_identities(&values[1].to_string())?;
         meter.count_read(rows.iter().map(|row| SqlValue::count_bytes(&row.values)).sum())?;
         let fields = &table.table.definition.indexes[position].fields;

@@ -1,7 +1,7 @@
-//! Evaluation of filters.
+//! Evaluates a filter for one document. The work is counted in steps, and a meter can stop it.
 //!
-//! Every test runs against a [`FilterOperand`], which hides the difference between an array field
-//! and a single element.
+//! A test compares its *operand*, the value written in the filter, with a [`TestSubject`] from the
+//! document. The subject hides the difference between a field and a single array element.
 
 use std::cell::Cell;
 use std::cmp::Ordering;
@@ -56,13 +56,13 @@ impl FilterCondition {
             FilterCondition::Not(filter) => filter.treats_missing_as_null(),
             FilterCondition::Field { path, tests } => {
                 let (document, meter) = (&Value::Null, Unmetered);
-                let missing = FilterOperand::Field { path, document, meter };
-                let null = FilterOperand::Element { value: document, is_date_time: false, meter };
+                let missing = TestSubject::Field { path, document, meter };
+                let null = TestSubject::Element { value: document, is_date_time: false, meter };
                 all_hold(tests, missing) == all_hold(tests, null)
             }
             // Neither null nor a missing field contains a string.
             FilterCondition::Text(_) => true,
-            // It needs stored values, so this keeps it out of index-only scans.
+            // A SQL predicate needs the stored values. False keeps it out of index-only scans.
             FilterCondition::Predicate(_) => false,
         }
     }
@@ -81,7 +81,7 @@ impl FilterCondition {
             FilterCondition::Not(filter) => !matches(filter),
             FilterCondition::Predicate(predicate) => predicate.evaluate(document, meter),
             FilterCondition::Field { path, tests } => {
-                all_hold(tests, FilterOperand::Field { path, document, meter })
+                all_hold(tests, TestSubject::Field { path, document, meter })
             }
             FilterCondition::Text(condition) => {
                 let texts =
@@ -97,37 +97,37 @@ fn has_words(test: &TextTest, texts: Vec<&str>, meter: impl Metering) -> bool {
     meter.allows(bytes * TEXT_BYTE_STEPS * test.search.work_factor()) && test.holds(texts)
 }
 
-/// The value that a test compares.
+/// The part of a document that a test examines.
 #[derive(Clone, Copy)]
-enum FilterOperand<'v, M> {
+enum TestSubject<'v, M> {
     /// All values at a path, including the elements of arrays.
     Field { path: &'v FieldPath, document: &'v Value, meter: M },
     /// One array element. A nested array is not expanded.
     Element { value: &'v Value, is_date_time: bool, meter: M },
 }
 
-impl<'v, M: Metering> FilterOperand<'v, M> {
+impl<'v, M: Metering> TestSubject<'v, M> {
     fn meter(self) -> M {
-        let (FilterOperand::Field { meter, .. } | FilterOperand::Element { meter, .. }) = self;
+        let (TestSubject::Field { meter, .. } | TestSubject::Element { meter, .. }) = self;
         meter
     }
 
     /// The value of a top-level field, which is null if the field is missing.
     fn read_whole(self) -> &'v Value {
         match self {
-            FilterOperand::Field { path, document, .. } => {
+            TestSubject::Field { path, document, .. } => {
                 let field = path.segments().first().and_then(|it| document.get(it.name()));
                 field.unwrap_or(&Value::Null)
             }
-            FilterOperand::Element { value, .. } => value,
+            TestSubject::Element { value, .. } => value,
         }
     }
 
-    /// All strings among the operand's values.
+    /// All strings among the subject's values.
     fn collect_strings(self) -> Vec<&'v str> {
         match self {
-            FilterOperand::Field { path, document, .. } => collect_strings_at(path, document),
-            FilterOperand::Element { value, .. } => value.as_str().into_iter().collect(),
+            TestSubject::Field { path, document, .. } => collect_strings_at(path, document),
+            TestSubject::Element { value, .. } => value.as_str().into_iter().collect(),
         }
     }
 
@@ -135,12 +135,12 @@ impl<'v, M: Metering> FilterOperand<'v, M> {
     fn any(self, test: impl Fn(&Value) -> bool) -> bool {
         let test = |value: &Value| self.meter().allows(VALUE_STEPS) && test(value);
         match self {
-            FilterOperand::Field { path, document, meter } => {
+            TestSubject::Field { path, document, meter } => {
                 path.any_within(document, meter, &mut |value| {
                     test(value) || value.as_array().is_some_and(|items| items.iter().any(test))
                 })
             }
-            FilterOperand::Element { value, .. } => test(value),
+            TestSubject::Element { value, .. } => test(value),
         }
     }
 
@@ -154,17 +154,17 @@ impl<'v, M: Metering> FilterOperand<'v, M> {
 
     fn is_date_time(self) -> bool {
         match self {
-            FilterOperand::Field { path, .. } => path.is_date_time(),
-            FilterOperand::Element { is_date_time, .. } => is_date_time,
+            TestSubject::Field { path, .. } => path.is_date_time(),
+            TestSubject::Element { is_date_time, .. } => is_date_time,
         }
     }
 
     fn is_missing(self) -> bool {
         match self {
-            FilterOperand::Field { path, document, meter } => {
+            TestSubject::Field { path, document, meter } => {
                 !path.any_within(document, meter, &mut |_| true)
             }
-            FilterOperand::Element { .. } => false,
+            TestSubject::Element { .. } => false,
         }
     }
 
@@ -188,6 +188,7 @@ impl<'v, M: Metering> FilterOperand<'v, M> {
             }
         };
         if self.is_missing() && operands.contains_null() {
+            // A missing field equals null, which sorts first among the operands.
             find(0);
         }
         self.any_compared(|value| {
@@ -196,14 +197,14 @@ impl<'v, M: Metering> FilterOperand<'v, M> {
         }) || missing.get() == 0
     }
 
-    /// Whether any value of the operand's type compares to it with an ordering that `wanted`
+    /// Whether any value of the operand's type compares to it with an ordering that `expected`
     /// accepts.
-    fn compares(self, operand: &Value, wanted: fn(Ordering) -> bool) -> bool {
+    fn compares(self, operand: &Value, expected: fn(Ordering) -> bool) -> bool {
         let compare = |value: &Value| match self {
-            FilterOperand::Field { path, .. } => path.compare_values(value, operand),
-            FilterOperand::Element { .. } => value.compare(operand),
+            TestSubject::Field { path, .. } => path.compare_values(value, operand),
+            TestSubject::Element { .. } => value.compare(operand),
         };
-        self.any_compared(|value| value.kind() == operand.kind() && wanted(compare(value)))
+        self.any_compared(|value| value.kind() == operand.kind() && expected(compare(value)))
     }
 
     fn any_string(self, test: impl Fn(&str) -> bool) -> bool {
@@ -211,11 +212,11 @@ impl<'v, M: Metering> FilterOperand<'v, M> {
     }
 }
 
-fn all_hold(tests: &[FieldTest], subject: FilterOperand<'_, impl Metering>) -> bool {
+fn all_hold(tests: &[FieldTest], subject: TestSubject<'_, impl Metering>) -> bool {
     tests.iter().all(|test| passes_test(test, subject))
 }
 
-fn passes_test(test: &FieldTest, subject: FilterOperand<'_, impl Metering>) -> bool {
+fn passes_test(test: &FieldTest, subject: TestSubject<'_, impl Metering>) -> bool {
     let meter = subject.meter();
     match test {
         FieldTest::Eq(operand) => subject.equals(operand),
@@ -226,12 +227,12 @@ fn passes_test(test: &FieldTest, subject: FilterOperand<'_, impl Metering>) -> b
         FieldTest::Lte(operand) => subject.compares(operand, Ordering::is_le),
         FieldTest::In(operands) => subject.is_in(operands),
         FieldTest::Nin(operands) => !subject.is_in(operands),
-        FieldTest::Exists(wanted) => subject.is_missing() != *wanted,
+        FieldTest::Exists(expected) => subject.is_missing() != *expected,
         FieldTest::Type(kinds) => subject.any(|value| kinds.contains(&value.kind())),
         FieldTest::Not(tests) => !all_hold(tests, subject),
         FieldTest::All(operands) => subject.contains_all(operands),
-        FieldTest::ElemMatch(wanted) => subject.any(|value| {
-            let matches = |item| wanted.matches_as(item, subject.is_date_time(), meter);
+        FieldTest::ElemMatch(expected) => subject.any(|value| {
+            let matches = |item| expected.matches_as(item, subject.is_date_time(), meter);
             value.as_array().is_some_and(|items| items.iter().any(matches))
         }),
         FieldTest::Size(len) => {
@@ -264,7 +265,7 @@ impl ElemMatch {
     fn matches_as(&self, element: &Value, is_date_time: bool, meter: impl Metering) -> bool {
         match self {
             ElemMatch::Value(tests) => {
-                all_hold(tests, FilterOperand::Element { value: element, is_date_time, meter })
+                all_hold(tests, TestSubject::Element { value: element, is_date_time, meter })
             }
             ElemMatch::Object(filter) => {
                 matches!(element, Value::Object(_)) && filter.evaluate(element, meter)

@@ -59,7 +59,8 @@ impl Filter {
     }
 }
 
-/// Inspects the JSON, because parsing normalizes longitudes.
+/// Whether a filter uses syntax that feature level 8 added. This inspects the JSON rather than the
+/// parsed filter, because parsing normalizes longitudes.
 fn has_level_8_syntax(value: &Value) -> bool {
     value.as_object().into_iter().flatten().any(|(name, operand)| match name.as_str() {
         "$and" | "$or" | "$nor" => operand.as_array().into_iter().flatten().any(has_level_8_syntax),

@@ -28,7 +28,8 @@ pub(crate) enum HintKind {
     Substrings(SubstringSet),
 }
 
-/// The stored form of an array element, if all equal elements have the same.
+/// The stored form of an array element, or `None` for types whose equal values can be stored
+/// differently, such as `1.0` and `1.00`.
 pub(super) fn encode_element(element: &SqlValue) -> Option<Value> {
     match element {
         SqlValue::Bool(value) => Some(Value::Bool(*value)),
@@ -63,8 +64,8 @@ fn find_transform(functions: &[ScanFunction]) -> Option<TextTransform> {
     }))
 }
 
-/// The hint for `functions(column)` being one of `values`. Without functions, only `citext` has
-/// one, because it compares in lowercase.
+/// The hint for `functions(column)` being one of `values`. Without functions, only a `citext`
+/// column gets a hint, because it compares in lowercase.
 fn describe_equality(functions: &[ScanFunction], values: &[SqlValue]) -> Option<HintKind> {
     let is_citext = functions.is_empty();
     let read = |value: &SqlValue| match value {
@@ -117,6 +118,7 @@ impl KeyHint {
             (ScanOperator::Like | ScanOperator::ILike, SqlValue::Text(pattern)) => {
                 let mut results = split_like(pattern);
                 kinds.extend(SubstringSet::from_literals(&results).map(HintKind::Substrings));
+                // A case-sensitive pattern's literal prefix gives a second hint.
                 results.truncate(1);
                 if operator == ScanOperator::Like
                     && !results[0].is_empty()
@@ -130,7 +132,7 @@ impl KeyHint {
         kinds.into_iter().map(Self).collect()
     }
 
-    /// The values that it looks for.
+    /// The values that the hint looks for, as shown in a query plan.
     pub(super) fn to_value(&self) -> Value {
         Value::Array(match &self.0 {
             HintKind::Transformed { results, .. } => {

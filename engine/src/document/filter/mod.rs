@@ -58,7 +58,8 @@ pub struct Filter {
 pub const DECIDED_TESTS_MAX: usize = 64;
 
 impl Filter {
-    /// Whether it has a pattern or a search, whose cost grows with the length of a value.
+    /// Whether the filter has a condition whose cost grows with the size of a value: a regular
+    /// expression, a search, `$typed` or a SQL predicate.
     pub fn has_pattern(&self) -> bool {
         self.conditions.iter().any(|condition| match condition {
             FilterCondition::And(filters)
@@ -206,7 +207,7 @@ pub enum FieldTest {
     Within(PlaceArea),
     /// `$typed`: the whole field, read as a SQL type, passes this comparison.
     Typed(TypedTest),
-    /// The whole field may meet the SQL condition that a scan is for.
+    /// An index hint: a necessary condition that is derived from a SQL comparison.
     Hint(KeyHint),
 }
 

@@ -68,7 +68,7 @@ struct CompiledPattern {
     caches: Pool<Cache, CacheFactory>,
 }
 
-/// Cursors are sealed with this form, so it never changes.
+/// Pagination cursors are authenticated with a filter's `Debug` output, so it must never change.
 impl fmt::Debug for FilterRegex {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "FilterRegex(Regex({:?}))", self.as_str())
@@ -171,7 +171,8 @@ impl FilterRegex {
         match found {
             Ok(found) => found.is_some(),
             Err(error) => {
-                // The other reason is a Unicode word boundary next to a non-ASCII character.
+                // The DFA fails if its cache is full, which requires a new cache, or at a Unicode
+                // word boundary next to a non-ASCII character. The NFA simulation handles both.
                 if matches!(error.kind(), regex_automata::MatchErrorKind::GaveUp { .. }) {
                     *cache = dfa.create_cache();
                 }

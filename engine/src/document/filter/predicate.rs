@@ -1,8 +1,9 @@
 //! `{"$sql": "…"}`: a SQL predicate in a policy's filter.
 //!
-//! A parsed predicate has only its source. The query layer then *binds* it to a caller and a view,
-//! through the traits in this file. A predicate is never negated, and an unbound one matches
-//! nothing. Code that does not know about predicates therefore returns fewer documents, never more.
+//! A parsed predicate has only its SQL text. The query layer then *binds* it to a caller and a view
+//! (a snapshot of the state), through the traits in this file. A predicate is never negated, and an
+//! unbound one matches nothing. Code that does not know about predicates therefore returns fewer
+//! documents, never more.
 
 use std::any::Any;
 use std::convert::Infallible;
@@ -26,7 +27,7 @@ pub struct RowPredicate {
     pub(crate) caller: Option<Arc<dyn CallerIdentity>>,
     /// What remains to be evaluated for each row.
     pub(crate) prepared: Option<Arc<dyn RowTest>>,
-    /// The view that its lookups read.
+    /// Evaluates `prepared` against the snapshot that the predicate's subqueries read.
     pub(crate) evaluator: Option<Arc<dyn PredicateEvaluator>>,
 }
 
@@ -187,16 +188,17 @@ impl Filter {
                     }
                 }
                 FilterCondition::Or(filters) => {
-                    let mut open = Vec::new();
+                    let mut alternatives = Vec::new();
                     for filter in filters {
-                        open.extend(filter.resolve_predicates(resolve)?);
+                        alternatives.extend(filter.resolve_predicates(resolve)?);
                     }
-                    open.sort_by_key(Self::has_predicates);
-                    match open.len() {
+                    alternatives.sort_by_key(Self::has_predicates);
+                    match alternatives.len() {
                         0 => return Ok(None),
-                        _ if open.iter().any(|filter| filter.conditions.is_empty()) => {}
-                        1 => conditions.extend(open.remove(0).conditions),
-                        _ => conditions.push(FilterCondition::Or(open)),
+                        // An empty filter is always true, and then so is the `$or`.
+                        _ if alternatives.iter().any(|filter| filter.conditions.is_empty()) => {}
+                        1 => conditions.extend(alternatives.remove(0).conditions),
+                        _ => conditions.push(FilterCondition::Or(alternatives)),
                     }
                 }
                 other => conditions.push(other),

@@ -225,15 +225,16 @@ impl Filter {
     #[must_use]
     pub(crate) fn bind_searches(mut self, collection: &Collection) -> Self {
         if self.has_search() {
-            let kept = || list_search_indexes(collection);
-            // A SQL column hides the name of an index.
-            let texts = kept().filter_map(|index| {
+            let list_indexes = || list_search_indexes(collection);
+            // A filter can name a text index as if it were a field, unless a SQL column has that
+            // name. Such an index gets the empty name, which no path matches.
+            let texts = list_indexes().filter_map(|index| {
                 let is_hidden = list_sql_columns(collection).iter().any(|it| it.name == index.name);
                 Some((if is_hidden { "" } else { index.name.as_str() }, index.text.as_ref()?))
             });
             bind_text_searches(&mut self, &texts.collect::<Vec<_>>());
             let vectors: Vec<&VectorIndex> =
-                kept().filter_map(|index| index.vector.as_ref()).collect();
+                list_indexes().filter_map(|index| index.vector.as_ref()).collect();
             bind_vector_searches(&mut self, &vectors);
         }
         self
@@ -282,7 +283,8 @@ fn bind_text_searches(filter: &mut Filter, indexes: &[(&str, &TextIndex)]) {
             FilterCondition::Field { path, tests } => {
                 let path = path.to_string();
                 let all = indexes.iter().map(|(_, index)| *index);
-                let all = all.filter(|index| index.fields.iter().any(|own| own.path == path));
+                let all =
+                    all.filter(|index| index.fields.iter().any(|indexed| indexed.path == path));
                 let indexes: Vec<&TextIndex> = all.collect();
                 tests.iter_mut().for_each(|test| bind_text_test(test, &indexes));
             }
@@ -332,7 +334,8 @@ fn find_named_index<'i>(
     path: &FieldPath,
 ) -> Option<&'i TextIndex> {
     let path = path.to_string();
-    let is_read = |(_, index): &(&str, &TextIndex)| index.fields.iter().any(|own| own.path == path);
+    let is_read =
+        |(_, index): &(&str, &TextIndex)| index.fields.iter().any(|indexed| indexed.path == path);
     let found = indexes.iter().find(|(name, _)| *name == path)?;
     (!indexes.iter().any(is_read)).then_some(found.1)
 }

@@ -69,6 +69,7 @@ fn normalize_with(
         Value::String(text) => text,
         _ => return Err(value.to_string()),
     };
+    // A year (`2026`) or a month (`2026-01`) stands for its first day.
     let time = ParsedTime::parse(text).or_else(|| match text.len() {
         4 => ParsedTime::parse(&format!("{text}-01-01")),
         7 => ParsedTime::parse(&format!("{text}-01")),

@@ -73,7 +73,9 @@ impl TypedShortcut {
         }
         if !*as_text || steps.is_empty() {
             return match (operator.as_str(), json::parse(literal.as_bytes(), &json::STORED).ok()?) {
-                ("@>", all @ (Value::Object(_) | Value::Array(_))) => Some(Self::JsonContains(all)),
+                ("@>", operand @ (Value::Object(_) | Value::Array(_))) => {
+                    Some(Self::JsonContains(operand))
+                }
                 (_, value) => Some(Self::JsonCompares(value, find_ordering_test(operator)?)),
             };
         }
@@ -88,16 +90,16 @@ impl TypedShortcut {
         })
     }
 
-    /// Whether the comparison has the result `wanted`, or `None` if the interpreter must decide.
+    /// Whether the comparison has the result `expected`, or `None` if the interpreter must decide.
     pub(super) fn decide(
         &self,
         stored: &Value,
         comparison: &ColumnComparison,
-        wanted: bool,
+        expected: bool,
         meter: impl Metering,
     ) -> Option<bool> {
         // With SQL null, every comparison except a null test is neither true nor false.
-        let for_null = || matches!(self, Self::TextIsNull(result) if *result == wanted);
+        let decide_for_null = || matches!(self, Self::TextIsNull(result) if *result == expected);
         let mut value = stored;
         for step in &comparison.steps {
             let child = match (step, value) {
@@ -108,19 +110,19 @@ impl TypedShortcut {
                 (JsonStep::Index(at), Value::Array(items)) => items.get(usize::try_from(*at).ok()?),
                 _ => return None,
             };
-            let Some(child) = child else { return Some(for_null()) };
+            let Some(child) = child else { return Some(decide_for_null()) };
             value = child;
         }
         let result = match (self, value) {
-            // This can be the null of JSON or that of SQL.
+            // A stored null can be JSON `null` or SQL `NULL`, which only the interpreter can tell.
             (Self::JsonContains(_) | Self::JsonCompares(..), Value::Null) => return None,
-            (_, Value::Null) => return Some(for_null()),
+            (_, Value::Null) => return Some(decide_for_null()),
             (Self::TextIsNull(result), _) => !*result,
             (Self::JsonContains(inner), _) => contains(value, inner, meter)?,
             (Self::JsonCompares(other, accepts), _) => accepts(compare_scalars(value, other)?),
-            (Self::TextIn(all), Value::String(_)) => all.contains(value),
-            (Self::TextIn(all), Value::Int(_) | Value::Bool(_)) => {
-                all.contains(&Value::String(value.to_string()))
+            (Self::TextIn(operand), Value::String(_)) => operand.contains(value),
+            (Self::TextIn(operand), Value::Int(_) | Value::Bool(_)) => {
+                operand.contains(&Value::String(value.to_string()))
             }
             (Self::TextCompares(other, accepts), Value::String(text)) => {
                 meter.allows(COLLATION_STEPS) && accepts(collate_text(text, other))
@@ -129,7 +131,7 @@ impl TypedShortcut {
             (_, Value::Array(items)) => self.compare_array(items, meter)?,
             _ => return None,
         };
-        Some(result == wanted)
+        Some(result == expected)
     }
 
     fn compare_array(&self, items: &[Value], meter: impl Metering) -> Option<bool> {
@@ -138,17 +140,19 @@ impl TypedShortcut {
                 && items.iter().all(|item| discriminant(item) == discriminant(&literal[0]))
         };
         Some(match self {
-            Self::ArrayContains(all) if has_same_type(all.as_slice()) => {
+            Self::ArrayContains(operand) if has_same_type(operand.as_slice()) => {
                 let has = |it| meter.allows(items.len() * ELEMENT_STEPS) && items.contains(it);
-                all.as_slice().iter().all(has)
+                operand.as_slice().iter().all(has)
             }
-            Self::ArrayContained(all) if has_same_type(all.as_slice()) => {
-                items.iter().all(|item| all.contains(item))
+            Self::ArrayContained(operand) if has_same_type(operand.as_slice()) => {
+                items.iter().all(|item| operand.contains(item))
             }
-            Self::ArrayOverlaps(all) if has_same_type(all.as_slice()) => {
-                items.iter().any(|item| all.contains(item))
+            Self::ArrayOverlaps(operand) if has_same_type(operand.as_slice()) => {
+                items.iter().any(|item| operand.contains(item))
             }
-            Self::ArrayEquals(all) if has_same_type(all.as_slice()) => items == all.as_slice(),
+            Self::ArrayEquals(operand) if has_same_type(operand.as_slice()) => {
+                items == operand.as_slice()
+            }
             _ => return None,
         })
     }
@@ -168,20 +172,20 @@ fn compare_scalars(a: &Value, b: &Value) -> Option<Ordering> {
 fn contains(outer: &Value, inner: &Value, meter: impl Metering) -> Option<bool> {
     let is_unmet = |result: &Option<bool>| *result != Some(true);
     match (outer, inner) {
-        (Value::Object(present), Value::Object(wanted)) => {
+        (Value::Object(present), Value::Object(expected)) => {
             let has = |(key, value): &(String, Value)| {
                 let found = meter.allows(present.len() * ELEMENT_STEPS).then(|| outer.get(key))?;
                 found.map_or(Some(false), |found| contains(found, value, meter))
             };
-            wanted.iter().map(has).find(is_unmet).unwrap_or(Some(true))
+            expected.iter().map(has).find(is_unmet).unwrap_or(Some(true))
         }
-        (Value::Array(present), Value::Array(wanted)) => {
+        (Value::Array(present), Value::Array(expected)) => {
             let has = |value: &Value| {
                 meter.allows(present.len() * ELEMENT_STEPS).then_some(())?;
                 let mut results = present.iter().map(|item| contains(item, value, meter));
                 results.find(|result| *result != Some(false)).unwrap_or(Some(false))
             };
-            wanted.iter().map(has).find(is_unmet).unwrap_or(Some(true))
+            expected.iter().map(has).find(is_unmet).unwrap_or(Some(true))
         }
         _ if outer.kind() != inner.kind() => Some(false),
         (Value::String(a), Value::String(b)) => meter.allows(b.len() / 8).then(|| a == b),

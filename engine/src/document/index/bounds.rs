@@ -31,7 +31,9 @@ impl KeyBound {
         if self.is_after { prefix_end(&key).unwrap_or(key) } else { key }
     }
 
-    /// The equivalent position among IDs, which are not encoded.
+    /// The equivalent position among document IDs, which are stored without a type tag or
+    /// terminator. A bound without a terminator is a string prefix. An ID followed by `BEHIND_ID`
+    /// is that ID's smallest successor.
     fn to_id_bound(&self) -> Vec<u8> {
         let is_terminated = self.bytes.len() > 1 && self.bytes.ends_with(encode::STRING_END);
         let text = self.bytes.get(1..).unwrap_or_default();
@@ -139,36 +141,37 @@ fn is_indexable_test(test: &FieldTest, path: &FieldPath) -> bool {
 }
 
 /// The intervals of the values that can pass all `tests`, or `None` if an index can use none of the
-/// tests. `single` means that no document has several values, so one value must pass all tests.
-pub(crate) fn intervals(tests: &[&FieldTest], single: bool) -> Option<IntervalSet> {
-    combine(tests.iter().filter_map(|test| translate_test(test)), single)
+/// tests. `is_single_valued` means that no document has several values, so one value must pass all
+/// tests.
+pub(crate) fn intervals(tests: &[&FieldTest], is_single_valued: bool) -> Option<IntervalSet> {
+    combine(tests.iter().filter_map(|test| translate_test(test)), is_single_valued)
 }
 
 /// Like [`intervals`], given the intervals of each test.
 pub(super) fn combine(
-    known: impl Iterator<Item = IntervalSet>,
-    single: bool,
+    translated: impl Iterator<Item = IntervalSet>,
+    is_single_valued: bool,
 ) -> Option<IntervalSet> {
-    match single {
-        true => known.reduce(|a, b| intersection(&a, &b)),
+    match is_single_valued {
+        true => translated.reduce(|a, b| intersection(&a, &b)),
         // Different values can pass different tests, so only the narrowest test is used.
-        false => known.min_by_key(estimate_width),
+        false => translated.min_by_key(estimate_width),
     }
 }
 
 /// The tests that [`intervals`] uses.
-pub(crate) fn used<'f>(tests: &[&'f FieldTest], single: bool) -> Vec<&'f FieldTest> {
-    select(tests.iter().filter_map(|test| Some((*test, translate_test(test)?))), single)
+pub(crate) fn used<'f>(tests: &[&'f FieldTest], is_single_valued: bool) -> Vec<&'f FieldTest> {
+    select(tests.iter().filter_map(|test| Some((*test, translate_test(test)?))), is_single_valued)
 }
 
 /// The tests whose intervals [`combine`] uses.
 pub(super) fn select<'f>(
-    known: impl Iterator<Item = (&'f FieldTest, IntervalSet)>,
-    single: bool,
+    translated: impl Iterator<Item = (&'f FieldTest, IntervalSet)>,
+    is_single_valued: bool,
 ) -> Vec<&'f FieldTest> {
-    match single {
-        true => known.map(|(test, _)| test).collect(),
-        false => known
+    match is_single_valued {
+        true => translated.map(|(test, _)| test).collect(),
+        false => translated
             .min_by_key(|(_, intervals)| estimate_width(intervals))
             .map(|(test, _)| test)
             .into_iter()
@@ -176,11 +179,13 @@ pub(super) fn select<'f>(
     }
 }
 
-/// Estimates how much the intervals include, without statistics. Lower is more selective.
+/// Ranks intervals by selectivity, without statistics: single values before ranges, then fewer
+/// intervals before more.
 fn estimate_width(intervals: &IntervalSet) -> (bool, usize) {
     (!intervals.iter().all(|one| one.as_point(false).is_some()), intervals.len())
 }
 
+/// The intervals that contain all values that pass `test`, or `None` if an index cannot serve it.
 pub(super) fn translate_test(test: &FieldTest) -> Option<IntervalSet> {
     let operands = match test {
         FieldTest::Eq(value)
@@ -198,7 +203,8 @@ pub(super) fn translate_test(test: &FieldTest) -> Option<IntervalSet> {
     Some(match test {
         FieldTest::Eq(value) => vec![KeyInterval::point(value)],
         FieldTest::In(values) => values.as_slice().iter().map(KeyInterval::point).collect(),
-        // Numbers with the same float can be out of order: see `encode::is_misplaced`.
+        // Above 2^53, several numbers round to one float, and their keys can be out of order (see
+        // `encode::is_misplaced`). Widen the bound to include all of them.
         FieldTest::Gt(value) | FieldTest::Gte(value) if encode::shares_float(value) => {
             restrict_to_type(value, Some(KeyBound::before(encode_float(value))), None)
         }
@@ -229,16 +235,17 @@ pub(super) fn translate_test(test: &FieldTest) -> Option<IntervalSet> {
 /// Whether the interval of this test of `path` is exact: a document with a single entry in it
 /// always passes the test.
 pub(crate) fn is_exact(test: &FieldTest, path: &FieldPath) -> bool {
-    let known = |value: &Value| !matches!(value.kind(), JsonType::Array | JsonType::Object);
+    let is_scalar = |value: &Value| !matches!(value.kind(), JsonType::Array | JsonType::Object);
     // A missing field is indexed as null. It equals null, but is not ordered relative to it.
-    let compared = |value: &Value| known(value) && !value.is_null() && !encode::shares_float(value);
+    let is_exact_bound =
+        |value: &Value| is_scalar(value) && !value.is_null() && !encode::shares_float(value);
     match test {
-        FieldTest::Eq(value) => known(value),
-        FieldTest::In(values) => values.as_slice().iter().all(known),
+        FieldTest::Eq(value) => is_scalar(value),
+        FieldTest::In(values) => values.as_slice().iter().all(is_scalar),
         FieldTest::Gt(value)
         | FieldTest::Gte(value)
         | FieldTest::Lt(value)
-        | FieldTest::Lte(value) => compared(value),
+        | FieldTest::Lte(value) => is_exact_bound(value),
         FieldTest::StartsWith(_) => is_indexable_test(test, path),
         _ => false,
     }
@@ -263,7 +270,7 @@ pub(super) fn between(value: &Value, first: Option<Vec<u8>>, last: Option<Vec<u8
     restrict_to_type(value, first.map(KeyBound::before), last.map(KeyBound::after))
 }
 
-/// The strings up to `last`, and that one.
+/// The strings up to and including `last`.
 pub(super) fn strings_until(last: &str) -> KeyInterval {
     let last = Value::from(last);
     let (first, _) = encode::tags(&last);
@@ -310,9 +317,9 @@ mod tests {
     use super::*;
     use crate::document::json::tests::{value, value_of};
 
-    fn of(filter: &str, single: bool) -> Option<IntervalSet> {
+    fn of(filter: &str, is_single_valued: bool) -> Option<IntervalSet> {
         let filter = Filter::parse(&value(filter)).unwrap();
-        intervals(&tests_of(&filter, &FieldPath::parse("a").unwrap()), single)
+        intervals(&tests_of(&filter, &FieldPath::parse("a").unwrap()), is_single_valued)
     }
 
     fn holds(intervals: &IntervalSet, value: &Value, inverted: bool) -> bool {

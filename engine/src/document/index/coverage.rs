@@ -1,5 +1,7 @@
 //! Properties of an index scan that the planner needs: which conditions and columns its entries
-//! cover, and whether it is at least as good as another scan.
+//! cover, and whether it is at least as good as another scan. `bounded` is the number of leading
+//! index fields that the filter restricts. `roles.members` means that some documents have several
+//! entries, as for arrays, and `roles.unsortable` that some have no usable sort key.
 
 use super::scan::covers;
 use super::{IndexScan, IndexedField};
@@ -17,12 +19,12 @@ impl IndexScan {
         let mut bounded = self.index.fields.iter().take(self.bounded);
         let mut is_used = self.search.is_some() || bounded.any(|it| it.path.is_same_field(path));
         if let Some(filter) = &self.index.filter {
-            filter.each_path(&mut |own| is_used |= own.is_same_field(path));
+            filter.each_path(&mut |filtered| is_used |= filtered.is_same_field(path));
         }
         is_used
     }
 
-    /// Whether it looks up one value of a unique index.
+    /// Whether the scan looks up one key of a unique index, other than a null that can repeat.
     pub(crate) fn is_unique_lookup(&self) -> bool {
         self.index.definition.unique
             && self.equal_fields == self.index.fields.len()
@@ -33,8 +35,8 @@ impl IndexScan {
     pub(crate) fn dominates(&self, other: &Self) -> bool {
         let is_plain = |scan: &Self| scan.search.is_none() && !scan.roles.members;
         let is_bounded = |field: &IndexedField| {
-            let mut own = self.index.fields.iter().take(self.bounded);
-            own.any(|own| own.path == field.path && own.functions == field.functions)
+            let mut bounded = self.index.fields.iter().take(self.bounded);
+            bounded.any(|it| it.path == field.path && it.functions == field.functions)
         };
         is_plain(self)
             && is_plain(other)
@@ -53,8 +55,8 @@ impl IndexScan {
         }
         let is_exact = self.search.is_none() && !self.roles.members && !self.roles.unsortable;
         let parts = filter.conditions.iter().map(|it| Filter { conditions: vec![it.clone()] });
-        let open = parts.filter(|part| !(is_exact && covers(part, &self.index, self.bounded)));
-        Filter { conditions: open.flat_map(|part| part.conditions).collect() }
+        let uncovered = parts.filter(|part| !(is_exact && covers(part, &self.index, self.bounded)));
+        Filter { conditions: uncovered.flat_map(|part| part.conditions).collect() }
     }
 
     /// Whether its entries have the fields to evaluate `filter` and to return `columns`.

@@ -29,6 +29,8 @@ impl<'a> EntryDecoder<'a> {
         key: &'k [u8],
         role: EntryRole,
     ) -> Option<(&'k [u8], &Value)> {
+        // Only a `Whole` entry holds exact values. `1.0` and `1` have the same key, so `floats`
+        // records which fields were written as floats.
         let EntryRole::Whole(floats) = role else { return None };
         let mut rest = key;
         for (at, (field, positions)) in

@@ -14,7 +14,8 @@
 //! object  60 (key value)… 01   pairs by key; keys as strings
 //! ```
 //!
-//! In a descending field every byte is inverted. [`is_misplaced`] is the one exception to the
+//! Tags are hexadecimal, and `:8` is a length in bytes. In a descending field every byte is
+//! inverted, which decoders undo by XOR with `flip`. [`is_misplaced`] is the one exception to the
 //! order.
 
 use crate::document::json::{DecimalNumber, Value};
@@ -78,8 +79,8 @@ pub(crate) fn shares_float(value: &Value) -> bool {
     value.to_float().is_some_and(|float| magnitudes.contains(&float.abs()))
 }
 
-/// Whether `value` is a decimal between integers that share a float. Their encodings are
-/// consecutive, so it sorts after all integers with the same float.
+/// Whether `value` is a decimal whose key is out of order. Above 2^53, several integers share a
+/// float and have consecutive keys, so a decimal between them sorts after all of them.
 pub(crate) fn is_misplaced(value: &Value) -> bool {
     matches!(value, Value::Decimal(it) if shares_float(value) && it.to_primitive().is_none())
 }
@@ -135,6 +136,7 @@ pub(crate) fn decode(
         FALSE => (Value::Bool(false), 1),
         TRUE => (Value::Bool(true), 1),
         NUMBER => {
+            // A number has 11 bytes: the tag, 8 of `float` and 2 of `rest`.
             let (float, rest) = bytes.get(1..11)?.split_first_chunk()?;
             let (float, rest) =
                 (u64::from_be_bytes(*float), u16::from_be_bytes(rest.try_into().ok()?));
@@ -178,11 +180,12 @@ fn decode_number(ordered: u64, rest: u16, whole_float: bool) -> Value {
 fn decode_string(bytes: &[u8], flip: u8, value: &mut Value) -> Option<usize> {
     let rest = bytes.get(1..)?;
     let zero = memchr::memchr(flip, rest)?;
-    if let Value::String(known) = value
-        && known.len() == zero
+    if let Value::String(previous) = value
+        && previous.len() == zero
         && rest.get(zero + 1)? ^ flip == END
-        && known.bytes().zip(rest).all(|(known, byte)| known == byte ^ flip)
+        && previous.bytes().zip(rest).all(|(previous, byte)| previous == byte ^ flip)
     {
+        // The string's bytes, its tag and the two bytes of the terminator.
         return Some(zero + 3);
     }
     let mut text = match std::mem::replace(value, Value::Null) {
@@ -239,7 +242,7 @@ pub(crate) fn length(bytes: &[u8], inverted: bool) -> Option<usize> {
     let flip = if inverted { 0xff } else { 0 };
     let mut at = 0;
     // The nesting depth. Tags alone delimit the contents of arrays and objects.
-    let mut open = 0_usize;
+    let mut depth = 0_usize;
     loop {
         let tag = bytes.get(at)? ^ flip;
         at += 1;
@@ -258,20 +261,21 @@ pub(crate) fn length(bytes: &[u8], inverted: bool) -> Option<usize> {
                 }
             },
             ARRAY | OBJECT => {
-                open += 1;
+                depth += 1;
                 continue;
             }
-            END if open > 0 => open -= 1,
+            END if depth > 0 => depth -= 1,
             _ => return None,
         }
-        if open == 0 {
+        if depth == 0 {
             return (at <= bytes.len()).then_some(at);
         }
     }
 }
 
 impl EntryRole {
-    /// The role after adding `value` in this field.
+    /// The role of an entry after `value` is added as its field number `field`. It stays `Whole` if
+    /// the value can be decoded exactly, and otherwise becomes `Inexact` or `Unsortable`.
     pub(crate) fn with(self, field: usize, value: &Value) -> Self {
         if super::encode::is_misplaced(value) {
             return EntryRole::Unsortable;

@@ -24,7 +24,8 @@ pub(crate) enum KeyFunction {
     Collate,
     /// Makes the index a substring index.
     Substrings,
-    /// Implicitly follows `Lower`, `Upper` and `Trim` in an index that is not unique.
+    /// Truncates the string. It implicitly follows `Lower`, `Upper` and `Trim` in a non-unique
+    /// index.
     Shorten,
 }
 
@@ -63,7 +64,8 @@ impl TextTransform {
     }
 }
 
-/// Makes any string fit an entry, and removes the differences between `Lower` and SQL's `lower`.
+/// Truncates a string to fit an entry. It also drops the combining dot above and replaces the final
+/// sigma, which are the differences between Rust's lowercase and SQL's `lower`.
 pub(super) fn shorten(text: &str) -> String {
     let kept = text.chars().filter(|it| *it != '\u{307}').take(SHORTENED_BYTES_MAX);
     let mut key: String = kept.map(|it| if it == 'ς' { 'σ' } else { it }).collect();

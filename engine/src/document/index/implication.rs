@@ -34,7 +34,7 @@ impl<'a> FilterPremises<'a> {
             FilterCondition::Field { path, tests } => {
                 tests.iter().all(|test| self.imply_test(path, test))
             }
-            // Equal predicates can be bound to different states.
+            // A SQL predicate is never implied, because an equal one may read a different snapshot.
             FilterCondition::Predicate(_) => false,
             _ => has_condition(self.conditions, &|known| known == needed),
         }
@@ -45,8 +45,8 @@ impl<'a> FilterPremises<'a> {
     fn imply_test(self, path: &FieldPath, needed: &FieldTest) -> bool {
         let has_test = |accepts: &dyn Fn(&FieldTest) -> bool| {
             has_condition(self.conditions, &|known| match known {
-                FilterCondition::Field { path: own, tests } => {
-                    own == path && tests.iter().any(accepts)
+                FilterCondition::Field { path: known_path, tests } => {
+                    known_path == path && tests.iter().any(accepts)
                 }
                 _ => false,
             })
@@ -71,7 +71,7 @@ fn has_condition(all: &[FilterCondition], accepts: &dyn Fn(&FilterCondition) -> 
     })
 }
 
-/// The values of a test for equality with one of them.
+/// The values that an `$eq` or a short `$in` accepts.
 fn list_accepted(test: &FieldTest) -> Option<&[Value]> {
     match test {
         FieldTest::Eq(value) => Some(std::slice::from_ref(value)),
@@ -80,7 +80,7 @@ fn list_accepted(test: &FieldTest) -> Option<&[Value]> {
     }
 }
 
-/// The values of a test for equality with none of them.
+/// The values that a `$ne`, a short `$nin` or a negated equality rejects.
 fn list_rejected(test: &FieldTest) -> Option<&[Value]> {
     match test {
         FieldTest::Ne(value) => Some(std::slice::from_ref(value)),

@@ -37,6 +37,7 @@ impl IndexedField {
     /// value is possible.
     pub(crate) fn find_intervals(&self, filter: &Filter, roles: EntryRoles) -> Option<IntervalSet> {
         let tests = self.list_tests(filter).into_iter();
+        // `roles.members` means that a document can have several entries, as for an array.
         bounds::combine(tests.filter_map(|test| self.translate(test, roles)), !roles.members)
     }
 
@@ -57,7 +58,7 @@ impl IndexedField {
     pub(crate) fn list_tests<'f>(&self, filter: &'f Filter) -> Vec<&'f FieldTest> {
         let mut tests = bounds::tests_of(filter, &self.path);
         if self.is_collated() {
-            // Equality is the same in every order.
+            // Equality does not depend on the collation, so tests without one apply too.
             let others = bounds::tests_of(filter, &self.path.without_string_order()).into_iter();
             tests.extend(others.filter(|it| matches!(it, FieldTest::Eq(_) | FieldTest::In(_))));
         }
@@ -107,8 +108,8 @@ impl IndexedField {
         match hint {
             HintKind::Elements(elements) if !self.is_transformed() => {
                 intervals.extend(elements.as_slice().iter().map(KeyInterval::point));
-                // The elements of a multidimensional array have no entries. The array has one,
-                // which is null if the array is too long.
+                // Also scan all multidimensional arrays, whose inner elements have no entries. Such
+                // an array has one entry as a whole, which is stored as null if it is too long.
                 intervals.push(KeyInterval::with_prefix(encode::NESTED_ARRAY_START.to_vec()));
                 intervals.extend(roles.unsortable.then(|| KeyInterval::point(&Value::Null)));
             }
@@ -133,6 +134,8 @@ impl IndexedField {
         if has(KeyFunction::Shorten) {
             key = shorten(&key);
         } else if has(KeyFunction::Lower) {
+            // Each `i` or `σ` may be spelled differently in the key, so scan the prefix that ends
+            // in the other spelling too. Past the limit, scan all keys with the prefix so far.
             let mut ambiguous = result.match_indices(['i', 'σ']);
             for (at, letter) in ambiguous.by_ref().take(SPELLINGS_MAX) {
                 let other = if letter == "i" { "i\u{307}" } else { "ς" };

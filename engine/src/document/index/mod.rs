@@ -6,8 +6,9 @@
 //! entry for each combination of its fields' values. An array or object that is too long for an
 //! entry is stored as null; no query looks up arrays or objects.
 //!
-//! Each entry has an [`EntryRole`]. One entry of a document is its sort key; the others, such as
-//! those of array elements, are *members*.
+//! Each entry has an [`EntryRole`]. One entry of a document is its sort key. Its role is `Whole`,
+//! or `Inexact` if its values cannot be decoded exactly, or `Unsortable` if it does not give the
+//! document's position in the order. Other entries, such as those of array elements, are `Member`s.
 
 pub(crate) mod bounds;
 mod coverage;
@@ -55,8 +56,8 @@ use crate::storage::error::Error;
 
 /// The maximum number of fields in an index.
 pub const INDEX_FIELDS_MAX: usize = 8;
-// These two limits are part of the format: they decide which entries a document has, and a leader
-// computes the entries to remove.
+// The next two limits must never change. A write finds the entries to remove by recomputing them
+// from the old document, so every version must compute the same entries.
 /// The maximum number of entries of one document in an index.
 pub const INDEX_ENTRIES_MAX: usize = 1_000;
 /// The maximum size of an entry's values.
@@ -84,7 +85,7 @@ pub struct CompiledIndex {
     pub(crate) filter: Option<Filter>,
     /// Set for a search index, which has no `fields` and its own entry format.
     pub(crate) search: Option<SearchIndex>,
-    /// The members of a document that its entries depend on.
+    /// The top-level document fields that must be parsed to compute the entries.
     pub(crate) members: MemberNames,
     /// Entries hold the exact values of their documents, unless their role says otherwise: the
     /// index can answer index-only scans.
@@ -218,9 +219,9 @@ impl CompiledIndex {
         if let Some(search) = &self.search {
             return search.entries(&self.definition.name, document);
         }
-        let mut only = Vec::with_capacity(TYPICAL_VALUES_BYTES);
-        match self.encode_single_entry(document, &mut only) {
-            Some(role) => Ok(IndexEntries::from([(only, role)])),
+        let mut single_entry = Vec::with_capacity(TYPICAL_VALUES_BYTES);
+        match self.encode_single_entry(document, &mut single_entry) {
+            Some(role) => Ok(IndexEntries::from([(single_entry, role)])),
             None => self.list_all_entries(document),
         }
     }
@@ -241,6 +242,7 @@ impl CompiledIndex {
             return search.entries(&self.definition.name, document).map(to_log_format);
         }
         entry.clear();
+        // The log format is a role byte and then the values. The byte is corrected below.
         entry.push(EntryRole::WHOLE.byte());
         match self.encode_single_entry(document, entry) {
             Some(role) => {
@@ -255,28 +257,29 @@ impl CompiledIndex {
     fn list_all_entries(&self, document: &Value) -> Result<IndexEntries, IndexingError> {
         let mut entries = IndexEntries::new();
         entries.extend(self.build_expiry_entry(document).map(|values| (values, EntryRole::Member)));
-        let (mut whole, mut sortable) = (Vec::new(), true);
+        let (mut sort_key, mut sortable) = (Vec::new(), true);
+        // Build the cross product of the fields' values, one field at a time.
         let mut combinations: Vec<Vec<u8>> = vec![Vec::new()];
         for field in &self.fields {
             let Some((values, sort_value)) = field.encode_values(document) else {
                 return Err(IndexingError::TooLarge(self.definition.name.clone()));
             };
             sortable &= sort_value.is_some();
-            whole.extend(sort_value.as_ref().or(values.first()).into_iter().flatten());
+            sort_key.extend(sort_value.as_ref().or(values.first()).into_iter().flatten());
             if combinations.len() * values.len() > INDEX_ENTRIES_MAX {
                 return Err(IndexingError::TooMany(self.definition.name.clone()));
             }
-            let with = |before: &Vec<u8>| {
+            let append_values = |before: &Vec<u8>| {
                 values.iter().map(|value| [&before[..], value].concat()).collect::<Vec<_>>()
             };
-            combinations = combinations.iter().flat_map(with).collect();
+            combinations = combinations.iter().flat_map(append_values).collect();
             if combinations.iter().any(|values| values.len() > INDEX_ENTRY_BYTES_MAX) {
                 return Err(IndexingError::TooLarge(self.definition.name.clone()));
             }
         }
         entries.extend(combinations.into_iter().map(|values| (values, EntryRole::Member)));
         entries.insert(
-            whole,
+            sort_key,
             if sortable { self.find_sort_role(document) } else { EntryRole::Unsortable },
         );
         Ok(entries)
@@ -352,8 +355,8 @@ impl CompiledIndex {
         if found { Err(IndexingError::NotComparable(self.definition.name.clone())) } else { Ok(()) }
     }
 
-    /// Whether a unique index reserves the values of an entry: null and missing values are not
-    /// compared, except in a field with `$nulls`.
+    /// Whether the uniqueness constraint applies to an entry with these values. It does not if a
+    /// value is null or missing, except in a field with `$nulls`.
     pub(crate) fn claims(&self, values: &[u8]) -> bool {
         let mut rest = values;
         let null = |field: &IndexedField| {

@@ -32,15 +32,17 @@ impl IndexScan {
             self.ordered = !self.repeats && order.is_by_id();
             return;
         }
-        // The scan must find a document that cannot be sorted, because the query then fails. A
-        // document with several values is found by any value within the bounds, but none of them is
-        // its sort key.
+        // Give up, leaving the sort to the query, in two cases. If some document cannot be sorted,
+        // the query must reach it in order to fail. If documents have several entries
+        // (`roles.members`) and the scan is bounded, a match's sort key can lie outside the bounds.
+        // Neither matters if all fields are fixed and the order is by ID.
         let is_by_id = order.by_id().is_some() && self.equal_fields == self.index.fields.len();
         if !is_by_id && (self.roles.unsortable || (self.roles.members && self.bounded > 0)) {
             return;
         }
         let Some((sequence, reverse, is_total)) = self.match_keys(order.keys()) else { return };
-        // Only a nested path can be unsortable, and a scan that ends early would not notice.
+        // Use a partial order only if all sort keys are top-level fields. A nested path can reach
+        // several values, which is an error that a scan that ends early would miss.
         let is_flat = |key: &SortKey| key.path.segments().len() == 1;
         if is_total || (!self.roles.members && order.keys().iter().all(is_flat)) {
             (self.sequence, self.reverse, self.ordered) = (sequence, reverse, is_total);
@@ -71,6 +73,8 @@ impl IndexScan {
                 if key.is_id() {
                     ascends_in_ties = key.direction == SortDirection::Ascending;
                     let is_backward = *reverse.get_or_insert(!ascends_in_ties);
+                    // A backward scan can return ties in either ID order, a forward scan only in
+                    // ascending order.
                     is_total = is_backward || ascends_in_ties;
                     if is_backward != ascends_in_ties {
                         sequence.sorted_keys = keys.len();
@@ -83,7 +87,8 @@ impl IndexScan {
                 break;
             }
             if !(field.sorts_as(&key.path) && key.has_index_null_order()) {
-                // A later field would need segments for each value of the earlier ones.
+                // The key's order differs from the index's, so it needs segments. Only the first
+                // sorted field can have them: a later one would need them for each earlier value.
                 match reverse.is_none().then(|| list_segments(field, key, &self.prefix)) {
                     Some(Some(segments)) => sequence.segments = segments,
                     _ => break,
@@ -149,6 +154,7 @@ impl IndexScan {
             (false, true) => vec![(from, ties_end)],
             (true, false) => vec![(next, to)],
             (true, true) if self.sequence.reverses_ties => vec![(from, entry)],
+            // Ties ascend by ID in this backward scan: finish them, then read the lower keys.
             (true, true) => vec![(next, ties_end), (from, ties_start)],
         };
         segments.splice(..=at, rest);
@@ -176,7 +182,8 @@ fn span_prefix(prefix: Vec<u8>) -> EntryRange {
     (prefix, end)
 }
 
-/// Divides all keys with `prefix`, which `field` follows, into segments in the order of `key`.
+/// Divides the keys that start with `prefix` into segments, listed in the order of `key`. `field`
+/// is the index field after the prefix. Returns `None` if no segments give that order.
 fn list_segments(field: &IndexedField, key: &SortKey, prefix: &[u8]) -> Option<Vec<EntryRange>> {
     let mut labels: Vec<(usize, &str)> = match key.path.string_order() {
         _ if field.sorts_as(&key.path) => Vec::new(),
@@ -194,6 +201,7 @@ fn list_segments(field: &IndexedField, key: &SortKey, prefix: &[u8]) -> Option<V
         span_prefix(start)
     };
     let (all, null) = (span_prefix(prefix.to_vec()), span_value(&Value::Null));
+    // Split the keys into the nulls, which are at one end, and the rest, from `start` to `end`.
     let (nulls, (mut start, end)) = if field.is_descending() {
         ((null.0.clone(), all.1), (all.0, null.0))
     } else {
@@ -202,7 +210,8 @@ fn list_segments(field: &IndexedField, key: &SortKey, prefix: &[u8]) -> Option<V
     let labels: Vec<_> = labels.iter().map(|(_, label)| span_value(&Value::from(*label))).collect();
     let mut by_key = labels.clone();
     by_key.sort_unstable();
-    // Other values sort before the labels. An earlier revision can have a label that was renamed.
+    // The gaps between the labels' keys come first, because values that are not labels sort before
+    // all labels. Such values occur at earlier revisions, if a label was renamed.
     let mut segments = Vec::new();
     for (from, to) in by_key {
         segments.push((std::mem::replace(&mut start, to), from));

@@ -91,7 +91,7 @@ pub(crate) fn read_number(value: &Value) -> Option<f64> {
 pub(crate) fn list_area_ranges(area: &PlaceArea) -> Vec<EntryRange> {
     let range = |(first, last): (u64, u64)| {
         let end = last.checked_add(1).map(|end| end.to_be_bytes().to_vec());
-        // No ID starts with this byte.
+        // After the last cell, end at one more 0xff byte, with which no document ID starts.
         let end = end.unwrap_or_else(|| vec![u8::MAX; PlaceField::ENTRY_BYTES + 1]);
         (first.to_be_bytes().to_vec(), end)
     };

@@ -38,9 +38,10 @@ pub(crate) struct IndexScan {
     pub(crate) sequence: EntrySequence,
     /// A document may occur more than once.
     pub(crate) repeats: bool,
-    /// The roles that occur among the entries.
+    /// The kinds of entries in the index. With `members`, a document can have several entries, as
+    /// for an array. With `unsortable`, some entry does not give its document's sort position.
     pub(crate) roles: EntryRoles,
-    /// Only sort keys are read: each document once.
+    /// The scan skips the entries of array elements, so that it returns each document once.
     pub(crate) sort_keys_only: bool,
     /// The number of leading fields that the filter bounds.
     pub(crate) bounded: usize,
@@ -217,7 +218,8 @@ impl IndexScan {
         filter: &Filter,
     ) -> Result<Vec<Self>, &'static str> {
         let mut scans = Vec::new();
-        for (search, is_whole) in text.searches(&filter.conditions) {
+        for (search, searches_all_fields) in text.searches(&filter.conditions) {
+            // A group is a set of alternative terms, one of which every match contains.
             for group in search.groups() {
                 let ranges = list_term_ranges(&group.ranges);
                 let prefix = match &ranges[..] {
@@ -233,7 +235,9 @@ impl IndexScan {
                     // A document has only one entry for a given word.
                     repeats: !group.is_exact,
                     prefix,
-                    covers_filter: group.is_exact && is_whole && filter.conditions.len() == 1,
+                    covers_filter: group.is_exact
+                        && searches_all_fields
+                        && filter.conditions.len() == 1,
                     ..Self::for_search(index, ranges, bound)
                 });
             }
@@ -285,13 +289,13 @@ impl IndexScan {
                 }
             }
         }
-        let whole = |prefix: Vec<u8>| {
+        let span_prefix = |prefix: Vec<u8>| {
             // A value is followed by another value or an ID, neither of which starts with 0xff.
             let end = prefix_end(&prefix).unwrap_or_else(|| vec![u8::MAX]);
             (prefix, end)
         };
-        let ranges = ranges.unwrap_or_else(|| prefixes.into_iter().map(whole).collect());
-        let exactly_one = equal == index.fields.len();
+        let ranges = ranges.unwrap_or_else(|| prefixes.into_iter().map(span_prefix).collect());
+        let fixes_all_fields = equal == index.fields.len();
         let covers = filter.is_none_or(|filter| covers(filter, index, bounded));
         let index = index.clone();
         Self {
@@ -300,7 +304,7 @@ impl IndexScan {
             reverse: false,
             ordered: false,
             sequence: EntrySequence::default(),
-            repeats: roles.members && !exactly_one,
+            repeats: roles.members && !fixes_all_fields,
             roles,
             sort_keys_only: false,
             bounded,
@@ -339,7 +343,8 @@ impl IndexScan {
             return;
         };
         self.index_only = true;
-        // One document represents others only if all of them match, and equal values are identical.
+        // Skip duplicates only if the requested paths are exactly the leading index fields, every
+        // entry matches the filter, and equal keys mean identical values (no `1.0` beside `1`).
         let leading = positions.iter().max().map_or(0, |last| last + 1);
         let has_all = (0..leading).all(|at| positions.contains(&at));
         self.distinct = Some(leading)

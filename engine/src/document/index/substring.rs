@@ -45,6 +45,7 @@ fn fold_text(text: &str) -> Vec<u8> {
 }
 
 pub(super) fn list_entries(path: &FieldPath, document: &Value) -> IndexEntries {
+    // Entries have the format of a text index, with a constant weight because nothing is ranked.
     let role = EntryRole::Word(WordWeight::new(1, 1));
     let folded = match collect_strings_at(path, document)[..] {
         [] => Vec::new(),
@@ -81,6 +82,7 @@ impl SubstringSet {
             _ => std::slice::from_ref(regex),
         };
         let folded: Vec<_> = sequence.iter().map(fold_literal).collect();
+        // Each run of consecutive literals is a substring that every match contains.
         let runs = folded.split(Option::is_none);
         Self::new(runs.map(|run| run.iter().flatten().flatten().copied().collect()).collect())
     }
@@ -132,6 +134,8 @@ fn fold_literal(part: &Hir) -> Option<Vec<u8>> {
     }
 }
 
+/// The key ranges of the documents that may contain `window`: unindexed strings, occurrences at an
+/// even position, and occurrences at an odd position, whose entry starts one byte later.
 fn list_ranges(window: &[u8]) -> Vec<EntryRange> {
     let mut prefixes = vec![&UNINDEXED[..], &window[..window.len().min(ENTRY_BYTES)], &window[1..]];
     prefixes.sort_unstable();

@@ -47,11 +47,11 @@ impl TextFields {
         conditions: &'f [FilterCondition],
     ) -> Vec<(&'f TextSearch, bool)> {
         let mut found = Vec::new();
-        let reads = |path: &FieldPath| self.paths().any(|own| own == path);
+        let reads = |path: &FieldPath| self.paths().any(|indexed| indexed == path);
         for condition in conditions {
             match condition {
                 FilterCondition::And(filters) => {
-                    // A nested search is only one of several conditions.
+                    // Clear the flag, because a search inside `$and` may not be the only condition.
                     let searches =
                         filters.iter().flat_map(|filter| self.searches(&filter.conditions));
                     found.extend(searches.map(|(search, _)| (search, false)));

@@ -45,7 +45,7 @@ impl VectorField {
         name: &str,
         document: &Value,
     ) -> Result<IndexEntries, IndexingError> {
-        let (mut entries, mut wrong) = (IndexEntries::new(), None);
+        let (mut entries, mut problem) = (IndexEntries::new(), None);
         self.path.any(document, &mut |value| {
             match (read_vector(value), value) {
                 (_, Value::Null) => {}
@@ -54,12 +54,12 @@ impl VectorField {
                     key.extend(PackedVector::pack(&vector));
                     entries.insert(key, EntryRole::Member);
                 }
-                (Some(vector), _) => wrong = Some(format!("its length is {}", vector.len())),
-                _ => wrong = Some(describe_invalid_vector(value)),
+                (Some(vector), _) => problem = Some(format!("its length is {}", vector.len())),
+                _ => problem = Some(describe_invalid_vector(value)),
             }
-            wrong.is_some()
+            problem.is_some()
         });
-        match wrong {
+        match problem {
             None => Ok(entries),
             Some(found) => Err(IndexingError::NoVector {
                 name: name.to_owned(),
@@ -85,14 +85,14 @@ impl VectorField {
 /// Parses a vector: an array of numbers, or a string that contains one, as pgvector clients write
 /// it.
 pub(crate) fn read_vector(value: &Value) -> Option<Vec<f32>> {
-    let single = |number: f64| Some(number as f32).filter(|number| number.is_finite());
+    let to_f32 = |number: f64| Some(number as f32).filter(|number| number.is_finite());
     let vector: Option<Vec<f32>> = match value {
         Value::Array(items) if !items.is_empty() => {
-            items.iter().map(|item| single(read_number(item)?)).collect()
+            items.iter().map(|item| to_f32(read_number(item)?)).collect()
         }
         Value::String(text) => {
             let numbers = text.trim().strip_prefix('[')?.strip_suffix(']')?;
-            numbers.split(',').map(|number| single(number.trim().parse().ok()?)).collect()
+            numbers.split(',').map(|number| to_f32(number.trim().parse().ok()?)).collect()
         }
         _ => None,
     };

@@ -112,6 +112,7 @@ pub fn body(bytes: &[u8], limits: &Limits) -> Result<Value, Error> {
 /// When the id or the body is not acceptable.
 pub fn put(id: &str, bytes: &[u8], limits: &Limits) -> Result<NewDocument, Error> {
     check_id_within(id, limits)?;
+    // Try the fast path first. `false` means that the body is one object, not an array.
     if let Some((mut documents, false)) = plain::documents(bytes, limits)
         && let Some(plain::PlainDocument { id: named, fields }) = documents.pop()
         && named.is_none_or(|named| named == id)
@@ -137,7 +138,8 @@ pub fn insert(
     }
 }
 
-/// The fast path of [`insert`], for plain bodies, which nearly all are. Returns `None` for others.
+/// The fast path of [`insert`], which copies the JSON text without building values. It handles
+/// nearly all valid bodies, called plain, and returns `None` for the rest.
 pub(crate) fn plain_insert(
     bytes: &[u8],
     new_id: &mut dyn FnMut() -> String,
@@ -218,7 +220,8 @@ pub fn patch_many(bytes: &[u8], limits: &Limits) -> Result<Bytes, Error> {
     change(body(bytes, limits)?, None, limits)
 }
 
-/// The canonical form of a parsed change. If `id` is `None`, the change must not contain an ID.
+/// Validates a parsed patch, and returns its canonical JSON. `id` is the document that it applies
+/// to, or `None` for a bulk update, whose patch must not contain an ID.
 pub(crate) fn change(value: Value, id: Option<&str>, limits: &Limits) -> Result<Bytes, Error> {
     let mut fields = object(value)?;
     if DocumentUpdate::is_meant(&fields) {
@@ -344,6 +347,7 @@ fn check_body_id(
     }
 }
 
+/// Checks an ID. Limits that allow any nested field name, as for SQL rows, also relax the ID rules.
 pub(crate) fn check_id_within(id: &str, limits: &Limits) -> Result<(), Error> {
     if limits.allows_any_nested_names { check_key(id) } else { check_id(id) }
 }
@@ -462,6 +466,7 @@ fn check_nested(value: &Value) -> Result<(), FieldNameError> {
     }
 }
 
+/// Escapes a field name as a segment of a JSON Pointer.
 pub(crate) fn escape(name: &str) -> String {
     name.replace('~', "~0").replace('/', "~1")
 }

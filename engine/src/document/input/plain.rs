@@ -80,7 +80,7 @@ struct PlainParser<'j> {
     levels_left: usize,
     /// The output ranges of the member names in the open objects.
     names: Vec<Range<usize>>,
-    /// Size limit of the output, except for the value that is being written.
+    /// The output length at which the current document is too large. It is checked between values.
     end_max: usize,
     numbers: json::NumberMode,
 }
@@ -95,8 +95,8 @@ impl PlainParser<'_> {
         let (mut id, mut is_seen) = (None, [false; SYSTEM_FIELDS.len()]);
         out.push(b'{');
         let mut name = self.jiter.known_object().ok()?;
-        while let Some(known) = name {
-            if known == "id" {
+        while let Some(key) = name {
+            if key == "id" {
                 let peek = self.jiter.peek().ok()?;
                 if id.is_some() || peek != Peek::String {
                     return None;
@@ -104,18 +104,18 @@ impl PlainParser<'_> {
                 let text = self.jiter.known_str().ok()?;
                 check_id(text).ok()?;
                 id = Some(text.to_owned());
-            } else if let Some(position) = SYSTEM_FIELDS.iter().position(|system| *system == known)
-            {
+            } else if let Some(position) = SYSTEM_FIELDS.iter().position(|system| *system == key) {
                 if std::mem::replace(&mut is_seen[position], true) {
                     return None;
                 }
+                // Copy the system field's value only to validate it, then discard the copy.
                 let (begin, peek) = (out.len(), self.jiter.peek().ok()?);
                 self.copy_value(peek, out)?;
                 out.truncate(begin);
-            } else if known.starts_with('_') {
+            } else if key.starts_with('_') {
                 return None;
             } else {
-                write_name(&mut self.names, 0, known, out)?;
+                write_name(&mut self.names, 0, key, out)?;
                 let peek = self.jiter.peek().ok()?;
                 self.copy_value(peek, out)?;
             }
@@ -160,17 +160,17 @@ impl PlainParser<'_> {
 
     fn copy_object(&mut self, out: &mut Vec<u8>) -> Option<()> {
         self.levels_left = self.levels_left.checked_sub(1)?;
-        let outer = self.names.len();
+        let object_start = self.names.len();
         out.push(b'{');
         let mut name = self.jiter.known_object().ok()?;
-        while let Some(known) = name {
-            write_name(&mut self.names, outer, known, out)?;
+        while let Some(key) = name {
+            write_name(&mut self.names, object_start, key, out)?;
             let peek = self.jiter.peek().ok()?;
             self.copy_value(peek, out)?;
             name = self.jiter.next_key().ok()?;
         }
         out.push(b'}');
-        self.names.truncate(outer);
+        self.names.truncate(object_start);
         self.levels_left += 1;
         Some(())
     }
@@ -193,25 +193,25 @@ impl PlainParser<'_> {
 }
 
 /// Writes a member name, unless it is invalid or a duplicate. The names of the same object are
-/// those from index `outer` on.
+/// those from index `object_start` on.
 fn write_name(
     names: &mut Vec<Range<usize>>,
-    outer: usize,
+    object_start: usize,
     name: &str,
     out: &mut Vec<u8>,
 ) -> Option<()> {
     if name.starts_with('$') || name.contains('.') {
         return None;
     }
-    if names.len() > outer {
+    if names.len() > object_start {
         out.push(b',');
     }
     let begin = out.len();
     write_string(name, out);
     let written = begin..out.len();
-    let of_object = &names[outer..];
-    let is_duplicate = of_object.iter().any(|other| out[other.clone()] == out[written.clone()]);
-    if is_duplicate || of_object.len() >= MEMBERS_MAX {
+    let sibling_names = &names[object_start..];
+    let is_duplicate = sibling_names.iter().any(|other| out[other.clone()] == out[written.clone()]);
+    if is_duplicate || sibling_names.len() >= MEMBERS_MAX {
         return None;
     }
     names.push(written);

@@ -1,8 +1,9 @@
 //! Numbers whose digits no 64-bit integer or float preserves, as SQL columns store them.
 //!
-//! A document stores one as an ordinary JSON number, in a spelling that no integer or float has:
-//! with too many digits, with a trailing zero, or else with the exponent `e0`. Reading a stored
-//! document therefore needs neither its table nor a test conversion of each float.
+//! Such a *decimal* is stored as an ordinary JSON number, in a spelling that is never written for
+//! an integer or a float: with too many digits, with a trailing zero (`1.50`), or else with the
+//! exponent `e0`. The parser therefore recognizes decimals by their spelling alone, without the
+//! table's column types or a round-trip test of each float.
 
 use std::cmp::Ordering;
 
@@ -18,7 +19,7 @@ const EXPONENT_FLOAT_MIN: f64 = 1e16;
 /// The maximum number of fractional digits, as for `numeric`.
 const SCALE_MAX: usize = 1_000;
 /// Follows a decimal that would otherwise read as a float.
-const MARKER: &str = "e0";
+const DECIMAL_SUFFIX: &str = "e0";
 
 /// How a parser reads a number with more digits than a 64-bit integer or float preserves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,8 +46,9 @@ impl NumberMode {
 
 /// Whether no float is written as `text`.
 fn is_decimal_spelling(text: &str) -> bool {
+    // A float's spelling ends in zero only as `.0` or in an exponent such as `e20`.
     if text.ends_with('0') && !text.ends_with(".0") {
-        return text.ends_with(MARKER) || !text.contains('e');
+        return text.ends_with(DECIMAL_SUFFIX) || !text.contains('e');
     }
     text.len() > FLOAT_DIGITS_MAX + 1 && {
         let digits = text.trim_start_matches(['-', '0', '.']);
@@ -57,7 +59,8 @@ fn is_decimal_spelling(text: &str) -> bool {
 /// Reads a number as `rounded`, its nearest float, if that preserves its digits, and otherwise as a
 /// decimal.
 fn read_exactly(text: &str, rounded: Option<Value>) -> Option<Value> {
-    let text = text.strip_suffix(MARKER).filter(|it| it.contains('.')).unwrap_or(text);
+    let text = text.strip_suffix(DECIMAL_SUFFIX).filter(|it| it.contains('.')).unwrap_or(text);
+    // The second value is whether `text` has an exponent.
     match (rounded, text.contains(['e', 'E'])) {
         (Some(Value::Float(float)), false)
             if float.abs() < EXPONENT_FLOAT_MIN
@@ -76,6 +79,7 @@ fn read_exactly(text: &str, rounded: Option<Value>) -> Option<Value> {
     }
 }
 
+/// The significant digits of a number, without sign, point, exponent or outer zeros.
 fn list_significant(text: &str) -> String {
     let mantissa = text.split(['e', 'E']).next().unwrap_or_default();
     mantissa.trim_matches(['-', '0', '.']).replace('.', "")
@@ -121,7 +125,8 @@ impl DecimalNumber {
         let nearest = digits.parse().ok().filter(|float: &f64| float.is_finite())?;
         let scale = digits.split_once('.').map_or(0, |(_, fraction)| fraction.len());
         let decimal = Self { digits: digits.into(), nearest };
-        // An index key starts with a float that is not above the number.
+        // Refuse numbers below `f64::MIN`: an index key starts with a float that is not above the
+        // number.
         (scale <= SCALE_MAX && decimal.compare(&Value::Float(f64::MIN)).is_ge()).then_some(decimal)
     }
 
@@ -156,6 +161,7 @@ impl DecimalNumber {
 
     /// The length of the sort key at the start of `bytes`, which can be inverted.
     pub(crate) fn measure_sort_key(bytes: &[u8]) -> Option<usize> {
+        // Skip the three bytes of sign and length, and include the terminating byte.
         Some(4 + memchr::memchr2(0, u8::MAX, bytes.get(3..)?)?)
     }
 
@@ -176,7 +182,7 @@ impl DecimalNumber {
     pub(super) fn write(&self, out: &mut Vec<u8>) {
         out.extend_from_slice(self.digits.as_bytes());
         if !is_decimal_spelling(&self.digits) {
-            out.extend_from_slice(MARKER.as_bytes());
+            out.extend_from_slice(DECIMAL_SUFFIX.as_bytes());
         }
     }
 }

@@ -95,16 +95,17 @@ struct ExpectedMember {
 }
 
 impl MemberShape {
-    /// Skips the next member's name if it is the one predicted at position `nth`, or the following
-    /// one in case the document lacks a member. Returns its position among the wanted members.
+    /// Skips the next member's name if it matches the prediction at `next_prediction`, or the
+    /// following prediction in case the document lacks a member. Returns `None` for a
+    /// misprediction, and otherwise the member's position among the wanted names, if it is wanted.
     fn skip_predicted(
         &self,
-        walk: &mut MemberScanner<'_>,
-        nth: &mut usize,
+        scanner: &mut MemberScanner<'_>,
+        next_prediction: &mut usize,
     ) -> Option<Option<usize>> {
-        for (ahead, expected) in self.expected.iter().skip(*nth).take(2).enumerate() {
-            if walk.skip_name_if(&expected.name) {
-                *nth += ahead + 1;
+        for (ahead, expected) in self.expected.iter().skip(*next_prediction).take(2).enumerate() {
+            if scanner.skip_name_if(&expected.name) {
+                *next_prediction += ahead + 1;
                 return Some(expected.position);
             }
         }
@@ -113,12 +114,18 @@ impl MemberShape {
 
     /// Appends a predicted member. Returns false if this position already has one or a limit is
     /// reached.
-    fn add_prediction(&mut self, nth: &mut usize, name: &[u8], position: Option<usize>) -> bool {
-        let learns =
-            *nth == self.expected.len() && *nth < EXPECTED_MAX && name.len() <= EXPECTED_BYTES_MAX;
+    fn add_prediction(
+        &mut self,
+        next_prediction: &mut usize,
+        name: &[u8],
+        position: Option<usize>,
+    ) -> bool {
+        let learns = *next_prediction == self.expected.len()
+            && *next_prediction < EXPECTED_MAX
+            && name.len() <= EXPECTED_BYTES_MAX;
         if learns {
             self.expected.push(ExpectedMember { name: RawMemberName::new(name), position });
-            *nth += 1;
+            *next_prediction += 1;
         }
         learns
     }
@@ -167,38 +174,41 @@ fn read_fast(
     mut shape: Option<&mut MemberShape>,
     members: &mut Vec<(String, Value)>,
 ) -> Result<(), FastPathMiss> {
-    let mut walk = MemberScanner::new(bytes, begin)?;
-    let (mut found, mut nth, mut mispredictions) = (0, 0, 0);
+    let mut scanner = MemberScanner::new(bytes, begin)?;
+    let (mut found, mut next_prediction, mut mispredictions) = (0, 0, 0);
     while found < wanted.names.len() {
-        let position =
-            match shape.as_deref().and_then(|shape| shape.skip_predicted(&mut walk, &mut nth)) {
-                Some(position) => position,
-                None => {
-                    // Predicted names include the preceding comma, which the first member lacks.
-                    let is_first = walk.is_at_begin();
-                    let Some(name) = walk.name()? else { break };
-                    let position = wanted.find_position(name);
-                    if let Some(shape) = shape.as_deref_mut().filter(|_| !is_first) {
-                        mispredictions +=
-                            usize::from(!shape.add_prediction(&mut nth, name, position));
-                    }
-                    position
+        let position = match shape
+            .as_deref()
+            .and_then(|shape| shape.skip_predicted(&mut scanner, &mut next_prediction))
+        {
+            Some(position) => position,
+            None => {
+                // Predicted names include the preceding comma, which the first member lacks.
+                let is_first = scanner.is_at_begin();
+                let Some(name) = scanner.name()? else { break };
+                let position = wanted.find_position(name);
+                if let Some(shape) = shape.as_deref_mut().filter(|_| !is_first) {
+                    mispredictions +=
+                        usize::from(!shape.add_prediction(&mut next_prediction, name, position));
                 }
-            };
-        let value = walk.value()?;
+                position
+            }
+        };
+        let value = scanner.value()?;
         if let Some(position) = position {
             store_member(&wanted.names[position], value, found, members)?;
             found += 1;
         }
     }
-    if let Some(shape) = shape.filter(|_| mispredictions > nth) {
+    if let Some(shape) = shape.filter(|_| mispredictions > next_prediction) {
         shape.expected.clear();
     }
     members.truncate(found);
     Ok(())
 }
 
-/// Stores the member `name` at `position`.
+/// Stores the member `name` at `position`, reusing the strings that the previous document left
+/// there.
 fn store_member(
     name: &str,
     value: &[u8],

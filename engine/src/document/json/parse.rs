@@ -297,12 +297,12 @@ impl<'j> JsonParser<'j> {
     }
 
     pub(super) fn error(&self, error: JiterError) -> Error {
-        // Outside strings, the tokenizer reports invalid UTF-8 as an unexpected byte. Inside
-        // strings, its position ignores escapes.
-        let is_text =
+        // Locate invalid UTF-8 separately. Outside strings, the tokenizer reports it as an
+        // unexpected byte, and inside strings it reports a position that ignores escapes.
+        let is_in_string =
             error.error_type == JiterErrorType::JsonError(JsonErrorType::InvalidUnicodeCodePoint);
         if let Err(utf8) = std::str::from_utf8(self.bytes)
-            && (is_text || utf8.valid_up_to() <= error.index)
+            && (is_in_string || utf8.valid_up_to() <= error.index)
         {
             return Error::new(
                 JsonErrorKind::InvalidUtf8,
@@ -349,6 +349,7 @@ pub(super) fn number(text: &str) -> Option<Value> {
     if float.is_normal() {
         return Some(Value::Float(float));
     }
+    // Refuse an overflow to infinity, and an underflow of nonzero digits to zero.
     let mantissa = text.split(['e', 'E']).next().unwrap_or(text);
     let is_zero = !mantissa.contains(|c: char| ('1'..='9').contains(&c));
     (float.is_finite() && (is_zero || float != 0.0)).then_some(Value::Float(float))

@@ -243,8 +243,8 @@ fn walk<'v>(
     }
 }
 
-/// Cursors are bound to this output, so it must never change for paths without the optional
-/// attributes.
+/// Pagination cursors are authenticated with this output, so it must never change. The attributes
+/// that were added later appear only if they are set.
 impl fmt::Debug for FieldPath {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut path = f.debug_struct("FieldPath");

@@ -17,8 +17,8 @@ pub(crate) enum SpliceResult {
     Changed(Vec<u8>),
 }
 
-/// Same result as [`merge`](crate::document::patch::merge) with `changes` on the members of `bytes`
-/// after `begin`: 0, or the end of a member before which nothing changes.
+/// Applies `changes` to the members of the stored object `bytes` after the offset `begin`, with the
+/// same result as [`merge`](crate::document::patch::merge). `begin` is 0 or the end of a member.
 ///
 /// `None` if values must be parsed: there are many changes, some are objects, or the stored text is
 /// not in the usual form.
@@ -40,11 +40,11 @@ fn merge_members(
     begin: usize,
     changes: &[(String, Value)],
 ) -> Result<SpliceResult, FastPathMiss> {
-    let mut walk = MemberScanner::new(bytes, begin)?;
+    let mut scanner = MemberScanner::new(bytes, begin)?;
     let mut out = Vec::with_capacity(bytes.len() + 64);
     let (mut is_applied, mut changed) = ([false; CHANGES_MAX], false);
     out.push(b'{');
-    while let Some(RawMember { name, value, text }) = walk.member()? {
+    while let Some(RawMember { name, value, text }) = scanner.member()? {
         let position = changes.iter().position(|(member, _)| member.as_bytes() == name);
         let Some((position, change)) =
             position.and_then(|position| Some((position, &changes.get(position)?.1)))

@@ -38,9 +38,9 @@ impl RawMember<'_> {
 /// The name and JSON value of each member of a stored document. Returns `None` if a name has an
 /// escape or the input is not in the stored form; use [`parse`] then.
 pub fn members_as_text(document: &[u8]) -> Option<Vec<(&str, &[u8])>> {
-    let mut walk = MemberScanner::new(document, 0).ok()?;
+    let mut scanner = MemberScanner::new(document, 0).ok()?;
     let mut members = Vec::with_capacity(16);
-    while let Some(member) = walk.member().ok()? {
+    while let Some(member) = scanner.member().ok()? {
         members.push((std::str::from_utf8(member.name).ok()?, member.value));
     }
     Some(members)
@@ -53,8 +53,8 @@ pub fn each_member<'b>(
     begin: usize,
     mut visit: impl FnMut(RawMember<'b>) -> bool,
 ) -> Option<()> {
-    let mut walk = MemberScanner::new(document, begin).ok()?;
-    while let Some(member) = walk.member().ok()? {
+    let mut scanner = MemberScanner::new(document, begin).ok()?;
+    while let Some(member) = scanner.member().ok()? {
         if !visit(member) {
             break;
         }
@@ -69,9 +69,9 @@ pub fn member_as_text<'b>(
     begin: usize,
     name: &str,
 ) -> Option<Option<&'b [u8]>> {
-    let mut walk = MemberScanner::new(document, begin).ok()?;
-    while let Some(found) = walk.name().ok()? {
-        let value = walk.value().ok()?;
+    let mut scanner = MemberScanner::new(document, begin).ok()?;
+    while let Some(found) = scanner.name().ok()? {
+        let value = scanner.value().ok()?;
         if found == name.as_bytes() {
             return Some(Some(value));
         }
@@ -207,7 +207,8 @@ fn string_end(bytes: &[u8], mut at: usize) -> Result<usize, FastPathMiss> {
 
 /// The position after the closing bracket of the array or object that starts at `at`.
 fn nested_end(bytes: &[u8], mut at: usize) -> Result<usize, FastPathMiss> {
-    // An array that starts with a number is usually flat, and as a vector it has kilobytes.
+    // Fast path for long numeric arrays, such as vectors: if no `[` or `"` precedes the next `]`,
+    // that bracket closes the array.
     if let Some([b'[', b'-' | b'0'..=b'9', rest @ ..]) = bytes.get(at..)
         && let Some(length) = memchr3(b']', b'[', b'"', rest)
         && rest[length] == b']'
@@ -279,15 +280,15 @@ mod tests {
                 // The same text at an offset, as if a part had already been read.
                 let text = format!("1{text}");
                 for asked in &names {
-                    let mut walk = MemberScanner::new(text.as_bytes(), 1).unwrap();
+                    let mut scanner = MemberScanner::new(text.as_bytes(), 1).unwrap();
                     assert_eq!(
-                        walk.skip_name_if(&RawMemberName::new(asked.as_bytes())),
+                        scanner.skip_name_if(&RawMemberName::new(asked.as_bytes())),
                         asked == written,
                         "{asked} in {text}"
                     );
-                    let name = if asked == written { None } else { walk.name().unwrap() };
+                    let name = if asked == written { None } else { scanner.name().unwrap() };
                     assert!(name.is_none_or(|name| name == written.as_bytes()));
-                    assert_eq!(walk.value().unwrap(), value.as_bytes());
+                    assert_eq!(scanner.value().unwrap(), value.as_bytes());
                 }
             }
         }

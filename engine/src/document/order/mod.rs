@@ -120,7 +120,8 @@ impl SortOrder {
         Ok(order)
     }
 
-    /// Parses an order of groups. There, `id` is an ordinary field, so no key is dropped.
+    /// Parses the order of an aggregation's groups. There, `id` is an ordinary field, so no key is
+    /// dropped.
     ///
     /// # Errors
     /// As [`SortOrder::parse`].
@@ -151,7 +152,7 @@ impl SortOrder {
     /// This order for documents, without the keys that have no effect because IDs are unique.
     pub fn for_documents(mut self) -> Self {
         if let Some(at) = self.keys.iter().position(SortKey::is_id) {
-            // Every document has an id.
+            // An ID is never null, so reset its null order to the default.
             self.keys[at].nulls_first = self.keys[at].direction == SortDirection::Ascending;
             let kept =
                 if self.keys[at].direction == SortDirection::Descending { at + 1 } else { at };
@@ -357,6 +358,7 @@ impl SortKey {
         matches!(self.path.segments(), [only] if only.name() == RELEVANCE)
     }
 
+    /// Whether this key sorts by ID in storage order, rather than with a collation.
     pub(crate) fn is_id(&self) -> bool {
         matches!(self.path.segments(), [only] if only.name() == "id")
             && !self.path.is_linguistic_id()

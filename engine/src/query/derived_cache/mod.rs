@@ -10,7 +10,8 @@
 //! - A slot starts recording before its segment is built, and only accepts a segment that is at
 //!   least as new as the start of its tail. An older segment serves only the query that built it.
 //!
-//! The cache belongs to one store. A restart, snapshot install or repair starts with an empty one.
+//! A *slot* is the cache's record for one prefix: its segment (`base`) and its tail. The cache
+//! belongs to one store. A restart, snapshot install or repair starts with an empty one.
 
 mod memory;
 mod slots;
@@ -108,6 +109,7 @@ impl DerivedCache {
         let Some(slot) = table.touch(prefix).filter(|slot| !slot.is_too_large) else {
             return SegmentLookup::Unavailable;
         };
+        // The slot can serve only revisions from the start of its tail on.
         let is_covered = revision >= slot.since;
         let base = slot.base.clone().filter(|_| is_covered);
         // Rebuild once queries have spent as much on the tail as a rebuild costs.
@@ -153,8 +155,9 @@ impl DerivedCache {
                     let entry = IndexEntry::decode(value)?;
                     table.append(key, &[(entry.revision, Some(entry.role))]);
                 }
-                // Every removal writes the entry's lifetime to the history. Unlike the deletion
-                // itself, this also covers entries that were added within the batch.
+                // Detect removals by their history records, which give the revisions at which the
+                // entry was added and removed. Unlike the deletion from `INDEX`, this also covers
+                // an entry that was added within the same batch.
                 StoreWrite::Put { cf, key, value } if *cf == INDEX_HISTORY => {
                     let (key, added) = keys::index_past_parts(key).ok_or_else(|| {
                         Error::malformed("a historical index entry", "corrupt key")
@@ -238,7 +241,8 @@ impl SegmentBuild<'_> {
             let reserved = (bytes + bytes / 4).min(segment_bytes_max);
             return self.cache.reserve(&mut table, &mut self.charge, reserved);
         }
-        // Otherwise every query would evict half of the cache before it gives up.
+        // Mark the segment as too large. Otherwise every query for it would evict half of the cache
+        // before giving up.
         if let Some(slot) = table.find(&self.prefix, self.serial) {
             (slot.is_too_large, slot.base, slot.entries) = (true, None, self.entries);
         }

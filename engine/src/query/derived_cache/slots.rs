@@ -94,7 +94,7 @@ pub(super) fn measure_slot(prefix: &[u8]) -> usize {
 /// The last event of each key, sorted by key.
 pub(super) fn net_changes(mut events: Vec<TailEvent>) -> Vec<EntryChange> {
     events.sort_unstable();
-    // Deduplication keeps the first of each run.
+    // Reverse, so that deduplication, which keeps the first of each run, keeps the latest event.
     events.reverse();
     events.dedup_by(|a, b| a.key == b.key);
     events.into_iter().rev().map(|TailEvent { key, role, .. }| EntryChange { key, role }).collect()
@@ -186,7 +186,9 @@ impl SlotTable {
 
     /// Appends the events of the entry at `key` to every slot whose prefix it has.
     pub(super) fn append(&mut self, key: &[u8], events: &[(u64, Option<EntryRole>)]) {
-        // Every prefix that remains to be visited is a prefix of `bound`.
+        // Visit the matching slots from the longest prefix to the shortest. Each round takes the
+        // greatest slot up to `bound`. If that is not a prefix of `key`, any remaining match is a
+        // prefix of the bytes that the two share, so `bound` shrinks to those.
         let mut bound = key;
         loop {
             let range = (Bound::Unbounded, Bound::Included(bound));

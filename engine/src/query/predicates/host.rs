@@ -1,5 +1,6 @@
-//! The interpreter's host for predicates. It only reads, and outside `SECURITY DEFINER` functions
-//! it applies the policies of each table that a predicate looks into.
+//! The interpreter's host for the SQL predicates of policies. It serves their *lookups*: reads of
+//! tables by subqueries and functions. Outside `SECURITY DEFINER` functions, each such table's own
+//! policies apply. The host never writes.
 
 use std::cell::OnceCell;
 use std::sync::Arc;
@@ -68,6 +69,7 @@ impl<'a> LookupHost<'a> {
         }
     }
 
+    /// Records that the policy used something unsupported, which fails the evaluation when it ends.
     fn refuse(&self, what: &str) {
         let error = SqlError::new("0A000", format!("a policy cannot use {what}"));
         self.failure.get_or_init(|| fail_policy(&error));
@@ -114,11 +116,13 @@ impl<'a> LookupHost<'a> {
         Ok(access)
     }
 
-    /// The state in which the running code reads `table`.
+    /// The state in which the running code reads `table`. In a write policy, a volatile function
+    /// sees the statement's own writes, and its reads are recorded to invalidate cached results.
     fn open_source(&self, table: &MappedTable) -> &'a dyn ScanSource {
         match (self.run.current, &self.scope.volatile_reads) {
             (Some(current), Some(reads)) if self.is_volatile => {
-                // A view of a system collection can have an ID of its own.
+                // Record the ID of the underlying collection. A SQL table over a system collection
+                // can have a different ID.
                 let stored_in = current.scans.catalog().get(&table.collection);
                 reads.lock().insert(stored_in.map_or(table.id(), |collection| collection.id));
                 current.scans

@@ -1,4 +1,4 @@
-//! Evaluates the SQL predicates of policies, in a view or in decide.
+//! Evaluates the SQL predicates of row-level security policies, for reads and for writes.
 //!
 //! A predicate is prepared once for a caller and a state, which evaluates the parts that do not
 //! read the row. The rest is evaluated once for each combination of the fields that it reads.
@@ -241,6 +241,7 @@ impl<'a> PredicateRun<'a> {
         let names = predicate.paths.iter().filter_map(|path| path.segments().first());
         let fields =
             names.filter_map(|it| Some((it.name().to_owned(), document.get(it.name())?.clone())));
+        // The JSON of the fields that the predicate reads is both its input and its cache key.
         let key = Value::Object(fields.collect()).to_bytes();
         self.charge((1 + key.len() / COPIED_BYTES_PER_STEP) as u64);
         if !self.has_unstable_reads(&predicate.scope)
@@ -351,13 +352,16 @@ impl MembershipLookup for PredicateRun<'_> {
             fail_policy(&error)
         })?;
         let table = policies.find_table(&schema).cloned();
-        let keeps_calls = self.current.is_some() && table.is_some();
-        let (lookups, volatile_reads) = (Mutex::default(), keeps_calls.then(Mutex::default));
+        // If functions can see the statement's writes, do not fold their calls into constants: each
+        // written row can change the result.
+        let keeps_function_calls = self.current.is_some() && table.is_some();
+        let (lookups, volatile_reads) =
+            (Mutex::default(), keeps_function_calls.then(Mutex::default));
         let scope = PredicateScope { caller: caller.clone(), schema, lookups, volatile_reads };
         let mut active = Vec::from_iter(policies.collection);
         self.check_recursion(&scope, &bound, &mut active, &mut BTreeSet::new())?;
-        let condition =
-            self.with_session(&scope, |session| session.fold_condition(&bound, keeps_calls))?;
+        let condition = self
+            .with_session(&scope, |session| session.fold_condition(&bound, keeps_function_calls))?;
         let Some(table) = table.filter(|_| condition.as_constant().is_none()) else {
             return Ok(PredicateOutcome::Constant(condition.as_constant() == Some(true)));
         };
@@ -378,6 +382,8 @@ fn list_paths(table: &MappedTable, condition: &RowCondition) -> SqlResult<Vec<Fi
     let mut paths = BTreeMap::new();
     for field in condition.list_fields() {
         let name = table.field_name(&field);
+        // A computed column of `storage.objects` has no field name, so read all of its possible
+        // inputs.
         let names = if name.is_empty() { &OBJECT_FIELDS[..] } else { std::slice::from_ref(&name) };
         for name in names {
             match (parse(name), &field) {

@@ -25,6 +25,8 @@ impl OverlayWriter<'_> {
     ) -> Result<Option<String>, DecideError> {
         let columns = on_conflict.columns.iter().map(|name| table.table.find_field(name));
         let columns = columns.collect::<Result<Vec<_>, _>>().map_err(refuse_sql)?;
+        // The conflict target is the primary key or, if the request names columns, a unique index
+        // on exactly those columns.
         let is_target = |index: &IndexDefinition| {
             if columns.is_empty() {
                 return index.kind == IndexKind::Primary;
@@ -64,6 +66,8 @@ impl OverlayWriter<'_> {
         }
         let existing = self.overlay.document(target.id, id)?;
         let needed = [AccessOperation::Update, AccessOperation::Select];
+        // `check_before` applies policies. Other callers, such as scoped keys, need both
+        // permissions on the collection.
         let is_in_scope = self.principal.is_none_or(|principal| {
             principal.is_bound_by_policies()
                 || needed.iter().all(|it| principal.may(*it, &target.name))
@@ -75,7 +79,8 @@ impl OverlayWriter<'_> {
                 Err(failed) => return Err(failed),
             };
         if !is_allowed {
-            // The caller may not be allowed to know the document's ID.
+            // Omit the document's ID from the error, because the caller may not be allowed to know
+            // it.
             let detail = format!(
                 "the row conflicts with a row of {:?} that this caller cannot update",
                 table.collection

@@ -29,7 +29,7 @@ use crate::storage::state::record::DocumentRecord;
 
 impl OverlayWriter<'_> {
     /// Writes the request's document `sent` over `existing`, after the SQL of `table` has processed
-    /// it.
+    /// it. `target` is the collection and the SQL table that maps it.
     pub(in crate::decide) fn write_sql_row(
         &mut self,
         target: (&TargetCollection, &MappedTable),
@@ -37,7 +37,8 @@ impl OverlayWriter<'_> {
         existing: Option<DocumentRecord>,
         origin: WriteOrigin<'_>,
     ) -> Result<WrittenDocument, DecideError> {
-        // Converting the caller's values runs interpreter code outside any session.
+        // Catch panics here too: converting the caller's values runs interpreter code outside any
+        // SQL session.
         contain_panics(|| Ok(self.run_row_phases(target, sent, existing, origin)))
             .map_err(refuse_sql)?
     }
@@ -49,6 +50,7 @@ impl OverlayWriter<'_> {
         existing: Option<DocumentRecord>,
         origin: WriteOrigin<'_>,
     ) -> Result<WrittenDocument, DecideError> {
+        // Triggers see a moved storage file as an update of the document under its former ID.
         let moved = self.find_moved_file(&target.name, &sent.id).cloned();
         let former = existing.as_ref().or(moved.as_ref());
         let old = self.read_old_row(table, former)?;
@@ -73,6 +75,9 @@ impl OverlayWriter<'_> {
                 self.prepare_service_row(table, (sent, &render(sent)), old, former)?;
             (write, document, RowVerdict::Accepted)
         };
+        // A patch that changes nothing keeps the stored version. If it writes a field that is
+        // hidden from the caller, it always makes a new version, so that the value cannot be
+        // guessed.
         let is_unchanged = matches!(origin, WriteOrigin::Patch(it)
             if !self.writes_hidden_field(target, it))
             && existing.as_ref().is_some_and(|it| has_content(it, &document));
@@ -96,9 +101,11 @@ impl OverlayWriter<'_> {
             let documents = (sent, &document);
             return self.resolve_conflict((target, table), &id, documents, has_key, on_conflict);
         }
+        // A user's document also holds rows of `auth.identities` and `auth.mfa_factors`, called its
+        // parts, which have their own triggers.
         let parts = self.prepare_user_parts(table, existing.as_ref(), Some(&body))?;
         let is_created = existing.is_none();
-        let is_moved = !is_created && document.id != sent.id;
+        let has_new_id = !is_created && document.id != sent.id;
         let written = match existing {
             Some(existing) if is_unchanged => {
                 self.check_not_rewritten(target, &sent.id, &existing)?;
@@ -108,23 +115,27 @@ impl OverlayWriter<'_> {
                 let replaced =
                     self.vacate_id(target, (&sent.id, &document.id), existing, origin)?;
                 if origin.is_id_generated() && document.id != sent.id {
-                    // The caller did not choose the number, so it may be ahead of the counter.
+                    // A default or a trigger chose this ID, so check it without the caller's policy
+                    // guard, which would refuse an integer ID that is ahead of the collection's
+                    // counter.
                     let guard = self.guard.take();
                     let counted = self.check_new_id(target, &document.id);
                     self.guard = guard;
                     counted?;
                 }
-                // The node that prepared the command validated only what was sent.
+                // Validate the schema again if SQL changed the fields: the node that prepared the
+                // command validated only what was sent.
                 let unchecked = (document.fields != sent.fields).then(|| target.unchecked());
                 let target = unchecked.as_ref().unwrap_or(target);
                 self.stage_created_at(target, &document, body, created_ms, replaced)?
             }
         };
+        // A service's update that changes no SQL column fires only the triggers of its parts.
         if table.kind != TableKind::Collection && !is_created && write.assigned.is_empty() {
             parts.into_iter().for_each(|part| self.queue_after_triggers(part));
             return Ok(written);
         }
-        self.queue_key_change(table, &write, is_moved.then_some(sent.id.as_str()))?;
+        self.queue_key_change(table, &write, has_new_id.then_some(sent.id.as_str()))?;
         let confirmation = self.split_confirmation(table, &mut write, &document.id);
         self.queue_after_triggers(write);
         parts.into_iter().chain(confirmation).for_each(|later| self.queue_after_triggers(later));
@@ -185,7 +196,7 @@ impl OverlayWriter<'_> {
         existing: Option<&DocumentRecord>,
     ) -> Result<Option<StoredRow>, DecideError> {
         if self.principal.is_none() {
-            // As in `stage_created_at`, the budget of a node's own command is for each document.
+            // A node's own command cannot be split, so each document gets a fresh work budget.
             self.meter.reset();
         }
         let Some(existing) = existing else { return Ok(None) };
@@ -217,15 +228,16 @@ impl OverlayWriter<'_> {
         origin: WriteOrigin<'_>,
     ) -> Result<HostWrite, DecideError> {
         let definition = &table.table.definition;
-        let is_counted = target.integer_ids
+        let uses_id_counter = target.integer_ids
             && table
                 .id_column()
                 .is_none_or(|at| definition.columns[at].source == ColumnSource::Plain);
-        // Otherwise the primary key's default or a trigger provides the ID.
-        let has_id = !origin.is_id_generated() || is_counted || definition.is_schemaless;
+        // Keep the ID if the caller chose it, it came from the integer ID counter, or the table is
+        // schemaless. Otherwise the primary key's default or a trigger provides the ID.
+        let has_id = !origin.is_id_generated() || uses_id_counter || definition.is_schemaless;
         // Only an update of the primary key through `/rest/v1` has the ID among its fields.
         let id = fields.get("id").and_then(Value::as_str).unwrap_or(id);
-        // A row that no query could read is not stored.
+        // Apply the conversion limit of reads too, so that no unreadable row is stored.
         let mut limit = limit_conversion();
         let mut new = self.convert_row(|charge| {
             table.read_values_within(has_id.then_some(id), fields, &mut |bytes| {
@@ -240,12 +252,15 @@ impl OverlayWriter<'_> {
             WriteOrigin::Internal => Ok(Vec::new()),
         }
         .map_err(refuse_sql)?;
-        // A migration copies rows that satisfied `NOT NULL` in its source.
-        let nulled = if self.overlay.sql.skips_triggers { &[] } else { assigned.as_slice() };
-        table.restore_json_nulls(&mut new, fields, nulled);
+        // A `null` in a `NOT NULL` JSON column is read as the JSON value `null`, unless the request
+        // assigned it. A migration is exempt, because its rows satisfied `NOT NULL` in the source.
+        let sql_null_columns =
+            if self.overlay.sql.skips_triggers { &[] } else { assigned.as_slice() };
+        table.restore_json_nulls(&mut new, fields, sql_null_columns);
         let sent_id = table.id_column().filter(|_| has_id && old.is_none()).map(TableField::Column);
         if !self.overlay.sql.skips_triggers {
-            // An integer ID may come from the counter, and `check_new_id` checks the others.
+            // Do not refuse an integer ID as a value for a generated column: it either came from
+            // the counter or is checked by `check_new_id`.
             let checked = assigned.iter().chain(sent_id.as_ref().filter(|_| !target.integer_ids));
             check_assignable(table, checked, old.as_ref(), &new).map_err(refuse_sql)?;
             table.parse_sent_vectors(old.as_ref(), &mut new).map_err(refuse_sql)?;
@@ -279,10 +294,12 @@ impl OverlayWriter<'_> {
             }
             None => (0..table.table.definition.columns.len()).map(TableField::Column).collect(),
         };
-        let is_visible = !assigned.is_empty();
+        let changes_columns = !assigned.is_empty();
         let mut write =
             HostWrite { table: table.table.clone(), old, new: Some(new.clone()), assigned };
-        if is_visible && let RowVerdict::Invalid(error) = self.prepare_row(table, &mut write)? {
+        if changes_columns
+            && let RowVerdict::Invalid(error) = self.prepare_row(table, &mut write)?
+        {
             return Err(refuse_sql(error));
         }
         let Some(values) = write.new.as_mut().filter(|values| **values != new) else {
@@ -302,9 +319,11 @@ impl OverlayWriter<'_> {
     ) -> Result<RowVerdict, DecideError> {
         let fires_triggers = !self.overlay.sql.skips_triggers;
         let is_cascade = self.overlay.sql.native.is_cascading;
+        // `started` lists the table operations whose statement triggers have fired, each with the
+        // columns assigned so far. `earlier` is that column list before this row.
         let (mut fires_statement, mut earlier) = (false, None);
         if fires_triggers && write.has_statement_triggers(self.overlay.catalog().sql().catalog()) {
-            // Without columns, a request could name any number of fields.
+            // Do not track the fields of a schemaless table, because their number is unbounded.
             let tracks_fields = self.overlay.catalog().has_postgres_rules()
                 && !table.table.definition.is_schemaless;
             let started = &mut self.overlay.sql.native.started;
@@ -360,6 +379,7 @@ impl OverlayWriter<'_> {
         let old_id = write.old.as_ref().map(|old| table.derive_id(&old.values));
         let old_id = old_id.transpose().map_err(refuse_sql)?.flatten();
         let id = table.derive_id(values).map_err(refuse_sql)?;
+        // Change the document's ID only if the primary key has changed.
         let id = id.filter(|id| Some(id) != old_id.as_ref()).unwrap_or_else(|| sent.id.clone());
         if table.id_column().is_some_and(|at| values[at].is_null())
             && table.table.definition.is_schemaless
@@ -433,8 +453,9 @@ impl OverlayWriter<'_> {
                 change.vacated_id = Some(id.to_owned());
                 self.settle_keys(vec![change])
             }
-            // The native reference of such a key would restrict the delete.
-            (Some(change), None) if write.new.is_none() && self.resets_referrers(table) => {
+            // Apply `SET DEFAULT` now, because the key's native reference would restrict the
+            // delete.
+            (Some(change), None) if write.new.is_none() && self.has_set_default_referrer(table) => {
                 self.settle_keys(vec![change])
             }
             (None, Some(id)) => {
@@ -448,7 +469,7 @@ impl OverlayWriter<'_> {
     }
 
     /// Whether a foreign key to `table` has `ON DELETE SET DEFAULT`.
-    fn resets_referrers(&self, table: &MappedTable) -> bool {
+    fn has_set_default_referrer(&self, table: &MappedTable) -> bool {
         let referrers =
             table.referenced_by().iter().filter_map(|it| self.overlay.catalog().get(it));
         let mut keys = referrers.flat_map(|it| &it.sql_table).flat_map(|it| &it.foreign_keys);
@@ -517,6 +538,7 @@ pub(super) fn list_changes(
     let columns = table.table.definition.columns.len();
     let mut changes: Vec<_> =
         (0..columns).filter(|at| old[*at] != new[*at]).map(TableField::Column).collect();
+    // In a schemaless table, an object after the last column holds the undeclared fields.
     if let (Some(SqlValue::Json(old)), Some(SqlValue::Json(new))) =
         (old.get(columns), new.get(columns))
     {

@@ -1,5 +1,6 @@
-//! The triggers of `auth.identities` and `auth.mfa_factors`. Their rows are inside the document of
-//! a user, so the auth service's writes to them are found by comparing its versions.
+//! The triggers of `auth.identities` and `auth.mfa_factors`. These tables are called parts of a
+//! user, because their rows are stored inside the user's document. The auth service's writes to
+//! them are found by comparing the old and new versions of that document.
 
 use aerodb_sql::{HostWrite, RowVerdict, SqlError, StoredRow, TableField};
 

@@ -138,7 +138,7 @@ struct FilterParser<'s> {
     scope: Option<&'s dyn VariableScope>,
     /// The first variable without a value.
     unset: RefCell<Option<String>>,
-    /// The number of enclosing membership lookups.
+    /// The number of enclosing `$from` lookups in other collections.
     memberships: usize,
     /// Whether the current filter applies to array elements.
     is_in_elem_match: bool,
@@ -158,7 +158,8 @@ impl FilterParser<'_> {
         for (key, value) in entries {
             conditions.push(self.parse_at_key(key, |parser| parser.parse_condition(key, value))?);
         }
-        // Drop satisfied conditions on the caller, because an empty `$and` is not valid syntax.
+        // A policy's `$auth.` condition that the caller satisfies is parsed as an empty `$and`.
+        // Drop it, because that would not be valid syntax when the filter is printed.
         conditions.retain(|condition| *condition != FilterCondition::And(Vec::new()));
         Ok(Filter { conditions })
     }

@@ -1,4 +1,5 @@
-//! Parses field operators and their operands.
+//! Parses field operators and their operands. The parser has a `scope` only for a policy's filter,
+//! which can use variables but not the expensive operators.
 
 use super::policy::{FROM_SHAPE, MISPLACED_FROM_MESSAGE};
 use super::{
@@ -19,7 +20,7 @@ const INLINE_COMPILE_STEPS_MAX: usize = 1_000_000;
 
 /// The size of all operands of `$typed` in one filter.
 const TYPED_BYTES_MAX: usize = 128 << 10;
-/// The steps of binding one of them, and the steps for each of its bytes.
+/// The work steps for type-checking one `$typed` operand, and for each of its bytes.
 const TYPED_BIND_STEPS: usize = 10_000;
 const TYPED_BYTE_STEPS: usize = 32;
 
@@ -69,6 +70,7 @@ impl FilterParser<'_> {
             "$type" => FieldTest::Type(self.parse_types(value)?),
             "$not" => FieldTest::Not(self.parse_negation(value)?),
             "$all" => match self.parse_list(operator, value)? {
+                // An empty list is not an error if an unset policy variable may have produced it.
                 values if values.as_slice().is_empty() && self.unset.borrow().is_none() => {
                     return Err(self.invalid("$all expects at least one value"));
                 }
@@ -307,7 +309,8 @@ impl FilterParser<'_> {
     fn compile(&mut self, parsed: &ParsedPattern<'_>, steps: usize) -> FilterResult<FilterRegex> {
         let compile = || FilterRegex::compile_parsed(parsed);
         self.compiled_steps += steps;
-        // Stored filters and policies must compile, whichever request needs them first.
+        // Move a request's expensive compilation off its thread, which can be refused under load.
+        // Stored filters and policies compile in place, because they must never fail that way.
         let is_of_request = !self.is_stored && self.scope.is_none();
         let regex = if is_of_request && self.compiled_steps > INLINE_COMPILE_STEPS_MAX {
             let message = "too many expensive patterns are being compiled: retry later";

@@ -26,8 +26,7 @@ pub(crate) trait VariableScope {
 
     /// The values of a field in another collection's documents, or `None` if they are unavailable.
     ///
-    /// # Errors
-    /// When there can be none: a message for its author.
+    /// If the lookup is invalid: a message for the policy's author.
     fn members(&self, of: &MembershipQuery) -> FilterResult<Option<Vec<Value>>, String>;
 }
 
@@ -66,6 +65,7 @@ impl FilterParser<'_> {
     /// not be negated.
     pub(super) fn parse_predicate(&mut self, value: &Value) -> FilterResult<FilterCondition> {
         self.count_operator()?;
+        // `self.at` has the enclosing operators and array positions. None may be a negation.
         let is_positive = |step: &String| {
             matches!(step.as_str(), "$and" | "$or" | "$sql") || step.parse::<usize>().is_ok()
         };
@@ -93,7 +93,9 @@ impl FilterParser<'_> {
             Some(scope) => self.resolve_variable(scope, name)?.unwrap_or(Value::Null),
             None => Value::Null,
         };
-        // An array variable matches like an array field of a document.
+        // Evaluate the tests now, on a dummy document whose `id` is the variable, so that an array
+        // variable matches like an array field. The result is an empty `$and` (always true) or an
+        // empty `$in` (always false).
         let document = Value::Object(vec![("id".to_owned(), caller)]);
         let condition =
             FilterCondition::Field { path: FieldPath::id(), tests: self.parse_tests(value)? };

@@ -1,5 +1,5 @@
-//! Helper threads for parallel scans. All queries of a node share one for each CPU core beyond the
-//! query's own.
+//! Helper threads for parallel scans. A node allows one helper for each CPU core but one, and all
+//! its queries share them.
 
 use std::any::Any;
 use std::cell::Cell;

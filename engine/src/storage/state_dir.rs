@@ -19,8 +19,9 @@ use crate::storage::error::Error;
 const POINTER: &str = "CURRENT";
 const POINTER_NEW: &str = "CURRENT.new";
 const PREFIX: &str = "g-";
-/// Appended to the name from feature level 7 on. The first release does not check feature levels,
-/// and would corrupt newer data. It does reject an unknown name, and prints it.
+/// Appended to the name in `CURRENT` from feature level 7 on. The first release does not check
+/// feature levels, and would corrupt newer data. However, it rejects a name that it cannot parse
+/// and prints that name, so the suffix both stops it and tells the operator what to do.
 const UPGRADE_SUFFIX: &str = ": install the newer program, keep this folder";
 
 /// The directory that holds the generations of a state.
@@ -114,7 +115,8 @@ impl StateDir {
     fn prepare_first_generation(&self) -> Result<PathBuf, Error> {
         let first = self.generation_path(1);
         for other in self.list_generations()? {
-            // An interrupted first start can leave it empty.
+            // An interrupted first start can leave an empty first generation. Anything else is data
+            // whose pointer has been lost.
             let empty = fs::read_dir(&other)
                 .map_err(Error::files("listing the files in a state directory"))?
                 .next()

@@ -37,6 +37,7 @@ pub fn describe_caller(who: &Principal) -> SqlCaller {
         },
     };
     let mut claims = vec![("role".to_owned(), Value::from(role))];
+    // The role whose privileges apply. It differs from the `role` claim only for developers.
     let mut grantee = role;
     if let Principal::User(_) = who {
         let others = PolicyVariables::of(who, 0).list_claims();
@@ -67,7 +68,8 @@ pub fn authorize_definer(who: &Principal) -> SqlResult<()> {
     Err(with_hint(SqlError::new("42501", message), "Call it as a user, or with the service key."))
 }
 
-/// The access of `who` to `table`, or `None` if the table's policies decide.
+/// The access of `who` to `table`, or `None` if the table's policies decide. `is_definer` is true
+/// inside a `SECURITY DEFINER` function, which has the owner's privileges.
 pub(crate) fn decide_access(
     table: &MappedTable,
     who: &Principal,
@@ -85,6 +87,7 @@ pub(crate) fn decide_access(
             if table.kind == TableKind::Collection || operation == Select {
                 return Ok(None);
             }
+            // A write to `storage.objects` is refused below, with a more helpful error.
             true
         }
         // As in Supabase without a policy, users see no buckets.
@@ -98,6 +101,7 @@ pub(crate) fn decide_access(
         (kind, Principal::Scoped(_)) if kind != TableKind::Collection => false,
         _ => who.may(operation, &table.collection),
     };
+    // Even with the privilege, SQL cannot write to most system tables.
     match (table.kind, operation) {
         _ if !is_allowed => {
             let message = format!("permission denied for table {}", table.table.definition.name);
@@ -130,14 +134,16 @@ pub(crate) fn decide_access(
     }
 }
 
-/// The recorded PostgreSQL outcome (an error, or no rows) of an `operation` that no policy allows
-/// `who` to perform. `None` if a policy may allow it, or nothing is recorded.
+/// What PostgreSQL does (fail, or affect no rows) when no policy allows `who` to perform
+/// `operation`. The catalog stores this as a *closed access* for each table and role, with an empty
+/// `sqlstate` for no rows. `None` if a policy may allow the operation, or nothing is stored.
 fn find_closed_access<'c>(
     catalog: &'c Catalog,
     collection: &str,
     who: &Principal,
     operation: AccessOperation,
 ) -> Option<&'c SqlClosedAccess> {
+    // The roles to look up, in order of preference. A single role is repeated to fill the array.
     let roles = match who {
         Principal::Anonymous => [ANON; 2],
         Principal::User(user) if who.is_bound_by_policies() && catalog.has_postgres_rules() => {
@@ -189,6 +195,7 @@ pub fn check_privilege(
     operation: AccessOperation,
 ) -> SqlResult<()> {
     check_available(catalog, collection, who)?;
+    // Refuse a custom role that neither the SQL definitions nor the table's policies know.
     if let Principal::User(user) = who
         && let Some(role) = find_custom_role(user)
         && let Some(definitions) = catalog.sql_definitions().filter(|it| it.postgres_rules)

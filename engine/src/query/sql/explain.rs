@@ -73,8 +73,8 @@ impl ReportRow {
 }
 
 thread_local! {
-    /// The lookups of policies while a [`ScanReport`] exists. They run deep inside filters, which
-    /// know nothing of the query.
+    /// The reads that policies have made while a [`ScanReport`] exists. This is thread-local
+    /// because they happen deep inside filter evaluation, which has no reference to the query.
     static POLICY_LOOKUPS: RefCell<Option<Vec<ReportRow>>> = const { RefCell::new(None) };
 }
 

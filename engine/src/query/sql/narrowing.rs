@@ -15,13 +15,15 @@ use crate::document::json::{FieldPath, Value};
 use crate::document::order::StringOrder;
 use crate::document::sql_values::{StoredForm, write_value};
 
-/// Below this magnitude, stored integers and floats compare like the decimals they are read as.
+/// 2^53. Below this magnitude, stored integers and floats compare like the decimals they are read
+/// as.
 const EXACT_FLOAT_MAX: f64 = 9_007_199_254_740_992.0;
 
 /// A column or undeclared field, with what determines how its stored values compare.
 pub(super) struct StoredField<'t> {
     pub(super) name: &'t str,
     column_type: &'t SqlType,
+    /// Whether the value is an ordinary field, is encoded in the document ID, or is not stored.
     form: StoredForm,
     /// Filters and indexes compare its strings as timestamps.
     is_date_time: bool,
@@ -40,7 +42,8 @@ impl<'t> StoredField<'t> {
             TableField::Column(at) => {
                 (&table.table.definition.columns[*at].column_type, table.layout.columns[*at].form)
             }
-            // Rows do not show the ID or system fields under such a name.
+            // The name belongs to the ID or a system field, which rows do not expose as undeclared
+            // fields. Marking it as computed prevents pushdown.
             TableField::Undeclared(_) if table.find_column(name).as_ref() != Some(field) => {
                 (&SqlType::Dynamic, StoredForm::Computed)
             }
@@ -139,7 +142,7 @@ impl<'t> StoredField<'t> {
             return None;
         }
         let SqlValue::TimestampTz(micros) = value else { return self.encode(value) };
-        // A stored string can have nanoseconds, which SQL rounds.
+        // Widen the bound by a microsecond: a stored string can have nanoseconds, which SQL rounds.
         let bound = write_value(&SqlValue::TimestampTz(micros + side), self.column_type, self.form);
         bound
             .ok()
@@ -164,7 +167,8 @@ impl<'t> StoredField<'t> {
         use ScanOperator::*;
         let lower = || self.encode_bound(value, -1).map(FieldTest::Gte);
         let upper = || self.encode_bound(value, 1).map(FieldTest::Lte);
-        // Other bounds are inclusive, because encoding can round.
+        // Use an exclusive bound only if the value is encoded exactly. Otherwise the bound must be
+        // inclusive, because encoding can round.
         let strict = || self.encode_exact(value).filter(|_| self.preserves_order());
         let test = match (operator, value) {
             (IsNull, _) => FieldTest::Eq(Value::Null),
@@ -186,6 +190,7 @@ impl<'t> StoredField<'t> {
                 FieldTest::StartsWith(prefix.filter(|prefix| !prefix.is_empty())?)
             }
             (IsNotNull | In | Contains | Overlaps | Like | ILike, _) => return None,
+            // Enums are stored as labels, so a range becomes the list of the labels in it.
             (_, SqlValue::Enum(enum_type, at)) => {
                 let split = *at + usize::from(matches!(operator, Greater | LessOrEqual));
                 let (below, above) = enum_type.labels.split_at_checked(split)?;
@@ -214,6 +219,8 @@ impl<'t> StoredField<'t> {
         }
     }
 
+    /// Translates a test of this field. Its `functions`, such as `lower`, are applied to the field
+    /// before the comparison.
     fn narrow_test(&self, test: &ScanTest<'_>) -> Option<FilterCondition> {
         let ScanTest { functions, operator, value, .. } = test;
         let mut path = FieldPath::parse(self.name).ok()?;
@@ -228,6 +235,7 @@ impl<'t> StoredField<'t> {
                 tests.push(bound);
             }
         }
+        // Hints reject no documents. They only tell the planner which index keys can match.
         if self.form != StoredForm::IntegerId {
             let hints = KeyHint::derive(self.column_type, functions, *operator, value);
             tests.extend(hints.into_iter().map(FieldTest::Hint));
@@ -263,6 +271,7 @@ fn narrow_all(
         ScanCondition::AnyOf(branches) => {
             let filters: Vec<_> =
                 branches.iter().map(|it| narrow_all(table, collection, it)).collect();
+            // A branch without a translation matches everything, and so does the whole `OR`.
             let narrows = filters.iter().all(|filter| !filter.conditions.is_empty());
             narrows.then_some(FilterCondition::Or(filters))
         }

@@ -8,7 +8,7 @@ use crate::document::json::write_string;
 /// Writes the JSON of all results of one request, within one size limit.
 pub(super) struct ResultWriter {
     json: Vec<u8>,
-    /// The size of the results that were taken.
+    /// The size of the earlier results, which have left the buffer.
     taken_bytes: usize,
     bytes_max: usize,
 }
@@ -18,7 +18,7 @@ impl ResultWriter {
         Self { json: Vec::new(), taken_bytes: 0, bytes_max }
     }
 
-    /// Counts bytes of a result that are not JSON.
+    /// Adds `bytes` to the size of the results, and checks the limit. With 0, it only checks.
     pub(super) fn count_bytes(&mut self, bytes: usize) -> SqlResult<()> {
         self.taken_bytes += bytes;
         if self.taken_bytes + self.json.len() <= self.bytes_max {
@@ -72,6 +72,8 @@ impl ResultWriter {
                 let mut members = Vec::with_capacity(values.len());
                 for ((name, _), value) in row_type.fields().iter().zip(values.iter()) {
                     match value {
+                        // This pseudo-column holds a document's other fields, which become members
+                        // of the row itself.
                         SqlValue::Json(rest) if name == UNDECLARED_FIELDS => {
                             let rest =
                                 rest.members().iter().filter(|it| row_type.find(&it.0).is_none());

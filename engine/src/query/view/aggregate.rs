@@ -62,7 +62,7 @@ enum AggregateState {
     Count(u64),
     /// Integers and floats, each summed exactly: the order of documents does not matter.
     Sum {
-        whole: i128,
+        integer_sum: i128,
         float: Option<ExactSum>,
         numbers: u64,
     },
@@ -90,7 +90,7 @@ impl Aggregate {
         match self {
             Aggregate::Count(_) => AggregateState::Count(0),
             Aggregate::Numbers(_) | Aggregate::Sum(_) | Aggregate::Avg(_) => {
-                AggregateState::Sum { whole: 0, float: None, numbers: 0 }
+                AggregateState::Sum { integer_sum: 0, float: None, numbers: 0 }
             }
             Aggregate::Min(_) | Aggregate::Max(_) => AggregateState::Extreme(None),
         }
@@ -118,11 +118,11 @@ impl Aggregate {
         };
         match (state, value) {
             (AggregateState::Count(count), _) => *count += 1,
-            (AggregateState::Sum { whole, float, numbers }, Some(value)) => {
-                let is_first = float.is_none();
+            (AggregateState::Sum { integer_sum, float, numbers }, Some(value)) => {
+                let had_no_floats = float.is_none();
                 match value {
-                    Value::Int(int) => *whole += i128::from(*int),
-                    Value::UInt(int) => *whole += i128::from(*int),
+                    Value::Int(int) => *integer_sum += i128::from(*int),
+                    Value::UInt(int) => *integer_sum += i128::from(*int),
                     Value::Float(number) => float.get_or_insert_with(ExactSum::new).add(*number),
                     Value::Decimal(number) => {
                         float.get_or_insert_with(ExactSum::new).add(number.to_float());
@@ -130,7 +130,7 @@ impl Aggregate {
                     _ => return Ok(0),
                 }
                 *numbers += 1;
-                let grown = if is_first && float.is_some() { EXACT_SUM_BYTES } else { 0 };
+                let grown = if had_no_floats && float.is_some() { EXACT_SUM_BYTES } else { 0 };
                 return Ok(grown as isize);
             }
             (AggregateState::Extreme(extreme), Some(value)) => {
@@ -144,17 +144,18 @@ impl Aggregate {
     /// Replaces an extreme by `value` if that is more extreme; returns by how many bytes the state
     /// has grown.
     fn update_extreme(&self, extreme: &mut Option<Value>, value: &Value) -> isize {
-        let wanted =
+        let more_extreme =
             if matches!(self, Aggregate::Min(_)) { Ordering::Less } else { Ordering::Greater };
         let is_date_time = self.path().is_some_and(FieldPath::is_date_time);
+        // Among equal values, the smallest serialization wins, so the scan order does not matter.
         let replaces = |extreme: &Value| match is_date_time {
             true => {
                 let (a, b) = (comparable(value), comparable(extreme));
-                a.compare(&b) == wanted || (a == b && value.to_bytes() < extreme.to_bytes())
+                a.compare(&b) == more_extreme || (a == b && value.to_bytes() < extreme.to_bytes())
             }
             false => {
                 let ordering = self.path().map(|path| path.compare_values(value, extreme));
-                ordering == Some(wanted) || is_preferred_form(value, extreme)
+                ordering == Some(more_extreme) || is_preferred_form(value, extreme)
             }
         };
         if !extreme.as_ref().is_none_or(replaces) {
@@ -169,10 +170,10 @@ impl Aggregate {
         match (state, other) {
             (AggregateState::Count(count), AggregateState::Count(more)) => *count += more,
             (
-                AggregateState::Sum { whole, float, numbers },
-                AggregateState::Sum { whole: w, float: f, numbers: n },
+                AggregateState::Sum { integer_sum, float, numbers },
+                AggregateState::Sum { integer_sum: w, float: f, numbers: n },
             ) => {
-                *whole += w;
+                *integer_sum += w;
                 *numbers += n;
                 match (float, f) {
                     (Some(float), Some(more)) => float.add_sum(more),
@@ -194,20 +195,20 @@ impl Aggregate {
             (_, AggregateState::Extreme(extreme)) => extreme.unwrap_or(Value::Null),
             (Aggregate::Numbers(_), AggregateState::Sum { numbers, .. }) => Value::from(numbers),
             (Aggregate::Avg(_), AggregateState::Sum { numbers: 0, .. }) => Value::Null,
-            (Aggregate::Avg(_), AggregateState::Sum { whole, float, numbers }) => {
+            (Aggregate::Avg(_), AggregateState::Sum { integer_sum, float, numbers }) => {
                 let mut sum = float.unwrap_or_else(ExactSum::new);
-                sum.add_whole(whole);
+                sum.add_whole(integer_sum);
                 float_to_json(sum.rounded() / numbers as f64)
             }
-            (_, AggregateState::Sum { whole, float: Some(mut sum), .. }) => {
-                sum.add_whole(whole);
+            (_, AggregateState::Sum { integer_sum, float: Some(mut sum), .. }) => {
+                sum.add_whole(integer_sum);
                 float_to_json(sum.rounded())
             }
-            (_, AggregateState::Sum { whole, float: None, .. }) => {
-                match (i64::try_from(whole), u64::try_from(whole)) {
+            (_, AggregateState::Sum { integer_sum, float: None, .. }) => {
+                match (i64::try_from(integer_sum), u64::try_from(integer_sum)) {
                     (Ok(int), _) => Value::Int(int),
                     (_, Ok(int)) => Value::UInt(int),
-                    _ => float_to_json(whole as f64),
+                    _ => float_to_json(integer_sum as f64),
                 }
             }
         }
@@ -326,6 +327,7 @@ impl StateView {
         let groups = self.collect_groups(&run, &plan.access, grouping)?;
         let count = (query.count != CountMode::None).then_some(groups.rows.len() as u64);
         // Each page recomputes all rows, which are the same at a fixed revision.
+        // A page starts after a number of groups, or after the sort position of the `last` group.
         let (skipped, last) = match position {
             None => (query.offset, None),
             Some(CursorPosition::Key(key, id)) => (0, Some((key, id))),
@@ -337,6 +339,7 @@ impl StateView {
         // One extra row shows whether there is a next page.
         let wanted = skipped.saturating_add(query.limit).saturating_add(1);
         let mut first = FirstGroupRows::new(&query.order, wanted, self.limits.query_bytes_max);
+        // The number of groups before this page. A cursor stores it if the sort key is too long.
         let mut passed = skipped;
         for (key, group) in groups.rows {
             let row = GroupRow::from_group(key, group, grouping, &query.order)?;
@@ -394,7 +397,7 @@ impl StateView {
 /// The groups so far.
 struct GroupTable<'a> {
     grouping: &'a Grouping,
-    /// Positions in `rows`, by encoded values.
+    /// The groups, keyed by their encoded `group_by` values.
     rows: IndexMap<Vec<u8>, GroupState>,
     /// The position of the last document's group.
     last: usize,
@@ -471,10 +474,11 @@ impl<'a> GroupTable<'a> {
         let group_by = &self.grouping.group_by;
         let mut key = std::mem::take(&mut self.key);
         key.clear();
-        let mut differ = false;
+        // Equal values can be written differently, such as 1 and 1.0. The group shows one form.
+        let mut may_differ_in_form = false;
         for path in group_by {
             let value = read_single_value(path, document)?;
-            differ |= has_several_forms(value) || path.is_date_time();
+            may_differ_in_form |= has_several_forms(value) || path.is_date_time();
             match path.is_date_time() {
                 true => encode::encode(&comparable(value), &mut key),
                 false => encode::encode(value, &mut key),
@@ -487,7 +491,7 @@ impl<'a> GroupTable<'a> {
                 self.insert_group(key.clone(), values.collect::<Result<_, _>>()?)
             }
         };
-        if differ {
+        if may_differ_in_form {
             for (path, representative) in group_by.iter().zip(&mut self.rows[position].values) {
                 update_representation(path, representative, read_single_value(path, document)?);
             }

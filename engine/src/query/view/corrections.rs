@@ -79,6 +79,7 @@ impl StateView {
         test: &mut TextTest,
         expired: DeadlineCheck<'_>,
     ) -> Result<(), QueryError> {
+        // Clear the fuzzy flag, so that the corrected search is not corrected again.
         if !std::mem::take(&mut test.is_forgiving) {
             return Ok(());
         }
@@ -87,7 +88,7 @@ impl StateView {
             let serves = index.serves(revision)
                 && index.filter.is_none()
                 && *fields.analysis == **test.search.analysis()
-                && paths.iter().all(|path| fields.paths().any(|own| own == path));
+                && paths.iter().all(|path| fields.paths().any(|indexed| indexed == path));
             serves.then_some((index, fields))
         });
         let Some((index, fields)) = found else { return Ok(()) };
@@ -207,10 +208,10 @@ impl WordCounter<'_> {
     /// it only checks whether there are any.
     fn count_entries(&self, ranges: Vec<EntryRange>) -> Result<usize, QueryError> {
         let Self { view, collection, index, revision, expired, .. } = *self;
-        let most = if self.has_policies() { 1 } else { COUNTED_MAX };
+        let count_max = if self.has_policies() { 1 } else { COUNTED_MAX };
         let walk = IndexWalk::new(view, collection.id, index, revision, ranges, false);
         let (mut walk, mut found) = (walk.with_deadline(expired), 0);
-        while found < most && walk.advance()? {
+        while found < count_max && walk.advance()? {
             found += 1;
         }
         Ok(found)
@@ -228,8 +229,10 @@ impl WordCounter<'_> {
         let mut test = self.test.clone();
         test.search = search;
         let word = TextCondition { test, fields: self.fields.paths().cloned().collect() };
-        let own = self.query.filter.iter().flat_map(|filter| &filter.conditions);
-        let mut conditions: Vec<FilterCondition> = own.take(policy_conditions).cloned().collect();
+        // Keep only the policies, which are the leading conditions of the filter.
+        let all_conditions = self.query.filter.iter().flat_map(|filter| &filter.conditions);
+        let mut conditions: Vec<FilterCondition> =
+            all_conditions.take(policy_conditions).cloned().collect();
         conditions.push(FilterCondition::Text(word));
         let query = &ListQuery {
             filter: Some(Filter { conditions }),

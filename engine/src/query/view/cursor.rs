@@ -14,6 +14,7 @@ use crate::document::json::{self, Value};
 use crate::storage::error::Error;
 use crate::storage::state::keys;
 
+/// The length of the *seal*: the truncated HMAC at the start of a cursor.
 const SEAL_BYTES: usize = 16;
 /// The maximum length of a cursor, so that it fits in a URL or header.
 pub(super) const CURSOR_BYTES_MAX: usize = 1_024;
@@ -52,6 +53,7 @@ impl StateView {
         let PagePosition { revision, key, id } = position;
         let sort_key = Value::Array(key).to_bytes().into();
         let mut cursor = proto::Cursor { epoch: self.epoch(), revision, sort_key, id, passed: 0 };
+        // If the Base64 form would be too long, keep only the document ID or the number of groups.
         if 4 * (SEAL_BYTES + cursor.encoded_len()).div_ceil(3) > CURSOR_BYTES_MAX {
             cursor.sort_key.clear();
             if passed > 0 {

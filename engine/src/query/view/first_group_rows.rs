@@ -8,6 +8,7 @@ use crate::document::order::SortOrder;
 
 pub(super) struct FirstGroupRows<'q> {
     order: &'q SortOrder,
+    /// How many of the first rows to keep.
     wanted: usize,
     bytes_max: usize,
     rows: Vec<GroupRow>,

@@ -32,7 +32,8 @@ pub struct IndexAdvice {
     required_count: usize,
 }
 
-/// A field without the suffixes that do not affect which rows an index finds.
+/// An index field without the suffixes `.desc` (the direction) and `.$nulls` (nulls are equal in a
+/// unique index), which do not affect which rows the index finds.
 fn normalize_field(field: &str) -> &str {
     field.trim_end_matches(".desc").trim_end_matches(".$nulls")
 }
@@ -56,9 +57,11 @@ impl IndexAdvice {
     /// Whether an index on `fields` starts with the required fields of this suggestion.
     fn matches_prefix<'f>(&self, fields: impl Iterator<Item = &'f String>) -> bool {
         let fields: Vec<&str> = fields.map(|field| normalize_field(field)).collect();
-        self.fields.iter().take(self.required_count).enumerate().all(|(at, wanted)| {
+        self.fields.iter().take(self.required_count).enumerate().all(|(at, required)| {
+            // An equality field can be anywhere among the leading equality fields. Any other field
+            // must have the same position in both.
             let positions = if at < self.equal_count { 0..self.equal_count } else { at..at + 1 };
-            fields.get(positions).is_some_and(|found| found.contains(&normalize_field(wanted)))
+            fields.get(positions).is_some_and(|found| found.contains(&normalize_field(required)))
         })
     }
 }
@@ -66,22 +69,29 @@ impl IndexAdvice {
 /// The conditions of a filter, as the index fields that could serve them.
 #[derive(Default)]
 struct IndexableConditions<'f> {
+    /// Fields that must equal one value.
     equal: Vec<String>,
-    /// Equal to one of several values, which an index cannot combine with an order.
-    listed: Vec<String>,
+    /// Fields that must equal one of several values. An index reads one key range for each value,
+    /// so it cannot also provide a sort order.
+    in_lists: Vec<String>,
+    /// Fields with a lower bound, an upper bound or a string prefix.
     ranges: Vec<String>,
-    /// Array elements and substrings, which need an index of their own.
+    /// Fields that are searched for array elements or substrings. Each needs a separate index.
     contained: Vec<String>,
+    /// The branches of `$or` conditions, which are not analyzed further here.
     branches: Vec<&'f Filter>,
     /// The paths of all tested fields.
     paths: Vec<String>,
     /// Some field has a test that no index serves.
     has_residual: bool,
-    /// Only the interpreter evaluates some equality, so the scan has counted all rows as matches.
+    /// Some equality, such as `lower(email) = $1`, is *deferred*: the SQL interpreter evaluates it
+    /// after the scan. The scan's count of matches then includes the rows that fail it.
     has_deferred_test: bool,
 }
 
 impl<'f> IndexableConditions<'f> {
+    /// Classifies the conditions of `filter`. `is_table` says whether the collection has SQL
+    /// columns; substring indexes are suggested only for such tables.
     fn collect(filter: &'f Filter, is_table: bool) -> Self {
         let (mut found, mut pending) = (Self::default(), vec![filter]);
         while let Some(filter) = pending.pop() {
@@ -103,11 +113,13 @@ impl<'f> IndexableConditions<'f> {
         found
     }
 
-    /// Returns false if no index serves `test`.
+    /// Adds `path` to the list for this kind of `test`. Returns false if no index serves the test.
     fn add_test(&mut self, path: &FieldPath, test: &FieldTest, is_table: bool) -> bool {
+        // A hint describes the index keys that can match a SQL condition: a transformed value, such
+        // as a lowercase string, or array elements.
         match (test, test.hints().first().map(|hint| &hint.0)) {
             (FieldTest::In(values), _) if values.as_slice().len() > 1 => {
-                self.listed.push(path.to_string());
+                self.in_lists.push(path.to_string());
             }
             (FieldTest::Eq(_) | FieldTest::In(_), _) => self.equal.push(path.to_string()),
             (FieldTest::Gt(_) | FieldTest::Gte(_) | FieldTest::Lt(_) | FieldTest::Lte(_), _) => {
@@ -127,8 +139,9 @@ impl<'f> IndexableConditions<'f> {
         true
     }
 
+    /// The *lookup fields*: those that must equal one value, or one of a list.
     fn list_lookup_fields(&self) -> Vec<String> {
-        self.equal.iter().chain(&self.listed).cloned().collect()
+        self.equal.iter().chain(&self.in_lists).cloned().collect()
     }
 }
 
@@ -155,13 +168,16 @@ pub(crate) struct MeasuredScan<'a> {
     pub(crate) filter: &'a Filter,
     /// The index fields of the wanted order.
     pub(crate) order: Vec<String>,
-    /// The rows after which a scan in that order could stop.
+    /// The number of matches after which a scan in that order could stop.
     pub(crate) limit: u64,
+    /// The number of rows read.
     pub(crate) examined: u64,
+    /// The number of those rows that passed the filter.
     pub(crate) matched: u64,
 }
 
 impl MeasuredScan<'_> {
+    /// Whether the scan has read at least [`SAVING_FACTOR_MIN`] times `needed_rows`.
     fn is_wasteful(&self, needed_rows: u64) -> bool {
         self.examined / SAVING_FACTOR_MIN >= needed_rows
     }
@@ -181,39 +197,51 @@ impl MeasuredScan<'_> {
         // A partial index is assumed to apply if the query tests all fields of its filter.
         let is_applicable = |index: &CompiledIndex| {
             index.filter.as_ref().is_none_or(|filter| {
-                let own = IndexableConditions::collect(filter, is_table);
-                own.paths.iter().all(|path| conditions.paths.contains(path))
+                let index_conditions = IndexableConditions::collect(filter, is_table);
+                index_conditions.paths.iter().all(|path| conditions.paths.contains(path))
             })
         };
         let exists = |advice: &IndexAdvice| {
             let mut indexes = catalog.indexes(collection.id).iter();
             indexes.any(|index| advice.is_served_by(index) && is_applicable(index))
         };
-        let look_up = |field: &String| IndexAdvice::for_lookup(name, vec![field.clone()]);
-        let is_indexed = |field: &String| field == "id" || exists(&look_up(field));
+        let single_field_index =
+            |field: &String| IndexAdvice::for_lookup(name, vec![field.clone()]);
+        let is_indexed = |field: &String| field == "id" || exists(&single_field_index(field));
 
+        // The filter rejects most rows. A deferred test is assumed to, since its matches are
+        // unknown.
         let is_selective = conditions.has_deferred_test || self.is_wasteful(self.matched);
-        let is_narrowed = lookups.iter().any(is_indexed);
-        let has_one_range = !conditions.equal.is_empty()
-            || (conditions.listed.is_empty() && conditions.branches.is_empty());
+        let has_indexed_lookup = lookups.iter().any(is_indexed);
+        // An index returns sorted rows only within one key range. Lists and `$or` need several
+        // ranges, unless an equality bounds the scan instead.
+        let reads_one_key_range = !conditions.equal.is_empty()
+            || (conditions.in_lists.is_empty() && conditions.branches.is_empty());
+        // An index in the requested order would let the scan stop at a small limit, provided that
+        // enough rows match to reach the limit.
         let can_stop_early = !self.order.is_empty()
-            && has_one_range
+            && reads_one_key_range
             && self.is_wasteful(self.limit)
             && (self.matched >= self.limit || self.filter.conditions.is_empty());
 
         // In order of preference, suggest an index for array elements or substrings, for the sort
         // order, for a range, for equalities, or for a branch of an `$or`.
         let advice = match conditions.contained.first() {
-            Some(field) if is_selective && (is_narrowed || lookups.is_empty()) => look_up(field),
-            _ if can_stop_early => join_fields(name, [&conditions.equal, &self.order, &[]]),
-            // It is unknown whether the residual test or the others have rejected the rows.
+            Some(field) if is_selective && (has_indexed_lookup || lookups.is_empty()) => {
+                single_field_index(field)
+            }
+            _ if can_stop_early => build_advice(name, [&conditions.equal, &self.order, &[]]),
+            // Suggest nothing if the filter keeps many rows, or if a test that no index serves may
+            // be what rejected them.
             _ if !is_selective || conditions.has_residual => return None,
             _ if !conditions.ranges.is_empty() => {
+                // An index can bound only one range field. If the query also sorts by that field,
+                // use the direction of the sort.
                 let range = &conditions.ranges[..1];
                 let ordered = self.order.get(..1).filter(|it| normalize_field(&it[0]) == range[0]);
-                join_fields(name, [&lookups, ordered.unwrap_or(range), &[]])
+                build_advice(name, [&lookups, ordered.unwrap_or(range), &[]])
             }
-            _ if !lookups.is_empty() => join_fields(name, [&lookups, &[], &self.order]),
+            _ if !lookups.is_empty() => build_advice(name, [&lookups, &[], &self.order]),
             _ => {
                 // A union of index scans needs an index for every branch.
                 let branches: Vec<Vec<String>> = (conditions.branches.iter())
@@ -223,15 +251,16 @@ impl MeasuredScan<'_> {
                     return None;
                 }
                 let missing = branches.iter().find(|fields| !fields.iter().any(is_indexed))?;
-                join_fields(name, [missing, &[], &[]])
+                build_advice(name, [missing, &[], &[]])
             }
         };
         (advice.required_count > 0 && !exists(&advice)).then_some(advice)
     }
 }
 
-/// An index on the equal fields, the other required ones and the optional ones.
-fn join_fields(collection: &str, groups: [&[String]; 3]) -> IndexAdvice {
+/// Suggests an index on three `groups` of fields, in this order: those compared for equality, the
+/// other required ones, and those that only save a sort. Duplicates and the ID are left out.
+fn build_advice(collection: &str, groups: [&[String]; 3]) -> IndexAdvice {
     let mut fields: Vec<String> = Vec::new();
     let [equal_count, required_count, _] = groups.map(|group| {
         for field in group {

@@ -144,22 +144,25 @@ impl ListQuery {
     /// The added conditions come first and are flattened, so that indexes can serve them.
     #[must_use]
     pub fn within(self, access: &policy::DocumentAccess) -> Self {
-        let own = match access {
+        let policy_filter = match access {
             policy::DocumentAccess::Open => return self,
             policy::DocumentAccess::Where(filter) => filter.clone(),
             policy::DocumentAccess::Closed => crate::document::filter::nothing(),
         };
-        let policy_conditions = own.conditions.len();
-        let others = self.filter.map(|filter| filter.conditions).unwrap_or_default();
-        let filter =
-            Some(Filter { conditions: own.conditions.into_iter().chain(others).collect() });
+        let policy_conditions = policy_filter.conditions.len();
+        let caller_conditions = self.filter.map(|filter| filter.conditions).unwrap_or_default();
+        let filter = Some(Filter {
+            conditions: policy_filter.conditions.into_iter().chain(caller_conditions).collect(),
+        });
         Self { filter, policy_conditions, ..self }
     }
 
     /// The caller's own conditions, without those of policies. Only these affect ranking.
     pub(super) fn own_conditions(&self) -> &[FilterCondition] {
-        let own = self.filter.as_ref();
-        own.and_then(|filter| filter.conditions.get(self.policy_conditions..)).unwrap_or_default()
+        let combined = self.filter.as_ref();
+        combined
+            .and_then(|filter| filter.conditions.get(self.policy_conditions..))
+            .unwrap_or_default()
     }
 
     /// The policies, if they must also admit each document's latest version. That is the case if a
@@ -175,12 +178,12 @@ impl ListQuery {
         is_needed.then(|| policy::DocumentAccess::Where(Filter { conditions: conditions.to_vec() }))
     }
 
-    /// The members of a document that the query reads.
+    /// The top-level members of a document that the query reads. Scans parse only these.
     pub(super) fn members(&self) -> MemberNames {
         self.members_with(self.filter.as_ref())
     }
 
-    /// The members that it reads with a filter, or without one.
+    /// Like [`Self::members`], with `filter` in place of the query's own filter.
     pub(super) fn members_with(&self, filter: Option<&Filter>) -> MemberNames {
         let mut members = MemberNames::default();
         let mut add = |path: &FieldPath| members.add(path);
@@ -230,7 +233,7 @@ fn defines_field(collection: &Collection, field: &str) -> bool {
         schema.is_ok_and(|schema| schema["properties"].get(field).is_some())
     });
     let mut fields = collection.indexes.iter().flat_map(|index| &index.fields);
-    is_in_schema || fields.any(|own| own.path == field)
+    is_in_schema || fields.any(|indexed| indexed.path == field)
 }
 
 /// A page of a list.
@@ -377,7 +380,7 @@ impl StateView {
         };
         let plan = match &query.grouping {
             Some(grouping) => self.plan(collection, &grouping.documents(query), revision)?,
-            // The search determines the access path.
+            // A ranked search determines the access path, so plan without the order.
             None if query.order.is_ranked() => {
                 let any_order = ListQuery { order: SortOrder::default(), ..query.clone() };
                 self.plan(collection, &any_order.without_estimate(), revision)?
@@ -502,6 +505,7 @@ impl StateView {
         plan: &AccessPlan,
         expired: &(dyn Fn() -> bool + Sync),
     ) -> Result<(DocumentPage, QueryCost), QueryError> {
+        // `planted!` is false unless a test enables this deliberate bug.
         let revision = if planted!("cursor-at-the-latest") { self.revision() } else { revision };
         let actual = Mutex::default();
         let run = QueryRun::new(self, collection, query, revision, expired, &actual);

@@ -131,9 +131,9 @@ impl StateView {
 /// the page size.
 fn lists_ids(filter: &Filter) -> bool {
     let id = FieldPath::id();
-    let names = |test: &FieldTest| matches!(test, FieldTest::Eq(_) | FieldTest::In(_));
+    let is_equality = |test: &FieldTest| matches!(test, FieldTest::Eq(_) | FieldTest::In(_));
     filter.conditions.iter().any(|condition| match condition {
-        FilterCondition::Field { path, tests } => *path == id && tests.iter().any(names),
+        FilterCondition::Field { path, tests } => *path == id && tests.iter().any(is_equality),
         _ => false,
     })
 }

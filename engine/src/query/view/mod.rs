@@ -82,8 +82,10 @@ pub struct StateView {
     limits: Limits,
     document_cache: Arc<DocumentCache>,
     derived_cache: Arc<DerivedCache>,
+    /// How often queries have used each index.
     uses: Arc<IndexUsage>,
     event_revisions: Arc<EventRevisions>,
+    /// The threads that are available for parallel scans.
     helpers: Arc<ThreadBudget>,
     statistics: Arc<StatisticsCache>,
     retained: Arc<RetainedVersions>,

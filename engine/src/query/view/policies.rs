@@ -167,6 +167,8 @@ impl StateView {
 impl MembershipLookup for StateView {
     type Error = QueryError;
 
+    /// Runs a `$from` lookup: the values of a field in the matching documents of another
+    /// collection. `None` if that collection does not exist.
     fn values(&self, membership: &MembershipQuery) -> Result<Option<Vec<Value>>, QueryError> {
         let Some(collection) = self.collection(&membership.collection) else { return Ok(None) };
         let field = Value::Array(vec![Value::from(membership.field.to_string())]);
@@ -177,10 +179,12 @@ impl MembershipLookup for StateView {
         };
         let revision = self.settled_revision(&collection);
         let plan = self.plan_lookup(&collection, query, revision)?;
+        // If the lookup returns IDs and an index covers its filter, no document needs to be read.
         let id_entries = plan.access.covering().filter(|_| membership.field == FieldPath::id());
         if let Some(PlannedAccess::Index(scan)) = id_entries.filter(|_| revision == self.revision())
         {
-            // The view caches this count, which is exact up to its limit.
+            // Fail early if there are too many IDs. The view caches this count, which is exact up
+            // to its limit.
             let entries_max = FILTER_LIST_LEN_MAX as u64 + 1;
             let limits = CountLimits { entries_max, ranges_max: usize::MAX, allows_guess: true };
             let statistics = ViewStatistics { view: self, collection: &collection, revision };
@@ -193,7 +197,8 @@ impl MembershipLookup for StateView {
         let run = QueryRun { alternative: plan.alternative.as_ref(), ..run };
         let mut values = Vec::new();
         match id_entries {
-            // A policy that follows the parent row needs only IDs, and often finds too many.
+            // A policy that depends on a parent row looks up only IDs, which the index entries
+            // contain.
             Some(entries) => gather::visit_ids(&run, entries, &mut |id| {
                 actual.lock().examined += 1;
                 values.push(Value::String(String::from_utf8_lossy(id).into_owned()));

@@ -26,11 +26,14 @@ const WORK_STEPS_PER_SQL_STEP: u64 = 32;
 /// Evaluates a predicate with lookups in a view.
 struct ViewEvaluator {
     view: StateView,
+    /// The SQL steps used by all evaluations so far.
     spent: AtomicU64,
+    /// The first error, after which every evaluation fails.
     failure: OnceLock<QueryError>,
 }
 
 impl PredicateEvaluator for ViewEvaluator {
+    /// Whether `document` passes, and the `WorkMeter` steps used. `None` after an error.
     fn evaluate(&self, predicate: &dyn RowTest, document: &Value) -> Option<(bool, usize)> {
         if self.failure.get().is_some() {
             return None;

@@ -1,4 +1,5 @@
-//! Runs SQL that cannot write against a view, on any node.
+//! Runs read-only SQL on a [`StateView`], on any node. In this file, a *view* is that snapshot of
+//! the state, not a SQL view.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -78,7 +79,8 @@ impl StateView {
         Ok(if let Some(Value::Int(last)) = document.get("last") { Some(*last) } else { None })
     }
 
-    /// A copy in which policies see the `settings` of a request, unless no definition reads them.
+    /// A copy of this view in which policies see the `settings` of a request, such as its headers.
+    /// `None` if no SQL definition reads them.
     pub fn with_request_settings(&self, settings: &BTreeMap<String, String>) -> Option<Self> {
         self.sql_schema().reads_request().then(|| Self {
             request_settings: Some(Arc::new(settings.clone())),
@@ -114,11 +116,12 @@ impl StateView {
         let who = inspection.assumed.as_ref().filter(|_| requester.is_developer());
         let context = &SqlReadContext { who: who.unwrap_or(requester), ..*context };
         let schema = self.sql_schema();
-        // A service that generates SQL for no HTTP request, as for a channel, has no settings.
+        // SQL that a service generates outside an HTTP request, such as for a realtime channel, has
+        // no request settings.
         let has_request = !run.is_generated || run.settings.contains_key("request.headers");
-        let described = has_request.then(|| self.with_request_settings(&run.settings)).flatten();
+        let request_view = has_request.then(|| self.with_request_settings(&run.settings)).flatten();
         let mut host = ReadingHost {
-            view: described.as_ref().unwrap_or(self),
+            view: request_view.as_ref().unwrap_or(self),
             schema,
             run,
             context,
@@ -225,6 +228,7 @@ struct ReadingHost<'a> {
     context: &'a SqlReadContext<'a>,
     caller: SqlCaller,
     random: SqlRandom,
+    /// Whether a `SECURITY DEFINER` function is running.
     is_definer: bool,
     /// What the caller's policies allow, by collection and operation.
     policies: BTreeMap<(u32, &'static str), Rc<DocumentAccess>>,
@@ -237,12 +241,15 @@ struct ReadingHost<'a> {
 }
 
 impl ReadingHost<'_> {
+    /// Saves `cause` to be returned after the run, and builds the error that stops the interpreter.
     fn fail(&mut self, cause: QueryError) -> SqlError {
         let error = SqlError::new("58000", cause.to_string()).with_kind(ErrorKind::Host);
         self.failure = Some(cause);
         error
     }
 
+    /// Converts a scan error. If a policy's SQL predicate has failed, that failure is the real
+    /// cause.
     fn convert_error(&mut self, error: ScanError, access: &DocumentAccess) -> SqlError {
         match error {
             ScanError::Sql(error) => access.find_failure().map_or(error, |cause| self.fail(cause)),
@@ -382,6 +389,8 @@ impl SqlHost for ReadingHost<'_> {
         self.check_interrupt()?;
         let (view, table) = (self.view, self.schema.mapped(request.table)?);
         let mut access = self.find_access(table, AccessOperation::Select)?;
+        // Rows that are read for a write, or with `FOR UPDATE`, must pass that write's policies
+        // too.
         if let Some(purpose) = request.purpose {
             let is_delete = purpose == RowOperation::Delete;
             let operation =

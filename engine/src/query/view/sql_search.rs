@@ -29,13 +29,13 @@ impl StateView {
         let indexes = self.catalog.indexes(collection.id).iter();
         let mut indexes = indexes.filter(|it| it.serves(self.revision()) && it.filter.is_none());
         indexes.any(|index| match (&index.search, &search.kind) {
-            (Some(SearchIndex::Text(own)), SearchKind::Text(wanted)) => {
-                own.paths().any(is_field) && own.analysis == *wanted.analysis()
+            (Some(SearchIndex::Text(indexed)), SearchKind::Text(text_search)) => {
+                indexed.paths().any(is_field) && indexed.analysis == *text_search.analysis()
             }
-            (Some(SearchIndex::Vector(own)), SearchKind::Nearest { distance, vector }) => {
-                is_field(&own.path)
-                    && own.dimensions == vector.len()
-                    && own.distance.name() == *distance
+            (Some(SearchIndex::Vector(indexed)), SearchKind::Nearest { distance, vector }) => {
+                is_field(&indexed.path)
+                    && indexed.dimensions == vector.len()
+                    && indexed.distance.name() == *distance
                     && is_worthwhile()
             }
             _ => false,

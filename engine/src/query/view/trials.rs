@@ -13,8 +13,9 @@ use crate::document::filter::{MembershipQuery, PredicateOutcome, RowPredicate};
 use crate::document::json::Value;
 
 impl StateView {
-    /// Evaluates `trial` with `policies`, which need not be stored. The documents `given` replace
-    /// those of their collections. It may read documents.
+    /// Evaluates `trial`, a hypothetical operation, with `policies`, which need not be stored.
+    /// Lookups in a collection that is in `given` see those documents instead of the stored ones.
+    /// Other lookups read the store.
     ///
     /// # Errors
     /// If a `$from` lookup returns too many values, or the storage fails.

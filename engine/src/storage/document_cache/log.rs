@@ -26,7 +26,8 @@ pub(super) fn zeroed(words: usize) -> Box<[AtomicU64]> {
 pub(super) struct SegmentLog {
     segment_words: usize,
     segments: Box<[OnceLock<Box<[AtomicU64]>>]>,
-    /// The index in `segments` of the log's n-th segment, at n modulo the length.
+    /// A ring buffer that maps the log's n-th segment to its memory: `order[n % order.len()]` is an
+    /// index into `segments`.
     order: Box<[AtomicU32]>,
     /// The position where the log begins.
     begin: AtomicU64,
@@ -117,6 +118,8 @@ impl SegmentLog {
     pub(super) fn touch(&self, position: u64) -> u64 {
         let words = self.words(position);
         let load = |at: usize| words.get(at).map_or(0, |word| word.load(Ordering::Relaxed));
+        // Load one word from each of the first six 64-byte cache lines. The result only keeps the
+        // compiler from removing the loads.
         load(0) ^ load(8) ^ load(16) ^ load(24) ^ load(32) ^ load(40)
     }
 

@@ -158,7 +158,7 @@ impl DocumentCache {
         xxh3_64_with_seed(key, self.seed)
     }
 
-    /// Slots and their tags use other bits of the hash.
+    /// The shard of `hash`, chosen by bits that neither slot indexes nor slot tags use.
     fn shard(&self, hash: u64) -> &CacheShard {
         &self.shards[(hash >> 40) as usize & (self.shards.len() - 1)]
     }

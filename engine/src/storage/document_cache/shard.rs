@@ -217,6 +217,8 @@ impl CacheShard {
             else {
                 break;
             };
+            // Move the entry into the gap if the gap lies between its home slot and its current
+            // slot.
             let from_home = index.wrapping_sub(self.home_slot(header.hash)) & mask;
             if from_home >= index.wrapping_sub(free) & mask {
                 self.slots[free].store(slot, Ordering::Release);

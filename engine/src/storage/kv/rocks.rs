@@ -1,4 +1,5 @@
 //! The RocksDB implementation of [`KvStore`]. This is the only module that uses RocksDB (A10).
+//! A "table" here is one of its SST files.
 
 mod framing;
 mod integrity;
@@ -96,8 +97,8 @@ impl RocksEnv {
         options.set_max_open_files(512);
         options.set_wal_recovery_mode(rocksdb::DBRecoveryMode::TolerateCorruptedTailRecords);
         options.set_max_total_wal_size(256 << 20);
-        // Detects an older write-ahead log that is missing or truncated. `SYNCED` covers the
-        // newest.
+        // Detects an older write-ahead log that is missing or truncated. The newest is checked
+        // against the file `SYNCED`, which records the last synced write (see `synced_marker`).
         options.set_track_and_verify_wals_in_manifest(spec.logging == WalMode::WriteAhead);
         options
     }
@@ -328,15 +329,16 @@ impl KvStore for RocksStore {
     }
 
     fn checkpoint(&self, dir: &Path) -> Result<()> {
-        // A checkpoint gets a `CURRENT` of its own, which would hide damage to the store's. The
-        // first attempt can race with a switch to a new MANIFEST.
+        // Verify the store's `CURRENT` file first: a checkpoint gets a new one, which would hide
+        // damage. Try twice, because the check can race with a switch to a new MANIFEST.
         let check_current = || {
             let missing =
                 || Error::corruption("beginning a checkpoint", "the CURRENT file is missing");
             framing::current_manifest(self.db.path())?.ok_or_else(missing)
         };
         check_current().or_else(|_| check_current())?;
-        // A scrub takes a checkpoint, and so restores a deleted `SYNCED`.
+        // Recreate the file `SYNCED` if it was deleted. Every scrub takes a checkpoint, and so
+        // repairs it.
         self.synced.iter().try_for_each(|synced| synced.reopen(self.db.path()))?;
         let checkpoint =
             Checkpoint::new(&self.db).map_err(|e| error("beginning a checkpoint", &e))?;
@@ -365,7 +367,7 @@ impl KvStore for RocksStore {
 
     fn figures(&self) -> Vec<(&'static str, f64)> {
         let sum = |property: &str| self.of_families(property).sum::<u64>() as f64;
-        let whole = |property: &str| self.read_property(property) as f64;
+        let store_wide = |property: &str| self.read_property(property) as f64;
         vec![
             ("sst_bytes", sum("rocksdb.total-sst-files-size")),
             ("live_data_bytes", sum("rocksdb.estimate-live-data-size")),
@@ -373,12 +375,15 @@ impl KvStore for RocksStore {
             ("table_reader_bytes", sum("rocksdb.estimate-table-readers-mem")),
             ("pending_compaction_bytes", sum("rocksdb.estimate-pending-compaction-bytes")),
             ("compaction_backlog_tables", f64::from(self.compaction_backlog())),
-            ("block_cache_bytes", whole("rocksdb.block-cache-usage")),
-            ("running_compactions", whole("rocksdb.num-running-compactions")),
-            ("running_flushes", whole("rocksdb.num-running-flushes")),
-            ("write_stopped", whole("rocksdb.is-write-stopped")),
-            ("delayed_write_rate_bytes_per_second", whole("rocksdb.actual-delayed-write-rate")),
-            ("background_errors", whole("rocksdb.background-errors")),
+            ("block_cache_bytes", store_wide("rocksdb.block-cache-usage")),
+            ("running_compactions", store_wide("rocksdb.num-running-compactions")),
+            ("running_flushes", store_wide("rocksdb.num-running-flushes")),
+            ("write_stopped", store_wide("rocksdb.is-write-stopped")),
+            (
+                "delayed_write_rate_bytes_per_second",
+                store_wide("rocksdb.actual-delayed-write-rate"),
+            ),
+            ("background_errors", store_wide("rocksdb.background-errors")),
         ]
     }
 }

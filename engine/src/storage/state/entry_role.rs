@@ -104,16 +104,17 @@ pub(crate) struct EntryRoles {
 
 impl EntryRoles {
     pub(crate) fn at(counts: &IndexCounts, revision: u64) -> Self {
-        let some = |counted: &Option<EntriesOfRole>| {
+        // A role occurs if it has entries now, or its last entry was removed after `revision`.
+        let occurs = |counted: &Option<EntriesOfRole>| {
             counted
                 .as_ref()
                 .is_some_and(|counted| counted.entries > 0 || revision < counted.gone_revision)
         };
         Self {
-            members: counts.has_members || some(&counts.members),
-            unsortable: counts.has_unsortable || some(&counts.unsortable),
-            inexact: some(&counts.untold),
-            whole_floats: some(&counts.whole_floats),
+            members: counts.has_members || occurs(&counts.members),
+            unsortable: counts.has_unsortable || occurs(&counts.unsortable),
+            inexact: occurs(&counts.untold),
+            whole_floats: occurs(&counts.whole_floats),
         }
     }
 

@@ -12,8 +12,10 @@ const VERSION_WITH_ENTRIES: u8 = 2;
 /// The format version of an event that includes the cumulative size of history.
 const VERSION_WITH_BYTES: u8 = 3;
 const VERSION_WITH_BYTES_AND_ENTRIES: u8 = 4;
-/// Size of an event's key before its id.
+/// The size of an event's key: the collection, the revision and the position.
 const CHANGE_KEY_BYTES: usize = 16;
+/// The size of an event's value before its ID: the format version, `kind`, `previous` and
+/// `written`.
 const CHANGE_HEADER_BYTES: usize = 18;
 
 /// A document as it is stored.
@@ -127,6 +129,8 @@ pub(crate) struct ChangeRecord {
 impl ChangeRecord {
     /// Size of the event in the feed, with the former index entries.
     pub(crate) fn bytes(&self) -> u64 {
+        // Each former entry's key is stored twice: in `index_history` with its value, and in this
+        // event with a four-byte length.
         let entries =
             self.former_entries.iter().map(|entry| 2 * entry.len() + 4 + IndexEntry::BYTES);
         (CHANGE_KEY_BYTES + CHANGE_HEADER_BYTES + self.id.len() + entries.sum::<usize>()) as u64
@@ -163,7 +167,7 @@ impl ChangeRecord {
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, Error> {
-        let (counted, with_entries) = match bytes.first() {
+        let (has_written, with_entries) = match bytes.first() {
             Some(&VERSION) => (false, false),
             Some(&VERSION_WITH_ENTRIES) => (false, true),
             Some(&VERSION_WITH_BYTES) => (true, false),
@@ -177,12 +181,12 @@ impl ChangeRecord {
             _ => return Err(corruption_error("change")),
         };
         let previous = read_u64(bytes, 2).ok_or_else(|| corruption_error("change"))?;
-        let written = if counted {
+        let written = if has_written {
             read_u64(bytes, 10).ok_or_else(|| corruption_error("change"))?
         } else {
             0
         };
-        let mut rest = &bytes[if counted { 18 } else { 10 }..];
+        let mut rest = &bytes[if has_written { 18 } else { 10 }..];
         if !with_entries {
             let id = Bytes::copy_from_slice(rest);
             return Ok(Self { kind, previous, written, id, former_entries: Vec::new() });

@@ -14,7 +14,7 @@ use crate::document::sql_values::read_value_within;
 /// The bytes of a document that are converted to a row in one SQL step.
 pub(super) const DECODED_BYTES_PER_STEP: usize = 8;
 
-/// Converts a whole document to a row, and charges for it.
+/// Converts a whole document to a row, and counts the work against the step budget in `meter`.
 pub(crate) fn decode_row(
     table: &MappedTable,
     body: &[u8],
@@ -53,7 +53,8 @@ pub(super) struct ColumnDecoder {
 }
 
 impl ColumnDecoder {
-    /// `None` if rows need the whole document, for computed columns or undeclared fields.
+    /// `needed` has a flag for each column, and then one for the undeclared fields. Returns `None`
+    /// if rows need the whole document, for computed columns or undeclared fields.
     pub(super) fn new(table: &MappedTable, needed: Option<&[bool]>) -> Option<Self> {
         let is_needed = |at: &usize| needed.is_none_or(|all| all.get(*at) != Some(&false));
         let declared = table.layout.columns.len();
@@ -84,7 +85,8 @@ impl ColumnDecoder {
         let row = meter.convert(steps_min, |charge| {
             SqlResult::Ok(self.read_members(table, id, body, charge))
         })?;
-        // The general decoder reads escaped names and IDs, and reports errors.
+        // If the fast path gave up, decode the whole document. That handles escaped names and IDs,
+        // and reports errors.
         row.map_or_else(|| decode_row(table, body, meter), Ok)
     }
 
@@ -99,7 +101,7 @@ impl ColumnDecoder {
         let mut row = self.begin_row(table, id, &mut charge)?;
         for &at in &self.columns {
             let mut stored = fields.get(&table.layout.columns[at].field)?;
-            // A key has the digits below a millisecond after the `Z`.
+            // An index key stores `.123456Z` as `.123Z456`. Move the `Z` back to the end.
             if table.table.definition.columns[at].column_type.base() == SqlType::TimestampTz
                 && let Some((start, finer)) = stored.as_str().and_then(|it| it.split_once('Z'))
                 && start.len() + 1 == RFC3339_BYTES
@@ -146,7 +148,8 @@ impl ColumnDecoder {
         json::each_member(body, BodyHeader::of(body)?.end, |member| {
             let is_named = |at: &usize| table.layout.columns[*at].field.as_bytes() == member.name;
             let Some(offset) = columns[found..].iter().position(is_named) else { return true };
-            // The next document probably has its members in the same order.
+            // Move the column to the prefix of those already found. This also speeds up the next
+            // document, which probably has its members in the same order.
             columns.swap(found, found + offset);
             let at = columns[found];
             found += 1;

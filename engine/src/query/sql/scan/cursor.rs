@@ -20,7 +20,8 @@ use crate::query::sql::trace_page;
 use crate::query::view::index_advice::{ADVISED_ROWS_MIN, MeasuredScan, list_order_fields};
 use crate::query::view::plan::{ALL, IdRangeScan, PlannedAccess};
 
-/// A scan that stops within this many rows is not a full scan.
+/// A scan with a `LIMIT` of at most this many rows can run even if its collection forbids full
+/// scans.
 const LIMITED_ROWS_MAX: usize = 255;
 
 /// The unread keys of a scan.
@@ -31,21 +32,25 @@ enum RemainingKeys {
     Walk(KeyWalk),
 }
 
+/// A planned scan and its current position.
 pub(super) struct TableScan {
     keys: RemainingKeys,
+    /// The filters and the decoder that turn documents into rows.
     selection: RowSelection,
     is_index_only: bool,
+    /// The description of the access path for `EXPLAIN` and traces.
     path: ScanPath,
-    /// The leading keys of the requested order that the rows have.
+    /// How many leading `ORDER BY` columns the access path satisfies.
     pub(super) ordered_keys: usize,
-    /// The rows that it can still examine before it is a forbidden full scan.
+    /// How many more rows the scan can examine before it fails as a forbidden full scan.
     rows_allowed: usize,
-    /// The requested order and limit, and the rows so far, from which an index is suggested.
+    /// This and the next three fields are used only to suggest an index: the requested order and
+    /// limit, and the rows read and matched so far.
     order: SortOrder,
     limit: u64,
     examined: u64,
     matched: u64,
-    /// The memory of gathered IDs.
+    /// Keeps the collected IDs counted against the memory budget until the scan is dropped.
     _lease: MemoryLease,
 }
 
@@ -60,11 +65,14 @@ impl TableScan {
         let ScannedTable { source, table, collection } = scanned;
         let mut query = scanned.build_query(request, policies, meter)?;
         query.order = request.order.map(|it| scanned.translate_order(it)).unwrap_or_default();
-        let wanted_keys = request.order.map_or(0, |order| order.keys.len());
-        if wanted_keys == 0 || !query.order.keys().is_empty() {
+        let order_by_len = request.order.map_or(0, |order| order.keys.len());
+        // Push down the limit only if there is no order, or its first column could be translated.
+        if order_by_len == 0 || !query.order.keys().is_empty() {
             query.limit = request.limit.map_or(ALL, |limit| limit.min(ALL));
         }
         let decoder = ColumnDecoder::new(table, request.columns);
+        // Naming the needed fields lets the planner choose an index-only scan. A scan that finds
+        // rows for a write (its `purpose`) always reads documents.
         let columns =
             decoder.as_ref().filter(|_| request.purpose.is_none()).map(|it| it.list_fields(table));
         let mut access = scanned.choose_access(&query, columns.as_deref(), meter)?;
@@ -86,6 +94,7 @@ impl TableScan {
             }
             let mut collector = IdCollector::new(source, collection.id, meter, &lease);
             if let Some(mut ids) = collector.collect_ids(&access)? {
+                // The IDs are ascending, and are popped from the end.
                 if query.order.by_id() != Some(SortDirection::Descending) {
                     ids.reverse();
                 }
@@ -99,33 +108,37 @@ impl TableScan {
         access.each_index(&mut |index| {
             source.index_usage().record_use(collection.id, index.definition.id)
         });
-        // Determine which conditions and sort keys the access path already satisfies.
+        // Determine the residual filter, which has the conditions that the access path does not
+        // guarantee, and how many `ORDER BY` columns the path satisfies.
         let filter = query.filter.take().unwrap_or_default();
-        let by_id_keys = if access.is_ordered() { query.order.keys().len() } else { 0 };
+        let ordered_by_id_len = if access.is_ordered() { query.order.keys().len() } else { 0 };
         let (residual, ordered_keys) = match &access {
             PlannedAccess::Index(scan) => (scan.find_residual(&filter), scan.sequence.sorted_keys),
-            PlannedAccess::Ids(_) => (remove_id_lookups(&filter), by_id_keys),
-            PlannedAccess::Merged(_) => (filter.clone(), by_id_keys),
+            PlannedAccess::Ids(_) => (remove_id_lookups(&filter), ordered_by_id_len),
+            PlannedAccess::Merged(_) => (filter.clone(), ordered_by_id_len),
         };
+        // A small limit ends the scan early if every row matches and no full sort is needed.
         let stops_early = residual.conditions.is_empty()
             && query.limit <= LIMITED_ROWS_MAX
-            && (wanted_keys == 0 || ordered_keys > 0);
+            && (order_by_len == 0 || ordered_keys > 0);
         let rows_allowed = match (scanned.forbids(&access), stops_early) {
             (false, _) => usize::MAX,
             (true, true) => LIMITED_ROWS_MAX + 1,
             (true, false) => 0,
         };
-        let is_unique = query.order.keys()[..ordered_keys].iter().any(|key| key.is_id());
+        // IDs are unique, so rows that are sorted by ID also satisfy all later `ORDER BY` columns.
+        let is_total_order = query.order.keys()[..ordered_keys].iter().any(|key| key.is_id());
         Ok(Self {
             keys,
             selection: RowSelection { filter, residual, decoder, changed_ids: BTreeSet::new() },
             is_index_only: access.is_index_only(),
             path,
             ordered_keys: match table.kind {
-                // A user has several identities and factors, which the ID does not order.
+                // One user document yields several rows of these tables, so the document order
+                // satisfies at most the first column.
                 crate::catalog::sql::TableKind::AuthIdentities
                 | crate::catalog::sql::TableKind::AuthFactors => ordered_keys.min(1),
-                _ if is_unique => wanted_keys,
+                _ if is_total_order => order_by_len,
                 _ => ordered_keys,
             },
             rows_allowed,
@@ -177,7 +190,8 @@ impl TableScan {
     }
 }
 
-/// `filter` without its tests for equality with an ID, which a scan by ID decides.
+/// `filter` without its `id = value` conditions, which the ranges of a scan by ID already
+/// guarantee.
 fn remove_id_lookups(filter: &Filter) -> Filter {
     let is_lookup = |condition: &FilterCondition| match condition {
         FilterCondition::Field { path, tests } => {

@@ -55,6 +55,8 @@ impl<'a> IdCollector<'a> {
             }
             PlannedAccess::Merged(merged) => {
                 for (at, part) in merged.parts.iter().enumerate() {
+                    // The flag is true if the part adds IDs, and false if it is intersected with
+                    // them.
                     match (self.collect_ids(part)?, at == 0 || merged.kind == MergeKind::Union) {
                         (Some(found), true) => ids.extend(found),
                         (Some(found), false) => ids.retain(|id| found.binary_search(id).is_ok()),

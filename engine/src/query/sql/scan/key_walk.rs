@@ -31,7 +31,7 @@ pub(super) struct KeyWalk {
     reverse: bool,
     /// The unread ranges. The next one is last.
     ranges: Vec<EntryRange>,
-    /// The steps for seeks and skipped keys, which the caller must charge.
+    /// The SQL steps spent on seeks and skipped keys. The caller must deduct them from its budget.
     pub(super) steps: usize,
 }
 
@@ -87,7 +87,7 @@ impl KeyWalk {
             index,
             reverse,
             rest: Some(range),
-            listed: Vec::new(),
+            buffered: Vec::new(),
         };
         loop {
             let entry = applied.next().map_err(Error::from)?;
@@ -109,6 +109,7 @@ impl KeyWalk {
     }
 
     fn read_id<'p>(&self, position: &'p [u8]) -> Result<&'p str, Error> {
+        // The ID follows the indexed values. A document key has only the ID.
         let values = self.index.as_ref().map_or(Some(0), |index| index.values_length(position));
         let id = values.and_then(|length| position.get(length..));
         parse_id(id.ok_or_else(|| Error::malformed("an index entry", "corrupt values"))?)
@@ -136,20 +137,20 @@ struct ChangedKeys<'a> {
     collection: u32,
     index: Option<u32>,
     reverse: bool,
-    /// The part of the range that has not been listed.
+    /// The part of the range that has not been read into `buffered` yet.
     rest: Option<EntryRange>,
     /// The next key is last.
-    listed: Vec<Vec<u8>>,
+    buffered: Vec<Vec<u8>>,
 }
 
 impl ChangedKeys<'_> {
     /// The next key, unless the scan reaches `limit` before it.
     fn take_before(&mut self, limit: Option<&[u8]>) -> Result<Option<Vec<u8>>, Error> {
-        if self.listed.is_empty()
+        if self.buffered.is_empty()
             && let Some(mut range) = self.rest.take().filter(|(from, to)| from < to)
         {
             let Self { source, collection, index, reverse, .. } = *self;
-            self.listed = source.list_changed_keys(
+            self.buffered = source.list_changed_keys(
                 collection,
                 index,
                 &range.0,
@@ -157,14 +158,14 @@ impl ChangedKeys<'_> {
                 reverse,
                 CHANGED_KEYS_MAX,
             )?;
-            if let Some(last) = self.listed.get(CHANGED_KEYS_MAX - 1) {
+            if let Some(last) = self.buffered.get(CHANGED_KEYS_MAX - 1) {
                 skip_through(&mut range, last, reverse);
                 self.rest = Some(range);
             }
-            self.listed.reverse();
+            self.buffered.reverse();
         }
         let reverse = self.reverse;
-        Ok(self.listed.pop_if(|key| {
+        Ok(self.buffered.pop_if(|key| {
             limit.is_none_or(|limit| if reverse { &key[..] >= limit } else { &key[..] <= limit })
         }))
     }

@@ -78,7 +78,7 @@ pub(crate) trait ScanSource {
         ids.map(|id| self.read_document(collection, id?)).collect()
     }
 
-    /// The view that it reads, if it has only applied documents.
+    /// The underlying snapshot, unless this source can also have changed documents.
     fn as_view(&self) -> Option<&StateView> {
         None
     }
@@ -86,7 +86,8 @@ pub(crate) trait ScanSource {
     /// Whether a document is pending or staged, so that its applied keys do not count.
     fn is_changed(&self, collection: u32, id: &str) -> bool;
 
-    /// Which of the roles `Member` and `Unsortable` changed documents have in `index`.
+    /// Whether changed documents have entries in `index` for array elements (`Member`) or for
+    /// values that it cannot sort (`Unsortable`). Such entries restrict how the planner uses it.
     fn list_changed_roles(
         &self,
         _collection: u32,
@@ -195,7 +196,8 @@ pub(crate) fn scan_page(
         return Err(SqlError::new("XX000", "a scan was resumed with a foreign cursor").into());
     };
     let ordered_keys = scan.borrow().ordered_keys;
-    // A sort of ties needs one more row, to see that the last group has ended.
+    // If the scan satisfies only a prefix of the order, the interpreter sorts each group of rows
+    // that tie on that prefix. It needs one more row to see that the last group has ended.
     let sorts_ties = request.order.is_some_and(|it| (1..it.keys.len()).contains(&ordered_keys));
     let rows_wanted = request.rows_wanted.saturating_add(usize::from(sorts_ties));
     let (mut rows, is_complete) = scan.borrow_mut().read_page(scanned, rows_wanted, meter)?;

@@ -1,5 +1,6 @@
 //! Turns the keys of a scan into one page of rows: fetches documents, checks them against the
-//! conditions and policies, and decodes them.
+//! conditions and policies, and decodes them. On the leader, a document is *changed* if it has
+//! writes that are not applied to the store yet.
 
 use std::collections::BTreeSet;
 
@@ -36,10 +37,12 @@ const FILTER_STEPS_PER_STEP: u64 = 32;
 pub(super) struct RowSelection {
     /// The conditions and policies.
     pub(super) filter: Filter,
-    /// The part of `filter` that the keys of applied documents do not decide.
+    /// The conditions of `filter` that the access path does not guarantee. Changed documents are
+    /// checked against the whole filter instead.
     pub(super) residual: Filter,
     pub(super) decoder: Option<ColumnDecoder>,
-    /// The changed documents that an index has led to. One with an array has several entries.
+    /// The changed documents that an index scan has already visited. This prevents duplicate rows,
+    /// because a document with an array has several entries.
     pub(super) changed_ids: BTreeSet<String>,
 }
 
@@ -48,7 +51,7 @@ pub(super) struct PageReader<'a> {
     scanned: ScannedTable<'a>,
     filter: &'a Filter,
     residual: &'a Filter,
-    /// The matchers of `residual` and of `filter`, from their first use.
+    /// The matchers of `residual` and of `filter`, in this order. Each is built on first use.
     matchers: [Option<FilterMatcher<'a>>; 2],
     decoder: Option<&'a mut ColumnDecoder>,
     changed_ids: &'a mut BTreeSet<String>,
@@ -97,6 +100,7 @@ impl<'a> PageReader<'a> {
         while !self.is_full()
             && let Some(id) = ids.pop()
         {
+            // `fetch_batch` counts the other half of the seek.
             self.meter.spend(SEEK_STEPS / 2)?;
             self.queue_document(&id)?;
         }
@@ -111,6 +115,8 @@ impl<'a> PageReader<'a> {
         is_index_only: bool,
     ) -> Result<bool, ScanError> {
         let (index, ScannedTable { source, table, .. }) = (walk.index.clone(), self.scanned);
+        // Rows can be decoded from index entries if the column types make every key exact, or if
+        // the index marks which of its entries hold exact values.
         let covering = index.as_deref().filter(|_| is_index_only);
         let is_exact = covering.is_some_and(|index| has_exact_types(table, index));
         let mut entries = covering.filter(|it| is_exact || it.holds_values).map(EntryDecoder::new);

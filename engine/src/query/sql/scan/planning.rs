@@ -25,7 +25,8 @@ use crate::query::view::plan::{
 pub(super) struct ScannedTable<'a> {
     pub(super) source: &'a dyn ScanSource,
     pub(super) table: &'a MappedTable,
-    /// Its ID can differ from that of a view of a system collection.
+    /// The collection that stores the rows. For a system table such as `auth.users`, its ID can
+    /// differ from the table's.
     pub(super) collection: &'a Collection,
 }
 
@@ -53,7 +54,7 @@ impl ScannedTable<'_> {
 
     /// The longest prefix of `order` that stored values can be sorted by.
     pub(super) fn translate_order(&self, order: &ScanOrder) -> SortOrder {
-        let keys = order.keys.iter().map_while(|(at, wanted)| {
+        let keys = order.keys.iter().map_while(|(at, requested)| {
             let (field, column) =
                 (TableField::Column(*at), self.table.table.definition.columns.get(*at)?);
             let stored = StoredField::new(self.table, self.collection, &field);
@@ -66,16 +67,20 @@ impl ScannedTable<'_> {
                 }
                 _ if stored.preserves_order() => {}
                 _ if !stored.is_plain_text() => return None,
+                // The query sorts this column by its bytes, which is the stored order.
                 _ if order.encoded_columns.contains(at) => {}
                 _ => path.set_string_order(StringOrder::Linguistic),
             }
-            let direction = if wanted.is_descending {
+            let direction = if requested.is_descending {
                 SortDirection::Descending
             } else {
                 SortDirection::Ascending
             };
+            // Without nulls, their position is irrelevant, so choose the one that a default index
+            // has.
             let has_no_nulls = column.is_not_null || stored.name == ID_FIELD;
-            let nulls_first = if has_no_nulls { !wanted.is_descending } else { wanted.nulls_first };
+            let nulls_first =
+                if has_no_nulls { !requested.is_descending } else { requested.nulls_first };
             Some(SortKey { path, direction, nulls_first })
         });
         SortOrder::from_keys(keys.collect())

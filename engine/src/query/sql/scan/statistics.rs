@@ -1,9 +1,10 @@
-//! Row estimates for planning a SQL scan. Their cost is charged to the call.
+//! Row estimates for planning a SQL scan. The work of estimating counts against the call's step
+//! budget.
 //!
-//! A read from a view can use RocksDB's sizes of key ranges. These depend on flushes and
-//! compactions, so SQL that writes on the leader does not use them: it counts keys up to a limit,
-//! and guesses beyond it. Its plans thus depend only on the rows, whether or not they are applied
-//! yet.
+//! Read-only SQL runs on a `StateView`, and can use RocksDB's sizes of key ranges. These depend on
+//! flushes and compactions, so SQL that writes on the leader does not use them: it counts keys up
+//! to a limit, and guesses beyond it. Its plans thus depend only on the rows, whether or not they
+//! are applied yet.
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -39,9 +40,10 @@ const RANGE_SHARE: f64 = 0.3;
 pub(super) struct MeteredStatistics<'a> {
     source: &'a dyn ScanSource,
     collection: u32,
+    /// The statistics for read-only SQL. `None` on the leader's write path.
     view: Option<ViewStatistics<'a>>,
     keys_left: Cell<u64>,
-    /// The work that the caller must charge.
+    /// The SQL steps spent so far, which the caller must deduct from its budget.
     pub(super) steps: Cell<usize>,
 }
 
@@ -108,6 +110,7 @@ impl<'a> MeteredStatistics<'a> {
         let steps = walk.steps + count as usize * KEY_STEPS;
         self.charge_steps(steps);
         self.keys_left.set(self.keys_left.get().saturating_sub((steps / KEY_STEPS) as u64));
+        // The constant term makes every guess larger than any completed count.
         let guess = COUNTED_KEYS_MAX as f64 + ASSUMED_DOCUMENTS * share;
         Ok(EstimatedEntries { entries: if known { count as f64 } else { guess }, known })
     }
@@ -166,9 +169,12 @@ impl PlanStatistics for MeteredStatistics<'_> {
             );
             return Ok(found);
         }
-        let others = scan.bounded - scan.equal_fields + usize::from(scan.index.filter.is_some());
+        // Multiply the selectivities of all bounds. The filter of a partial index counts as a
+        // range.
+        let range_bounds =
+            scan.bounded - scan.equal_fields + usize::from(scan.index.filter.is_some());
         let shares = std::iter::repeat_n(EQUALITY_SHARE, scan.equal_fields);
-        let share = shares.chain(std::iter::repeat_n(RANGE_SHARE, others)).product();
+        let share = shares.chain(std::iter::repeat_n(RANGE_SHARE, range_bounds)).product();
         let keys_max = if scan.is_narrowed() { limits.entries_max } else { 0 };
         self.count_keys(KeyWalk::over_index(self.collection, scan), keys_max, share)
     }

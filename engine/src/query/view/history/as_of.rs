@@ -229,6 +229,7 @@ pub(in crate::query::view) struct DocumentsAt<'a> {
     former: Option<FormerVersions<'a>>,
     /// Whether the current document comes from history.
     from_former: bool,
+    /// Changes to the table's columns, which are applied to older documents as they are read.
     changes: &'a [ColumnChange],
     /// The body of the current document, if `changes` alter it.
     upgraded: Option<Vec<u8>>,
@@ -274,6 +275,7 @@ impl<'a> DocumentsAt<'a> {
         loop {
             let latest = self.latest.peek()?.map(|(key, _)| keys::doc_id(key));
             let former = self.former.as_mut().map(FormerVersions::next_id).transpose()?.flatten();
+            // `Less`: the next ID is only in `DOC`. `Greater`: only in `HISTORY`. `Equal`: in both.
             let order = match (latest, former) {
                 (None, None) => return Ok(false),
                 (Some(latest), Some(former)) if self.reverse => former.cmp(latest),

@@ -1,5 +1,5 @@
 //! The change feed of a collection. Events are ordered by revision and position, identically on
-//! every node.
+//! every node. An event's *images* are the document before and after the change.
 
 use aerodb_proto::Collection;
 
@@ -196,14 +196,15 @@ impl StateView {
                 return Err(Error::malformed("a change", "corrupt key").into());
             };
             let full = page.items.len() >= limit || bytes >= bytes_max;
-            let between = page.items.last().is_some_and(|last| last.revision != revision);
-            if full && (between || planted!("feed-splits-a-revision")) {
+            let starts_revision = page.items.last().is_some_and(|last| last.revision != revision);
+            // `planted!` is false unless a test enables this deliberate bug.
+            if full && (starts_revision || planted!("feed-splits-a-revision")) {
                 page.more = true;
                 break;
             }
             if bytes > split_bytes || page.items.len() >= split_events.max(1) {
                 page.more = true;
-                return Ok((page, Some((revision, position)).filter(|_| !between)));
+                return Ok((page, Some((revision, position)).filter(|_| !starts_revision)));
             }
             let event = record::ChangeRecord::decode(value)?;
             let change = self.build_change(images, collection, (revision, position), event)?;

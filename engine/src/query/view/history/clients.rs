@@ -29,9 +29,10 @@ impl Catalog {
         if list_sql_columns(collection).is_empty() {
             return None;
         }
-        let own = definitions.client_rules.iter().find(|it| it.collection == collection.name);
-        let own = own.filter(|_| collection.dropped().is_none());
-        Some(own.map(Cow::Borrowed).unwrap_or_default()).filter(|rules| !rules.has_history)
+        let table_rules =
+            definitions.client_rules.iter().find(|it| it.collection == collection.name);
+        let table_rules = table_rules.filter(|_| collection.dropped().is_none());
+        Some(table_rules.map(Cow::Borrowed).unwrap_or_default()).filter(|rules| !rules.has_history)
     }
 }
 
@@ -41,8 +42,8 @@ impl StateView {
         self.catalog.find_client_rules(collection)
     }
 
-    /// A cursor with the position of that of `query`, at the current revision. `None` if the cursor
-    /// is invalid, or its position has a meaning only at its own revision.
+    /// Reissues the cursor of `query` with the same position, at the current revision. `None` if
+    /// the cursor is invalid, or its position has a meaning only at its own revision.
     pub fn renew_cursor(&self, collection: &Collection, query: &ListQuery) -> Option<String> {
         let fingerprint = fingerprint(collection, &query.bind_to_collection(collection));
         let (_, position) = self.open_cursor(query.cursor.as_deref()?, &fingerprint).ok()?;

@@ -172,13 +172,14 @@ impl StateView {
             };
             let to = HistoryRecord::decode_to(value)?;
             if to <= oldest || from > revision {
-                // Compacted versions are at one end of the history, and too recent ones at the
-                // other.
+                // Skip a version that is compacted or too recent. Stop if it is at the end that the
+                // scan is moving toward, because all remaining versions are then out of range too.
                 if (to <= oldest) == query.newest_first {
                     return Ok(());
                 }
                 continue;
             }
+            // Without policies, this version proves that there is a next page, so skip decoding it.
             if *access == DocumentAccess::Open && page.is_full() {
                 return Ok(());
             }

@@ -61,10 +61,12 @@ impl StateView {
             let id = String::from_utf8(document.id.to_vec())
                 .map_err(|e| Error::malformed("an id", e))?;
             step.up_to.clone_from(&id);
-            // Later writes have updated the index.
+            // Skip documents written since the index was created: those writes added their own
+            // entries.
             if document.revision < index.definition.created_revision {
                 let read = body::read(document.body, &index.members);
                 let read = read.map_err(|e| Error::malformed("a document", e))?;
+                // `unfit` says why the document cannot be indexed, and is empty if it can.
                 let (entries, unfit) =
                     match index.check_comparable(&read).and_then(|()| index.entries(&read)) {
                         Ok(entries) => (
@@ -91,6 +93,7 @@ impl StateView {
         let is_available =
             |found: &&Arc<Collection>| found.dropped().is_none() && found.restore().is_none();
         for collection in self.catalog.iter().filter(is_available) {
+            // `settle` starts any needed replacements. Run it on a copy to see if there are any.
             let mut settled = Collection::clone(collection);
             index_replacements::settle(&mut settled, self.feature_level(), self.revision())?;
             if settled != **collection {

@@ -1,7 +1,9 @@
 //! Finds the history and the idempotency keys that are past their retention.
 //!
-//! A collection's *watermark* is the revision up to which its history can be deleted. This module
-//! only reads; the leader proposes the commands that advance watermarks and remove keys.
+//! A collection's history consists of its change events, and the document versions and index
+//! entries that those changes replaced. Its *watermark* is the revision up to which that history
+//! can be deleted. This module only reads; the leader proposes the commands that advance watermarks
+//! and remove keys.
 
 use aerodb_proto::{Collection, Watermark};
 
@@ -12,18 +14,17 @@ use crate::storage::error::Error;
 use crate::storage::state::{CHANGE, META, keys, record};
 
 impl StateView {
-    /// For each collection, the last revision that is past its retention and has history to remove.
-    /// Without writes the watermark does not advance, because readers that resume from an earlier
-    /// revision miss nothing and must not be rejected. Changes that triggers have not received are
-    /// kept longer.
+    /// The new watermark of each collection that has history past its retention.
     ///
     /// # Errors
     /// When the storage fails.
     pub fn watermarks_due(&self, now_ms: u64) -> Result<Vec<Watermark>, QueryError> {
-        let (mut due, positions) = (Vec::new(), self.trigger_positions()?);
+        let (mut due, trigger_positions) = (Vec::new(), self.trigger_positions()?);
         for collection in self.catalog.iter() {
             let retention_ms = collection.history_retention_seconds.max(1).saturating_mul(1_000);
             let watermark = self.watermark(collection.id)?;
+            // Each limit gives a cutoff: the last revision to remove. The strictest limit wins. A
+            // maximum of 0 means that there is no limit.
             let by_time = self.revision_at(now_ms.saturating_sub(retention_ms))?;
             let by_revisions = match collection.history_revisions_max {
                 0 => 0,
@@ -34,13 +35,17 @@ impl StateView {
                 max => self.find_size_cutoff(collection, watermark, max)?,
             };
             let cutoff = by_time.max(by_revisions).max(by_bytes);
-            let cutoff = match positions.get(&collection.id) {
-                Some(&position) if position < cutoff => {
+            // Keep the changes that have not been delivered to all triggers yet, unless they also
+            // exceed the separate retention limits for triggers.
+            let cutoff = match trigger_positions.get(&collection.id) {
+                Some(&delivered) if delivered < cutoff => {
                     let trigger_cutoff = self.find_trigger_cutoff(collection, watermark, now_ms)?;
-                    cutoff.min(position.max(trigger_cutoff))
+                    cutoff.min(delivered.max(trigger_cutoff))
                 }
                 _ => cutoff,
             };
+            // Advance only as far as the last expired event. An idle collection's watermark stays
+            // put: advancing it would reject resuming subscribers that have missed nothing.
             if let Some((revision, _)) = self.last_event(collection, watermark, cutoff)? {
                 due.push(Watermark { collection_id: collection.id, revision });
             }
@@ -54,12 +59,14 @@ impl StateView {
         &self,
         collection: &Collection,
     ) -> Result<u64, QueryError> {
+        // This running total never decreases. Each event stores the total so far in `written`.
         let written = self.counts(collection)?.history_bytes_written;
-        let kept = self.watermark(collection.id)?.saturating_add(1);
+        let first_retained = self.watermark(collection.id)?.saturating_add(1);
         let (from, to) =
-            (keys::change(collection.id, kept, 0), keys::collection_end(collection.id));
+            (keys::change(collection.id, first_retained, 0), keys::collection_end(collection.id));
         let first = self.find_boundary_event(&from, &to, false)?;
-        // Everything before the first kept event is collected, except the version that it replaced.
+        // Subtract the running total as it was just before the first retained event. All history
+        // before that event can be garbage collected, except the version that the event replaced.
         Ok(first.map_or(0, |(_, event)| {
             written.saturating_sub(event.written.saturating_sub(event.bytes()))
         }))
@@ -77,14 +84,16 @@ impl StateView {
         if excess_bytes == 0 {
             return Ok(0);
         }
-        // A revision's last event records the total bytes written up to its end. Events from before
-        // this counter existed have 0, and as the oldest are removed first.
+        // Binary search for the last revision whose running total of history bytes is within the
+        // excess. A revision's last event has that total in `written`. Events from before this
+        // counter existed have 0 there; they are the oldest, so the search still works.
         let last_event = |revision: u64| self.last_event(collection, watermark, revision);
         let (mut removed, mut retained) = (watermark, self.revision());
         while retained - removed > 1 {
             let middle = removed + (retained - removed) / 2;
-            let old = last_event(middle)?.is_none_or(|(_, event)| event.written <= excess_bytes);
-            if old { removed = middle } else { retained = middle }
+            let is_excess =
+                last_event(middle)?.is_none_or(|(_, event)| event.written <= excess_bytes);
+            if is_excess { removed = middle } else { retained = middle }
         }
         Ok(last_event(removed)?.map_or(0, |(revision, _)| revision))
     }
@@ -103,14 +112,14 @@ impl StateView {
         self.find_boundary_event(&key(after), &key(up_to), true)
     }
 
-    /// The first event between two keys, or the last one, and its revision.
+    /// The first event between two keys, or the last one if `reverse`, and its revision.
     fn find_boundary_event(
         &self,
         from: &[u8],
         to: &[u8],
-        last: bool,
+        reverse: bool,
     ) -> Result<Option<(u64, record::ChangeRecord)>, QueryError> {
-        let mut scan = self.snapshot.scan(CHANGE, from, to, last);
+        let mut scan = self.snapshot.scan(CHANGE, from, to, reverse);
         let Some((key, value)) = scan.next()? else { return Ok(None) };
         let (revision, _) =
             keys::change_parts(key).ok_or_else(|| Error::malformed("an event", "corrupt key"))?;
@@ -122,7 +131,8 @@ impl StateView {
     /// # Errors
     /// When the store fails.
     pub fn revision_at(&self, time_ms: u64) -> Result<u64, QueryError> {
-        // Each second's record holds its last revision, so only completed seconds count.
+        // The store maps each second to its last revision. Use the second before `time_ms`, because
+        // the current second's record can name a later revision.
         let Some(second) = (time_ms / 1_000).checked_sub(1) else { return Ok(0) };
         let (from, to) = keys::revision_times_until(second);
         let mut scan = self.snapshot.scan(META, &from, &to, true);
@@ -157,6 +167,7 @@ impl StateView {
         )
     }
 
+    /// The digests of up to `limit` idempotency keys in a range of their time-ordered records.
     fn idempotency_between(
         &self,
         (from, to): (Vec<u8>, Vec<u8>),

@@ -109,19 +109,21 @@ impl StateView {
         let first = record::ChangeRecord::decode(value)?;
         let since_ms = self.find_revision_time(revision, now_ms)?;
         let written = self.counts(collection)?.history_bytes_written;
+        // Subtract the running total of history bytes just before the first unread event.
         let bytes = written.saturating_sub(first.written.saturating_sub(first.bytes()));
         let age_seconds = now_ms.saturating_sub(since_ms) as f64 / 1e3;
         let fraction = |used: f64, max: u64| used / max.max(1) as f64;
         let room_used = fraction(age_seconds, self.limits.trigger_history_seconds)
             .max(fraction(bytes as f64, self.limits.trigger_history_bytes_max));
-        // The collection's own history may reach further back.
+        // Changes are also kept while they are within the collection's own retention period, so
+        // report the smaller fraction.
         let is_bound_by_time_only =
             collection.history_revisions_max == 0 && collection.history_bytes_max == 0;
-        let own = match is_bound_by_time_only {
+        let retention_used = match is_bound_by_time_only {
             true => fraction(age_seconds, collection.history_retention_seconds),
             false => f64::INFINITY,
         };
-        Ok(Some(UnreadChanges { since_ms, room_used: room_used.min(own) }))
+        Ok(Some(UnreadChanges { since_ms, room_used: room_used.min(retention_used) }))
     }
 
     /// When a revision was written, to the second, found by binary search. The result is at most

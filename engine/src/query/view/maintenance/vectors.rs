@@ -56,6 +56,7 @@ impl StateView {
             return Ok(None);
         };
         let id = index.definition.id;
+        // Do not train while new centroids are pending, or the index is part of a replacement.
         let is_changing = definition.next.is_some()
             || index.definition.replaces != 0
             || collection.indexes.iter().any(|other| other.replaces == id);

@@ -13,7 +13,8 @@ use crate::storage::error::Error;
 use crate::storage::state::record::IndexEntry;
 use crate::storage::state::{self, INDEX, META, keys};
 
-/// Entries by values and id, as their keys have them.
+/// Index entries, keyed by the encoded values followed by the document ID. An entry's *role* says
+/// whether it stands for a whole value or, for example, an array element.
 type VerifiedEntries = BTreeMap<Vec<u8>, EntryRole>;
 
 impl StateView {
@@ -92,6 +93,7 @@ impl StateView {
         if index.definition.unique {
             let values =
                 |key: &Vec<u8>| index.values_length(key).map(|length| key[..length].to_vec());
+            // `claims` selects the values that the unique constraint applies to.
             let claimed: Vec<_> =
                 found.keys().filter_map(values).filter(|values| index.claims(values)).collect();
             let duplicates = claimed.windows(2).filter(|pair| pair[0] == pair[1]);
@@ -114,6 +116,7 @@ impl StateView {
         let mut scan = self.snapshot.scan(INDEX, &from, &to, false);
         let mut all: BTreeMap<u32, VerifiedEntries> = BTreeMap::new();
         while let Some((key, value)) = scan.next()? {
+            // A key starts with the collection ID and the index ID, four bytes each.
             let id = key.get(4..8).and_then(|id| id.try_into().ok()).map(u32::from_be_bytes);
             let id =
                 id.ok_or_else(|| Error::malformed("an index", "an entry's key is too short"))?;

@@ -53,6 +53,7 @@ impl IdRangeScan {
     pub(super) fn resume_after(mut self, id: &str) -> Self {
         match self.reverse {
             false => {
+                // The smallest key after `id`.
                 let (next, _) = keys::ids_behind(Some(id));
                 self.ranges.retain(|(_, to)| *to > next);
                 self.ranges

@@ -35,8 +35,9 @@ const SCALAR_TYPES: [&str; 16] = [
 const UNUSABLE_REASON: &str = "the filter does not constrain the leading index fields, and the \
                                index does not provide the requested order";
 
-/// An equivalent filter without the `$or`s that its other conditions imply. A query that names the
-/// caller's tenant thus needs neither a union nor a check for the permissive policies.
+/// An equivalent filter without the `$or`s that its other conditions imply. For example, permissive
+/// policies are joined by `$or`; if the query already has the tenant condition of one policy, the
+/// others need not be planned or checked.
 pub(crate) fn remove_implied(filter: &Filter) -> Cow<'_, Filter> {
     let is_implied = |condition: &FilterCondition| match condition {
         FilterCondition::Or(branches) => {
@@ -68,7 +69,8 @@ fn is_scalar_column(columns: &[SqlColumn], path: &FieldPath) -> bool {
 }
 
 impl QueryPlanner<'_> {
-    /// The scans that find all matches of `filter`. `reject` receives the other indexes.
+    /// The scans that find all matches of `filter`. `reject` is called with each unusable index and
+    /// the reason.
     pub(super) fn list_scans(
         &self,
         filter: Option<&Filter>,
@@ -82,8 +84,13 @@ impl QueryPlanner<'_> {
                 Ok(found) => scans.extend(found),
                 Err(reason) => reject(index, reason),
             }
-            for other in filter.map(|it| index.list_element_filters(it)).unwrap_or_default() {
-                scans.extend(self.find_scans(index, Some(&other))?.unwrap_or_default());
+            // A scan looks up only one of the elements that an array must contain. Add a scan for
+            // each other element, so that the planner can choose the rarest.
+            // Conditions on array elements can bound further scans of the same index.
+            for element_filter in
+                filter.map(|it| index.list_element_filters(it)).unwrap_or_default()
+            {
+                scans.extend(self.find_scans(index, Some(&element_filter))?.unwrap_or_default());
             }
         }
         if !self.is_relational() {
@@ -105,7 +112,8 @@ impl QueryPlanner<'_> {
         Ok(kept)
     }
 
-    /// `filter` with the condition of a partial index, if that follows only from the column types.
+    /// `filter` plus the condition of a partial index, if `filter` implies that condition only
+    /// because the columns cannot hold arrays. The added condition lets a scan use the index.
     fn add_index_condition(&self, filter: &Filter, index: &CompiledIndex) -> Option<Filter> {
         let needed = index.filter.as_ref()?;
         let is_scalar =
@@ -137,8 +145,9 @@ impl QueryPlanner<'_> {
             self.fit_scan(&mut scan, filter);
             if self.is_useful(&scan) { Ok(scan) } else { Err(UNUSABLE_REASON) }
         };
-        // First assume that each document has one sortable entry. The actual entry roles can only
-        // make a scan less useful, so they are not read for an index that is useless anyway.
+        // First assume that each document has one sortable entry. The index's *roles* say whether
+        // it also has entries for array elements (`members`) or unsortable values. Those can only
+        // make a scan less useful, so the roles are not read for an index that is useless anyway.
         let mut found = find(EntryRoles::default());
         if let Ok(scan) = &mut found {
             let roles = self.statistics.read_roles(index)?;
@@ -148,9 +157,12 @@ impl QueryPlanner<'_> {
             }
         }
         Ok(found.map(|scan| {
-            let whole =
+            // With arrays, the bounded scan may not provide the order. A native list can then read
+            // the whole index in order instead.
+            // A native list can also read the whole index, just for its order.
+            let full_scan =
                 scan.find_full_ordered_scan(&self.query.order).filter(|_| !self.is_for_sql());
-            whole.into_iter().chain([scan]).collect()
+            full_scan.into_iter().chain([scan]).collect()
         }))
     }
 
@@ -167,6 +179,7 @@ impl QueryPlanner<'_> {
                 }
             }
             PlanReader::Sql { columns } => {
+                // A scan that `repeats` documents, once per array element, provides no order.
                 if !order.keys().is_empty() && !scan.repeats {
                     scan.fit_order(order);
                 }
@@ -178,12 +191,14 @@ impl QueryPlanner<'_> {
         }
     }
 
+    /// Whether `scan` excludes documents, helps with the order, or saves reading documents.
     fn is_useful(&self, scan: &IndexScan) -> bool {
         scan.is_narrowed()
             || scan.sequence.sorted_keys > 0
             || match self.reader {
                 PlanReader::Documents { .. } => scan.ordered || scan.index_only,
-                // Any index can count the rows. Other full scans keep the order of the primary key.
+                // An unfiltered `count(*)` can use any index with one entry per row. Other full
+                // scans read by ID, so that rows come in primary key order.
                 PlanReader::Sql { columns } => {
                     self.query.filter.is_none()
                         && self.query.limit >= super::ALL

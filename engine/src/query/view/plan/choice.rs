@@ -38,8 +38,8 @@ const SHORT_PATH: CountLimits =
 /// The executor that a plan is for.
 #[derive(Clone, Copy)]
 pub(crate) enum PlanReader<'a> {
-    /// A list, whose order is total. With `checks_latest`, policies must also admit the latest
-    /// version of each document, which index entries do not show.
+    /// A native list query, which breaks ties by ID. With `checks_latest`, policies must also admit
+    /// the latest version of each document, which index entries do not show.
     Documents { checks_latest: bool },
     /// A SQL scan, which returns ties in any order. `columns` are the fields that it reads, if
     /// they can come from an index.
@@ -83,8 +83,9 @@ impl QueryPlanner<'_> {
         matches!(self.reader, PlanReader::Sql { .. })
     }
 
-    /// Whether rules come before costs. Tables have overlapping indexes, and joins and embeds plan
-    /// many small lookups, for which estimates would take longer than the reads.
+    /// Whether the query reads a SQL table, for which the planner tries heuristics before it
+    /// compares costs. Tables have overlapping indexes, and joins and embeds plan many small
+    /// lookups, for which estimates would take longer than the reads.
     pub(super) fn is_relational(&self) -> bool {
         self.is_for_sql()
             || (self.query.grouping.is_none() && !list_sql_columns(self.collection).is_empty())
@@ -92,6 +93,7 @@ impl QueryPlanner<'_> {
 
     pub(crate) fn choose_plan(&self) -> Result<AccessPlan, QueryError> {
         let by_id = IdRangeScan::bounded(self.query.filter.as_ref(), &self.query.order);
+        // A few lookups by ID need no further planning.
         let points = by_id.points().map(|points| points.count() as u64);
         if let Some(points) =
             points.filter(|it| self.is_relational() && *it < SHORT_PATH.entries_max)
@@ -115,7 +117,8 @@ impl QueryPlanner<'_> {
         Ok(plan)
     }
 
-    /// The path that needs no comparison of costs, and the entries that it is known to read.
+    /// A path that is clearly best without comparing costs, and the number of entries that it reads
+    /// (0 if they were not counted).
     fn find_obvious(
         &self,
         filter: Option<&Filter>,
@@ -132,8 +135,10 @@ impl QueryPlanner<'_> {
         if is_only_path && is_page && by_id.covers_filter {
             return Ok(Some((PlannedAccess::Ids(by_id.clone()), 0.0)));
         }
+        // With a single index candidate, the only competitor is a full scan by ID.
         if let ([scan], false) = (scans, has_unions || by_id.bounded || self.explains) {
             let is_best = if self.is_for_sql() {
+                // Prefer an equality or `IN` lookup, unless only the scan by ID avoids a sort.
                 let is_lookup = scan.equal_fields > 0 || scan.ranges.len() > 1;
                 is_lookup && scan.search.is_none() && (scan.ordered || !by_id.ordered)
             } else {
@@ -149,16 +154,20 @@ impl QueryPlanner<'_> {
         if self.is_for_sql() && scans.is_empty() && !has_unions {
             return Ok(Some((PlannedAccess::Ids(by_id.clone()), 0.0)));
         }
+        // Try the scans with the most equalities first. `scan.bounded` is the number of index
+        // fields that the filter bounds.
         let mut bounded: Vec<&IndexScan> = scans.iter().filter(|scan| scan.bounded > 0).collect();
         bounded.sort_by_key(|it| Reverse((it.equal_fields, it.bounded, it.ordered)));
         for scan in &bounded {
-            // Each entry is a row of the page, so no path reads less.
+            // Accept a unique lookup, or a scan whose every entry is a row of the page. No path
+            // reads less.
             let page = cost::count_page_entries(self.query);
             let page = page.filter(|_| scan.ordered && scan.covers_filter && !scan.repeats);
             if let Some(entries) = scan.is_unique_lookup().then_some(1).or(page) {
                 return accept(scan, entries as f64);
             }
         }
+        // Otherwise accept the first scan that turns out to be very short.
         for scan in bounded {
             let entries = self.statistics.estimate_entries(scan, SHORT_PATH)?.entries;
             if entries < SHORT_PATH.entries_max as f64 {
@@ -175,7 +184,8 @@ impl QueryPlanner<'_> {
             PlannedAccess::Ids(access) if self.explains => {
                 model.cost_id_scan(EstimatedAccess { access, entries, known })
             }
-            // Its IDs may have to be gathered.
+            // The cost model also decides whether the scan's IDs must be collected first, to sort
+            // or deduplicate them.
             PlannedAccess::Index(access) if self.explains || access.repeats || !access.ordered => {
                 model.cost_index_scan(EstimatedAccess { access, entries, known })
             }
@@ -210,7 +220,8 @@ impl QueryPlanner<'_> {
                 EstimatedAccess { access: by_id.clone(), entries: documents, known: true }
             };
             let paths = EstimatedPaths { by_id, scans, unions };
-            // A longer count is wasted if one path is shorter than this round has counted.
+            // Skip the later rounds, which count further, if a path has ended within this round's
+            // limit or there is nothing to compare.
             let is_short = |(entries, known): (f64, bool)| known && entries < round.scan_max as f64;
             if rounds.len() == 0 || !has_rival || paths.list_narrowed().any(is_short) {
                 return Ok(self.choose_cheapest(paths, documents));
@@ -230,14 +241,15 @@ impl QueryPlanner<'_> {
         Ok(EstimatedAccess { access: by_id.clone(), entries, known })
     }
 
-    /// Estimates the entries of `scan`. With `has_rival`, another narrowed path can show that few
-    /// of them match.
+    /// Estimates the entries of `scan`. `has_rival` means that there are several narrowed paths,
+    /// whose sizes must be compared.
     fn estimate_scan(
         &self,
         scan: &IndexScan,
         mut limits: CountLimits,
         has_rival: bool,
     ) -> Result<EstimatedAccess<IndexScan>, QueryError> {
+        // An ordered scan stops after one page, so usually only that many entries are counted.
         let page = cost::count_ordered_page_entries(scan, self.query);
         if let Some(entries_max) = page.filter(|_| scan.covers_filter || !has_rival) {
             limits = CountLimits { entries_max, allows_guess: true, ..limits };
@@ -266,10 +278,10 @@ impl QueryPlanner<'_> {
         let EstimatedPaths { by_id, scans, unions } = paths;
 
         // An exact count can come from the smallest index scan that covers the filter.
-        let counts = query.count == CountMode::Exact
+        let can_count_from_index = query.count == CountMode::Exact
             && query.filter.is_some()
             && matches!(self.reader, PlanReader::Documents { checks_latest: false });
-        let covers = scans.iter().filter(|path| counts && path.access.covers_filter);
+        let covers = scans.iter().filter(|path| can_count_from_index && path.access.covers_filter);
         let counter = covers.min_by(|a, b| a.entries.total_cmp(&b.entries)).cloned();
         let forbids_scan = self.collection.full_scans_forbidden;
         let mut model =
@@ -279,7 +291,8 @@ impl QueryPlanner<'_> {
         if let Some(both) = &intersection {
             model.share = share.min(find_share(both.entries));
         }
-        let all = by_id.entries;
+        let id_scan_entries = by_id.entries;
+        // Pairs of an executable path and its description, which has the cost.
         let mut paths = Vec::new();
         if by_id.access.bounded || !needs_index {
             paths.push(model.cost_id_scan(by_id));
@@ -294,7 +307,7 @@ impl QueryPlanner<'_> {
         let best = best.unwrap_or(0);
         paths[best].1.chosen = true;
         let alternative =
-            if self.is_for_sql() { None } else { AlternativePath::choose(&paths, all) };
+            if self.is_for_sql() { None } else { AlternativePath::choose(&paths, id_scan_entries) };
         if let Some(alternative) = &alternative {
             let note = alternative.note(&paths[best].0);
             paths[best].1.reason.push_str(&note);
@@ -305,9 +318,10 @@ impl QueryPlanner<'_> {
         AccessPlan { access, candidates, forbidden, counter, alternative }
     }
 
-    /// Whether SQL must take a narrowed path, and whether it must avoid a full scan by ID. It has
-    /// limits on rows and memory and cannot change its path midway, so it reads a whole table only
-    /// if all narrowed paths are known to be long and no index saves a sort.
+    /// Returns two flags: whether a SQL scan must take a narrowed path, and whether it must avoid a
+    /// full scan by ID. A SQL scan has limits on rows and memory and cannot change its path midway.
+    /// It therefore reads a whole table only if all narrowed paths are known to be long and no
+    /// index saves a sort.
     fn restrict_sql_paths(&self, paths: &EstimatedPaths) -> (bool, bool) {
         if !self.is_for_sql() {
             return (false, false);

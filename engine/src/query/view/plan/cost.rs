@@ -53,7 +53,8 @@ fn fetch_cost() -> f64 {
     FETCH_COST
 }
 
-/// The cost of each document of an access path. Each pass of gathered ids reads all entries again.
+/// The cost per document of an access path. A gathering path rereads all its entries for each batch
+/// of [`GATHERED_MAX`] IDs, so that cost is spread over the batch.
 pub(in crate::query::view) fn estimate_document_cost(access: &PlannedAccess) -> f64 {
     match access {
         PlannedAccess::Ids(by_id) if by_id.points().is_none() => 1.0,
@@ -77,7 +78,8 @@ pub(super) fn count_ordered_page_entries(scan: &IndexScan, query: &ListQuery) ->
     count_page_entries(query).filter(|_| scan.ordered && query.order.by_id().is_none())
 }
 
-/// The matches that a short page without a count reads.
+/// The number of matches that a page needs, including one that shows whether more follow. `None` if
+/// the page is long or the query also counts all matches.
 pub(super) fn count_page_entries(query: &ListQuery) -> Option<u64> {
     let entries = (query.offset + query.limit + 1) as u64;
     (query.count == CountMode::None && entries <= PAGE_ENTRIES_MAX).then_some(entries)
@@ -86,8 +88,9 @@ pub(super) fn count_page_entries(query: &ListQuery) -> Option<u64> {
 /// Whether this index scan beats the scan by ID regardless of its size, because its first entries
 /// fill the page and cost less than reading all documents.
 pub(super) fn is_surely_best(scan: &IndexScan, documents: f64, query: &ListQuery) -> bool {
-    let most = count_ordered_page_entries(scan, query).map(|enough| enough as f64 * fetch_cost());
-    scan.bounded > 0 && most.is_some_and(|most| most < documents)
+    let cost_max =
+        count_ordered_page_entries(scan, query).map(|entries| entries as f64 * fetch_cost());
+    scan.bounded > 0 && cost_max.is_some_and(|cost_max| cost_max < documents)
 }
 
 /// The inputs of the cost model that all access paths of a query share.
@@ -95,7 +98,7 @@ pub(super) struct CostModel<'a> {
     pub(super) query: &'a ListQuery,
     /// Documents of the collection.
     pub(super) documents: f64,
-    /// The expected share of matches.
+    /// The filter's selectivity: the expected fraction of the documents that match.
     pub(super) share: f64,
     /// The collection forbids full scans.
     pub(super) forbids_scan: bool,
@@ -149,9 +152,11 @@ impl<'a> CostModel<'a> {
         let rows =
             if access.ordered { entries.min(self.estimate_page_reads(share)) } else { entries };
         let (count_cost, count_note) = self.estimate_count_cost(access.ordered);
-        let counts = self.query.count != CountMode::None
+        // The stored document count is only valid for the current revision.
+        let counts_past_revision = self.query.count != CountMode::None
             && (self.query.as_of.is_some() || self.query.cursor.is_some());
-        let may_read_all = !access.ordered || counts || filtered || self.query.limit >= ALL;
+        let may_read_all =
+            !access.ordered || counts_past_revision || filtered || self.query.limit >= ALL;
         let forbidden = self.forbids_scan && !access.bounded && may_read_all;
         let sorting = if access.ordered { 0.0 } else { rows * SORT_COST * share };
         let row_cost = if access.points().is_some() { fetch_cost() } else { 1.0 };
@@ -179,16 +184,20 @@ impl<'a> CostModel<'a> {
     ) -> (PlannedAccess, PlanCandidate) {
         let scan = access;
         let is_by_id = self.query.order.by_id().is_some() && self.query.grouping.is_none();
-        // Each pass reads all entries. If several would be needed, for example to count all
-        // matches, documents are sorted instead.
+        // For an order by ID, gather the IDs only if they fit in one pass, because each pass
+        // rereads all entries. Otherwise, for example to count all matches, the documents are
+        // sorted.
         let in_one_pass = || {
             entries.min(self.estimate_page_reads(self.estimate_selectivity(entries)))
                 <= GATHERED_MAX
         };
         // A scan of the whole index reads all documents, any of which the filter may exclude.
-        let is_full_scan = self.forbids_scan && scan.bounded == 0;
-        if !is_full_scan && (scan.repeats || (is_by_id && !scan.ordered && in_one_pass())) {
-            // Its ids are sorted and deduplicated before any document is fetched.
+        let is_restricted_full_scan = self.forbids_scan && scan.bounded == 0;
+        if !is_restricted_full_scan
+            && (scan.repeats || (is_by_id && !scan.ordered && in_one_pass()))
+        {
+            // An intersection with one part just sorts and deduplicates that part's IDs before any
+            // document is fetched.
             let access = MergedAccess::new(
                 MergeKind::Intersection,
                 vec![PlannedAccess::Index(scan)],
@@ -197,7 +206,9 @@ impl<'a> CostModel<'a> {
             );
             return self.cost_merge(EstimatedAccess { access, entries, known });
         }
-        // Conditions beyond the bounds may still exclude documents.
+        // Conditions beyond the bounds may still exclude documents. If the size of a bounded scan
+        // is only a guess, no selectivity can be derived from it, so assume that every entry
+        // matches.
         let share = if known || is_by_id || scan.bounded == 0 {
             self.estimate_selectivity(entries)
         } else {
@@ -210,8 +221,9 @@ impl<'a> CostModel<'a> {
             _ => entries,
         });
         let (count_cost, count_note) = self.estimate_count_cost(scan.ordered || is_presorted);
-        let forbidden =
-            is_full_scan && (!scan.covers_filter || !scan.ordered || self.query.limit >= ALL);
+        // A scan without bounds is still allowed if it is sure to stop after one page.
+        let forbidden = is_restricted_full_scan
+            && (!scan.covers_filter || !scan.ordered || self.query.limit >= ALL);
         let is_grouped = self.query.grouping.is_some();
         let row_cost = match scan.ordered || is_grouped {
             _ if scan.index_only => INDEX_ONLY_COST,
@@ -292,14 +304,14 @@ impl<'a> CostModel<'a> {
             // The planner assumes that conditions are independent.
             let next_matches = matches * (entries / self.documents.max(1.0)).min(1.0);
             let next_gathered = gathered + entries;
-            let before =
+            let current_cost =
                 if parts.len() == 1 { matches * fetch_cost() } else { cost(gathered, matches) };
             let bounds = path.bounds(self.query);
             let adds_bound = bounds.iter().any(|bound| !used_bounds.contains(bound));
             if !adds_bound || next_gathered > GATHERED_MAX {
                 continue;
             }
-            if cost(next_gathered, next_matches) <= before {
+            if cost(next_gathered, next_matches) <= current_cost {
                 (gathered, matches) = (next_gathered, next_matches);
                 used_bounds.extend(bounds);
                 parts.push(path);

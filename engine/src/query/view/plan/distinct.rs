@@ -54,12 +54,12 @@ impl StateView {
                     SAMPLE_POSITIONS,
                 )?;
                 positions.push(Vec::new());
-                let (mut sampled, mut values) = (0, 0);
+                let (mut sampled, mut value_changes) = (0, 0);
                 for position in positions {
                     let (entries, changes) = sample_entries(walk(&position))?;
-                    (sampled, values) = (sampled + entries, values + changes);
+                    (sampled, value_changes) = (sampled + entries, value_changes + changes);
                 }
-                return Ok((entries.saturating_mul(values) / sampled.max(1))
+                return Ok((entries.saturating_mul(value_changes) / sampled.max(1))
                     .clamp(counted + 1, entries.max(counted + 1)));
             }
             counted += 1;

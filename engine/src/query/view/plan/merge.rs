@@ -113,11 +113,11 @@ impl QueryPlanner<'_> {
                 rejected.push(PlanCandidate::impossible(AccessPath::Union(Vec::new()), reason));
                 continue;
             }
-            let others = [&conditions[..at], &conditions[at + 1..]].concat();
+            let outer_conditions = [&conditions[..at], &conditions[at + 1..]].concat();
             let (mut parts, mut entries, mut known) = (Vec::<PlannedAccess>::new(), 0.0, true);
             for branch in branches {
                 branches_left -= 1;
-                let Some(part) = self.find_narrowest(branch, &others, limits)? else {
+                let Some(part) = self.find_narrowest(branch, &outer_conditions, limits)? else {
                     if self.explains {
                         let path =
                             AccessPath::Union(parts.iter().map(PlannedAccess::path).collect());
@@ -141,10 +141,11 @@ impl QueryPlanner<'_> {
     fn find_narrowest(
         &self,
         branch: &Filter,
-        others: &[&FilterCondition],
+        outer_conditions: &[&FilterCondition],
         limits: CountLimits,
     ) -> Result<Option<EstimatedAccess>, QueryError> {
-        let conditions = branch.conditions.iter().chain(others.iter().copied()).cloned().collect();
+        let conditions =
+            branch.conditions.iter().chain(outer_conditions.iter().copied()).cloned().collect();
         let filter = Filter { conditions };
         // A part is read completely, and only for its IDs.
         let query = &ListQuery::of(ALL);
@@ -159,7 +160,8 @@ impl QueryPlanner<'_> {
                 Some(EstimatedAccess { access: PlannedAccess::Ids(access), entries, known });
         }
         for scan in planner.list_scans(Some(&filter), &mut |_, _| {})? {
-            // A scan that only the other conditions narrow is better without the union.
+            // Skip a scan that the branch itself does not narrow. It would be cheaper to run that
+            // scan once, without the union.
             let mut uses_branch = false;
             branch.each_path(&mut |path| uses_branch |= scan.is_narrowed_by(path));
             if !uses_branch || (scan.bounded == 0 && self.collection.full_scans_forbidden) {

@@ -153,7 +153,7 @@ impl PlannedAccess {
             PlannedAccess::Merged(MergedAccess {
                 kind: MergeKind::Intersection, parts, ..
             }) => parts.iter().flat_map(|part| part.bounds(query)).collect(),
-            // Each part of a union has its own.
+            // Each part of a union has different bounds, so none applies to the whole.
             PlannedAccess::Merged(_) => Vec::new(),
         }
     }
@@ -234,6 +234,8 @@ impl StateView {
     ) -> Result<AccessPlan, QueryError> {
         query.check_text_index(collection)?;
         self.check_vectors(collection, query, revision)?;
+        // Groups and counts can come from index entries alone, but not if policies must also check
+        // the latest version of each document.
         let checks_latest = (query.grouping.is_some() || query.count == CountMode::Exact)
             && query.policies_for_latest(self, collection, revision).is_some();
         let planner = QueryPlanner {
@@ -273,7 +275,8 @@ impl StateView {
         query: &ListQuery,
         revision: u64,
     ) -> Result<AccessPlan, QueryError> {
-        // The plan of a SQL scan leaves this restriction to its executor.
+        // Lookups are planned as SQL scans, whose plans do not reject forbidden full scans. Use the
+        // native rules for such a collection.
         if collection.full_scans_forbidden {
             return self.plan_to_run(collection, query, revision);
         }

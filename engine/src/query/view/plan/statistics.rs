@@ -116,6 +116,7 @@ impl PlanStatistics for ViewStatistics<'_> {
                 let counted =
                     view.count_entries(collection.id, index, sample, limits.entries_max)?;
                 let (entries, known) = if counted < limits.entries_max {
+                    // The count is complete, and `max` below selects it.
                     (0.0, true)
                 } else if limits.allows_guess {
                     (count_all()? / 2.0, false)

@@ -44,7 +44,7 @@ impl AlternativePath {
         Some(Self { access: access.clone(), cost: path.cost })
     }
 
-    /// The note about it in the explanation of the scan.
+    /// The text that the explanation of `scan` gets about this alternative.
     pub(in crate::query::view) fn note(&self, scan: &PlannedAccess) -> String {
         let path = match self.access.path() {
             AccessPath::Index(name) => format!("index {name}"),

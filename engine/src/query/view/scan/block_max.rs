@@ -1,11 +1,13 @@
 //! Exact top-k ranking over cached postings, with block-max pruning.
 //!
-//! Every match is in one of the *lead* lists: those of the rarest required word, or all lists if no
-//! word is required. The leads are read one after the other. A block, and then each of its
-//! postings, is skipped if an upper bound of its score cannot displace the worst result so far. The
-//! bound omits earlier leads, because their documents have already been considered.
+//! A word has one posting list for each of its key ranges in the index. Every match is in one of
+//! the *lead* lists: those of the rarest required word, or all lists if no word is required. The
+//! leads are read one after the other. A block, and then each of its postings, is skipped if an
+//! upper bound of its score cannot displace the worst result so far. The bound omits earlier leads,
+//! because their documents have already been considered.
 //!
-//! Bounds describe the cached lists, so documents that have changed since are always scored.
+//! Bounds describe the cached lists, so documents that have changed since (the *overrides*) are
+//! always scored.
 
 use std::cmp::Reverse;
 
@@ -84,7 +86,7 @@ impl RangeCursor<'_> {
     /// The weight of a document at the query's revision.
     fn seek(&mut self, id: &[u8]) -> Option<WordWeight> {
         let overrides = &self.range.overrides;
-        match overrides.binary_search_by(|(own, _)| own.as_slice().cmp(id)) {
+        match overrides.binary_search_by(|(changed_id, _)| changed_id.as_slice().cmp(id)) {
             Ok(at) => overrides[at].1,
             Err(_) => self.cursor.seek(id).map(|position| self.range.list().weights()[position]),
         }
@@ -131,7 +133,8 @@ impl<'a> TopSearch<'a> {
         self.rewind()?;
         let words = self.words;
         let (list, scores) = (words[lead.0].postings.ranges[lead.1].list(), &words[lead.0].scores);
-        let list_bound = self.compute_upper_bound(lead, done, |own| own.range.list().all_weights());
+        let list_bound =
+            self.compute_upper_bound(lead, done, |other| other.range.list().all_weights());
         let mut id = Vec::new();
         for block in list.blocks() {
             let mut needed = self.score_needed(block.first_id);
@@ -139,10 +142,11 @@ impl<'a> TopSearch<'a> {
             if list_bound.total_with(block_score) < needed {
                 continue;
             }
-            // This visits every other list, and may be all the work if the block is then skipped.
+            // Compute a tighter bound from just this block's ID range in the other lists. That
+            // counts as a step, because it may be the only work if every block is skipped.
             self.count_step()?;
             let bound =
-                self.compute_upper_bound(lead, done, |own| own.cursor.collect_weights(&block));
+                self.compute_upper_bound(lead, done, |other| other.cursor.collect_weights(&block));
             if bound.total_with(block_score) < needed {
                 continue;
             }

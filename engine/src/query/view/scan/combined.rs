@@ -50,8 +50,9 @@ impl StateView {
         let mut cost = QueryCost::default();
         let found = fuse_in_rounds(query.offset.saturating_add(query.limit), |depth| {
             let mut read = |order| {
-                let (ids, own) = self.read_ranking(collection, query, order, depth, expired)?;
-                cost.add(&own);
+                let (ids, ranking_cost) =
+                    self.read_ranking(collection, query, order, depth, expired)?;
+                cost.add(&ranking_cost);
                 Ok::<_, QueryError>(ids)
             };
             Ok([read(RELEVANCE)?, read(DISTANCE)?])
@@ -67,9 +68,9 @@ impl StateView {
                     "the documents exceed the page size limit: request fewer documents per page";
                 return Err(QueryError::TooExpensive(problem.to_owned()));
             }
-            let mut wanted = PackedKeys::with_capacity(ids.len());
-            ids.iter().for_each(|id| wanted.push(keys::doc_parts(&prefix, id.as_bytes())));
-            let documents = self.read_documents_at(collection.id, &wanted, revision)?;
+            let mut document_keys = PackedKeys::with_capacity(ids.len());
+            ids.iter().for_each(|id| document_keys.push(keys::doc_parts(&prefix, id.as_bytes())));
+            let documents = self.read_documents_at(collection.id, &document_keys, revision)?;
             for document in documents.into_iter().flatten() {
                 let item: Bytes = match &query.select {
                     Some(select) => {
@@ -89,9 +90,9 @@ impl StateView {
             let order = SortOrder::default();
             let counted =
                 ListQuery { order, limit: 1, offset: 0, as_of: Some(revision), ..query.clone() };
-            let (counted, own) = self.run(collection, &counted, expired)?;
+            let (counted, count_cost) = self.run(collection, &counted, expired)?;
             page.count = counted.count;
-            cost.add(&own);
+            cost.add(&count_cost);
         }
         cost.returned = page.items.len() as u64;
         Ok((page, cost))
@@ -107,7 +108,7 @@ impl StateView {
         expired: DeadlineCheck<'_>,
     ) -> Result<(Vec<String>, QueryCost), QueryError> {
         let searching = |filter| keep_one_search(filter, query.policy_conditions, order);
-        let one = ListQuery {
+        let ranking_query = ListQuery {
             filter: query.filter.clone().map(searching),
             select: Projection::from_value(&Value::Array(vec![Value::from("id")])).ok(),
             order: SortOrder::parse(order)
@@ -119,7 +120,7 @@ impl StateView {
             as_of: Some(query.as_of.unwrap_or(self.revision())),
             ..query.clone()
         };
-        let (page, cost) = self.list_ranked(collection, &one, expired)?;
+        let (page, cost) = self.list_ranked(collection, &ranking_query, expired)?;
         // A ranking that the page size limit cut short would look complete.
         if page.items.len() < depth && page.next_cursor.is_some() {
             let problem = "the offset is too large for a hybrid search: narrow the filter";
@@ -170,18 +171,19 @@ fn fuse_in_rounds(
 /// The filter for one of the two rankings. If the searches are branches of an `$or`, the other
 /// search is removed. The conditions of policies are kept.
 fn keep_one_search(mut filter: Filter, policy_conditions: usize, order: &str) -> Filter {
-    let has = |filter: &Filter| match order {
+    let has_search = |filter: &Filter| match order {
         RELEVANCE => has_text(filter),
         _ => find_near_test(&filter.conditions).is_some(),
     };
-    let one = |condition| match condition {
-        FilterCondition::Or(filters) if filters.iter().any(has) => {
-            FilterCondition::And(filters.into_iter().filter(has).take(1).collect())
+    let keep_search_branch = |condition| match condition {
+        FilterCondition::Or(filters) if filters.iter().any(has_search) => {
+            FilterCondition::And(filters.into_iter().filter(has_search).take(1).collect())
         }
         condition => condition,
     };
-    let own = filter.conditions.split_off(policy_conditions.min(filter.conditions.len()));
-    filter.conditions.extend(own.into_iter().map(one));
+    let caller_conditions =
+        filter.conditions.split_off(policy_conditions.min(filter.conditions.len()));
+    filter.conditions.extend(caller_conditions.into_iter().map(keep_search_branch));
     filter
 }
 

@@ -4,7 +4,8 @@
 //! candidates by their quantized vectors, and re-ranks them by the exact vectors in the documents.
 //! Without an index, or if few documents are preselected, each document is compared directly.
 //!
-//! A document's *rank* is its distance as a fixed-point integer.
+//! A document's *rank* is its distance as a fixed-point integer. *Preselected* documents are those
+//! that an index has found for the filter's other conditions.
 
 mod candidates;
 mod lists;
@@ -106,9 +107,9 @@ fn rank_stored(
     body: &[u8],
 ) -> Result<Option<i64>, Error> {
     // The usual case needs no parser: one array of numbers in a top-level field.
-    if let (NearTest::Vector(wanted), [field]) = (near, path.segments())
+    if let (NearTest::Vector(query_vector), [field]) = (near, path.segments())
         && let Some(Some(json)) = member_as_text(body, 0, field.name())
-        && let Some(distance) = wanted.distance_to_stored(json)
+        && let Some(distance) = query_vector.distance_to_stored(json)
     {
         return Ok(Some(vector_rank(distance)));
     }
@@ -118,11 +119,11 @@ fn rank_stored(
 
 /// The `_distance` member for a rank: meters for geo points, or the vector distance.
 fn render_rank(near: &NearTest, rank: i64) -> (&'static str, Value) {
-    let steps = match near {
+    let ranks_per_unit = match near {
         NearTest::Place(..) => RANKS_PER_METER,
         NearTest::Vector(_) => RANKS_PER_VECTOR_UNIT,
     };
-    (DISTANCE, Value::Float(rank as f64 / steps))
+    (DISTANCE, Value::Float(rank as f64 / ranks_per_unit))
 }
 
 fn vector_rank(distance: f64) -> i64 {
@@ -143,22 +144,22 @@ impl StateView {
         query: &ListQuery,
         revision: u64,
     ) -> Result<(), QueryError> {
-        let mut wanted = Vec::new();
-        add_vectors(query.own_conditions(), &mut wanted);
-        if wanted.is_empty() {
+        let mut query_vectors = Vec::new();
+        add_vectors(query.own_conditions(), &mut query_vectors);
+        if query_vectors.is_empty() {
             return Ok(());
         }
         let indexes = self.catalog.indexes(collection.id).iter();
         for index in indexes.filter(|index| index.serves(revision) && index.filter.is_none()) {
-            let Some(SearchIndex::Vector(own)) = &index.search else { continue };
+            let Some(SearchIndex::Vector(indexed)) = &index.search else { continue };
             let differs = |(path, near): &&(&FieldPath, &NearVector)| {
-                **path == own.path && near.numbers.len() != own.dimensions
+                **path == indexed.path && near.numbers.len() != indexed.dimensions
             };
-            if let Some((path, near)) = wanted.iter().find(differs) {
+            if let Some((path, near)) = query_vectors.iter().find(differs) {
                 return Err(QueryError::VectorLength {
                     path: path.to_string(),
                     index: index.definition.name.clone(),
-                    dimensions: own.dimensions,
+                    dimensions: indexed.dimensions,
                     found: near.numbers.len(),
                 });
             }
@@ -179,26 +180,27 @@ impl<'a> RankedRun<'a> {
         let mut indexes =
             indexes.iter().filter(|index| index.serves(self.revision) && index.filter.is_none());
         let found = indexes.find_map(|index| match (&index.search, near) {
-            (Some(SearchIndex::Place(own)), NearTest::Place(center, distance_max))
-                if own.path == *path =>
+            (Some(SearchIndex::Place(indexed)), NearTest::Place(center, distance_max))
+                if indexed.path == *path =>
             {
                 let (center, distance_max) = (*center, *distance_max);
                 run.view.uses.record_use(run.collection.id, index.definition.id);
                 Some(Box::new(NearGeoPoints { run, index, path, near, center, distance_max })
                     as Box<dyn RankedSource + 'a>)
             }
-            (Some(SearchIndex::Vector(own)), NearTest::Vector(wanted))
-                if own.path == *path
-                    && own.dimensions == wanted.numbers.len()
-                    && wanted.distance == Some(own.distance) =>
+            (Some(SearchIndex::Vector(indexed)), NearTest::Vector(wanted))
+                if indexed.path == *path
+                    && indexed.dimensions == wanted.numbers.len()
+                    && wanted.distance == Some(indexed.distance) =>
             {
                 run.view.uses.record_use(run.collection.id, index.definition.id);
-                Some(Box::new(NearVectors { run, index, field: own, near, wanted })
+                Some(Box::new(NearVectors { run, index, field: indexed, near, wanted })
                     as Box<dyn RankedSource + 'a>)
             }
             _ => None,
         });
         let documents = self.view.counts(self.collection)?.documents;
+        // Use the index, unless reading the few preselected documents is cheaper than scanning it.
         let are_cheaper = |ids: &[Vec<u8>]| ids.len() as u64 * ENTRIES_PER_DOCUMENT <= documents;
         match found {
             Some(source) if !self.few_preselected().is_some_and(are_cheaper) => Ok(source),
@@ -232,7 +234,9 @@ impl RankedSource for NearGeoPoints<'_> {
             let is_last = radius >= self.distance_max;
             // Add a margin, because a point on the edge can be rounded outwards.
             let around = PlaceArea::Circle(self.center, radius.min(self.distance_max) + 1.0);
-            let complete = (radius * RANKS_PER_METER) as i64;
+            // The scanned cells extend beyond the circle, but only within it have all points been
+            // seen.
+            let radius_rank = (radius * RANKS_PER_METER) as i64;
             let mut first = TopRanked::new(wanted);
             let mut walk = self.run.walk(self.index, list_area_ranges(&around));
             let mut steps = 0;
@@ -248,7 +252,7 @@ impl RankedSource for NearGeoPoints<'_> {
                 let rank = (self.center.distance(cell.place()) * RANKS_PER_METER).round() as i64;
                 let id = walk.id()?;
                 let is_after = after.is_none_or(|after| (rank, id) > (after.0, &after.1[..]));
-                if is_after && (is_last || rank <= complete) && self.run.may_match(id) {
+                if is_after && (is_last || rank <= radius_rank) && self.run.may_match(id) {
                     first.add(rank, id);
                 }
             }
@@ -274,6 +278,7 @@ struct NearVectors<'a> {
     index: &'a CompiledIndex,
     field: &'a VectorField,
     near: &'a NearTest,
+    /// The query vector and its search options.
     wanted: &'a NearVector,
 }
 
@@ -287,11 +292,15 @@ impl RankedSource for NearVectors<'_> {
         // Short pages use as many candidates as longer ones, so that they have the same order.
         let mut entries = wanted.max(CANDIDATES_MIN) * RERANK_FACTOR;
         loop {
-            let (mut found, others) = self.find_nearest(after, wanted, entries)?;
+            let (mut found, cutoff_rank) = self.find_nearest(after, wanted, entries)?;
             let last = wanted.checked_sub(1).and_then(|last| found.get(last));
-            let is_enough = match (others, last) {
+            // Retry with more candidates if some were left out and the page is not full. An exact
+            // search also retries if an omitted candidate could be nearer than its last result.
+            let is_enough = match (cutoff_rank, last) {
                 (None, _) => true,
-                (Some(others), Some((last, _))) => !self.wanted.is_exact || *last < others,
+                (Some(cutoff_rank), Some((last, _))) => {
+                    !self.wanted.is_exact || *last < cutoff_rank
+                }
                 (Some(_), None) => false,
             };
             if is_enough {
@@ -324,9 +333,9 @@ impl NearVectors<'_> {
         self.field.path.segments().len() == 1
     }
 
-    /// Re-ranks the `entries` best candidates beyond `after` by their exact distances. The first
-    /// `wanted` results are complete. Also returns the rank from which entries were left out, if
-    /// any were.
+    /// Selects the `entries` best candidates beyond `after`, and re-ranks enough of them by exact
+    /// distance to determine the nearest `wanted`. If the index has further candidates, also
+    /// returns the estimated rank at which the selection was cut off.
     fn find_nearest(
         &self,
         after: Option<&RankedId>,
@@ -335,19 +344,22 @@ impl NearVectors<'_> {
     ) -> Result<(Vec<RankedId>, Option<i64>), QueryError> {
         let candidates = self.select_candidates(after, entries)?;
         let (found, path) = (&candidates.found, &self.field.path);
-        let others = found.last_key_value().map_or(i64::MIN, |((rank, _), _)| *rank);
-        // After `wanted` documents, only those are read that may be nearer than the last of them.
+        let cutoff_rank = found.last_key_value().map_or(i64::MIN, |((rank, _), _)| *rank);
+        // Read the first `wanted` documents, and then only those whose lower bound could beat the
+        // last of them. With a cursor or several vectors per document, some results may be
+        // discarded, so all candidates are read.
         let read_first = if after.is_none() && self.has_one_vector() { wanted } else { entries };
         let first = found.keys().take(read_first).map(to_estimated_id);
         let mut exact = self.run.rank_exactly(first, path, self.near)?;
         let last = wanted.checked_sub(1).and_then(|last| exact.get(last));
         let rank_max = last.map_or(i64::MAX, |(rank, _)| *rank);
-        let further = found.iter().skip(read_first).filter(|(_, least)| **least <= rank_max);
+        let further =
+            found.iter().skip(read_first).filter(|(_, lower_bound)| **lower_bound <= rank_max);
         let further = further.map(|(candidate, _)| to_estimated_id(candidate));
         exact.extend(self.run.rank_exactly(further, path, self.near)?);
         exact.sort_unstable();
         exact.retain(|ranked| after.is_none_or(|after| ranked > after));
-        Ok((exact, (!candidates.is_complete).then_some(others)))
+        Ok((exact, (!candidates.is_complete).then_some(cutoff_rank)))
     }
 }
 
@@ -433,9 +445,9 @@ impl<'a> RankedRun<'a> {
         let mut ranked = Vec::with_capacity(ids.len());
         for ids in ids.chunks(FETCHED_MAX) {
             deadline::check(expired)?;
-            let mut wanted = PackedKeys::with_capacity(ids.len());
-            ids.iter().for_each(|(_, id)| wanted.push(keys::doc_parts(&prefix, id)));
-            let documents = view.read_documents_at(collection.id, &wanted, revision)?;
+            let mut document_keys = PackedKeys::with_capacity(ids.len());
+            ids.iter().for_each(|(_, id)| document_keys.push(keys::doc_parts(&prefix, id)));
+            let documents = view.read_documents_at(collection.id, &document_keys, revision)?;
             for ((estimate, id), document) in ids.iter().zip(documents) {
                 let Some(document) = document else { continue };
                 if !early.passes(&document.body, &meter)? {

@@ -55,10 +55,11 @@ struct RangeEntries<'a> {
     current: LookaheadScan<'a>,
     /// `None` at the view's own revision, which has no former entries.
     former: Option<LookaheadScan<'a>>,
-    /// The source of the current entry, and its role.
+    /// Whether the scan is positioned on an entry of `current`, as opposed to `former`.
     is_from_current: bool,
+    /// What that entry stands for, such as a whole value or an array element (`Member`).
     role: EntryRole,
-    /// Skips entries that are not sort keys.
+    /// Skips the entries of array elements, by which documents are not sorted.
     sort_keys_only: bool,
 }
 
@@ -99,6 +100,7 @@ impl StateView {
         reverse: bool,
         scan: impl Fn(Cf) -> Box<dyn KvScan + 'a>,
     ) -> RangeEntries<'a> {
+        // `planted!` is false unless a test enables this deliberate bug.
         let past = revision < self.revision() && !planted!("former-entries-forgotten");
         let former = past.then(|| LookaheadScan::new(scan(INDEX_HISTORY)));
         let current = LookaheadScan::new(scan(INDEX));
@@ -113,8 +115,8 @@ impl StateView {
         }
     }
 
-    /// Passes each entry of `range` to `visit` in key order, until that returns false. Returns
-    /// whether it never did. At the view's own revision, keys are not copied.
+    /// Passes each entry of `range` to `visit` in key order, until that returns false. Returns true
+    /// if the scan reached the end. At the view's own revision, keys are not copied.
     pub(super) fn visit_entries(
         &self,
         collection: u32,
@@ -230,13 +232,13 @@ impl StateView {
             let found = between(&[prefix, from].concat(), &[prefix, to].concat())?;
             (bytes, unflushed) = (bytes + found.0, unflushed + found.1);
         }
-        let part = match all_bytes < RELIABLE_SIZE_BYTES_MIN {
+        let flushed_fraction = match all_bytes < RELIABLE_SIZE_BYTES_MIN {
             true => 0.5,
             false => (bytes as f64 * ranges.factor() / all_bytes as f64).min(1.0),
         };
         // The in-memory count can be too high, because it includes replaced and deleted pairs.
         let flushed = (all - all_unflushed as f64).max(0.0);
-        Ok((unflushed as f64 * ranges.factor() + flushed * part).min(all))
+        Ok((unflushed as f64 * ranges.factor() + flushed * flushed_fraction).min(all))
     }
 }
 
@@ -253,6 +255,8 @@ impl<'a> RangeEntries<'a> {
     /// Advances to the next entry; false at the end.
     fn advance(&mut self) -> Result<bool, QueryError> {
         while self.advance_stored()? {
+            // `entry.revision` is the revision that added a current entry, or that removed a former
+            // one.
             let is_visible = match &self.former {
                 Some(former) if !self.is_from_current => {
                     let ((_, added), entry) =
@@ -334,7 +338,7 @@ pub(in crate::query::view) struct IndexWalk<'a> {
 struct ReverseRange<'a> {
     entries: RangeEntries<'a>,
     range: EntryRange,
-    /// The key of the entry that follows the previous group.
+    /// The key that was read ahead to detect the end of a group. It starts the next group.
     ahead: Option<Vec<u8>>,
 }
 

@@ -35,7 +35,7 @@ pub(super) struct GatheredIds<'a> {
 
 impl<'a> GatheredIds<'a> {
     pub(super) fn new(run: &'a QueryRun<'a>, merged: &'a MergedAccess) -> Self {
-        // The other half is for sorting and grouping.
+        // Use half of the query's memory. The other half is for sorting and grouping.
         let budget_bytes = run.view.limits.query_bytes_max / 2;
         // If every ID becomes a row of the page, a pass needs only that many. The size is doubled
         // because a pass can discard half of its IDs.

@@ -1,5 +1,5 @@
-//! A peekable scan of key-value pairs, for merging two scans. A merge may skip any number of pairs,
-//! so the deadline is checked here.
+//! A peekable scan of key-value pairs, for merging two scans. A merge may skip any number of pairs
+//! without returning to its caller, so the deadline is checked here.
 
 use super::deadline::{self, DeadlineCheck};
 use crate::document::query_error::QueryError;

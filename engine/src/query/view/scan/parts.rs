@@ -211,17 +211,17 @@ impl StateView {
         }
         let mut cuts: Vec<Vec<u8>> = Vec::new();
         for part in 1..parts {
-            let wanted = all * part as f64 / parts as f64;
+            let target_bytes = all * part as f64 / parts as f64;
             let (mut low, mut high) = (key_to_number(&first), key_to_number(&last));
             while high - low > 1 {
                 let middle = low + (high - low) / 2;
                 let found = bytes_before(middle)?;
-                if found < wanted {
+                if found < target_bytes {
                     low = middle
                 } else {
                     high = middle
                 }
-                if (found - wanted).abs() < all * SIZE_TOLERANCE {
+                if (found - target_bytes).abs() < all * SIZE_TOLERANCE {
                     (low, high) = (middle, middle);
                 }
             }

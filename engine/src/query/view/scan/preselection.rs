@@ -46,7 +46,7 @@ impl RankedRun<'_> {
         }
         let actual = Mutex::default();
         let run = QueryRun::new(view, collection, query, revision, expired, &actual);
-        // The planner's number is an estimate.
+        // Enforce the limit again while collecting, because the planner's row count is an estimate.
         let mut ids = Vec::new();
         gather::visit_ids(&run, &plan.access, &mut |id| {
             ids.push(id.to_vec());

@@ -50,15 +50,15 @@ impl TopRanked {
     /// Adds a document if it is among the best so far, and returns whether it is.
     pub(super) fn add(&mut self, rank: i64, id: &[u8]) -> bool {
         let comes_before = |last: &RankedId| (rank, id) < (last.0, &last.1[..]);
-        let is_first =
+        let is_among_best =
             self.found.len() < self.wanted || self.found.last().is_some_and(comes_before);
-        if is_first {
+        if is_among_best {
             self.found.insert((rank, id.to_vec()));
             if self.found.len() > self.wanted {
                 self.found.pop_last();
             }
         }
-        is_first
+        is_among_best
     }
 }
 
@@ -195,9 +195,9 @@ impl RankedRun<'_> {
         let covers_filter = source.covers_filter();
         let mut page = RankedPage::new(self, covers_filter);
         // If every candidate matches, the first page needs no extra ones.
-        let least = if covers_filter && after.is_none() { 1 } else { CANDIDATES_MIN };
-        // A deep page is reached in several steps.
-        let mut wanted = (skip + query.limit + 1).clamp(least, candidates_max(view));
+        let batch_min = if covers_filter && after.is_none() { 1 } else { CANDIDATES_MIN };
+        // A batch must fit in memory, so a large offset takes several batches.
+        let mut wanted = (skip + query.limit + 1).clamp(batch_min, candidates_max(view));
         loop {
             let candidates = source.find_best(after.as_ref(), wanted)?;
             for candidates in candidates.chunks(FETCHED_MAX) {
@@ -233,9 +233,11 @@ fn append_member(document: &[u8], (name, value): (&str, Value)) -> Bytes {
 /// A page that is being filled.
 struct RankedPage<'a> {
     run: &'a RankedRun<'a>,
-    /// What documents are checked against.
+    /// The filter to check documents against, or `None` if the source yields only matches.
     filter: Option<&'a Filter>,
+    /// In a read of history, the policies that each document's latest version must also pass.
     policies_for_latest: Option<crate::catalog::policy::DocumentAccess>,
+    /// Checks the conditions other than the search first, which is cheaper.
     early: EarlyCheck<'a>,
     reader: BodyReader,
     items: Vec<Bytes>,
@@ -280,9 +282,9 @@ impl<'a> RankedPage<'a> {
         deadline::check(expired)?;
         let meter = WorkMeter::with_deadline(expired);
         let prefix = collection.id.to_be_bytes();
-        let mut wanted = PackedKeys::with_capacity(candidates.len());
-        candidates.iter().for_each(|(_, id)| wanted.push(keys::doc_parts(&prefix, id)));
-        let documents = view.read_documents_at(collection.id, &wanted, revision)?;
+        let mut document_keys = PackedKeys::with_capacity(candidates.len());
+        candidates.iter().for_each(|(_, id)| document_keys.push(keys::doc_parts(&prefix, id)));
+        let documents = view.read_documents_at(collection.id, &document_keys, revision)?;
         for ((rank, id), document) in candidates.iter().zip(documents) {
             let Some(document) = document else {
                 let problem = "an entry points to a missing document";

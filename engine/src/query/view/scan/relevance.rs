@@ -52,12 +52,14 @@ struct SearchRun<'a> {
     /// The postings of each word, if the cache has all of them.
     postings: Option<Vec<WordPostings>>,
     covers_filter: bool,
+    /// The size of the collection and of the index, which BM25 scores depend on.
     scale: RelevanceScale,
     expired: DeadlineCheck<'a>,
     preselected: Option<&'a PreselectedIds>,
 }
 
-/// A search word, with the key ranges of all its terms.
+/// A word of the query, with the key ranges of the index *terms* that it matches. A prefix, for
+/// example, matches many terms.
 struct SearchWord {
     ranges: Vec<EntryRange>,
     /// Whether every match must contain it.
@@ -98,6 +100,7 @@ impl<'a> RankedRun<'a> {
             expired,
             preselected,
         };
+        // Word frequencies are counted only for a first page without policies.
         let needs_counts = start.is_none() && query.policy_conditions == 0;
         // Seeking to a few preselected IDs is cheaper than loading a common word.
         if needs_counts || preselected.is_none() {
@@ -135,6 +138,8 @@ impl<'a> RankedRun<'a> {
             if searches.is_empty() || index.filter.is_some() || !index.serves(self.revision) {
                 return None;
             }
+            // `groups` has the terms that every match must contain, and `words` those that are
+            // scored.
             let required: Vec<TermGroup> =
                 searches.iter().flat_map(|(search, _)| search.groups()).collect();
             let mut words: Vec<TermGroup> =
@@ -208,6 +213,7 @@ impl RankedSource for SearchRun<'_> {
     }
 
     fn render_rank(&self, rank: i64) -> (&'static str, Value) {
+        // A rank is the negated score in millionths, so that the best document sorts first.
         (RELEVANCE, Value::Float(-rank as f64 / 1e6))
     }
 
@@ -253,6 +259,7 @@ impl SearchRun<'_> {
                 true => required().map(|walk| &walk.id).max(),
                 false => words.iter().filter(|walk| !walk.is_done).map(|walk| &walk.id).min(),
             };
+            // Skip ahead to the next preselected ID: one that the filter's other conditions allow.
             let next = match &mut preselected {
                 None => next,
                 Some(rest) => next.and_then(|next| {
@@ -385,7 +392,7 @@ impl<'a> SearchRun<'a> {
         after: Option<&[u8]>,
     ) -> Result<(Vec<WeightedId>, bool), QueryError> {
         let ids_max = candidates_max(self.view) / self.words.len().max(1);
-        let (mut first, mut more) = (BTreeMap::<Vec<u8>, WordWeight>::new(), false);
+        let (mut lowest_ids, mut more) = (BTreeMap::<Vec<u8>, WordWeight>::new(), false);
         let mut walk = self.walk(ranges).single_scan();
         while walk.advance()? {
             let id = walk.id()?;
@@ -393,22 +400,22 @@ impl<'a> SearchRun<'a> {
                 continue;
             }
             let weight = read_weight(walk.role())?;
-            if let Some(known) = first.get_mut(id) {
+            if let Some(known) = lowest_ids.get_mut(id) {
                 *known = weight.max(*known);
                 continue;
             }
-            let is_full = first.len() >= ids_max;
-            if is_full && first.last_key_value().is_some_and(|(last, _)| **last < *id) {
+            let is_full = lowest_ids.len() >= ids_max;
+            if is_full && lowest_ids.last_key_value().is_some_and(|(last, _)| **last < *id) {
                 more = true;
                 continue;
             }
-            first.insert(id.to_vec(), weight);
+            lowest_ids.insert(id.to_vec(), weight);
             if is_full {
-                first.pop_last();
+                lowest_ids.pop_last();
                 more = true;
             }
         }
-        Ok((first.into_iter().collect(), more))
+        Ok((lowest_ids.into_iter().collect(), more))
     }
 }
 

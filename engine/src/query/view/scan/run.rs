@@ -38,13 +38,15 @@ pub(in crate::query::view) struct QueryRun<'a> {
     pub(in crate::query::view) collection: &'a Collection,
     pub(in crate::query::view) query: &'a ListQuery,
     pub(in crate::query::view) revision: u64,
+    /// The position of the cursor, after which the page begins.
     pub(in crate::query::view) start: Option<PagePosition>,
     pub(in crate::query::view) expired: DeadlineCheck<'a>,
+    /// The measured cost so far.
     pub(in crate::query::view) actual: &'a Mutex<QueryCost>,
     /// The index scan that counts all matches, if a count is requested and not all matches are
     /// read.
     pub(in crate::query::view) counter: Option<&'a IndexScan>,
-    /// The alternative of an adaptive scan.
+    /// The access path to switch to if the chosen one reads too many non-matching documents.
     pub(in crate::query::view) alternative: Option<&'a AlternativePath>,
     /// The members that are read of each document.
     pub(in crate::query::view) members: MemberNames,
@@ -125,6 +127,7 @@ impl QueryRun<'_> {
                 skip -= 1;
                 return Ok(true);
             }
+            // The page is full, and this match shows that another page follows.
             if last.is_some() {
                 more = true;
                 return Ok(counting);
@@ -218,6 +221,7 @@ impl QueryRun<'_> {
             problem: "the sort exceeds the query memory limit: paginate with a cursor instead of \
                  `offset`",
         };
+        // How many leading sort keys the index provides. With 0, all matches are read.
         let sorted_keys = match access {
             PlannedAccess::Index(scan) if !self.counts_matches() => scan.sequence.sorted_keys,
             _ => 0,
@@ -236,6 +240,8 @@ impl QueryRun<'_> {
                     .map_err(invalid_order_error)?
                     .is_gt()
             {
+                // This row sorts after the page. Later rows can still belong on the page only while
+                // they tie with its last row on the keys that the index provides.
                 let is_tied = order.is_tied(value, &last.key, sorted_keys);
                 best.more = true;
                 return Ok(is_tied);
@@ -312,7 +318,7 @@ impl QueryRun<'_> {
         let filter = self.query.filter.as_ref().filter(|_| !access.covers());
         let residual = filter.and_then(|filter| simplify_filter(filter, access));
         let filter = residual.as_ref().or(filter);
-        let reads = filter.is_some() || read == MemberReads::Always;
+        let parses_members = filter.is_some() || read == MemberReads::Always;
         let Self { view, collection, .. } = *self;
         let policies_for_latest = self.query.policies_for_latest(view, collection, self.revision);
         let mut reader = body::BodyReader::new(self.members.clone());
@@ -327,7 +333,9 @@ impl QueryRun<'_> {
             }
             let value = match scanned.body {
                 DocumentBody::Fields(value) => value,
-                _ if reads => reader.read(&scanned.body).map_err(corrupt_document_error)?,
+                _ if parses_members => {
+                    reader.read(&scanned.body).map_err(corrupt_document_error)?
+                }
                 _ => &Value::Null,
             };
             let matches = deadline::matches_in_time(filter, value, &meter)?
@@ -359,6 +367,7 @@ impl QueryRun<'_> {
         deadline::check(self.expired)
     }
 
+    /// The number of matches to skip. The offset applies only to the first page.
     fn skip(&self) -> usize {
         if self.start.is_some() { 0 } else { self.query.offset }
     }
@@ -383,7 +392,8 @@ fn simplify_filter(filter: &Filter, access: &PlannedAccess) -> Option<Filter> {
         _ => return None,
     };
     if residual.has_predicates() {
-        // Plain comparisons cannot fail, so they may precede the SQL predicates of policies.
+        // Move the cheap comparisons to the front. They cannot fail, so they may precede the SQL
+        // predicates of policies without revealing hidden rows through an error.
         residual
             .conditions
             .sort_by_cached_key(|it| Filter { conditions: vec![it.clone()] }.has_pattern());

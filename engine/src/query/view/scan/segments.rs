@@ -1,4 +1,6 @@
-//! Reads index entries through the derived cache, and builds the segments that it lacks.
+//! Reads index entries through the derived cache, and builds the segments that it lacks. A
+//! *segment* is the in-memory form of all entries with one key prefix, such as a posting list or an
+//! IVF list.
 
 use super::deadline::{self, DeadlineCheck};
 use crate::document::index::CompiledIndex;
@@ -8,7 +10,7 @@ use crate::query::view::StateView;
 use crate::storage::kv::prefix_end;
 use crate::storage::state::keys;
 
-/// An index at a revision that it serves.
+/// An index, and a revision at which it is complete and can be read.
 #[derive(Clone, Copy)]
 pub(super) struct SegmentSource<'a> {
     pub(super) view: &'a StateView,

@@ -53,7 +53,7 @@ pub(super) struct RangePostings {
     pub(super) overrides: Vec<(Vec<u8>, Option<WordWeight>)>,
 }
 
-/// A term, and its new weight in a document.
+/// A term and its new weight in a document, or `None` if the document no longer has the term.
 type TermChange<'a> = (&'a [u8], Option<WordWeight>);
 
 impl RangePostings {
@@ -72,16 +72,22 @@ impl RangePostings {
             let (term, id) = split_key(index, &change.key)?;
             by_id.entry(id).or_default().push((term, change.role.map(read_weight).transpose()?));
         }
+        // A single-term segment stores no `entries`: it has one index entry per posting.
         let mut entries = base.entries.len().max(base.list.weights().len());
         let (mut overrides, mut cursor) = (Vec::with_capacity(by_id.len()), base.list.cursor());
         for (id, changed) in by_id {
             let before = cursor.seek(id).map(|position| base.list_terms(position));
             let before = before.unwrap_or_default();
             // The changes are sorted by key, and therefore by term.
-            let is_changed = |term: &[u8]| changed.binary_search_by(|own| own.0.cmp(term)).is_ok();
-            let kept = before.iter().filter(|own| !is_changed(own.0)).map(|own| own.1);
+            let is_changed = |term: &[u8]| {
+                changed.binary_search_by(|term_weight| term_weight.0.cmp(term)).is_ok()
+            };
+            let kept = before
+                .iter()
+                .filter(|term_weight| !is_changed(term_weight.0))
+                .map(|term_weight| term_weight.1);
             let after: Vec<WordWeight> =
-                kept.chain(changed.iter().filter_map(|own| own.1)).collect();
+                kept.chain(changed.iter().filter_map(|term_weight| term_weight.1)).collect();
             entries = entries + after.len() - before.len();
             overrides.push((id.to_vec(), after.into_iter().max()));
         }
@@ -103,7 +109,9 @@ struct PostingSegment {
 
 /// One of the terms that a posting stands for.
 struct TermEntry {
+    /// The position of the document in the posting list.
     position: u32,
+    /// An index into the segment's `terms`.
     term: u32,
     weight: WordWeight,
 }
@@ -116,8 +124,9 @@ impl PostingSegment {
             return self.terms.iter().map(|term| (term.as_slice(), weight)).collect();
         }
         let first = self.entries.partition_point(|entry| (entry.position as usize) < position);
-        let own = self.entries[first..].iter();
-        own.take_while(|entry| entry.position as usize == position)
+        let following = self.entries[first..].iter();
+        following
+            .take_while(|entry| entry.position as usize == position)
             .map(|entry| (self.terms[entry.term as usize].as_slice(), entry.weight))
             .collect()
     }
@@ -182,7 +191,8 @@ impl SegmentBuilder for PostingsBuilder<'_> {
         Ok(())
     }
 
-    /// An unsorted entry is at least as large as its `TermEntry` and its posting together.
+    /// The memory in use. It also bounds the finished segment, because an unsorted entry is at
+    /// least as large as its `TermEntry` and its posting together.
     fn bytes(&self) -> usize {
         let unsorted = self.unsorted.len() * size_of::<UnsortedEntry>() + self.unsorted_ids.len();
         self.segment.list.bytes() + self.terms_bytes + unsorted

@@ -206,7 +206,7 @@ fn has_same_fields(a: &[u8], b: &[u8]) -> Result<bool, QueryError> {
     Ok(fields(a)? == fields(b)?)
 }
 
-/// The caller's fields of a document, as canonical JSON.
+/// The fields of a document without its ID and system fields, as canonical JSON.
 pub(super) fn fields(body: &[u8]) -> Result<Vec<u8>, Error> {
     let document =
         json::parse(body, &json::STORED).map_err(|e| Error::malformed("a document", e))?;

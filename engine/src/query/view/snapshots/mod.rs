@@ -77,6 +77,7 @@ impl StateView {
         let mut bytes = 0;
         for id in collections {
             bytes += self.retained.bytes(id, revision);
+            // A dropped collection counts entirely toward the last snapshot that pins it.
             let dropped = self.catalog.by_id(id).filter(|found| found.dropped().is_some());
             if let Some(dropped) = dropped
                 && self.pins()?.of(id).last() == Some(&revision)
@@ -113,9 +114,9 @@ impl StateView {
         former.or(current.filter(|current| !current.was_absent(revision)))
     }
 
-    /// If restoring `names` (none: all) from `snapshot` brings back or removes SQL tables: this
-    /// view with those changes to its collections, and the tables that come back. It is only for
-    /// planning.
+    /// Previews a restore of the collections `names` (all if empty) from `snapshot`, for planning
+    /// only. Returns a view whose catalog has the collections added and removed, and the names of
+    /// those that come back. `None` if no SQL table would come back or be removed.
     ///
     /// # Errors
     /// When the record of a dropped collection is damaged.
@@ -130,6 +131,7 @@ impl StateView {
             snapshot.collections.iter().filter(|it| names.is_empty() || names.contains(&it.name))
         {
             match (self.catalog.get(&saved.name), self.catalog.by_id(saved.id)) {
+                // ID 0 means that the collection did not exist when the snapshot was taken.
                 (Some(current), _) if saved.id == 0 => {
                     has_tables |= current.sql_table.is_some();
                     catalog.remove(&saved.name);
@@ -180,6 +182,7 @@ impl StateView {
     pub fn surplus_snapshot(&self, is_disk_full: bool) -> Result<Option<String>, QueryError> {
         let snapshots = self.snapshot_summaries()?;
         let mut bytes = 0;
+        // Only automatic snapshots have `before`, the operation that they preceded.
         for automatic in snapshots.iter().filter(|found| found.before.is_some()) {
             let collections = automatic.collections.iter().map(|saved| saved.id);
             bytes += self.bytes_kept_at(automatic.revision, collections)?;

@@ -59,6 +59,7 @@ impl ObstacleSearch<'_> {
     /// touch it.
     fn find_source(&self, collection: u32) -> Option<PastCollection> {
         let target = self.job.collections.iter().find(|target| target.id == collection)?;
+        // `goes` means that the restore drops the collection.
         let restore = self.view.catalog.by_id(collection)?.restore().filter(|_| !target.goes)?;
         Some(PastCollection { id: restore.source_id, revision: restore.source_revision })
     }
@@ -71,19 +72,21 @@ impl ObstacleSearch<'_> {
     fn check_dropped(&mut self, collection: &Collection) {
         let view = self.view;
         let referrers = view.catalog.referrers(collection.id).iter();
-        let others: Vec<u32> = referrers.map(|(referrer, _)| *referrer).collect();
-        for referrer in others {
+        let referrer_ids: Vec<u32> = referrers.map(|(referrer, _)| *referrer).collect();
+        for referrer in referrer_ids {
             if referrer != collection.id && !self.is_dropped(referrer) {
-                let by = view.catalog.by_id(referrer).map_or("", |found| &*found.name);
+                let referrer_name = view.catalog.by_id(referrer).map_or("", |found| &*found.name);
                 let message = format!(
-                    "{by:?} references this collection, which did not exist in the snapshot: drop \
-                     that reference first"
+                    "{referrer_name:?} references this collection, which did not exist in the \
+                     snapshot: drop that reference first"
                 );
                 self.record_obstacle(&collection.name, "", message);
             }
         }
     }
 
+    /// Checks a collection that will get the documents of `source`. Problems are reported under
+    /// `name`.
     fn check_collection(
         &mut self,
         collection: &Collection,
@@ -91,7 +94,8 @@ impl ObstacleSearch<'_> {
         source: PastCollection,
     ) -> Result<(), QueryError> {
         let view = self.view;
-        // Check this even if no document uses the reference yet, because later ones could not.
+        // Every referenced collection must exist after the restore, even if no document uses the
+        // reference yet. Otherwise no later document could use it.
         for index in view.catalog.indexes(collection.id) {
             let Some(reference) = index.reference() else { continue };
             if self.find_final_state(reference.collection_id).is_none() {
@@ -110,10 +114,10 @@ impl ObstacleSearch<'_> {
                 self.check_unique(index, name, source)?;
             }
         }
-        // The targets of a dropped collection's references may have been deleted since, so check
-        // unchanged documents too.
-        let is_dropped = collection.dropped().is_some();
-        if is_dropped
+        // When a dropped collection comes back, the targets of its references may have been deleted
+        // in the meantime, so check its unchanged documents too.
+        let was_dropped = collection.dropped().is_some();
+        if was_dropped
             && view.catalog.indexes(collection.id).iter().any(|index| index.reference().is_some())
         {
             let all = keys::ids_behind(None);
@@ -123,6 +127,8 @@ impl ObstacleSearch<'_> {
                 self.check_references(collection.id, name, &id, document.body)?;
             }
         }
+        // Compare the current state with the snapshot: `Deleted` means that the restore deletes the
+        // document.
         let now = PastCollection { id: collection.id, revision: view.revision() };
         let mut walk = DifferenceWalk::new(view, now, source, None, &|| false);
         while let Some(found) = walk.next()? {
@@ -133,7 +139,7 @@ impl ObstacleSearch<'_> {
                         view.document_at(source.id, found.id.as_bytes(), source.revision)?;
                     let Some(document) = document else { continue };
                     self.check_document(collection.id, name, &found.id, &document.body)?;
-                    if !is_dropped {
+                    if !was_dropped {
                         self.check_references(collection.id, name, &found.id, &document.body)?;
                     }
                 }
@@ -268,26 +274,31 @@ impl ObstacleSearch<'_> {
                 continue;
             }
             let key = index.referrers_key(*referrer, id);
-            // No ID contains 0xff, and no encoded value is a prefix of another.
+            // Scan the reference index for the documents that refer to `id`. These are exactly the
+            // keys with this prefix: no ID contains 0xff, and no encoded value is a prefix of
+            // another.
             let mut scan = view.snapshot.scan(INDEX, &key, &[&*key, &[u8::MAX]].concat(), false);
             while let Some((entry, _)) = scan.next()? {
-                let by = entry.get(key.len()..).unwrap_or_default();
+                let referrer_id = entry.get(key.len()..).unwrap_or_default();
                 // If the referring document is restored too, its restored version decides.
                 let refers = match self.find_source(*referrer) {
                     None => true,
-                    Some(source) => match view.document_at(source.id, by, source.revision)? {
-                        Some(restored) => {
-                            index.ids(&read_indexed_fields(index, &restored.body)?).ids.contains(id)
+                    Some(source) => {
+                        match view.document_at(source.id, referrer_id, source.revision)? {
+                            Some(restored) => index
+                                .ids(&read_indexed_fields(index, &restored.body)?)
+                                .ids
+                                .contains(id),
+                            None => false,
                         }
-                        None => false,
-                    },
+                    }
                 };
                 if refers {
-                    let by = String::from_utf8_lossy(by).into_owned();
+                    let referrer_id = String::from_utf8_lossy(referrer_id).into_owned();
                     let referrer_name =
                         view.catalog.by_id(*referrer).map_or("", |found| &*found.name);
                     let message = format!(
-                        "it did not exist in the snapshot, but document {by:?} in \
+                        "it did not exist in the snapshot, but document {referrer_id:?} in \
                          {referrer_name:?} references it"
                     );
                     self.record_obstacle(name, id, message);

@@ -36,7 +36,7 @@ impl StateView {
         // changed since.
         let mut view: Option<Self> = None;
         for target in &job.collections {
-            let restore = self.catalog.by_id(target.id).and_then(|marked| marked.restore());
+            let restore = self.catalog.by_id(target.id).and_then(|restoring| restoring.restore());
             if let Some(restore) = restore.filter(|restore| restore.source_id != target.id) {
                 let base = view.as_ref().unwrap_or(self);
                 view = Some(base.with_columns_at(restore.source_id, restore.source_revision));
@@ -66,8 +66,9 @@ impl StateView {
             last: true,
             documents: Vec::new(),
         };
-        let marked = self.catalog.by_id(target.id).filter(|_| !target.goes);
-        let Some(restore) = marked.and_then(|marked| marked.restore()) else {
+        // A collection that the restore drops (`goes`) gets an empty step.
+        let restoring = self.catalog.by_id(target.id).filter(|_| !target.goes);
+        let Some(restore) = restoring.and_then(|restoring| restoring.restore()) else {
             return Ok(RestoreWork::Step(step));
         };
         let source = PastCollection { id: restore.source_id, revision: restore.source_revision };
@@ -82,13 +83,14 @@ impl StateView {
                 step.last = false;
                 break;
             }
-            let returning = match found.kind {
+            let restored = match found.kind {
                 DifferenceKind::Deleted => None,
                 DifferenceKind::Added | DifferenceKind::Changed => {
                     self.document_at(source.id, found.id.as_bytes(), source.revision)?
                 }
             };
-            let (fields, created_ms) = match returning {
+            // Empty fields stand for a deletion.
+            let (fields, created_ms) = match restored {
                 Some(document) => (Bytes::from(fields(&document.body)?), document.created_ms),
                 None => (Bytes::new(), 0),
             };

@@ -35,11 +35,12 @@ pub(super) struct TornTail {
     pub(super) path: PathBuf,
     /// The end of the last complete record.
     pub(super) intact_bytes: u64,
-    /// RocksDB would loop forever on this record.
+    /// The record's type claims that the file is recycled, which would make RocksDB loop forever.
     is_recycled: bool,
 }
 
-/// The condition of the logs of a store in which no complete record follows a damaged one.
+/// The result of checking a store's logs, if they are at most torn at the end. Any other damage is
+/// an error.
 #[derive(Debug, Default)]
 pub(super) struct LogCondition {
     /// Incomplete records.
@@ -196,6 +197,7 @@ impl LogScan {
             };
             at += HEADER_BYTES + content.len();
             let starts_record = matches!(kind, FULL | FIRST);
+            // A record must not start inside another, and a continuation needs an open record.
             self.has_fault |= starts_record == self.open_record.is_some();
             if self.has_fault {
                 self.has_later_record |= starts_record;

@@ -40,6 +40,7 @@ pub(super) fn verify(
 /// See [`super::StoreEnv::has_torn_tail`].
 pub(super) fn has_torn_tail(env: &RocksEnv, dir: &Path, spec: &StoreOptions) -> Result<bool> {
     let logs = framing::inspect(dir)?;
+    // `synced` is the sequence number of the last write that is known to have been fsynced.
     let (synced, is_torn) = (synced_marker::read(dir)?, !logs.torn_tails.is_empty());
     if logs.last_sequence >= synced {
         return Ok(is_torn);

@@ -10,9 +10,9 @@ use crate::storage::kv::{Cf, KeyRange, KeyValue, KvScan, Result};
 pub(super) struct MultiRangeScan<'a> {
     snapshot: &'a RocksSnapshot,
     cf: Cf,
-    /// The iterator over all ranges. It finds a range's end by advancing to the next key, and gives
-    /// up after too many tombstones, because they may lie between two ranges, where separate scans
-    /// would not read.
+    /// The iterator over all ranges. It detects the end of a range by advancing to the next key. It
+    /// gives up after too many tombstones, because those may lie between two ranges, where reading
+    /// them is wasted work.
     shared: RawIterator<'a>,
     /// A fallback iterator over the rest of the current range, used once `shared` has given up.
     fallback: Option<RawIterator<'a>>,
@@ -59,6 +59,7 @@ impl<'a> MultiRangeScan<'a> {
             }
             match self.shared.status() {
                 Ok(()) => return Ok(false),
+                // The shared iterator has skipped too many tombstones, so use the fallback.
                 Err(error) if error.kind() == ErrorKind::Incomplete && self.snapshot.reads_disk => {
                 }
                 Err(error) => return Err(self.snapshot.error("scanning ranges", &error)),

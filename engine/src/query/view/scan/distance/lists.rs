@@ -53,6 +53,8 @@ pub(super) fn visit_list(
         return Ok(());
     };
     let base: &VectorList = &cached.base;
+    // Visit the cached keys that have not changed since, and then the changed keys that still
+    // exist. A change without a role is a removal.
     let mut changed = cached.changes.iter().map(|change| &change.key[..]).peekable();
     let mut start = 0;
     for &end in &base.ends {

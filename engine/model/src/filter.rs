@@ -56,6 +56,6 @@ fn matches_operator(document: &Value, path: &str, operator: &str, operand: &Valu
             .iter()
             .any(|one| matches_value(document, path, one)),
         "$exists" => at(document, path).is_some() == operand.as_bool().expect("true or false"),
-        other => panic!("the model knows no {other}"),
+        other => panic!("the model does not support {other}"),
     }
 }

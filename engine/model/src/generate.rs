@@ -26,9 +26,9 @@ pub const FILTERS: [&str; 10] = [
     r#"{"n":{"$gt":1,"$lte":3}}"#,
 ];
 
-/// Sequences of up to `longest` operations. The first creates the collection that most others use.
-pub fn sequence(longest: usize) -> impl Strategy<Value = Vec<ModelOperation>> {
-    proptest::collection::vec(op(), 1..longest).prop_map(|mut ops| {
+/// Sequences of up to `length_max` operations. The first creates the main collection.
+pub fn sequence(length_max: usize) -> impl Strategy<Value = Vec<ModelOperation>> {
+    proptest::collection::vec(op(), 1..length_max).prop_map(|mut ops| {
         ops.insert(0, ModelOperation::Create("c".to_owned()));
         ops
     })
@@ -59,12 +59,12 @@ fn id() -> impl Strategy<Value = String> {
 }
 
 /// Picks one of the JSON strings and parses it.
-fn text(texts: &'static [&'static str]) -> impl Strategy<Value = Value> {
-    select(texts).prop_map(|text| serde_json::from_str(text).expect("it is JSON"))
+fn pick_json(texts: &'static [&'static str]) -> impl Strategy<Value = Value> {
+    select(texts).prop_map(|text| serde_json::from_str(text).expect("the sample is valid JSON"))
 }
 
 fn value() -> impl Strategy<Value = Value> {
-    text(&[
+    pick_json(&[
         "1",
         "2",
         "3",
@@ -102,7 +102,7 @@ fn update() -> impl Strategy<Value = Value> {
     let operator =
         || select(&["$set", "$unset", "$inc", "$min", "$max", "$push", "$pull", "$addToSet"][..]);
     let edit = |paths: &'static [&'static str]| {
-        (operator(), select(paths), text(&["1", "2", "-1", "0.5"]))
+        (operator(), select(paths), pick_json(&["1", "2", "-1", "0.5"]))
             .prop_map(|(operator, path, operand)| json!({ operator: { path: operand } }))
     };
     (edit(&["n", "s"]), proptest::option::of(edit(&["m", "m.k"]))).prop_map(
@@ -122,7 +122,7 @@ fn change() -> impl Strategy<Value = Value> {
 }
 
 fn filter() -> impl Strategy<Value = Value> {
-    text(&FILTERS)
+    pick_json(&FILTERS)
 }
 
 /// An operation on one document, with an optional precondition.
@@ -166,7 +166,7 @@ fn step(in_transaction: bool) -> impl Strategy<Value = DocumentOperation> {
 
 /// A filter without system fields, because a document written in a transaction has no revision yet.
 fn user_filter() -> impl Strategy<Value = Value> {
-    text(&[r#"{"n":1}"#, r#"{"n":{"$gte":2}}"#, r#"{"m":null}"#, r#"{"s":{"$exists":true}}"#])
+    pick_json(&[r#"{"n":1}"#, r#"{"n":{"$gte":2}}"#, r#"{"m":null}"#, r#"{"s":{"$exists":true}}"#])
 }
 
 fn transaction() -> impl Strategy<Value = ModelOperation> {
@@ -186,7 +186,8 @@ fn index_name() -> impl Strategy<Value = String> {
 
 fn index() -> impl Strategy<Value = IndexDefinition> {
     let fields = select(&["n", "n.desc,m", "s", "m,n.desc", "m.k,s"][..]);
-    let filter = prop_oneof![3 => Just(None), 1 => text(&[r#"{"n":{"$gte":1}}"#]).prop_map(Some)];
+    let filter =
+        prop_oneof![3 => Just(None), 1 => pick_json(&[r#"{"n":{"$gte":1}}"#]).prop_map(Some)];
     (index_name(), fields, proptest::bool::weighted(0.3), filter).prop_map(
         |(name, fields, unique, filter)| IndexDefinition {
             name,
@@ -198,7 +199,7 @@ fn index() -> impl Strategy<Value = IndexDefinition> {
 }
 
 fn schema() -> impl Strategy<Value = Option<Value>> {
-    let schemas = text(&[
+    let schemas = pick_json(&[
         r#"{"required":["n"]}"#,
         r#"{"properties":{"n":{"type":"number"}}}"#,
         r#"{"properties":{"n":{"maximum":2},"s":{"type":"string"}}}"#,

@@ -31,7 +31,7 @@ struct ModelCollection {
     docs: BTreeMap<String, ModelDocument>,
     /// The revision at which each deleted document was deleted.
     deleted_at: BTreeMap<String, u64>,
-    /// By name, with `false` for an index that documents violate: writes do not maintain it.
+    /// The indexes by name, each with whether its build succeeded. A failed index is not enforced.
     indexes: BTreeMap<String, (IndexDefinition, bool)>,
     /// The active schema and its validation mode, `strict` or `warn`.
     schema: Option<(Value, &'static str)>,
@@ -55,8 +55,8 @@ pub struct ModelResult {
     pub changed: bool,
     /// The expected response.
     pub answer: OperationAnswer,
-    /// Set if the operation starts an index build or schema check, which finishes at the next
-    /// revision: the collection's name, and whether it succeeds.
+    /// `(collection name, succeeds)` if the operation starts an index build or schema check. That
+    /// background work finishes at the next revision.
     pub settles: Option<(String, bool)>,
 }
 
@@ -79,9 +79,9 @@ pub type ExpectedDocument = Option<Value>;
 impl ModelDocument {
     /// The document as a client sees it, with `id` and `_revision`.
     fn to_response(&self, id: &str) -> Value {
-        let mut shown = pieces::document(id, &self.fields);
-        shown["_revision"] = json!(self.revision);
-        shown
+        let mut response = pieces::document(id, &self.fields);
+        response["_revision"] = json!(self.revision);
+        response
     }
 }
 
@@ -109,7 +109,9 @@ impl DatabaseModel {
     /// The documents of a collection that match `filter`, sorted by ID.
     pub fn list(&self, collection: &str, filter: &Value) -> Vec<Value> {
         let docs = self.collections.get(collection).into_iter().flat_map(|found| &found.docs);
-        docs.map(|(id, doc)| doc.to_response(id)).filter(|shown| matches(filter, shown)).collect()
+        docs.map(|(id, doc)| doc.to_response(id))
+            .filter(|response| matches(filter, response))
+            .collect()
     }
 
     /// Executes `op`, including any background work that it starts.
@@ -313,7 +315,7 @@ impl DatabaseModel {
     ) -> Result<AcceptedOperation, RefusalCode> {
         let mut staged = DocumentChanges::new();
         let before = self.clone();
-        let mut found = Vec::new();
+        let mut is_written_by_step = Vec::new();
         for step in steps {
             self.collection(&step.collection)?;
             let read = read_back.map(|back| pieces::before(self.revision, back));
@@ -326,26 +328,28 @@ impl DatabaseModel {
                 .map_err(|code| if code == "precondition_failed" { "conflict" } else { code })?;
             // Record whether the transaction has written this document yet. If so, the step returns
             // the committed version, and otherwise the version from before the transaction.
-            found.push(was_written || staged != staged_before);
+            is_written_by_step.push(was_written || staged != staged_before);
         }
         let changed = self.commit(staged)?;
-        let shown = steps.iter().zip(found).map(|(step, after)| match step.action {
-            DocumentAction::Delete => None,
-            _ => {
-                let from = if after { &*self } else { &before };
-                let revision = self.revision + u64::from(changed);
-                let shown =
-                    from.doc(&step.collection, &step.id).map(|doc| doc.to_response(&step.id))?;
-                debug_assert!(
-                    shown["_revision"].as_u64() <= Some(revision),
-                    "nothing is from later"
-                );
-                Some(shown)
-            }
-        });
+        let response =
+            steps.iter().zip(is_written_by_step).map(|(step, is_written)| match step.action {
+                DocumentAction::Delete => None,
+                _ => {
+                    let from = if is_written { &*self } else { &before };
+                    let revision = self.revision + u64::from(changed);
+                    let response = from
+                        .doc(&step.collection, &step.id)
+                        .map(|doc| doc.to_response(&step.id))?;
+                    debug_assert!(
+                        response["_revision"].as_u64() <= Some(revision),
+                        "a document cannot be newer than the transaction"
+                    );
+                    Some(response)
+                }
+            });
         Ok(AcceptedOperation {
             changed,
-            answer: OperationAnswer::Documents(shown.collect()),
+            answer: OperationAnswer::Documents(response.collect()),
             settles: None,
         })
     }
@@ -470,14 +474,15 @@ impl DatabaseModel {
     /// Builds a response with the documents at these pairs of collection and ID.
     fn respond_with_documents<'a>(
         &self,
-        places: impl IntoIterator<Item = (&'a str, &'a str)>,
+        document_keys: impl IntoIterator<Item = (&'a str, &'a str)>,
         changed: bool,
     ) -> AcceptedOperation {
-        let shown =
-            places.into_iter().map(|(name, id)| self.doc(name, id).map(|doc| doc.to_response(id)));
+        let response = document_keys
+            .into_iter()
+            .map(|(name, id)| self.doc(name, id).map(|doc| doc.to_response(id)));
         AcceptedOperation {
             changed,
-            answer: OperationAnswer::Documents(shown.collect()),
+            answer: OperationAnswer::Documents(response.collect()),
             settles: None,
         }
     }

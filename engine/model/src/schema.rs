@@ -17,7 +17,7 @@ fn matches_property(property: &Value, value: &Value) -> bool {
     let of_type = match property["type"].as_str() {
         Some("number") => value.is_number(),
         Some("string") => value.is_string(),
-        Some(other) => panic!("the model knows no type {other}"),
+        Some(other) => panic!("the model does not support the type {other}"),
         None => true,
     };
     let in_bounds = match (property["maximum"].as_f64(), value.as_f64()) {

@@ -29,7 +29,7 @@ fn merge(target: &mut Value, patch: &Value) {
     if !target.is_object() {
         *target = json!({});
     }
-    let fields = target.as_object_mut().expect("it is one now");
+    let fields = target.as_object_mut().expect("the target was just made an object");
     for (name, change) in changes {
         match change {
             Value::Null => drop(fields.remove(name)),
@@ -86,7 +86,7 @@ fn edit(value: &mut Value, path: &[&str], operator: &str, operand: &Value) -> Op
             }
             Value::Array(items)
         }
-        (other, _) => panic!("the model knows no {other}"),
+        (other, _) => panic!("the model does not support {other}"),
     };
     fields.insert((*name).to_owned(), after);
     Some(())

@@ -22,7 +22,7 @@ use crate::syntax::tokens::{TokenCursor, tokenize};
 use crate::syntax::tree::{QualifiedName, TypeSyntax};
 use crate::{EnumType, RowType, SqlResult, SqlTable, SqlType, SqlView, TableDefinition};
 
-/// Plans of one query for different shapes of its record variables.
+/// The maximum number of cached plans for one query, whose `record` variables can change type.
 const PLAN_VARIANTS_MAX: usize = 4;
 /// The roles that can execute a new function, as in a Supabase project.
 const DEFAULT_GRANTEES: [&str; 4] = ["public", "anon", "authenticated", "service_role"];
@@ -59,7 +59,7 @@ pub struct SqlCatalog {
     pub(crate) has_postgres_rules: bool,
     /// The extensions that the app has created. Known only under PostgreSQL's rules.
     extensions: Vec<String>,
-    /// The grantees whose privileges each listed role has.
+    /// Maps each role to the roles whose grants apply to it.
     pub(crate) role_grantees: BTreeMap<String, BTreeSet<String>>,
     /// The roles that can call a function such as `nextval`, by sequence and function name. A pair
     /// without an entry is open to every role.
@@ -181,7 +181,8 @@ impl SqlCatalog {
         self.role_grantees.insert(role.to_owned(), grantees.iter().cloned().collect());
     }
 
-    /// Sets `aerodb.postgres_rules`, under which a role has no privileges unless it was added.
+    /// Sets `aerodb.postgres_rules`. While it is on, a user's role has no privileges unless
+    /// [`Self::add_role`] has defined it.
     pub fn set_postgres_rules(&mut self, is_on: bool) {
         self.has_postgres_rules = is_on;
     }
@@ -315,7 +316,8 @@ impl SqlCatalog {
         })
     }
 
-    /// The cache of a program that belongs to this catalog.
+    /// Returns the plan cache of `program`, and creates it on first use. This catalog must own
+    /// `program`, because the cache is keyed by its memory address.
     pub(crate) fn load_program(
         &self,
         program: &ProgramSyntax,

@@ -206,7 +206,8 @@ pub struct ScanRequest<'a> {
     pub purpose: Option<RowOperation>,
     /// Conditions to narrow the scan with. The host can ignore any; the interpreter checks them.
     pub conditions: &'a [ScanCondition<'a>],
-    /// The preferred order. [`ScanPage::ordered_keys`] says how much of it the rows have.
+    /// The preferred order. The host reports in [`ScanPage::ordered_keys`] how many of its keys the
+    /// scan satisfies.
     pub order: Option<&'a ScanOrder>,
     /// The required search. It is set only if [`SqlHost::can_search`] accepted it.
     pub search: Option<&'a ScanSearch<'a>>,
@@ -456,7 +457,8 @@ pub trait SqlHost {
     /// Receives the message of `RAISE NOTICE` and the other levels that do not fail.
     fn report_notice(&mut self, _level: &str, _message: &str) {}
 
-    /// Runs a statement that is no query or write, for `EXECUTE` or a delegated `DO` block.
+    /// Runs a statement other than a query or write, such as DDL. It comes from `EXECUTE` or from a
+    /// `DO` block in a migration.
     fn apply_definition(&mut self, source: &str) -> SqlResult<()> {
         let verb = source.split_whitespace().next().unwrap_or_default().to_uppercase();
         refuse!(format!("EXECUTE of {verb} in a function"), "Run the statement in a migration.")
@@ -512,8 +514,8 @@ pub trait SqlHost {
         Err(read_only())
     }
 
-    /// Fails with `42501` unless the policies allow the new row, as BEFORE triggers left it. If it
-    /// `is_returned`, the caller must also be allowed to read it.
+    /// Fails with `42501` unless the policies allow the new row, including the changes of BEFORE
+    /// triggers. If `is_returned` is set, the caller must also be allowed to read the row.
     fn authorize_write(
         &mut self,
         _table: &SqlTable,
@@ -550,7 +552,8 @@ pub trait SqlHost {
         0
     }
 
-    /// The next action that the writes since `mark` require. Each is returned once.
+    /// Returns the next foreign key action, such as a cascading delete, that the writes since
+    /// `mark` require. Each action is returned once.
     fn next_cascade(
         &mut self,
         _mark: usize,

@@ -9,7 +9,8 @@ pub(crate) const SCRIPT_BYTES_MAX: usize = 4 << 20;
 pub(crate) const SOURCE_BYTES_MAX: usize = 1 << 20;
 /// The size of the source that `EXECUTE` runs in a function.
 pub(crate) const DYNAMIC_SOURCE_BYTES_MAX: usize = 64 << 10;
-/// Tokens on one path through a statement. Bounds the trees that `sqlparser` builds in loops.
+/// The maximum number of tokens on one path through a statement's syntax tree. `sqlparser` parses
+/// chains such as `a + b + c` in a loop, so its recursion limit does not bound their depth.
 pub(crate) const CHAIN_TOKENS_MAX: usize = 2_000;
 /// Nesting of expressions, queries, joins and blocks.
 pub(crate) const SYNTAX_DEPTH_MAX: usize = 100;
@@ -44,11 +45,12 @@ pub(crate) const BARRIER_OPERANDS_MAX: usize = 16;
 pub(crate) const REORDERED_RELATIONS_MAX: usize = 12;
 /// Orders of one join that a plan keeps.
 pub(crate) const JOIN_ORDERS_MAX: usize = 4;
-/// Nodes and expressions of a join or subquery that is planned in several ways.
+/// The maximum size, in nodes and expressions, of a join or subquery that the optimizer copies to
+/// build alternative plans.
 pub(crate) const COPIED_NODES_MAX: usize = 300;
-/// Rows that are first taken from a vector index.
+/// The number of candidates that a nearest-neighbor query first requests from a vector index.
 pub(crate) const NEAREST_ROWS_MIN: usize = 40;
-/// Rows that are taken from a vector index if too few of the first ones meet the conditions.
+/// The maximum number of candidates that such a query requests if its conditions reject too many.
 pub(crate) const NEAREST_ROWS_MAX: usize = 1_000;
 /// Rows in one page of a scan.
 pub(crate) const PAGE_ROWS_MAX: usize = 256;
@@ -74,7 +76,8 @@ pub(crate) fn with_stack<T>(run: impl FnOnce() -> T) -> T {
 /// a thousand digits.
 pub type ConversionCharge<'a> = &'a mut dyn FnMut(usize) -> SqlResult<()>;
 
-/// Limits a conversion outside any call to the memory of a query.
+/// Creates a [`ConversionCharge`] callback for use without a meter. It enforces the memory limit of
+/// a read-only call.
 pub fn limit_conversion() -> impl FnMut(usize) -> SqlResult<()> {
     let (mut total, bytes_max) = (0, SqlLimits::READING.memory_bytes_max);
     move |bytes| {
@@ -257,7 +260,7 @@ impl SqlMeter {
         self.lease.cover(held + bytes)
     }
 
-    /// Runs a conversion, which costs `steps_min` or the size of what it builds, whichever is more.
+    /// Runs a conversion, and charges `max(steps_min, bytes built / BYTES_PER_STEP)` steps.
     pub fn convert<T, E: From<SqlError>>(
         &mut self,
         steps_min: usize,

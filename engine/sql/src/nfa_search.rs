@@ -1,4 +1,4 @@
-//! Regular expression search by simulating an NFA, with its work reported at each input byte.
+//! Regular expression search by simulating an NFA, charging the work budget at each input byte.
 //!
 //! The search keeps all live paths through the automaton, ordered by match priority, and advances
 //! them together by one byte per round. When several paths reach a state in the same round, only
@@ -46,7 +46,7 @@ struct NfaPath {
     offsets: Option<Arc<[Option<usize>]>>,
 }
 
-/// An automaton with the memory for its searches.
+/// An NFA and its scratch space.
 pub struct NfaSearch {
     nfa: NFA,
     /// The last round in which each state was visited. A round handles one position.
@@ -142,6 +142,7 @@ impl NfaSearch {
                         }
                         State::Capture { next, group_index, slot, .. } => {
                             if detail == MatchDetail::Groups && group_index.as_usize() > 0 {
+                                // Charge for a copy: a fixed cost, and one visit per four offsets.
                                 visits += COPY_VISITS + slot_count / 4;
                                 let offsets = path
                                     .offsets
@@ -193,6 +194,7 @@ fn find_group_end(
     while !stack.is_empty() {
         let accepts = |range: &Transition| input.is_none() || range.matches(bytes, at);
         while let Some(state) = stack.pop() {
+            // Each visit inserts into a set, so it costs more than a visit in the main search.
             charge(2 * COPY_VISITS)?;
             if !seen.insert(state) {
                 continue;

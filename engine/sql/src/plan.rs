@@ -41,7 +41,8 @@ pub(crate) struct BoundExpr {
     pub(crate) result: SqlType,
 }
 
-/// Conversions that do not change a value only change `result`, so it is not compared.
+/// Equality ignores `result`, because a cast that leaves the value unchanged only changes that
+/// field.
 impl PartialEq for BoundExpr {
     fn eq(&self, other: &Self) -> bool {
         self.kind == other.kind && with_stack(|| self.operands == other.operands)
@@ -577,12 +578,15 @@ pub(crate) struct ModifyPlan {
     /// The slots of joined tables, for `RETURNING`.
     pub(crate) carried: Vec<usize>,
     pub(crate) conflict: Option<ConflictPlan>,
+    /// Whether the statement reads the written rows, as `RETURNING` does, so that read policies
+    /// apply.
     pub(crate) is_returned: bool,
     /// What each written row must meet, for a view with `WITH CHECK OPTION`.
     pub(crate) view_checks: Vec<BoundExpr>,
     /// Whether `table` is that of a view, whose `INSTEAD OF` triggers replace the write.
     pub(crate) has_instead_trigger: bool,
-    /// A CTE may have changed the input rows since they were read.
+    /// Whether a CTE writes the same table, and may have changed the input rows since they were
+    /// read.
     pub(crate) reads_earlier_rows: bool,
 }
 

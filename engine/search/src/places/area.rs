@@ -56,7 +56,7 @@ impl PlaceArea {
         }
     }
 
-    /// Whether it contains `place`, under any of that point's equivalent longitudes.
+    /// Whether the area contains `place`, under any of that point's equivalent longitudes.
     pub fn contains(&self, place: Place) -> bool {
         self.contains_coordinates(place)
             || place.mirror_on_antimeridian().is_some_and(|place| self.contains_coordinates(place))
@@ -169,8 +169,9 @@ fn split_at_antimeridian(west: f64, east: f64, south: f64, north: f64) -> Vec<Pl
     }
 }
 
-/// The equivalents of a widened box's edges at the antimeridian and at the poles, where points have
-/// several longitudes.
+/// Returns thin boxes for the other coordinates of points on this box's edges. A box that reaches
+/// longitude 180 also needs a strip at -180 and vice versa, and a box that reaches a pole needs a
+/// strip across all longitudes. The box must already be widened by [`EDGE_DEGREES`].
 fn list_equivalent_edges([west, south, east, north]: PlaceBox) -> impl Iterator<Item = PlaceBox> {
     let edges = [
         (west < -180.0, [180.0 - EDGE_DEGREES, south, 180.0, north]),

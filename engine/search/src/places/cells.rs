@@ -47,7 +47,7 @@ fn spread_bits(number: u32) -> u64 {
     (bits | bits << 1) & 0x5555_5555_5555_5555
 }
 
-/// Every second bit, from the lowest on.
+/// Extracts the even-numbered bits. This is the inverse of [`spread_bits`].
 fn compact_bits(bits: u64) -> u32 {
     let mut bits = bits & 0x5555_5555_5555_5555;
     bits = (bits | bits >> 1) & 0x3333_3333_3333_3333;
@@ -79,7 +79,7 @@ impl CellSquare {
         [0, 1, 2, 3].map(|part| Self { first: self.first | part << bits, bits })
     }
 
-    /// Whether it touches a box, and whether it lies within it.
+    /// Returns whether this square intersects the box, and whether it lies entirely within the box.
     fn compare(self, [west, south, east, north]: PlaceBox) -> (bool, bool) {
         let (low, high) = (PlaceCell(self.first).place(), PlaceCell(self.last()).place());
         let touches = low.longitude <= east

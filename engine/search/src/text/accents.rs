@@ -4,8 +4,8 @@
 
 use super::language::TextLanguage;
 
-/// `form`, which has no accents, with the accents that its suffix normally has. Returns `None` if
-/// it has no such suffix.
+/// Restores the accents of the suffix of `form`, an unaccented word: `nacao` becomes `nação`.
+/// Returns `None` if the word has no known suffix.
 pub(super) fn restore_suffix(language: TextLanguage, form: &str) -> Option<String> {
     accented_suffixes(language).iter().find_map(|(plain, accented)| {
         form.strip_suffix(plain).map(|start| format!("{start}{accented}"))

@@ -34,10 +34,11 @@ pub struct Word {
     pub form: String,
     /// The stem. Runs are not stemmed.
     pub stem: String,
-    /// The stem that the word has when it is typed without accents, if that differs from `stem`. In
-    /// a German query, the stem of the spelling with umlauts.
+    /// An alternative stem, if it differs from `stem`. Normally this is the stem of the word typed
+    /// without accents. In a German query, it is the stem with `ae`, `oe` and `ue` read as umlauts.
     pub plain_stem: Option<String>,
-    /// The joined spellings that start with this word: at most two.
+    /// The joined spellings that start with this word. There are at most two: one with the next
+    /// word, and one for the whole hyphenated sequence.
     pub(crate) joined: Vec<JoinedWord>,
 }
 
@@ -96,20 +97,21 @@ impl TextAnalysis {
         Self::new(TokenizerVersion::LATEST, language, language.stop_words().map(str::to_owned))
     }
 
-    /// The rules of PostgreSQL's configuration for `language` if `is_postgres`, and otherwise
-    /// those of [`Self::of`].
+    /// Returns the shared analyzer for `language`. It follows PostgreSQL's text search
+    /// configuration if `is_postgres` is set, and otherwise equals [`Self::of`].
     pub fn load(language: TextLanguage, is_postgres: bool) -> Arc<Self> {
         let version =
             if is_postgres { TokenizerVersion::Postgres } else { TokenizerVersion::LATEST };
         Self::load_version(version, language)
     }
 
-    /// The rules for a field that stores a `tsvector`, and for queries in `language`.
+    /// Returns the shared analyzer for a `tsvector` field that is queried in `language`.
     pub fn load_for_vectors(language: TextLanguage) -> Arc<Self> {
         Self::load_version(TokenizerVersion::PostgresVector, language)
     }
 
     fn load_version(version: TokenizerVersion, language: TextLanguage) -> Arc<Self> {
+        // Cache one analyzer for each of the four versions and each language.
         static LOADED: [[OnceLock<Arc<TextAnalysis>>; TextLanguage::ALL.len()]; 4] =
             [const { [const { OnceLock::new() }; TextLanguage::ALL.len()] }; 4];
         let build = || {
@@ -119,8 +121,8 @@ impl TextAnalysis {
         LOADED[version as usize - 1][language as usize].get_or_init(build).clone()
     }
 
-    /// The rules with this name: a language, or PostgreSQL's for it, as in `postgresql:english` for
-    /// text and `tsvector:english` for vectors.
+    /// Finds an analyzer by name: `english` for the native rules, `postgresql:english` for
+    /// PostgreSQL's rules on text, or `tsvector:english` for those on a stored `tsvector`.
     pub fn from_name(name: &str) -> Option<Arc<Self>> {
         use TokenizerVersion::{Postgres, PostgresVector};
         [Postgres, PostgresVector, TokenizerVersion::LATEST].into_iter().find_map(|version| {
@@ -144,7 +146,7 @@ impl TextAnalysis {
         self.language.has_compounds() && !self.is_postgres()
     }
 
-    /// The rules of an index definition.
+    /// Creates an analyzer from the settings of an index definition.
     pub fn new(
         version: TokenizerVersion,
         language: TextLanguage,
@@ -166,8 +168,8 @@ impl TextAnalysis {
         self.language
     }
 
-    /// `query` with typographic and full-width operators replaced by ASCII. Version 1 recognizes
-    /// only ASCII operators.
+    /// Replaces typographic and full-width operators in `query` with ASCII. Only version 2 does
+    /// this.
     pub(super) fn normalize_operators(&self, query: &str) -> String {
         match self.version {
             TokenizerVersion::V1
@@ -283,7 +285,7 @@ impl TextAnalysis {
         }
     }
 
-    /// The spelling of `parts` as one word, unless it is redundant or misleading.
+    /// Joins `parts` into one word. Returns `None` if that spelling is redundant or misleading.
     fn join_words(&self, text: &str, parts: &[LocatedWord]) -> Option<JoinedWord> {
         let (first, last) = (parts.first()?, parts.last()?);
         let written = &text[first.0.start..last.0.end];

@@ -127,15 +127,15 @@ impl SearchNode {
     }
 }
 
-/// The spans of `query` in a run. If none is found, as with characters of another width, the whole
-/// run is highlighted.
+/// Finds the occurrences of `query` in `run`, a token of a script without spaces. Returns the whole
+/// run if there is none, as when only their width-normalized forms match.
 fn find_spans_in_run(run: &str, query: &str) -> Vec<TextSpan> {
     let parts: Vec<TextSpan> =
         run.match_indices(query).map(|(at, part)| (at, at + part.len())).collect();
     if parts.is_empty() { vec![(0, run.len())] } else { parts }
 }
 
-/// The index of the mark that is followed by the most others within the length of an excerpt.
+/// Returns the index of the mark at which an excerpt would contain the most marks.
 fn find_densest_mark(text: &str, marks: &[TextSpan]) -> Option<usize> {
     let mut best: Option<(usize, usize)> = None;
     let mut end = 0;

@@ -59,8 +59,8 @@ fn parse_web_token(token: &str, analysis: &TextAnalysis) -> Option<SearchNode> {
     SearchNode::any(build(words).into_iter().chain(whole).collect())
 }
 
-/// The `words` of `token` without the stop words that an apostrophe attaches to them, as in
-/// `sailor's` and `l'école`. A matching text need not contain those.
+/// Removes clitics from the `words` of `token`. These are stop words attached by an apostrophe,
+/// such as the `s` of `sailor's` and the `l` of `l'école`. A matching text need not contain them.
 fn without_clitics(token: &str, mut words: Vec<Word>) -> Vec<Word> {
     if token.contains(['\'', '’']) {
         let is_stop = |word: &Word| word.kind == WordKind::Stop;
@@ -210,7 +210,7 @@ impl OperatorReader<'_> {
     }
 }
 
-/// The text up to the closing quote, and the rest. A doubled quote is an escaped one.
+/// Splits `text` at its closing quote, and unescapes doubled quotes in the first part.
 fn read_quoted(text: &str) -> Option<(String, &str)> {
     let (mut found, mut rest) = (String::new(), text);
     loop {

@@ -2,7 +2,7 @@
 
 use unicode_normalization::UnicodeNormalization;
 
-/// `text` in lower case and NFKC form, with its accents.
+/// Converts `text` to lowercase and NFKC form, and keeps its accents.
 pub(crate) fn lower_case(text: &str) -> String {
     if text.is_ascii() {
         return text.to_ascii_lowercase();
@@ -10,13 +10,13 @@ pub(crate) fn lower_case(text: &str) -> String {
     text.chars().flat_map(char::to_lowercase).nfkc().collect()
 }
 
-/// `text` with compatibility characters, such as `𝐀` and `♯`, replaced by their plain equivalents.
-/// Some of them have no lower case, so this must precede [`lower_case`].
+/// Replaces compatibility characters, such as `𝐀` and `♯`, with their plain equivalents. Some of
+/// them have no lowercase form, so this must precede [`lower_case`].
 pub(crate) fn to_plain_characters(text: &str) -> String {
     text.nfkc().map(|letter| if letter == '♯' { '#' } else { letter }).collect()
 }
 
-/// `text`, which is in lower case, without accents.
+/// Removes accents from `text`, which must already be lowercase.
 pub(crate) fn without_accents(text: &str) -> String {
     if text.is_ascii() {
         return text.to_owned();
@@ -46,8 +46,8 @@ fn is_accent(letter: char) -> bool {
         | '\u{20d0}'..='\u{20ff}' | '\u{fe00}'..='\u{fe0f}' | '\u{e0100}'..='\u{e01ef}')
 }
 
-/// Whether this letter's script writes words without spaces, or attaches endings that readers treat
-/// as words.
+/// Whether this letter's script writes words without spaces, or attaches particles to words, as
+/// Korean does.
 pub(crate) fn is_unseparated(letter: char) -> bool {
     matches!(letter,
         // Thai, Lao, Myanmar, Khmer.
@@ -60,7 +60,7 @@ pub(crate) fn is_unseparated(letter: char) -> bool {
         | '\u{a960}'..='\u{a97c}' | '\u{ffa0}'..='\u{ffdc}')
 }
 
-/// Whether a letter, digit or vowel sign belongs to a word.
+/// Whether the character is a letter, digit or combining mark.
 pub(crate) fn is_word_character(letter: char) -> bool {
     letter.is_alphanumeric() || unicode_normalization::char::is_combining_mark(letter)
 }

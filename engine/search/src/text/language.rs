@@ -6,7 +6,7 @@ use super::stop_words;
 
 /// The language of a text, which determines stemming, stop words and compound splitting.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-#[expect(missing_docs, reason = "a language is what it is called")]
+#[expect(missing_docs, reason = "the language names are self-explanatory")]
 pub enum TextLanguage {
     /// No stemming, for any language.
     Simple,

@@ -13,7 +13,8 @@ pub(super) fn contains_phrase(
     analysis: &TextAnalysis,
 ) -> bool {
     let Some((last, before)) = phrase.split_last() else { return false };
-    // Stop words are not indexed, so a prefix may match one only if the index lookup does not
+    // Decide whether the final prefix may match a stop word, as `th` in `"over th` could match
+    // `the`. Stop words are not indexed, so this is allowed only if the index lookup does not
     // depend on that prefix.
     let accepts_stop_word = may_end_in_stop_word(last, before);
     let is_match = |query_word: &Word, word: &Word, is_last: bool| {
@@ -34,6 +35,7 @@ pub(super) fn contains_phrase(
         starts.dedup();
         for start in starts {
             let Some(first) = words.get(start) else { continue };
+            // Each spelling comes with the number of words that it covers: 2 for `wifi`.
             for (query_word, query_parts) in next.spellings() {
                 let is_last = at + query_parts >= phrase.len();
                 for (word, parts) in first.spellings() {

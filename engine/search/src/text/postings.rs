@@ -1,5 +1,8 @@
 //! Compressed in-memory posting lists.
 //!
+//! A posting is a document ID and a *weight*: one byte with the term frequency and document length,
+//! from which the BM25 score follows. A posting's *position* is its index in the list.
+//!
 //! Postings are sorted by document ID and divided into blocks. Each block knows which weights it
 //! contains, so a search can bound its scores without decoding it (block-max pruning). IDs are
 //! front-coded: each is stored as the length of the prefix that it shares with the previous ID, the
@@ -100,8 +103,8 @@ impl PostingList {
         &self.ids[block.offset + 2..][..length]
     }
 
-    /// The last block after `from` whose first ID is at most `id`, or else `from`. The search
-    /// gallops, because the block is usually close.
+    /// Finds the last block after `from` whose first ID is at most `id`, or returns `from`. Uses
+    /// exponential search, because the block is usually close.
     fn find_block(&self, from: usize, id: &[u8]) -> usize {
         let rest = self.blocks.get(from + 1..).unwrap_or_default();
         let is_reached = |block: &PostingBlock| self.read_first_id(block) <= id;
@@ -166,8 +169,8 @@ impl PostingCursor<'_> {
         self.next.checked_sub(1).filter(|_| self.id.as_slice() == id)
     }
 
-    /// A superset of this list's weights for the IDs that `other`, a block of another list, spans.
-    /// Successive calls must have ascending blocks.
+    /// Returns the weights of all blocks whose ID range can overlap that of `other`, a block of
+    /// another list. Successive calls must pass blocks in ascending order.
     pub fn collect_weights(&mut self, other: &BlockSummary<'_>) -> WeightSet {
         let list = self.list;
         self.bounding_block = list.find_block(self.bounding_block, other.first_id);

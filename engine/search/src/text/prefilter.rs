@@ -1,9 +1,10 @@
 //! Skips the parts of a text that cannot match a search, because tokenizing and stemming every word
 //! would dominate any query that checks documents.
 //!
-//! Stemming keeps a prefix of a word, so an ASCII word can only match if it starts with that prefix
-//! of a search word. Words and joined spellings never span whitespace, so each whitespace-separated
-//! token can be skipped or analyzed by itself. Tokens with other characters are always analyzed.
+//! Stemming keeps a prefix of each word, so an ASCII word can match a search word only if it starts
+//! with the same prefix. The prefilter scans the raw bytes for these prefixes, and analyzes only
+//! the whitespace-separated tokens that contain one. That is safe because no word spans whitespace,
+//! even if it is hyphenated. Tokens with non-ASCII characters are always analyzed.
 
 use super::analysis::{TextAnalysis, Word, WordKind};
 use super::language::TextLanguage;
@@ -12,9 +13,10 @@ use super::search::SearchNode;
 /// The prefixes of all ASCII words that can affect whether a text matches a search.
 #[derive(Debug)]
 pub(super) struct WordPrefilter {
-    /// Lowercase ASCII letters and digits. None is empty.
+    /// Non-empty strings of lowercase ASCII letters and digits.
     prefixes: Vec<Vec<u8>>,
-    /// By byte: whether it starts a prefix, in either case, or is not ASCII.
+    /// A lookup table that is true for non-ASCII bytes, and for the first byte of each prefix in
+    /// lowercase and uppercase.
     can_start_match: [bool; 256],
 }
 
@@ -52,7 +54,8 @@ impl WordPrefilter {
         words
     }
 
-    /// The first offset from `from` on that is not ASCII or starts a word with one of the prefixes.
+    /// Finds the next byte, at or after `from`, that is non-ASCII or starts a word with a known
+    /// prefix.
     fn find_candidate(&self, bytes: &[u8], mut from: usize) -> Option<usize> {
         loop {
             let rest = &bytes[from..];
@@ -113,7 +116,7 @@ fn add_word_prefixes(word: &Word, language: TextLanguage, prefixes: &mut Vec<Vec
     }
 }
 
-/// A prefix of every ASCII word that has this stem.
+/// Returns the part of `stem` with which every ASCII word that has this stem must start.
 fn find_stem_prefix(language: TextLanguage, stem: &str) -> &str {
     let length = match language {
         TextLanguage::Simple => stem.len(),

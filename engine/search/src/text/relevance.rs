@@ -1,9 +1,9 @@
 //! BM25 scoring, with Lucene's formula and parameters.
 //!
 //! An index entry stores one byte, which holds the term frequency and the document length, both
-//! quantized. The length is the number of distinct terms, so its average follows from the entry and
-//! document counts that are kept anyway. The steps of the length are coarse, because an edit that
-//! crosses one rewrites all entries of the document.
+//! quantized into buckets. The length is the number of distinct terms, so its average follows from
+//! the entry and document counts that are kept anyway. Length buckets are coarse, because an edit
+//! that moves a document to another bucket rewrites all its entries.
 
 /// BM25's `k1`, which controls how quickly the term frequency saturates.
 const BM25_K1: f64 = 1.2;
@@ -16,9 +16,10 @@ const LENGTH_STEPS: [u32; 14] =
     [8, 13, 21, 34, 55, 89, 144, 233, 377, 610, 987, 1_597, 4_181, 10_946];
 const LENGTH_BUCKETS: u8 = LENGTH_STEPS.len() as u8 + 1;
 /// Scores are rounded to integers at this scale, which makes them the same on every machine.
-const STEPS_PER_UNIT: f64 = 1e6;
+const SCORE_SCALE: f64 = 1e6;
 
-/// The quantized term frequency and document length in an index entry.
+/// The quantized term frequency and document length in an index entry, encoded as `frequency bucket
+/// * LENGTH_BUCKETS + length bucket`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct WordWeight(u8);
 
@@ -80,7 +81,7 @@ impl RelevanceScale {
         let average = (self.entries as f64 / documents.max(1.0)).max(1.0);
         let length = 1.0 - BM25_B + BM25_B * weight.words() / average;
         let frequency = weight.frequency();
-        (idf * frequency / (frequency + BM25_K1 * length) * STEPS_PER_UNIT).round() as i64
+        (idf * frequency / (frequency + BM25_K1 * length) * SCORE_SCALE).round() as i64
     }
 
     /// The result of [`RelevanceScale::of_word`] for every weight.
@@ -122,7 +123,8 @@ impl WordScores {
     /// The highest score of `weights`, or 0 if the set is empty.
     pub fn max_of(&self, weights: WeightSet) -> i64 {
         let (mut rest, mut max) = (weights.0, 0);
-        // Among the weights with one frequency, the shortest document scores highest.
+        // Each chunk covers one frequency bucket. Its lowest set bit is the shortest document,
+        // which scores highest.
         for scores in self.0.chunks(usize::from(LENGTH_BUCKETS)) {
             let shortest = (rest as u32).trailing_zeros() as usize;
             if let Some(score) = scores.get(shortest) {

@@ -119,9 +119,9 @@ pub struct TextSearch {
 /// A node of a query's syntax tree.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum SearchNode {
-    /// A word in any of its forms.
+    /// Matches any word with the same stem.
     Word(Word),
-    /// A word with this prefix, or another form of it.
+    /// Matches any word that starts with this word or has the same stem.
     Beginning(Word),
     /// Consecutive words.
     Phrase(Vec<Word>),
@@ -188,7 +188,7 @@ impl TextSearch {
         1 + self.postgres_query.as_ref().map_or(0, |query| query.estimate_work(false) / 16)
     }
 
-    /// The same search with another text analysis.
+    /// Parses the search again with another analyzer. If that fails, the result matches nothing.
     #[must_use]
     pub fn with_analysis(self, analysis: &Arc<TextAnalysis>) -> Self {
         if *self.analysis == **analysis {
@@ -198,13 +198,13 @@ impl TextSearch {
         other.unwrap_or(Self { root: None, postgres_query: None, ..self })
     }
 
-    /// Groups of terms such that every matching text has a term of each group. Empty if no term can
-    /// narrow the search.
+    /// Builds the index condition: every matching text has at least one term of each group. The
+    /// list is empty if no term can narrow the search.
     pub fn groups(&self) -> Vec<TermGroup> {
         let mut groups = Vec::new();
         if let Some(root) = &self.root {
             root.add_required_groups(&self.analysis, &mut groups);
-            // Each group alone finds all matches, so some can be dropped.
+            // Limit the number of lookups. Dropping a group adds candidates but loses no match.
             groups.truncate(SEARCH_WORDS_MAX);
             if let (SearchNode::Word(word), [only]) = (root, &mut groups[..]) {
                 only.is_exact = word.kind == WordKind::Single
@@ -215,8 +215,8 @@ impl TextSearch {
         groups
     }
 
-    /// Whether a text matches exactly if it has a term of each of [`TextSearch::groups`], so that
-    /// an index can decide the search without the text.
+    /// Whether every text that satisfies [`TextSearch::groups`] is a match, so that candidates from
+    /// the index need no recheck.
     pub fn is_decided_by_terms(&self) -> bool {
         match &self.postgres_query {
             Some(query) => query.is_decided_by_terms(),
@@ -255,7 +255,7 @@ impl SearchNode {
     fn all_words(words: &[Word]) -> Option<Self> {
         let spellings = |(position, word): (usize, &Word)| {
             let mut nodes = vec![Self::Word(word.clone())];
-            // A stop word stays a plain word, so that it can be dropped.
+            // Give a stop word no alternatives, so that `without_stop_words` can drop it.
             if word.kind != WordKind::Stop {
                 let joined = find_joined_spellings(words, position).into_iter();
                 nodes.extend(joined.map(|(joined, _)| Self::Word(joined.clone())));
@@ -306,7 +306,7 @@ impl SearchNode {
         matches!(self, Self::Word(word) | Self::Beginning(word) if word.kind == WordKind::Stop)
     }
 
-    /// This node without the stop words that accompany other words, which a match need not contain.
+    /// Removes the stop words from each conjunction, unless it consists only of stop words.
     fn without_stop_words(self) -> Self {
         let each = |nodes: Vec<Self>| -> Vec<Self> {
             nodes.into_iter().map(Self::without_stop_words).collect()
@@ -379,15 +379,15 @@ impl SearchNode {
     }
 }
 
-/// Whether the `last` word of a prefix phrase can also match a stop word, which has no index term.
-/// It can if it is a stop word itself, or if the words `before` it provide the terms.
+/// Whether the `last` word of a prefix phrase may match a stop word, which has no index term. This
+/// is allowed if `last` is itself a stop word, or if a word `before` it can be looked up instead.
 pub(super) fn may_end_in_stop_word(last: &Word, before: &[Word]) -> bool {
     last.kind == WordKind::Stop || before.iter().any(|word| word.kind != WordKind::Stop)
 }
 
-/// The term groups for the first `count` words of a phrase. A text may have a joined spelling
-/// instead of a word, so each group includes those. With `is_prefix`, the phrase's last word may be
-/// incomplete.
+/// Builds the term groups for the first `count` words of a phrase. Each group also includes the
+/// joined spellings that cover its word (`wifi` for `Wi-Fi`), because a text may use those instead.
+/// With `is_prefix`, the phrase's last word may be incomplete.
 fn build_phrase_groups(
     words: &[Word],
     count: usize,
@@ -412,7 +412,7 @@ fn build_phrase_groups(
     groups
 }
 
-/// Groups of terms such that every text with `word` has a term of each group.
+/// Builds the term groups that find `word`: its stems, or one group for each bigram of a run.
 fn build_word_groups(word: &Word, analysis: &TextAnalysis) -> Vec<TermGroup> {
     match word.kind {
         WordKind::Stop => Vec::new(),
@@ -439,8 +439,7 @@ fn build_word_groups(word: &Word, analysis: &TextAnalysis) -> Vec<TermGroup> {
     }
 }
 
-/// Groups of terms such that every text with a word that starts with `word` has a term of each
-/// group.
+/// Builds the term groups that find all words that start with `word`.
 fn build_prefix_groups(word: &Word, analysis: &TextAnalysis) -> Vec<TermGroup> {
     if word.kind == WordKind::Run {
         return build_word_groups(word, analysis);

@@ -24,8 +24,8 @@ pub struct TypedWord<'w> {
 }
 
 impl TextSearch {
-    /// This search with each word for which `replace` returns a correction replaced. Returns `None`
-    /// if nothing was replaced. Only the `web` and `plain` syntaxes are corrected.
+    /// Calls `replace` for each correctable word, and builds a new search with its corrections.
+    /// Returns `None` if nothing was replaced. Only the `web` and `plain` syntaxes are corrected.
     pub fn with_words(
         &self,
         replace: &mut dyn FnMut(TypedWord<'_>) -> Option<String>,

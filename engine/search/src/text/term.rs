@@ -1,4 +1,7 @@
 //! Terms are the keys of a text index. A search looks up the terms that its matches can have.
+//!
+//! Most terms are word stems. Two other kinds start with a marker character: suffixes, which find a
+//! word inside a compound (`schiff` in `Dampfschiff`), and unstemmed words for prefix searches.
 
 use std::fmt;
 
@@ -13,12 +16,12 @@ const COMPOUND_MARKER: char = '~';
 /// Marks a word that does not begin with its stem.
 const WHOLE_FORM_MARKER: char = '^';
 
-/// The term for a suffix of a long word.
+/// Builds the term for a suffix of a possible compound word.
 pub(crate) fn compound_part(end: &str) -> String {
     format!("{COMPOUND_MARKER}{end}")
 }
 
-/// The term for a word that does not begin with its stem, such as `happy` and `happi`.
+/// Builds the term for a word that does not begin with its stem, such as `happy` (stem `happi`).
 pub(crate) fn whole_form(form: &str) -> String {
     format!("{WHOLE_FORM_MARKER}{form}")
 }
@@ -61,7 +64,7 @@ impl fmt::Display for TermGroup {
 pub struct TermGroup {
     /// The terms, sorted and deduplicated.
     pub ranges: Vec<TermRange>,
-    /// Whether the matches are exactly the texts with one of the terms.
+    /// Whether every text with one of these terms matches the whole search, without a recheck.
     pub is_exact: bool,
 }
 

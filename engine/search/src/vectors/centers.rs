@@ -27,8 +27,8 @@ impl VectorCenters {
         Some(Self { dimensions, numbers: centers.concat() })
     }
 
-    /// Encodes the centroids. They are quantized, because every change of the collection includes
-    /// them.
+    /// Encodes the centroids. They are quantized to save space, because every change to the
+    /// collection's definition includes them.
     pub fn to_bytes(&self) -> Vec<u8> {
         self.numbers.chunks_exact(self.dimensions.max(1)).flat_map(PackedVector::pack).collect()
     }
@@ -43,7 +43,7 @@ impl VectorCenters {
         self.numbers.is_empty()
     }
 
-    /// The list of a vector, which is that of the centroid with the most similar direction.
+    /// Returns the number of the list whose centroid is closest in direction to `vector`.
     pub fn group_of(&self, vector: &[f32]) -> u16 {
         let mut best = (0, f32::NEG_INFINITY);
         for (group, center) in self.numbers.chunks_exact(self.dimensions.max(1)).enumerate() {

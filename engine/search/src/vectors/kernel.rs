@@ -3,7 +3,8 @@
 //! The instruction set is selected at run time. The arithmetic is in integers, so every kernel
 //! returns the same result, and replicas on different CPUs rank vectors identically.
 
-/// The largest magnitude in a query of this many dimensions for which no sum can overflow.
+/// Returns the largest absolute value that a query's components can have without overflowing the
+/// `i32` inner product.
 pub(super) fn find_magnitude_max(dimensions: usize) -> i16 {
     let code_magnitude_max = usize::from(i8::MIN.unsigned_abs());
     let magnitude = i32::MAX as usize / code_magnitude_max / dimensions.max(1);

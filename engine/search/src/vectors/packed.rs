@@ -25,12 +25,12 @@ impl PackedVector {
     }
 
     /// Quantizes a vector.
-    pub fn pack(numbers: &[f32]) -> Vec<u8> {
-        let step = find_step(numbers, CODE_MAX);
-        let mut packed = Vec::with_capacity(Self::bytes_of(numbers.len()));
-        packed.extend_from_slice(&dot_product(numbers, numbers).to_be_bytes());
+    pub fn pack(vector: &[f32]) -> Vec<u8> {
+        let step = find_step(vector, CODE_MAX);
+        let mut packed = Vec::with_capacity(Self::bytes_of(vector.len()));
+        packed.extend_from_slice(&dot_product(vector, vector).to_be_bytes());
         packed.extend_from_slice(&step.to_be_bytes());
-        packed.extend(numbers.iter().map(|number| (number / step).round_ties_even() as i8 as u8));
+        packed.extend(vector.iter().map(|number| (number / step).round_ties_even() as i8 as u8));
         packed
     }
 
@@ -43,8 +43,8 @@ impl PackedVector {
 }
 
 /// The quantization step that maps the component with the largest magnitude to `code_max`.
-fn find_step(numbers: &[f32], code_max: f32) -> f32 {
-    let greatest = numbers.iter().fold(0.0_f32, |most, number| most.max(number.abs()));
+fn find_step(vector: &[f32], code_max: f32) -> f32 {
+    let greatest = vector.iter().fold(0.0_f32, |most, number| most.max(number.abs()));
     if greatest > 0.0 { greatest / code_max } else { 1.0 }
 }
 
@@ -63,7 +63,7 @@ pub struct DistanceBounds {
 pub struct QuantizedQuery {
     distance: VectorDistance,
     codes: Vec<i16>,
-    /// The value of code 1.
+    /// The quantization step.
     step: f32,
     /// The squared norm of the original query.
     squared_norm: f32,
@@ -74,20 +74,21 @@ pub struct QuantizedQuery {
 }
 
 impl QuantizedQuery {
-    /// With `is_certain`, the bounds hold for all vectors. Otherwise they are narrower, and hold
-    /// unless a vector's rounding errors correlate with the query.
-    pub fn new(distance: VectorDistance, numbers: &[f32], is_certain: bool) -> Self {
-        let code_max = f32::from(find_magnitude_max(numbers.len()));
-        let step = find_step(numbers, code_max);
+    /// Quantizes a query. With `use_worst_case_bounds`, the bounds hold for all vectors. Otherwise
+    /// they are narrower, and hold unless a vector's rounding errors correlate with the query.
+    pub fn new(distance: VectorDistance, vector: &[f32], use_worst_case_bounds: bool) -> Self {
+        let code_max = f32::from(find_magnitude_max(vector.len()));
+        let step = find_step(vector, code_max);
         let quantize = |number: &f32| (number / step).round().clamp(-code_max, code_max) as i16;
-        let codes: Vec<i16> = numbers.iter().map(quantize).collect();
+        let codes: Vec<i16> = vector.iter().map(quantize).collect();
         let rounded = codes.iter().map(|code| f32::from(*code) * step);
-        let residual: Vec<f32> = numbers.iter().zip(rounded.clone()).map(|(a, b)| a - b).collect();
-        let squared_norm = dot_product(numbers, numbers);
+        let residual: Vec<f32> = vector.iter().zip(rounded.clone()).map(|(a, b)| a - b).collect();
+        let squared_norm = dot_product(vector, vector);
         // In the worst case, every packed component is off by half a step and the errors add up.
-        let certain = rounded.map(f32::abs).sum::<f32>() / 2.0;
+        let worst_case = rounded.map(f32::abs).sum::<f32>() / 2.0;
         let likely = LIKELY_ERROR * squared_norm.sqrt();
-        let error_per_step = if is_certain { certain } else { certain.min(likely) };
+        let error_per_step =
+            if use_worst_case_bounds { worst_case } else { worst_case.min(likely) };
         let error_per_norm = dot_product(&residual, &residual).sqrt();
         Self { distance, codes, step, squared_norm, error_per_step, error_per_norm }
     }

@@ -20,7 +20,7 @@ use crate::{
     SqlTrigger, SqlType, contain_panics,
 };
 
-/// Errors by the line and column of their statement, and by query.
+/// The errors found so far, keyed by `(statement line, statement column, query)`.
 type BodyErrors = BTreeMap<(u64, u64, QueryId), SqlError>;
 
 struct BodyWalker<'a> {
@@ -31,7 +31,7 @@ struct BodyWalker<'a> {
     declared: Vec<SqlType>,
     /// Each variable's type at the current statement, or its declared type if that is unknown.
     types: Vec<SqlType>,
-    /// The row type of each opened cursor, if it is known, by the cursor's variable.
+    /// Maps the variable of each opened cursor to the cursor's row type, if that is known.
     cursors: BTreeMap<usize, Option<Arc<RowType>>>,
     /// The position of the current statement.
     position: SourcePosition,
@@ -39,8 +39,8 @@ struct BodyWalker<'a> {
 }
 
 impl SqlCatalog {
-    /// The errors that statements of `function` raise whenever a call reaches them. Positions are
-    /// in its source. The statements of `EXECUTE` are not examined.
+    /// Lists the errors that statements of `function` raise whenever a call reaches them. Positions
+    /// refer to the function's source. Dynamic SQL in `EXECUTE` is not checked.
     pub fn list_body_errors(&self, function: &SqlFunction) -> Vec<SqlError> {
         let triggers = self.list_calling_triggers(function);
         if function.is_trigger() && triggers.is_empty() {
@@ -61,7 +61,8 @@ impl SqlCatalog {
         let (TopLevelSyntax::Query(program) | TopLevelSyntax::Do(program)) = &statement.0 else {
             return Vec::new();
         };
-        let errors = contain_panics(|| Ok(BodyWalker::new(self, program, &[], None)?.finish()));
+        let errors =
+            contain_panics(|| Ok(BodyWalker::new(self, program, &[], None)?.collect_errors()));
         errors.map_or_else(|error| vec![error], |it| it.into_values().collect())
     }
 
@@ -88,14 +89,15 @@ impl SqlCatalog {
             let tables = transitions.map(|(name, _)| (name.clone(), row.to_array())).collect();
             walker.types[first + TRIGGER_VARIABLES.len() - 1] = SqlType::Row(RowType::new(tables)?);
             walker.types[first..first + 2].fill(row);
-            // A function of several tables can have branches that are valid for only one of them.
-            let mut errors = walker.finish();
+            // Keep only the errors that all triggers share. A function that serves several tables
+            // can have branches that are valid for only one of them.
+            let mut errors = walker.collect_errors();
             errors.retain(|key, _| common.as_ref().is_none_or(|it| it.contains_key(key)));
             common = Some(errors);
         }
         match common {
             Some(errors) => Ok(errors),
-            None => Ok(BodyWalker::new(self, program, &parameters, path)?.finish()),
+            None => Ok(BodyWalker::new(self, program, &parameters, path)?.collect_errors()),
         }
     }
 }
@@ -120,7 +122,7 @@ impl<'a> BodyWalker<'a> {
         })
     }
 
-    fn finish(mut self) -> BodyErrors {
+    fn collect_errors(mut self) -> BodyErrors {
         let program = self.program;
         self.visit_all(&program.body);
         self.errors
@@ -133,7 +135,7 @@ impl<'a> BodyWalker<'a> {
 
     /// Returns the row type of a query, or `None` if it does not bind.
     fn bind(&mut self, id: QueryId) -> Option<Arc<RowType>> {
-        let (error, is_certain) = {
+        let (error, are_types_known) = {
             let (syntax, scope) = &self.program.queries[id];
             let mut binder = QueryBinder::new(self.catalog, self.path, self.program, &self.types);
             binder.variable_scope = *scope;
@@ -145,7 +147,7 @@ impl<'a> BodyWalker<'a> {
             }
         };
         // Report the error only if the query read no variable whose type is still unknown.
-        if is_certain {
+        if are_types_known {
             self.record(id, error);
         }
         None
@@ -157,6 +159,7 @@ impl<'a> BodyWalker<'a> {
         }
     }
 
+    /// Binds a query, and returns the type of its first column.
     fn bind_value(&mut self, id: QueryId) -> Option<SqlType> {
         Some(self.bind(id)?.fields.first()?.1.clone())
     }

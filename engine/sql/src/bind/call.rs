@@ -29,8 +29,9 @@ struct CallCandidate {
     result: SqlType,
 }
 
-/// Maps `count` arguments, of which the last ones have `names`, to parameter positions. Each of
-/// `parameters` is a name and whether it has a default. Returns `None` if they do not fit.
+/// Maps each of `count` arguments to the position of its parameter. `names` are the names of the
+/// named arguments, which come last. `parameters` holds `(name, has_default)` pairs. Returns `None`
+/// if the arguments do not fit.
 fn place_arguments(
     count: usize,
     names: &[String],
@@ -93,7 +94,8 @@ fn match_built_in(
     })
 }
 
-/// Matches a user-defined function against `count` arguments, of which the last have `names`.
+/// Matches a user-defined function against `count` arguments. `names` are the names of the named
+/// arguments, which come last.
 fn match_defined(
     function: &Arc<SqlFunction>,
     count: usize,
@@ -111,6 +113,7 @@ fn match_defined(
             (0..count).map(|at| (at.min(last), target(at).clone(), true)).collect()
         }
         _ => {
+            // In `f(VARIADIC array)`, the array is passed as an ordinary positional argument.
             let is_array = variadic.is_some() && names == [VARIADIC_ARGUMENT];
             let positions = place_arguments(count, if is_array { &[] } else { names }, &declared)?;
             positions.into_iter().map(|at| (at, input_type(at).clone(), true)).collect()
@@ -136,7 +139,8 @@ fn match_polymorphic(
     let arguments = generic.parameters.iter().map(|it| it.0).zip(types.iter().copied());
     let instance = Arc::new(super::polymorphic::instantiate(function, arguments)?);
     let mut candidate = match_defined(&instance, types.len(), names)?;
-    // An overload that declares the type of an argument is the better match.
+    // Clear the "exact type" flag of the polymorphic parameters, so that an overload that declares
+    // the argument's type is the better match.
     for (parameter, declared) in candidate.parameters.iter_mut().zip(&generic.parameters) {
         parameter.2 = parameter.1 == declared.1;
     }
@@ -239,7 +243,8 @@ fn resolve_built_in(name: &str, types: &[&SqlType], is_operator: bool) -> SqlRes
     choose_candidate(candidates.collect(), types, is_operator, name)
 }
 
-/// Patterns match `citext` regardless of case.
+/// Returns the case-insensitive form of a `LIKE` (`~~`) or regex (`~`) operator if the left operand
+/// is `citext`.
 fn choose_pattern_operator<'s>(symbol: &'s str, left: &SqlType) -> &'s str {
     match (left, symbol) {
         (SqlType::Citext, "~~") => "~~*",
@@ -250,7 +255,7 @@ fn choose_pattern_operator<'s>(symbol: &'s str, left: &SqlType) -> &'s str {
     }
 }
 
-/// An operator such as `LIKE`, for use with `ANY` or `ALL`.
+/// Resolves a boolean operator on strings, such as `LIKE`, for use with `ANY` or `ALL`.
 pub(super) fn find_text_predicate(
     symbol: &str,
     left: &SqlType,
@@ -267,7 +272,7 @@ pub(super) fn find_text_predicate(
 }
 
 impl CallCandidate {
-    /// The call, and whether it returns a set.
+    /// Casts `arguments` and builds the call. The boolean says whether the function returns a set.
     fn apply(self, arguments: Vec<BoundExpr>) -> SqlResult<(BoundExpr, bool)> {
         let arguments = arguments
             .into_iter()
@@ -275,6 +280,7 @@ impl CallCandidate {
             .map(|(argument, it)| convert(argument, &it.1));
         let mut arguments = arguments.collect::<SqlResult<Vec<_>>>()?;
         let mut positions: Vec<_> = self.parameters.iter().map(|parameter| parameter.0).collect();
+        // Reject a result that would be an array of arrays.
         self.result.element().map(make_array_type).transpose()?;
         let (kind, returns_set) = match self.target {
             CallTarget::Defined(function) if function.syntax.options.is_trigger => {
@@ -335,9 +341,11 @@ impl QueryBinder<'_> {
         if matches!(symbol.trim_start_matches('!').trim_end_matches('*'), "~" | "~~")
             && matches!(operands[0].result, SqlType::Structured(crate::StructuredType::Char(_)))
         {
-            // Patterns see the padding that a cast to `text` removes.
+            // Convert `char(n)` with `bpcharout`, which keeps trailing spaces. Patterns must see
+            // this padding, but a cast to `text` would remove it.
             operands[0] = self.call_built_in("bpcharout", vec![operands[0].clone()])?;
         }
+        // Cast a non-integer array subscript to an integer.
         if let ("[]", [array, index]) = (symbol, &mut operands[..])
             && array.result.element().is_some()
             && !index.result.is_integer()
@@ -473,6 +481,7 @@ impl QueryBinder<'_> {
         let (types, names) = (list_types(&arguments), &call.argument_names);
         let built_in = builtins::find_function(&call.name)
             .iter()
+            // Some overloads exist only for one value of the setting `aerodb.postgres_rules`.
             .filter(|it| it.postgres_rules.is_none_or(|on| on == self.catalog.has_postgres_rules))
             .filter_map(|it| match_built_in(it, &types, names));
         let defined = self
@@ -486,7 +495,7 @@ impl QueryBinder<'_> {
             false,
             &call.name.to_string(),
         );
-        // Without such a function, `field(row)` means `(row).field`.
+        // If no function matches (SQLSTATE 42883), `field(row)` means `(row).field`.
         let names_field = schema.is_none()
             && names.is_empty()
             && matches!(&types[..], [SqlType::Row(row)] if row.find(name).is_some());
@@ -494,7 +503,7 @@ impl QueryBinder<'_> {
             Err(error) if error.code == "42883" && names_field => {
                 return Ok((read_field(arguments.remove(0), name)?, false));
             }
-            // Without such a function, `uuid(value)` is a cast.
+            // If no function matches, a call that names a type, such as `uuid(value)`, is a cast.
             Err(error)
                 if error.code == "42883"
                     && schema.is_none()
@@ -541,7 +550,8 @@ impl QueryBinder<'_> {
             let Some(calls) = calls else {
                 bail!(code, "{} is not allowed in this clause", call.name)
             };
-            // Identical calls share one slot.
+            // Identical calls share one slot. Copy each earlier call's slot before comparing, so
+            // that the comparison ignores that field.
             let is_repeated = calls.iter().any(|earlier| {
                 aggregate.slot = earlier.slot;
                 *earlier == aggregate
@@ -620,6 +630,8 @@ impl QueryBinder<'_> {
         Ok(())
     }
 
+    /// Binds the `FILTER`, `ORDER BY` and `OVER` clauses of an aggregate or window call. Partition
+    /// keys become its leading sort keys. The caller assigns the result slot.
     fn describe_aggregate(
         &mut self,
         call: &CallSyntax,

@@ -11,6 +11,7 @@ use crate::value::types::{CastContext, TypeCategory};
 use crate::value::zone::is_local_literal;
 use crate::{RowType, SqlResult, SqlType, SqlValue, UNDECLARED_FIELDS};
 
+/// Binds `(row).name`. A schemaless row falls back to its undeclared fields.
 pub(super) fn read_field(row: BoundExpr, name: &str) -> SqlResult<BoundExpr> {
     let row_type = match &row.result {
         SqlType::Row(row_type) => row_type.clone(),
@@ -55,8 +56,9 @@ pub(super) fn convert(mut expr: BoundExpr, target: &SqlType) -> SqlResult<BoundE
         }
         (ExprKind::Constant(SqlValue::Text(text)), SqlType::Unknown) => {
             let value = SqlValue::parse(text, target)?;
-            // Sessions in different time zones share a plan, so a local time is parsed at run time.
-            // A constant with an operand is fixed to UTC (see `bind_node`).
+            // Parse a time without a zone at run time, because sessions in different time zones
+            // share a plan. The exception is a literal that `bind_node` has marked as UTC by giving
+            // it a dummy operand.
             if expr.operands.is_empty() && is_local_literal(text, target) {
                 BoundExpr::new(ExprKind::Cast(source, target.clone()), vec![expr], target.clone())
             } else {
@@ -100,7 +102,8 @@ fn find_comparison_type(a: &SqlType, b: &SqlType) -> Option<SqlType> {
     use SqlType::*;
     match (a, b) {
         (Json, _) | (_, Json) => None,
-        // The system catalog views that migrations query have names in place of OIDs.
+        // Compare `regclass` with `text` by name, because the system catalog views that migrations
+        // query have names in place of OIDs.
         (Text, other) | (other, Text) if *other == SqlType::RELATION => Some(Text),
         // Compare a schemaless field (`Dynamic`) as JSON, so that a document with another type in
         // the field does not fail the query.
@@ -176,8 +179,8 @@ fn bind_in_list(mut operands: Vec<BoundExpr>) -> SqlResult<BoundExpr> {
     } else {
         unified.filter(can_be_element)
     };
-    // A single item needs no array, and `json` has no equality. Rows fall back to a common type
-    // that is found field by field.
+    // Use no array for a single item, or for `json`, which has no equality. For rows, fall back to
+    // a common type that is found field by field.
     let common = common.filter(|it| *it != SqlType::Json && operands.len() > 1).or_else(|| {
         let mut types = operands.iter().map(|it| &it.result);
         let first = subject.result.is_row().then(|| subject.result.clone())?;
@@ -246,8 +249,9 @@ impl QueryBinder<'_> {
         match expr {
             SyntaxExpr::Constant(value, result) => {
                 let mut constant = BoundExpr::constant(value.clone(), result.clone());
-                // A date literal in a view, check or default is read in UTC, in which it was
-                // defined. A dummy operand marks such a constant for `convert`.
+                // A date literal in a view, check or default is read in UTC, the zone in which it
+                // was defined. Mark every string that could be a date with a dummy operand, which
+                // `convert` looks for.
                 if (self.view.depth > 0 || self.program.is_resolved_early)
                     && matches!(value, SqlValue::Text(text) if text.contains(char::is_numeric))
                 {
@@ -284,6 +288,7 @@ impl QueryBinder<'_> {
                 }
                 self.bind_operator(symbol, operands).map_err(|error| error.at(*position))
             }
+            // A cast to a domain casts to its base type, and then checks its constraints.
             SyntaxExpr::Cast(operand, TypeSyntax::Named(name))
                 if let Some((key, domain)) = expand_search_path(name, self.path)
                     .find_map(|key| catalog.domains.get_key_value(&key)) =>
@@ -372,6 +377,7 @@ impl QueryBinder<'_> {
         convert(operand, target)
     }
 
+    /// Binds `CASE`. The operands are `[condition, value, .., ELSE value]`.
     fn bind_case(
         &mut self,
         subject: Option<&BoundExpr>,
@@ -436,6 +442,7 @@ impl QueryBinder<'_> {
         right: &SyntaxExpr,
     ) -> SqlResult<BoundExpr> {
         let left = self.bind_expr(left)?;
+        // Returns the test for one element, and the type to which both sides are cast.
         let choose_test = |element: &SqlType| match choose_comparison(symbol, &left) {
             Some(comparison) => Ok((
                 ElementTest::Compare(comparison),

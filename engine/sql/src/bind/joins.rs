@@ -8,7 +8,9 @@
 //! 3. Plan the best order. If it can still be slow, keep the next best too, so that the executor
 //!    can choose by row estimates.
 //!
-//! An input's own conditions read only that input. Linked conditions also read earlier inputs.
+//! Relative to one input, a condition is *local* if it reads only that input, and *linked* if it
+//! also reads inputs that are joined earlier. An [`AccessClass`] says how an input is read, from a
+//! unique lookup to a full scan. A smaller class is cheaper.
 
 use super::optimize::{filter, optimize, rate_plan, reads_any, split_conjunction};
 use super::stable::cache_stable_parts;
@@ -22,14 +24,14 @@ struct JoinInput {
     plan: PlanNode,
     /// The positions of this input's values in the statement's array of row values.
     slots: Vec<usize>,
-    /// The `ON` conditions, if it is the right side of a left join.
+    /// The `ON` conditions, if this input is the right side of a left join.
     outer_on: Option<Vec<BoundExpr>>,
-    /// Whether it reads the inputs that were written before it.
+    /// Whether this input reads columns of the inputs that precede it in the SQL.
     is_lateral: bool,
 }
 
 impl JoinInput {
-    /// Whether it can precede inputs that were written before it.
+    /// Whether this input can be joined before the inputs that precede it in the SQL.
     fn is_movable(&self) -> bool {
         self.outer_on.is_none() && !self.is_lateral
     }
@@ -39,7 +41,8 @@ impl JoinInput {
 #[derive(Clone, Default)]
 struct JoinGroup {
     inputs: Vec<JoinInput>,
-    /// The conditions of `WHERE` and of inner joins, each with the inputs that it needs.
+    /// The conditions of `WHERE` and of inner joins. Each is paired with the positions of the
+    /// inputs that must be joined before it is tested, which [`optimize_join`] fills in.
     conditions: Vec<(BoundExpr, Vec<usize>)>,
 }
 
@@ -54,7 +57,8 @@ struct JoinOrder {
     positions: Vec<usize>,
     /// Whether a later input is read through a lookup that can find many rows.
     fans_out: bool,
-    /// Whether it fans out from a first input that has no condition, and so excludes no rows.
+    /// Whether `fans_out` is set and the first input has no condition, so that the lookups run for
+    /// all its rows.
     is_unselective: bool,
 }
 
@@ -72,14 +76,20 @@ fn rejects_nulls(condition: &BoundExpr, slots: &[usize]) -> bool {
     is_strict && operands.any(|slot| slots.contains(&slot))
 }
 
-/// Returns the access class of `plan` under its `own` and `linked` conditions, and whether an index
-/// lookup serves the linked ones.
-fn rate_input(plan: &PlanNode, own: &[&BoundExpr], linked: &[&BoundExpr]) -> (AccessClass, bool) {
-    let alone = rate_plan(plan, own, true);
+/// Returns the access class of `plan` under its `local` and `linked` conditions, and whether an
+/// index lookup serves the linked conditions.
+fn estimate_input_access(
+    plan: &PlanNode,
+    local: &[&BoundExpr],
+    linked: &[&BoundExpr],
+) -> (AccessClass, bool) {
+    let alone = rate_plan(plan, local, true);
     if linked.is_empty() || alone == AccessClass::Unique {
         return (alone, false);
     }
-    let joined = rate_plan(plan, &[own, linked].concat(), true);
+    let joined = rate_plan(plan, &[local, linked].concat(), true);
+    // The linked conditions use an index if they improve the class, or if they use one by
+    // themselves. Passing `false` ignores the filters that are already in `plan`.
     let is_lookup = joined < alone || rate_plan(plan, linked, false).uses_index();
     (joined, is_lookup)
 }
@@ -113,37 +123,42 @@ impl JoinGroup {
         } else {
             self.add_plan(right, slots);
         }
-        // A volatile condition runs for each pair of rows, whatever it reads.
+        // A volatile condition must run for each pair of rows, so make it depend on all inputs of
+        // this join, whichever columns it reads.
         let joined: Vec<usize> = (first..self.inputs.len()).collect();
         self.conditions.extend(volatile.into_iter().map(|it| (it, joined.clone())));
     }
 
-    /// The conditions on the input `at` alone, and those that link it to `placed` inputs.
+    /// Returns the `[local, linked]` conditions of the input `at`, given that the inputs in
+    /// `placed` are already joined.
     fn list_conditions(&self, at: usize, placed: &[usize]) -> [Vec<&BoundExpr>; 2] {
         let mut lists = [Vec::new(), Vec::new()];
-        for (condition, needs) in &self.conditions {
-            if needs.contains(&at) && needs.iter().all(|it| *it == at || placed.contains(it)) {
-                lists[usize::from(needs.len() > 1)].push(condition);
+        for (condition, required_inputs) in &self.conditions {
+            if required_inputs.contains(&at)
+                && required_inputs.iter().all(|it| *it == at || placed.contains(it))
+            {
+                lists[usize::from(required_inputs.len() > 1)].push(condition);
             }
         }
         lists
     }
 
-    /// Starts with the input `first`, and always continues with the best linked input.
-    fn order_from(&self, first: usize) -> JoinOrder {
+    /// Builds a join order that starts with the input `first`. Each step adds the cheapest input
+    /// that has a linked condition, or else the next input in the SQL.
+    fn build_greedy_order(&self, first: usize) -> JoinOrder {
         let rate = |at: usize, placed: &[usize]| {
-            let [own, linked] = self.list_conditions(at, placed);
-            rate_input(&self.inputs[at].plan, &own, &linked).0.without_prefix()
+            let [local, linked] = self.list_conditions(at, placed);
+            estimate_input_access(&self.inputs[at].plan, &local, &linked).0.without_prefix()
         };
         let (start, mut positions) = (rate(first, &[]), vec![first]);
         let (mut full_scans, mut fans_out) = (usize::from(start == AccessClass::Full), false);
         let mut rest: Vec<usize> = (0..self.inputs.len()).filter(|at| *at != first).collect();
-        while let Some(&written) = rest.first() {
+        while let Some(&first_remaining) = rest.first() {
             let linked = rest.iter().copied().filter(|at| {
                 self.inputs[*at].is_movable()
                     && !self.list_conditions(*at, &positions)[1].is_empty()
             });
-            let next = linked.min_by_key(|at| rate(*at, &positions)).unwrap_or(written);
+            let next = linked.min_by_key(|at| rate(*at, &positions)).unwrap_or(first_remaining);
             if self.inputs[next].is_movable() {
                 let access = rate(next, &positions);
                 full_scans += usize::from(access == AccessClass::Full);
@@ -174,14 +189,16 @@ impl JoinGroup {
         let (mut plan, mut slots) = (PlanNode::Unit, Vec::new());
         for (step, at) in positions.iter().enumerate() {
             let Some(input) = inputs[*at].take() else { continue };
-            let ready = self
-                .conditions
-                .extract_if(.., |(_, needs)| needs.iter().all(|it| inputs[*it].is_none()));
+            let ready = self.conditions.extract_if(.., |(_, required_inputs)| {
+                required_inputs.iter().all(|it| inputs[*it].is_none())
+            });
             let ready: Vec<_> = ready.map(|(condition, _)| condition).collect();
             if step == 0 {
                 (plan, slots) = (optimize(input.plan, ready), input.slots);
                 continue;
             }
+            // A left join tests only its `ON` clause. Other conditions go in a filter above it, so
+            // that they also see the null-extended rows.
             let (kind, on, above) = match input.outer_on {
                 Some(on) => (JoinKind::Left, on, ready),
                 None => (JoinKind::Inner, ready, Vec::new()),
@@ -196,7 +213,8 @@ impl JoinGroup {
 }
 
 impl JoinPlan {
-    /// The position of the left side's operand, if `condition` equates values of the two sides.
+    /// If `condition` equates a value of the left side with a value of the right side, returns
+    /// which operand (0 or 1) belongs to the left side.
     fn find_key(&self, condition: &BoundExpr) -> Option<usize> {
         if condition.kind != ExprKind::Compare(ValueComparison::EQUAL) || condition.is_volatile() {
             return None;
@@ -224,9 +242,9 @@ impl JoinPlan {
 fn plan_right_side(mut join: JoinPlan, on: Vec<BoundExpr>) -> PlanNode {
     let right = std::mem::replace(&mut join.sides[1], PlanNode::Unit);
     let (volatile, stable): (Vec<_>, Vec<_>) = on.into_iter().partition(BoundExpr::is_volatile);
-    let (linked, own): (Vec<&BoundExpr>, Vec<&BoundExpr>) =
+    let (linked, local): (Vec<&BoundExpr>, Vec<&BoundExpr>) =
         stable.iter().partition(|it| reads_any(it, &join.slots[0]));
-    let (access, is_lookup) = rate_input(&right, &own, &linked);
+    let (access, is_lookup) = estimate_input_access(&right, &local, &linked);
     // A table that is joined only by equalities can be read once and buffered by key. It gets both
     // that plan and any index lookup, and the executor chooses. Any other input with a lookup is
     // rerun for each left row, like a lateral one.
@@ -238,8 +256,8 @@ fn plan_right_side(mut join: JoinPlan, on: Vec<BoundExpr>) -> PlanNode {
         join.sides[1] = optimize(right, stable);
     } else {
         join.lookup = is_lookup.then(|| optimize(right.clone(), stable.clone()));
-        let (linked, own) = stable.into_iter().partition(|it| reads_any(it, &join.slots[0]));
-        join.sides[1] = optimize(right, own);
+        let (linked, local) = stable.into_iter().partition(|it| reads_any(it, &join.slots[0]));
+        join.sides[1] = optimize(right, local);
         join.add_conditions(linked);
     }
     join.conditions.extend(volatile);
@@ -258,19 +276,19 @@ pub(super) fn optimize_join(mut join: JoinPlan, above: Vec<BoundExpr>) -> PlanNo
     group.conditions.extend(above.into_iter().map(|it| (it, Vec::new())));
     group.add_join(join);
     let count = group.inputs.len();
-    for (condition, needs) in group.conditions.iter_mut().filter(|it| it.1.is_empty()) {
-        needs.extend((0..count).filter(|at| reads_any(condition, &group.inputs[*at].slots)));
+    for (condition, required_inputs) in group.conditions.iter_mut().filter(|it| it.1.is_empty()) {
+        required_inputs
+            .extend((0..count).filter(|at| reads_any(condition, &group.inputs[*at].slots)));
     }
     let starts: Vec<usize> = (0..count).filter(|at| group.inputs[*at].is_movable()).collect();
     if !(2..=REORDERED_RELATIONS_MAX).contains(&starts.len()) {
         return group.build_plan(&(0..count).collect::<Vec<_>>());
     }
     let mut ranked_orders: Vec<_> =
-        starts.into_iter().map(|first| group.order_from(first)).collect();
+        starts.into_iter().map(|first| group.build_greedy_order(first)).collect();
     ranked_orders.sort();
     let best = ranked_orders.remove(0);
-    // A smaller access class is cheaper. If the first input is cheaper than a non-unique index
-    // lookup, no alternative order is needed.
+    // If the first input is cheaper than a non-unique index lookup, no alternative order is needed.
     if best.start < AccessClass::INDEXED || !group.can_copy() {
         return group.build_plan(&best.positions);
     }
@@ -278,6 +296,8 @@ pub(super) fn optimize_join(mut join: JoinPlan, above: Vec<BoundExpr>) -> PlanNo
     let orders = std::iter::once(best).chain(ranked_orders).take(JOIN_ORDERS_MAX);
     let candidates = orders.map(|order| JoinCandidate {
         plan: group.clone().build_plan(&order.positions),
+        // A candidate may be picked to satisfy `ORDER BY` only if its first input is as cheap to
+        // read as that of the best candidate.
         can_provide_order: order.start <= start,
         is_ordered: false,
         fans_out: order.fans_out,

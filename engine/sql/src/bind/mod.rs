@@ -2,7 +2,10 @@
 //!
 //! [`bind_query`] is the entry point. This file has the binder's state and name resolution, and the
 //! submodules bind each kind of clause. The plan first mirrors the statement as written, and
-//! `optimize` then rewrites it. See `plan` for slots and buffers.
+//! `optimize` then rewrites it.
+//!
+//! A running statement keeps its current row values in one array, whose positions are *slots*. The
+//! rows of CTEs and subqueries are kept in numbered *buffers*. The binder allocates both.
 
 mod barrier;
 mod bodies;
@@ -51,7 +54,8 @@ struct BoundRelation {
     table: Option<Arc<SqlTable>>,
     /// The schema, if it is a view.
     view_schema: Option<String>,
-    /// Whether its name stands for its only column, as for a function that returns no row type.
+    /// Whether the relation's name refers to its only column instead of a row, as for a function
+    /// that returns a scalar.
     is_scalar: bool,
 }
 
@@ -67,7 +71,7 @@ struct VisibleCte {
     name: String,
     row_type: Arc<RowType>,
     buffer: usize,
-    /// `None` inside its own recursive term.
+    /// The CTE's plan. It is `None` while the CTE's own recursive term is being bound.
     cte: Option<Arc<BoundCte>>,
     /// The slots of enclosing queries that the CTE reads.
     outer_slots: Vec<usize>,
@@ -105,7 +109,7 @@ struct QueryBinder<'a> {
     pending: PendingCalls,
     /// Every slot that a name resolved to, which shows what a subquery is correlated with.
     read_slots: Vec<usize>,
-    /// The ids of the tables whose writes are bound. They run in this order.
+    /// The IDs of the tables that the statement writes, as far as it is bound, in execution order.
     written_tables: Vec<u32>,
     /// The scans that must run before those writes, so that they do not see them.
     early_scans: Vec<Arc<BoundCte>>,
@@ -123,7 +127,8 @@ struct QueryBinder<'a> {
     node_count: usize,
     view: view::ViewContext,
     views: Vec<ViewUse>,
-    /// Present while the source of a new view is rewritten.
+    /// Collects the edits that expand `*` and qualify column names. Set only while a view is
+    /// created.
     edits: Option<pinning::SourceEdits>,
 }
 
@@ -193,7 +198,7 @@ fn read_undeclared(rest: BoundExpr, name: &str) -> SqlResult<BoundExpr> {
     Ok(read_member(rest, name))
 }
 
-/// The only column `name` of `columns`.
+/// Finds the column `name`, and fails if several columns have that name.
 fn find_column<'c>(
     columns: &'c [(String, BoundExpr)],
     name: &str,
@@ -285,7 +290,8 @@ impl<'a> QueryBinder<'a> {
         self.written_tables.contains(&table.definition.id)
     }
 
-    /// If `plan` scans a table that a CTE writes, buffers its rows before that write.
+    /// If `plan` scans a table that a CTE writes, returns a plan that reads rows buffered before
+    /// the write. A statement must not see the writes of its own CTEs.
     fn hide_cte_writes(&mut self, plan: PlanNode) -> PlanNode {
         let PlanNode::Scan(scan) = &plan else { return plan };
         if !self.is_written(&scan.table) {
@@ -350,15 +356,15 @@ impl<'a> QueryBinder<'a> {
         self.count_nodes(count).map(|()| expr)
     }
 
-    fn bind_variable(&mut self, slot: usize) -> BoundExpr {
-        let result = self.variable_types[slot].clone();
-        if !self.assumptions.iter().any(|(assumed, _)| *assumed == slot) {
-            self.assumptions.push((slot, result.clone()));
+    fn bind_variable(&mut self, variable_index: usize) -> BoundExpr {
+        let result = self.variable_types[variable_index].clone();
+        if !self.assumptions.iter().any(|(assumed, _)| *assumed == variable_index) {
+            self.assumptions.push((variable_index, result.clone()));
         }
-        BoundExpr::new(ExprKind::Variable(slot), Vec::new(), result)
+        BoundExpr::new(ExprKind::Variable(variable_index), Vec::new(), result)
     }
 
-    /// A column or a whole row of the `FROM` clauses.
+    /// Resolves `path` to a column or a whole row of the enclosing `FROM` clauses, innermost first.
     fn find_in_scopes(&self, path: &[String]) -> SqlResult<Option<BoundExpr>> {
         let find_relation = |name: &str| {
             self.scopes.iter().rev().flat_map(|it| &it.relations).find(|it| it.name == name)
@@ -405,22 +411,22 @@ impl<'a> QueryBinder<'a> {
             && let Some(column) = self.find_in_scopes(path)?
         {
             // As in PostgreSQL, the field of a variable must exist even if a column is meant.
-            if let (NameConflict::Error, Some((slot, [field]))) = (conflict, variable)
-                && self.variable_types[slot].is_row()
+            if let (NameConflict::Error, Some((variable_index, [field]))) = (conflict, variable)
+                && self.variable_types[variable_index].is_row()
             {
-                expr::read_field(self.bind_variable(slot), field)?;
+                expr::read_field(self.bind_variable(variable_index), field)?;
             }
             // `a.b` cannot mean a variable `a` that has no fields.
-            let is_possible = |(slot, fields): (usize, &[String])| {
-                fields.is_empty() || self.variable_types[slot].is_row()
+            let is_possible = |(variable_index, fields): (usize, &[String])| {
+                fields.is_empty() || self.variable_types[variable_index].is_row()
             };
             if conflict == NameConflict::Error && variable.is_some_and(is_possible) {
                 bail!("42702", "column reference \"{name}\" is ambiguous: it is also a variable");
             }
             return self.record_use(column);
         }
-        if let Some((slot, fields)) = variable {
-            let variable = self.bind_variable(slot);
+        if let Some((variable_index, fields)) = variable {
+            let variable = self.bind_variable(variable_index);
             return fields.iter().try_fold(variable, |row, field| expr::read_field(row, field));
         }
         if let Some(column) = self.bind_system_column(path)? {

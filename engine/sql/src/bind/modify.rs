@@ -16,7 +16,7 @@ use crate::{IndexKind, RowOperation, SqlResult, SqlTable, SqlType, TableField};
 /// The values of `INSERT`, where `None` is `DEFAULT`.
 pub(super) type InsertedRows = Vec<Vec<Option<BoundExpr>>>;
 
-/// Checks a value for a field, where `None` is `DEFAULT`.
+/// Checks that `field` can be assigned, and casts `value` to its type. `None` means `DEFAULT`.
 fn assign_field(
     table: &SqlTable,
     field: &TableField,
@@ -112,15 +112,16 @@ impl QueryBinder<'_> {
                 let input = (self.hide_cte_writes(scan), scope);
                 self.bind_change_input(&mut plan, input, change, from.as_ref())?;
                 plan.rows.push(self.bind_assignments(table, change)?);
-                // If the statement reads the target row, apply the read policies as for
-                // `RETURNING`.
+                // If the statement reads the target row, set `is_returned`, which applies the
+                // table's read policies as `RETURNING` does.
                 plan.is_returned |= self.read_slots[first_read..]
                     .iter()
                     .any(|slot| (plan.base..=marker).contains(slot));
             }
         }
         plan.reads_earlier_rows = self.is_written(table);
-        // Which rows conflict would depend on the order, which PostgreSQL does not define.
+        // Reject an insert into a table that a CTE also writes. Which rows conflict would depend on
+        // the order of the two writes, which PostgreSQL does not define.
         if plan.reads_earlier_rows && plan.operation == RowOperation::Insert {
             refuse!("inserting into a table that a WITH clause modifies", "Use two statements.");
         }
@@ -253,8 +254,8 @@ impl QueryBinder<'_> {
         })
     }
 
-    /// The index field that `name` stands for in `ON CONFLICT`. It is resolved as in an expression,
-    /// so it can collide with a variable.
+    /// Resolves a name in the target list of `ON CONFLICT` to an index field. The name is resolved
+    /// as in an expression, so it can collide with a variable.
     fn find_conflict_key(&self, table: &SqlTable, name: &str) -> SqlResult<TableField> {
         // The key of an expression index, such as `lower(email)`, is encoded as a path with `.$`.
         if name.contains(".$") {

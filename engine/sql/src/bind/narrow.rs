@@ -66,7 +66,7 @@ impl ScanPlan {
             && !value.reads(|slot| (self.base..=self.base + self.table.width()).contains(&slot))
     }
 
-    /// Conditions that hold for all rows that meet `conditions`.
+    /// Extracts the scan conditions that `conditions` imply.
     pub(super) fn narrow_by<'e>(
         &self,
         conditions: impl IntoIterator<Item = &'e BoundExpr>,
@@ -78,10 +78,12 @@ impl ScanPlan {
         let operands = &condition.operands;
         let test = match condition.kind {
             _ if self.is_row_independent(condition) => {
+                // A guard does not depend on the row, so it is evaluated before the scan.
                 return vec![ConditionPlan::Guard(condition.clone())];
             }
             ExprKind::And => return self.narrow_by(operands),
             ExprKind::Or => {
+                // An `OR` narrows the scan only if each of its branches does.
                 let branches: Vec<_> = operands.iter().map(|it| self.narrow_by([it])).collect();
                 if branches.iter().any(Vec::is_empty) {
                     return Vec::new();
@@ -94,7 +96,8 @@ impl ScanPlan {
         test.map(ConditionPlan::Test).into_iter().collect()
     }
 
-    /// A test that holds whenever `condition` has the value `truth`.
+    /// Finds a test on a field that passes whenever `condition` evaluates to `truth`. `truth` is
+    /// false below a `NOT`.
     fn find_test(&self, condition: &BoundExpr, truth: bool) -> Option<TestPlan> {
         match (&condition.kind, &condition.operands[..]) {
             (ExprKind::Slot(_), _) => {
@@ -120,6 +123,7 @@ impl ScanPlan {
             }
             _ if !truth => None,
             (ExprKind::BuiltIn(_), [a, b]) => self.find_operator_test(condition, a, b),
+            // A decorrelated `EXISTS` is equivalent to `key IN (subquery)`.
             (ExprKind::Exists(keys), [key]) => {
                 let kind = ExprKind::Subquery(keys.clone());
                 let keys = BoundExpr::new(kind, Vec::new(), SqlType::Unknown);
@@ -140,6 +144,8 @@ impl ScanPlan {
         }
     }
 
+    /// Converts a comparison of `key` with `value` to a test. `accepts` says whether the comparison
+    /// holds if `key` is less, equal and greater.
     fn find_comparison(
         &self,
         key: &BoundExpr,
@@ -215,7 +221,8 @@ impl ScanPlan {
         })
     }
 
-    /// How well the indexes of the table serve the equalities among `conditions`.
+    /// Predicts how the table is read under the `=` and `IN` tests in `conditions`: by a unique
+    /// lookup, by an index prefix (the longer, the better), or by a full scan.
     pub(crate) fn rate_access(&self, conditions: &[ConditionPlan]) -> AccessClass {
         // `keys` lists each tested field, and whether it is fixed to one value (`=`, not `IN`).
         let (mut best, mut keys) = (AccessClass::Full, Vec::new());

@@ -128,7 +128,8 @@ fn can_push_below_aggregate(
     !keys.is_empty() && !condition.reads(|slot| calls.iter().any(|call| call.slot == slot))
 }
 
-/// Whether `condition` keeps or removes whole partitions of every window.
+/// Whether `condition` keeps or removes whole partitions of every window. `carried` lists the input
+/// slots that pass through the window node.
 fn can_push_below_windows(
     condition: &BoundExpr,
     calls: &[AggregateCall],
@@ -218,6 +219,7 @@ pub(super) fn optimize(plan: PlanNode, mut conditions: Vec<BoundExpr>) -> PlanNo
                     .collect();
                 let mut input = optimize(*input, pushed);
                 if keys.is_empty() {
+                    // Rewrite a lone `min` or `max` as `ORDER BY ... LIMIT 1`.
                     input = limit_to_extreme(input, &calls);
                 }
                 cache_stable_parts(&mut keys);
@@ -229,6 +231,8 @@ pub(super) fn optimize(plan: PlanNode, mut conditions: Vec<BoundExpr>) -> PlanNo
             }
             PlanNode::Sort(mut sort) => {
                 sort.input = optimize(sort.input, std::mem::take(&mut conditions));
+                // Assume that there is no limit. A `Limit` node above repeats the request with
+                // `true`.
                 sort.request_order(false);
                 PlanNode::Sort(sort)
             }

@@ -15,7 +15,8 @@ use crate::{ScanOrder, SortDirection, SqlType, SqlValue, TableField};
 type SortKeys = [(BoundExpr, SortDirection)];
 
 impl ScanPlan {
-    /// The leading `keys` that are columns of the table.
+    /// Translates the leading `keys` into a scan order, up to the first key that is not a column of
+    /// the table or that repeats a column.
     fn find_order(&self, keys: &SortKeys) -> ScanOrder {
         let mut order = ScanOrder { encoded_columns: Vec::new(), keys: Vec::new() };
         for (key, direction) in keys {
@@ -60,6 +61,8 @@ fn request_order(plan: &mut PlanNode, keys: &SortKeys) -> Option<usize> {
         }
         PlanNode::Filter(input, _) => request_order(input, keys),
         PlanNode::Project(input, outputs, base) => {
+            // Express each key in terms of the projection's input. Of the computed outputs, only
+            // `convert_to(column, 'UTF8')` can be passed down.
             let rewrite = |key: &BoundExpr| {
                 let output = key.as_slot().and_then(|slot| outputs.get(slot.checked_sub(*base)?));
                 let encoded = output.filter(|output| strip_utf8_encoding(output).is_some());
@@ -90,7 +93,8 @@ fn request_order(plan: &mut PlanNode, keys: &SortKeys) -> Option<usize> {
 }
 
 impl SortPlan {
-    /// Asks the optimized input for the order. If the sort `is_limited`, only its first rows count.
+    /// Pushes the sort order down to a scan in the already optimized input. `is_limited` means that
+    /// a `LIMIT` follows the sort.
     pub(super) fn request_order(&mut self, is_limited: bool) {
         let read = |at: usize| BoundExpr::slot(self.slots.start + at, SqlType::Unknown);
         let keys: Vec<_> =
@@ -132,10 +136,11 @@ impl SortPlan {
     }
 }
 
-/// Reduces the input of a lone `min` or `max` of an indexed column to its first row in that order.
+/// Rewrites the input of a lone `min(column)` or `max(column)` as `ORDER BY column LIMIT 1`, if the
+/// column is indexed.
 pub(super) fn limit_to_extreme(input: PlanNode, calls: &[AggregateCall]) -> PlanNode {
     let [call] = calls else { return input };
-    let FunctionBody::Aggregate(AggregateKind::Extreme(wanted)) = call.function.body else {
+    let FunctionBody::Aggregate(AggregateKind::Extreme(winning_order)) = call.function.body else {
         return input;
     };
     let is_indexed = |key: &&BoundExpr| input.as_scan().is_some_and(|scan| scan.is_indexed(key));
@@ -144,7 +149,7 @@ pub(super) fn limit_to_extreme(input: PlanNode, calls: &[AggregateCall]) -> Plan
         return input;
     };
     let direction =
-        SortDirection { is_descending: wanted == Ordering::Greater, nulls_first: false };
+        SortDirection { is_descending: winning_order == Ordering::Greater, nulls_first: false };
     let mut sort = SortPlan::new(input, slot..slot + 1, vec![(0, direction)]);
     sort.request_order(true);
     let limit = Some(Box::new(BoundExpr::constant(SqlValue::Int(1), SqlType::Int8)));

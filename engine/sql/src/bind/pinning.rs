@@ -23,14 +23,15 @@ pub(super) enum SourceEdit {
     Qualify(String),
 }
 
-/// By line and column.
+/// The edits, keyed by their line and column in the source.
 pub(super) type SourceEdits = BTreeMap<(u64, u64), SourceEdit>;
 
 fn quote_name(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))
 }
 
-/// `source`, which was parsed into `program`, with its stars expanded and its columns qualified.
+/// Returns `source` with each `*` expanded and its column names qualified. `program` is the parsed
+/// form of `source`.
 pub(crate) fn pin_names(
     catalog: &SqlCatalog,
     program: &ProgramSyntax,
@@ -74,7 +75,8 @@ pub(crate) fn pin_names(
 }
 
 impl QueryBinder<'_> {
-    /// The quoted name of the relation whose column `name` is `column`.
+    /// Finds the relation for which `relation.name` resolves to `column`, and returns its quoted
+    /// name.
     fn find_qualifier(&self, name: &str, column: &BoundExpr) -> Option<String> {
         let mut relations = self.scopes.iter().flat_map(|scope| &scope.relations);
         let relation = relations.find(|relation| {

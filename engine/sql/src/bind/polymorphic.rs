@@ -4,7 +4,7 @@
 use crate::syntax::tree::TypeSyntax;
 use crate::{RowType, SqlFunction, SqlType};
 
-/// The placeholder for a type of a signature, if that is polymorphic.
+/// Returns the placeholder type if `syntax` is `anyelement` or `anyarray`.
 pub(crate) fn find_placeholder(syntax: &TypeSyntax) -> Option<SqlType> {
     let TypeSyntax::Named(name) = syntax else { return None };
     match (name.schema.as_deref(), name.name.as_str()) {
@@ -22,8 +22,8 @@ fn substitute(declared: &SqlType, element: &SqlType) -> SqlType {
     }
 }
 
-/// `function` for one call. `arguments` are the position of each input and its type. `None` if
-/// they do not determine one type.
+/// Copies `function`, and replaces its placeholders with the types of one call. `arguments` yields
+/// `(input position, argument type)` pairs. Returns `None` unless they agree on one element type.
 pub(super) fn instantiate<'t>(
     function: &SqlFunction,
     arguments: impl Iterator<Item = (usize, &'t SqlType)>,

@@ -26,7 +26,7 @@ fn find_language(configuration: &BoundExpr) -> Option<TextLanguage> {
 }
 
 impl ScanPlan {
-    /// `condition` as a search of one column for a `tsquery` that is known before the scan.
+    /// Recognizes `column @@ query`, where the `tsquery` can be computed before the scan.
     pub(super) fn find_text_search(&self, condition: &BoundExpr) -> Option<SearchPlan> {
         let [a, b] = &condition.operands[..] else { return None };
         // `@@` takes its operands in either order. The `tsquery` is the one with a row type.
@@ -43,7 +43,7 @@ impl ScanPlan {
             _ if text.result == SqlType::TEXT_VECTOR => (text, TextConversion::Stored),
             _ => (text, by_default),
         };
-        // A text index does not have the strings inside a JSON object.
+        // Skip `jsonb`, because a text index does not contain the strings inside a JSON object.
         if text.result == SqlType::Jsonb {
             return None;
         }

@@ -12,8 +12,8 @@ use crate::plan::*;
 use crate::syntax::tree::SubqueryKind;
 use crate::{IndexKind, SqlResult, SqlType, TableField};
 
-/// The `FROM`, `WHERE` and select list of a small query that only joins and filters tables, and
-/// whose `FROM` is not correlated.
+/// Splits a subquery into its `FROM`, `WHERE` and select list. Returns `None` unless it is small
+/// enough to copy, is not volatile, only joins and filters tables, and has an uncorrelated `FROM`.
 fn split_select(subquery: &BoundSubquery) -> Option<(&PlanNode, &[BoundExpr], &[BoundExpr])> {
     let PlanNode::Project(input, outputs, _) = &subquery.plan else { return None };
     let PlanNode::Filter(from, conditions) = &**input else { return None };
@@ -81,14 +81,16 @@ impl QueryBinder<'_> {
         Ok(BoundExpr::new(ExprKind::Subquery(ByIdentity(Arc::new(subquery))), Vec::new(), result))
     }
 
-    /// A probe for the subquery of `IN`, if it selects an indexed column. The column must be
-    /// `NOT NULL`, because a null would make the result for an absent key null.
+    /// Plans a probe for `IN (subquery)`, if the subquery selects an indexed column. The column
+    /// must be `NOT NULL`: if it held a null, `IN` would return null instead of false for an absent
+    /// key.
     pub(super) fn plan_probe(&mut self, subquery: &BoundSubquery) -> SqlResult<Option<ProbePlan>> {
         let Some((from @ PlanNode::Scan(scan), conditions, [key])) = split_select(subquery) else {
             return Ok(None);
         };
         let Some(TableField::Column(at)) = scan.find_field(key) else { return Ok(None) };
-        // A key that the host assigns is declared nullable, but no stored row lacks it.
+        // Treat a primary key as `NOT NULL`. A key that the host generates is declared nullable,
+        // but every stored row has one.
         let mut primary =
             scan.table.definition.indexes.iter().filter(|it| it.kind == IndexKind::Primary);
         let is_key = primary.any(|index| index.fields.contains(&TableField::Column(at)));

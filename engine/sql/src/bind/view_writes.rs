@@ -62,11 +62,12 @@ impl SimpleView {
         Ok(())
     }
 
-    /// The table as the target of `ON CONFLICT`, whose names are not translated.
+    /// Builds the scope in which `ON CONFLICT` sees the underlying table as `name`. Column names in
+    /// that clause are not translated, so the view must not rename or compute any column.
     fn describe_target(&self, view: &SqlView, name: &str) -> SqlResult<NameScope> {
         let columns = &self.table.definition.columns;
-        for (at, (shown, _)) in view.row_type.fields.iter().enumerate() {
-            if self.find_base_column(at).is_none_or(|column| columns[column].name != *shown) {
+        for (at, (view_column, _)) in view.row_type.fields.iter().enumerate() {
+            if self.find_base_column(at).is_none_or(|column| columns[column].name != *view_column) {
                 refuse!("ON CONFLICT on a view with computed or renamed columns", "Use its table.");
             }
         }
@@ -134,8 +135,8 @@ impl<'a> QueryBinder<'a> {
                 plan.view_checks.clone_from(&found.conditions);
             }
             let scan = scan_table(&found.table, found.base, Some(operation), false);
-            let shown = PlanNode::Filter(Box::new(scan), found.conditions.clone());
-            rows = mark_rows(found.project(shown), marker);
+            let visible_rows = PlanNode::Filter(Box::new(scan), found.conditions.clone());
+            rows = mark_rows(found.project(visible_rows), marker);
             simple = Some(found);
         }
 
@@ -146,11 +147,11 @@ impl<'a> QueryBinder<'a> {
         // The caller needs the write privilege, and also `SELECT` if the statement reads the view.
         for write in [Some(operation), None] {
             if write.is_some() || plan.is_returned {
-                self.use_view(view, write, !has_instead_trigger);
+                self.require_view_privilege(view, write, !has_instead_trigger);
             }
         }
         if plan.conflict.as_ref().is_some_and(|it| it.assignments.is_some()) {
-            self.use_view(view, Some(RowOperation::Update), true);
+            self.require_view_privilege(view, Some(RowOperation::Update), true);
         }
         if self.is_written(&plan.table) {
             refuse!(
@@ -171,7 +172,12 @@ impl<'a> QueryBinder<'a> {
 
     /// Records a privilege that the statement needs on `view`. `is_direct` means that the write
     /// goes to the underlying table and not to a trigger.
-    fn use_view(&mut self, view: &Arc<SqlView>, write: Option<RowOperation>, is_direct: bool) {
+    fn require_view_privilege(
+        &mut self,
+        view: &Arc<SqlView>,
+        write: Option<RowOperation>,
+        is_direct: bool,
+    ) {
         self.views.push(ViewUse {
             view: view.clone(),
             is_nested: false,

@@ -78,7 +78,7 @@ fn enqueue(
 /// Registers each function with its space-separated SQL names, its `;`-separated signatures and its
 /// body. In a body, `c` is the call context and `a` holds the arguments in signature order.
 pub(super) fn register(r: &mut FunctionRegistry) {
-    // What `REFRESH MATERIALIZED VIEW` is parsed as.
+    // The parser rewrites `REFRESH MATERIALIZED VIEW` into a call of this function.
     r.register(
         "aerodb_guards.refresh",
         "text, bool, bool, is_concurrent: bool = false -> void",
@@ -89,7 +89,7 @@ pub(super) fn register(r: &mut FunctionRegistry) {
         }),
         |it| (it.is_volatile, it.is_writing) = (true, true),
     );
-    // What `SET CONSTRAINTS` is parsed as.
+    // The parser rewrites `SET CONSTRAINTS` into a call of this function.
     r.register(
         "aerodb_guards.set_constraints",
         "text[], bool -> void",
@@ -109,7 +109,8 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     r.add("localtime", "-> time", |c, _| Ok(Time(c.read_local_clock()?.rem_euclid(DAY))));
 
     r.add("auth.uid", "-> uuid", |c, _| {
-        // Null would make a check such as `auth.uid() <> owner` pass, so this fails instead.
+        // Fail if `sub` is not a UUID. Returning null would bypass a guard such as `IF auth.uid()
+        // <> owner THEN RAISE`.
         read_claim(c, "sub")?.cast(&SqlType::Text, &SqlType::Uuid, c.meter()).map_err(
             |mut error| {
                 error.hint = Some("Use auth.jwt() ->> 'sub' if user IDs are not UUIDs.".to_owned());
@@ -151,7 +152,7 @@ pub(super) fn register(r: &mut FunctionRegistry) {
         (Text(channel), _) if !channel.is_empty() => Ok(Null),
         _ => bail!("22023", "channel name cannot be empty"),
     });
-    // A cast to a domain that has constraints.
+    // A cast to a constrained domain calls this with `(value, schema, domain name)`.
     r.add_non_strict("aerodb_guards.check_domain", "T, text, text -> T", |c, a| {
         let name = QualifiedName { schema: Some(a[1].to_string()), name: a[2].to_string() };
         c.session.check_domain(&TypeSyntax::Named(name), &a[0]).map(|()| a[0].clone())
@@ -163,7 +164,8 @@ pub(super) fn register(r: &mut FunctionRegistry) {
             .map(|()| a[0].clone())
     });
     r.add("pg_trigger_depth", "-> int4", |c, _| Ok(Int(c.session.trigger_depth as i64)));
-    // Writes are serial and every lock ends with its call, so a lock is always free.
+    // Advisory locks are no-ops that always succeed, because writes are serialized and no lock
+    // outlives its call.
     r.add(
         "pg_advisory_xact_lock pg_advisory_xact_lock_shared pg_advisory_lock \
          pg_advisory_lock_shared",

@@ -34,7 +34,7 @@ const DATE_PATTERNS: [&str; 32] = [
 ];
 /// Patterns that are refused even though a supported one is their prefix.
 const LONGER_PATTERNS: [&str; 2] = ["IDDD", "YYY"];
-/// The other patterns of PostgreSQL, by their start. Any other letter stands for itself.
+/// Prefixes of unsupported PostgreSQL patterns. Other letters are output literally.
 const UNSUPPORTED_PATTERNS: [&str; 14] =
     ["A.D.", "A.M.", "AD", "B.C.", "BC", "CC", "FF", "FX", "I", "P.M.", "RM", "Y", "\\", "SP"];
 /// The patterns that apply to a `time` or an `interval`.
@@ -61,6 +61,7 @@ pub(super) fn shift(
 }
 
 fn negate(interval: TimeInterval) -> SqlResult<TimeInterval> {
+    // The second argument is the sign, so this computes `0 - interval`.
     TimeInterval::default().add(interval, -1)
 }
 
@@ -103,11 +104,11 @@ fn reject_unit(unit: &str) -> SqlError {
     )
 }
 
-/// `extract(unit FROM value)`. The value is split into a date (`days`) and a time in microseconds
-/// (`clock`), either of which its type can lack.
+/// Implements `extract(unit FROM value)`. The value is split into a date (`days`) and a time
+/// (`time_micros`), either of which its type can lack.
 fn extract(zone: &SessionZone, arguments: &[SqlValue]) -> SqlResult<ExactDecimal> {
     let (unit, value) = (normalize_unit(arguments[0].str()), &arguments[1]);
-    let (days, clock) = match value {
+    let (days, time_micros) = match value {
         Date(days) => (Some(*days), None),
         Time(micros) => (None, Some(*micros)),
         Interval(interval) => (None, Some(interval.micros)),
@@ -116,7 +117,7 @@ fn extract(zone: &SessionZone, arguments: &[SqlValue]) -> SqlResult<ExactDecimal
             (Some(local.div_euclid(DAY)), Some(local.rem_euclid(DAY)))
         }
     };
-    let whole = match (unit.as_str(), value, days, clock) {
+    let whole = match (unit.as_str(), value, days, time_micros) {
         ("epoch", Date(days), ..) => days * 86_400,
         // `total_micros` counts 360 days per year, and PostgreSQL 365.25, so add 5.25 (21 / 4).
         ("epoch", Interval(it), ..) => {
@@ -129,11 +130,13 @@ fn extract(zone: &SessionZone, arguments: &[SqlValue]) -> SqlResult<ExactDecimal
         ("timezone", TimestampTz(at), ..) => zone.find_offset(*at) / SECOND,
         ("timezone_hour", TimestampTz(at), ..) => zone.find_offset(*at) / HOUR,
         ("timezone_minute", TimestampTz(at), ..) => zone.find_offset(*at) % HOUR / MINUTE,
-        ("second", .., Some(clock)) => return ExactDecimal::new(clock % MINUTE, 6),
-        ("millisecond", .., Some(clock)) => return ExactDecimal::new(clock % MINUTE, 3),
-        ("microsecond", .., Some(clock)) => clock % MINUTE,
-        ("minute", .., Some(clock)) => clock % HOUR / MINUTE,
-        ("hour", .., Some(clock)) => clock / HOUR,
+        ("second", .., Some(time_micros)) => return ExactDecimal::new(time_micros % MINUTE, 6),
+        ("millisecond", .., Some(time_micros)) => {
+            return ExactDecimal::new(time_micros % MINUTE, 3);
+        }
+        ("microsecond", .., Some(time_micros)) => time_micros % MINUTE,
+        ("minute", .., Some(time_micros)) => time_micros % HOUR / MINUTE,
+        ("hour", .., Some(time_micros)) => time_micros / HOUR,
         ("day", Interval(it), ..) => it.days.into(),
         ("month", Interval(it), ..) => (it.months % 12).into(),
         ("year", Interval(it), ..) => (it.months / 12).into(),
@@ -231,7 +234,7 @@ fn format_field(
     value: &SqlValue,
     is_padded: bool,
 ) -> SqlResult<String> {
-    let (days, clock) = match value {
+    let (days, time_micros) = match value {
         Interval(it) if it.micros >= 0 && CLOCK_PATTERNS.contains(&pattern) => (0, it.micros),
         Interval(it) if it.days >= 0 && pattern == "DD" => {
             return Ok(format!("{:01$}", it.days, if is_padded { 2 } else { 0 }));
@@ -244,7 +247,7 @@ fn format_field(
     };
     let instant = if let TimestampTz(at) = value { Some(*at) } else { None };
     let offset = instant.map_or(0, |at| zone.find_offset(at)) / MINUTE * MINUTE;
-    let ((year, month, day), hour) = (split_date(days), clock / HOUR);
+    let ((year, month, day), hour) = (split_date(days), time_micros / HOUR);
     let (month_name, day_name) =
         (MONTHS[month as usize - 1], WEEKDAYS[find_weekday(days) as usize]);
     let number =
@@ -274,16 +277,16 @@ fn format_field(
         "DY" => word(&day_name[..3], 3),
         "HH24" => number(hour, 2),
         "HH12" | "HH" => number((hour + 11) % 12 + 1, 2),
-        "MI" => number(clock % HOUR / MINUTE, 2),
-        "SS" => number(clock % MINUTE / SECOND, 2),
-        "MS" => format!("{:03}", clock % SECOND / 1_000),
-        "US" => format!("{:06}", clock % SECOND),
+        "MI" => number(time_micros % HOUR / MINUTE, 2),
+        "SS" => number(time_micros % MINUTE / SECOND, 2),
+        "MS" => format!("{:03}", time_micros % SECOND / 1_000),
+        "US" => format!("{:06}", time_micros % SECOND),
         "TZ" => word(&instant.map(|at| zone.find_abbreviation(at)).unwrap_or_default(), 0),
         "OF" if is_padded => format_offset(offset, false),
         "OF" => format_offset(offset, false).replace("+0", "+").replace("-0", "-"),
         "TZH" => format_offset(offset, false)[..3].to_owned(),
         "TZM" => format!("{:02}", offset.abs() % HOUR / MINUTE),
-        "SSSS" | "SSSSS" => number(clock / SECOND, 1),
+        "SSSS" | "SSSSS" => number(time_micros / SECOND, 1),
         "ID" => number(find_weekday(days) + 1, 1),
         "W" => number((day + 6) / 7, 1),
         // 2,440,588 is the Julian day of 1970-01-01.
@@ -431,6 +434,8 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     r.add("date_trunc", "text, timestamptz -> timestamptz", |c, a| {
         truncate_instant(a, c.zone().to_local(a[1].int())?, |local| c.zone().to_utc(local))
     });
+    // `shift_zone` converts UTC to local time if its last argument is true, and back if it is
+    // false.
     r.add("date_trunc", "text, timestamptz, zone: text -> timestamptz", |_, a| {
         let zone = a[2].str();
         truncate_instant(a, shift_zone(a[1].int(), zone, true)?, |it| shift_zone(it, zone, false))

@@ -9,7 +9,7 @@ use super::{CallContext, FunctionRegistry};
 use crate::SqlValue::{self, *};
 use crate::{SqlResult, SqlType};
 
-/// The length of each argument of `levenshtein`, as in PostgreSQL.
+/// The maximum length of each argument of `levenshtein`, as in PostgreSQL.
 const LEVENSHTEIN_CHARS_MAX: usize = 255;
 
 /// The plain spelling of letters and punctuation that Unicode does not decompose.
@@ -134,8 +134,8 @@ fn compute_word_similarity(
     let Some(mut start) = trigrams.iter().position(|it| word_trigrams.contains(it)) else {
         return Ok(0.0);
     };
-    // `last_seen` has the last position of each trigram in the extent, and `shared` counts those
-    // that `word` has too.
+    // `last_seen` maps each trigram of the extent to its last position. `shared` counts the
+    // distinct trigrams of the extent that also occur in `word`.
     let (mut last_seen, mut shared, mut best) = (BTreeMap::new(), 0, 0.0_f32);
     for (end, trigram) in trigrams.iter().enumerate().skip(start) {
         let is_in_word = word_trigrams.contains(trigram);
@@ -145,26 +145,26 @@ fn compute_word_similarity(
         }
         context.meter().spend(end - start)?;
         // Try each later start, and keep the one with the greatest similarity.
-        let (mut count, mut distinct) = (shared, last_seen.len());
-        let (previous, mut current) =
-            (start, compute_jaccard(count, word_trigrams.len(), distinct));
-        for (at, dropped) in trigrams.iter().enumerate().take(end).skip(previous) {
+        let (mut candidate_shared, mut distinct) = (shared, last_seen.len());
+        let (previous_start, mut best_for_end) =
+            (start, compute_jaccard(candidate_shared, word_trigrams.len(), distinct));
+        for (at, dropped) in trigrams.iter().enumerate().take(end).skip(previous_start) {
             if last_seen.get(dropped) == Some(&at) {
-                (count, distinct) =
-                    (count - usize::from(word_trigrams.contains(dropped)), distinct - 1);
+                (candidate_shared, distinct) =
+                    (candidate_shared - usize::from(word_trigrams.contains(dropped)), distinct - 1);
             }
-            let similarity = compute_jaccard(count, word_trigrams.len(), distinct);
-            if similarity > current {
-                (current, start, shared) = (similarity, at + 1, count);
+            let similarity = compute_jaccard(candidate_shared, word_trigrams.len(), distinct);
+            if similarity > best_for_end {
+                (best_for_end, start, shared) = (similarity, at + 1, candidate_shared);
             }
         }
         // Forget the trigrams that occur only before the new start.
-        for (at, dropped) in trigrams.iter().enumerate().take(start).skip(previous) {
+        for (at, dropped) in trigrams.iter().enumerate().take(start).skip(previous_start) {
             if last_seen.get(dropped) == Some(&at) {
                 last_seen.remove(dropped);
             }
         }
-        best = best.max(current);
+        best = best.max(best_for_end);
     }
     Ok(best)
 }

@@ -8,7 +8,7 @@ use crate::{SqlResult, SqlValue};
 
 /// The default alphabet without the characters that separate several numbers.
 const ALPHABET: [u8; 48] = *b"abdegjklmnopqrvwxyzABDEGJKLMNOPQRVWXYZ1234567890";
-/// The characters of the alphabet that only mark where padding ends.
+/// The number of characters reserved as *guards*, which separate an ID from its padding.
 const GUARD_COUNT: usize = 4;
 const ID_CHARS_MAX: i64 = 1_024;
 

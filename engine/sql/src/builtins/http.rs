@@ -1,5 +1,6 @@
-//! The extension `http`. Its requests wait for their responses, which a replicated write cannot do.
-//! Its types exist, so that functions can declare variables, and every call fails.
+//! Placeholders for the extension `http`, which is unsupported: its requests wait for a response,
+//! and a replicated write cannot wait. Its types are defined so that functions can declare
+//! variables of them, but every call fails.
 
 use std::sync::LazyLock;
 
@@ -51,7 +52,8 @@ pub(crate) fn is_function(name: &QualifiedName) -> bool {
     is_in_extension_schema(name) && FUNCTIONS.split(' ').any(|known| known == name.name)
 }
 
-/// Unlike other refusals, an exception block can catch this one, as it would a network error.
+/// Builds the error for a call. Unlike other unsupported-feature errors, it can be caught by an
+/// exception block, as a network error would be.
 pub(crate) fn report_call(name: &QualifiedName) -> SqlError {
     let mut error = error!("0A000", "the function {name} is not supported");
     error.hint = Some("Use net.http_post, which does not wait for the response.".to_owned());

@@ -8,8 +8,8 @@ use crate::{JsonValue, SqlResult, SqlSession, SqlValue};
 
 const ROLE: &str = "role";
 const CLAIMS: &str = "request.jwt.claims";
-/// Each setting, and the internal key of its session-level value, to which it reverts at the end of
-/// a transaction.
+/// Pairs of `(setting name, internal key)`. The current value is stored under the name, and the
+/// session-level value under the internal key. The end of a transaction restores the latter.
 const IDENTITY_SETTINGS: [(&str, &str); 2] = [(ROLE, "Session role"), (CLAIMS, "Session claims")];
 
 /// Whether the setting with this lowercase name changes who a script runs as.
@@ -53,7 +53,7 @@ impl SqlSession<'_> {
         self.replace_settings(Arc::new(settings))
     }
 
-    /// Replaces all settings, and makes the host follow a change of the role or claims.
+    /// Replaces all settings. If the role or claims changed, switches the host to the new caller.
     pub(crate) fn replace_settings(&mut self, settings: SessionSettings) -> SqlResult<()> {
         let before = std::mem::replace(&mut self.settings, settings);
         if IDENTITY_SETTINGS.iter().all(|it| before.get(it.0) == self.settings.get(it.0)) {

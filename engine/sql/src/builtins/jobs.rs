@@ -5,8 +5,9 @@ use crate::SqlValue::{self, *};
 use crate::value::time::add_interval;
 use crate::{NewJob, SqlResult, TimeInterval};
 
-/// A job invokes its target regardless of the target's `access` setting, and keys are not private
-/// to a user. The project's own code must therefore decide what a user can schedule and cancel.
+/// Allows only the database owner and `SECURITY DEFINER` functions. A job invokes its target
+/// regardless of the target's `access` setting, and all users share the same job keys, so the
+/// project's own code must decide what a user can schedule and cancel.
 fn authorize(context: &CallContext<'_, '_>) -> SqlResult<()> {
     if context.session.is_definer || context.session.host.caller().is_owner {
         return Ok(());
@@ -71,7 +72,7 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     ] {
         r.register(name, signature, FunctionBody::Scalar(body), |it| {
             (it.is_volatile, it.is_writing, it.is_strict) = (true, true, false);
-            // A project can have its own schema `jobs`.
+            // Let a project's own function in a schema named `jobs` take precedence.
             it.is_extension = true;
         });
     }

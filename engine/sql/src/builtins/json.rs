@@ -259,7 +259,7 @@ fn list_entries(
     }))
 }
 
-/// The row that `json` describes. Fields that it lacks come from `base`.
+/// Converts a JSON object to a row of type `result`. Missing fields are copied from the row `base`.
 fn read_record(
     result: &SqlType,
     base: &SqlValue,
@@ -346,6 +346,8 @@ fn build_object_from_arrays(
 
 /// Registers each function with its space-separated SQL names, its `;`-separated signatures and its
 /// body. In a body, `c` is the call context and `a` holds the arguments in signature order.
+///
+/// A name with `json*` is registered for both `json` and `jsonb`.
 pub(super) fn register(r: &mut FunctionRegistry) {
     r.add("json*_object", "text[] -> jsonb; text[], text[] -> jsonb", |c, a| {
         a.iter()

@@ -15,7 +15,7 @@ use crate::{ErrorKind, ExactDecimal, JsonValue, SqlError, SqlResult};
 /// The memory that the syntax tree of a path takes for each of its bytes.
 const TREE_EXPANSION: usize = 64;
 
-/// The values of `@` and `last`.
+/// The values of `@` (the item that a filter tests) and `last` (the current array's last index).
 #[derive(Clone, Copy)]
 struct PathScope<'v> {
     current: &'v JsonValue,
@@ -91,7 +91,8 @@ impl PathRun<'_, '_, '_> {
         if self.is_strict { Err(error!(code, "the JSON path {problem}")) } else { Ok(()) }
     }
 
-    /// Adds the items of `expr`, followed by `rest`, to `found`.
+    /// Evaluates `expr`, applies the accessors in `rest` to each item, and adds the results to
+    /// `found`.
     fn evaluate(
         &mut self,
         expr: &PathExpr,
@@ -231,7 +232,7 @@ impl PathRun<'_, '_, '_> {
         found: &mut FoundItems,
     ) -> SqlResult<()> {
         self.charge(item)?;
-        // Lax mode takes any other item for an array of one element.
+        // Lax mode treats a non-array as an array of one element.
         let elements = match item {
             JsonValue::Array(elements) => Some(&elements[..]),
             other => (!self.is_strict).then_some(std::slice::from_ref(other)),
@@ -380,8 +381,8 @@ impl PathRun<'_, '_, '_> {
     }
 }
 
-/// The items that the path finds, and whether it ended without a suppressed error. The operator has
-/// only the first two of the arguments `target`, `path`, `vars` and `silent`.
+/// Evaluates a path. Returns the items found, and false if a suppressed error ended the evaluation.
+/// `arguments` is `[target, path, vars, silent]`, or `[target, path]` for `@?`, which is silent.
 fn run_path(
     context: &mut CallContext<'_, '_>,
     arguments: &[SqlValue],

@@ -1,9 +1,14 @@
 //! The registry of built-in functions, operators and aggregates.
 //!
-//! A signature reads `text, int4 -> text`, and `;` separates overloads. `T` is any one type, `T[]`
-//! an array of it, and `any` any type. `name: type = default` can be named and omitted, and `...`
-//! repeats a parameter. Every call is charged for the size of its arguments and result. A function
-//! whose work or output can exceed that charges for it beforehand.
+//! Signatures are strings such as `text, int4 -> text`:
+//!
+//! - `;` separates overloads.
+//! - `T` is a type variable, `T[]` is an array of it, and `any` accepts any type.
+//! - `name: type = default` declares an optional parameter that can be passed by name.
+//! - `...` marks a variadic parameter.
+//!
+//! The executor charges each call's work budget for the size of the arguments and the result. A
+//! function that can do more work, or build a larger value, must charge for that in advance.
 //!
 //! Each submodule has a `register` function that adds its functions as a table of names, signatures
 //! and bodies. Names are separated by spaces. A body is a [`ScalarBody`], whose parameters are
@@ -172,7 +177,8 @@ pub(crate) struct BuiltInFunction {
     is_writing: bool,
     /// Whether it computes with dates or timestamps, which must then be finite.
     computes_with_time: bool,
-    /// An extension provides it, so a project can have its own function with this signature.
+    /// Whether the function belongs to an extension, so that a user-defined function can override
+    /// it.
     pub(crate) is_extension: bool,
     /// The overload is skipped if all arguments are untyped, because it would make such calls
     /// ambiguous.
@@ -201,7 +207,7 @@ impl BuiltInFunction {
         }
     }
 
-    /// The declared integer type whose range the result must be in.
+    /// Returns the declared result type, against which an integer result is range-checked.
     pub(crate) fn integer_result(&self) -> Option<&SqlType> {
         if let TypePattern::Exact(result) = &self.result { Some(result) } else { None }
     }
@@ -307,31 +313,30 @@ impl FunctionRegistry {
         }
     }
 
-    /// A function that returns null if an argument is null.
+    /// Registers a strict function, which returns null if any argument is null.
     fn add(&mut self, names: &str, signatures: &'static str, body: ScalarBody) {
         self.register(names, signatures, FunctionBody::Scalar(body), |_| {});
     }
 
-    /// A function that handles null arguments itself.
+    /// Registers a function that handles null arguments itself.
     fn add_non_strict(&mut self, names: &str, signatures: &'static str, body: ScalarBody) {
         self.register(names, signatures, FunctionBody::Scalar(body), |it| it.is_strict = false);
     }
 
-    /// A function of an extension. A user-defined function with the same signature takes
+    /// Registers a function of an extension. A user-defined function with the same signature takes
     /// precedence.
     fn add_extension(&mut self, names: &str, signatures: &'static str, body: ScalarBody) {
         self.register(names, signatures, FunctionBody::Scalar(body), |it| it.is_extension = true);
     }
 
-    /// An overload that only an argument with a type can select.
+    /// Registers an overload that is skipped if all arguments are untyped.
     fn add_typed(&mut self, names: &str, signatures: &'static str, body: ScalarBody) {
         self.register(names, signatures, FunctionBody::Scalar(body), |it| {
             (it.needs_typed_argument, it.steps) = (true, 8);
         });
     }
 
-    /// A function that picks one part of a large value, and is not charged for the size of the
-    /// whole.
+    /// Registers a function that reads one part of a large value, and is not charged for the whole.
     fn add_accessor(&mut self, names: &str, signatures: &'static str, body: ScalarBody) {
         self.register(names, signatures, FunctionBody::Scalar(body), |it| {
             (it.reads_arguments, it.steps) = (false, 4)
@@ -342,7 +347,7 @@ impl FunctionRegistry {
         self.register(names, signatures, FunctionBody::Aggregate(kind), |_| {});
     }
 
-    /// An aggregate that keeps nulls.
+    /// Registers an aggregate whose `build` receives the arguments of all rows, including nulls.
     fn add_collector(&mut self, names: &str, signatures: &'static str, build: ScalarBody) {
         self.register(
             names,
@@ -433,8 +438,8 @@ pub(crate) fn is_pgsodium_object(name: &QualifiedName) -> bool {
     matches!(name.schema.as_deref(), Some("pgsodium"))
 }
 
-/// Refuses a pgsodium name. It exists in Supabase, so an exception block must not be able to catch
-/// the error as that of an unknown name.
+/// Rejects a pgsodium name with an error that SQL cannot catch. The object exists in Supabase, so
+/// an exception block must not treat it as undefined.
 pub(crate) fn refuse_pgsodium_object(name: &QualifiedName) -> SqlResult<()> {
     if is_pgsodium_object(name) {
         refuse!(name, "Handle secrets in a JavaScript function.");
@@ -442,8 +447,8 @@ pub(crate) fn refuse_pgsodium_object(name: &QualifiedName) -> SqlResult<()> {
     Ok(())
 }
 
-/// Refuses functions of PostgreSQL that are known to be missing, so that a definition fails and
-/// not its first call.
+/// Rejects PostgreSQL functions that are known to be unsupported, so that code that uses them fails
+/// when it is defined instead of when it first runs.
 pub(crate) fn refuse_known_gap(name: &QualifiedName) -> SqlResult<()> {
     let alternative = match (name.schema.as_deref(), name.name.as_str()) {
         (Some("pgsodium"), _) | (_, "pgp_pub_encrypt" | "pgp_pub_decrypt") => {

@@ -35,7 +35,8 @@ fn match_like(
 ) -> SqlResult<bool> {
     let fold = |it: char| if ignores_case { change_case(it, false) } else { it };
     let (mut text, mut pattern) = (arguments[0].str().chars(), arguments[1].str().chars());
-    // Where to resume after a mismatch: just past the last `%`, one character further on.
+    // The backtracking point: the text and pattern just after the last `%`. After a mismatch, that
+    // `%` consumes one more character and matching resumes there.
     let mut resume = None;
     loop {
         context.meter().spend(1)?;
@@ -76,7 +77,7 @@ fn match_like(
     }
 }
 
-/// The pattern of `~` or `~*` in the syntax of the `regex` crate.
+/// Translates the pattern of `~` or `~*` to the syntax of the `regex` crate.
 pub fn translate_regex(pattern: &str, ignores_case: bool) -> SqlResult<String> {
     let flags = if ignores_case { "(?is)" } else { "(?s)" };
     let translated = translate_pattern(pattern, false)?.0;
@@ -125,7 +126,7 @@ fn translate_pattern(pattern: &str, is_ascii: bool) -> SqlResult<(String, usize)
                 Some('W') if is_ascii => output += "[^0-9A-Za-z_]",
                 Some('d') => output += "[0-9]",
                 Some('D') => output += "[^0-9]",
-                // PostgreSQL reads any number of digits.
+                // PostgreSQL's `\x` takes any number of hex digits, so wrap them in braces.
                 Some('x') if rest[1..].starts_with(|it: char| it.is_ascii_hexdigit()) => {
                     let after = rest[1..].trim_start_matches(|it: char| it.is_ascii_hexdigit());
                     output.extend([r"\x{", &rest[1..rest.len() - after.len()], "}"]);
@@ -259,7 +260,8 @@ fn search_text(
     let (translated, code_points) = translate_pattern(&[lines, pattern].concat(), text.is_ascii())?;
     let source = format!("(?{case}s){translated}");
     context.meter().spend(16 + pattern.len())?;
-    // Compiling is charged once per session, whether or not the catalog has the result.
+    // Charge for compiling at a session's first use of the pattern, even if the catalog has cached
+    // it. The cost of a call then does not depend on the state of that cache.
     let mut search = match context.session.regexes.remove(&source) {
         Some(active) => active,
         None => {
@@ -310,7 +312,8 @@ pub(super) fn is_match(
     Ok(!search_text(context, text, pattern, flags, MatchDetail::Existence)?.is_empty())
 }
 
-/// For each match, an array of its groups, or of the whole match if there are none.
+/// Returns one array for each match, with its capture groups, or with the whole match if the
+/// pattern has no groups.
 fn list_groups(context: &mut CallContext<'_, '_>, arguments: &[SqlValue]) -> SqlResult<SqlValue> {
     let text = arguments[0].str();
     let matches = find_matches(

@@ -19,6 +19,8 @@ fn test_overlap(bounds: &[SqlValue]) -> Option<bool> {
         Ordering::Less => (first, second),
         Ordering::Greater => (second, first),
     };
+    // The periods overlap if the later one starts before the earlier one ends. Otherwise the result
+    // is false only if both ends are known.
     if later.0 < earlier.1? { Some(true) } else { later.1.map(|_| false) }
 }
 

@@ -99,7 +99,7 @@ impl PgpOptions {
     }
 }
 
-/// The bytes that an iterated string-to-key (S2K) specifier hashes.
+/// Decodes the one-byte iteration count into the number of bytes that S2K hashes.
 fn decode_count(code: u8) -> usize {
     (16 + usize::from(code & 15)) << ((code >> 4) + 6)
 }
@@ -163,7 +163,8 @@ fn build_packet(tag: u8, head: &[u8], data: &[u8]) -> Vec<u8> {
     [packet.as_slice(), head, data].concat()
 }
 
-/// Hashes `count` bytes of repetitions of `seed`, as often as a key of `key_bytes` needs.
+/// Derives a key by hashing `seed`, repeated to `count` bytes. If one digest is shorter than
+/// `key_bytes`, further digests are appended, each computed with one more leading zero byte.
 fn stretch_key<D: Digest>(
     context: &mut CallContext<'_, '_>,
     seed: &[u8],
@@ -196,7 +197,7 @@ fn count_key_bytes(cipher: u8) -> SqlResult<usize> {
     })
 }
 
-/// The key that the body of a key packet describes.
+/// Derives the message key from `password` and the S2K parameters in the key packet's body.
 fn derive_key(
     context: &mut CallContext<'_, '_>,
     mut packet: &[u8],
@@ -220,7 +221,7 @@ fn derive_key(
     if packet.is_empty() {
         return Ok(key);
     }
-    // The rest is a separate session key, after the ID of its cipher.
+    // The rest of the packet is encrypted with `key`, and holds a cipher ID and a session key.
     let mut session_key = packet.to_vec();
     apply_cipher(&key, &mut session_key, CipherDirection::Decrypt)?;
     if count_key_bytes(session_key.remove(0)).ok() != Some(session_key.len()) {
@@ -365,7 +366,7 @@ fn decrypt_message(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResu
     }
     let mut literal = body.as_slice();
     let (format, name_bytes) = (take_byte(&mut literal)?, take_number(&mut literal, 1)?);
-    // The file name and the date.
+    // Skip the file name and the 4-byte date.
     take_bytes(&mut literal, name_bytes + 4)?;
     Ok((format, literal.to_vec()))
 }

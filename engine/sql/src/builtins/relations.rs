@@ -28,7 +28,8 @@ fn find_relation(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult
 }
 
 pub(super) fn register(r: &mut FunctionRegistry) {
-    // The column `xmin` of a row that a scan has returned. SQL cannot call a function of this name.
+    // The binder rewrites the column `xmin` into a call with `(schema, table, row key)`, which
+    // returns the row's revision. SQL cannot call this function by name.
     r.add("pg_catalog.xmin", "text, text, text -> int8", |c, a| {
         let session = &mut *c.session;
         let Some(table) = session.catalog.table(a[0].str(), a[1].str()) else {
@@ -37,8 +38,8 @@ pub(super) fn register(r: &mut FunctionRegistry) {
         let revision = session.host.read_revision(table, a[2].str(), &mut session.meter)?;
         Ok(revision.map_or(SqlValue::Null, |it| SqlValue::Int(it as i64)))
     });
-    // Registered as an extension, so that the system catalog that migrations use for `DO` blocks
-    // can override it.
+    // Register this as an extension function so that it can be overridden. The emulated system
+    // catalog for `DO` blocks in migrations has its own version.
     r.add_extension("to_regclass", "text -> regclass", find_relation);
     r.add("regclass", "text -> regclass", |c, a| match find_relation(c, a)? {
         SqlValue::Null => bail!("42P01", "relation \"{}\" does not exist", a[0].str()),

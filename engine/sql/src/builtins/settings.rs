@@ -7,10 +7,10 @@ use super::{CallContext, FunctionBody, FunctionRegistry};
 use crate::SqlValue::{self, *};
 use crate::{JsonValue, SessionZone, SqlResult, is_tuning_setting};
 
-/// The parameters that one session can set.
+/// The maximum number of parameters that one session can set.
 const SETTINGS_MAX: usize = 64;
 
-/// The parameters with which a function that `rpc()` calls changes the response.
+/// The parameters that let a function called through `rpc()` change the HTTP response.
 const RESPONSE_SETTINGS: [&str; 2] = ["response.headers", "response.status"];
 
 /// The parameter that names the running operation of the storage API.
@@ -105,7 +105,7 @@ fn read_operation(context: &mut CallContext<'_, '_>, _: &[SqlValue]) -> SqlResul
     read_setting(context, &[SqlValue::text(STORAGE_OPERATION_SETTING), Bool(true)])
 }
 
-/// Whether the running operation is among `names`, whose prefix `storage.` is optional.
+/// Whether the current storage API operation is in `names`. The prefix `storage.` is optional.
 fn match_operation(context: &mut CallContext<'_, '_>, names: &[SqlValue]) -> SqlResult<SqlValue> {
     let shorten = |name: &SqlValue| name.to_string().trim_start_matches("storage.").to_owned();
     let running = shorten(&read_operation(context, &[])?);

@@ -35,7 +35,7 @@ fn find_pattern(template: &str) -> Option<(&'static str, usize, &str)> {
     PATTERNS.iter().find_map(|(name, width)| Some((*name, *width, strip_word(template, name)?)))
 }
 
-/// The value of a word: the number of a month, or the hours that `PM` adds.
+/// Parses a month name into its number, or `AM` or `PM` into 0 or 12. Also returns the rest.
 fn read_word<'t>(pattern: &str, input: &'t str) -> Option<(i64, &'t str)> {
     if !pattern.starts_with("MON") {
         let mut halves = [(0, "am"), (12, "pm")].into_iter();
@@ -56,8 +56,8 @@ fn read_timestamp(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResul
     let (mut fraction, mut half_day) = (0, None);
     while let Some(first) = template.chars().next().filter(|_| !input.is_empty()) {
         template = strip_word(template, "FM").unwrap_or(template);
-        // Outside patterns, quoted text skips as many input characters as it has, and a separator
-        // skips at most one separator.
+        // The template has literal text here. A quoted string skips its length in input characters.
+        // A separator skips one input character, unless that is alphanumeric.
         let Some((pattern, width, after)) = find_pattern(template) else {
             if let Some((literal, rest)) =
                 template.strip_prefix('"').and_then(|it| it.split_once('"'))

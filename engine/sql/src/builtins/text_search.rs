@@ -47,8 +47,8 @@ pub(crate) fn text_query_type() -> SqlType {
     SqlType::Row(QUERY_FIELDS.clone())
 }
 
-/// The search that a `tsquery` stands for. `None` if it is null or was not built by a function.
-/// It searches stored vectors if `is_for_vectors`, and otherwise text.
+/// Parses the row representation of a `tsquery`. Returns `None` if it is null or malformed. The
+/// search matches `tsvector` values if `is_for_vectors` is set, and plain text otherwise.
 pub(crate) fn read_text_query(query: &SqlValue, is_for_vectors: bool) -> Option<TextSearch> {
     let [Text(language), Text(syntax), Text(text)] = query.items() else { return None };
     let mut analysis = TextAnalysis::from_name(language)?;
@@ -126,7 +126,8 @@ fn test_match(
     Ok(Bool(search.matches([text])))
 }
 
-/// The argument of `to_tsvector`, or the strings in it without the keys if it is JSON.
+/// Returns the strings that `to_tsvector` analyzes: `source` itself, or its string values if it is
+/// JSON.
 pub(super) fn list_strings<'v>(
     context: &mut CallContext<'_, '_>,
     source: &'v SqlValue,
@@ -191,7 +192,9 @@ fn compute_rank(context: &mut CallContext<'_, '_>, arguments: &[SqlValue]) -> Sq
     Ok(rank_occurrences(occurrences))
 }
 
-/// The mean over the query's words of their weighted occurrences, of which the n-th counts 1/n².
+/// Computes a rank from the weights of each query word's occurrences. A word scores `sum(weight[n]
+/// / n²)`, with its weights in descending order and `n` counted from 1. The rank is the mean of
+/// these scores, divided by [`RANK_SCALE`].
 pub(super) fn rank_occurrences(mut occurrences: Vec<Vec<f32>>) -> SqlValue {
     let mut total = 0.0_f32;
     for weights in &mut occurrences {

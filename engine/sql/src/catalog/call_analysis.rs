@@ -31,7 +31,7 @@ impl SqlCatalog {
         }
     }
 
-    /// What `function` uses but is unavailable: unknown functions, pgsodium tables and
+    /// Lists the unavailable things that `function` uses: unknown functions, pgsodium tables and
     /// administrative statements.
     pub fn list_missing_calls(&self, function: &SqlFunction) -> Vec<String> {
         let path = function.syntax.options.search_path.as_deref();
@@ -47,7 +47,7 @@ impl SqlCatalog {
         missing.chain(tables).map(ToString::to_string).chain(statements).collect()
     }
 
-    /// Whether a call of `name` can read a field of a composite type.
+    /// Whether `name(row)` could be the functional notation for a field of a composite type.
     fn is_field(&self, name: &QualifiedName) -> bool {
         name.schema.is_none()
             && self.types.iter().any(|(key, named)| {

@@ -42,7 +42,7 @@ impl SqlCatalog {
         Ok(())
     }
 
-    /// The domain with constraints that `syntax` names, also as the element of an array.
+    /// Finds the constrained domain that `syntax` names. For an array, looks up the element type.
     pub(crate) fn find_domain(
         &self,
         syntax: &TypeSyntax,
@@ -73,7 +73,7 @@ impl SqlCatalog {
 
 impl SqlSession<'_> {
     /// Fails if a column of a function's `result` violates its declared domain. The check runs only
-    /// if the catalog has `has_postgres_rules` set.
+    /// if the setting `aerodb.postgres_rules` is on.
     pub(super) fn check_result_domains(
         &mut self,
         function: &SqlFunction,
@@ -132,7 +132,7 @@ impl SqlSession<'_> {
         // The base type can have a length or a precision.
         let row = [value.clone().cast(&types[0].base(), &types[0], &mut self.meter)?];
         for (constraint, check) in &domain.checks {
-            // A check can call a function that takes the domain.
+            // A check can call a function that takes the domain, so limit the recursion depth.
             let result =
                 self.descend(|it| it.evaluate_standalone(check, &row, types, &SqlType::Bool))?;
             if result == SqlValue::Bool(false) {

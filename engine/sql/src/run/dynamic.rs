@@ -11,14 +11,15 @@ use crate::syntax::program::{ProgramSyntax, QueryId, RowCommand, VariableSyntax}
 use crate::syntax::tokens::{TokenCursor, parse_query, starts_query, tokenize, with_parser_stack};
 use crate::{QueryResult, RowType, SqlResult, SqlSession, SqlType, SqlValue, split_script};
 
-/// Steps for starting the parser, and for each byte that it reads.
+/// The work budget, in steps, that is charged for starting the parser and for each parsed byte.
 const PARSE_STEPS: usize = 256;
 const PARSE_STEPS_PER_BYTE: usize = 8;
 
 /// The rows of a statement, whether it returns rows, and whether it writes.
 type CommandOutput = (QueryResult, bool, bool);
 
-/// A query or write of a delegated block, with the variables that it sees.
+/// The source of a query or write, with the variables that it can read. It comes from a delegated
+/// block or from `EXECUTE`.
 #[derive(Clone, Copy, Debug)]
 pub struct BlockQuery<'q> {
     source: &'q str,
@@ -45,7 +46,8 @@ impl BlockQuery<'_> {
             .collect()
     }
 
-    /// Runs `source` with these variables. `session` can have any catalog.
+    /// Runs `source` in place of this query's own source, with the same variables. The catalog of
+    /// `session` need not be the one with which the block started.
     pub fn run(&self, session: &mut SqlSession<'_>, source: &str) -> SqlResult<QueryResult> {
         let query = BlockQuery { source, ..*self };
         session.enter(|session| Ok(session.run_source(&query, None, false, usize::MAX)?.0))
@@ -159,6 +161,7 @@ impl SqlSession<'_> {
         self.descend(|session| session.run_source(&query, None, false, 0)).map(drop)
     }
 
+    /// Parses, binds and runs `query`. `is_stable` is set inside a function that must not write.
     fn run_source(
         &mut self,
         query: &BlockQuery<'_>,

@@ -21,7 +21,7 @@ const SORTED_ROWS_MAX: usize = 512;
 const LOOKUP_COST: usize = 3;
 /// The rows that are assumed for a lookup that is not unique, and for a function or CTE.
 const ASSUMED_ROWS: usize = 30;
-/// An estimate can examine one row for this many of the call's remaining steps.
+/// Limits the work spent on estimates: they examine at most `remaining steps / 256` rows.
 const STEPS_PER_ESTIMATED_ROW: u64 = 256;
 
 /// The expected row count and cost of a plan. The default means that nothing is known.
@@ -33,11 +33,12 @@ pub(super) struct PlanEstimate {
     pub(super) is_complete: bool,
 }
 
-/// The cost of the lookups so far, which decides when reading all rows once becomes cheaper.
+/// The accumulated cost of a join's or subquery's per-row lookups. It decides when to switch to
+/// reading all rows once.
 #[derive(Clone, Copy, Default)]
 pub(super) struct LookupCost {
     total: usize,
-    /// The total at the last comparison.
+    /// The value of `total` when `compare_with_lookups` last made an estimate.
     compared: usize,
 }
 
@@ -61,6 +62,7 @@ impl SqlSession<'_> {
         ESTIMATED_ROWS_MAX.into_iter().filter(|it| *it <= self.count_affordable_rows()).collect()
     }
 
+    /// Asks the host how many rows `scan` reads, counting at most `rows_max`.
     pub(super) fn estimate_scan(
         &mut self,
         frame: &mut QueryFrame<'_>,
@@ -82,7 +84,7 @@ impl SqlSession<'_> {
         let rows =
             self.speculate(frame, |it, _| it.host.estimate_rows(&request, rows_max, &mut it.meter));
         self.set_definer(was_definer);
-        // Beyond the bound, the host may be guessing.
+        // Cap the count at `rows_max`, because the host may be guessing beyond that bound.
         let Some(rows) = rows?.flatten().map(|rows| rows.min(rows_max)) else {
             return Ok(PlanEstimate::default());
         };
@@ -146,7 +148,12 @@ impl SqlSession<'_> {
         Ok(estimate.is_complete && estimate.cost < rows_max)
     }
 
-    /// The order in which a join runs. It is chosen once for each statement.
+    /// Picks one of the candidate join orders, of which the binder prefers the first. The choice is
+    /// cached for the statement, keyed by the memory address of `candidates`.
+    ///
+    /// A candidate is *ordered* if it produces rows in the query's sort order. It *fans out* if one
+    /// of its lookups can return many rows, and is *unselective* if its first table is also
+    /// unfiltered.
     pub(super) fn choose_join<'p>(
         &mut self,
         frame: &mut QueryFrame<'_>,

@@ -19,7 +19,8 @@ fn to_truth(value: &SqlValue) -> Option<bool> {
     (!value.is_null()).then(|| value.is_true())
 }
 
-/// `OR` if `decisive` is true and `AND` otherwise, in three-valued logic.
+/// Combines `truths` in three-valued logic, where `None` is null. `decisive` is the value that
+/// short-circuits: true for `OR`, and false for `AND`.
 fn fold_truths(
     decisive: bool,
     truths: impl Iterator<Item = SqlResult<Option<bool>>>,
@@ -112,6 +113,7 @@ impl SqlSession<'_> {
                 self.eval(frame, expr)?
             }
             ExprKind::Subject => frame.subject.clone(),
+            // The operand is the same for all rows, so cache it by the node's memory address.
             ExprKind::Once(identity) => {
                 let identity = std::sync::Arc::as_ptr(&identity.0).addr();
                 if let Some(value) = frame.stable_values.get(&identity) {
@@ -121,6 +123,7 @@ impl SqlSession<'_> {
                 frame.stable_values.insert(identity, value.clone());
                 value
             }
+            // Evaluate the first operand once. The second reads that value as `Subject`.
             ExprKind::Let => {
                 let subject = self.eval(frame, &operands[0])?;
                 let outer = std::mem::replace(&mut frame.subject, subject);
@@ -171,6 +174,8 @@ impl SqlSession<'_> {
             }
             ExprKind::Quantified { test, is_all } => {
                 let subject = self.eval(frame, &operands[0])?;
+                // For `IN (subquery)`, first try to look up this one key instead of loading all
+                // rows.
                 if let Some((keys, _)) = operands[1].as_probed()
                     && let Some(is_found) = self.probe_key(frame, keys, &subject)?
                 {
@@ -224,7 +229,8 @@ impl SqlSession<'_> {
                 SqlValue::Bool(!key.is_null() && self.find_key(frame, &keys.0, &key)?)
             }
         };
-        // A volatile function can change the settings and the data that stable ones read.
+        // Clear the `Once` cache after a volatile call, which can change the settings and data that
+        // the cached expressions read.
         if expr.kind.is_volatile() {
             frame.stable_values.clear();
         }

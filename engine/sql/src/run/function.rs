@@ -1,6 +1,9 @@
 //! Calls user-defined functions and trigger functions: checks privileges, sets up their variables,
 //! switches to their rights and settings, and builds their results. `program` runs their
 //! statements.
+//!
+//! The database owner has every privilege. SQL runs with the owner's rights if the caller is the
+//! owner, or inside a `SECURITY DEFINER` function (`is_definer`).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -30,12 +33,12 @@ impl SqlSession<'_> {
             return true;
         }
         // A known role has the privileges that are granted to it or to a role that it inherits.
-        if let Some(held) = catalog.role_grantees.get(&caller.role) {
-            return !held.is_disjoint(grantees);
+        if let Some(inherited_roles) = catalog.role_grantees.get(&caller.role) {
+            return !inherited_roles.is_disjoint(grantees);
         }
         let is_user = caller.claims.as_ref().is_some_and(|claims| claims.get("sub").is_some());
-        // Under PostgreSQL's rules, a user with an undefined role has no privileges. Operators are
-        // exempt: their role, `admin`, is never defined in SQL.
+        // With `aerodb.postgres_rules` on, a user with an undefined role has no privileges.
+        // Administrators are exempt: their role, `admin`, is never defined in SQL.
         if is_user && catalog.has_postgres_rules && caller.role != "admin" {
             return false;
         }
@@ -112,8 +115,10 @@ impl SqlSession<'_> {
     ) -> SqlResult<SqlValue> {
         self.authorize_call(function)?;
         let syntax = &function.syntax;
-        let owner = self.find_path_owner(function);
-        let path = owner.as_ref().and_then(|owner| owner.options.search_path.as_deref());
+        let path_function = self.find_path_owner(function);
+        let path = path_function
+            .as_ref()
+            .and_then(|path_function| path_function.options.search_path.as_deref());
         let cache = if function.is_polymorphic {
             // The argument types of a polymorphic function vary, so its plans are not cached, and
             // each call pays for binding them.
@@ -163,8 +168,10 @@ impl SqlSession<'_> {
         transitions: SqlValue,
     ) -> SqlResult<SqlValue> {
         let (syntax, table) = (&function.syntax, &change.table.definition);
-        let owner = self.find_path_owner(function);
-        let path = owner.as_ref().and_then(|owner| owner.options.search_path.as_deref());
+        let path_function = self.find_path_owner(function);
+        let path = path_function
+            .as_ref()
+            .and_then(|path_function| path_function.options.search_path.as_deref());
         let cache = self.catalog.load_program(&syntax.program, Some(table.id), &[], path)?;
         let row_type = SqlType::Row(change.table.row_type.clone());
         let is_per_row = trigger.syntax.firing.is_per_row;
@@ -253,11 +260,12 @@ impl SqlSession<'_> {
         self.meter.spend(16 + run.values.len())?;
         self.meter.function_bytes += SqlValue::count_bytes(&run.values);
         let was_definer = self.set_definer(self.is_definer || options.is_definer);
-        // PostgreSQL checks `USAGE` on a schema only when it resolves a name.
+        // Skip schema `USAGE` checks in a body whose names were resolved when it was defined.
+        // PostgreSQL checks that privilege only when it resolves a name.
         let is_stored = function.syntax.program.is_resolved_early;
         let was_stored = std::mem::replace(&mut self.is_in_stored_expression, is_stored);
-        let owner = self.find_path_owner(function);
-        let outer_owner = std::mem::replace(&mut self.path_owner, owner);
+        let path_function = self.find_path_owner(function);
+        let outer_path_function = std::mem::replace(&mut self.path_owner, path_function);
         let was_volatile = (!options.is_stable).then(|| self.host.set_volatile(true));
         let flow = self.with_zone(options.zone.clone(), |session| {
             session.descend(|it| it.run_statements(&mut run, &function.syntax.program.body))
@@ -265,11 +273,11 @@ impl SqlSession<'_> {
         if let Some(was_volatile) = was_volatile {
             self.host.set_volatile(was_volatile);
         }
-        self.path_owner = outer_owner;
+        self.path_owner = outer_path_function;
         self.is_in_stored_expression = was_stored;
         self.set_definer(was_definer);
         self.meter.function_bytes = outer_bytes;
-        // A SQL function that finds no row returns null, whatever its domain.
+        // A SQL function that finds no row returns null, even if its result domain forbids nulls.
         let has_no_row = options.is_sql && run.results.is_empty();
         let result = match flow? {
             _ if options.returns_set => SqlValue::array(run.results),

@@ -6,6 +6,9 @@
 //!
 //! A join that can use an index starts with lookups, and switches to a hash join once they have
 //! cost more than reading the right side would.
+//!
+//! The methods that take a `sink` pass each joined row to it, and return whether it wants more
+//! rows.
 
 use std::collections::BTreeMap;
 
@@ -52,7 +55,8 @@ struct JoinRun<'p> {
 }
 
 impl<'a> SqlSession<'a> {
-    /// Whether there is memory for rows that could also be looked up again.
+    /// Whether the statement has memory to spare for optional buffering, which stops at an eighth
+    /// of its limit.
     fn can_cache_rows(&self) -> bool {
         self.meter.statement_bytes < self.meter.limits.memory_bytes_max / 8
     }
@@ -196,6 +200,7 @@ impl<'a> SqlSession<'a> {
             work: OperatorWork { runs: 1, ..OperatorWork::default() },
         };
         let (left, left_slots) = (&join.sides[0], join.slots[0].iter().copied());
+        // `ordered_scan` is set if a sort above relies on the order of the right side's scan.
         let mut wants_more = if let Some(scan) = join.ordered_scan {
             run.rows_wanted = frame.rows_wanted;
             let rows = self.collect_rows(frame, left, |_, it| Ok(it.save(left_slots.clone())))?;

@@ -1,8 +1,9 @@
 //! The executor. This file runs one statement: it finds or binds the plan, checks privileges and
 //! creates the [`QueryFrame`]. The submodules implement the operators.
 //!
-//! Execution is push-based. An operator writes a row into the frame's slots (see `plan`) and calls
-//! its [`RowSink`]. A sink returns false to stop early, and operators pass that result on.
+//! Execution is push-based. An operator writes a row into the frame's *slots*, which hold the
+//! current value of each column, and calls its [`RowSink`]. A sink returns false to stop early, and
+//! operators pass that result on.
 
 mod aggregate;
 pub(crate) mod condition;
@@ -35,7 +36,7 @@ use crate::plan::{BoundExpr, BoundQuery, PlanNode};
 use crate::syntax::program::{ProgramSyntax, QueryId};
 use crate::{QueryResult, SqlResult, SqlSession, SqlType, SqlValue};
 
-/// Steps for binding one node of a plan that cannot be cached.
+/// The work budget, in steps, that is charged for binding one node of a plan that is not cached.
 const BIND_STEPS_PER_NODE: usize = 64;
 
 type RowList = Vec<Vec<SqlValue>>;
@@ -62,13 +63,13 @@ struct QueryFrame<'p> {
     variables: &'p [SqlValue],
     path: SearchPath<'p>,
     slots: Vec<SqlValue>,
-    /// Whether each slot is read. If it is empty, all are.
+    /// Whether the statement reads each slot. An empty list means that it reads all slots.
     used_slots: &'p [bool],
     /// The value of the innermost `ExprKind::Let`.
     subject: SqlValue,
-    /// The cached values of `ExprKind::Once` expressions, keyed by the address of their identity.
+    /// The cached values of `ExprKind::Once` expressions, keyed by their memory address.
     stable_values: BTreeMap<usize, SqlValue>,
-    /// The position of the chosen order of each join, keyed by the address of its candidate list.
+    /// The index of each join's chosen candidate, keyed by the candidate list's memory address.
     join_orders: BTreeMap<usize, usize>,
     /// The cost so far of single-key lookups in each subquery, keyed by its buffer number.
     probe_costs: BTreeMap<usize, estimate::LookupCost>,
@@ -111,7 +112,8 @@ impl SqlSession<'_> {
         id: QueryId,
         run: impl FnOnce(&mut Self, &BoundQuery, &mut QueryFrame<'_>) -> SqlResult<T>,
     ) -> SqlResult<T> {
-        // A query has several cached plans if the types of its record variables vary.
+        // Each query has a few write-once cache entries, because its plan depends on the current
+        // types of its `record` variables. Look for a plan that was bound for these types.
         let variants = context.cache.plans.get(id).map_or(&[][..], |variants| &variants[..]);
         let matches_types = |query: &&BoundQuery| {
             query.assumptions.iter().all(|(slot, assumed)| context.types[*slot] == *assumed)
@@ -127,11 +129,11 @@ impl SqlSession<'_> {
                     if let Ok(bound) = &mut bound
                         && let Some(free) = variants.iter().find(|it| it.get().is_none())
                     {
-                        // If another thread was faster, this call keeps its own plan.
+                        // Move the plan into the free entry, which leaves `None` in `bound`. If
+                        // another thread filled the entry first, `bound` keeps the plan.
                         *bound = bound.take().and_then(|it| free.set(it).err());
                     }
-                    // `Ok(None)` means that the plan is now cached. Only uncached binding is
-                    // charged.
+                    // Charge the work budget for binding, unless the plan is now cached.
                     if !matches!(bound, Ok(None)) {
                         self.meter.spend(nodes * BIND_STEPS_PER_NODE)?;
                     }
@@ -162,12 +164,14 @@ impl SqlSession<'_> {
             drains_scans: query.writes_while_reading,
             ..QueryFrame::default()
         };
-        // `mark` tells the host where this statement's writes begin, for its constraint checks.
-        let (outer_bytes, mark) =
+        // Record where this statement's writes begin, for the host's constraint checks.
+        let (outer_bytes, first_write) =
             (self.meter.statement_bytes, query.is_write.then(|| self.host.mark_writes()));
         self.host.begin_statement();
         let result = run(self, query, &mut frame).and_then(|result| {
-            mark.map(|mark| self.finish_statement(mark, frame.events)).transpose()?;
+            first_write
+                .map(|first_write| self.finish_statement(first_write, frame.events))
+                .transpose()?;
             Ok(result)
         });
         self.host.end_statement();
@@ -275,7 +279,7 @@ impl SqlSession<'_> {
         value
     }
 
-    /// Accounts for a row that is kept until the statement ends.
+    /// Counts `row` against the memory limit until the statement ends, and returns it.
     fn retain_row(&mut self, row: Vec<SqlValue>) -> SqlResult<Vec<SqlValue>> {
         self.meter.retain(count_row_bytes(&row)).map(|()| row)
     }

@@ -23,7 +23,7 @@ pub(super) struct ProgramRun<'p> {
     function: Option<&'p SqlFunction>,
     result_type: &'p SqlType,
     pub(super) values: Vec<SqlValue>,
-    /// The current types. That of a record changes with each assignment.
+    /// The current type of each variable. A `record` takes the type of each assigned value.
     pub(super) types: Vec<SqlType>,
     /// The rows of `RETURN NEXT` and `RETURN QUERY` so far.
     pub(super) results: Vec<SqlValue>,
@@ -31,7 +31,7 @@ pub(super) struct ProgramRun<'p> {
     /// The error that the innermost running handler caught.
     caught: Option<SqlError>,
     pub(super) path: SearchPath<'p>,
-    /// The open cursors, by their variables.
+    /// The open cursors, keyed by the index of their variable.
     cursors: BTreeMap<usize, OpenCursor>,
 }
 
@@ -84,7 +84,7 @@ impl<'p> ProgramRun<'p> {
         }
     }
 
-    /// The function's result from its `OUT` parameters.
+    /// Builds the function's result from its `OUT` parameters.
     pub(super) fn read_outputs(&self) -> SqlValue {
         match (self.function.map_or(&[][..], |function| &function.outputs), self.result_type) {
             ([only], _) => self.values[*only].clone(),
@@ -157,8 +157,9 @@ fn read_diagnostic(run: &ProgramRun<'_>, item: &str) -> SqlResult<String> {
     })
 }
 
-/// Whether a handler for `codes` catches `error`. A code that ends in `000` matches its class. An
-/// empty one is `OTHERS`, which excludes cancellations and failed assertions.
+/// Whether a handler for the SQLSTATEs `codes` catches `error`. A code that ends in `000` matches
+/// its whole class. An empty code means `OTHERS`, which excludes cancellations and failed
+/// assertions.
 fn is_caught_by(codes: &[String], error: &SqlError) -> bool {
     let matches = |code: &String| match code.strip_suffix("000") {
         _ if code.is_empty() => !matches!(error.code.as_str(), "57014" | "P0004"),
@@ -301,13 +302,13 @@ impl SqlSession<'_> {
         is_strict: bool,
         discards_rows: bool,
     ) -> SqlResult<()> {
-        // `INTO` needs one row, and `STRICT` needs a second one to detect too many.
+        // Keep one row for `INTO`, or two for `INTO STRICT`, which must detect a second row.
         let (mut result, returns_rows, is_write) = self.run_command(
             &run.context(),
             query,
             if into.is_empty() { 0 } else { 1 + usize::from(is_strict) },
         )?;
-        // A statement must have `INTO` exactly if it returns rows.
+        // A statement must have `INTO` if and only if it returns rows.
         if !discards_rows && returns_rows == into.is_empty() {
             bail!(
                 "42601",

@@ -32,7 +32,7 @@ pub(crate) fn compare_rows(
     keys.iter().map(compare).find(|ordering| ordering.is_ne()).unwrap_or(Ordering::Equal)
 }
 
-/// The steps that comparing `value` linguistically adds to a plain comparison.
+/// Returns the extra work, in budget steps, of comparing `value` by collation instead of by bytes.
 pub(super) fn count_collation_steps(value: &SqlValue) -> usize {
     match value {
         SqlValue::Text(text) => 1 + text.len().min(COLLATED_BYTES_MAX) / BYTES_PER_STEP,
@@ -336,9 +336,11 @@ impl<'a> SqlSession<'a> {
                 sink(session, frame)
             })?;
             match work_buffer {
+                // Feed the new rows to the next iteration of the recursive term.
                 Some(buffer) if is_complete && !produced.is_empty() => {
                     frame.buffers[buffer] = Some(Rc::new(produced))
                 }
+                // A plain union continues with its right side.
                 None if is_complete && side == 0 => {}
                 _ => return Ok(is_complete),
             }

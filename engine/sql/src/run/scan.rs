@@ -1,4 +1,8 @@
-//! Runs scans: computes the values of their conditions, and reads pages from the host.
+//! Runs table scans.
+//!
+//! [`SqlSession::run_scan`] first evaluates the operands of the scan's conditions, such as `$1` in
+//! `id = $1`. It then reads pages of rows from the host, which can use the conditions to pick an
+//! index. They are only an optimization: a filter above the scan tests every row again.
 
 use super::{QueryFrame, RowSink, count_row_bytes};
 use crate::limits::{PAGE_ROWS_MAX, with_stack};
@@ -12,7 +16,7 @@ use crate::{
 #[derive(Default)]
 pub(super) struct ScanConditions<'p> {
     pub(super) list: Vec<ScanCondition<'p>>,
-    /// Whether some condition, which is not in `list`, is false for every row.
+    /// Whether a condition is false for every row. That condition is not added to `list`.
     pub(super) is_impossible: bool,
 }
 
@@ -33,8 +37,8 @@ impl TestPlan {
 }
 
 impl<'a> SqlSession<'a> {
-    /// Runs work ahead of time that the statement may never need. An error that SQL could catch
-    /// gives `None`, because normal evaluation raises it again if a row reaches its cause.
+    /// Calls `run` for work that the statement may never need. If it fails with an error that SQL
+    /// can catch, returns `None`: normal evaluation raises the same error if a row needs the value.
     pub(super) fn speculate<T>(
         &mut self,
         frame: &mut QueryFrame<'_>,
@@ -120,7 +124,8 @@ impl<'a> SqlSession<'a> {
         Ok(())
     }
 
-    /// The conditions of `scan`, or `None` if it compares a column with `NULL`.
+    /// Evaluates the conditions of `scan`. Returns `None` if a column is compared with `NULL`,
+    /// which no row can match.
     fn prepare_conditions<'p>(
         &mut self,
         frame: &mut QueryFrame<'_>,
@@ -147,7 +152,8 @@ impl<'a> SqlSession<'a> {
         self.meter.spend(16)?;
         let (rows_read, steps) = (self.meter.read_rows(), self.meter.steps());
         self.meter.path = None;
-        // Only the scan runs as the owner. A view's functions run as the caller.
+        // In a definer view, switch to the owner's rights for the scan only. The functions that the
+        // view calls still run with the caller's rights.
         let was_definer = self.set_definer(self.is_definer || scan.as_owner);
         let page = self.host.scan(request, &mut self.meter);
         self.set_definer(was_definer);
@@ -178,6 +184,7 @@ impl<'a> SqlSession<'a> {
         sink: RowSink<'_, 'a>,
     ) -> SqlResult<bool> {
         let (limit, used_slots) = (frame.rows_wanted.take(), frame.used_slots);
+        // Load the results of `IN` and `EXISTS` subqueries now, if they can narrow the scan.
         self.load_narrowing_keys(frame, scan, &scan.conditions, limit.is_some())?;
         let Some(conditions) = self.prepare_conditions(frame, scan)? else { return Ok(true) };
         let search = self.prepare_search(frame, scan, limit.is_some())?;
@@ -234,6 +241,7 @@ impl<'a> SqlSession<'a> {
                     self.meter.spend(1 + row.values.len() / 4)?;
                     self.poll_interrupt()?;
                     let end = scan.base + row.values.len();
+                    // The slot after the row's columns holds its key.
                     frame.slots[end] = SqlValue::Text(row.key);
                     frame.slots[scan.base..end].swap_with_slice(&mut row.values);
                     if !sink(self, frame)? {

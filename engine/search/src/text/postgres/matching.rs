@@ -11,8 +11,9 @@ use super::query::{Connective, QueryLexeme, QueryNode};
 use super::vector::{ANALYZED_POSITIONS_MAX, push_position};
 use crate::text::TextAnalysis;
 
-/// The lexemes of a value that a query mentions. Each has its positions with their weights, unless
-/// a literal has omitted them.
+/// Maps each lexeme (normalized word) that occurs in both the value and the query to its
+/// `(position, weight)` pairs. The list is empty if a `tsvector` stores no positions for the
+/// lexeme.
 type FoundLexemes = BTreeMap<String, Vec<(i32, usize)>>;
 
 /// Where a part of a phrase matches.
@@ -20,7 +21,7 @@ type FoundLexemes = BTreeMap<String, Vec<(i32, usize)>>;
 struct PhraseMatches {
     /// The positions at which a match ends.
     ends: BTreeSet<i32>,
-    /// It matches everywhere except at `ends`.
+    /// Whether the set is negated, so that the part matches at every position except `ends`.
     is_inverted: bool,
     /// The distance from the first position of a match to its last.
     width: i32,
@@ -37,7 +38,8 @@ impl QueryLexeme {
         if self.is_prefix { lexeme.starts_with(&self.text) } else { lexeme == self.text }
     }
 
-    /// Its positions, or `None` if it occurs without any.
+    /// Collects the positions at which this query lexeme occurs with an accepted weight. Returns
+    /// `None` if it occurs but its positions are unknown.
     fn find_positions(&self, found: &FoundLexemes) -> Option<BTreeSet<i32>> {
         let mut positions = BTreeSet::new();
         for (_, occurrences) in found.range(self.text.clone()..).take_while(|it| self.accepts(it.0))
@@ -91,7 +93,8 @@ impl QueryNode {
         }
     }
 
-    /// Its matches inside a phrase, or `None` if they depend on a lexeme without positions.
+    /// Evaluates this node as an operand of a phrase. Returns `None` if the result depends on a
+    /// lexeme whose positions are unknown.
     fn find_phrase_matches(&self, found: &FoundLexemes) -> Option<PhraseMatches> {
         let (connective, sides) = match self {
             Self::Lexeme(query_lexeme) => {
@@ -114,7 +117,8 @@ impl QueryNode {
         let (left, right) = (left?, right?);
         let [left_width, right_width] =
             [&left, &right].map(|side| if side.is_empty() { 0 } else { side.width });
-        // Shift both sides to the position at which a match of the pair ends.
+        // Compute how far to shift each side's `ends`, so that both refer to the end of the
+        // combined match. In `a <2> b`, a match of `a` at 1 shifts to 3, where `b` must match.
         let (width, right_shift) = match connective {
             Connective::FollowedBy(distance) => (left_width + distance + right_width, 0),
             _ => (left_width.max(right_width), (left_width - right_width).max(0)),

@@ -21,10 +21,11 @@ pub use vector::TextVector;
 
 use super::analysis::{Word, WordKind};
 
-/// The characters of a lexeme that its index term keeps.
+/// An index term is a lexeme truncated to this many characters.
 const TERM_CHARS_MAX: usize = 64;
 
-/// A lexeme as indexes, ranking and excerpts use it. `form` is how it was written.
+/// Converts a lexeme to the [`Word`] that indexes, ranking and excerpts use. `form` is the token as
+/// it appears in the text.
 pub(super) fn convert_to_word(form: &str, lexeme: &str) -> Word {
     let (form, stem) = (form.to_lowercase(), lexeme.chars().take(TERM_CHARS_MAX).collect());
     Word { kind: WordKind::Single, form, stem, plain_stem: None, joined: Vec::new() }

@@ -24,7 +24,7 @@ pub(in crate::text) enum QueryNode {
 pub(in crate::text) struct QueryLexeme {
     pub(super) text: String,
     pub(super) is_prefix: bool,
-    /// One bit for each accepted weight, from A. Zero accepts all.
+    /// A bit mask of the accepted weights, in which bit 0 is A. Zero accepts all weights.
     pub(super) weights: u8,
 }
 
@@ -54,7 +54,7 @@ impl QueryNode {
         }
     }
 
-    /// The work of matching it for each token, in sixteenths of the work of analyzing the token.
+    /// Estimates the cost of matching the query against one token. Analyzing a token costs 16.
     pub(in crate::text) fn estimate_work(&self, is_in_phrase: bool) -> usize {
         match self {
             // Phrase operands and prefixes cost more, because their positions must be merged.
@@ -96,7 +96,8 @@ impl QueryPart {
         Self { node, ..self }
     }
 
-    /// Combines two parts. In a phrase, the gaps between them add to the distance.
+    /// Combines two parts. In a phrase, dropped stop words add to the distance: `cat <-> the <->
+    /// dog` becomes `cat <2> dog`. If a side has only stop words, its width is kept as a gap.
     fn join(self, connective: Connective, right: Self) -> Self {
         let ((before, left_gap), (right_gap, after)) = (self.gaps, right.gaps);
         let pair = |connective, sides| Some(QueryNode::Pair(connective, Box::new(sides)));
@@ -153,8 +154,8 @@ fn is_operator(character: char) -> bool {
     matches!(character, '!' | '&' | '|' | '(' | ')' | '<')
 }
 
-/// Takes a word from the start of `rest`. Unless it is quoted, it ends at a space, a colon or a
-/// character that `is_delimiter`. `None` if it is empty or unfinished.
+/// Consumes a word from the start of `rest`. An unquoted word ends at a space, a colon or a
+/// character that `is_delimiter` accepts. Returns `None` if the word is empty or unterminated.
 pub(super) fn read_operand(rest: &mut &str, is_delimiter: fn(char) -> bool) -> Option<String> {
     let is_quoted = rest.starts_with('\'');
     let (mut characters, mut word) = (rest[usize::from(is_quoted)..].chars(), String::new());
@@ -239,7 +240,7 @@ impl QueryReader<'_> {
         Ok(alternatives.join(Connective::Or, all))
     }
 
-    /// Takes `or` if it is a whole word and something follows the character after it.
+    /// Consumes the operator `or`. It must be followed by a word boundary and then by more input.
     fn eat_or(&mut self) -> bool {
         let Some((word, rest)) = self.rest.split_at_checked(2) else { return false };
         let mut after = rest.chars();

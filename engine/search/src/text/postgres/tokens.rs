@@ -193,7 +193,7 @@ impl<'a> TokenReader<'a> {
             .and_then(|it| self.find_exponent(it))
     }
 
-    /// An integer, a decimal, or a version such as `1.2.3`.
+    /// Reads an integer, a decimal, or a version such as `1.2.3`. The leading digits end at `end`.
     fn read_unsigned_number(&mut self, start: usize, mut end: usize) -> usize {
         let mut fractions = 0;
         while let Some(next) = self.find_fraction(end) {
@@ -240,7 +240,7 @@ impl<'a> TokenReader<'a> {
         self.scan_labels(start).0.filter(|_| self.find_scientific_integer(start).is_none())
     }
 
-    /// An email address, a host name or a URL.
+    /// Reads an email address, a host name or a URL.
     fn read_address(&mut self, start: usize) -> Option<usize> {
         if start < self.failed_host_end {
             return None;
@@ -267,7 +267,8 @@ impl<'a> TokenReader<'a> {
         Some(self.emit(start, host))
     }
 
-    /// The longest file path that begins at `start` and is in `state` at `at`.
+    /// Reads the longest file path that begins at `start`. The caller has already consumed the
+    /// input up to `at`, which left the scanner in `state`.
     fn read_path(&mut self, start: usize, mut at: usize, mut state: PathState) -> Option<usize> {
         use PathState::*;
         if state == Slash && at <= self.failed_path_end {
@@ -300,7 +301,7 @@ impl<'a> TokenReader<'a> {
         end.map(|end| self.emit(start, end))
     }
 
-    /// The word that begins at `start` and has its first hyphen at `first_end`, then its parts.
+    /// Emits a hyphenated word, and then each of its parts. Its first hyphen is at `first_end`.
     fn read_hyphenated(&mut self, start: usize, first_end: usize) -> Option<usize> {
         let (text, mut end, mut is_before_number) = (self.text, first_end, false);
         while self.peek(end) == Some('-') && self.peek(end + 1).is_some_and(is_alphanumeric) {

@@ -62,7 +62,7 @@ impl TextVector {
                 let added = (POSITION_MAX.min(offset + position), DEFAULT_WEIGHT);
                 push_position(vector.0.entry(lexeme).or_default(), added, ANALYZED_POSITIONS_MAX);
             });
-            // A free position keeps a phrase from matching across two strings.
+            // Leave one position unused, so that a phrase cannot match across two strings.
             offset = POSITION_MAX.min(offset + count + i32::from(has_lexemes));
         }
         vector
@@ -93,7 +93,8 @@ impl TextVector {
         self.0.iter().map(|(lexeme, positions)| (lexeme.as_str(), positions.as_slice()))
     }
 
-    /// Bytes that compare as PostgreSQL compares vectors: first by the size of its stored form.
+    /// Builds a key whose byte order is PostgreSQL's `tsvector` order: by storage size, then by the
+    /// number of lexemes, and then lexeme by lexeme.
     pub fn build_sort_key(&self) -> Vec<u8> {
         let (mut size, mut entries) = (0_usize, Vec::new());
         for (lexeme, positions) in self.entries() {

@@ -37,22 +37,22 @@ pub struct SqlSession<'a> {
     pub(crate) trigger_depth: usize,
     /// Whether SQL currently runs with the owner's rights, as in a `SECURITY DEFINER` function.
     pub(crate) is_definer: bool,
-    /// A default, check or trigger condition is running. PostgreSQL resolves their names when they
-    /// are defined, so they need no `USAGE` on schemas.
+    /// Whether a default, check or trigger condition is running. PostgreSQL resolves their names
+    /// when they are defined, so they need no `USAGE` on schemas.
     pub(crate) is_in_stored_expression: bool,
-    /// [`Self::execute`] is running, in which the service key has the rights of the owner.
+    /// Whether [`Self::execute`] is running. The service key then has the owner's rights.
     pub(crate) is_in_script: bool,
-    /// [`Self::call`] is running.
+    /// Whether [`Self::call`] is running.
     pub(crate) is_in_rpc: bool,
-    /// `set_config` can change the role and the JWT claims.
+    /// Whether `set_config` may change the role and the JWT claims.
     pub(crate) can_change_identity: bool,
-    /// `REFRESH MATERIALIZED VIEW` is running.
+    /// Whether `REFRESH MATERIALIZED VIEW` is running.
     pub(crate) is_refreshing: bool,
     /// Counts all writes, so that a statement notices those of its triggers.
     pub(crate) write_count: u64,
     /// The last value of each sequence that this session advanced.
     pub(crate) sequence_values: BTreeMap<String, i64>,
-    /// What `set_config` has set.
+    /// The settings assigned by `set_config`.
     pub(crate) settings: crate::builtins::SessionSettings,
     /// The regular expressions that this session has been charged for compiling.
     pub(crate) regexes: BTreeMap<String, crate::NfaSearch>,
@@ -99,7 +99,7 @@ pub fn contain_panics<T>(run: impl FnOnce() -> SqlResult<T>) -> SqlResult<T> {
 }
 
 impl<'a> SqlSession<'a> {
-    /// A session with the caller's own rights.
+    /// Creates a session that runs with the caller's rights.
     pub fn new(catalog: &'a SqlCatalog, host: &'a mut dyn SqlHost, limits: SqlLimits) -> Self {
         Self {
             catalog,

@@ -12,10 +12,10 @@ use crate::{
     SqlType, TableDefinition,
 };
 
-/// The ID of the first [`SqlView::table`], far from those that hosts use.
+/// The ID of the first view's synthetic table. It is high to avoid the IDs of stored tables.
 const FIRST_TABLE_ID: u32 = 3 << 30;
 
-/// The schema of the views that have the queries of materialized views.
+/// The schema in which the query of each materialized view is stored, as an ordinary view.
 pub const MATERIALIZED_SCHEMA: &str = "aerodb_materialized";
 
 /// What the host declares about a view.

@@ -34,16 +34,16 @@ pub(super) struct EffectWriter<'a> {
     pending: HashMap<Vec<u8>, Option<Bytes>>,
     /// Last version of each document that this run writes (`None`: deleted), by its key in `doc`.
     documents: HashMap<Vec<u8>, Option<Bytes>>,
-    /// For each document that the entry declares as new, in order: whether it was absent from the
-    /// store before this run.
+    /// For each insert of the current log entry, in order: whether the document was absent from the
+    /// store before this run. `copy_to_history` consumes one flag per insert.
     absent: std::vec::IntoIter<bool>,
     /// The keys and values that this run adds to the `history` column family.
     history: Vec<(Vec<u8>, Vec<u8>)>,
     indexes: IndexWrites,
     /// The counts of each collection, including this run's changes.
     counts: HashMap<u32, CollectionCounts>,
-    /// Whether events record the bytes written to history. The node that wrote the entry must also
-    /// support this.
+    /// Whether change events record the bytes written to history. This depends on the current log
+    /// entry's feature level.
     counts_history: bool,
     pub(super) outcomes: SessionOutcomes,
 }
@@ -123,6 +123,7 @@ impl<'a> EffectWriter<'a> {
                 "a log entry would move the revision or the timestamp backwards".into(),
             ));
         }
+        // `seq` counts the batches that have taken effect.
         self.meta.seq += 1;
         self.meta.time_ms = batch.time_ms;
         self.meta.clock_ms = batch.clock_ms;
@@ -139,8 +140,8 @@ impl<'a> EffectWriter<'a> {
             self.apply_effects(effects)?;
         }
         self.remember_outcomes();
-        // Acknowledgements follow the effects: a command can be abandoned while it is being
-        // decided, and its outcome must be removed too.
+        // Acknowledge after recording the outcomes. A node can abandon a command while it is being
+        // decided, so one entry can hold both an outcome and the acknowledgement that deletes it.
         for ack in &batch.acks {
             self.acknowledge(ack)?;
         }
@@ -262,7 +263,7 @@ impl<'a> EffectWriter<'a> {
     fn put_doc(&mut self, put: proto::PutDoc, position: u32) -> Result<(), Error> {
         let (collection, revision) = (put.collection_id, self.meta.revision);
         let key = keys::doc(collection, &put.id);
-        let retired = self.copy_to_history(collection, &put.id, &key, put.previous_revision)?;
+        let replaced = self.copy_to_history(collection, &put.id, &key, put.previous_revision)?;
         let document = DocumentRecord { revision, created_ms: put.created_ms, body: put.body };
         let added_bytes = document.body.len();
         self.documents.insert(key, Some(document.encode().into()));
@@ -279,7 +280,7 @@ impl<'a> EffectWriter<'a> {
         self.mark_inconsistent_indexes(collection)?;
         let (previous, id) = (put.previous_revision, put.id);
         let event = ChangeRecord { kind, previous, written: 0, id, former_entries };
-        self.record_event(collection, position, event, Some(added_bytes), retired)
+        self.record_event(collection, position, event, Some(added_bytes), replaced)
     }
 
     fn delete_doc(&mut self, delete: &proto::DeleteDoc, position: u32) -> Result<(), Error> {
@@ -291,7 +292,7 @@ impl<'a> EffectWriter<'a> {
             ));
         }
         let key = keys::doc(collection, &delete.id);
-        let retired = self.copy_to_history(collection, &delete.id, &key, previous)?;
+        let replaced = self.copy_to_history(collection, &delete.id, &key, previous)?;
         self.documents.insert(key, None);
         let former_entries = self.indexes.change(
             self.store,
@@ -303,18 +304,18 @@ impl<'a> EffectWriter<'a> {
         self.mark_inconsistent_indexes(collection)?;
         let (kind, id) = (ChangeKind::Delete, delete.id.clone());
         let event = ChangeRecord { kind, previous, written: 0, id, former_entries };
-        self.record_event(collection, position, event, None, retired)
+        self.record_event(collection, position, event, None, replaced)
     }
 
     /// Records a change event and updates the collection's counts. `added_bytes` is the size of the
-    /// new body, and `retired` the size of the version that moved to history.
+    /// new body, and `replaced` the size of the version that moved to history.
     fn record_event(
         &mut self,
         collection: u32,
         position: u32,
         mut event: ChangeRecord,
         added_bytes: Option<usize>,
-        retired: Option<HistoryRecordSize>,
+        replaced: Option<HistoryRecordSize>,
     ) -> Result<(), Error> {
         let counts = match self.counts.entry(collection) {
             Entry::Occupied(known) => known.into_mut(),
@@ -325,13 +326,13 @@ impl<'a> EffectWriter<'a> {
             counts.documents += 1;
             counts.bytes += body as u64;
         }
-        if let Some(HistoryRecordSize { body, .. }) = retired {
+        if let Some(HistoryRecordSize { body, .. }) = replaced {
             counts.documents = counts.documents.saturating_sub(1);
             counts.bytes = counts.bytes.saturating_sub(body as u64);
         }
         if self.counts_history {
             counts.history_bytes_written +=
-                event.bytes() + retired.map_or(0, |retired| retired.history) as u64;
+                event.bytes() + replaced.map_or(0, |replaced| replaced.history) as u64;
             event.written = counts.history_bytes_written;
         }
         self.batch.put(
@@ -342,9 +343,10 @@ impl<'a> EffectWriter<'a> {
         Ok(())
     }
 
-    /// Copies the version that is about to be replaced to history. Its revision must be `previous`
-    /// (0: no version), and it must come from an earlier command, because a command has one net
-    /// effect per document.
+    /// Copies the document's current version to history before it is replaced, and returns its
+    /// size. Fails unless that version has the revision `previous`, where 0 means that no version
+    /// exists. Also fails if the current command wrote it, because a command has only one effect
+    /// per document.
     fn copy_to_history(
         &mut self,
         collection: u32,
@@ -415,8 +417,8 @@ impl<'a> EffectWriter<'a> {
         Ok(())
     }
 
-    /// Marks the indexes in which the last change found entries missing. They are not used until
-    /// they have been rebuilt.
+    /// Flags the indexes that the last document write found to be inconsistent. Queries do not use
+    /// them until they have been rebuilt.
     fn mark_inconsistent_indexes(&mut self, collection: u32) -> Result<(), Error> {
         let inconsistent = self.indexes.take_inconsistent();
         if inconsistent.is_empty() {
@@ -467,8 +469,8 @@ impl<'a> EffectWriter<'a> {
         Ok(())
     }
 
-    /// Advances a watermark. Versions below it can be garbage-collected immediately, so it never
-    /// decreases and never exceeds the current revision.
+    /// Advances a collection's watermark, the oldest revision that can be read. Older versions can
+    /// be garbage-collected immediately, so it must never decrease or exceed the current revision.
     fn advance_watermark(&mut self, mark: proto::Watermark) -> Result<(), Error> {
         let key = keys::watermark(mark.collection_id);
         let former =
@@ -497,6 +499,7 @@ impl<'a> EffectWriter<'a> {
         Ok(())
     }
 
+    /// Changes the timestamp from which an idempotency key's expiry is measured.
     fn redate_idempotency(&mut self, digest: &[u8], time_ms: u64) -> Result<(), Error> {
         let key = keys::idempotency(digest);
         let Some(bytes) = self.get_meta(&key)? else { return Ok(()) };

@@ -17,7 +17,7 @@ use crate::storage::state::{self, INDEX, INDEX_HISTORY, META, keys};
 use aerodb_proto::effect::Kind;
 use aerodb_proto::{Effect, IndexChange, IndexCounts};
 
-/// A command that removes fewer entries reads them one by one.
+/// The number of entries that a command must remove for them to be read in batches.
 const PREFETCHED_ENTRIES_MIN: usize = 64;
 /// The number of entries read in one batch. Each pins a storage block during the read.
 const PREFETCH_BATCH_ENTRIES: usize = 256;
@@ -49,8 +49,8 @@ pub(super) struct IndexWrites {
 #[derive(Clone, Copy, Default, PartialEq)]
 struct IndexDelta {
     entries: i64,
-    /// Whether an entry with the role `Member` was added. This flag and the next replace the counts
-    /// at feature levels that do not count roles.
+    /// Whether a `Member` entry was added. Older feature levels store only this flag and
+    /// `has_unsortable`, instead of the counts below.
     has_members: bool,
     has_unsortable: bool,
     /// Entries that are one of several for their document, such as array elements.
@@ -59,11 +59,11 @@ struct IndexDelta {
     unsortable: RoleDelta,
     /// Entries that do not hold their document's exact values.
     inexact: RoleDelta,
-    /// Entries with floats that have no fraction.
+    /// Entries that contain a float with an integer value, such as `1.0`.
     whole_floats: RoleDelta,
 }
 
-/// Changes by this run to the entries of one index that have one role.
+/// The change in the number of an index's entries that have a given role.
 #[derive(Clone, Copy, Default, PartialEq)]
 struct RoleDelta {
     entries: i64,
@@ -122,7 +122,8 @@ impl IndexDelta {
 }
 
 impl IndexWrites {
-    /// Reads the entries that `effects` remove in key order, so that neighbors share their blocks.
+    /// Loads the entries that `effects` remove into `prefetched`. Reads them in key order, so that
+    /// adjacent keys share a block read.
     pub(super) fn prefetch(
         &mut self,
         store: &dyn KvStore,
@@ -198,6 +199,8 @@ impl IndexWrites {
                         "index {index} of collection {collection} is missing an entry"
                     )));
                 };
+                // The history key holds the revision that added the entry, and the value holds the
+                // revision that removed it.
                 let past = keys::index_past(&key, entry.revision);
                 self.historical.insert(past.clone(), IndexEntry { revision, role: entry.role });
                 historical.push(past);
@@ -235,8 +238,8 @@ impl IndexWrites {
         std::mem::take(&mut self.inconsistent)
     }
 
-    /// Adds an entry. `stored` is the store's value for the key, and applies only if this run has
-    /// not changed it.
+    /// Adds an entry, and fails if it already exists. `stored` is the store's value for the key,
+    /// and is ignored if this run has changed the key.
     fn add(
         &mut self,
         key: Vec<u8>,
@@ -283,6 +286,7 @@ impl IndexWrites {
         store: &dyn KvStore,
         batch: &mut WriteBatch,
     ) -> Result<(), Error> {
+        // Fast path for a run that only inserts documents: sort once instead of filling the map.
         if self.entries.is_empty() {
             self.fresh.sort_unstable_by(|(a, _), (b, _)| a.cmp(b));
             if let Some(pair) = self.fresh.windows(2).find(|pair| pair[0].0 == pair[1].0) {

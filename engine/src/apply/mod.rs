@@ -114,8 +114,8 @@ fn apply_batch(
         );
         return Err(Error::UnknownOperation(problem));
     }
-    // The entry is valid only if it was logged in the term in which it was decided, and directly
-    // follows the batch that it was decided on.
+    // An entry takes effect only if it was logged in the term in which it was decided, and if the
+    // number of batches applied so far (`seq`) is what the leader assumed.
     let matches_state = batch.decided_term == term && batch.base_seq == writer.meta.seq;
     if !matches_state && !planted!("base-seq-ignored") {
         return Ok(ApplyResult::Void);

@@ -1,5 +1,10 @@
-//! Stores the outcome of each command until the submitting node acknowledges it, so that a resent
-//! command gets its original outcome and does not run twice (rule 5).
+//! Stores the outcome of each command, so that a resent command gets its original outcome and does
+//! not run twice.
+//!
+//! Each node submits commands in a *session*, and gives them increasing sequence numbers. It
+//! *acknowledges* a number once it has received the outcome or stopped waiting, after which the
+//! outcome can be deleted. One stored record holds all of a session's outcomes from one log entry,
+//! and is keyed by their highest sequence number.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +16,7 @@ use crate::base::ranges::RangeSet;
 use crate::storage::error::Error;
 use crate::storage::state::{META, keys, record};
 
-/// The outcomes in the current run, which is the log entries that are applied as one batch.
+/// Tracks the outcomes of the current run: the log entries that are applied as one atomic batch.
 #[derive(Default)]
 pub(super) struct SessionOutcomes {
     /// The outcomes of the current entry, by session. Each session gets one record for all of them.
@@ -41,21 +46,21 @@ impl EffectWriter<'_> {
         }
     }
 
-    /// Opens a session whose ID is this entry's `seq`, and deletes the node's previous session and
-    /// its outcomes.
+    /// Opens a session for a node, and deletes its previous session and outcomes. The session ID is
+    /// `meta.seq`, the number of batches applied so far.
     pub(super) fn new_session(&mut self, node_id: u64) -> Result<(), Error> {
-        let pointer = keys::node_session(node_id);
-        if let Some(former) = self.get_meta(&pointer)? {
-            let former = record::number(&former)?;
-            self.delete_meta(keys::session(former));
-            let (from, to) = keys::outcomes_from(former, 0);
+        let node_session_key = keys::node_session(node_id);
+        if let Some(previous_session) = self.get_meta(&node_session_key)? {
+            let previous_session = record::number(&previous_session)?;
+            self.delete_meta(keys::session(previous_session));
+            let (from, to) = keys::outcomes_from(previous_session, 0);
             self.batch.delete_range(META, from, to);
-            self.outcomes.entry.remove(&former);
-            self.outcomes.records.retain(|(session, _)| *session != former);
+            self.outcomes.entry.remove(&previous_session);
+            self.outcomes.records.retain(|(session, _)| *session != previous_session);
         }
         let session = proto::Session { node_id, acknowledged: Vec::new() };
         self.put_meta(keys::session(self.meta.seq), session.encode_to_vec());
-        self.put_meta(pointer, self.meta.seq.to_be_bytes().to_vec());
+        self.put_meta(node_session_key, self.meta.seq.to_be_bytes().to_vec());
         Ok(())
     }
 
@@ -70,16 +75,16 @@ impl EffectWriter<'_> {
         for range in &ack.ranges {
             acknowledged.insert(range.first, range.last);
         }
-        self.forget_outcomes(ack.session, before, acknowledged.contiguous_end())?;
+        self.delete_outcomes(ack.session, before, acknowledged.contiguous_end())?;
         session.acknowledged = acknowledged.to_proto();
         self.put_meta(key, session.encode_to_vec());
         Ok(())
     }
 
-    /// Deletes the records that are fully acknowledged now that the acknowledged prefix has grown
-    /// from `before` to `until`. A stalled command delays the deletion of later records, but only
-    /// until its request times out.
-    fn forget_outcomes(&mut self, session: u64, before: u64, until: u64) -> Result<(), Error> {
+    /// Deletes the records whose highest sequence number is in `before + 1..=until`. All numbers up
+    /// to `until` must be acknowledged. A stalled command therefore delays the deletion of later
+    /// records, but only until its request times out.
+    fn delete_outcomes(&mut self, session: u64, before: u64, until: u64) -> Result<(), Error> {
         if until <= before {
             return Ok(());
         }

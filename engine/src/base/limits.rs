@@ -104,8 +104,7 @@ pub struct Limits {
     /// A command that changes or deletes this many documents of a collection takes a snapshot
     /// first.
     pub snapshot_documents_min: usize,
-    /// After an automatic snapshot before a large change, further large changes take no new
-    /// snapshot for this long.
+    /// The minimum interval between the automatic snapshots that large changes cause.
     pub snapshot_pause_seconds: u64,
     /// The key that encrypts Vault's secrets. Without it, requests can neither store nor decrypt
     /// them.
@@ -117,7 +116,7 @@ const LARGE_ENTRIES_PER_DOCUMENT: usize = 10;
 const LARGE_LOOKUPS_PER_DOCUMENT: usize = 40;
 
 impl Limits {
-    /// These limits for a write that runs outside the decide task.
+    /// Returns the raised limits for a write that runs outside the decide task.
     #[must_use]
     pub fn for_large_write(&self) -> Self {
         let entries_max = self.large_documents_max * LARGE_ENTRIES_PER_DOCUMENT;
@@ -133,7 +132,8 @@ impl Limits {
         }
     }
 
-    /// These limits for the rows of SQL tables, and for documents that were stored before.
+    /// Returns a copy that allows any nested member name and keeps all digits of numbers. It is
+    /// used for rows of SQL tables, and for documents that are already stored.
     #[must_use]
     pub fn with_any_nested_names(&self) -> Self {
         Self { allows_any_nested_names: true, keeps_digits: true, ..self.clone() }

@@ -1,7 +1,6 @@
 //! Keys packed into one buffer.
 
-/// Concatenated byte strings. For many small keys, separate allocations would cost more than using
-/// the keys.
+/// Byte strings stored in one buffer, which avoids an allocation for each key.
 #[derive(Debug, Default)]
 pub(crate) struct PackedKeys {
     bytes: Vec<u8>,
@@ -9,9 +8,9 @@ pub(crate) struct PackedKeys {
 }
 
 impl PackedKeys {
-    /// An empty list with capacity for `strings` keys of typical length.
-    pub(crate) fn with_capacity(strings: usize) -> Self {
-        Self { bytes: Vec::with_capacity(strings * 32), ends: Vec::with_capacity(strings) }
+    /// An empty list with capacity for `key_count` keys of typical length.
+    pub(crate) fn with_capacity(key_count: usize) -> Self {
+        Self { bytes: Vec::with_capacity(key_count * 32), ends: Vec::with_capacity(key_count) }
     }
 
     /// Appends the concatenation of `parts` as one key.

@@ -9,7 +9,7 @@ pub struct RangeSet {
 }
 
 impl RangeSet {
-    /// The set that `ranges` describe, in any order.
+    /// Builds a set from protobuf ranges, which can be in any order.
     pub fn from_proto(ranges: &[NumberRange]) -> Self {
         let mut set = Self::default();
         for range in ranges {
@@ -18,7 +18,7 @@ impl RangeSet {
         set
     }
 
-    /// The set as messages carry it.
+    /// Converts the set to protobuf ranges.
     pub fn to_proto(&self) -> Vec<NumberRange> {
         self.ranges.iter().map(|&(first, last)| NumberRange { first, last }).collect()
     }

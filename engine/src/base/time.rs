@@ -153,14 +153,15 @@ impl TimeParser<'_> {
         Some(number)
     }
 
-    /// The next byte, if it is one of these.
+    /// Consumes and returns the next byte if it is in `bytes`.
     fn take_one_of(&mut self, bytes: &[u8]) -> Option<u8> {
         let (first, rest) = self.0.split_first().filter(|(first, _)| bytes.contains(first))?;
         self.0 = rest;
         Some(*first)
     }
 
-    /// The fraction of a second in nanoseconds, 0 without one; `None` for a point without digits.
+    /// Parses an optional fraction of a second into nanoseconds. Returns `None` for a decimal point
+    /// without digits.
     fn parse_fraction(&mut self) -> Option<i32> {
         if self.take_one_of(b".,").is_none() {
             return Some(0);
@@ -172,7 +173,7 @@ impl TimeParser<'_> {
         (length > 0).then(|| nine.fold(0, |sum, byte| sum * 10 + i32::from(byte - b'0')))
     }
 
-    /// Minutes east of UTC: `Z`, `+02:00`, `+0200`, `+02`, or nothing.
+    /// Parses `Z`, `+02:00`, `+0200`, `+02` or an absent offset into minutes east of UTC.
     fn offset_minutes(&mut self) -> Option<i32> {
         // A `+` that was not encoded in a URL arrives as a space.
         let follows_space = self.take_one_of(b" ").is_some();

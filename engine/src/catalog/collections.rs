@@ -1,5 +1,8 @@
 //! The in-memory catalog: every collection's record at one revision, with its compiled indexes,
-//! schemas, policies and references.
+//! schemas, policies and references (foreign keys).
+//!
+//! A *restore* rolls a collection back to a snapshot over several revisions. Those revisions are
+//! *unsettled*: they hold a partly restored state, which readers must not see.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -84,7 +87,7 @@ impl Catalog {
         Ok(catalog)
     }
 
-    /// This catalog, reusing what `previous` has compiled of its SQL definitions.
+    /// Makes this catalog reuse the SQL definitions that `previous` has already compiled.
     pub(crate) fn following(self, previous: &Self) -> Self {
         Self { sql: previous.sql.create_successor(), ..self }
     }
@@ -104,9 +107,9 @@ impl Catalog {
         self.sql_definitions().is_some_and(|definitions| definitions.postgres_rules)
     }
 
-    /// Whether columns, checks or triggers apply to this kind of write. It is also true if a
-    /// trigger does not compile, so that the write is refused. Nothing is compiled for a collection
-    /// without triggers.
+    /// Whether this kind of write must go through the SQL interpreter, because of typed columns,
+    /// checks, foreign keys or triggers. Also returns true if a trigger does not compile, so that
+    /// the write is refused.
     pub fn has_sql_behavior(&self, collection: &Collection, operation: RowOperation) -> bool {
         let has_triggers = match &collection.sql_table {
             // A dropped collection is hidden under a system name, and SQL does not know it.
@@ -119,6 +122,7 @@ impl Catalog {
                 }
                 !table.triggers.is_empty()
             }
+            // A SQL table can have a foreign key to a storage object or bucket.
             None if operation == RowOperation::Delete
                 && [OBJECTS_COLLECTION, BUCKETS_COLLECTION].contains(&collection.name.as_str())
                 && self
@@ -143,12 +147,12 @@ impl Catalog {
         };
         // `auth.identities` and `auth.mfa_factors` are stored in the user's document, so any write
         // to it can fire their triggers.
-        let has_watched_parts = || {
+        let has_identity_or_factor_triggers = || {
             collection.name == USERS.name && self.sql().list_watched_user_parts().next().is_some()
         };
         has_triggers
             && (fires_on(operation)
-                || has_watched_parts()
+                || has_identity_or_factor_triggers()
                 || (may_confirm() && fires_on(RowOperation::Update)))
     }
 
@@ -189,15 +193,14 @@ impl Catalog {
         self.collections.values().find(had_name)
     }
 
-    /// The revision at which a read of `revision` actually runs. During a restore, readers see the
-    /// state before it, never a part of it.
+    /// Returns `revision` or, if it is unsettled, the last revision before that restore began.
     pub(crate) fn settled_revision(&self, collection: u32, revision: u64) -> u64 {
         let Some(unsettled) = self.unsettled.get(&collection) else { return revision };
         let range = unsettled.iter().find(|range| (range.first..=range.last).contains(&revision));
         range.map_or(revision, |range| range.first - 1)
     }
 
-    /// The changes that [`column_changes::upgrade_body`] applies to the versions of a collection.
+    /// Returns the column changes to apply when reading older rows of a collection.
     #[inline]
     pub(crate) fn column_changes(&self, collection: u32) -> &[ColumnChange] {
         self.column_changes.get(&collection).map_or(&[], |changes| changes)
@@ -260,8 +263,8 @@ impl Catalog {
         !self.referrers.is_empty()
     }
 
-    /// Updates `referrers` with a collection's current references. Those of a dropped collection
-    /// restrict nothing.
+    /// Updates `referrers` with the foreign keys that `collection` defines. Those of a dropped
+    /// collection are removed, because they are no longer enforced.
     fn update_referrers(&mut self, collection: u32, is_dropped: bool) {
         for referrers in self.referrers.values_mut() {
             referrers.retain(|(referrer, _)| *referrer != collection);
@@ -381,14 +384,14 @@ impl Catalog {
         }
         // `update_referrers` scans the references of all collections, so avoid it if possible.
         if !has_same_references {
-            // While a dropped collection is being restored, the targets of its references must
-            // remain.
+            // Enforce a dropped collection's foreign keys again while it is being restored, so that
+            // their targets are not deleted meanwhile.
             let is_dropped = collection.dropped().is_some() && collection.restore().is_none();
             self.update_referrers(collection.id, is_dropped);
         }
         let collection = Arc::new(collection);
-        // If the name belonged to another collection, remove that ID, unless it has since been
-        // renamed.
+        // If another collection had this name, remove it from `by_id`, unless it is already listed
+        // there under a new name.
         if let Some(former) = self.collections.insert(collection.name.clone(), collection.clone())
             && self.by_id.get(&former.id).is_some_and(|it| it.name == former.name)
         {

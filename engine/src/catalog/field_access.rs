@@ -20,7 +20,7 @@ use crate::document::filter::Filter;
 use crate::document::input::SYSTEM_FIELDS;
 use crate::document::json::{self, FieldPath, Value};
 
-/// The entry of a list that stands for all fields.
+/// The wildcard in a policy's field list.
 pub const ALL_FIELDS: &str = "*";
 /// The maximum number of fields in one list. PostgreSQL allows a table this many columns.
 pub const POLICY_FIELDS_MAX: usize = 1_600;
@@ -131,7 +131,7 @@ impl FieldAccess {
         Self(Some(Arc::new(FieldList { collection, operation, names, hides_stamps })))
     }
 
-    /// This read access without the revision and the timestamps, which PostgreSQL's rows lack.
+    /// Also hides the revision and timestamp fields, which rows in PostgreSQL do not have.
     #[must_use]
     pub fn hide_stamps(self, collection: &Collection) -> Self {
         let names =

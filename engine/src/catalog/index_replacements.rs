@@ -1,12 +1,14 @@
-//! Updates which fields of a collection are compared as timestamps: those that its schema declares
-//! as `date-time`. This module also replaces indexes, either for that reason, because they lack
-//! entries, or because a vector index has new centroids.
+//! Rebuilds indexes online. A *replacement* is a copy of an index that is built while the original
+//! stays in place, and is then swapped in. An index is replaced when it lacks entries, when a
+//! vector index has new centroids, or when the schema's `date-time` fields change.
 //!
-//! An index stores values in the form in which they are compared. When a schema changes the set of
-//! `date-time` fields, every index that reads one of them gets a replacement, which is built like
-//! any other index. Queries and writes compare the fields as before until the last replacement is
-//! ready, and then everything switches at one revision. A replacement fails if a unique index has
-//! two strings for the same timestamp. Nothing changes then, and the index reports the reason.
+//! `date-time` fields are compared as timestamps instead of strings, and are indexed in a
+//! normalized form. When the set of such fields changes, every affected index gets a replacement.
+//! Queries and writes compare the fields as before until the last replacement is ready, and then
+//! everything switches at one revision. The replacement of a unique index fails if two strings
+//! denote the same timestamp. Nothing switches then, and the index reports the reason.
+//!
+//! A *reference* is a foreign key. It is stored as an index on the referring field.
 
 use aerodb_proto as proto;
 use proto::{Collection, DateTimeFields, Index, IndexState, VectorCenters, VectorIndex};
@@ -37,17 +39,18 @@ pub(crate) fn settle(
     let mut removed = drop_obsolete(collection, &declared_fields)?;
     removed.extend(rebuild_references(collection, revision));
     // Start a replacement for each outdated index that has none yet.
-    let mut new = Vec::new();
+    let mut new_replacements = Vec::new();
     for index in collection.indexes.iter().filter(|index| is_replaceable(index)) {
         let read_fields = select_read_fields(index, &declared_fields)?;
         let is_replaced = collection.indexes.iter().any(|other| other.replaces == index.id);
         if (read_fields != index.date_time_fields || needs_rebuild(index)) && !is_replaced {
             collection.next_index_id += 1;
-            new.push(Index {
+            new_replacements.push(Index {
                 id: collection.next_index_id,
                 state: IndexState::Building.into(),
                 created_revision: revision,
                 ready_revision: 0,
+                // Use the current format: exact values, and timestamps compared as instants.
                 tells_values: true,
                 reads_times: true,
                 date_time_fields: read_fields,
@@ -58,7 +61,7 @@ pub(crate) fn settle(
             });
         }
     }
-    collection.indexes.extend(new);
+    collection.indexes.extend(new_replacements);
     // Swap in all replacements together, once the last one is ready.
     let failed = find_failed_rebuilds(collection);
     let is_pending = |index: &Index| index.replaces != 0 && !failed.contains(&index.id);
@@ -129,9 +132,9 @@ fn drop_obsolete(
             Some(index) => {
                 let read_fields = select_read_fields(index, declared_fields)?;
                 // A text index may also be rebuilt on request.
-                let has_reason = needs_rebuild(index) || index.text.is_some();
+                let may_rebuild = needs_rebuild(index) || index.text.is_some();
                 read_fields == replacement.date_time_fields
-                    && (read_fields != index.date_time_fields || has_reason)
+                    && (read_fields != index.date_time_fields || may_rebuild)
             }
             None => false,
         };
@@ -143,8 +146,9 @@ fn drop_obsolete(
     Ok(removed)
 }
 
-/// Restarts the build of each reference whose index lacks entries, and returns the former IDs. This
-/// happens in place, because two references on one field would both act on a delete.
+/// Restarts the build of each reference whose index lacks entries, and returns the former IDs.
+/// References are rebuilt in place, because a replacement would run the `ON DELETE` action a second
+/// time.
 fn rebuild_references(collection: &mut Collection, revision: u64) -> Vec<u32> {
     let mut removed = Vec::new();
     for index in &mut collection.indexes {
@@ -168,7 +172,7 @@ pub(crate) fn retry_failed(collection: &mut Collection) -> Vec<u32> {
     failed
 }
 
-/// The `fields` that an index reads, as indexed fields or in its filter.
+/// Returns those of `fields` that the index reads, as indexed fields or in its filter.
 pub(crate) fn select_read_fields(index: &Index, fields: &[String]) -> Result<Vec<String>, Error> {
     let mut members = Vec::new();
     if !index.filter.is_empty() {
@@ -187,8 +191,8 @@ pub(crate) fn select_read_fields(index: &Index, fields: &[String]) -> Result<Vec
     Ok(fields.iter().filter(is_read).cloned().collect())
 }
 
-/// The IDs of requested rebuilds that have failed. They stay in the catalog to report the failure,
-/// but their originals still work, so the collection's other replacements need not wait for them.
+/// Returns the IDs of the failed replacements of text indexes whose originals still work. They stay
+/// in the catalog to report the failure, but do not block the other replacements.
 pub(crate) fn find_failed_rebuilds(collection: &Collection) -> Vec<u32> {
     let has_usable_original = |replacement: &Index| {
         collection.indexes.iter().any(|original| {

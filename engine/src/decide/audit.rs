@@ -1,7 +1,9 @@
-//! Writes the audit log entries and snapshots that accompany a change. They are decided after the
-//! change and in the same command, so they commit together. This includes the entries for document
-//! writes in audited collections. Every entry is linked into the [hash
-//! chain](crate::document::audit_chain).
+//! Writes audit log entries for catalog changes and for documents in audited collections. The
+//! entries are staged in the same command as the change, so they commit together.
+//!
+//! Entries form a [hash chain](crate::document::audit_chain): *linking* an entry adds its sequence
+//! number and the hash of its predecessor. A separate document, [`ChainEnd`], identifies the newest
+//! entry.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -59,8 +61,8 @@ impl ChainEnd {
     }
 }
 
-/// Links the entries that `transaction` inserts into the chain. Returns the effect that creates the
-/// collection of the chain's end, if that is new.
+/// Links the audit entries that `transaction` inserts. On first use, also returns the effect that
+/// creates the collection in which [`ChainEnd`] is stored.
 pub(super) fn link_entries(
     writer: &mut OverlayWriter<'_>,
     transaction: &mut Transaction,
@@ -112,7 +114,7 @@ pub(super) fn link_staged_entries(
     Ok(created)
 }
 
-/// Stages the chain's end after `extend` has updated it.
+/// Loads the chain's end, calls `extend` to link entries, and stages the updated end.
 fn extend_chain(
     writer: &mut OverlayWriter<'_>,
     extend: impl FnOnce(&mut ChainEnd),
@@ -133,7 +135,7 @@ fn extend_chain(
     Ok(created)
 }
 
-/// A system collection, which is created if it is missing.
+/// Finds or creates a system collection. Returns it with the effect that creates it, if any.
 fn ensure_collection(
     writer: &mut OverlayWriter<'_>,
     name: &str,
@@ -161,7 +163,7 @@ pub(super) struct DocumentReads {
     documents: u64,
     /// IDs of the first documents.
     ids: Vec<String>,
-    /// Always false. Entries for other reads use it for subscriptions.
+    /// Whether the read is a subscription, which is never the case for SQL.
     follows: bool,
 }
 
@@ -261,7 +263,8 @@ pub(super) fn record_document_writes(
     Ok(effects)
 }
 
-/// A UUIDv7 that is unique because revisions are never reused.
+/// Builds a UUIDv7 from the revision and the entry's position in the command. It is unique without
+/// randomness, because revisions are never reused.
 fn entry_id(stamp: CommitStamp, index: usize) -> String {
     let mut rest = [0; 10];
     rest[2..].copy_from_slice(&stamp.revision.to_be_bytes());
@@ -283,8 +286,8 @@ fn describe_actor(writer: &OverlayWriter<'_>) -> String {
     }
 }
 
-/// Adds the command's audit entry and its staged documents to the decision. A refusal or a no-op
-/// gets no entry.
+/// Completes the decision of a catalog change with its audit entry and any staged documents, such
+/// as an automatic snapshot. Other decisions are returned unchanged.
 pub(super) fn with_audit_entry(
     writer: &mut OverlayWriter<'_>,
     command: &Command,

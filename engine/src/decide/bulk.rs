@@ -130,7 +130,8 @@ pub(super) fn write(
     }
     let staged = writer.overlay.staged_count();
     references::enforce(writer)?;
-    // Callers under policies do not learn how many documents refer to the deleted ones.
+    // Omit cascaded changes from the count if policies apply to the caller (`guard`), because it
+    // would reveal documents that they may not read.
     let cascaded = if writer.guard.is_some() { 0 } else { writer.overlay.staged_count() - staged };
     let modified = directly_modified + cascaded as u64;
     writer.finish(outcome::Result::Affected(proto::Affected { matched, modified }))

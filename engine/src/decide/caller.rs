@@ -88,8 +88,8 @@ pub(super) fn check(
     })
 }
 
-/// Whether a change only rebuilds indexes, as nodes request themselves: for new centroids, for
-/// missing entries, or because an older version indexed timestamps as plain strings.
+/// Whether a settings change only requests index rebuilds. Nodes submit these without a caller, for
+/// new centroids, missing entries, or timestamps that an older version indexed as plain strings.
 fn is_index_upkeep(change: &proto::ChangeSettings) -> bool {
     let upkeep = proto::ChangeSettings {
         collection: change.collection.clone(),
@@ -103,7 +103,8 @@ fn is_index_upkeep(change: &proto::ChangeSettings) -> bool {
 /// Whether the command only accesses documents, so that policies can authorize it.
 fn accesses_only_documents(caller: &proto::Caller, command: &Command) -> bool {
     match &command.op {
-        // The service that built the command has checked the caller's request.
+        // The service that built the command has authorized the request. `operates` marks a request
+        // that needs an operator.
         Some(Op::System(_)) => !caller.operates,
         Some(
             Op::Insert(_)
@@ -183,9 +184,9 @@ fn is_allowed(principal: &Principal, caller: &proto::Caller, command: &Command) 
     }
 }
 
-/// Whether the change applies SQL definitions, which developers may do. Only owners may push
-/// projects or write cluster settings as documents, so the only documents allowed here are a
-/// migration's progress.
+/// Whether the catalog change is a SQL migration, which developers may run. It must write no
+/// documents except migration progress, because other system documents hold settings that only
+/// owners may change.
 fn is_sql_change(change: &proto::ChangeCatalog) -> bool {
     let last = change.changes.last().and_then(|last| last.change.as_ref());
     let transactions = change.documents.iter().flat_map(|write| &write.transaction);

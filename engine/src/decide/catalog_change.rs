@@ -108,8 +108,8 @@ fn find_collections_at_risk(overlay: &Overlay, command: &ChangeCatalog) -> BTree
     names.filter_map(|name| Some(overlay.catalog().get(&name)?.id)).collect()
 }
 
-/// Takes a snapshot of the collections `saved`, and then makes all changes. Also returns the
-/// collections that needed a snapshot.
+/// Takes a snapshot of the collections in `saved`, and then makes all changes. Returns the decision
+/// and the IDs of the collections that actually lost data or changed their schema or references.
 fn change_after_snapshot(
     writer: &mut OverlayWriter<'_>,
     command: &ChangeCatalog,
@@ -124,6 +124,7 @@ fn change_after_snapshot(
             changes.effects.extend(created);
         }
     }
+    // Also save the collections that can lose data later, for example through a new TTL index.
     let saved = saved | &later_losses::find_collections(writer.overlay, command);
     let before = snapshots::before_catalog_change(writer, !changes.dropped.is_empty(), &saved)?;
     changes.effects.extend(before);

@@ -39,7 +39,7 @@ impl DocumentPatch {
         Ok(Self { kind, json: Bytes::copy_from_slice(bytes) })
     }
 
-    /// What it costs to apply the patch to a document of `document_bytes`, in steps.
+    /// Estimates the work budget steps for applying the patch to a document of `document_bytes`.
     pub(super) fn steps(&self, document_bytes: usize) -> usize {
         let passes = match &self.kind {
             PatchKind::Merge(_) => 1,
@@ -82,7 +82,8 @@ impl DocumentPatch {
         }
     }
 
-    /// Applies the change to the stored text, if that works without parsing all fields.
+    /// Applies a merge patch directly to the serialized document. Returns `None` if the document
+    /// must be parsed instead.
     pub(super) fn splice(&self, body: &[u8]) -> Option<SpliceResult> {
         match &self.kind {
             PatchKind::Merge(change) => body::splice(body, change.as_object()?),

@@ -69,7 +69,8 @@ pub(super) struct DetachedState {
 pub struct DetachedRun(RunResult);
 
 enum RunResult {
-    /// A refusal or a no-op. It is a read of the pinned state, and needs no validation.
+    /// A refusal or a no-op. It needs no validation, because it is equivalent to a read at the
+    /// snapshot's revision.
     Read(Outcome),
     Staged(Box<StagedRun>),
 }
@@ -82,7 +83,8 @@ struct StagedRun {
     writes: StagedWrites,
     sql: SqlState,
     ensured: Vec<SystemCollection>,
-    /// The ID that the first new collection among `ensured` has.
+    /// The next free collection ID when the run began. The commit allocates from it again, so that
+    /// the collections in `ensured` get the IDs that the staged writes use.
     next_collection_id: u32,
     result: outcome::Result,
     is_large: bool,
@@ -164,9 +166,9 @@ impl Decider {
         self.journal = None;
     }
 
-    /// Whether `decision` must be discarded and retried after the hold ends. Internal decisions,
-    /// except index build steps, are never held: they cannot be discarded and do not conflict with
-    /// a run.
+    /// Whether the current hold blocks `decision`, which must then be discarded and retried later.
+    /// Internal decisions (bookkeeping without a revision) cannot be discarded and do not conflict
+    /// with a run, so they are never blocked. Index build steps are the exception.
     pub(super) fn is_held(&self, command: &Command, decision: &OperationDecision) -> bool {
         let Some(journal) = &self.journal else { return false };
         match (decision, &command.op) {

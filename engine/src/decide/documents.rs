@@ -47,7 +47,8 @@ pub(super) fn insert(
     })
 }
 
-/// The schema version against which the document at `index` was validated, or 0 if it was invalid.
+/// Returns the schema version against which the receiving node validated the document at `index`,
+/// or 0 if the leader must validate it.
 pub(super) fn checked_version(insert: &proto::InsertDocuments, index: usize) -> u64 {
     if is_listed(&insert.unfit, index) { 0 } else { insert.schema_version }
 }

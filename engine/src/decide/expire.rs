@@ -41,7 +41,7 @@ pub(super) fn expire(
     let target = collection.map(|collection| TargetCollection::from(&**collection));
     let mut reference_checks = ReferenceChecks::default();
     let mut done = proto::Done::default();
-    for seen in &expire.documents {
+    for candidate in &expire.documents {
         // The index may have been dropped meanwhile.
         let (Some(index), Some(target)) = (&index, &target) else { break };
         // Limit the command's size, because the leader and every subscriber hold a whole revision
@@ -51,20 +51,21 @@ pub(super) fn expire(
         {
             break;
         }
-        let document = writer.overlay.document(expire.collection_id, &seen.id)?;
-        let Some(document) = document.filter(|document| document.revision == seen.revision) else {
+        let document = writer.overlay.document(expire.collection_id, &candidate.id)?;
+        let Some(document) = document.filter(|document| document.revision == candidate.revision)
+        else {
             continue;
         };
         if index.expires_ms(&parse_stored(&document)?).is_none_or(|end_ms| end_ms > now_ms) {
             continue;
         }
         if !is_referred_to && !target.may_run_sql {
-            writer.delete_existing(target, &seen.id, Some(document))?;
+            writer.delete_existing(target, &candidate.id, Some(document))?;
             continue;
         }
         let is_first = writer.overlay.staged_count() == 0 && !reference_checks.has_lookups();
         let Err(refusal) =
-            delete_with_cascades(writer, &mut reference_checks, (target, &seen.id), document)?
+            delete_with_cascades(writer, &mut reference_checks, (target, &candidate.id), document)?
         else {
             continue;
         };
@@ -79,10 +80,10 @@ pub(super) fn expire(
             done.kept_because =
                 hidden.map_or(refusal.detail, |it| format!("SQL error {}", it.sqlstate));
         }
-        done.kept.push(seen.id.clone());
+        done.kept.push(candidate.id.clone());
     }
-    // Check the references of the documents that `set_null` has rewritten. The build of a new
-    // reference skips rewritten documents, so it relies on this check.
+    // Check the foreign keys of the documents that `ON DELETE SET NULL` has rewritten. A foreign
+    // key that is still being built skips changed documents, so it relies on this check.
     reference_checks.check_new_ids(writer)?;
     writer.finish(outcome::Result::Done(done))
 }

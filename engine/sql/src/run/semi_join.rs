@@ -1,15 +1,20 @@
-//! Runs the `EXISTS` and `IN` subqueries for which `bind::semi_join` made two plans.
+//! Runs `EXISTS` and `IN` subqueries as semi-joins. A *key* is the value by which an outer row is
+//! matched with the subquery's rows.
 //!
-//! A probe looks up the key of one outer row. The alternative loads all keys of the subquery once,
-//! and can then also narrow the outer scan. Row estimates decide before that scan starts, and
-//! probing switches to loading when it has become more expensive.
+//! `bind::semi_join` plans each such subquery in two ways:
+//!
+//! - Probe: run the subquery once for each outer row, restricted to that row's key.
+//! - Load: run it once and buffer all its keys, which can then also narrow the outer scan.
+//!
+//! Row estimates choose between the two before the outer scan starts. Execution switches from
+//! probing to loading once the probes have become more expensive.
 
 use super::QueryFrame;
 use super::estimate::LookupCost;
 use crate::plan::{BoundSubquery, ConditionPlan, ScanPlan};
 use crate::{SqlResult, SqlSession, SqlValue};
 
-/// How many rows of a subquery cost about as much as one outer row and its probe.
+/// Loading this many keys costs about as much as reading one outer row and probing for it.
 const KEYS_PER_PROBE: usize = 4;
 
 impl SqlSession<'_> {
@@ -31,6 +36,7 @@ impl SqlSession<'_> {
             return Ok(None);
         }
         let mut cost = frame.probe_costs.get(&keys.buffer).copied().unwrap_or_default();
+        // Switch to loading if that is now cheaper. If loading fails, keep probing.
         if self.compare_with_lookups(frame, &keys.plan, &mut cost)?
             && self.speculate(frame, |it, frame| it.eval_subquery(frame, keys))?.is_some()
         {
@@ -40,14 +46,16 @@ impl SqlSession<'_> {
         frame.slots[probe.slot] = key.clone();
         frame.rows_wanted = Some(1);
         let plan = if key.is_null() { &keys.plan } else { &probe.plan };
+        // The sink stops the plan at the first row, so a plan that runs to its end found nothing.
         let is_found = !self.run_plan(frame, plan, &mut |_, _| Ok(false))?;
         cost.add_lookup(self.meter.read_rows() - rows_read);
         frame.probe_costs.insert(keys.buffer, cost);
         Ok(Some(is_found))
     }
 
-    /// Loads the keys of those subqueries in `conditions` that should narrow `scan`. Each is
-    /// considered once in a statement.
+    /// Loads the keys of the subqueries in `conditions` where that is cheaper than probing, so that
+    /// the keys can narrow `scan`. An entry in `frame.probe_costs` marks a subquery for which this
+    /// statement has already made the choice.
     pub(super) fn load_narrowing_keys(
         &mut self,
         frame: &mut QueryFrame<'_>,
@@ -66,7 +74,7 @@ impl SqlSession<'_> {
             {
                 // If the estimates are inconclusive, load the keys for `IN` and probe for `EXISTS`.
                 if self
-                    .compare_with_scan(frame, keys, scan, is_limited)?
+                    .is_loading_cheaper(frame, keys, scan, is_limited)?
                     .unwrap_or(!probe.is_exists)
                 {
                     self.speculate(frame, |it, frame| it.eval_subquery(frame, keys))?;
@@ -79,14 +87,15 @@ impl SqlSession<'_> {
 
     /// Whether loading `keys` is cheaper than a probe for each row of `scan`. `None` if the
     /// estimates are inconclusive.
-    fn compare_with_scan(
+    fn is_loading_cheaper(
         &mut self,
         frame: &mut QueryFrame<'_>,
         keys: &BoundSubquery,
         scan: &ScanPlan,
         is_limited: bool,
     ) -> SqlResult<Option<bool>> {
-        // A scan with a limit may stop early, so spend less on estimating it.
+        // Estimate both sides with a growing row limit, until one is known to be cheaper. A scan
+        // with a `LIMIT` may stop early, so it gets only two rounds.
         let rounds = if is_limited { 2 } else { usize::MAX };
         for rows_max in self.list_estimate_bounds().into_iter().take(rounds) {
             let outer = self.estimate_scan(frame, scan, rows_max / KEYS_PER_PROBE)?;

@@ -6,7 +6,7 @@ use crate::plan::{BarrierPlan, ViewUse};
 use crate::{SqlResult, SqlSession};
 
 impl<'a> SqlSession<'a> {
-    /// Fails unless the current role can use all `views` as the statement does.
+    /// Checks that the current role has the privileges that the statement needs on each view.
     pub(super) fn authorize_views(&self, views: &[ViewUse]) -> SqlResult<()> {
         for ViewUse { view, is_nested, as_owner, write, writes_as_owner } in views {
             let definition = &view.definition;
@@ -18,8 +18,9 @@ impl<'a> SqlSession<'a> {
             if !as_owner && !self.is_granted(grantees) {
                 bail!("42501", "permission denied for view {}", definition.name);
             }
-            // Refuse the write, because with PostgreSQL's semantics it would bypass the table's
-            // policies.
+            // A write with the view owner's rights would bypass the table's policies. Refuse it
+            // unless the SQL already runs with those rights, or the caller acts as the database
+            // owner.
             if *writes_as_owner && !self.is_definer && !self.host.caller().is_owner {
                 refuse!(
                     format!("writing with the owner's rights through view {}", definition.name),
@@ -38,13 +39,15 @@ impl<'a> SqlSession<'a> {
         Ok(())
     }
 
-    /// Runs the query of a definer view, and redacts errors that could reveal hidden rows.
+    /// Runs the query of a definer view, and redacts errors that could reveal hidden rows. Returns
+    /// whether `sink` wants more rows.
     pub(super) fn run_barrier(
         &mut self,
         frame: &mut QueryFrame<'_>,
         barrier: &BarrierPlan,
         sink: RowSink<'_, 'a>,
     ) -> SqlResult<bool> {
+        // Preserve the limit hint for the view's query: a subquery in an operand can overwrite it.
         let rows_wanted = frame.rows_wanted;
         self.fill_slots(frame, &barrier.operands, barrier.slots.end)?;
         frame.rows_wanted = rows_wanted;

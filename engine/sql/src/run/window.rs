@@ -75,6 +75,7 @@ impl<'a> SqlSession<'a> {
         else {
             return Ok(Vec::new());
         };
+        // Returns argument `index` of the call as evaluated for `row`, if both exist.
         let argument = |row: i64, index: usize| {
             rows.get(usize::try_from(row).ok()?)?.get(key_count + 1 + index).cloned()
         };

@@ -36,7 +36,8 @@ pub(crate) struct RowChange {
     pub(super) new: SqlValue,
 }
 
-/// A change, and the positions of the AFTER triggers that fire for it.
+/// A queued change, with the AFTER triggers to fire for it as indexes into the table's trigger
+/// list.
 pub(super) type RowEvent = (RowChange, Vec<usize>);
 
 /// A row change that is not stored yet. An insert has no `old` row, and a delete has no `new` one.
@@ -112,7 +113,8 @@ impl<'a> SqlSession<'a> {
         Ok(values)
     }
 
-    /// Applies `fields` to the old row, or to the defaults. `None` deletes the row.
+    /// Builds a pending write by applying `fields` to the old row or, for an insert, to the column
+    /// defaults. If `fields` is `None`, the write is a delete.
     fn prepare_write<'w>(
         &mut self,
         table: &'w Arc<SqlTable>,
@@ -257,7 +259,8 @@ impl<'a> SqlSession<'a> {
         Ok(())
     }
 
-    /// Does everything that precedes the write. Returns false if a trigger skips the row.
+    /// Runs BEFORE triggers, computes generated columns, and checks policies and constraints on the
+    /// new row. Returns false if a trigger skips the row.
     fn run_before_write(&mut self, write: &mut PendingWrite<'_>) -> SqlResult<bool> {
         let (table, operation) = (write.table, write.operation());
         if let (None, Some(row)) = (&write.old, &mut write.new) {
@@ -274,7 +277,8 @@ impl<'a> SqlSession<'a> {
         self.check_row(table, row).map(|()| true)
     }
 
-    /// Returns false if a trigger skips the row.
+    /// Fires the BEFORE row triggers, with the owner's rights if the write is a cascade. Returns
+    /// false if a trigger skips the row.
     fn fire_before_triggers(&mut self, write: &mut PendingWrite<'_>) -> SqlResult<bool> {
         let was_definer = self.set_definer(self.is_definer || write.is_cascade);
         let is_kept = self.run_before_triggers(write);
@@ -309,8 +313,9 @@ impl<'a> SqlSession<'a> {
 
     /// Computes the generated columns of `row`.
     ///
-    /// As in PostgreSQL, an update without BEFORE triggers keeps a value whose inputs it does not
-    /// assign. That matters once a function in the expression has been replaced.
+    /// As in PostgreSQL, an update keeps the stored value if it assigns none of the expression's
+    /// inputs and the table has no BEFORE UPDATE row trigger. Recomputing could give another
+    /// result, because a function in the expression may have been replaced.
     fn generate_columns(
         &mut self,
         table: &SqlTable,
@@ -384,9 +389,9 @@ impl<'a> SqlSession<'a> {
 
     /// Stores a checked row, queues its AFTER triggers, and returns the row.
     ///
-    /// `expected_writes` is the value that `self.write_count` has if nothing but this statement has
-    /// written since the old row was read. Otherwise that row is read again, to detect a change by
-    /// a trigger.
+    /// `self.write_count` counts all writes, whereas `expected_writes` advances only for those of
+    /// this statement. If they differ, a trigger or function has written in between, so the old row
+    /// is read again to check that it is unchanged.
     fn store_write(
         &mut self,
         mut write: PendingWrite<'_>,
@@ -441,6 +446,8 @@ impl<'a> SqlSession<'a> {
             .transpose()
     }
 
+    /// Runs a write statement, and sends each written row to `sink` for `RETURNING`. Returns
+    /// whether `sink` wants more rows; all rows are written either way.
     pub(super) fn run_modify(
         &mut self,
         frame: &mut QueryFrame<'_>,
@@ -474,6 +481,7 @@ impl<'a> SqlSession<'a> {
         self.run_plan(frame, &modify.input, &mut |session, frame| {
             let mut old = None;
             if modify.operation != RowOperation::Insert {
+                // The slot after a row's fields holds its storage key.
                 let key: Arc<str> = frame.slots[slots.end].str().into();
                 // A join can produce a target row several times. Only the first one is written.
                 if !seen.insert(key.clone()) {
@@ -483,6 +491,7 @@ impl<'a> SqlSession<'a> {
                     Some(StoredRow { key, values: session.retain_row(frame.save(slots.clone()))? });
             }
             for row in &modify.rows {
+                // Save the other input values that `RETURNING` needs.
                 let carried = session.retain_row(frame.save(modify.carried.iter().copied()))?;
                 inputs.push((old.take(), session.eval_assignments(frame, row)?, carried));
             }
@@ -533,6 +542,8 @@ impl<'a> SqlSession<'a> {
         for &index in &conflict.indexes {
             let found = self.host.find_conflict(table, index, proposed, &mut self.meter)?;
             let Some(row) = found else { continue };
+            // A conflict in a partial index counts only if both rows satisfy the `WHERE` clause of
+            // the conflict target.
             let mut is_target = true;
             if table.definition.indexes[index].is_partial {
                 for values in [proposed, &row.values[..]] {
@@ -558,8 +569,8 @@ impl<'a> SqlSession<'a> {
                     modify.base..,
                     existing.values.iter().cloned().chain([SqlValue::Int(1)]),
                 );
-                // As for every row, the slot after the fields of `excluded` is non-null to mark it
-                // as present.
+                // Expose the proposed row as `excluded`. A non-null value in the slot after a row's
+                // fields marks the row as present.
                 frame.restore(
                     conflict.excluded_base..,
                     proposed.iter().cloned().chain([SqlValue::Bool(true)]),
@@ -579,8 +590,8 @@ impl<'a> SqlSession<'a> {
         Ok(stored)
     }
 
-    /// Runs the cascades and constraint checks for the writes since `mark`, and then the AFTER
-    /// triggers.
+    /// Runs cascades and constraint checks, and then fires the AFTER triggers in `events`. `mark`
+    /// is the result of the host's `mark_writes` at the start of the statement.
     pub(super) fn finish_statement(
         &mut self,
         mark: usize,

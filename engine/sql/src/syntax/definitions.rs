@@ -323,8 +323,9 @@ fn read_parameter(cursor: &mut TokenCursor<'_>) -> SqlResult<ParameterSyntax> {
     const MODES: [&str; 5] = ["in out", "inout", "in", "out", "variadic"];
     let mut mode = cursor.eat_any(&MODES);
     let mut ahead = cursor.clone();
-    // The name is optional, so look ahead for a lone type. An unsupported type counts too, because
-    // its refusal is the more helpful error.
+    // The name is optional: the parameter is unnamed if a type is directly followed by a delimiter
+    // or default. Treat an unsupported type as a type here, so that it is reported as unsupported
+    // instead of causing a syntax error.
     let is_type = ahead.read_type().err().is_none_or(|it| it.kind == crate::ErrorKind::Unsupported);
     let is_unnamed = is_type && ahead.eat_any(&[",", ")", "default", "="]).is_some();
     let name = if is_unnamed { String::new() } else { cursor.read_name()? };
@@ -381,7 +382,7 @@ fn read_function(
     let (name, mut parameters) = (cursor.read_qualified()?, cursor.read_group(read_parameter)?);
     let (mut options, mut returns, mut language, mut body) =
         (FunctionOptions::default(), None, None, None);
-    let (mut is_for_events, mut requires_definer, mut is_atomic) = (false, false, false);
+    let (mut is_event_trigger, mut requires_definer, mut is_atomic) = (false, false, false);
     while !cursor.is_done() && !cursor.is_at(";") {
         if cursor.eat_any(&["strict", "returns null on null input"]).is_some() {
             options.is_strict = true;
@@ -397,7 +398,7 @@ fn read_function(
             (options.returns_set, options.is_trigger) = (cursor.eat("setof"), false);
             returns = Some(match cursor.read_type()? {
                 TypeSyntax::Named(named) if matches!(&*named.name, "trigger" | "event_trigger") => {
-                    (options.is_trigger, is_for_events) = (true, named.name != "trigger");
+                    (options.is_trigger, is_event_trigger) = (true, named.name != "trigger");
                     TypeSyntax::BuiltIn(SqlType::Record)
                 }
                 other => other,
@@ -453,7 +454,7 @@ fn read_function(
     if requires_definer && !options.is_definer {
         refuse!("SET row_security = off without SECURITY DEFINER", "Remove it from the function.");
     }
-    if is_for_events {
+    if is_event_trigger {
         // Accept an event trigger function, because dumps contain them, but replace its body. No
         // event trigger exists that could call it.
         body = Some(tokenize("begin raise exception 'this is an event trigger function'; end")?);

@@ -59,7 +59,8 @@ impl Dialect for MeteredDialect {
             return Some(Err(ParserError::ParserError(message.to_owned())));
         }
         let (op, precedence) = match &parser.peek_token_ref().token {
-            // `sqlparser` would apply an operator after `NOT EXISTS (...)` to the negation.
+            // Parse `NOT EXISTS (...) op x` as `NOT (EXISTS (...) op x)`. `sqlparser` would apply
+            // `NOT` first.
             not if is_token(not, "not")
                 && is_token(&parser.peek_nth_token_ref(1).token, "exists") =>
             {

@@ -27,8 +27,8 @@ pub(super) struct TreeLowering<'a> {
     pub(super) relations: usize,
     /// The `WINDOW` clause of the innermost `SELECT`.
     pub(super) windows: BTreeMap<String, Rc<ast::WindowSpec>>,
-    /// The nodes so far. Each use of a named window lowers it again, so the tree can outgrow its
-    /// source.
+    /// The number of nodes lowered so far. It needs its own limit, because each use of a named
+    /// window is lowered again, so the tree can be much larger than the source.
     nodes: usize,
     depth: usize,
 }
@@ -45,7 +45,7 @@ pub(super) fn make_literal(text: &str) -> SyntaxExpr {
     SyntaxExpr::Constant(SqlValue::text(text), SqlType::Unknown)
 }
 
-/// `row.*` in a row constructor.
+/// Builds the node for `row.*` in a row constructor.
 pub(super) fn spread_fields(row: SyntaxExpr) -> SyntaxExpr {
     SyntaxExpr::Field(Box::new(row), ALL_FIELDS.to_owned())
 }

@@ -45,10 +45,10 @@ pub(crate) struct ProgramParser<'a> {
     depth: usize,
     cursors: Vec<cursors::BoundCursor>,
     is_function: bool,
-    /// Whether queries and definitions are kept as source for the host to run, as in a migration's
-    /// `DO` block.
+    /// Whether queries and DDL statements are kept as unparsed source for the host to run, as in a
+    /// migration's `DO` block.
     is_delegated: bool,
-    /// Whether the function is declared not to write, so that `EXECUTE` cannot either.
+    /// Whether the function is read-only, which also applies to its `EXECUTE` statements.
     pub(crate) is_stable: bool,
     /// Whether it is a procedure, in which PostgreSQL can end the transaction.
     pub(crate) is_procedure: bool,
@@ -88,7 +88,7 @@ impl<'a> ProgramParser<'a> {
         Ok(parser)
     }
 
-    /// Parses the body of a `DO` block, and keeps its queries and definitions as source.
+    /// Parses the body of a `DO` block, and keeps its queries and DDL statements as source.
     pub(crate) fn parse_delegated(tokens: &'a [TokenWithSpan]) -> SqlResult<ProgramSyntax> {
         let parser = Self::new(tokens, "", &[], ReturnRules::default())?;
         Self { is_delegated: true, ..parser }.parse_plpgsql(false)
@@ -287,6 +287,7 @@ impl<'a> ProgramParser<'a> {
             self.declare_typed("sqlerrm", SqlType::Text)?;
             while self.cursor.eat("when") {
                 let codes = self.cursor.read_list("or", |cursor| {
+                    // An empty code means `OTHERS`.
                     if cursor.eat("others") { Ok(String::new()) } else { read_condition(cursor) }
                 })?;
                 self.cursor.expect("then")?;
@@ -372,7 +373,7 @@ impl<'a> ProgramParser<'a> {
                 RaiseSyntax { code: Some(code), format: vec![message], ..Default::default() };
             return Ok(StatementKind::Raise(Box::new(raise)));
         }
-        if self.skip_inert_statement() {
+        if self.skip_no_op_statement() {
             return Ok(StatementKind::Block(Box::default()));
         }
         let words = [
@@ -403,6 +404,7 @@ impl<'a> ProgramParser<'a> {
             Some("execute") => self.read_execute()?,
             Some("open") => self.read_open()?,
             Some("fetch") => self.read_fetch()?,
+            // Only `close` remains.
             Some(_) => StatementKind::Close(self.read_cursor_name()?),
             None if self.is_delegated && !starts_query(&self.cursor) => {
                 StatementKind::Definition(write_tokens(self.cursor.take_until(&[])))

@@ -5,7 +5,8 @@ use std::ops::Range;
 use super::tree::{QuerySyntax, SyntaxSummary, TypeSyntax};
 use crate::SourcePosition;
 
-/// The variables that follow the parameters of a trigger function, after `found`.
+/// The implicit variables of a trigger function, in the order in which they are declared after
+/// `found`.
 pub(crate) const TRIGGER_VARIABLES: [&str; 12] = [
     "new",
     "old",
@@ -21,7 +22,8 @@ pub(crate) const TRIGGER_VARIABLES: [&str; 12] = [
     TRANSITION_TABLES,
 ];
 
-/// A record with one array of rows for each table of a trigger's `REFERENCING` clause.
+/// The name of a hidden record variable that holds an array of rows for each transition table in
+/// the trigger's `REFERENCING` clause.
 pub(crate) const TRANSITION_TABLES: &str = "transition tables";
 
 /// An index into [`ProgramSyntax::queries`]. An expression is a query with one column.
@@ -36,8 +38,10 @@ pub(crate) enum NameConflict {
     UseVariable,
 }
 
-/// A parsed body. Statements refer to its variables and queries by position. A scope is identified
-/// by its innermost variable, from which [`VariableSyntax::previous`] leads to the others.
+/// A parsed function body. Statements refer to variables and queries by their index in this struct.
+///
+/// The variables in scope form a linked list through [`VariableSyntax::previous`]. A *scope* is the
+/// head of that list: the index of the last declared variable that is visible.
 #[derive(Debug, Default)]
 pub(crate) struct ProgramSyntax {
     /// The parameters come first, then `found`.
@@ -46,7 +50,7 @@ pub(crate) struct ProgramSyntax {
     pub(crate) positional: Vec<usize>,
     /// The position of the variable `FOUND`.
     pub(crate) found: usize,
-    /// Each query, with the innermost variable that it sees.
+    /// Each query, with the scope in which it appears.
     pub(crate) queries: Vec<(QuerySyntax, Option<usize>)>,
     pub(crate) body: Vec<ProgramStatement>,
     pub(crate) name_conflict: NameConflict,
@@ -61,7 +65,7 @@ pub(crate) struct ProgramSyntax {
 }
 
 impl ProgramSyntax {
-    /// The variable `name` as seen from `scope`, in the block `label` if one is given.
+    /// Finds the variable `name` in `scope`. With a `label`, searches only the block of that name.
     pub(crate) fn find_variable(
         &self,
         scope: Option<usize>,
@@ -74,7 +78,7 @@ impl ProgramSyntax {
         })
     }
 
-    /// The variable that `path` starts with, and the fields that follow it.
+    /// Resolves `[label.]variable[.field..]` to the variable's index and the remaining field names.
     pub(crate) fn resolve_path<'p>(
         &self,
         scope: Option<usize>,
@@ -93,9 +97,9 @@ pub(crate) struct VariableSyntax {
     pub(crate) name: String,
     /// The label of its block, or the function's name.
     pub(crate) label: Option<String>,
-    /// The variable that was the innermost before this one.
+    /// The next variable to search in a name lookup: the head of the scope before this declaration.
     pub(crate) previous: Option<usize>,
-    /// `None` takes the type of whatever is assigned.
+    /// The declared type. Without one, the variable takes the type of the assigned value.
     pub(crate) declared: Option<TypeSyntax>,
     pub(crate) initial: Option<QueryId>,
     pub(crate) is_constant: bool,
@@ -162,9 +166,9 @@ pub(crate) enum StatementKind {
     /// A statement such as `CREATE` or `GRANT`, which fails when it is reached. Holds its first
     /// word.
     Refused(&'static str),
-    /// The source of a statement that only the host of a delegated block can run.
+    /// The source of a DDL statement in a migration's `DO` block, which the host runs.
     Definition(String),
-    /// Cursors are identified by their variables.
+    /// `OPEN`. Here and in `FETCH` and `CLOSE`, the number is the index of the cursor variable.
     Open(usize, RowCommand),
     Fetch(usize, Vec<AssignTarget>),
     Close(usize),
@@ -188,7 +192,7 @@ pub(crate) struct BlockSyntax {
     pub(crate) body: StatementList,
     /// The SQLSTATEs or classes that each handler catches. An empty one is `OTHERS`.
     pub(crate) handlers: Vec<(Vec<String>, StatementList)>,
-    /// The variable `sqlstate`, which `sqlerrm` follows.
+    /// The index of the variable `sqlstate`. `sqlerrm` has the next index.
     pub(crate) error_variables: usize,
 }
 

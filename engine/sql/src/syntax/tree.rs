@@ -28,7 +28,7 @@ pub(crate) enum TypeSyntax {
     TypeOf(Vec<String>),
 }
 
-/// What a piece of SQL refers to, as far as its syntax tells.
+/// The references found by parsing, before name resolution.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SyntaxSummary {
     pub(crate) calls: BTreeSet<QualifiedName>,
@@ -39,7 +39,7 @@ pub(crate) struct SyntaxSummary {
     /// The tables of the unsupported pgsodium extension that the SQL names. Using one fails at run
     /// time.
     pub(crate) pgsodium_tables: BTreeSet<QualifiedName>,
-    /// It is the body of a PL/pgSQL function, whose names are resolved only when it runs.
+    /// Whether the SQL is a PL/pgSQL function body, whose names are resolved only when it runs.
     pub(crate) is_resolved_late: bool,
 }
 
@@ -87,7 +87,7 @@ pub(crate) enum SubqueryKind {
 pub(crate) struct CallSyntax {
     pub(crate) name: QualifiedName,
     pub(crate) arguments: Vec<SyntaxExpr>,
-    /// The names of the last arguments.
+    /// The names of the named arguments, which follow the positional ones.
     pub(crate) argument_names: Vec<String>,
     pub(crate) is_star: bool,
     pub(crate) is_distinct: bool,

@@ -31,7 +31,8 @@ pub(crate) fn narrow_float(number: f64) -> SqlResult<SqlValue> {
 
 /// Charges for formatting `value` as text, before it is done.
 pub(crate) fn charge_formatting(value: &SqlValue, meter: &mut SqlMeter) -> SqlResult<()> {
-    /// Each level of rows and arrays can double the quotes of the level below.
+    /// Returns the nesting depth. Each level can double the output, by escaping the quotes of the
+    /// level below.
     fn count_levels(value: &SqlValue) -> u32 {
         match value {
             SqlValue::Array(items) | SqlValue::Row(_, items) => {
@@ -48,8 +49,8 @@ pub(crate) fn charge_formatting(value: &SqlValue, meter: &mut SqlMeter) -> SqlRe
     meter.reserve(bytes.saturating_mul(2_usize.saturating_pow(count_levels(value))))
 }
 
-/// [`SqlValue::to_json`] in the session's time zone. It first charges for floats that become
-/// decimals with many digits.
+/// Calls [`SqlValue::to_json`] in the session's time zone. Reserves memory first, because a float
+/// such as `1e300` expands to a decimal with hundreds of digits.
 pub(crate) fn convert_to_json(value: &SqlValue, meter: &mut SqlMeter) -> SqlResult<JsonValue> {
     fn estimate_growth(value: &SqlValue) -> usize {
         match value {

@@ -9,7 +9,7 @@ use icu_collator::{Collator, CollatorBorrowed};
 
 use crate::SqlValue;
 
-/// The prefix of a string that is collated. This bounds the cost of one comparison.
+/// Only this many leading bytes of a string are collated, which bounds the cost of a comparison.
 pub(crate) const COLLATED_BYTES_MAX: usize = 128;
 
 thread_local! {
@@ -32,12 +32,13 @@ pub fn collate_text(a: &str, b: &str) -> Ordering {
     collated.then_with(|| a.cmp(b))
 }
 
-/// Bytes that compare as [`collate_text`] compares the strings.
+/// Builds a key whose byte order matches the order of [`collate_text`].
 pub fn build_sort_key(text: &str) -> Vec<u8> {
     let mut key: Vec<u8> = Vec::new();
     let Ok(()) =
         ROOT_COLLATOR.with(|collator| collator.write_sort_key_to(take_prefix(text), &mut key));
-    // ICU's keys contain no zero.
+    // Append the string as a tiebreaker. Zero is a safe separator, because ICU's keys never contain
+    // it.
     key.push(0);
     key.extend_from_slice(text.as_bytes());
     key

@@ -10,10 +10,10 @@ use num_traits::{Signed, ToPrimitive, Zero};
 use crate::limits::NUMERIC_DIGITS_MAX;
 use crate::{SqlError, SqlResult};
 
-/// Significant digits that division and square roots produce at least.
+/// The minimum number of significant digits in a quotient or square root.
 const SIGNIFICANT_DIGITS_MIN: i64 = 16;
 
-/// A finite `numeric`: an integer divided by a power of ten.
+/// A finite `numeric`, with the value `units / 10^scale`.
 #[derive(Clone, Debug)]
 pub struct ExactDecimal {
     units: Arc<BigInt>,
@@ -36,18 +36,18 @@ fn power_of_ten(exponent: u32) -> BigInt {
 fn divide_rounding(dividend: &BigInt, divisor: &BigInt, mode: RoundingMode) -> BigInt {
     let (quotient, remainder) = (dividend / divisor, dividend % divisor);
     let is_negative = dividend.is_negative() != divisor.is_negative();
-    let grows = !remainder.is_zero()
+    let rounds_away_from_zero = !remainder.is_zero()
         && match mode {
             RoundingMode::HalfAwayFromZero => remainder.abs() * 2 >= divisor.abs(),
             RoundingMode::TowardZero => false,
             RoundingMode::Floor => is_negative,
             RoundingMode::Ceiling => !is_negative,
         };
-    quotient + i32::from(grows) * if is_negative { -1 } else { 1 }
+    quotient + i32::from(rounds_away_from_zero) * if is_negative { -1 } else { 1 }
 }
 
-/// The weight of a number with this many 64-bit words: the bytes that it counts for in the memory
-/// and work budgets.
+/// Returns the *weight* of a number with this many 64-bit words: the size in bytes that is charged
+/// to the memory and work budgets. The quadratic term models the cost of multiplication.
 fn weigh_words(words: usize) -> usize {
     48 + 32 * words + 2 * words * words
 }
@@ -63,10 +63,10 @@ impl From<i64> for ExactDecimal {
 }
 
 impl ExactDecimal {
-    /// `units / 10^scale`. A negative scale multiplies.
+    /// Creates the number `units / 10^scale`. The scale can be negative.
     pub(crate) fn new(units: impl Into<BigInt>, scale: i64) -> SqlResult<Self> {
         let (mut units, digits_max) = (units.into(), i64::from(NUMERIC_DIGITS_MAX));
-        // A bit is about 0.3 decimal digits.
+        // Limit the digits on each side of the decimal point. A bit is about 0.3 digits.
         if scale.unsigned_abs() > u64::from(NUMERIC_DIGITS_MAX)
             || units.bits() as i64 * 3 / 10 - scale > digits_max
         {
@@ -117,20 +117,19 @@ impl ExactDecimal {
             .to_i64()
     }
 
-    /// The bytes that the number counts for in budgets. This grows quadratically, like the cost of
-    /// arithmetic. A 64-bit word holds 19 digits.
+    /// Returns the size in bytes to charge for this number. A 64-bit word holds 19 digits.
     pub(crate) fn weight(&self) -> usize {
         weigh_words((self.units.bits() as usize / 64).max(self.scale as usize / 19) + 1)
     }
 
-    /// Estimates the bytes that `number` counts for in budgets once it is converted to a decimal.
+    /// Estimates the size in bytes to charge for `number` once it is converted to a decimal.
     pub fn estimate_weight(number: f64) -> usize {
         // The magnitude of the binary exponent in the IEEE 754 representation.
         let exponent = (number.abs().to_bits() >> 52).abs_diff(1_023) as usize;
         weigh_words(if number == 0.0 { 1 } else { exponent / 64 + 1 })
     }
 
-    /// Estimates the bytes that a decimal with this many digits counts for in budgets.
+    /// Estimates the size in bytes to charge for a decimal with this many digits.
     pub fn weigh_digits(digits: usize) -> usize {
         weigh_words(digits / 19 + 1)
     }
@@ -160,7 +159,7 @@ impl ExactDecimal {
         Self { units: Arc::new(&*self.units / power_of_ten(dropped)), scale: self.scale - dropped }
     }
 
-    /// The units of both numbers at their common scale, and that scale.
+    /// Rescales both numbers to the larger of their scales. Returns their `units` and that scale.
     fn align(&self, other: &Self) -> (BigInt, BigInt, i64) {
         let scale = self.scale.max(other.scale);
         let widen = |number: &Self| &*number.units * power_of_ten(scale - number.scale);
@@ -185,7 +184,8 @@ impl ExactDecimal {
         Self::new(a % b, scale)
     }
 
-    /// The exponent and the first digit in base 10,000, from which PostgreSQL derives scales.
+    /// Returns the exponent and value of the leading digit in base 10,000, such as `(1, 12)` for
+    /// 123456. PostgreSQL stores numbers in that base, and derives the scale of results from it.
     fn leading_group(&self) -> (i64, u32) {
         if self.units.is_zero() {
             return (0, 0);

@@ -5,7 +5,7 @@ use std::cmp::Ordering;
 
 use crate::{ConversionCharge, JsonValue, SqlResult, SqlValue};
 
-/// The dimensions of an array, as in PostgreSQL.
+/// The maximum number of dimensions of an array, as in PostgreSQL.
 pub(super) const DIMENSIONS_MAX: usize = 6;
 
 impl SqlValue {

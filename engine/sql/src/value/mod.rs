@@ -80,7 +80,7 @@ pub struct SharedList<T>(Arc<ListContent<T>>);
 #[derive(Debug)]
 struct ListContent<T> {
     items: Vec<T>,
-    /// The bytes and the depth.
+    /// The approximate size in bytes, and the nesting depth.
     size: (usize, usize),
     /// The positions of the members of a `json` object, in their written order. Otherwise empty.
     order: Box<[usize]>,
@@ -150,7 +150,7 @@ impl SqlValue {
         matches!(self, Self::Bool(true))
     }
 
-    /// The approximate bytes that the value refers to, and its depth.
+    /// Returns the value's approximate heap size in bytes, and its nesting depth.
     #[inline]
     pub(crate) fn measure(&self) -> (usize, usize) {
         match self {

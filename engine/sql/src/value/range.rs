@@ -85,6 +85,7 @@ impl ValueRange {
             let bound = || RangeBound { infinity: 0, value: value.clone(), side: 0 };
             return Self(Some((bound(), bound())));
         };
+        // `parts` holds `infinity`, `value` and `side` of each bound. An empty range has no parts.
         let read = |part: &[SqlValue]| RangeBound {
             infinity: part[0].int(),
             value: part[1].clone(),
@@ -108,6 +109,7 @@ impl ValueRange {
     /// unchanged.
     fn canonicalize(self, element: &SqlType) -> SqlResult<Self> {
         let Some((lower, upper)) = self.0 else { return Ok(Self(None)) };
+        // Switches a bound between inclusive and exclusive by adding one: `(1,3]` becomes `[2,4)`.
         let shift = |bound: RangeBound, side: i64| -> SqlResult<RangeBound> {
             let next = match &bound.value {
                 _ if bound.side == side || bound.value.is_infinite() => return Ok(bound),

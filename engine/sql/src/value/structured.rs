@@ -17,7 +17,7 @@ use crate::{SqlResult, SqlType, SqlValue};
 /// is checked.
 pub(crate) const PADDED_CHARS_MAX: u32 = 1_024;
 
-/// The memory that the lexemes of a text or `tsvector` take for each of its bytes.
+/// The estimated bytes of memory that parsed lexemes take per byte of input.
 pub(crate) const LEXEME_EXPANSION: usize = 24;
 
 /// A type whose values are [`SqlValue::Structured`].
@@ -37,7 +37,7 @@ pub enum StructuredType {
     TimeTz,
     /// `point`.
     Point,
-    /// `oid`, an unsigned integer that JSON has as a string.
+    /// `oid`, an unsigned integer that is written as a string in JSON.
     ObjectId,
     /// `regclass`, which no column can have.
     Relation,

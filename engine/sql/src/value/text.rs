@@ -27,7 +27,8 @@ pub(crate) fn decode_hex(text: &str) -> Option<Vec<u8>> {
     text.as_bytes().chunks(2).map(decode).collect()
 }
 
-/// Writes the shortest digits that read back exactly, with an exponent from `10^digits` on.
+/// Writes the shortest form that round-trips. Uses scientific notation if the exponent is below -4
+/// or at least `digits`.
 fn write_float<T>(f: &mut fmt::Formatter<'_>, number: T, digits: i32) -> fmt::Result
 where
     T: fmt::Display + fmt::LowerExp,
@@ -166,7 +167,8 @@ fn parse_array(
     SqlValue::build_rectangular(items)
 }
 
-/// The element at the start of `text`, which is `None` for `NULL`, and the text after it.
+/// Splits the first array element off `text`. Returns the unescaped element (`None` for `NULL`) and
+/// the rest, or `None` if the input is malformed.
 fn split_element(text: &str) -> Option<(Option<String>, &str)> {
     let is_quoted = text.starts_with('"');
     let (mut item, mut characters) = (String::new(), text[usize::from(is_quoted)..].chars());
@@ -207,7 +209,8 @@ fn parse_row(
     if rest == ")" { Ok(SqlValue::row(row_type, values)) } else { Err(malformed()) }
 }
 
-/// The field at the start of `text`, which is `None` for `NULL`, and the text after it.
+/// Splits the first row field off `text`. Returns the unescaped field (`None` for `NULL`) and the
+/// rest, or `None` if the input is malformed.
 fn split_field(text: &str) -> Option<(Option<String>, &str)> {
     let (mut field, mut is_quoted, mut characters) = (String::new(), false, text.chars());
     while is_quoted || !characters.as_str().starts_with([',', ')']) {

@@ -40,7 +40,8 @@ pub(crate) fn check_timestamp(micros: i64) -> SqlResult<i64> {
     check_date(micros.div_euclid(DAY)).map(|_| micros)
 }
 
-/// Rounds a timestamp to `digits` of a second. As in PostgreSQL, halves go away from 2000-01-01.
+/// Rounds a timestamp to `digits` fractional digits. Ties round away from PostgreSQL's epoch,
+/// 2000-01-01.
 pub(crate) fn round_timestamp(value: SqlValue, digits: u32) -> SqlResult<SqlValue> {
     const YEAR_2000: i64 = 946_684_800 * SECOND;
     let unit = SECOND / 10_i64.pow(digits);
@@ -64,7 +65,7 @@ pub(crate) fn count_month_days(year: i64, month: i64) -> i64 {
     }
 }
 
-/// Days since 1970 of a valid date.
+/// Validates a calendar date, and converts it to days since 1970.
 pub(crate) fn join_date(year: i64, month: i64, day: i64) -> SqlResult<i64> {
     if !(1..=9999).contains(&year)
         || !(1..=12).contains(&month)
@@ -81,14 +82,15 @@ pub(crate) fn join_date(year: i64, month: i64, day: i64) -> SqlResult<i64> {
         - 1)
 }
 
-/// The year, month and day.
+/// Converts days since 1970 to the year, month and day.
 pub(crate) fn split_date(days: i64) -> (i64, i64, i64) {
     let (mut rest, mut year, mut month) = (days - SUPPORTED_DAYS.start(), 1, 1);
     // Subtract whole cycles of 400, 100, 4 and 1 years. Their counts are capped, because the last
     // century and the last year of a cycle are one day longer.
-    for (length, years, most) in [(146_097, 400, 99), (36_524, 100, 3), (1_461, 4, 24), (365, 1, 3)]
+    for (length, years, cycles_max) in
+        [(146_097, 400, 99), (36_524, 100, 3), (1_461, 4, 24), (365, 1, 3)]
     {
-        let cycles = rest.div_euclid(length).min(most);
+        let cycles = rest.div_euclid(length).min(cycles_max);
         (rest, year) = (rest - cycles * length, year + cycles * years);
     }
     while rest >= count_month_days(year, month) && month < 12 {
@@ -109,7 +111,7 @@ pub(crate) fn add_interval(timestamp: i64, interval: TimeInterval) -> SqlResult<
     check_timestamp(start.saturating_add(interval.micros))
 }
 
-/// The date or timestamp of type `target` that `text` gives, if it is infinite.
+/// Parses `infinity` or `-infinity` if `target` is a date or timestamp type.
 pub(crate) fn parse_infinity(text: &str, target: &SqlType) -> Option<SqlValue> {
     let (sign, word) = text.strip_prefix('-').map_or((1, text), |word| (-1, word));
     match target {
@@ -143,7 +145,7 @@ pub(super) fn parse_digits(text: &str) -> Option<i64> {
         .then(|| text.parse().ok())?
 }
 
-/// The hours and the remaining microseconds of `h:m[:s[.f]]`.
+/// Parses `h:m[:s[.f]]` into the hours, and the rest in microseconds.
 fn parse_clock(text: &str) -> SqlResult<(i64, i64)> {
     let read = || {
         let mut parts = text.splitn(3, ':');
@@ -249,7 +251,7 @@ impl<'a> DateTimeInput<'a> {
     }
 }
 
-/// The offset of a zone such as `UTC+3` or `-05:30`. As in POSIX, it counts westward.
+/// Parses a zone such as `UTC+3` or `-05:30`. As in POSIX, positive offsets are west of UTC.
 fn parse_posix_offset(zone: &str) -> Option<i64> {
     let signed = ["UTC", "utc", "GMT", "gmt", ""].iter().find_map(|it| zone.strip_prefix(it))?;
     let digits = signed.strip_prefix(['+', '-'])?;
@@ -311,7 +313,7 @@ impl TimeInterval {
         Self { micros, ..Self::default() }
     }
 
-    /// The length with months of 30 days, by which intervals are compared.
+    /// Returns the length by which intervals are compared, counting a month as 30 days.
     pub(crate) fn total_micros(self) -> i128 {
         (i128::from(self.months) * 30 + i128::from(self.days)) * i128::from(DAY)
             + i128::from(self.micros)
@@ -367,7 +369,7 @@ impl TimeInterval {
         loop {
             is_time |= is_iso && rest.strip_prefix('T').map(|after| rest = after).is_some();
             rest = rest.trim_ascii_start();
-            // A sign can stand apart from its number.
+            // A space can separate a sign from its number.
             let is_negated = rest.starts_with("- ");
             if is_negated || rest.starts_with("+ ") {
                 rest = rest[1..].trim_ascii_start();

@@ -98,7 +98,8 @@ impl SessionZone {
         check_timestamp(micros + self.find_offset(micros))
     }
 
-    /// As in PostgreSQL, a skipped or repeated local time is the later of its two instants.
+    /// Converts a local time to UTC. If a daylight saving change skips or repeats that time, picks
+    /// the later of the two candidates, as PostgreSQL does.
     pub(crate) fn to_utc(&self, local: i64) -> SqlResult<i64> {
         let Some(zone) = &self.0 else { return Ok(local) };
         let civil = Offset::UTC.to_datetime(find_instant(local));
@@ -126,7 +127,8 @@ impl SessionZone {
         check_timestamp(micros.saturating_add(interval.micros))
     }
 
-    /// Rewrites a literal of type `target` so that it means in UTC what `text` means in this zone.
+    /// Interprets the local times in a literal of type `target` in this zone, and rewrites them in
+    /// UTC.
     pub fn resolve_literal<'t>(&self, text: &'t str, target: &SqlType) -> SqlResult<Cow<'t, str>> {
         if self.is_utc() || !is_local_literal(text, target) {
             return Ok(Cow::Borrowed(text));
@@ -198,8 +200,9 @@ impl SessionZone {
 }
 
 impl SqlValue {
-    /// Replaces each instant by its string in the session's zone, as JSON or the text form has it.
-    /// The result no longer has its declared type, so it can only be formatted.
+    /// Replaces each `timestamptz` with a string in the session's zone, in the JSON format if
+    /// `is_json` and the text format otherwise. The result no longer has its declared type, so it
+    /// is only fit for output.
     pub(crate) fn localize(&self, is_json: bool, meter: &mut SqlMeter) -> SqlResult<Self> {
         if meter.zone.is_utc() || self.is_infinite() {
             return Ok(self.clone());

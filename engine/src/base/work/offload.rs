@@ -5,10 +5,11 @@
 
 use std::sync::OnceLock;
 
-/// Runs the work on any thread and waits for it, or returns without running it.
+/// A callback that runs a closure on a thread of its choice and waits for it. It can refuse the
+/// work by returning without calling the closure.
 pub type WorkRunner = fn(WorkNeed, &mut (dyn FnMut() + Send));
 
-/// What happens to a request whose work is not run.
+/// What happens to a request if the runner refuses its work.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WorkNeed {
     /// It fails.
@@ -24,7 +25,8 @@ pub fn install_runner(runner: WorkRunner) {
     RUNNER.get_or_init(|| runner);
 }
 
-/// The result of `work`; `None` if the runner has refused it.
+/// Runs `work` through the installed runner, or inline if there is none. Returns `None` if the
+/// runner refuses it.
 pub(crate) fn offload<T: Send>(need: WorkNeed, work: impl FnOnce() -> T + Send) -> Option<T> {
     let Some(runner) = RUNNER.get() else { return Some(work()) };
     let (mut work, mut result) = (Some(work), None);

@@ -39,16 +39,16 @@ pub fn change_columns(
     if let Some(name) = &request.id_name {
         collection.id_name.clone_from(name);
     }
-    let mut record = ChangedRecord { collection, revision, cleared: Vec::new() };
+    let mut editor = CollectionEditor { collection, revision, cleared: Vec::new() };
     if let Some(since) = request.revert_revision {
-        record.revert(since)?;
+        editor.revert(since)?;
     }
     for change in &request.changes {
-        record.adjust_indexes(change)?;
+        editor.adjust_indexes(change)?;
         let change = ColumnChange { revision, first_revision: 0, ..change.clone() };
-        record.collection.column_changes.push(change);
+        editor.collection.column_changes.push(change);
     }
-    let ChangedRecord { collection, cleared, .. } = record;
+    let CollectionEditor { collection, cleared, .. } = editor;
     let changes = &mut collection.column_changes;
     // Forget the changes that every readable document version already includes.
     changes.retain(|change| change.revision > request.oldest_revision);
@@ -63,17 +63,20 @@ pub fn change_columns(
     Ok(cleared)
 }
 
-struct ChangedRecord<'c> {
+struct CollectionEditor<'c> {
     collection: &'c mut Collection,
     revision: u64,
     /// The former IDs of the rebuilt indexes, whose entries must be deleted.
     cleared: Vec<u32>,
 }
 
-impl ChangedRecord<'_> {
-    /// Undoes the changes after the revision `since`. Each is removed, which restores the rows
-    /// written before it. Rows written after it are converted back by an inverse change, which has
-    /// a nonzero `first_revision` and is never reverted itself.
+impl CollectionEditor<'_> {
+    /// Undoes the column changes made after the revision `since`.
+    ///
+    /// Rows written before a change are still stored in the old layout, so removing the change from
+    /// the list restores them. Rows written after it need an inverse change, whose `first_revision`
+    /// restricts it to those rows. Ordinary changes have a `first_revision` of 0, and only they are
+    /// reverted.
     fn revert(&mut self, since: u64) -> Result<(), Error> {
         let is_reverted =
             |change: &mut ColumnChange| change.revision > since && change.first_revision == 0;
@@ -97,7 +100,8 @@ impl ChangedRecord<'_> {
         Ok(())
     }
 
-    /// Brings the indexes in line with `change`.
+    /// Updates or rebuilds the indexes that `change` affects. A change renames `from` to `to`; an
+    /// empty `from` adds a column, and an empty `to` drops one.
     fn adjust_indexes(&mut self, change: &ColumnChange) -> Result<(), Error> {
         let ColumnChange { from, to, .. } = change;
         if !alters_rows(change) {

@@ -67,7 +67,7 @@ impl<'c> LaterChanges<'c> {
         Some(renamed)
     }
 
-    /// Appends the added columns to the members in `body`, and closes it.
+    /// Appends the added columns, under their current names, and the closing brace to `body`.
     fn finish(self, mut body: Vec<u8>) -> Vec<u8> {
         for (at, change) in self.changes.iter().enumerate() {
             let rest = Self { changes: &self.changes[at + 1..], ..self };

@@ -298,7 +298,7 @@ impl KeyScope {
     }
 }
 
-/// The members that authentication reads from each kind of document.
+/// The fields that authentication reads from each kind of document.
 static SESSION_MEMBERS: LazyLock<MemberNames> =
     LazyLock::new(|| members(&["user", "epoch", "aal", "role"]));
 static USER_MEMBERS: LazyLock<MemberNames> = LazyLock::new(|| {

@@ -1,5 +1,5 @@
-//! Which policies an operation must pass, and in which order. Real writes and both policy testers
-//! go through [`check_document`], so they cannot disagree.
+//! Defines which policies an operation must pass, and in which order. Real writes and policy dry
+//! runs share [`check_document`], so they cannot disagree.
 
 use super::{PolicySide, TrialOutcome};
 use crate::catalog::credential::AccessOperation;

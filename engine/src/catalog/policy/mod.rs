@@ -133,18 +133,18 @@ pub enum PolicySide {
     After,
 }
 
-/// How a caller reaches a collection.
+/// Whether [`UNEXPOSED_POLICY`] is enforced. It hides a table from API requests, but must not hide
+/// it from SQL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum AccessPath {
-    /// [`UNEXPOSED_POLICY`] applies: a request names the collection, or SQL names an exposed table.
+    /// The policy is enforced. Used for API requests, and for SQL on an exposed `public` table.
     Direct,
-    /// [`UNEXPOSED_POLICY`] is skipped: SQL names a table outside `public`, or `public` is not
-    /// exposed.
+    /// The policy is skipped. Used for SQL on a table outside `public`, or if `public` is hidden.
     Internal,
 }
 
 impl AccessPath {
-    /// The path of SQL that names `table`.
+    /// Returns the path for SQL that accesses `table`.
     pub(crate) fn of(table: &crate::catalog::sql::MappedTable) -> Self {
         if table.is_internal { Self::Internal } else { Self::Direct }
     }
@@ -177,7 +177,7 @@ impl DocumentAccess {
         }
     }
 
-    /// Why one of its predicates has failed, if one has.
+    /// Returns the error that a SQL predicate raised while documents were tested, if any.
     pub fn find_failure(&self) -> Option<QueryError> {
         self.with_predicates()?.find_failure()
     }
@@ -187,7 +187,7 @@ impl DocumentAccess {
         self.with_predicates().is_some()
     }
 
-    /// Its filter, if that has predicates.
+    /// Returns the filter if it contains SQL predicates.
     pub(crate) fn with_predicates(&self) -> Option<&Filter> {
         match self {
             Self::Where(filter) if filter.has_predicates() => Some(filter),
@@ -294,8 +294,8 @@ pub(crate) trait MembershipLookup {
         false
     }
 
-    /// Evaluates a predicate of `policies` for a caller and a time, as far as it does not depend on
-    /// the document. By default it matches nothing.
+    /// Prepares the SQL predicate `source` for a caller and a timestamp, evaluating it now if it
+    /// does not depend on the document. The default implementation matches nothing.
     fn prepare_predicate(
         &self,
         _policies: &CollectionPolicies,
@@ -358,9 +358,12 @@ impl CollectionPolicies {
         self.all.iter().any(|it| !it.definition.restrictive && it.applies_to(operation, principal))
     }
 
-    /// Whether the predicates of `policy` can be skipped, because another policy allows everything
-    /// or none allows anything. PostgreSQL then calls no function either, but in the first case
-    /// still reports a recursive subquery.
+    /// Whether `policy` cannot affect the result, so that its predicates need not run. That is the
+    /// case for a restrictive policy if no permissive policy applies, and for a permissive policy
+    /// if another one matches every document.
+    ///
+    /// PostgreSQL skips such policies too, but still reports infinite recursion in a permissive
+    /// policy's subquery. A permissive policy that may have a subquery is therefore kept.
     fn is_redundant(
         &self,
         policy: &ParsedPolicy,
@@ -368,7 +371,7 @@ impl CollectionPolicies {
         operation: AccessOperation,
         side: PolicySide,
     ) -> bool {
-        let opens_all = |other: &Arc<ParsedPolicy>| {
+        let allows_all_documents = |other: &Arc<ParsedPolicy>| {
             !other.definition.restrictive
                 && other.applies_to(operation, principal)
                 && other.template(side).as_object().is_some_and(<[_]>::is_empty)
@@ -377,7 +380,7 @@ impl CollectionPolicies {
         if policy.definition.restrictive {
             return !self.can_open(principal, operation);
         }
-        self.all.iter().any(opens_all)
+        self.all.iter().any(allows_all_documents)
             && !list_predicates(policy.template(side)).into_iter().any(can_have_subquery)
     }
 
@@ -393,7 +396,8 @@ impl CollectionPolicies {
         self.all.iter().flat_map(|policy| &policy.lookup_collections).map(String::as_str)
     }
 
-    /// The policies that apply to `principal` and `operation` at the time `now_ms`.
+    /// Selects the policies that apply to `principal` and `operation`, and substitutes their
+    /// variables and lookups. `now_ms` is the value of `$now`.
     pub(crate) fn rules<L: MembershipLookup>(
         &self,
         principal: &Principal,
@@ -421,6 +425,7 @@ impl CollectionPolicies {
         };
         let mut rules = EffectivePolicies { permissive: Vec::new(), restrictive: Vec::new() };
         let applicable = self.all.iter().filter(|policy| policy.applies_to(operation, principal));
+        // Deny access to an unexposed table by returning no permissive policy.
         if path == AccessPath::Direct && applicable.clone().any(|policy| policy.hides_schema()) {
             return Ok(rules);
         }
@@ -526,11 +531,11 @@ impl EffectivePolicies<'_> {
             return DocumentAccess::Closed;
         }
         let mut conditions = Vec::new();
-        let open: Vec<&Filter> =
+        let permissive_filters: Vec<&Filter> =
             self.permissive.iter().filter_map(|rule| rule.filter.as_ref().ok()).collect();
-        match &open[..] {
+        match &permissive_filters[..] {
             [] => return DocumentAccess::Where(nothing()),
-            _ if open.iter().any(|filter| filter.conditions.is_empty()) => {}
+            _ if permissive_filters.iter().any(|filter| filter.conditions.is_empty()) => {}
             [only] => conditions.extend(only.conditions.iter().cloned()),
             several => conditions.push(FilterCondition::Or(
                 several.iter().map(|filter| (*filter).clone()).collect(),
@@ -656,7 +661,7 @@ pub(crate) fn check_values(query: &MembershipQuery, count: usize) -> Result<(), 
 pub(crate) struct PolicyScope<'a, L: MembershipLookup> {
     pub(crate) variables: PolicyVariables<'a>,
     pub(crate) lookup: &'a L,
-    /// The error of a failed lookup.
+    /// The first lookup error. It is kept here because `VariableScope` can only return strings.
     pub(crate) failure: RefCell<Option<L::Error>>,
 }
 

@@ -1,4 +1,5 @@
-//! Fails a request that both sets a custom parameter and has a policy read it.
+//! Rejects a request that sets a custom parameter with `set_config` if one of its policies reads
+//! the same parameter with `current_setting`.
 //!
 //! Policies run in their own sessions and their results are cached, so they never see the values of
 //! `set_config`. Ignoring such a value could admit rows that PostgreSQL hides. A request and all
@@ -41,7 +42,8 @@ impl Drop for SettingScope {
     }
 }
 
-/// Adds `name` to `recorded`. Fails if `conflicting`, the set for the opposite kind of use, has it.
+/// Adds `name` to `recorded`, and fails if it is in `conflicting`. One of the two sets holds the
+/// changed parameters, and the other holds those that policies have read.
 fn record_use(
     name: &str,
     recorded: &mut BTreeSet<String>,

@@ -19,7 +19,7 @@ use crate::catalog::credential::{
 use crate::document::filter::{MembershipQuery, PredicateOutcome};
 use crate::document::json::Value;
 
-/// An operation on a document.
+/// The input of a dry run: a caller, an operation and a document.
 #[derive(Clone, Copy, Debug)]
 pub struct PolicyTrial<'a> {
     /// The caller.
@@ -34,7 +34,7 @@ pub struct PolicyTrial<'a> {
     pub now_ms: u64,
 }
 
-/// The outcome.
+/// Whether the policies allow an operation, and how a denial is reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TrialOutcome {
     /// The operation is allowed.
@@ -71,7 +71,8 @@ impl TrialVerdict {
     pub fn deciding(&self) -> Vec<&PolicyResult> {
         // If a permissive policy passes, a denial comes from the failing restrictive policies.
         // Otherwise it comes from the permissive ones.
-        let is_open = self.findings.iter().any(|finding| !finding.restrictive && finding.holds);
+        let has_permissive_match =
+            self.findings.iter().any(|finding| !finding.restrictive && finding.holds);
         match self.is_allowed() {
             true => self
                 .findings
@@ -82,7 +83,7 @@ impl TrialVerdict {
             false => self
                 .findings
                 .iter()
-                .filter(|one| !one.holds && one.restrictive == is_open)
+                .filter(|one| !one.holds && one.restrictive == has_permissive_match)
                 .collect(),
         }
     }
@@ -124,7 +125,7 @@ impl fmt::Display for TrialVerdict {
 }
 
 impl CollectionPolicies {
-    /// Evaluates `trial` with only the documents `given`.
+    /// Runs `trial` without a database. `$from` lookups read the test documents in `given`.
     ///
     /// # Errors
     /// If a `$from` lookup returns too many values.

@@ -72,9 +72,10 @@ const TYPES: [&str; 7] = ["string", "number", "integer", "boolean", "object", "a
 pub struct Schema {
     /// The definition in the catalog.
     pub definition: proto::Schema,
-    /// The paths of references to integer IDs that the schema declares as numbers.
+    /// The paths of the foreign keys whose IDs are converted from strings to numbers before
+    /// validation, because the schema declares them as numeric.
     numbers: Vec<String>,
-    /// `Err` says why it cannot be compiled, although it could when it was set.
+    /// The validator, or the error message if the stored schema no longer compiles.
     compiled: OnceLock<Result<BoundedValidator, String>>,
 }
 
@@ -207,7 +208,8 @@ impl Schema {
         Self { definition, numbers: Vec::new(), compiled: OnceLock::new() }
     }
 
-    /// A schema of a collection that has integer ids at the paths `references`.
+    /// Creates a schema. `references` has the paths of the collection's foreign keys to integer
+    /// IDs.
     fn with_references(definition: proto::Schema, references: &[String]) -> Self {
         let mut schema = Self::new(definition);
         if !references.is_empty() {
@@ -223,11 +225,11 @@ impl Schema {
         self.definition.validation() == Validation::Strict
     }
 
-    /// The violations in a document's fields, which are JSON; empty if they are valid. Only the
-    /// first one is reported if the document is long or listing them all is expensive.
+    /// Validates `fields`, a JSON object, and returns its violations. Only the first is reported if
+    /// the document is large or listing them all is expensive.
     ///
     /// # Errors
-    /// When no verdict is reached.
+    /// If the schema or document cannot be parsed, or the work budget runs out.
     pub(crate) fn violations(
         &self,
         fields: &[u8],
@@ -245,7 +247,7 @@ impl Schema {
     /// The first violation in a stored document.
     ///
     /// # Errors
-    /// When no verdict is reached: the reason.
+    /// If the schema or document cannot be parsed, or the work budget runs out.
     pub(crate) fn first_violation_of(&self, body: &[u8]) -> Result<Option<Violation>, String> {
         self.first_violation_within(body, &WorkMeter::with_limit(WORK_STEPS_MAX))
     }
@@ -277,14 +279,14 @@ impl Schema {
         self.compiled.get_or_init(compile).as_ref().map_err(Clone::clone)
     }
 
-    /// Whether a document's fields are valid; false also when no verdict is reached.
+    /// Whether a document's fields are valid. Returns false if validation cannot be completed.
     pub(crate) fn is_satisfied_by(&self, fields: &[u8], meter: &WorkMeter<'_>) -> bool {
         self.validator().is_ok_and(|validator| {
             self.read(fields).is_ok_and(|value| validator.is_valid(&value, meter) == Ok(true))
         })
     }
 
-    /// A document as the schema sees it.
+    /// Parses a document for validation, and converts the IDs at `self.numbers` to numbers.
     fn read(&self, json: &[u8]) -> Result<Value, String> {
         let mut document = serde_json::from_slice(json).map_err(|error| error.to_string())?;
         for path in &self.numbers {
@@ -319,7 +321,7 @@ pub(crate) fn integer_references(collection: &proto::Collection) -> Vec<String> 
     fields.map(|field| field.path.clone()).collect()
 }
 
-/// The schema of an array's elements, which paths pass through, or `schema` itself for other types.
+/// Returns the element schema if `schema` describes an array, and otherwise `schema` itself.
 fn find_element_schema(schema: &Value) -> &Value {
     match &schema["items"] {
         items @ Value::Object(_) => items,

@@ -24,12 +24,13 @@ use crate::document::filter::simulate_nfa;
 /// The keyword that [`SchemaPattern`] implements.
 pub(super) const PATTERN_KEYWORD: &str = "pattern";
 
-/// `simulate_nfa`, which is shared with query filters, overstates its cost by this factor. Schemas
-/// divide by it, so that no write that validates in about a second is rejected.
+/// The steps that `simulate_nfa` reports are divided by this factor. Its cost model, which is
+/// shared with query filters, would otherwise reject writes that validate within a second.
 const SIMULATION_DISCOUNT: usize = 8;
 
-/// A member name up to this length is charged like a search with a DFA, if the pattern has one. If
-/// the crate uses a slower engine, the length still bounds how much slower it is.
+/// For a member name up to this length, the search is assumed to cost one step per byte if the
+/// pattern has a DFA. The crate may use a slower engine, but the error is small for a short name.
+/// The cost for a longer name is measured by simulating the NFA.
 const SHORT_NAME_BYTES_MAX: usize = 64;
 
 /// A compiled pattern.
@@ -41,7 +42,8 @@ pub(super) struct SchemaPattern {
 enum PatternMatcher {
     /// A literal or a repeated character class, which the crate matches in one pass.
     Scan(Box<Validator>),
-    /// The table is built on first use, and is `None` if it would be too large.
+    /// Any other pattern. `table` is its DFA, which is built on first use. If that fails, it holds
+    /// `None` and the NFA is simulated instead.
     Automaton { nfa: NFA, table: OnceLock<Option<Box<PatternTable>>> },
 }
 
@@ -70,7 +72,8 @@ impl SchemaPattern {
             pending.extend(value.as_object().into_iter().flat_map(|members| members.values()));
             pending.extend(value.as_array().into_iter().flatten());
         }
-        // The crate rejects an invalid pattern unless it is mere data, as in a `const`.
+        // Skip invalid patterns. The crate has accepted the schema, so they can only occur in
+        // literal data, such as a `const`.
         sources.into_iter().filter_map(|source| Self::compile(source)).collect()
     }
 

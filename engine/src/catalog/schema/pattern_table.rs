@@ -1,4 +1,4 @@
-//! A pattern as a complete DFA, which searches in one table lookup per byte.
+//! A JSON Schema regex compiled to a full DFA, which searches with one table lookup per byte.
 //!
 //! Unlike a lazy DFA, it has no cache, so the cost of a search does not depend on earlier ones.
 
@@ -19,7 +19,8 @@ const MATCHED: u32 = u32::MAX - 1;
 /// The transitions of a DFA. State 0 is the start.
 pub(super) struct PatternTable {
     classes: ByteClasses,
-    /// One row per state: the next state for each byte class, and last for the end of the string.
+    /// One row per state, with the next state for each byte class and a final column for the end of
+    /// the string.
     transitions: Vec<u32>,
 }
 

@@ -29,7 +29,8 @@ struct Subschema {
 }
 
 impl ReferenceGraph {
-    /// The subschemas that the root of `schema` leads to; `None` if a reference cannot be resolved.
+    /// Builds the graph of the subschemas that are reachable from the root. Returns `None` if a
+    /// reference cannot be resolved.
     pub(super) fn build(schema: &Value) -> Option<Self> {
         let draft = Draft::Draft202012;
         let root = draft.create_resource_ref(schema);
@@ -80,8 +81,8 @@ impl ReferenceGraph {
         })
     }
 
-    /// An upper bound of the subschemas that are evaluated on the way to one value. Recursion is
-    /// not followed: the `jsonschema` crate memoizes it.
+    /// Returns an upper bound on the number of subschema evaluations along the path to any one
+    /// value. Cycles are not followed, because the `jsonschema` crate memoizes them.
     pub(super) fn visits_max(&self) -> u64 {
         self.count_visits("", 0, &mut HashMap::new())
     }
@@ -110,7 +111,7 @@ impl ReferenceGraph {
     }
 }
 
-/// Records the JSON pointer of `value` and of everything in it, by address.
+/// Records the JSON pointers of `value` and its descendants, keyed by memory address.
 fn add_pointers(value: &Value, pointer: String, pointers: &mut HashMap<*const Value, String>) {
     match value {
         Value::Object(members) => members.iter().for_each(|(name, member)| {

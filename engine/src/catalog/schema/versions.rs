@@ -1,4 +1,8 @@
-//! The schemas of a collection: the active one, and a new one that is being checked.
+//! A collection's JSON Schemas: the active one, and a pending one that existing documents are being
+//! checked against. A strict schema rejects invalid writes; a `warn` schema only reports them.
+//!
+//! This module also implements *prevalidation*: the node that receives documents validates them
+//! within a small budget, so that the leader can skip those that passed.
 
 use std::sync::Arc;
 
@@ -10,11 +14,9 @@ use crate::base::work::{WORK_STEPS_MAX, WorkMeter, WorkNeed, offload};
 use crate::catalog::Catalog;
 use crate::catalog::file_fields::{FileField, file_fields};
 
-/// The work budget of prevalidation for any request: about 2 ms. Prevalidation checks documents on
-/// the node that receives them, so that the leader need not. Expensive validation is left to the
-/// leader.
+/// The base work budget for prevalidating one request: about 2 ms.
 const PREVALIDATION_BASE_STEPS: u64 = 1_000_000;
-/// The further steps that it may spend for each byte of the documents.
+/// The additional prevalidation budget for each byte of the documents.
 const PREVALIDATION_BYTE_STEPS: u64 = 16;
 /// Documents up to this size in total are validated on the request's own thread.
 const INLINE_BYTES_MAX: usize = 16 << 10;
@@ -53,8 +55,8 @@ impl SchemaVersions {
             collection.schema.as_deref().map(schema),
             collection.next_schema.as_deref().map(schema),
         );
-        let any = current.is_some() || next.is_some();
-        any.then(|| Self {
+        let has_schema = current.is_some() || next.is_some();
+        has_schema.then(|| Self {
             current,
             next,
             version: collection.schema_version,
@@ -62,7 +64,8 @@ impl SchemaVersions {
         })
     }
 
-    /// The schemas that every write must satisfy: both, while a new one is being checked.
+    /// Returns the strict schemas, which every write must satisfy. They include the pending schema
+    /// unless its check has failed.
     pub(crate) fn binding(&self) -> impl Iterator<Item = &Arc<Schema>> {
         let next = self.next.iter().filter(|next| !next.definition.failed);
         self.current.iter().chain(next).filter(|schema| schema.is_strict())
@@ -76,31 +79,34 @@ impl SchemaVersions {
     }
 }
 
-/// Steps for each byte of the documents that one request checks against a schema that only warns.
+/// The budget per document byte for checking a request against a `warn` schema.
 const WARNING_BYTE_STEPS: u64 = 50;
 
 impl Catalog {
-    /// Prevalidates `documents` within a small budget. Returns the version of the collection's
-    /// schemas (0 without a schema) and the indexes of the documents that the leader must validate,
-    /// because they are invalid or the budget ran out.
+    /// Prevalidates `documents`. Returns the schema version that was used, and the positions of the
+    /// documents that the leader must validate because they are invalid or the budget ran out.
+    /// Version 0 means that nothing was prevalidated.
     pub fn checked(&self, collection: &str, documents: &[NewDocument]) -> (u64, Vec<u32>) {
         let schemas = self.get(collection).and_then(|collection| self.schemas(collection.id));
         let Some(schemas) = schemas else { return (0, Vec::new()) };
         let bytes: usize = documents.iter().map(|document| document.fields.len()).sum();
         let steps = PREVALIDATION_BASE_STEPS + bytes as u64 * PREVALIDATION_BYTE_STEPS;
-        let list_unfit = || -> Vec<u32> {
+        let list_unvalidated = || -> Vec<u32> {
             let meter = WorkMeter::with_limit(steps.min(WORK_STEPS_MAX));
-            let fits = |document: &NewDocument| {
+            let is_valid = |document: &NewDocument| {
                 schemas.binding().all(|schema| schema.is_satisfied_by(&document.fields, &meter))
             };
-            let unfit = documents.iter().zip(0..).filter(|(document, _)| !fits(document));
-            unfit.map(|(_, index)| index).collect()
+            let unvalidated = documents.iter().zip(0..).filter(|(document, _)| !is_valid(document));
+            unvalidated.map(|(_, index)| index).collect()
         };
         let is_inline = bytes <= INLINE_BYTES_MAX || schemas.binding().next().is_none();
-        let unfit =
-            if is_inline { Some(list_unfit()) } else { offload(WorkNeed::Optional, list_unfit) };
-        // Without a verdict, the leader validates all documents.
-        unfit.map_or((0, Vec::new()), |unfit| (schemas.version, unfit))
+        let unvalidated = if is_inline {
+            Some(list_unvalidated())
+        } else {
+            offload(WorkNeed::Optional, list_unvalidated)
+        };
+        // If the server refused the offloaded work, leave all documents to the leader.
+        unvalidated.map_or((0, Vec::new()), |unvalidated| (schemas.version, unvalidated))
     }
 
     /// A document's violations of the schemas that every write must satisfy.

@@ -1,5 +1,5 @@
-//! An in-memory summary of the snapshots, which every large write and every round of garbage
-//! collection needs. Their documents also contain settings, and can be large.
+//! Caches a summary of each named snapshot. Every large write and garbage collection round needs
+//! the list, and the full documents are costly to read because they include collection settings.
 
 use std::sync::Arc;
 
@@ -32,7 +32,7 @@ pub(crate) struct SnapshotSummary {
 /// A collection of a snapshot.
 #[derive(Clone, Debug, Deserialize)]
 pub(crate) struct CollectionSummary {
-    /// Its id; 0: there was no collection of this name.
+    /// The collection's ID, or 0 if it did not exist when the snapshot was taken.
     pub(crate) id: u32,
 }
 
@@ -50,12 +50,13 @@ struct IndexedSnapshots {
     /// The cache key: `history_bytes_written` of the snapshots' collection, which every change
     /// increases.
     history_bytes_written: u64,
-    /// By name.
+    /// The summaries, sorted by name.
     all: Arc<[SnapshotSummary]>,
 }
 
 impl SnapshotIndex {
-    /// The snapshots in `state`, by name; `collection` is the id of their collection.
+    /// Returns the summaries of the snapshots in `state`, sorted by name. `collection` is the ID of
+    /// the `_snapshots` collection.
     pub(crate) fn all(
         &self,
         state: &dyn KvSnapshot,

@@ -64,7 +64,7 @@ pub struct NamedSnapshot {
     /// When it was made, RFC 3339.
     #[serde(rename = "_created_at")]
     pub created_at: String,
-    /// The caller, as the audit log names callers.
+    /// Who created the snapshot, in the format of the audit log's `actor`.
     pub made_by: String,
     /// For an automatic snapshot, the operation that it precedes: `drop`, `restore`, `schema` or
     /// `change`.
@@ -75,7 +75,7 @@ pub struct NamedSnapshot {
     pub until: Option<String>,
     /// The collections that it covers.
     pub collections: Vec<SnapshotCollection>,
-    /// A [`SnapshotSql`], stored like the settings of a collection. From feature level 9 on.
+    /// A [`SnapshotSql`], compressed with zstd and encoded in base64. Empty below feature level 9.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub sql: String,
 }
@@ -86,7 +86,7 @@ pub struct NamedSnapshot {
 pub struct SnapshotCollection {
     /// Its name at the snapshot's revision.
     pub name: String,
-    /// Its id; 0: there was no collection of this name.
+    /// The collection's ID, or 0 if it did not exist when the snapshot was taken.
     pub id: u32,
     /// Its catalog record without vector centroids, compressed with zstd and encoded in base64.
     #[serde(skip_serializing_if = "String::is_empty")]
@@ -105,7 +105,7 @@ impl SnapshotCollection {
     }
 }
 
-/// `message`, compressed if possible, in base64.
+/// Serializes `message`, compresses it if possible, and encodes it in base64.
 pub(crate) fn pack_message(message: &impl Message) -> String {
     let bytes = message.encode_to_vec();
     STANDARD.encode(zstd::bulk::compress(&bytes, ZSTD_LEVEL).unwrap_or(bytes))
@@ -172,7 +172,7 @@ pub struct RestoreJob {
     pub snapshot: String,
     /// The snapshot taken before the restore, which can undo it.
     pub undo: String,
-    /// The caller, as the audit log names callers.
+    /// Who started the restore, in the format of the audit log's `actor`.
     pub made_by: String,
     /// The current phase.
     pub state: RestoreState,
@@ -239,9 +239,9 @@ impl RestoreJob {
     }
 }
 
-/// The automatic `snapshots` in eviction order: the oldest first, but the sources of `restores`
-/// last, because they may be used again. The source and the undo snapshot of a running restore are
-/// never evicted.
+/// Returns the automatic `snapshots` in eviction order, oldest first. Those that one of `restores`
+/// has restored from come last, because they may be used again. The source and undo snapshots of a
+/// running restore are omitted.
 pub(crate) fn in_order_of_removal(
     mut snapshots: Vec<SnapshotSummary>,
     restores: &[RestoreJob],
@@ -306,7 +306,7 @@ pub(crate) fn is_file_collection(name: &str) -> bool {
     FILE_COLLECTIONS.contains(&name)
 }
 
-/// The name of a hidden collection, which callers do not see.
+/// Returns the system name under which a collection is hidden from callers, as after a drop.
 pub(crate) fn hidden_name(id: u32) -> String {
     format!("_dropped_{id}")
 }
@@ -317,8 +317,8 @@ pub(crate) fn hidden_name(id: u32) -> String {
 pub(crate) struct SnapshotPins(BTreeMap<u32, Vec<u64>>);
 
 impl SnapshotPins {
-    /// Loads the pins of all snapshots and running restores. `catalog` must belong to `snapshot`,
-    /// because an older one could miss a pin.
+    /// Loads the pins of all named snapshots and running restores. `catalog` must have been read
+    /// from `snapshot`, the key-value store's read view, because an older catalog could miss a pin.
     pub(crate) fn load(
         snapshot: &dyn KvSnapshot,
         catalog: &Catalog,
@@ -339,9 +339,9 @@ impl SnapshotPins {
     }
 
     fn add(&mut self, collection: u32, revision: u64) {
-        let of_collection = self.0.entry(collection).or_default();
-        if let Err(at) = of_collection.binary_search(&revision) {
-            of_collection.insert(at, revision);
+        let revisions = self.0.entry(collection).or_default();
+        if let Err(at) = revisions.binary_search(&revision) {
+            revisions.insert(at, revision);
         }
     }
 
@@ -351,10 +351,11 @@ impl SnapshotPins {
     }
 }
 
-/// The last of the ascending `pins` in `from..to`, which is the lifetime of a version or entry.
+/// Returns the latest pinned revision in `from..to`, the lifetime of a document version or index
+/// entry. `pins` must be sorted.
 pub(crate) fn last_pin(pins: &[u64], from: u64, to: u64) -> Option<u64> {
-    let behind = pins.partition_point(|pin| *pin < to);
-    pins[..behind].last().copied().filter(|pin| *pin >= from)
+    let end_index = pins.partition_point(|pin| *pin < to);
+    pins[..end_index].last().copied().filter(|pin| *pin >= from)
 }
 
 #[cfg(test)]

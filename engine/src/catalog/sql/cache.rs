@@ -63,8 +63,8 @@ impl fmt::Debug for SchemaCache {
     }
 }
 
-/// The parts of a collection that compiling reads. Changes to policies, settings and the progress
-/// of an index build leave them equal, so they keep the compiled schema and its cached plans.
+/// Copies only the parts of a collection that compilation reads, for use as the cache key. A change
+/// to policies, settings or index build progress thus keeps the compiled schema and its plans.
 fn extract_inputs(collection: &Collection) -> Option<Collection> {
     let name = collection.name.as_str();
     if is_system(name) && ![USERS.name, OBJECTS_COLLECTION, BUCKETS_COLLECTION].contains(&name) {

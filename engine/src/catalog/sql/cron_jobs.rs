@@ -61,10 +61,10 @@ fn shorten_steps(expression: &str) -> String {
     let fields = expression.split_whitespace().map(|field| {
         let step = field.strip_prefix("*/").and_then(|step| step.parse::<u32>().ok());
         match (step, ranges.next()) {
-            // Day of month and month start at 1. Keep their asterisk, which decides how day of
-            // month and day of week combine.
+            // For day of month and month, cap the step but keep the asterisk: cron combines day of
+            // month and day of week differently if either starts with one.
             (Some(step), Some((1, last))) if step > last => format!("*/{last}"),
-            // Minute and hour.
+            // For minute and hour, use 0. `last > 7` excludes the day of week.
             (Some(step), Some((first, last))) if step > last && last > 7 => first.to_string(),
             _ => field.to_owned(),
         }

@@ -1,4 +1,4 @@
-//! Conversion between SQL errors and refusals.
+//! Converts between SQL errors and refusals, which are the engine's error responses to commands.
 
 use aerodb_proto::{Refusal, SqlFailure};
 use aerodb_sql::{ErrorCause, ErrorKind, SourcePosition, SqlError};
@@ -60,8 +60,8 @@ pub fn to_refusal(error: &SqlError) -> Refusal {
     }
 }
 
-/// The error that SQL sees for a refusal. Exception blocks can catch only violated constraints and
-/// privileges, because the others depend on limits or on the state of the cluster.
+/// Converts a refusal to a SQL error. Exception blocks can catch errors caused by data or
+/// privileges, but not those that depend on limits or on the state of the cluster.
 pub fn from_refusal(refusal: &Refusal) -> SqlError {
     if let Some(failure) = &refusal.sql {
         let optional = |text: &String| Some(text.clone()).filter(|text| !text.is_empty());

@@ -40,8 +40,8 @@ impl MappedTable {
         }
     }
 
-    /// Parses each changed `tsvector` as a literal. Only values that are already stored can be
-    /// unanalyzed text.
+    /// Checks that each changed `tsvector` value is a valid literal, and normalizes it. Older rows
+    /// can hold plain text in such a column, so unchanged values are skipped.
     pub(crate) fn parse_sent_vectors(
         &self,
         old: Option<&StoredRow>,
@@ -77,7 +77,8 @@ impl MappedTable {
         Ok(())
     }
 
-    /// A message for each `numeric` value of a row that its column would round.
+    /// Returns an error message for each `numeric` value in a row that would be rounded when
+    /// stored.
     pub(crate) fn describe_rounding(&self, values: &[SqlValue]) -> Vec<String> {
         let is_rounded = |at: &usize| {
             let (storage, column) =
@@ -106,7 +107,8 @@ impl MappedTable {
         )
     }
 
-    /// Refuses the numbers in a request's `fields` that would lose digits. `new` is their row.
+    /// Rejects numbers in a request's `fields` that would lose digits. `new` is the row built from
+    /// those fields.
     pub(crate) fn check_sent_numbers(
         &self,
         fields: &Value,
@@ -117,7 +119,8 @@ impl MappedTable {
         let columns = self.table.definition.columns.iter().zip(&self.layout.columns);
         for (at, (column, storage)) in columns.enumerate() {
             let sent = || fields.get(&storage.field).unwrap_or(&Value::Null);
-            // An integer column of 16 or more digits is more precise than a float.
+            // Reject a large float for `numeric(p, 0)` with `p >= 16`: the column can hold digits
+            // that the float may already have lost.
             if matches!(column.column_type, SqlType::Numeric(Some((16.., 0))))
                 && matches!(sent(), Value::Float(float) if float.abs() >= INEXACT_FLOAT_MIN)
                 && old.is_none_or(|old| old.values[at] != new[at])

@@ -23,8 +23,8 @@ struct LedgerEntry {
     name: String,
 }
 
-/// The rows of a document of [`MIGRATIONS`]. Seeds and scripts have no numeric version, and the
-/// statements are not stored.
+/// Returns a row for each migration if `body` is the ledger, and no rows for other documents. Skips
+/// seeds and scripts, which have no numeric version. The `statements` column is always null.
 pub(crate) fn read_history_rows(body: &[u8]) -> SqlResult<Vec<StoredRow>> {
     let malformed = |error: serde_json::Error| {
         SqlError::new("XX001", format!("cannot read the migration history: {error}"))

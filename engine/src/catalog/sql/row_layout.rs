@@ -95,8 +95,9 @@ impl RowLayout {
         }
     }
 
-    /// Applies the column changes that `collection`, whose layout is `current`, has recorded since
-    /// `revision`. Readers apply them to the saved rows too.
+    /// Updates this saved layout with the columns that were added, renamed or dropped since
+    /// `revision`, because the saved rows are converted in the same way when they are read.
+    /// `current` is the present layout of `collection`.
     pub(crate) fn follow_changes(
         &mut self,
         current: &Self,
@@ -111,7 +112,10 @@ impl RowLayout {
                 self.dropped.push(column.name);
             }
         }
-        let added = current.columns.iter().filter(|it| is_filled(collection, &it.field, revision));
+        let added = current
+            .columns
+            .iter()
+            .filter(|it| was_added_with_default(collection, &it.field, revision));
         self.columns.extend(added.filter(|it| it.generation.is_none()).cloned());
     }
 
@@ -119,7 +123,8 @@ impl RowLayout {
         self.columns.iter().find(|column| column.field == field)
     }
 
-    /// The changes from this layout to `current` that its rows do not fit, or `None` if they fit.
+    /// Describes why rows saved under this layout cannot be restored under `current`. Returns
+    /// `None` if the layouts are compatible.
     pub fn describe_difference(&self, current: &Self) -> Option<String> {
         let (mut differences, mut renamed) = (Vec::new(), RenamedColumns::new());
         for saved in &self.columns {
@@ -151,7 +156,8 @@ impl RowLayout {
 }
 
 impl LayoutColumn {
-    /// Why the values of `saved` do not fit this column. Rows without the column read as null.
+    /// Describes why values of the `saved` column are incompatible with this one, if they are.
+    /// `saved` is `None` for a column that was added later, which reads as null in the saved rows.
     fn describe_change(
         &self,
         saved: Option<&Self>,
@@ -160,7 +166,7 @@ impl LayoutColumn {
         let Some(saved) = saved else {
             return (self.has_default || self.is_not_null).then(|| "was added".to_owned());
         };
-        let is_computed_alike = self.generation.as_ref().is_none_or(|expression| {
+        let has_same_generation = self.generation.as_ref().is_none_or(|expression| {
             saved.generation.as_ref().is_some_and(|it| is_same_sql(it, expression, renamed))
         });
         if saved.sql_type != self.sql_type {
@@ -171,7 +177,7 @@ impl LayoutColumn {
             Some(format!("has lost the enum label \"{label}\""))
         } else if saved.stores_integer_id != self.stores_integer_id {
             Some("has gained or lost a key".to_owned())
-        } else if !is_computed_alike {
+        } else if !has_same_generation {
             Some("has another generation expression".to_owned())
         } else {
             (self.is_not_null && !saved.is_not_null).then(|| "was made NOT NULL".to_owned())
@@ -179,9 +185,12 @@ impl LayoutColumn {
     }
 }
 
-/// Whether `field` was added after `revision` with a default that the rows of that revision
-/// receive.
-fn is_filled<'a>(collection: &'a Collection, mut field: &'a str, revision: u64) -> bool {
+/// Whether `field` was added after `revision` with a default that also applies to older rows.
+fn was_added_with_default<'a>(
+    collection: &'a Collection,
+    mut field: &'a str,
+    revision: u64,
+) -> bool {
     // Follow renames backward to the change that added the column, which has an empty `from`.
     let changes = collection.column_changes.iter().rev();
     for change in changes.filter(|it| it.revision > revision && it.first_revision <= revision) {

@@ -51,7 +51,8 @@ impl MappedTable {
         let document = parse_document(body)?;
         let id = document.get(ID_FIELD).and_then(Value::as_str);
         let mut values = self.read_values_within(id, &document, charge).map_err(|mut error| {
-            // The cause quotes the value, and policies may hide the row from the caller.
+            // Redact the message: it quotes the value, and policies may hide this row from the
+            // caller.
             if error.kind != ErrorKind::Limit {
                 "a stored value does not have its column's type".clone_into(&mut error.message);
             }
@@ -61,9 +62,9 @@ impl MappedTable {
         Ok(StoredRow { values, key: id.unwrap_or("").into() })
     }
 
-    /// Replaces SQL `NULL` with JSON `null` in `NOT NULL` JSON columns, where a stored `null` can
-    /// mean nothing else. Fields that a request has `assigned` are skipped, because there it means
-    /// `NULL`.
+    /// Replaces SQL `NULL` with JSON `null` in `NOT NULL` JSON columns. Both are stored as `null`,
+    /// but such a column can only hold the latter. Skips the `assigned` fields, because a `null`
+    /// sent in a request means SQL `NULL`.
     pub(crate) fn restore_json_nulls(
         &self,
         values: &mut [SqlValue],
@@ -148,7 +149,7 @@ impl MappedTable {
         })
     }
 
-    /// The typed values of the members that a native write sent, and of its ID if it sent one.
+    /// Converts the fields of a document API write, and its ID if given, to typed column values.
     ///
     /// # Errors
     /// When a member is not a column, or does not have its column's type.
@@ -182,8 +183,8 @@ impl MappedTable {
         Ok(assignments)
     }
 
-    /// The document ID that the primary key gives, as `aerodb move` derives it. `None` if the table
-    /// has no primary key, or if its ID column is `NULL`.
+    /// Derives the document ID from a row's primary key, in the same way as `aerodb move`. Returns
+    /// `None` if the table has no primary key, or if its ID column is `NULL`.
     ///
     /// # Errors
     /// When the key cannot be an ID.
@@ -230,12 +231,13 @@ impl MappedTable {
         store_value(value, column_type, storage.form, storage.is_exact)
     }
 
-    /// Whether `stored` can stay as it is for a column whose value is `value`. Other spellings of a
-    /// value are normalized, because indexes compare what is stored.
+    /// Whether an update can reuse the existing JSON, `stored`, for a column whose new value is
+    /// `value`. Most types are encoded again even if unchanged, because indexes compare the stored
+    /// JSON and so need one canonical form.
     fn can_keep(&self, at: usize, stored: &Value, value: &SqlValue) -> bool {
         let definition = &self.table.definition;
-        // Whether this column may keep an existing representation. All others are encoded again.
-        let is_comparable = match (&definition.columns[at].column_type, stored) {
+        // Only these combinations of type and stored value are exempt from normalization.
+        let allows_reuse = match (&definition.columns[at].column_type, stored) {
             (SqlType::Dynamic, Value::Int(_) | Value::Array(_)) => false,
             _ if definition.is_schemaless => true,
             (SqlType::Json | SqlType::Jsonb | SqlType::Vector(_), _) => true,
@@ -254,12 +256,12 @@ impl MappedTable {
             }
             _ => old == *value,
         };
-        is_comparable && self.read_column(at, stored).is_ok_and(is_same)
+        allows_reuse && self.read_column(at, stored).is_ok_and(is_same)
     }
 
-    /// The fields of the document that stores a row, without its ID. Members of `old` keep their
-    /// order, and a `NULL` that was absent stays absent. A value that is stored less precisely is
-    /// replaced in `values`.
+    /// Converts a row to document fields, without the ID. Fields of the `old` document keep their
+    /// order, and an absent field stays absent if it is still `NULL`. If storing rounds a value,
+    /// `values` is updated to match.
     ///
     /// # Errors
     /// When a value cannot be stored, or the row changes a read-only column of a view.
@@ -304,7 +306,7 @@ impl MappedTable {
         if let (true, Some(rest)) = (is_schemaless, values.last_mut()) {
             self.write_undeclared(rest, old_members, &mut members)?;
         }
-        // SQL cannot see these members, so it must not remove them.
+        // Preserve the old fields that map to no column, because SQL cannot see them.
         let hidden = old_members
             .iter()
             .filter(|(name, _)| !is_header(name) && self.find_column(name).is_none());
@@ -325,7 +327,8 @@ impl MappedTable {
             && has_only_small_integers(stored)
     }
 
-    /// Appends the undeclared fields of a schemaless row, and replaces `rest` by what is stored.
+    /// Appends the undeclared fields of a schemaless row, the JSON object `rest`, to `members`.
+    /// Updates `rest` to the values as stored, which may be rounded.
     fn write_undeclared(
         &self,
         rest: &mut SqlValue,

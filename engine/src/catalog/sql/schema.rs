@@ -389,8 +389,8 @@ impl SqlSchema {
         &self.problems
     }
 
-    /// Allows a change that leaves existing problems in place, so that they can be repaired one at
-    /// a time.
+    /// Checks that a change introduces no new problems. Existing ones are tolerated, so that they
+    /// can be repaired one at a time.
     ///
     /// # Errors
     /// The first problem of an object that had none in `previous`.
@@ -525,9 +525,10 @@ impl SqlSchema {
         self.tables.get(&id)
     }
 
-    /// The mapping of a table that the interpreter passed to its host.
+    /// Finds the mapping of a table that the interpreter passed to its host.
     ///
-    /// When the table is not part of this `SqlSchema`.
+    /// # Errors
+    /// If the table is not part of this `SqlSchema`.
     pub fn mapped(&self, table: &SqlTable) -> SqlResult<&Arc<MappedTable>> {
         self.table(table.definition.id).ok_or_else(|| {
             let message = format!("relation \"{}\" does not exist", table.definition.name);
@@ -548,7 +549,7 @@ impl SqlSchema {
         })
     }
 
-    /// Those of `auth.identities` and `auth.mfa_factors` that have triggers.
+    /// Returns the views `auth.identities` and `auth.mfa_factors`, omitting any without triggers.
     pub(crate) fn list_watched_user_parts(&self) -> impl Iterator<Item = &Arc<MappedTable>> {
         // Search only the end of the map: these service views have synthetic IDs near `u32::MAX`.
         let views = self.tables.values().rev().take(SERVICE_VIEWS.len());

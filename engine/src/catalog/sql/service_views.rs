@@ -1,5 +1,5 @@
 //! Supabase's relations in schemas such as `auth` and `storage`, as views of system collections.
-//! They show only the listed members, and so no password hashes, tokens or MFA secrets.
+//! They expose only the listed columns, and never password hashes, tokens or MFA secrets.
 
 use aerodb_proto::Collection;
 use aerodb_sql::{
@@ -36,7 +36,8 @@ pub(crate) const SERVICE_VIEWS: [(TableKind, &str, &str, &str); 10] = [
 /// The end of the year 9999, which is the latest timestamp of SQL.
 pub(crate) const MILLIS_MAX: u64 = 253_402_300_799_999;
 
-/// The name, the type and the field of a column. Without a field, [`compute_column`] has its value.
+/// A column's name, its type, and the document field that stores it. [`compute_column`] provides
+/// the value of a column without a field.
 type ViewColumn = (&'static str, SqlType, Option<&'static str>);
 
 fn list_columns(kind: TableKind) -> Vec<ViewColumn> {
@@ -178,8 +179,11 @@ fn list_columns(kind: TableKind) -> Vec<ViewColumn> {
 }
 
 /// Describes the view at `position` in [`SERVICE_VIEWS`] as a table. `collection` is `None` until
-/// the first write creates it. Users, objects and buckets use their collection's ID and indexes,
-/// because writes through their APIs can run SQL. Other views get a synthetic ID near `u32::MAX`.
+/// the first write creates it.
+///
+/// The views of users, objects and buckets take their collection's ID and indexes: a write through
+/// the auth or storage API finds the table's triggers and foreign keys by collection ID. Other
+/// views get a synthetic ID near `u32::MAX`.
 pub(crate) fn describe_view(position: usize, collection: Option<&Collection>) -> TableDraft {
     let (kind, schema, name, _) = SERVICE_VIEWS[position];
     let collection = collection.filter(|_| {
@@ -241,7 +245,7 @@ fn constrain_identities(draft: &mut TableDraft) {
     }));
 }
 
-/// The timestamp in a member that counts milliseconds.
+/// Reads a field that holds Unix milliseconds as a `timestamptz`.
 pub(crate) fn read_millis(object: &Value, name: &str) -> SqlValue {
     let ms = object.get(name).and_then(Value::as_u64);
     ms.map_or(SqlValue::Null, |ms| SqlValue::TimestampTz(ms.min(MILLIS_MAX).cast_signed() * 1_000))
@@ -300,12 +304,13 @@ pub(crate) fn compute_column(column: &str, document: &Value) -> SqlResult<SqlVal
         "database" | "username" => SqlValue::text("postgres"),
         "runid" => read("_revision", SqlType::Int8)?,
         "start_time" => read_millis("start_ms"),
-        // Super admins, object versions and processes do not exist here.
+        // AeroDB has no equivalent of the other columns, such as `is_super_admin` and `job_pid`.
         _ => SqlValue::Null,
     })
 }
 
-/// The members of `old` with the changes that `values` makes to the writable columns.
+/// Converts a row back to document fields. Only `auth.users` is writable here; changes to
+/// `storage.objects` are ignored or rejected.
 pub(crate) fn write_fields(
     view: &MappedTable,
     values: &mut [SqlValue],

@@ -67,7 +67,7 @@ impl TableKind {
 pub(crate) struct ColumnStorage {
     pub(crate) field: String,
     pub(crate) form: StoredForm,
-    /// It stores numbers that exceed 64 bits instead of rounding them.
+    /// Whether numbers that exceed 64 bits are stored exactly instead of rounded.
     pub(crate) is_exact: bool,
 }
 
@@ -80,9 +80,11 @@ pub(crate) struct TableLayout {
     pub(crate) primary_key: Vec<usize>,
     primary_key_name: String,
     id_sequence: Option<String>,
-    /// The native index of each of the definition's indexes.
+    /// For each of `TableDefinition::indexes`, the ID of the native index that implements it, or
+    /// `None` if the document ID does.
     native_indexes: Vec<Option<u32>>,
-    /// The unique keys that contain the document ID, and so have no native index.
+    /// Unique constraints that include the ID column. They always hold, so they need no native
+    /// index.
     implied_keys: Vec<IndexDefinition>,
     constraint_names: BTreeMap<String, String>,
     foreign_keys: Vec<SqlForeignKey>,
@@ -98,9 +100,9 @@ pub struct MappedTable {
     pub table: Arc<SqlTable>,
     /// The name of the collection.
     pub collection: String,
-    /// What the table shows.
+    /// Whether this is a user collection or a view of a system collection.
     pub kind: TableKind,
-    /// SQL can reach it even if its schema is not exposed.
+    /// Whether SQL skips the policy that hides tables of unexposed schemas from the API.
     pub(crate) is_internal: bool,
     pub(crate) layout: TableLayout,
     /// Why its columns do not compile. It can then be neither read nor written.
@@ -115,7 +117,7 @@ impl MappedTable {
         self.table.definition.id
     }
 
-    /// Fails closed: without all of its checks and triggers, a table takes no writes.
+    /// Rejects writes to a table whose columns, checks or triggers do not all compile.
     ///
     /// # Errors
     /// `55000` if one of the table's stored definitions does not compile.
@@ -186,10 +188,11 @@ impl MappedTable {
         &self.layout.referenced_by
     }
 
-    /// The limits for this table's documents. A typed JSON column can have any key.
+    /// Adapts `limits` to this table's documents, whose JSON columns can contain any key.
     pub(crate) fn adjust_limits(&self, limits: &Limits) -> Limits {
         let allows_any_nested_names = !self.table.definition.is_schemaless;
-        // New values are already rounded where they must be, and stored ones must not change.
+        // Never round here: new values were already rounded for their columns, and stored values
+        // must not change.
         Limits { allows_any_nested_names, keeps_digits: true, ..limits.clone() }
     }
 
@@ -348,7 +351,8 @@ impl TableDraft {
                 Some(_) if !matches!(column_type, SqlType::Array(_)) => StoredForm::TextId,
                 _ => StoredForm::Plain,
             };
-            // The host fills this ID from the collection's counter, after `NOT NULL` is checked.
+            // An ID from the collection's counter is assigned after `NOT NULL` is checked, so such
+            // a column must be declared nullable.
             let uses_id_counter = is_id && collection.integer_ids && column.expression.is_empty();
             let is_key = table.primary_key.contains(&column.name);
             if uses_id_counter && column.source() != SqlColumnSource::Plain {
@@ -371,7 +375,7 @@ impl TableDraft {
             })?);
         }
         for key in &table.implied_keys {
-            // The ID comes first, because the key cannot find rows by its other columns.
+            // List the ID column first, because only it can be used to look up rows.
             let names = table.primary_key.iter().chain(&key.other_columns);
             let positions = names.map(|name| table.columns.iter().position(|it| it.name == *name));
             let fields: Option<Vec<_>> = positions.map(|at| at.map(TableField::Column)).collect();

@@ -1,7 +1,8 @@
-//! Translates a [`ColumnComparison`] into a filter with exactly its SQL meaning.
+//! Translates a SQL comparison on a column into an equivalent document filter.
 //!
-//! Where stored JSON compares as the SQL values do, the filter has ordinary operators, which can
-//! use indexes. Everything else becomes `$typed`, which the interpreter evaluates.
+//! If the stored JSON compares in the same way as the SQL values, the filter uses ordinary
+//! operators such as `$lt`, which can use indexes. Otherwise it uses the `$typed` operator, which
+//! calls the SQL interpreter.
 
 use aerodb_proto::Collection;
 use aerodb_sql::{SqlResult, SqlType, SqlValue, StructuredType, translate_regex};
@@ -69,12 +70,14 @@ pub fn translate_like(pattern: &str, ignores_case: bool) -> String {
 }
 
 impl<'t> TypedColumn<'t> {
-    /// The filter for the rows in which `comparison` is true or, if `is_negated`, false.
+    /// Builds a filter for the rows in which `comparison` is true or, if `is_negated`, false.
+    /// `comparison.steps` are the `->` and `->>` accessors applied to the column, if any.
     ///
     /// # Errors
     /// As in PostgreSQL, if the literal or the operator does not fit the column's type.
     pub fn build_filter(&self, comparison: ColumnComparison, is_negated: bool) -> SqlResult<Value> {
-        // Stored objects do not compare as rows do, and a row of nulls `IS NULL`.
+        // Reject comparisons of a whole composite value. It is stored as a JSON object, which
+        // compares differently from a SQL row: for example, a row of nulls satisfies `IS NULL`.
         if comparison.steps.is_empty()
             && super::tables::is_composite(self.column_type)
             && !(comparison.operator == "is" && matches!(self.column_type, SqlType::Array(_)))
@@ -107,10 +110,12 @@ impl<'t> TypedColumn<'t> {
         use SqlType::*;
         let (operator, literal) = (&*comparison.operator, &*comparison.literal);
         let base = self.column_type.base();
-        // Ordinary operators would look inside arrays.
+        // These types can hold arrays, and ordinary operators would match their individual
+        // elements.
         if matches!(base, Array(_) | Json | Jsonb | Vector(_) | Row(_) | Record) {
             return Ok(None);
         }
+        // Builds a null-safe test for equality (`is_same`) or inequality, and applies the negation.
         let test_identity = |value: Value, is_same: bool| {
             build_object(if is_same == is_negated { "$ne" } else { "$eq" }, value)
         };
@@ -129,7 +134,8 @@ impl<'t> TypedColumn<'t> {
             }
             ("=", _) => ("$in", self.encode_list(&[SqlValue::parse(literal, &base)?])),
             ("in", _) => match SqlValue::parse(literal, &base.to_array())? {
-                // Not even null is in an empty list, so its negation is true for all rows.
+                // Leave `NOT IN ()` to `$typed`: it is true even for null, which the negation below
+                // would exclude.
                 SqlValue::Array(items) if !(items.is_empty() && is_negated) => {
                     ("$in", self.encode_list(&items))
                 }
@@ -169,7 +175,7 @@ impl<'t> TypedColumn<'t> {
         }
     }
 
-    /// The stored value that equals `value`, if there is exactly one.
+    /// Encodes `value` as it would be stored. Returns `None` unless it has exactly one stored form.
     fn encode(&self, value: &SqlValue) -> Option<Value> {
         let stored = match value {
             // Equal values of these types can have different stored forms.
@@ -198,7 +204,7 @@ impl<'t> TypedColumn<'t> {
     fn encode_list(&self, values: &[SqlValue]) -> Option<Value> {
         let stored = values.iter().map(|value| self.encode(value));
         let stored: Vec<_> = if self.form == StoredForm::IntegerId {
-            // No row has an integer that cannot be an ID.
+            // Drop integers that are not valid IDs, because no row can match them.
             stored.flatten().collect()
         } else {
             stored.collect::<Option<_>>()?
@@ -229,7 +235,8 @@ impl<'t> TypedColumn<'t> {
     }
 }
 
-/// The scalars that `->` or `->>` can find equal to one of `literals`.
+/// Lists the stored JSON scalars that could equal one of `literals` after `->` or `->>`: `1` gives
+/// both the number and the string. Returns `None` for arrays, objects or too many values.
 fn list_json_candidates(literals: impl IntoIterator<Item = impl ToString>) -> Option<Value> {
     let mut candidates = Vec::new();
     for literal in literals {

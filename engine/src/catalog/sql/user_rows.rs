@@ -1,5 +1,7 @@
-//! Converts rows of `auth.users` and `auth.identities` to the documents of the auth service. SQL
-//! can never create, change or delete an operator, because a developer could then become an owner.
+//! Converts between rows of `auth.users` and `auth.identities` and the auth service's documents.
+//!
+//! An *operator* is a user with the role `admin`. SQL can never create, change or delete one,
+//! because an operator with the `developer` role could otherwise use SQL to become an owner.
 
 use aerodb_sql::{JsonValue, SqlError, SqlResult, SqlType, SqlValue, StoredRow};
 
@@ -32,7 +34,7 @@ impl UserFields {
         Self(members.filter(|(name, _)| !is_header(name)).cloned().collect())
     }
 
-    /// `null` removes the member.
+    /// Sets a field, or removes it if `value` is null.
     fn set(&mut self, name: &str, value: Value) {
         match (self.0.iter().position(|(known, _)| known == name), value) {
             (Some(at), Value::Null) => drop(self.0.remove(at)),
@@ -48,8 +50,8 @@ pub(crate) fn is_token_column(column: &str) -> bool {
     column.contains("_token") && column != "path_tokens" || column == "phone_change"
 }
 
-/// The rows that the document of a user gives to a view of `auth`. As in Supabase, operators
-/// are not users of the application. Neither is a user whose ID is not a UUID.
+/// Extracts the rows of an `auth` view from a user's document. Returns no rows for an operator, as
+/// in Supabase, or for a user whose ID is not a UUID.
 pub(crate) fn read_user_rows(view: &MappedTable, body: &[u8]) -> SqlResult<Vec<StoredRow>> {
     let user = parse_document(body)?;
     let id = read_text(&user, ID_FIELD);
@@ -74,7 +76,7 @@ pub(crate) fn refuse_operator(user: &Value) -> SqlResult<()> {
     Ok(())
 }
 
-/// The fields of `user` with the next session epoch, which ends all its sessions.
+/// Returns the fields of `user` with the session epoch incremented, which revokes all sessions.
 pub(crate) fn raise_session_epoch(user: &Value) -> Value {
     let epoch = user.get("session_epoch").and_then(Value::as_u64).unwrap_or(0);
     let mut fields = UserFields::from_document(user);
@@ -139,8 +141,8 @@ fn create_blank_user() -> Value {
     Value::Object(members.map(|(name, value)| (name.to_owned(), value)).into())
 }
 
-/// The fields of the user `old`, or of a new one, with the changes that `values` makes. `values`
-/// becomes the row that is stored. The host has already taken a new password hash from it.
+/// Applies the row `values` to the user document `old`, or to a new user, and returns the resulting
+/// fields. Updates `values` to the row as stored. The caller handles password hashes beforehand.
 pub(crate) fn write_user(
     view: &MappedTable,
     values: &mut [SqlValue],
@@ -158,10 +160,11 @@ pub(crate) fn write_user(
             || *value == SqlValue::text("");
         match column.name.as_str() {
             _ if value == old_value || is_new && is_empty => {}
-            // These are derived, or describe emails that were not sent from here.
+            // Ignore derived columns, and the times at which another server sent emails.
             "updated_at" | "confirmed_at" | "instance_id" => {}
             name if name.ends_with("_sent_at") => {}
-            // A dump has the tokens of emails that another server sent. They are never valid here.
+            // Ignore tokens imported from a dump: another server issued them, so they are invalid
+            // here.
             name if is_new && is_token_column(name) => {}
             // `old` is a document that has not been stored yet.
             "id" if old_value.is_null() => {}
@@ -293,7 +296,7 @@ fn store_identity(values: &mut [SqlValue], now_ms: u64) -> SqlResult<Value> {
     Ok(Value::Object(members.map(|(name, value)| (name.to_owned(), value)).into()))
 }
 
-/// The fields of `user` without the identity `old`, and with the identity `new`.
+/// Removes the identity `old` from `user`, adds `new`, and returns the resulting fields.
 pub(crate) fn write_identities(
     user: &Value,
     old: Option<&StoredRow>,

@@ -26,7 +26,7 @@ use crate::storage::state::{self, INDEX, META, keys};
 /// The maximum number of events to check since the search. Beyond it, the search is repeated.
 const EVENTS_MAX: usize = 2_000;
 
-/// Rechecking changed documents may use the command's work budget divided by this.
+/// Rechecking changed documents may use at most `1 / RECHECK_SHARE` of the command's work budget.
 const RECHECK_SHARE: u64 = 10;
 
 /// The matching documents.
@@ -109,11 +109,11 @@ fn find_matching_ids(
 /// How much of a filter an index must cover.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum FilterCoverage {
-    /// All of it: its entries are the matches.
+    /// The index covers the whole filter, so the scan returns exactly the matches.
     Whole,
-    /// Part of it: its entries include all matches.
+    /// The index may cover only part of the filter, so the scan returns a superset of the matches.
     Part,
-    /// Part of it, and if there are too many entries, the first ones are enough.
+    /// Like `Part`, but a scan that finds too many entries is truncated instead of abandoned.
     Sample,
 }
 
@@ -179,8 +179,9 @@ fn find_by_index(
     Ok(Some(matching))
 }
 
-/// Finds the documents through `index`, if it provides `coverage` and its entries are within the
-/// limit, including pending writes.
+/// Scans `index` in the applied state. Returns `None` if it lacks `coverage` or, except for a
+/// sample, finds too many IDs. The limit is `documents_max` plus one for each pending write, which
+/// may remove a match.
 fn scan_index(
     overlay: &Overlay,
     target: &TargetCollection,
@@ -220,8 +221,8 @@ fn scan_index(
     Ok(Some(ids))
 }
 
-/// Matching ids among the candidates of an earlier revision, and among all documents that have
-/// changed after it.
+/// Brings the receiving node's candidates up to date: keeps those that are unchanged, and tests
+/// every document that has changed since its search.
 fn recheck_candidates(
     writer: &OverlayWriter<'_>,
     target: &TargetCollection,

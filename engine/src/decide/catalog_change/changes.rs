@@ -155,8 +155,9 @@ impl<'c> CatalogChanges<'c> {
         Ok(())
     }
 
-    /// The references in `requested` that can be declared now. If any refer to a collection that a
-    /// later change creates, all are declared again after the last change.
+    /// Returns the references (foreign keys) in `requested` that can be declared now. If a later
+    /// change creates one of their targets, queues the whole list in `waiting`, to be set after the
+    /// last change.
     fn select_declarable_references(
         &mut self,
         overlay: &Overlay,
@@ -219,7 +220,7 @@ fn is_later(changes: &HashMap<&str, usize>, name: &str, at: usize) -> bool {
     changes.get(name).is_some_and(|last| *last > at)
 }
 
-/// An empty collection with its indexes marked as built and its schema as checked.
+/// Marks the indexes of an empty collection as built, and its schema as checked.
 fn mark_built(
     mut collection: Collection,
     feature_level: u32,

@@ -74,7 +74,8 @@ pub(super) fn find_collections(overlay: &Overlay, command: &ChangeCatalog) -> BT
     at_risk
 }
 
-/// The ID of the collection whose expired documents `reference` keeps from being deleted.
+/// Returns the target of `reference` if it has a TTL index and the reference restricts deletes.
+/// Removing the reference then lets expired documents be deleted.
 fn find_retained_target(overlay: &Overlay, reference: &NewReference) -> Option<u32> {
     let catalog = overlay.catalog();
     let target = catalog.get(&reference.collection)?;

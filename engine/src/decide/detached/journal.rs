@@ -40,7 +40,7 @@ pub enum WriteHold {
 pub(in crate::decide) struct WriteJournal {
     hold: WriteHold,
     keys: HashMap<KeySpace, Vec<(u64, Vec<u8>)>>,
-    /// The ID of the collection that the run searches by a filter, if it does.
+    /// The ID of the target collection, if the run is an update or delete by filter.
     filtered: Option<u32>,
     /// The new document versions in `filtered`. One that matches the filter is a conflict.
     documents: Vec<(u64, Bytes)>,
@@ -69,7 +69,8 @@ impl WriteJournal {
         }
     }
 
-    /// Records a change at `revision` that no run can be validated against.
+    /// Makes every run that has not seen `revision` conflict, and frees the records collected so
+    /// far.
     pub(in crate::decide) fn record_barrier(&mut self, revision: u64) {
         self.barrier = revision;
         (self.keys, self.documents, self.bytes) = Default::default();
@@ -123,9 +124,9 @@ impl WriteJournal {
 
     fn record_entries(&mut self, index: (u32, u32), id: &[u8], entries: &[Bytes], revision: u64) {
         let (collection, index) = index;
-        // An entry's first byte is its role (its kind). Some roles change how the index must be
-        // scanned, so adding such an entry also conflicts with runs whose plans assumed that there
-        // were none.
+        // An entry's first byte is its role, such as "array element". A plan can rely on an index
+        // having no entries of the `PLANNED_ROLES`, so also record a synthetic key for the role.
+        // Runs that relied on its absence have that key in their read set.
         for (role, values) in entries.iter().filter_map(|entry| entry.split_first()) {
             let key = keys::index_entry(collection, index, values, id);
             self.record_key((INDEX, collection), key, revision);

@@ -16,8 +16,8 @@ use crate::planted;
 use crate::storage::kv::{self, Cf, KeyValue, KvScan, KvSnapshot, StoreErrorKind};
 use crate::storage::state::{CHANGE, DOC, INDEX, META, keys};
 
-/// The maximum size of a read set. Beyond it, the key space whose ranges take the most memory drops
-/// them and counts as read entirely.
+/// The maximum size of a read set. Beyond it, the ranges of the largest key space are discarded,
+/// and that whole key space counts as read.
 const READ_SET_BYTES_MAX: usize = 64 << 20;
 
 /// The roles (kinds) of index entries that affect query plans: once an index has such an entry,
@@ -47,9 +47,10 @@ pub(super) struct ReadSet {
 struct ReadRanges {
     /// The entire key space counts as read.
     is_whole: bool,
-    /// For each range, its start and then the part of its end that differs.
+    /// The concatenated ranges, prefix-compressed: each start key, followed by the end key without
+    /// the prefix that the two share.
     bytes: Vec<u8>,
-    /// For each range, the lengths of its start, of the shared prefix and of the rest of its end.
+    /// For each range: `[start key length, shared prefix length, end suffix length]`.
     lengths: Vec<[u32; 3]>,
 }
 
@@ -190,7 +191,7 @@ impl RecordingSnapshot {
     /// Records that the run relies on the index having no entries of certain roles. Its plan omits
     /// the ranges for those roles, so adding such an entry is a conflict.
     fn record_absent_roles(&self, (collection, index): (u32, u32), counts: &[u8]) {
-        // The caller reports a malformed record.
+        // Ignore a decoding error here, because the code that requested the record reports it.
         let roles = EntryRoles::at(&IndexCounts::decode(counts).unwrap_or_default(), self.revision);
         for role in PLANNED_ROLES.into_iter().filter(|role| !roles.may_contain(*role)) {
             let key = role_key(index, role);
@@ -242,7 +243,7 @@ impl KvSnapshot for RecordingSnapshot {
     }
 }
 
-/// A scan that records the part of its range that it has passed, when it is dropped.
+/// A scan that, when dropped, records the part of its range that it actually read.
 struct RecordingScan<'a> {
     inner: Box<dyn KvScan + 'a>,
     snapshot: &'a RecordingSnapshot,

@@ -50,17 +50,18 @@ impl ProgramParser<'_> {
         Ok(RowCommand::Dynamic(source, self.read_using(stops)?))
     }
 
-    /// Reads the string expression of `EXECUTE`, and records whether it visibly starts with an
-    /// administrative statement.
+    /// Reads the string expression of `EXECUTE`. If it starts with a literal such as `'CREATE ..'`,
+    /// records in the summary that the function contains a statement that will be refused.
     fn read_dynamic_source(&mut self, stops: &[&str]) -> SqlResult<QueryId> {
         let mut ahead = self.cursor.clone();
         ahead.eat("format (");
-        let written = ahead.eat_string().and_then(|source| source.split_whitespace().next());
-        let is_written = |verb: &&str| written.is_some_and(|it| it.eq_ignore_ascii_case(verb));
+        let first_word = ahead.eat_string().and_then(|source| source.split_whitespace().next());
+        let is_first_word =
+            |verb: &&str| first_word.is_some_and(|it| it.eq_ignore_ascii_case(verb));
         self.program
             .summary
             .refused_verbs
-            .extend(ADMINISTRATIVE_VERBS.into_iter().find(is_written));
+            .extend(ADMINISTRATIVE_VERBS.into_iter().find(is_first_word));
         self.program.summary.has_writes |= !self.is_stable;
         self.read_expression(&[stops, &["using"]].concat())
     }
@@ -92,18 +93,18 @@ impl ProgramParser<'_> {
     /// Skips `LOCK`, `ANALYZE`, `NOTIFY` or the `SET` of a tuning setting, and returns whether it
     /// did. They have no effect: writes are serial, plans use no statistics, and no client can
     /// listen for notifications.
-    pub(super) fn skip_inert_statement(&mut self) -> bool {
+    pub(super) fn skip_no_op_statement(&mut self) -> bool {
         let mut ahead = self.cursor.clone();
-        let is_inert = match ahead.eat_any(&["lock", "notify", "analyze", "set local", "set"]) {
+        let is_no_op = match ahead.eat_any(&["lock", "notify", "analyze", "set local", "set"]) {
             Some("set local" | "set") => ahead
                 .read_list(".", TokenCursor::read_name)
                 .is_ok_and(|name| crate::is_tuning_setting(&name.join("."))),
             other => other.is_some(),
         };
-        if is_inert {
+        if is_no_op {
             self.cursor.take_until(&[]);
         }
-        is_inert
+        is_no_op
     }
 
     /// Reads `SET LOCAL` of an application's own setting as a call of `set_config`.

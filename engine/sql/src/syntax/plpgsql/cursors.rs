@@ -62,7 +62,7 @@ impl ProgramParser<'_> {
         Ok(assignments)
     }
 
-    /// One statement that runs `body` and then `kind`.
+    /// Builds a statement that runs `body` and then `kind`.
     pub(super) fn prepend(&self, mut body: StatementList, kind: StatementKind) -> StatementKind {
         let Some(position) = body.first().map(|first| first.position) else { return kind };
         body.push(ProgramStatement { kind, position });

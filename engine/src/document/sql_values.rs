@@ -1,5 +1,9 @@
 //! Conversion between the value of one column and the JSON that stores it. The stored forms are
 //! those that `aerodb move` writes.
+//!
+//! `read_*` functions convert stored JSON (`Value`) to the interpreter's `SqlValue` or `JsonValue`,
+//! and `write_*` functions convert back. A stored number is a 64-bit integer, a float or an
+//! arbitrary-precision decimal. `SqlType::Dynamic` is the type of a field without a declared type.
 
 use aerodb_sql::{
     ConversionCharge, ExactDecimal, JsonValue, SqlError, SqlResult, SqlType, SqlValue,
@@ -16,24 +20,24 @@ const JSON_INTEGER_BYTES: usize = 32;
 /// How a column's values are stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum StoredForm {
-    /// As the JSON of its type.
+    /// As an ordinary JSON value.
     Plain,
-    /// As a document ID: the value's text.
+    /// As a document ID, which is the value formatted as a string.
     TextId,
-    /// As an integer ID, which is a string.
+    /// As a document ID that encodes an integer in a string.
     IntegerId,
     /// Not stored: a view computes the values.
     Computed,
 }
 
-/// What a stored number keeps of a decimal.
+/// How precisely a SQL decimal is stored.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum NumberPrecision {
-    /// What fits in 64 bits.
+    /// Rounded to a float, unless it is a 64-bit integer.
     Rounded,
-    /// Its value, but not always its trailing zeros.
+    /// The exact value, but trailing zeros can be lost: `1.50` becomes `1.5`.
     Exact,
-    /// Its value and, in an unconstrained `numeric`, its scale.
+    /// The exact value. A `numeric` without a declared scale also keeps its trailing zeros.
     Scaled,
 }
 
@@ -42,6 +46,8 @@ pub(crate) fn to_sql_json(value: &Value) -> JsonValue {
     read_json(value, false)
 }
 
+/// Converts stored JSON. With `keeps_order`, objects keep their key order, as the type `json`
+/// requires.
 fn read_json(value: &Value, keeps_order: bool) -> JsonValue {
     let read = |value: &Value| read_json(value, keeps_order);
     match value {
@@ -114,14 +120,16 @@ fn write_json(json: &JsonValue, precision: NumberPrecision, keeps_order: bool) -
     })
 }
 
+/// Converts a decimal with all its digits, including trailing zeros.
 fn write_digits(number: &ExactDecimal) -> SqlResult<Value> {
     Value::from_decimal(number)
         .ok_or_else(|| SqlError::new("22003", "a number is too large to be stored in a document"))
 }
 
-/// The number as an integer or a float, if one equals it.
+/// Converts a decimal without changing its value. Prefers an integer or a float, even if that drops
+/// trailing zeros.
 fn write_number(number: &ExactDecimal) -> SqlResult<Value> {
-    /// Below this magnitude, a whole number that has a scale is stored as a float.
+    /// Below this magnitude, a whole number such as `2.00` becomes a float instead of an integer.
     const WHOLE_FLOAT_MAX: f64 = 1e15;
     Ok(match write_digits(number)? {
         Value::Decimal(decimal) => match decimal.to_primitive() {
@@ -210,7 +218,8 @@ pub(crate) fn read_plain_value(
     read_value_within(stored, column_type, StoredForm::Plain, charge)
 }
 
-/// JSON that equals the stored form of `value`, to compare stored values with. It is never rounded.
+/// Converts `value` to JSON for comparison with stored values. Unlike [`store_value`], it never
+/// rounds.
 pub(crate) fn write_value(
     value: &SqlValue,
     column_type: &SqlType,

@@ -3,11 +3,13 @@
 //! independently and in small steps. Nothing readable is removed, so this needs no log entries and
 //! does not affect the state digest.
 //!
-//! A stored snapshot of a collection *pins* its revision. A version that was current at a pin is
-//! kept, and so is the event that replaced it, through which the version is found and deleted once
-//! the pin is gone. A pin is only created at a revision that no watermark has passed. Pins and
-//! watermarks are both replicated and read from one view, so no node deletes a pinned version, even
-//! if the leader that advanced a watermark did not know of the pin.
+//! A named snapshot of a collection *pins* its revision. A version that was current at a pin is
+//! kept. So is the event that replaced it, because that is how the version is found once the pin is
+//! gone.
+//!
+//! A pin is only created at a revision that no watermark has passed. Pins and watermarks are both
+//! replicated and read from one view, so no node deletes a pinned version, even if the leader that
+//! advanced a watermark did not know of the pin.
 
 use std::collections::HashSet;
 
@@ -26,7 +28,7 @@ const STEP_BYTES_MAX: usize = 4 << 20;
 const STEP_EVENTS_MAX: usize = 2_000;
 
 impl Engine {
-    /// Does one step; true when there is more to do.
+    /// Deletes a bounded amount of garbage. Returns true if more remains.
     ///
     /// # Errors
     /// When the storage fails.

@@ -111,7 +111,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Drops these collections by applying a synthetic log entry.
+    /// Drops [`DISCARDED_COLLECTIONS`] by applying a synthetic log entry.
     fn drop_collections_of_the_former_cluster(&self) -> Result<(), Error> {
         let (meta, catalog) = (self.meta(), self.catalog());
         let dropped =

@@ -33,10 +33,11 @@ impl Engine {
         Ok(env.verify(dir, &SPEC, None)?)
     }
 
-    /// Checks that a restart would open the generation that is open now.
+    /// Checks that the `CURRENT` file names the state directory in use, so that a restart would
+    /// open the same data.
     ///
     /// # Errors
-    /// If the pointer to the generation is damaged or cannot be read.
+    /// If that file is damaged or cannot be read.
     pub fn verify_pointer(&self) -> Result<(), Error> {
         let _writing = self.writing.lock();
         if self.state_dir.current()? == self.current().generation.path() {

@@ -36,7 +36,8 @@ pub(super) fn read_fields(value: &Value) -> Result<Vec<String>, Error> {
     items.iter().enumerate().map(read).collect()
 }
 
-/// Makes `policy` a restrictive policy that matches every document. `members` is its body.
+/// Marks a policy with `fields` as restrictive. Such a policy applies to every document, so this
+/// fails if the request body, `members`, has a document filter or another `kind`.
 pub(super) fn complete_policy(
     policy: &mut Policy,
     members: &[(String, Value)],

@@ -219,7 +219,7 @@ impl SortOrder {
         self.keys.is_empty()
     }
 
-    /// The direction, if ids alone decide.
+    /// Returns the direction if this order sorts only by ID.
     pub fn by_id(&self) -> Option<SortDirection> {
         match self.keys.first() {
             None => Some(SortDirection::Ascending),
@@ -271,7 +271,7 @@ impl SortOrder {
         let (left, right) = (a.0.as_ref(), b.0.as_ref());
         debug_assert!(
             left.len() == self.keys.len() && right.len() == self.keys.len(),
-            "keys of this order"
+            "both sort keys must have one value per key of the order"
         );
         let by_key = self.keys.iter().zip(left.iter().zip(right));
         let unequal =

@@ -186,7 +186,7 @@ impl DerivedCache {
         });
     }
 
-    /// Figures for metrics, as [`crate::storage::kv::KvStore::figures`].
+    /// Returns metric names and values, in the format of [`crate::storage::kv::KvStore::figures`].
     pub(crate) fn figures(&self) -> [(&'static str, f64); 4] {
         let table = self.table.lock();
         [
@@ -202,8 +202,8 @@ impl DerivedCache {
         self.table.lock().retain(|_| false);
     }
 
-    /// Raises `charge` to `bytes`, evicting segments as needed. Returns false if running queries
-    /// hold too much of the memory.
+    /// Grows the memory reservation `charge` to `bytes`, evicting segments as needed. Returns false
+    /// if running queries hold too much of the memory.
     fn reserve(&self, table: &mut SlotTable, charge: &mut MemoryCharge, bytes: usize) -> bool {
         while self.usage.bytes() - charge.bytes() + bytes > self.bytes_max {
             if !table.evict_oldest() {
@@ -219,7 +219,8 @@ impl DerivedCache {
 pub(crate) struct SegmentBuild<'a> {
     cache: &'a DerivedCache,
     prefix: Vec<u8>,
-    /// The slot that will keep the segment; `None` if `revision` is older than its tail.
+    /// The serial number of the slot that will store the segment. `None` if the segment cannot be
+    /// cached, because `revision` precedes the start of the slot's tail.
     serial: Option<u64>,
     revision: u64,
     entries: usize,

@@ -26,8 +26,8 @@ const INDEX_PREFIX_BYTES: usize = 2 * size_of::<u32>();
 /// A segment of any type.
 type AnySegment = Arc<dyn Any + Send + Sync>;
 
-/// The addition or removal of an entry. The order is chronological for each key, because a revision
-/// that replaces an entry removes it first.
+/// The addition of an entry, or its removal if `role` is `None`. The derived order is chronological
+/// for each key: a revision that replaces an entry removes it first, and `None` sorts first.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct TailEvent {
     key: Arc<[u8]>,
@@ -41,6 +41,7 @@ pub(super) struct SegmentSlot {
     pub(super) serial: u64,
     /// The revision of `base`. The tail has all events after it.
     pub(super) since: u64,
+    /// The segment, once it is built.
     pub(super) base: Option<AnySegment>,
     /// The number of entries in `base`.
     pub(super) entries: usize,
@@ -49,8 +50,9 @@ pub(super) struct SegmentSlot {
     pub(super) is_building: bool,
     pub(super) is_too_large: bool,
     tail: Vec<TailEvent>,
+    /// The table's `clock` at the last use.
     used_at: u64,
-    /// Covers the slot and its tail.
+    /// The memory reserved for the slot and its tail.
     charge: MemoryCharge,
 }
 
@@ -107,10 +109,12 @@ pub(super) struct SlotTable {
     pub(super) revision: u64,
     pub(super) hits: u64,
     pub(super) builds: u64,
-    /// One prefix can extend another, as a term extends the prefix of a prefix search.
+    /// The slots by key prefix. Prefixes can nest, such as the term `cart` and the prefix search
+    /// `car`.
     slots: BTreeMap<Arc<[u8]>, SegmentSlot>,
     /// The prefixes by `used_at`.
     recency: BTreeMap<u64, Arc<[u8]>>,
+    /// A counter that advances whenever a slot is added or used.
     clock: u64,
 }
 

@@ -32,7 +32,8 @@ pub(super) struct DeferredLookup {
 }
 
 impl DeferredLookup {
-    /// Reads a predicate that `defer_lookups` has written. No SQL expression starts with a brace.
+    /// Parses a predicate that `defer_lookups` has written. Returns `None` for a SQL predicate,
+    /// which never starts with a brace.
     pub(super) fn parse(
         policies: &CollectionPolicies,
         source: &str,
@@ -81,7 +82,8 @@ impl DeferredLookup {
     }
 }
 
-/// Lists only those values of the outermost lookup that a document has.
+/// Resolves a `$from` lookup with the added condition that the value is among `candidates`, the
+/// values of the document being tested. Nested lookups are not restricted.
 struct NarrowedLookup<'r, 'a> {
     run: &'r PredicateRun<'a>,
     candidates: Vec<Value>,

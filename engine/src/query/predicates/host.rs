@@ -1,6 +1,8 @@
 //! The interpreter's host for the SQL predicates of policies. It serves their *lookups*: reads of
 //! tables by subqueries and functions. Outside `SECURITY DEFINER` functions, each such table's own
 //! policies apply. The host never writes.
+//!
+//! Work is measured in *SQL steps*, the unit of the interpreter's budget.
 
 use std::cell::OnceCell;
 use std::sync::Arc;
@@ -42,7 +44,9 @@ pub(super) struct LookupAccess {
 pub(super) struct LookupHost<'a> {
     run: &'a PredicateRun<'a>,
     scope: &'a PredicateScope,
+    /// Whether a `SECURITY DEFINER` function is running.
     is_definer: bool,
+    /// Whether a `VOLATILE` function is running.
     is_volatile: bool,
     /// A failure that ends the evaluation even if SQL catches the error.
     failure: OnceCell<QueryError>,
@@ -75,7 +79,8 @@ impl<'a> LookupHost<'a> {
         self.failure.get_or_init(|| fail_policy(&error));
     }
 
-    /// Runs `work` one level deeper, and charges `meter` for it.
+    /// Runs `work`, which evaluates another table's policies, with the nesting depth increased by
+    /// one. Deducts its steps from `meter`.
     fn with_nested_run<T>(
         &self,
         meter: &mut SqlMeter,
@@ -87,6 +92,8 @@ impl<'a> LookupHost<'a> {
         result
     }
 
+    /// Determines which rows of `table` the caller may read. Resolved policies are cached per
+    /// table.
     fn find_access(
         &self,
         table: &MappedTable,
@@ -116,8 +123,9 @@ impl<'a> LookupHost<'a> {
         Ok(access)
     }
 
-    /// The state in which the running code reads `table`. In a write policy, a volatile function
-    /// sees the statement's own writes, and its reads are recorded to invalidate cached results.
+    /// Chooses the data source for `table`. In a write policy, a volatile function uses `current`,
+    /// which includes the statement's own writes. Its reads are recorded, so that later writes can
+    /// invalidate cached results.
     fn open_source(&self, table: &MappedTable) -> &'a dyn ScanSource {
         match (self.run.current, &self.scope.volatile_reads) {
             (Some(current), Some(reads)) if self.is_volatile => {
@@ -203,6 +211,7 @@ impl SqlHost for LookupHost<'_> {
         let read_before = meter.read_rows();
         let page = sql::scan_page(self.open_source(table), table, request, &access.widened, meter);
         let mut page = page.map_err(|error| self.convert_error(error))?;
+        // Report the lookup's work to `EXPLAIN ANALYZE`.
         sql::record_policy_lookup(|| {
             let work = aerodb_sql::OperatorWork {
                 runs: request.cursor.is_none().into(),

@@ -1,10 +1,15 @@
 //! Evaluates the SQL predicates of row-level security policies, for reads and for writes.
 //!
-//! A predicate is prepared once for a caller and a state, which evaluates the parts that do not
-//! read the row. The rest is evaluated once for each combination of the fields that it reads.
+//! A predicate is a SQL expression in a policy. It is evaluated in two stages:
+//! - `prepare_predicate` runs once per caller and database state. It folds the parts that do not
+//!   read the row, such as `auth.uid()`, into constants.
+//! - `test` evaluates the rest for one row, and caches the result by the field values that it read.
 //!
-//! Under PostgreSQL's rules, the volatile functions of a write policy also see the earlier rows of
-//! their statement. Results are then reused only until the command writes to what they have read.
+//! As in PostgreSQL, a `VOLATILE` function in a write policy can see the rows that its statement
+//! has already written. The cache is bypassed once the command writes to a collection that such a
+//! function has read.
+//!
+//! Work is measured in *SQL steps*, the unit of the interpreter's budget.
 
 mod deferred_lookups;
 mod host;
@@ -59,6 +64,7 @@ const OBJECT_FIELDS: [&str; 9] = [
 pub(crate) struct PredicateCaller {
     pub(crate) who: Principal,
     pub(crate) now_ms: u64,
+    /// The role and JWT claims that SQL sees.
     pub(crate) described: SqlCaller,
 }
 
@@ -69,20 +75,21 @@ impl CallerIdentity for PredicateCaller {
 }
 
 impl RowPredicate {
-    /// The caller that it was prepared for, if any.
+    /// Returns the caller that this predicate was prepared for, if any.
     pub(crate) fn find_caller(&self) -> Option<Arc<PredicateCaller>> {
         let caller: Arc<dyn Any + Send + Sync> = self.caller.clone()?;
         caller.downcast().ok()
     }
 }
 
-/// What all evaluations of one predicate share.
+/// The context that all evaluations of one predicate share.
 struct PredicateScope {
     caller: Arc<PredicateCaller>,
     schema: Arc<SqlSchema>,
-    /// The caller's access to the collections that it has read, by their IDs.
+    /// Caches the caller's access to each table that the predicate has read, by table ID.
     lookups: Mutex<BTreeMap<u32, Arc<LookupAccess>>>,
-    /// The collections that volatile functions have read, if these see the [`CurrentState`].
+    /// The IDs of the collections that volatile functions have read. `None` if those functions
+    /// cannot see the statement's writes.
     volatile_reads: Option<Mutex<BTreeSet<u32>>>,
 }
 
@@ -111,18 +118,19 @@ pub(crate) struct CurrentState<'a> {
     pub(crate) is_written: &'a dyn Fn(u32) -> bool,
 }
 
-/// The state that predicates read, and the work that they may do.
+/// Evaluates predicates against one database state, within a step budget.
 pub(crate) struct PredicateRun<'a> {
     scans: &'a dyn ScanSource,
-    /// What volatile functions read instead of `scans`.
+    /// The state that volatile functions read instead of `scans`.
     pub(crate) current: Option<CurrentState<'a>>,
     members: &'a dyn MembershipLookup<Error = QueryError>,
     limits: SqlLimits,
     spent: Cell<u64>,
+    /// The number of enclosing runs.
     depth: usize,
 }
 
-/// The failure of a read or write whose policy raised `error`.
+/// Converts an error in a policy into the error of the whole read or write.
 fn fail_policy(error: &SqlError) -> QueryError {
     QueryError::Policy(Box::new(sql::to_refusal(error)))
 }
@@ -163,16 +171,17 @@ impl<'a> PredicateRun<'a> {
         Self { scans, current: None, members, limits, spent: Cell::new(0), depth: 0 }
     }
 
-    /// The SQL steps that it has taken, including those of failures.
+    /// Returns the SQL steps spent so far, including those of failed evaluations.
     pub(crate) fn spent(&self) -> u64 {
         self.spent.get()
     }
 
+    /// Adds `steps` to the total, without checking the budget.
     fn charge(&self, steps: u64) {
         self.spent.set(self.spent.get().saturating_add(steps));
     }
 
-    /// Charges for work outside the interpreter, and fails once the run has no steps left.
+    /// Adds `steps` to the total, and fails if that exceeds the budget.
     fn spend(&self, steps: u64) -> Result<(), QueryError> {
         self.charge(steps);
         if self.spent() <= self.limits.steps_max {
@@ -182,19 +191,20 @@ impl<'a> PredicateRun<'a> {
         Err(fail_policy(&SqlError::new("54000", message).with_kind(ErrorKind::Limit)))
     }
 
-    /// A run for the policies of a table that this one reads.
+    /// Creates a nested run, for the policies of a table that the current predicate reads.
     fn descend(&self, steps_max: u64) -> Result<Self, QueryError> {
         if self.depth == POLICY_DEPTH_MAX {
             let message = format!(
                 "stack depth limit exceeded: policies read tables with policies more than \
                  {POLICY_DEPTH_MAX} levels deep"
             );
-            return Err(fail_policy(&advise_definer(SqlError::new("54001", message))));
+            return Err(fail_policy(&add_definer_hint(SqlError::new("54001", message))));
         }
         let limits = SqlLimits { steps_max, ..self.limits };
         Ok(Self { depth: self.depth + 1, ..Self::new(self.scans, self.members, limits) })
     }
 
+    /// Calls `run` with a read-only interpreter session, and adds the session's steps to the total.
     fn with_session<T>(
         &self,
         scope: &PredicateScope,
@@ -216,8 +226,9 @@ impl<'a> PredicateRun<'a> {
 
     /// Whether the command writes to a collection that a volatile function has read.
     fn has_unstable_reads(&self, scope: &PredicateScope) -> bool {
-        let both = self.current.zip(scope.volatile_reads.as_ref());
-        both.is_some_and(|(current, reads)| reads.lock().iter().copied().any(current.is_written))
+        let tracked_reads = self.current.zip(scope.volatile_reads.as_ref());
+        tracked_reads
+            .is_some_and(|(current, reads)| reads.lock().iter().copied().any(current.is_written))
     }
 
     /// Whether `predicate` holds for `document`, which has at least the fields that it reads.
@@ -265,8 +276,8 @@ impl<'a> PredicateRun<'a> {
         Ok(holds)
     }
 
-    /// Whether `filter`, whose predicates were prepared in the same state, matches a stored
-    /// document. `meter` is charged for the other conditions.
+    /// Whether a stored document matches `filter`, whose SQL predicates must have been prepared
+    /// against this run's state. The work of its non-SQL conditions counts against `meter`.
     pub(crate) fn admits(
         &self,
         filter: &Filter,
@@ -305,7 +316,7 @@ impl<'a> PredicateRun<'a> {
                     let name = &table.table.definition.name;
                     let message =
                         format!("infinite recursion detected in policy for relation \"{name}\"");
-                    return Err(fail_policy(&advise_definer(SqlError::new("42P17", message))));
+                    return Err(fail_policy(&add_definer_hint(SqlError::new("42P17", message))));
                 }
                 self.charge(inner.tables().len() as u64);
                 active.push(id);
@@ -371,7 +382,7 @@ impl MembershipLookup for PredicateRun<'_> {
     }
 }
 
-fn advise_definer(mut error: SqlError) -> SqlError {
+fn add_definer_hint(mut error: SqlError) -> SqlError {
     error.hint = Some("Read the table in a security definer function.".to_owned());
     error
 }

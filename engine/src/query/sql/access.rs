@@ -1,4 +1,9 @@
-//! The caller as SQL sees it, and its access to tables before policies apply.
+//! Maps a caller to a SQL role and JWT claims, and checks its table privileges. These checks come
+//! before row-level security (RLS) policies.
+//!
+//! Anonymous callers and users are *bound by policies*. *Operators* are the cluster's
+//! administrators; those with the owner or developer role own the SQL objects. A *scoped key* is an
+//! API key with limited permissions.
 
 use aerodb_proto::{SQLSTATE_UNAVAILABLE, SqlClosedAccess};
 use aerodb_sql::{ErrorKind, SqlCaller, SqlError, SqlResult};
@@ -16,7 +21,7 @@ use crate::document::order::list_sql_columns;
 use crate::document::sql_values::to_sql_json;
 
 const SERVICE_ROLE: &str = "service_role";
-/// The role of owners and developers, which the definer of every function has too.
+/// The SQL role of owners and developers. `SECURITY DEFINER` functions also run as this role.
 const OWNER_ROLE: &str = "postgres";
 /// The role of scoped keys. Only grants to `public` and to this name apply to them.
 const SCOPED_KEY_ROLE: &str = "scoped_key";
@@ -94,7 +99,7 @@ pub(crate) fn decide_access(
         (StorageBuckets, _) if who.is_bound_by_policies() && operation == Select => {
             return Ok(Some(DocumentAccess::Closed));
         }
-        // Commands of jobs often contain secrets.
+        // The SQL of cron jobs often contains secrets.
         (CronJobs | CronRuns, _) => who.is_developer(),
         (MigrationHistory | VaultSecrets | DecryptedSecrets, _) => who.is_developer(),
         (AuthUsers | AuthIdentities, _) if operation != Select => who.is_developer(),
@@ -134,9 +139,11 @@ pub(crate) fn decide_access(
     }
 }
 
-/// What PostgreSQL does (fail, or affect no rows) when no policy allows `who` to perform
-/// `operation`. The catalog stores this as a *closed access* for each table and role, with an empty
-/// `sqlstate` for no rows. `None` if a policy may allow the operation, or nothing is stored.
+/// Finds the outcome that PostgreSQL gives when no policy allows `who` to perform `operation`.
+///
+/// The catalog stores such outcomes as `SqlClosedAccess` records, by table and role. A record has
+/// either an error, or an empty `sqlstate` if the statement succeeds without rows. Returns `None`
+/// if a policy may allow the operation, or there is no record.
 fn find_closed_access<'c>(
     catalog: &'c Catalog,
     collection: &str,
@@ -224,9 +231,11 @@ pub fn affects_no_rows(
     find_closed_access(catalog, collection, who, operation).is_some_and(|it| it.sqlstate.is_empty())
 }
 
-/// Whether a `DELETE` of `who` succeeds without a row although a `SELECT` fails. If no policy
-/// applies, PostgreSQL reduces its condition to false, and never checks the functions of the read
-/// policies. An `UPDATE` still has those policies as checks of the new row.
+/// Whether a `DELETE` by `who` must succeed with zero rows, even though a `SELECT` fails because a
+/// read policy calls a function that `who` cannot execute.
+///
+/// Without a delete policy, PostgreSQL folds the condition to false and never checks that function.
+/// This does not apply to `UPDATE`, which keeps the read policies as checks of the new row.
 pub fn is_delete_unread(catalog: &Catalog, collection: &str, who: &Principal) -> bool {
     affects_no_rows(catalog, collection, who, AccessOperation::Delete)
         && find_closed_access(catalog, collection, who, AccessOperation::Select)

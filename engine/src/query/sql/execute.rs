@@ -1,6 +1,11 @@
 //! Runs a `RunSql` request against a host (the interpreter's access to data) and renders the
-//! results as JSON. A request is a function call, queries that a service has generated (possibly
-//! over the result of a call), or an operator's statements.
+//! results as JSON. A request is one of:
+//! - A function call (RPC).
+//! - *Generated* queries, which a service such as `/rest/v1` has built. If they come with a call,
+//!   they receive its rows as a parameter, for example to filter them.
+//! - Statements that an administrator has written.
+//!
+//! Work is measured in *steps*, the unit of the interpreter's budget.
 
 use std::sync::Arc;
 
@@ -18,14 +23,14 @@ use crate::catalog::credential::Principal;
 use crate::catalog::sql::errors::{to_refusal, truncate_text};
 use crate::catalog::sql::schema::SqlSchema;
 
-/// The size of the results of a request that can write. They are stored in the log, so that a retry
-/// gets the same response.
+/// The maximum result size of a request that can write. Such results are stored in the Raft log, so
+/// that a retry gets the same response.
 pub const WRITE_RESULT_BYTES_MAX: usize = 256 << 10;
-/// The size of the results of a request that only reads.
+/// The maximum result size of a read-only request.
 pub const READ_RESULT_BYTES_MAX: usize = 16 << 20;
-/// Notices that one request returns. Later ones are counted.
+/// The maximum number of notices that a request returns. Further ones are only counted.
 const NOTICES_MAX: usize = 64;
-/// The size of one notice.
+/// Longer notices are truncated to this size.
 const NOTICE_BYTES_MAX: usize = 1 << 10;
 /// The steps that parsing costs for each byte of a statement.
 const PARSE_STEPS_PER_BYTE: u64 = 2;
@@ -122,8 +127,9 @@ pub fn execute(
             if who.is_developer() {
                 execution.session.allow_identity_changes();
             }
-            // In invalid SQL, a value can look like a name, as in `values ("secret")`, and would
-            // not be redacted. The statistics still need statements that exceed a limit.
+            // Keep failed statements out of the query statistics, unless a limit or the host caused
+            // the failure. In invalid SQL, a value can look like an identifier, as in `values
+            // ("secret")`, and would not be redacted.
             execution.run_statements(&run.statements).inspect_err(|error| {
                 if !matches!(error.kind, ErrorKind::Limit | ErrorKind::Host) {
                     super::trace::discard_trace();
@@ -139,8 +145,8 @@ pub fn execute(
     SqlOutput { result, steps, failed_statement }
 }
 
-/// Converts the result of a call to [`SqlFunction::rpc_result_type`].
-fn name_output(function: &SqlFunction, result: SqlValue) -> SqlValue {
+/// Wraps each scalar result in a one-column row, if [`SqlFunction::rpc_result_type`] is a row type.
+fn wrap_in_rows(function: &SqlFunction, result: SqlValue) -> SqlValue {
     let SqlType::Row(row_type) = function.rpc_result_type() else { return result };
     let wrap = |value: &SqlValue| SqlValue::row(&row_type, vec![value.clone()]);
     match &result {
@@ -152,7 +158,8 @@ fn name_output(function: &SqlFunction, result: SqlValue) -> SqlValue {
     }
 }
 
-/// Fails unless the request accepts the rows that its call `returned`, and those it `selected`.
+/// Enforces PostgREST's single-object and `max-affected` options. `returned` is the number of rows
+/// from the function, and `selected` is the number left after the generated query.
 fn check_row_counts(run: &RunSql, returned: u64, selected: u64) -> SqlResult<()> {
     let (code, message, detail) = if run.expects_one_row && selected != 1 {
         let detail = format!("The result contains {selected} rows");
@@ -180,9 +187,11 @@ struct RequestExecution<'a> {
 
 impl RequestExecution<'_> {
     fn run_call(&mut self, call: &SqlCall, run: &RunSql) -> SqlResult<Vec<SqlResultSet>> {
+        // Eight bytes of JSON arguments count as one byte of SQL.
         self.parsed_bytes += call.arguments.len() as u64 / 8;
         let query_bytes: u64 = run.statements.iter().map(|query| query.len() as u64).sum();
-        // Checked first, so that a caller without a budget cannot make the leader parse them.
+        // Check the budget before parsing, so that a caller without enough steps cannot make the
+        // leader do that work.
         if (self.parsed_bytes + query_bytes) * PARSE_STEPS_PER_BYTE > self.steps_max {
             let message = "parsing the arguments would exceed steps_max: send smaller arguments";
             return Err(SqlError::new("54000", message).with_kind(ErrorKind::Limit));
@@ -193,6 +202,7 @@ impl RequestExecution<'_> {
             let row_count = if let SqlValue::Array(all) = &rows.0 { all.len() as u64 } else { 0 };
             let mut results = self.run_generated(&run.statements, &[rows])?;
             check_row_counts(run, row_count, results.first().map_or(0, |it| it.row_count))?;
+            // The first result reports only the function's own row count.
             results.insert(0, SqlResultSet { row_count, ..SqlResultSet::default() });
             return Ok(results);
         }
@@ -203,7 +213,7 @@ impl RequestExecution<'_> {
         };
         check_row_counts(run, row_count, row_count)?;
         if *function.result_type() != SqlType::Void {
-            self.writer.write_value(&self.session.localize(&name_output(function, value))?)?;
+            self.writer.write_value(&self.session.localize(&wrap_in_rows(function, value))?)?;
         }
         let json = self.writer.take_json()?.into();
         Ok(vec![SqlResultSet { json, row_count, ..SqlResultSet::default() }])
@@ -219,7 +229,7 @@ impl RequestExecution<'_> {
     ) -> SqlResult<(SqlValue, SqlType)> {
         let array_type = function.rpc_result_type().to_array();
         let rows = if returned.is_empty() {
-            let value = name_output(function, self.session.call(function, arguments)?);
+            let value = wrap_in_rows(function, self.session.call(function, arguments)?);
             if function.returns_set() { value } else { SqlValue::array(vec![value]) }
         } else {
             self.session.meter().convert(0, |charge| {
@@ -231,6 +241,7 @@ impl RequestExecution<'_> {
         Ok((rows, array_type))
     }
 
+    /// Runs generated queries. Each result is a JSON array with one object per row.
     fn run_generated(
         &mut self,
         queries: &[String],
@@ -252,6 +263,7 @@ impl RequestExecution<'_> {
         Ok(results)
     }
 
+    /// Runs statements. Each result has a list of columns and one JSON array per row.
     fn run_statements(&mut self, sources: &[String]) -> SqlResult<Vec<SqlResultSet>> {
         let mut results = Vec::with_capacity(sources.len());
         for (position, source) in (0..).zip(sources) {

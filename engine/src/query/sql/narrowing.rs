@@ -1,6 +1,9 @@
 //! Predicate pushdown: translates the conditions of a SQL scan into a document filter, which
 //! indexes can serve. The filter may match more documents than the conditions accept, but never
 //! fewer: the interpreter checks every row again. A condition without a translation is left out.
+//!
+//! A translation *encodes* the SQL operand as the JSON value that a document would store. That is
+//! safe only if stored values compare as SQL values do, which depends on the column's type.
 
 use aerodb_proto::Collection;
 use aerodb_sql::{
@@ -15,11 +18,12 @@ use crate::document::json::{FieldPath, Value};
 use crate::document::order::StringOrder;
 use crate::document::sql_values::{StoredForm, write_value};
 
-/// 2^53. Below this magnitude, stored integers and floats compare like the decimals they are read
-/// as.
+/// 2^53. Below this magnitude, comparing stored numbers gives the same result as comparing the
+/// decimals that SQL converts them to.
 const EXACT_FLOAT_MAX: f64 = 9_007_199_254_740_992.0;
 
-/// A column or undeclared field, with what determines how its stored values compare.
+/// Describes how a column's values are stored and compared. It can also describe an *undeclared*
+/// field, which documents have without a column definition; its SQL type is `Dynamic`.
 pub(super) struct StoredField<'t> {
     pub(super) name: &'t str,
     column_type: &'t SqlType,
@@ -27,7 +31,7 @@ pub(super) struct StoredField<'t> {
     form: StoredForm,
     /// Filters and indexes compare its strings as timestamps.
     is_date_time: bool,
-    /// It stores decimals without rounding.
+    /// Whether the column stores decimals without rounding.
     is_exact: bool,
 }
 
@@ -63,7 +67,7 @@ impl<'t> StoredField<'t> {
             (StoredForm::Plain, TimestampTz) => self.is_date_time,
             _ if self.is_date_time => false,
             (StoredForm::IntegerId, column_type) => matches!(column_type, Int2 | Int4 | Int8),
-            // Text sorts linguistically, and indexes sort it by code point.
+            // Text is not listed: SQL sorts it by collation, and the store by code point.
             (_, Uuid | Date | Time | Timestamp) => true,
             // Other dynamic fields can hold any type, which `jsonb` orders differently.
             (StoredForm::TextId, Dynamic) => self.name == ID_FIELD,
@@ -79,7 +83,8 @@ impl<'t> StoredField<'t> {
             && !self.is_date_time
     }
 
-    /// The stored form of `value`, if every stored value that SQL finds equal to it has that form.
+    /// Encodes `value` for an equality test that finds every match, and possibly more. Returns
+    /// `None` if equal values can be stored in different ways.
     fn encode(&self, value: &SqlValue) -> Option<Value> {
         let float = |float: f64| (float.abs() < EXACT_FLOAT_MAX).then_some(Value::Float(float));
         let integer_id = |number: i64| Value::from(format_integer_id(number));
@@ -101,7 +106,8 @@ impl<'t> StoredField<'t> {
                 StoredForm::Plain,
                 SqlValue::Numeric(number) | SqlValue::Json(JsonValue::Number(number)),
             ) => Value::from_decimal(number).filter(|_| {
-                // A large stored float does not compare like its shortest digits.
+                // SQL reads a float as its shortest round-trip decimal. From 2^53 on, that can
+                // differ from the exact value that filters compare.
                 (self.is_exact && matches!(self.column_type, SqlType::Numeric(_)))
                     || number.to_float().abs() < EXACT_FLOAT_MAX
             }),
@@ -149,14 +155,16 @@ impl<'t> StoredField<'t> {
             .filter(|bound| bound.as_str().and_then(crate::base::time::ParsedTime::parse).is_some())
     }
 
-    /// The stored form of `value`, if a stored value has it exactly when SQL finds the two equal.
+    /// Like [`Self::encode`], but only if the equality test also has no false positives. Negations
+    /// and exclusive bounds need this, or they could lose rows.
     fn encode_exact(&self, value: &SqlValue) -> Option<Value> {
         use SqlValue::*;
         let is_exact = matches!(value, Bool(_) | Int(_) | Text(_) | Uuid(_) | Date(_) | Enum(..));
         self.encode(value).filter(|_| is_exact && self.is_scalar() && !self.is_date_time)
     }
 
-    /// Whether it never stores an array, whose elements a negated test would compare.
+    /// Whether the column can never hold an array. A document filter also tests an array's
+    /// elements, so a negated test could wrongly reject the row.
     fn is_scalar(&self) -> bool {
         use SqlType::*;
         !matches!(self.column_type, Dynamic | Json | Jsonb | Array(_) | Vector(_) | Row(_) | Record)
@@ -207,7 +215,8 @@ impl<'t> StoredField<'t> {
         Some(vec![test])
     }
 
-    /// The bound of a text column in its linguistic order.
+    /// Translates a range comparison on text into an inclusive bound. The caller must mark the path
+    /// to be compared by collation.
     fn build_text_bound(&self, operator: ScanOperator, value: &SqlValue) -> Option<FieldTest> {
         let SqlValue::Text(text) = value else { return None };
         let bound = || Value::from(&**text);
@@ -259,6 +268,7 @@ pub fn is_indexable(column_type: &SqlType) -> bool {
     }
 }
 
+/// Translates a conjunction, and omits the conditions that have no translation.
 fn narrow_all(
     table: &MappedTable,
     collection: &Collection,

@@ -10,7 +10,7 @@ use aerodb_sql::{RowOperation, ScanPath, SqlLimits, SqlMeter, SqlTable};
 use crate::catalog::Catalog;
 use crate::query::view::IndexAdvice;
 
-/// The access paths in one trace. Further ones only count toward its total.
+/// The maximum number of access paths in a trace. Further ones only add to its total of rows read.
 const TRACED_SCANS_MAX: usize = 24;
 
 /// Receives the traces of a node. The decide task calls it, so it must be fast.
@@ -60,7 +60,7 @@ pub struct TracedScan {
     pub path: ScanPath,
     /// The rows read.
     pub examined: u64,
-    /// The index that the first wasteful scan lacked.
+    /// The first index that was suggested for these scans.
     pub advice: Option<IndexAdvice>,
 }
 
@@ -84,7 +84,8 @@ pub struct SqlTrace {
 }
 
 thread_local! {
-    /// The trace of the running SQL. Scans run deep inside hosts and policy filters.
+    /// The trace of the running SQL. It is thread-local because scans run deep inside hosts and
+    /// policy filters.
     static TRACE: RefCell<Option<Box<SqlTrace>>> = const { RefCell::new(None) };
 }
 
@@ -102,6 +103,7 @@ impl SqlTrace {
         })
     }
 
+    /// Records this limit if a larger fraction of it was used than of any limit so far.
     pub(crate) fn compare_limit(&mut self, name: &'static str, used: u64, max: u64) {
         let limit = LimitUse { name, used, max };
         if self.limit.is_none_or(|closest| closest.ratio() < limit.ratio()) {

@@ -1,4 +1,4 @@
-//! Groups and their aggregates:
+//! Hash aggregation for queries such as:
 //! `{"group_by": ["city"], "aggregates": {"n": {"count": "*"}, "total": {"sum": "amount"}}}`.
 //!
 //! One pass over all matches keeps a row for each group, in bounded memory. Rows are sorted by the
@@ -80,6 +80,7 @@ impl AggregateState {
     }
 }
 
+/// A group's `group_by` values, and the running state of each aggregate.
 struct GroupState {
     values: Vec<Value>,
     states: Vec<AggregateState>,
@@ -296,7 +297,7 @@ impl Grouping {
         self.group_by.is_empty() && self.aggregates.iter().all(is_count)
     }
 
-    /// The query for the documents of the groups of `query`.
+    /// Builds the query that reads the input documents of the grouped `query`.
     pub(super) fn documents(&self, query: &ListQuery) -> ListQuery {
         ListQuery {
             order: SortOrder::default(),
@@ -326,8 +327,8 @@ impl StateView {
         let run = QueryRun::new(self, collection, &documents, revision, expired, &actual);
         let groups = self.collect_groups(&run, &plan.access, grouping)?;
         let count = (query.count != CountMode::None).then_some(groups.rows.len() as u64);
-        // Each page recomputes all rows, which are the same at a fixed revision.
-        // A page starts after a number of groups, or after the sort position of the `last` group.
+        // Each page recomputes all groups, which are the same at a fixed revision. It then skips
+        // either a number of groups, or all groups up to the sort position `last`.
         let (skipped, last) = match position {
             None => (query.offset, None),
             Some(CursorPosition::Key(key, id)) => (0, Some((key, id))),

@@ -128,7 +128,7 @@ impl WordCounter<'_> {
                 return Ok(None);
             }
         }
-        // Whole words come first, so that a prefix gets the same correction as the word alone.
+        // Try whole-word corrections first, so that `word*` gets the same correction as `word`.
         let whole = self.find_most_frequent(word.form, Self::count_word)?;
         if whole.is_some() || !word.is_prefix {
             return Ok(whole);
@@ -169,8 +169,9 @@ impl WordCounter<'_> {
         }
     }
 
-    /// Counts only terms that start with `prefix`. A prefix search also looks up shorter stems, but
-    /// those are merely candidates: `electoin*` looks up `elect`.
+    /// Counts the readable occurrences of index terms that start with `prefix`, up to a limit.
+    /// Shorter stems that a prefix search also looks up, such as `elect` for `electoin*`, are
+    /// excluded, because they need not match.
     fn count_prefix(&self, prefix: &str) -> Result<usize, QueryError> {
         let search = self.parse_search(&format!("{prefix}*"), SearchSyntax::Web);
         let Some(search) = search else { return Ok(0) };
@@ -217,8 +218,8 @@ impl WordCounter<'_> {
         Ok(found)
     }
 
-    /// Counts the documents that pass `is_counted` among the first ones that `search` finds and the
-    /// policies of the query admit.
+    /// Reads up to [`READABLE_MAX`] documents that match `search` and the query's policies, and
+    /// counts those that pass `is_counted`.
     fn count_readable(
         &self,
         search: TextSearch,

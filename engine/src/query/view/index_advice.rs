@@ -289,7 +289,9 @@ impl StateView {
         let (query, no_filter) = (query.bind_to_collection(collection), Filter::default());
         let (order, limit): (Vec<String>, u64) = match &query.grouping {
             Some(grouping) => {
-                // An index on the groups saves parsing documents, but reads as many entries.
+                // Treat the `group_by` fields as the order. Such an index saves parsing documents
+                // but reads as many entries, so for SQL tables `u64::MAX` rules out suggesting it
+                // just for that.
                 let is_table = !list_sql_columns(collection).is_empty();
                 let fields = grouping.group_by.iter().map(ToString::to_string).collect();
                 (fields, if is_table { u64::MAX } else { cost.returned })

@@ -99,8 +99,8 @@ impl ListQuery {
         }
     }
 
-    /// Rejects an order by `relevance` or `distance` in a search that has such a ranking, unless a
-    /// schema or an index defines that field. The caller probably meant the ranking.
+    /// Catches a likely typo: a search ordered by `relevance` or `distance` instead of `_relevance`
+    /// or `_distance`. The order is accepted if a schema or an index defines such a field.
     fn check_rank_names(&self, collection: &Collection) -> Result<(), QueryError> {
         for key in self.order.keys() {
             let name = key.path.to_string();
@@ -165,8 +165,9 @@ impl ListQuery {
             .unwrap_or_default()
     }
 
-    /// The policies, if they must also admit each document's latest version. That is the case if a
-    /// read at `revision` can return former versions.
+    /// Returns the policies if a read at `revision` can return historical versions. The policies
+    /// must then also admit each document's latest version, so that losing access to a document
+    /// also hides its history.
     pub(super) fn policies_for_latest(
         &self,
         view: &StateView,
@@ -200,7 +201,8 @@ impl ListQuery {
         members
     }
 
-    /// This query for planning: estimated counts need no counting.
+    /// Returns this query without an estimated count, which needs no scan and so must not affect
+    /// the plan.
     fn without_estimate(&self) -> Cow<'_, Self> {
         match self.count {
             CountMode::Estimated => Cow::Owned(Self { count: CountMode::None, ..self.clone() }),
@@ -308,8 +310,8 @@ impl StateView {
         Ok(self.run(collection, query, expired)?.0)
     }
 
-    /// The IDs of the matches with their revisions (0 if no document had to be read), up to one
-    /// more than a command can change. The flag is true if the search stopped at that limit.
+    /// Finds the documents for a bulk write. Returns up to `bulk_documents_max + 1` IDs with their
+    /// revisions (0 if only an index was read), and whether the search stopped at that limit.
     ///
     /// # Errors
     /// When it takes too long, or the storage fails.
@@ -473,8 +475,8 @@ impl StateView {
         self.execute_plan(collection, query, page_start, &plan, expired)
     }
 
-    /// The page of `query`, if one scan yields current documents in the requested order, so that
-    /// nothing beyond the page is read.
+    /// Runs `query` only if it reads the current revision and needs no sort, so that the scan can
+    /// stop after one page. Otherwise returns `None`.
     pub(super) fn list_in_order(
         &self,
         collection: &Collection,
@@ -535,17 +537,19 @@ impl StateView {
     }
 }
 
-/// The fingerprint of a query for its cursors. The page size may differ.
+/// Serializes the parts of a query that must stay the same between pages. A cursor is signed
+/// together with these bytes. The page size and the policies are left out.
 pub(super) fn fingerprint(collection: &Collection, query: &ListQuery) -> Vec<u8> {
     let filter = match (&query.filter, query.policy_conditions) {
         (filter, 0) => filter.as_ref().map(ToString::to_string),
         (None, _) => None,
         (Some(filter), policy_conditions) => {
-            let own = filter.conditions.get(policy_conditions..).unwrap_or_default().to_vec();
+            let caller_filter =
+                filter.conditions.get(policy_conditions..).unwrap_or_default().to_vec();
             // An empty filter has the same fingerprint as no filter.
-            Some(Filter { conditions: own })
-                .filter(|own| !own.conditions.is_empty())
-                .map(|own| own.to_string())
+            Some(Filter { conditions: caller_filter })
+                .filter(|caller_filter| !caller_filter.conditions.is_empty())
+                .map(|caller_filter| caller_filter.to_string())
         }
     };
     let grouping =

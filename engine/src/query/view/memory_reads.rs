@@ -138,8 +138,7 @@ fn lists_ids(filter: &Filter) -> bool {
     })
 }
 
-/// Whether both planning and testing a document are fast, given that the filter is evaluated at
-/// most a few times.
+/// Whether the filter has only a few cheap tests, so that planning and evaluating it are fast.
 fn is_plain(filter: &Filter) -> bool {
     let is_scalar = |value: &Value| !matches!(value.kind(), JsonType::Array | JsonType::Object);
     let is_quick = |test: &FieldTest| match test {

@@ -1,5 +1,9 @@
 //! [`StateView`], a consistent snapshot of the revision, the catalog and the data. This file has
 //! its accessors and the reads by ID; the submodules add queries, history, policies and SQL.
+//!
+//! A view can also read earlier revisions, back to each collection's *watermark*, below which
+//! history is deleted. A *named snapshot*, which a collection can be restored from, *pins* its
+//! revision, so that it stays readable below the watermark.
 
 mod aggregate;
 mod corrections;
@@ -94,9 +98,10 @@ pub struct StateView {
     pins: Arc<OnceLock<SnapshotPins>>,
     /// This view, restricted to data in memory.
     in_memory: OnceLock<Arc<Self>>,
-    /// Set only in a copy that serves one request.
+    /// The HTTP request's settings, such as its headers, for policies to read. Set only in a copy
+    /// of the view that serves one request.
     request_settings: Option<Arc<BTreeMap<String, String>>>,
-    /// Declared after the snapshot: the files must outlive it.
+    /// Keeps the store's directory alive. It is declared after `snapshot`, so it is dropped later.
     _generation: Arc<SharedDir>,
 }
 
@@ -167,7 +172,8 @@ impl StateView {
         self.meta.revision
     }
 
-    /// The cluster's epoch; see A4.
+    /// The cluster's epoch, which increases when a new cluster is created from this state, as in
+    /// disaster recovery.
     pub fn epoch(&self) -> u64 {
         self.meta.epoch
     }
@@ -230,8 +236,8 @@ impl StateView {
         Ok(self.document(collection.id, id.as_bytes())?.map(StoredDocument::from))
     }
 
-    /// The revision at which readers currently see a collection: this view's, or the one before a
-    /// running restore.
+    /// Returns the revision at which readers see `collection`. This is the view's revision, unless
+    /// the collection is being restored: readers then see it as it was before the restore began.
     pub fn settled_revision(&self, collection: &Collection) -> u64 {
         self.catalog.settled_revision(collection.id, self.revision())
     }
@@ -285,7 +291,8 @@ impl StateView {
         Ok(found)
     }
 
-    /// Several documents as they were written, in the order of their `keys`.
+    /// Reads documents from the cache or the store in the order of `keys`, without applying later
+    /// column changes.
     fn read_stored(&self, keys: &PackedKeys) -> Result<Vec<Option<DocumentRecord>>, QueryError> {
         let mut keys: Vec<&[u8]> = keys.iter().collect();
         let found = self
@@ -367,7 +374,7 @@ impl StateView {
         Ok(self.pins.get_or_init(|| pins))
     }
 
-    /// What the view reads from, and the catalog that belongs to it.
+    /// Returns the store's snapshot and the matching catalog.
     pub(crate) fn storage(&self) -> (&dyn KvSnapshot, &Catalog) {
         (&*self.snapshot, &*self.catalog)
     }

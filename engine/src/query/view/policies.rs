@@ -1,5 +1,8 @@
 //! Row-level security for reads: resolves a collection's policies for a caller into a
 //! [`DocumentAccess`], and runs their `$from` lookups in this view.
+//!
+//! A `$from` lookup is a policy's subquery: it lists the values of one field in the matching
+//! documents of another collection.
 
 use std::sync::Arc;
 
@@ -25,7 +28,8 @@ impl StateView {
     /// The access of `who` to the documents of `collection`. Operators have full access, scoped
     /// keys have their scope, and policies decide for all others. `now_ms` is the node's clock.
     ///
-    /// This reads no document unless [`StateView::policies_look_elsewhere`]; it may then block.
+    /// `side` selects the policies for the document before or after a write. The call can block on
+    /// disk I/O only if [`StateView::policies_look_elsewhere`] is true.
     ///
     /// # Errors
     /// If a `$from` lookup returns too many values, or the storage fails.
@@ -147,7 +151,7 @@ impl StateView {
         self.catalog.policies(collection.id).is_some_and(|policies| policies.look_elsewhere())
     }
 
-    /// The result of each of `policies`, which need not be stored, for a document.
+    /// Evaluates each of `policies` separately for `document`. They can be unsaved drafts.
     ///
     /// # Errors
     /// As [`StateView::access`].

@@ -1,5 +1,7 @@
-//! Binds the SQL predicates of policies to a view, so that every read evaluates them as part of its
-//! filter.
+//! Binds the SQL predicates (expressions) of policies to a [`StateView`], from which their
+//! subqueries read. A query can then evaluate them as part of its filter.
+//!
+//! The interpreter measures work in *SQL steps*. Filters use the finer steps of a `WorkMeter`.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -16,9 +18,9 @@ use crate::document::filter::{Filter, PredicateEvaluator, PredicateOutcome, RowT
 use crate::document::json::Value;
 use crate::query::predicates::PredicateRun;
 
-/// The SQL steps of one evaluation, during which no deadline is checked.
+/// The budget for evaluating a predicate once. The deadline is not checked during an evaluation.
 const EVALUATION_STEPS_MAX: u64 = 4_000_000;
-/// The SQL steps of one predicate for all documents of a read.
+/// The total budget of one predicate over all documents of a read.
 const READ_STEPS_MAX: u64 = SqlLimits::READING.steps_max;
 /// The steps of a `WorkMeter` that one SQL step counts as.
 const WORK_STEPS_PER_SQL_STEP: u64 = 32;
@@ -76,31 +78,32 @@ impl StateView {
         Ok(outcome)
     }
 
-    /// Turns `visible`, a caller's resolved read policies from an earlier view, into an access for
-    /// this view. SQL predicates are bound to a view, so policies that have any are resolved again.
+    /// Carries a caller's read access over to this view. `read_filter` has the policies as resolved
+    /// in an earlier view. If it has SQL predicates, which are bound to that view, the policies are
+    /// resolved again.
     ///
     /// # Errors
     /// As [`StateView::access`].
     pub fn renew_read_access(
         &self,
         collection: &Collection,
-        visible: &Filter,
+        read_filter: &Filter,
     ) -> Result<DocumentAccess, QueryError> {
-        let Some(caller) = visible.find_in_predicates(&mut |it| it.find_caller()) else {
-            return Ok(DocumentAccess::Where(visible.clone()));
+        let Some(caller) = read_filter.find_in_predicates(&mut |it| it.find_caller()) else {
+            return Ok(DocumentAccess::Where(read_filter.clone()));
         };
         let (select, now_ms) = (AccessOperation::Select, caller.now_ms.max(self.time_ms()));
         self.access(collection, &caller.who, select, PolicySide::Before, now_ms)
     }
 
-    /// A fingerprint of what the SQL predicates of `visible` read besides the tested document:
+    /// A fingerprint of what the SQL predicates of `read_filter` read besides the tested document:
     /// other collections, the catalog, the time and the caller. Empty without predicates.
     ///
     /// # Errors
     /// When the storage fails.
-    pub fn mark_predicate_inputs(&self, visible: &Filter) -> Result<String, QueryError> {
+    pub fn mark_predicate_inputs(&self, read_filter: &Filter) -> Result<String, QueryError> {
         let mut predicates = Vec::new();
-        visible.find_in_predicates::<()>(&mut |predicate| {
+        read_filter.find_in_predicates::<()>(&mut |predicate| {
             predicates.extend(predicate.find_caller().map(|it| (predicate.source.clone(), it)));
             None
         });

@@ -100,8 +100,9 @@ impl StateView {
         self.inspect_sql(run, context, &SqlInspection::default())
     }
 
-    /// Like [`Self::run_sql`], with an operator's `inspection`. The caller in `context` must be
-    /// allowed to run statements; the assumed caller determines what they can read.
+    /// Like [`Self::run_sql`], but `inspection` can request `EXPLAIN` output or impersonate another
+    /// caller. The caller in `context` must be allowed to run statements; the impersonated caller
+    /// determines what they can read.
     ///
     /// # Errors
     /// As for [`Self::run_sql`].

@@ -13,9 +13,9 @@ use crate::document::filter::{MembershipQuery, PredicateOutcome, RowPredicate};
 use crate::document::json::Value;
 
 impl StateView {
-    /// Evaluates `trial`, a hypothetical operation, with `policies`, which need not be stored.
-    /// Lookups in a collection that is in `given` see those documents instead of the stored ones.
-    /// Other lookups read the store.
+    /// Evaluates the hypothetical operation `trial` against `policies`, which can be unsaved
+    /// drafts. `given` has test documents by collection; a policy's `$from` lookups read these
+    /// instead of that collection's stored documents.
     ///
     /// # Errors
     /// If a `$from` lookup returns too many values, or the storage fails.
@@ -31,8 +31,8 @@ impl StateView {
         predicates.iter().find_map(RowPredicate::find_failure).map_or(Ok(verdict), Err)
     }
 
-    /// Documents that `who` may read under `policies`, which need not be stored. It may read
-    /// documents.
+    /// Determines which documents `who` could read under `policies`, which can be unsaved drafts.
+    /// Their lookups can block on disk I/O.
     ///
     /// # Errors
     /// As [`StateView::verdict`].

@@ -2,9 +2,10 @@
 //! (FAST 2014). New entries are appended to the last segment. When the log is full, its oldest
 //! segment is recycled as a whole.
 //!
-//! One thread writes at a time, and readers take no lock. A reader can see words that are being
-//! overwritten, so it validates the read afterwards. The log's start advances *before* a segment is
-//! overwritten, so an entry that is still after the start was read intact.
+//! Memory is accessed in atomic 64-bit words. One thread writes at a time, and readers take no
+//! lock. A reader can see words that are being overwritten, so it validates the read afterwards.
+//! The log's start advances *before* a segment is overwritten, so an entry that is still after the
+//! start was read intact.
 
 use std::slice::Iter;
 use std::sync::OnceLock;
@@ -19,7 +20,7 @@ pub(super) const WORD_BYTES: usize = size_of::<u64>();
 /// Allocates zeroed words, which use no physical memory until they are first touched.
 pub(super) fn zeroed(words: usize) -> Box<[AtomicU64]> {
     <[AtomicU64]>::new_box_zeroed_with_elems(words)
-        .expect("memory can be had for documents: lower cache_bytes_max")
+        .expect("failed to allocate the document cache: lower cache_bytes_max")
 }
 
 /// The log. A position counts words from the first one ever written.
@@ -188,9 +189,9 @@ impl SegmentLog {
         (tail.at - self.begin.load(Ordering::Relaxed)) as usize
     }
 
-    /// Whether positions could exceed `last`, which takes petabytes of writes.
-    pub(super) fn is_exhausted(&self, tail: &LogTail, last: u64) -> bool {
-        tail.at + 2 * self.segment_words as u64 > last
+    /// Whether positions could exceed `position_max`, which takes petabytes of writes.
+    pub(super) fn is_exhausted(&self, tail: &LogTail, position_max: u64) -> bool {
+        tail.at + 2 * self.segment_words as u64 > position_max
     }
 
     /// Continues in a newly allocated segment. Returns false if all are in use.

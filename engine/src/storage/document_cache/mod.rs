@@ -4,6 +4,9 @@
 //! Each document is stored contiguously with its key, and an eight-byte slot points to it. A lookup
 //! therefore touches two memory locations, compared with seven for a map of keys and shared
 //! buffers. With high memory latency, these accesses are most of the cost of a page.
+//!
+//! A *write stamp* is the revision of the latest write to a hash bucket of documents. Stamps keep
+//! readers from caching stale versions; see [`DocumentCache`].
 
 mod log;
 mod shard;
@@ -82,11 +85,11 @@ impl DocumentCache {
     /// prefetched before the first is read.
     pub(crate) fn get_many(&self, keys: &[&[u8]]) -> Vec<Option<Bytes>> {
         let hashes: Vec<u64> = keys.iter().map(|key| self.hash(key)).collect();
-        let touched = |touch: &dyn Fn(u64) -> u64| {
+        let prefetch_all = |touch: &dyn Fn(u64) -> u64| {
             black_box(hashes.iter().fold(0, |all, hash| all ^ touch(*hash)))
         };
-        touched(&|hash| self.shard(hash).touch_slot(hash));
-        touched(&|hash| self.shard(hash).touch_entry(hash));
+        prefetch_all(&|hash| self.shard(hash).touch_slot(hash));
+        prefetch_all(&|hash| self.shard(hash).touch_entry(hash));
         let mut documents = Vec::with_capacity(keys.len() * DOCUMENT_BYTES_TYPICAL);
         let found: Vec<_> = keys
             .iter()
@@ -134,7 +137,7 @@ impl DocumentCache {
         }
     }
 
-    /// Figures for metrics, as [`crate::storage::kv::KvStore::figures`].
+    /// Returns metric names and values, in the format of [`crate::storage::kv::KvStore::figures`].
     pub(crate) fn figures(&self) -> [(&'static str, f64); 3] {
         let (mut documents, mut bytes) = (0, 0);
         for shard in &self.shards {

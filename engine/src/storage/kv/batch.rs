@@ -61,7 +61,7 @@ impl WriteBatch {
         self.writes.push(StoreWrite::DeleteRange { cf, from: from.into(), to: to.into() });
     }
 
-    /// Writes to single keys of `cf` (`None`: delete), in order.
+    /// Iterates over the puts and point deletes in `cf`, in order. `None` marks a delete.
     pub(crate) fn single_writes(&self, cf: Cf) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> {
         self.writes.iter().filter_map(move |write| match write {
             StoreWrite::Put { cf: family, key, value } if *family == cf => {

@@ -1,5 +1,8 @@
 //! The RocksDB implementation of [`KvStore`]. This is the only module that uses RocksDB (A10).
 //! A "table" here is one of its SST files.
+//!
+//! A node has two stores, which are tuned differently: the Raft *log* (`WalMode::WriteAhead`) and
+//! the *state* (`WalMode::None`).
 
 mod framing;
 mod integrity;
@@ -36,8 +39,8 @@ const BLOCK_BYTES: usize = 16 << 10;
 /// caller that may block.
 const SKIPPED_AT_ONCE_MAX: u64 = 4_096;
 
-/// The number of L0 tables that is not a backlog: four are compacted together, and more arrive
-/// meanwhile.
+/// Up to this many L0 tables are normal and do not count as a backlog: a compaction starts at four,
+/// and more arrive while it runs.
 const FLUSHED_TABLES_USUAL: u64 = 6;
 /// The target size of the level below L0, in write buffers. A flushed table spans nearly all keys,
 /// so each L0 compaction rewrites that whole level.
@@ -88,8 +91,8 @@ impl RocksEnv {
         options.create_missing_column_families(true);
         options.set_paranoid_checks(true);
         options.set_atomic_flush(spec.logging == WalMode::None);
-        let processors = std::thread::available_parallelism().map_or(1, usize::from);
-        let jobs = (processors / 2).clamp(BACKGROUND_JOBS.0, BACKGROUND_JOBS.1);
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        let jobs = (cores / 2).clamp(BACKGROUND_JOBS.0, BACKGROUND_JOBS.1);
         options.set_max_background_jobs(jobs as i32);
         options.set_keep_log_file_num(2);
         options.set_max_log_file_size(4 << 20);
@@ -111,7 +114,7 @@ impl RocksEnv {
         block.set_format_version(5);
         let last_level = format!("{LAST_LEVEL_DELAY};{LAST_LEVEL_ZSTD}");
         let parsed = Options::default().get_options_from_string(last_level);
-        let mut options = parsed.expect("RocksDB knows the options");
+        let mut options = parsed.expect("the bottommost-level options must be valid");
         match spec.logging {
             // Log tables are short-lived and are only searched for keys that exist, so neither
             // compression nor Bloom filters pay off.
@@ -306,8 +309,8 @@ impl KvStore for RocksStore {
         self.db.ingest_external_file_cf_opts(family, &ingestion, vec![path]).map_err(failed)
     }
 
-    /// Deletes the tables that contain only such keys. RocksDB skips tables in level 0 and those
-    /// that are being compacted, which a later call deletes.
+    /// Deletes the tables whose keys are all at most `last`. RocksDB skips tables in level 0 and
+    /// those that are being compacted, which a later call deletes.
     fn discard_through(&self, cf: Cf, last: &[u8]) -> Result<()> {
         self.db
             .delete_file_in_range_cf(self.family(cf)?, b"".as_slice(), last)

@@ -2,6 +2,10 @@
 //!
 //! The key encoding loses detail. For example, 1 and 1.0 have the same bytes. The role records what
 //! was lost, so that a query knows whether it can sort by an index or read values from it.
+//!
+//! Outside search indexes, a document has one *whole* entry, which encodes the complete values of
+//! the indexed fields and determines its sort position. It can also have *member* entries, for the
+//! elements of its arrays.
 
 use aerodb_proto::{EntriesOfRole, IndexCounts};
 use aerodb_search::text::WordWeight;
@@ -10,30 +14,30 @@ use bytes::Bytes;
 /// The role of an entry, stored as one byte.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum EntryRole {
-    /// One of a document's several entries, such as that of an array element.
+    /// An additional entry of a document, such as that of an array element.
     Member,
-    /// The document's sort key. If the index holds exact values, they are the document's, and the
-    /// marked fields are floats.
+    /// The entry that the document sorts by. In an index that supports index-only scans, the
+    /// original values can be decoded from it; `FloatFields` says which numbers were floats.
     Whole(FloatFields),
     /// As `Whole`, but the document cannot be sorted by these fields: a path leads through an array
     /// of objects, or a decimal's key is [out of
     /// order](crate::document::index::encode::is_misplaced).
     Unsortable,
-    /// As `Whole`, but a value is not exact: -0.0 is stored as 0, and an object with its members in
-    /// another order.
+    /// As `Whole`, but the original value cannot be decoded from the key. For example, the key
+    /// loses the sign of -0.0 and the order of an object's fields.
     Inexact,
     /// A word in a text index, with its weight for ranking.
     Word(WordWeight),
 }
 
-/// The fields of an entry that hold floats without a fraction, one bit each.
+/// A bit set of the index fields whose value is a whole-number float, such as 1.0.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct FloatFields(u8);
 
 /// Marks the byte of a `Whole` entry with floats. The lower bits identify their fields.
 const WITH_FLOATS: u8 = 0x80;
-/// The byte of a word with the lowest weight.
-const WORDS: u8 = 4;
+/// The first byte value of `Word` roles. The weight is added to it.
+const FIRST_WORD_BYTE: u8 = 4;
 /// The number of fields that have a bit.
 const FLOAT_FIELDS: usize = 7;
 
@@ -52,10 +56,11 @@ impl FloatFields {
 }
 
 impl EntryRole {
-    /// The initial role, which is also final in an index without exact values.
+    /// `Whole` without float fields. Entries start with this role, and are then refined if the
+    /// index supports index-only scans or the document cannot be sorted.
     pub(crate) const WHOLE: Self = EntryRole::Whole(FloatFields(0));
 
-    /// This role for an entry that does not hold exact values.
+    /// Turns `Whole` into `Inexact`, and leaves other roles unchanged.
     pub(crate) fn inexact(self) -> Self {
         if matches!(self, EntryRole::Whole(_)) { EntryRole::Inexact } else { self }
     }
@@ -67,7 +72,7 @@ impl EntryRole {
             EntryRole::Unsortable => 2,
             EntryRole::Inexact => 3,
             EntryRole::Whole(FloatFields(floats)) => WITH_FLOATS | floats,
-            EntryRole::Word(weight) => WORDS + weight.number(),
+            EntryRole::Word(weight) => FIRST_WORD_BYTE + weight.number(),
         }
     }
 
@@ -77,13 +82,15 @@ impl EntryRole {
             1 => Some(EntryRole::WHOLE),
             2 => Some(EntryRole::Unsortable),
             3 => Some(EntryRole::Inexact),
-            // Without floats it is written as 1.
+            // `WITH_FLOATS` alone never occurs, because `Whole` without floats is written as 1.
             byte if byte > WITH_FLOATS => Some(EntryRole::Whole(FloatFields(byte & !WITH_FLOATS))),
-            byte => WordWeight::from_number(byte.checked_sub(WORDS)?).map(EntryRole::Word),
+            byte => {
+                WordWeight::from_number(byte.checked_sub(FIRST_WORD_BYTE)?).map(EntryRole::Word)
+            }
         }
     }
 
-    /// Encodes an entry in its log format.
+    /// Encodes an entry for the Raft log: the role's byte, followed by the encoded `values`.
     pub(crate) fn entry(self, values: &[u8]) -> Bytes {
         [&[self.byte()], values].concat().into()
     }
@@ -103,6 +110,8 @@ pub(crate) struct EntryRoles {
 }
 
 impl EntryRoles {
+    /// Derives the roles at `revision` from the index's stored counters, in which `untold` counts
+    /// the `Inexact` entries.
     pub(crate) fn at(counts: &IndexCounts, revision: u64) -> Self {
         // A role occurs if it has entries now, or its last entry was removed after `revision`.
         let occurs = |counted: &Option<EntriesOfRole>| {

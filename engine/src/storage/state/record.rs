@@ -142,6 +142,8 @@ impl ChangeRecord {
             ChangeKind::Update => 2,
             ChangeKind::Delete => 3,
         };
+        // The layout is: version (1 byte), kind (1), `previous` (8), `written` (8, unless it is
+        // zero) and the ID. If former entries follow, the ID and each entry have a length prefix.
         let version = match (self.written != 0, self.former_entries.is_empty()) {
             (false, true) => VERSION,
             (false, false) => VERSION_WITH_ENTRIES,

@@ -1,4 +1,7 @@
 //! Decodes the columns that a scan needs, from a stored document or from an index entry.
+//!
+//! Decoding counts against the interpreter's budget of *SQL steps*. A `charge` is a callback that
+//! receives the bytes that a conversion builds, and fails if they exceed the budget.
 
 use aerodb_sql::{
     ConversionCharge, JsonValue, SqlMeter, SqlResult, SqlType, SqlValue, StoredRow, TableField,
@@ -24,8 +27,9 @@ pub(crate) fn decode_row(
     meter.convert(steps_min, |charge| table.read_row_within(body, charge))
 }
 
-/// Whether the SQL value of every field of `index` follows from its key and its column type. An
-/// index-only scan can then use even entries that are marked as inexact.
+/// Whether the column types of `index` let every SQL value be recovered from an entry's key. A key
+/// can lose JSON details, such as how a timestamp was written, and is then marked as inexact. With
+/// these types, an index-only scan can ignore that mark.
 pub(super) fn has_exact_types(table: &MappedTable, index: &CompiledIndex) -> bool {
     use SqlType::*;
     let is_exact = |field: &IndexedField| {
@@ -115,6 +119,7 @@ impl ColumnDecoder {
         Some(row)
     }
 
+    /// Creates a row of nulls, and fills in the ID column if it is needed.
     fn begin_row(
         &mut self,
         table: &MappedTable,
@@ -172,6 +177,7 @@ fn convert_value(
 ) -> Option<SqlValue> {
     let column = &table.table.definition.columns[at];
     match (stored, &column.column_type) {
+        // In a `NOT NULL` column, a stored null can only be the JSON value `null`.
         (Value::Null, SqlType::Json | SqlType::Jsonb) if column.is_not_null => {
             Some(SqlValue::Json(JsonValue::Null))
         }

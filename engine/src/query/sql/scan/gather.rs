@@ -7,7 +7,7 @@ use super::key_walk::KeyWalk;
 use super::{KEY_STEPS, ScanError, ScanSource};
 use crate::query::view::plan::{MergeKind, PlannedAccess};
 
-/// The memory of the IDs that one scan collects.
+/// The memory limit for the IDs that one scan collects.
 const GATHERED_BYTES_MAX: usize = 32 << 20;
 /// The memory of an ID without its bytes.
 const ID_BYTES: usize = 32;

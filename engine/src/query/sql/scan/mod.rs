@@ -1,4 +1,5 @@
-//! Reads a table's rows in pages, for all hosts, along the access path that the planner chooses.
+//! Reads a table's rows in pages, along the access path that the planner chooses. Read-only SQL,
+//! SQL that writes and policy predicates all scan through this module.
 //!
 //! `planning` turns a request into a query, `cursor` keeps the scan between pages, `key_walk` and
 //! `gather` produce its keys, and `page` and `columns` turn those into rows.
@@ -45,7 +46,7 @@ use crate::storage::state::keys;
 
 /// The SQL steps for seeking to a key or reading a document by its ID.
 const SEEK_STEPS: usize = 40;
-/// The SQL steps for passing one key.
+/// The SQL steps for advancing by one key.
 const KEY_STEPS: usize = 2;
 /// The SQL steps for decrypting a secret, whose bytes are charged when they are read.
 const DECRYPTION_STEPS: usize = 100;
@@ -169,7 +170,8 @@ pub(crate) fn scan_page(
     table.check_readable()?;
     let Some(scanned) = open_table(source, table, access) else {
         let (schema, name) = BUCKET_POLICY_FUNCTION;
-        // An empty result would hide buckets that the policies show, which a negation can exploit.
+        // Fail if buckets have policies, instead of returning no rows. An empty result would omit
+        // visible buckets, so a `NOT EXISTS` check could wrongly pass.
         if table.kind == TableKind::StorageBuckets
             && access.is_closed()
             && source.catalog().sql().has_function(schema, name)
@@ -185,6 +187,7 @@ pub(crate) fn scan_page(
         let error = SqlError::new("55006", message).with_kind(ErrorKind::Limit);
         return Err(with_hint(error, "Retry when the restore has finished.").into());
     }
+    // Check only on the first page of a plain read. `purpose` is set for writes and row locks.
     if request.cursor.is_none() && request.purpose.is_none() {
         super::population::check_populated(source, table)?;
     }

@@ -1,6 +1,8 @@
 //! Turns the keys of a scan into one page of rows: fetches documents, checks them against the
 //! conditions and policies, and decodes them. On the leader, a document is *changed* if it has
 //! writes that are not applied to the store yet.
+//!
+//! Work counts against the interpreter's budget of *SQL steps*, which `meter` tracks.
 
 use std::collections::BTreeSet;
 
@@ -23,23 +25,26 @@ use crate::storage::error::Error;
 use crate::storage::state::keys;
 use crate::storage::state::record::{DocumentRecord, IndexEntry};
 
-/// Documents that one page examines. The host can be interrupted between pages.
+/// The maximum number of documents that one page examines. A query can be interrupted between
+/// pages.
 const PAGE_EXAMINED_MAX: usize = 1_024;
-/// A page ends once its rows have this size. One batch of documents has about as much.
+/// A page ends once its rows reach this size. It is also the target size of a batch of documents.
 const PAGE_BYTES_MAX: usize = 1 << 20;
-/// Documents that are fetched together, and those of a first batch, whose sizes are unknown.
+/// The maximum number of documents that are fetched together.
 const BATCH_DOCUMENTS_MAX: usize = 64;
+/// The limit for the first batch, when document sizes are not known yet.
 const FIRST_BATCH_DOCUMENTS_MAX: usize = 8;
 /// The steps of filter evaluation that count as one SQL step.
 const FILTER_STEPS_PER_STEP: u64 = 32;
 
-/// What all pages of a scan share.
+/// The filters and decoding state that all pages of a scan share.
 pub(super) struct RowSelection {
     /// The conditions and policies.
     pub(super) filter: Filter,
     /// The conditions of `filter` that the access path does not guarantee. Changed documents are
     /// checked against the whole filter instead.
     pub(super) residual: Filter,
+    /// Decodes only the needed columns. `None` if rows need the whole document.
     pub(super) decoder: Option<ColumnDecoder>,
     /// The changed documents that an index scan has already visited. This prevents duplicate rows,
     /// because a document with an array has several entries.
@@ -100,7 +105,7 @@ impl<'a> PageReader<'a> {
         while !self.is_full()
             && let Some(id) = ids.pop()
         {
-            // `fetch_batch` counts the other half of the seek.
+            // A lookup by ID costs `SEEK_STEPS`: half here, and half in `fetch_batch`.
             self.meter.spend(SEEK_STEPS / 2)?;
             self.queue_document(&id)?;
         }
@@ -115,15 +120,17 @@ impl<'a> PageReader<'a> {
         is_index_only: bool,
     ) -> Result<bool, ScanError> {
         let (index, ScannedTable { source, table, .. }) = (walk.index.clone(), self.scanned);
-        // Rows can be decoded from index entries if the column types make every key exact, or if
-        // the index marks which of its entries hold exact values.
+        // `entries` is set if rows can be decoded from index keys. A key is *exact* if the original
+        // values can be recovered from it. Either the column types guarantee that (`is_exact`), or
+        // the index records it in each entry's role (`holds_values`).
         let covering = index.as_deref().filter(|_| is_index_only);
         let is_exact = covering.is_some_and(|index| has_exact_types(table, index));
         let mut entries = covering.filter(|it| is_exact || it.holds_values).map(EntryDecoder::new);
         let changes = source.catalog().column_changes(self.scanned.collection.id);
         let is_complete = walk.visit_keys::<ScanError>(source, |key| {
             match (key.applied, &mut entries) {
-                // A document with unapplied changes has no stored value, and is fetched once.
+                // `key.applied` is `None` for a changed document. Skip the document if another of
+                // its index entries was already visited, and otherwise fetch it.
                 (None, _) if index.is_some() && !self.changed_ids.insert(key.id.to_owned()) => {
                     self.meter.spend(super::KEY_STEPS)?;
                 }
@@ -132,9 +139,11 @@ impl<'a> PageReader<'a> {
                 (Some(stored), _) if index.is_none() => {
                     self.examined += 1;
                     let (revision, body) = DocumentRecord::split(stored).map_err(Error::from)?;
+                    // Apply the column changes made since the document was written.
                     let upgraded = upgrade_body(changes, revision, body)?;
                     self.visit_document(key.id, upgraded.as_deref().unwrap_or(body), false)?;
                 }
+                // An ordinary index scan fetches documents in batches.
                 (Some(_), None) => self.queue_document(key.id.as_bytes())?,
                 // An index-only scan fetches the document only if the entry is inexact.
                 (Some(stored), Some(entries)) => {
@@ -177,8 +186,8 @@ impl<'a> PageReader<'a> {
     }
 
     /// Fetches the queued documents and adds the matching ones to the page. They are checked
-    /// against the whole filter if `checks_all`, and otherwise against the residual filter.
-    fn fetch_batch(&mut self, checks_all: bool) -> Result<(), ScanError> {
+    /// against `filter` if `uses_full_filter`, and otherwise against `residual`.
+    fn fetch_batch(&mut self, uses_full_filter: bool) -> Result<(), ScanError> {
         let count = self.batch.len();
         if count == 0 {
             return Ok(());
@@ -190,7 +199,7 @@ impl<'a> PageReader<'a> {
         for (key, body) in batch.iter().zip(bodies) {
             let Some(body) = body else { continue };
             largest = body.len().max(largest);
-            self.visit_document(parse_id(keys::doc_id(key))?, &body, checks_all)?;
+            self.visit_document(parse_id(keys::doc_id(key))?, &body, uses_full_filter)?;
         }
         batch.clear();
         self.batch = batch;
@@ -198,11 +207,16 @@ impl<'a> PageReader<'a> {
         Ok(())
     }
 
-    fn visit_document(&mut self, id: &str, body: &[u8], checks_all: bool) -> Result<(), ScanError> {
+    fn visit_document(
+        &mut self,
+        id: &str,
+        body: &[u8],
+        uses_full_filter: bool,
+    ) -> Result<(), ScanError> {
         self.meter.count_read(body.len())?;
-        let filter = if checks_all { self.filter } else { self.residual };
+        let filter = if uses_full_filter { self.filter } else { self.residual };
         if !filter.conditions.is_empty() {
-            let matcher = &mut self.matchers[usize::from(checks_all)];
+            let matcher = &mut self.matchers[usize::from(uses_full_filter)];
             let matcher = matcher.get_or_insert_with(|| FilterMatcher::new(filter));
             if !run_filter(self.meter, |work| matcher.matches_within(body, work))? {
                 return Ok(());
@@ -216,7 +230,8 @@ impl<'a> PageReader<'a> {
             let steps_min = table.layout.columns.len() + body.len() / DECODED_BYTES_PER_STEP;
             let rows = read_user_rows(table, body)?;
             let bytes = rows.iter().map(|it| SqlValue::count_bytes(&it.values)).sum::<usize>();
-            // The auth service limits the size of a user, so it can be charged for afterwards.
+            // Counting the work after decoding is safe here, because the auth service limits the
+            // size of a user document.
             self.meter.convert(steps_min, |charge| charge(bytes))?;
             return rows.into_iter().try_for_each(|row| self.add_row(row));
         }
@@ -250,6 +265,7 @@ impl<'a> PageReader<'a> {
             let Some(row) = decoder.decode_entry(self.scanned.table, key.id, fields) else {
                 return Ok(false);
             };
+            // Building the row costs one step per four columns, plus decoding the key.
             self.meter.spend(row.values.len() / 4 + key.position.len() / DECODED_BYTES_PER_STEP)?;
             self.add_row(row)?;
         }

@@ -29,14 +29,15 @@ const LEADER_ROUNDS: &[CountRound] = &[
     CountRound { scan_max: 1_000, branch_max: 1_000 },
     CountRound { scan_max: 4_000, branch_max: 4_000 },
 ];
-/// The keys that the leader counts for one plan.
+/// The maximum number of keys that the leader counts for one plan.
 const COUNTED_KEYS_MAX: u64 = 20_000;
 /// The size that the leader assumes for every table.
 const ASSUMED_DOCUMENTS: f64 = 1e6;
-/// The share of the rows that it assumes for an equality, and for any other bound.
-const EQUALITY_SHARE: f64 = 0.1;
-const RANGE_SHARE: f64 = 0.3;
+/// The selectivities that the leader assumes for an equality and for a range.
+const EQUALITY_SELECTIVITY: f64 = 0.1;
+const RANGE_SELECTIVITY: f64 = 0.3;
 
+/// Planner statistics that track the cost of their own work.
 pub(super) struct MeteredStatistics<'a> {
     source: &'a dyn ScanSource,
     collection: u32,
@@ -55,11 +56,11 @@ impl<'a> MeteredStatistics<'a> {
         Self { source, collection: collection.id, view, keys_left, steps: Cell::new(0) }
     }
 
-    /// The counting limits for the planner. With `takes_any_rows`, the scan has a limit and no
-    /// order, so long counts are not worthwhile.
-    pub(super) fn list_rounds(&self, takes_any_rows: bool) -> &'static [CountRound] {
+    /// Returns the counting limits for the planner. A scan with a `LIMIT` and no order can stop
+    /// early, so long counts are not worthwhile for it.
+    pub(super) fn list_rounds(&self, has_unordered_limit: bool) -> &'static [CountRound] {
         match self.view {
-            _ if takes_any_rows => &LEADER_ROUNDS[..1],
+            _ if has_unordered_limit => &LEADER_ROUNDS[..1],
             Some(_) => &[VIEW_ROUND],
             None => &LEADER_ROUNDS[1..],
         }
@@ -94,12 +95,13 @@ impl<'a> MeteredStatistics<'a> {
         self.steps.set(self.steps.get() + steps);
     }
 
-    /// Counts the keys of `walk`. If they are too many, it is assumed to have `share` of the table.
+    /// Counts the keys of `walk`. If it reaches `keys_max` or the plan's counting budget, guesses
+    /// the number from `selectivity` instead.
     fn count_keys(
         &self,
         mut walk: KeyWalk,
         keys_max: u64,
-        share: f64,
+        selectivity: f64,
     ) -> Result<EstimatedEntries, QueryError> {
         let (keys_max, mut count) = (keys_max.min(self.keys_left.get()), 0_u64);
         let known = keys_max > 0
@@ -111,7 +113,7 @@ impl<'a> MeteredStatistics<'a> {
         self.charge_steps(steps);
         self.keys_left.set(self.keys_left.get().saturating_sub((steps / KEY_STEPS) as u64));
         // The constant term makes every guess larger than any completed count.
-        let guess = COUNTED_KEYS_MAX as f64 + ASSUMED_DOCUMENTS * share;
+        let guess = COUNTED_KEYS_MAX as f64 + ASSUMED_DOCUMENTS * selectivity;
         Ok(EstimatedEntries { entries: if known { count as f64 } else { guess }, known })
     }
 }
@@ -134,6 +136,7 @@ impl PlanStatistics for MeteredStatistics<'_> {
         let counts = state::index_counts(&read_meta, self.collection, index.definition.id)?;
         let mut roles = EntryRoles::at(&counts, revision);
         let changed = self.source.list_changed_roles(self.collection, index)?;
+        // Unapplied writes can add entries for array elements or unsortable values.
         roles.members |= changed.contains(&EntryRole::Member);
         roles.unsortable |= changed.contains(&EntryRole::Unsortable);
         Ok(roles)
@@ -148,11 +151,12 @@ impl PlanStatistics for MeteredStatistics<'_> {
             self.charge_steps(SEEK_STEPS * ranges.len().min(limits.ranges_max));
             return view.estimate_documents(ranges, limits);
         }
-        let share = if ranges.contains(&keys::ids_behind(None)) { 1.0 } else { RANGE_SHARE };
+        let selectivity =
+            if ranges.contains(&keys::ids_behind(None)) { 1.0 } else { RANGE_SELECTIVITY };
         self.count_keys(
             KeyWalk::over_ids(self.collection, ranges.to_vec(), false),
             limits.entries_max,
-            share,
+            selectivity,
         )
     }
 
@@ -173,9 +177,10 @@ impl PlanStatistics for MeteredStatistics<'_> {
         // range.
         let range_bounds =
             scan.bounded - scan.equal_fields + usize::from(scan.index.filter.is_some());
-        let shares = std::iter::repeat_n(EQUALITY_SHARE, scan.equal_fields);
-        let share = shares.chain(std::iter::repeat_n(RANGE_SHARE, range_bounds)).product();
+        let selectivities = std::iter::repeat_n(EQUALITY_SELECTIVITY, scan.equal_fields);
+        let selectivity =
+            selectivities.chain(std::iter::repeat_n(RANGE_SELECTIVITY, range_bounds)).product();
         let keys_max = if scan.is_narrowed() { limits.entries_max } else { 0 };
-        self.count_keys(KeyWalk::over_index(self.collection, scan), keys_max, share)
+        self.count_keys(KeyWalk::over_index(self.collection, scan), keys_max, selectivity)
     }
 }

@@ -121,7 +121,7 @@ impl StateView {
         self.decode_former(collection, value.to_vec()).map(Some)
     }
 
-    /// The version in a value of `history`, with the collection's current columns.
+    /// Decodes a `HISTORY` value, and applies the column changes made since it was written.
     pub(in crate::query::view) fn decode_former(
         &self,
         collection: u32,
@@ -151,7 +151,7 @@ impl StateView {
         Ok(oldest)
     }
 
-    /// This view, in which the rows of `collection` have the columns that they had at `revision`.
+    /// Returns a copy of this view in which `collection` has the columns that it had at `revision`.
     pub(in crate::query::view) fn with_columns_at(&self, collection: u32, revision: u64) -> Self {
         let catalog = self.catalog.with_columns_at(collection, revision).into();
         Self { catalog, ..self.with_snapshot(self.snapshot.clone()) }

@@ -58,9 +58,9 @@ pub struct FeedRange {
     pub since: u64,
     /// The position of its first event in that revision.
     pub position: u32,
-    /// The page ends with the revision in which it reaches this many events.
+    /// A soft limit on events: the page still finishes the current revision.
     pub limit: usize,
-    /// The page ends with the revision in which it reaches this many bytes of images.
+    /// A soft limit on bytes of images: the page still finishes the current revision.
     pub bytes_max: usize,
     /// The page ends even within a revision once it exceeds this many bytes.
     pub split_bytes: usize,
@@ -133,9 +133,9 @@ impl StateView {
         Ok(self.changes_in(images, collection, range)?.0)
     }
 
-    /// About `limit` events or `bytes_max` bytes after `from`, and the cursor that follows them. To
-    /// finish a revision, a part can have four times the events or twice the bytes; a larger
-    /// revision continues in the next part.
+    /// Reads about `limit` events or `bytes_max` bytes after `from`, and returns the next cursor.
+    /// To finish a revision, the page can grow to four times the events or twice the bytes. A
+    /// larger revision continues on the next page.
     ///
     /// # Errors
     /// As [`StateView::changes`].
@@ -166,8 +166,8 @@ impl StateView {
         Ok((page, next))
     }
 
-    /// The events of `range`. If the page ends within a revision, also the revision and position of
-    /// the first event that it lacks.
+    /// Reads the events of `range`. If the page ends within a revision, also returns the revision
+    /// and position of the next event.
     ///
     /// # Errors
     /// As [`StateView::changes`].
@@ -181,13 +181,13 @@ impl StateView {
         self.check_kept(collection, since)?;
         let mut page = FeedPage::default();
         // A restore's writes become visible only when it has finished.
-        let reached = self.settled_revision(collection);
-        if since >= reached {
+        let last_visible = self.settled_revision(collection);
+        if since >= last_visible {
             return Ok((page, None));
         }
         let (from, to) = (
             keys::change(collection.id, since.saturating_add(1), position),
-            keys::change(collection.id, reached.saturating_add(1), 0),
+            keys::change(collection.id, last_visible.saturating_add(1), 0),
         );
         let mut scan = self.snapshot.scan(CHANGE, &from, &to, false);
         let mut bytes = 0;

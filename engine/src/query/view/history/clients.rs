@@ -22,8 +22,8 @@ impl ListQuery {
 }
 
 impl Catalog {
-    /// The rules of a table of which clients can read only the current rows and the published
-    /// changes. `None` if they can read the history of `collection`.
+    /// Returns the table's rules for clients if they are restricted to its current rows and its
+    /// published changes. Returns `None` if clients can read the history of `collection`.
     pub fn find_client_rules(&self, collection: &Collection) -> Option<Cow<'_, SqlClientRules>> {
         let definitions = self.sql_definitions().filter(|it| it.postgres_rules)?;
         if list_sql_columns(collection).is_empty() {

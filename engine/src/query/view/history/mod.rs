@@ -1,4 +1,5 @@
-//! History: documents as of a revision, the versions of one document, and the change feed.
+//! Reads history: documents as of a revision, the versions of one document, and the change feed.
+//! `clients` restricts who can read the history of SQL tables.
 
 pub(super) mod as_of;
 mod changes;

@@ -126,10 +126,9 @@ impl StateView {
     ) -> Result<(), QueryError> {
         let (collection, id) = (collection.id, query.id.as_bytes());
         let oldest = self.watermark(collection)?;
-        // Versions that ended at or before the watermark may have been deleted. If the cursor's
-        // version lasted until the watermark, all later ones still exist; otherwise the page could
-        // have a gap. With the newest first, deleted versions would have come last, so the pages
-        // just end earlier.
+        // The watermark, `oldest`, is the revision up to which history can be deleted. When reading
+        // oldest first, fail if the cursor's version ended before it, because the next versions may
+        // be gone. When reading newest first, the history just ends earlier.
         if !query.newest_first && start.is_some_and(|start| start.to < oldest) {
             return Err(QueryError::Compacted { oldest });
         }
@@ -148,7 +147,7 @@ impl StateView {
         if query.newest_first && start.is_none() {
             add_latest(page)?;
         }
-        // The newest come first in the store.
+        // History keys sort from the newest version to the oldest.
         let (mut begin, mut end) =
             (keys::history_of(collection, id), keys::history_end(collection, id));
         match start {

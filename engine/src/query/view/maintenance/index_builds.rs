@@ -1,4 +1,6 @@
-//! Index builds: the steps that the leader proposes, and their progress.
+//! Prepares online index builds. A build reads the documents in ID order, in batches called
+//! *steps*. The leader proposes each step as a command with the entries for the IDs in `(after,
+//! up_to]`.
 
 use std::sync::Arc;
 
@@ -32,8 +34,8 @@ impl StateView {
         )
     }
 
-    /// Fills `step`, which names an index and a start position that the build may not have reached
-    /// yet. Returns `None` if the index has been dropped.
+    /// Adds the entries of the documents after `step.after` to `step`. That position can be ahead
+    /// of the build's applied progress. Returns `None` if the index has been dropped.
     ///
     /// # Errors
     /// When the storage fails.

@@ -1,5 +1,5 @@
-//! Reads for maintenance: what retention and TTL remove, steps of builds and checks, and digests to
-//! compare nodes with.
+//! Reads for background maintenance. They find expired history and documents, prepare the steps of
+//! index builds and schema checks, and compute digests for comparing nodes.
 
 mod digest;
 mod expiry;

@@ -72,8 +72,8 @@ impl StateView {
         }))
     }
 
-    /// The last revision to remove so that at most `bytes_max` of history remain, plus part of one
-    /// revision. Returns 0 if nothing needs removing.
+    /// Finds the last revision to remove so that about `bytes_max` of history remain. A revision
+    /// that straddles the limit is kept whole. Returns 0 if nothing needs removing.
     pub(super) fn find_size_cutoff(
         &self,
         collection: &Collection,

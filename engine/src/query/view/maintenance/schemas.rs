@@ -8,7 +8,7 @@ use crate::storage::error::Error;
 use crate::storage::state::keys::{self, SCHEMA_WALK};
 
 /// The maximum number of violating documents that one step proposes for rechecking.
-const OFFENDERS_PER_STEP: usize = 500;
+const VIOLATIONS_PER_STEP_MAX: usize = 500;
 
 impl StateView {
     /// The progress of a collection's schema check.
@@ -19,8 +19,8 @@ impl StateView {
         self.walk_progress(collection.id, SCHEMA_WALK)
     }
 
-    /// The next step of the check of a schema: up to `documents_max` documents and about
-    /// `bytes_max` bytes; `None` when there is nothing to check.
+    /// Validates the next batch of up to `documents_max` documents and about `bytes_max` bytes.
+    /// Returns the command that records the result, or `None` if there is nothing to check.
     ///
     /// # Errors
     /// When the storage fails.
@@ -50,7 +50,7 @@ impl StateView {
         while let Some(document) = found.next()? {
             let is_full = step.documents >= documents_max
                 || bytes > bytes_max
-                || step.offenders.len() >= OFFENDERS_PER_STEP;
+                || step.offenders.len() >= VIOLATIONS_PER_STEP_MAX;
             // A step cannot end at the empty ID, which also stands for the start.
             if is_full && !step.up_to.is_empty() {
                 return Ok(Some(step));

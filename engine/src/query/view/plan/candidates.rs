@@ -1,4 +1,6 @@
-//! Lists the index scans that can serve a filter, without counting entries.
+//! Lists the index scans that can serve a filter. This step does not estimate their sizes.
+//!
+//! The planner serves two executors: *native* list queries of the document API, and SQL scans.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -35,9 +37,9 @@ const SCALAR_TYPES: [&str; 16] = [
 const UNUSABLE_REASON: &str = "the filter does not constrain the leading index fields, and the \
                                index does not provide the requested order";
 
-/// An equivalent filter without the `$or`s that its other conditions imply. For example, permissive
-/// policies are joined by `$or`; if the query already has the tenant condition of one policy, the
-/// others need not be planned or checked.
+/// Removes each `$or` that the filter's other conditions imply. For example, permissive policies
+/// are joined by `$or`. If the query already has the tenant condition of one policy, the other
+/// policies need not be planned or checked.
 pub(crate) fn remove_implied(filter: &Filter) -> Cow<'_, Filter> {
     let is_implied = |condition: &FilterCondition| match condition {
         FilterCondition::Or(branches) => {
@@ -57,6 +59,7 @@ pub(crate) fn remove_implied(filter: &Filter) -> Cow<'_, Filter> {
     Cow::Owned(Filter { conditions: conditions.into_iter().cloned().collect() })
 }
 
+/// Whether `path` is a SQL column whose type rules out arrays.
 fn is_scalar_column(columns: &[SqlColumn], path: &FieldPath) -> bool {
     let [name] = path.segments() else { return false };
     columns.iter().any(|column| {
@@ -69,8 +72,8 @@ fn is_scalar_column(columns: &[SqlColumn], path: &FieldPath) -> bool {
 }
 
 impl QueryPlanner<'_> {
-    /// The scans that find all matches of `filter`. `reject` is called with each unusable index and
-    /// the reason.
+    /// Lists the scans that each find all matches of `filter`. Calls `reject` with each unusable
+    /// index and the reason.
     pub(super) fn list_scans(
         &self,
         filter: Option<&Filter>,
@@ -84,9 +87,8 @@ impl QueryPlanner<'_> {
                 Ok(found) => scans.extend(found),
                 Err(reason) => reject(index, reason),
             }
-            // A scan looks up only one of the elements that an array must contain. Add a scan for
-            // each other element, so that the planner can choose the rarest.
-            // Conditions on array elements can bound further scans of the same index.
+            // If an array must contain several elements, the scan above looks up only one of them.
+            // Add a scan for each other element, so that the planner can choose the rarest.
             for element_filter in
                 filter.map(|it| index.list_element_filters(it)).unwrap_or_default()
             {
@@ -96,7 +98,8 @@ impl QueryPlanner<'_> {
         if !self.is_relational() {
             return Ok(scans);
         }
-        // Drop each scan for which another is at least as good, whatever the data.
+        // On a SQL table, drop each scan that another one dominates (is at least as good as,
+        // whatever the data). This saves estimating its size.
         let mut kept: Vec<IndexScan> = Vec::new();
         for scan in scans {
             let dominated = if kept.iter().any(|other| other.dominates(&scan)) {
@@ -112,19 +115,25 @@ impl QueryPlanner<'_> {
         Ok(kept)
     }
 
-    /// `filter` plus the condition of a partial index, if `filter` implies that condition only
-    /// because the columns cannot hold arrays. The added condition lets a scan use the index.
+    /// Adds the condition of the partial `index` to `filter`, if that makes the index usable
+    /// without changing the matches.
+    ///
+    /// A partial index is usable only if the filter implies its condition. The usual test assumes
+    /// that any field can be an array, so it misses implications that hold for scalar SQL columns.
     fn add_index_condition(&self, filter: &Filter, index: &CompiledIndex) -> Option<Filter> {
-        let needed = index.filter.as_ref()?;
+        let index_filter = index.filter.as_ref()?;
         let is_scalar =
             |path: &FieldPath| is_scalar_column(list_sql_columns(self.collection), path);
-        let typed = FilterPremises { conditions: &filter.conditions, is_scalar: &is_scalar };
-        (typed.imply_filter(needed) && !FilterPremises::of(filter).imply_filter(needed)).then(
-            || Filter { conditions: [&filter.conditions[..], &needed.conditions[..]].concat() },
-        )
+        let typed_premises =
+            FilterPremises { conditions: &filter.conditions, is_scalar: &is_scalar };
+        (typed_premises.imply_filter(index_filter)
+            && !FilterPremises::of(filter).imply_filter(index_filter))
+        .then(|| Filter {
+            conditions: [&filter.conditions[..], &index_filter.conditions[..]].concat(),
+        })
     }
 
-    /// The useful scans of `index`, or why it has none.
+    /// Finds the useful scans of `index`. The inner error explains why there are none.
     fn find_scans(
         &self,
         index: &Arc<CompiledIndex>,
@@ -136,7 +145,7 @@ impl QueryPlanner<'_> {
             scans.iter_mut().flatten().for_each(|scan| self.fit_scan(scan, filter));
             return Ok(scans);
         }
-        // A reference can be defined on `id`.
+        // An index on `id` can exist to support a reference (foreign key).
         if index.path() == "id" {
             return Ok(Err("lookups and sorting by `id` need no index"));
         }
@@ -145,9 +154,9 @@ impl QueryPlanner<'_> {
             self.fit_scan(&mut scan, filter);
             if self.is_useful(&scan) { Ok(scan) } else { Err(UNUSABLE_REASON) }
         };
-        // First assume that each document has one sortable entry. The index's *roles* say whether
-        // it also has entries for array elements (`members`) or unsortable values. Those can only
-        // make a scan less useful, so the roles are not read for an index that is useless anyway.
+        // `EntryRoles` says whether the index has entries for array elements (`members`) or for
+        // unsortable values. Such entries can only make a scan less useful. So plan as if there
+        // were none, and only if that succeeds, read the real roles and plan again as needed.
         let mut found = find(EntryRoles::default());
         if let Ok(scan) = &mut found {
             let roles = self.statistics.read_roles(index)?;
@@ -157,16 +166,16 @@ impl QueryPlanner<'_> {
             }
         }
         Ok(found.map(|scan| {
-            // With arrays, the bounded scan may not provide the order. A native list can then read
-            // the whole index in order instead.
-            // A native list can also read the whole index, just for its order.
+            // With arrays, the bounded scan may not provide the requested order. For a native
+            // query, also offer a scan of the whole index, which does.
             let full_scan =
                 scan.find_full_ordered_scan(&self.query.order).filter(|_| !self.is_for_sql());
             full_scan.into_iter().chain([scan]).collect()
         }))
     }
 
-    /// Determines which order `scan` provides, and whether its entries replace the documents.
+    /// Records in `scan` how much of the requested order it provides, and whether it can be an
+    /// index-only scan, which reads no documents.
     fn fit_scan(&self, scan: &mut IndexScan, filter: Option<&Filter>) {
         let order = &self.query.order;
         match self.reader {

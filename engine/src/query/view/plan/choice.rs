@@ -7,6 +7,9 @@
 //!
 //! A path is *narrowed* if its bounds or a partial index exclude some documents. It *covers* the
 //! filter if each of its entries is a match.
+//!
+//! An *entry* is one item that a path reads: an index entry, or a document in a scan by ID. A size
+//! is *known* if it was counted or derived from statistics, rather than guessed.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -28,18 +31,20 @@ use crate::query::view::list::{CountMode, ListQuery};
 use crate::query::view::scan::adaptive::AlternativePath;
 
 /// The assumed selectivity of conditions without statistics.
-const SHARE_UNKNOWN: f64 = 0.3;
-/// Key ranges sampled to estimate the size of a scan.
+const DEFAULT_SELECTIVITY: f64 = 0.3;
+/// The maximum number of key ranges that are sampled to estimate the size of a scan.
 const ESTIMATE_RANGES_MAX: usize = 128;
-/// A path with fewer entries costs less than the search for a better one.
+/// The limits for detecting a very short path. Reading fewer than `entries_max` entries is cheaper
+/// than searching for a better path.
 const SHORT_PATH: CountLimits =
     CountLimits { entries_max: 33, ranges_max: ESTIMATE_RANGES_MAX, allows_guess: true };
 
 /// The executor that a plan is for.
 #[derive(Clone, Copy)]
 pub(crate) enum PlanReader<'a> {
-    /// A native list query, which breaks ties by ID. With `checks_latest`, policies must also admit
-    /// the latest version of each document, which index entries do not show.
+    /// A list query of the document API, which breaks ties by ID. `checks_latest` is set if the
+    /// query reads history and policies must also admit each document's latest version. Index
+    /// entries alone cannot answer such a query.
     Documents { checks_latest: bool },
     /// A SQL scan, which returns ties in any order. `columns` are the fields that it reads, if
     /// they can come from an index.
@@ -69,7 +74,7 @@ struct EstimatedPaths {
 }
 
 impl EstimatedPaths {
-    /// The entries of each path that excludes documents, and whether that number is known.
+    /// Returns `(entries, known)` for each narrowed path.
     fn list_narrowed(&self) -> impl Iterator<Item = (f64, bool)> {
         let scans = self.scans.iter().filter(|path| path.access.is_narrowed());
         let by_id = self.by_id.access.bounded.then_some((self.by_id.entries, self.by_id.known));
@@ -117,8 +122,8 @@ impl QueryPlanner<'_> {
         Ok(plan)
     }
 
-    /// A path that is clearly best without comparing costs, and the number of entries that it reads
-    /// (0 if they were not counted).
+    /// Looks for a path that is clearly best without comparing costs. Returns it with the number of
+    /// entries that it reads, or 0 if they were not counted.
     fn find_obvious(
         &self,
         filter: Option<&Filter>,
@@ -129,7 +134,7 @@ impl QueryPlanner<'_> {
             Ok(Some((PlannedAccess::Index(scan.clone()), entries)))
         };
         let has_unions = filter.is_some_and(has_disjunction);
-        // A page of a range of IDs, for which there is no other path.
+        // Accept the scan by ID if it is the only path and its first documents fill the page.
         let is_only_path = scans.is_empty() && !has_unions && !self.explains;
         let is_page = by_id.ordered && cost::count_page_entries(self.query).is_some();
         if is_only_path && is_page && by_id.covers_filter {
@@ -254,10 +259,11 @@ impl QueryPlanner<'_> {
         if let Some(entries_max) = page.filter(|_| scan.covers_filter || !has_rival) {
             limits = CountLimits { entries_max, allows_guess: true, ..limits };
         } else if page.is_some() && !self.is_for_sql() {
-            // A longer count would take more time than the page.
+            // Lower the limit, because counting further would take longer than reading the page.
             limits.entries_max = VIEW_ROUND.branch_max;
         } else if self.query.limit >= ALL && !self.is_for_sql() {
-            // The result can be an estimated count, which a sample would distort.
+            // Examine every key range. The client may receive this estimate as a count, and
+            // sampling would distort it.
             limits.ranges_max = usize::MAX;
         }
         let EstimatedEntries { entries, known } = self.statistics.estimate_entries(scan, limits)?;
@@ -267,13 +273,15 @@ impl QueryPlanner<'_> {
     /// Computes the cost of each path in a collection of `documents`, and chooses the lowest.
     fn choose_cheapest(&self, paths: EstimatedPaths, documents: f64) -> AccessPlan {
         let query = self.query;
-        // Every path finds all matches, so the smallest one bounds the filter's selectivity.
+        // Estimate `share`, the filter's selectivity. Every path finds all matches, so the smallest
+        // path gives an upper bound.
         let is_covered = query.filter.is_none()
             || paths.by_id.access.covers_filter
             || paths.scans.iter().any(|path| path.access.covers_filter);
-        let find_share = |entries: f64| entries.max(1.0) / documents.max(1.0);
-        let shares = paths.list_narrowed().map(|(entries, _)| find_share(entries));
-        let share = shares.fold(if is_covered { 1.0 } else { SHARE_UNKNOWN }, f64::min);
+        let to_selectivity = |entries: f64| entries.max(1.0) / documents.max(1.0);
+        let selectivities = paths.list_narrowed().map(|(entries, _)| to_selectivity(entries));
+        let share =
+            selectivities.fold(if is_covered { 1.0 } else { DEFAULT_SELECTIVITY }, f64::min);
         let (needs_bounds, needs_index) = self.restrict_sql_paths(&paths);
         let EstimatedPaths { by_id, scans, unions } = paths;
 
@@ -289,7 +297,7 @@ impl QueryPlanner<'_> {
         let intersection = model.find_intersection(&by_id, &scans);
         // An intersection matches fewer documents than each of its parts.
         if let Some(both) = &intersection {
-            model.share = share.min(find_share(both.entries));
+            model.share = share.min(to_selectivity(both.entries));
         }
         let id_scan_entries = by_id.entries;
         // Pairs of an executable path and its description, which has the cost.
@@ -300,12 +308,13 @@ impl QueryPlanner<'_> {
         let scans = scans.into_iter().filter(|path| path.access.is_narrowed() || !needs_bounds);
         paths.extend(scans.map(|path| model.cost_index_scan(path)));
         paths.extend(intersection.into_iter().chain(unions).map(|path| model.cost_merge(path)));
-        // The first of the cheapest: the order of candidates is fixed, so a query always gets the
-        // same plan.
+        // Break ties by position. The order of candidates is fixed, so a query always gets the same
+        // plan.
         let best = (0..paths.len())
             .reduce(|best, path| if paths[path].1.cost < paths[best].1.cost { path } else { best });
         let best = best.unwrap_or(0);
         paths[best].1.chosen = true;
+        // A native scan by ID can switch to another path if it finds too few matches.
         let alternative =
             if self.is_for_sql() { None } else { AlternativePath::choose(&paths, id_scan_entries) };
         if let Some(alternative) = &alternative {
@@ -318,18 +327,20 @@ impl QueryPlanner<'_> {
         AccessPlan { access, candidates, forbidden, counter, alternative }
     }
 
-    /// Returns two flags: whether a SQL scan must take a narrowed path, and whether it must avoid a
-    /// full scan by ID. A SQL scan has limits on rows and memory and cannot change its path midway.
-    /// It therefore reads a whole table only if all narrowed paths are known to be long and no
-    /// index saves a sort.
+    /// Returns `(needs_bounds, needs_index)`. The first excludes index scans that are not narrowed,
+    /// and the second excludes the full scan by ID.
+    ///
+    /// A SQL scan has limits on rows and memory and cannot change its path midway. It therefore
+    /// reads a whole table only if all narrowed paths are known to be long and no index saves a
+    /// sort.
     fn restrict_sql_paths(&self, paths: &EstimatedPaths) -> (bool, bool) {
         if !self.is_for_sql() {
             return (false, false);
         }
         let is_limited = self.query.limit < ALL;
-        let takes_any_rows = is_limited && self.query.order.keys().is_empty();
+        let has_unordered_limit = is_limited && self.query.order.keys().is_empty();
         let needs_bounds = paths.list_narrowed().any(|(entries, known)| {
-            takes_any_rows || !known || entries < VIEW_ROUND.scan_max as f64
+            has_unordered_limit || !known || entries < VIEW_ROUND.scan_max as f64
         });
         let saves_sort = |scan: &IndexScan| {
             (is_limited && scan.sequence.sorted_keys > 0) || (scan.ordered && scan.covers_filter)

@@ -3,6 +3,9 @@
 //! A path costs the documents that it reads, plus any sorting, counting and *gathering* (collecting
 //! and sorting IDs before their documents are fetched). A path that is already in the requested
 //! order stops once the page is full. A forbidden path has an infinite cost.
+//!
+//! An index scan's `bounded` is the number of index fields that the filter constrains; 0 means that
+//! the whole index is read. A `share` is a selectivity: the fraction of documents that match.
 
 use super::{EstimatedAccess, IdRangeScan, MergeKind, MergedAccess, PlanCandidate, PlannedAccess};
 use crate::document::index::IndexScan;
@@ -10,7 +13,8 @@ use crate::query::view::list::{CountMode, ListQuery};
 
 /// The longest page, with its offset, that is read from an ordered index without an estimate.
 const PAGE_ENTRIES_MAX: u64 = 1_000;
-/// How many times as many documents a page reads if an index provides only a prefix of its order.
+/// The multiplier for a page's reads if an index provides only a prefix of the order, so that all
+/// rows that tie on the prefix must be read and sorted.
 const TIES_FACTOR: f64 = 2.0;
 /// The cost of fetching a document by id; reading the next one of a scan costs 1.
 const FETCH_COST: f64 = 4.0;
@@ -72,8 +76,8 @@ fn merge_factor() -> f64 {
     1.0
 }
 
-/// The number of entries that the page reads regardless of the scan's size, if only this index
-/// provides the requested order.
+/// Returns [`count_page_entries`] if `scan` provides the requested order and a scan by ID does not.
+/// Such a scan can stop early, however large it is.
 pub(super) fn count_ordered_page_entries(scan: &IndexScan, query: &ListQuery) -> Option<u64> {
     count_page_entries(query).filter(|_| scan.ordered && query.order.by_id().is_none())
 }
@@ -125,13 +129,14 @@ impl<'a> CostModel<'a> {
         }
     }
 
-    /// The expected share of matches among `entries` documents that include all matches.
+    /// Estimates the fraction of a path's `entries` that match, given that the path contains all
+    /// matches.
     fn estimate_selectivity(&self, entries: f64) -> f64 {
         (self.share * self.documents / entries.max(1.0)).min(1.0)
     }
 
-    /// The additional cost of counting, and a note for the explanation, if the path does not read
-    /// all matches anyway.
+    /// Returns the cost of a separate scan that counts all matches, and a note for the plan's
+    /// explanation. Only an `ordered` path needs that scan, because it stops after one page.
     fn estimate_count_cost(&self, ordered: bool) -> (f64, String) {
         match self.counter.filter(|_| ordered) {
             None => (0.0, String::new()),
@@ -184,20 +189,19 @@ impl<'a> CostModel<'a> {
     ) -> (PlannedAccess, PlanCandidate) {
         let scan = access;
         let is_by_id = self.query.order.by_id().is_some() && self.query.grouping.is_none();
-        // For an order by ID, gather the IDs only if they fit in one pass, because each pass
-        // rereads all entries. Otherwise, for example to count all matches, the documents are
-        // sorted.
+        // To produce ID order from an index, gather its IDs, but only if the needed IDs fit in one
+        // pass: each pass rereads all entries. Otherwise the fetched documents are sorted instead.
         let in_one_pass = || {
             entries.min(self.estimate_page_reads(self.estimate_selectivity(entries)))
                 <= GATHERED_MAX
         };
-        // A scan of the whole index reads all documents, any of which the filter may exclude.
+        // A scan of the whole index counts as a full scan, which the collection may forbid.
         let is_restricted_full_scan = self.forbids_scan && scan.bounded == 0;
         if !is_restricted_full_scan
             && (scan.repeats || (is_by_id && !scan.ordered && in_one_pass()))
         {
-            // An intersection with one part just sorts and deduplicates that part's IDs before any
-            // document is fetched.
+            // Gather the IDs, because the scan `repeats` documents or is not in ID order. This is
+            // expressed as an intersection with a single part.
             let access = MergedAccess::new(
                 MergeKind::Intersection,
                 vec![PlannedAccess::Index(scan)],
@@ -214,6 +218,7 @@ impl<'a> CostModel<'a> {
         } else {
             1.0
         };
+        // The index may provide only the leading sort keys, as in an incremental sort.
         let is_presorted = !scan.ordered && scan.sequence.sorted_keys > 0;
         let rows = entries.min(match (scan.ordered, is_presorted) {
             (true, _) => self.estimate_page_reads(share),
@@ -297,6 +302,8 @@ impl<'a> CostModel<'a> {
         };
         let mut paths = paths.into_iter();
         let (first, entries) = paths.next()?;
+        // `gathered` is the total number of IDs in the chosen parts, and `matches` is the estimated
+        // number that they have in common.
         let (mut gathered, mut matches) = (entries, entries);
         let mut used_bounds = first.bounds(self.query);
         let (mut parts, mut runner_up) = (vec![first], None);

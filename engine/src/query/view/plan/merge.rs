@@ -83,8 +83,8 @@ impl MergedAccess {
 }
 
 impl QueryPlanner<'_> {
-    /// For each `$or` that every document must match, the union of the paths for its branches. If
-    /// there is none, the reason is added to `rejected`.
+    /// Builds a union for each top-level `$or`, with one access path per branch. If an `$or` cannot
+    /// have a union, adds the reason to `rejected`.
     pub(super) fn list_unions(
         &self,
         filter: Option<&Filter>,
@@ -186,7 +186,8 @@ pub(super) fn has_disjunction(filter: &Filter) -> bool {
     })
 }
 
-/// The branches of `filter` if it is one `$or`, as a policy can be. Otherwise `filter` itself.
+/// Flattens nested `$or`s, which policies can produce, into a list of branches. Any other filter is
+/// a single branch.
 fn list_branches(filter: &Filter) -> Vec<&Filter> {
     match &filter.conditions[..] {
         [FilterCondition::Or(branches)] => branches.iter().flat_map(list_branches).collect(),

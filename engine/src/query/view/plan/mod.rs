@@ -34,7 +34,7 @@ use crate::query::view::StateView;
 use crate::query::view::list::{CountMode, ListQuery};
 use crate::query::view::scan::adaptive::AlternativePath;
 
-/// The plan of a list.
+/// The plan of a list query.
 pub(crate) struct AccessPlan {
     pub(crate) access: PlannedAccess,
     /// The access paths that were considered, the chosen one included.
@@ -44,7 +44,7 @@ pub(crate) struct AccessPlan {
     /// The index that counts all matches, if a count is requested and the access path does not read
     /// all of them.
     pub(crate) counter: Option<IndexScan>,
-    /// The fallback path of an adaptive scan, if the chosen path is only assumed to end early.
+    /// The path to switch to if the chosen scan by ID reads too many non-matching documents.
     pub(in crate::query::view) alternative: Option<AlternativePath>,
 }
 
@@ -144,7 +144,8 @@ impl PlannedAccess {
         }
     }
 
-    /// The conditions of the query's filter that bound it, each as a filter of its own.
+    /// Returns the filter conditions that determine this path's key ranges, each as a separate
+    /// filter.
     pub(crate) fn bounds(&self, query: &ListQuery) -> Vec<Filter> {
         let Some(filter) = &query.filter else { return Vec::new() };
         match self {
@@ -210,7 +211,7 @@ enum PlanPurpose {
 struct EstimatedAccess<A = PlannedAccess> {
     access: A,
     entries: f64,
-    /// The number is based on statistics.
+    /// Whether `entries` is based on statistics, rather than guessed.
     known: bool,
 }
 

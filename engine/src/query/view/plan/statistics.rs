@@ -10,22 +10,23 @@ use crate::query::view::StateView;
 use crate::query::view::scan::entries::RangeSample;
 use crate::query::view::statistics::ScanToEstimate;
 
-/// The entries that a view counts in one scan, and in one branch of a union.
+/// The counting limits for a read from a view, which needs only one round.
 pub(crate) const VIEW_ROUND: CountRound = CountRound { scan_max: 1_000, branch_max: 200 };
 
-/// The entries that one round of estimates counts at most, in a scan and in a branch of a union.
+/// The planner estimates a path's size by counting its entries, in rounds with growing limits.
+/// These are one round's limits for an index scan and for a branch of a union.
 #[derive(Clone, Copy)]
 pub(crate) struct CountRound {
     pub(crate) scan_max: u64,
     pub(crate) branch_max: u64,
 }
 
-/// The work that one estimate may do.
+/// Limits the work of one estimate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct CountLimits {
-    /// Entries that are counted.
+    /// The maximum number of entries to count.
     pub(crate) entries_max: u64,
-    /// Key ranges that are sampled.
+    /// The maximum number of key ranges to sample.
     pub(crate) ranges_max: usize,
     /// Whether a guess suffices for a scan with at least `entries_max` entries. Otherwise such a
     /// scan is estimated from its size in the store.
@@ -105,6 +106,7 @@ impl PlanStatistics for ViewStatistics<'_> {
     ) -> Result<EstimatedEntries, QueryError> {
         let (Self { view, collection, .. }, index) = (*self, &*scan.index);
         let count_all = || view.index_counts(collection, index).map(|it| it.entries as f64);
+        // A scan that bounds no field reads the whole index.
         if scan.bounded == 0 {
             return Ok(EstimatedEntries { entries: count_all()?, known: true });
         }
@@ -119,6 +121,7 @@ impl PlanStatistics for ViewStatistics<'_> {
                     // The count is complete, and `max` below selects it.
                     (0.0, true)
                 } else if limits.allows_guess {
+                    // Guess that the scan reads half of the index.
                     (count_all()? / 2.0, false)
                 } else {
                     (view.estimate_entries_in(collection, index, sample)?, true)

@@ -1,10 +1,12 @@
 //! Exact top-k ranking over cached postings, with block-max pruning.
 //!
-//! A word has one posting list for each of its key ranges in the index. Every match is in one of
-//! the *lead* lists: those of the rarest required word, or all lists if no word is required. The
-//! leads are read one after the other. A block, and then each of its postings, is skipped if an
-//! upper bound of its score cannot displace the worst result so far. The bound omits earlier leads,
-//! because their documents have already been considered.
+//! A query word can expand to several index terms. It has one posting list for each of its key
+//! ranges, where a range holds one term or all terms with one prefix.
+//!
+//! Every match is in one of the *lead* lists: those of the rarest required word, or all lists if no
+//! word is required. The leads are read one after the other. A block, and then each of its
+//! postings, is skipped if an upper bound of its score cannot displace the worst result so far. The
+//! bound omits earlier leads, because their documents have already been considered.
 //!
 //! Bounds describe the cached lists, so documents that have changed since (the *overrides*) are
 //! always scored.
@@ -18,7 +20,7 @@ use super::ranked::{RankedId, TopRanked};
 use super::word_postings::{RangePostings, WordPostings};
 use crate::document::query_error::QueryError;
 
-/// Documents scored and blocks bounded between two checks of the deadline.
+/// The number of documents or blocks processed between deadline checks.
 const STEPS_PER_CHECK: usize = 1_024;
 
 /// A word that contributes to the score.
@@ -96,7 +98,7 @@ impl RangeCursor<'_> {
 /// The state of one search. Ranks are negated scores, so the best document sorts first.
 struct TopSearch<'a> {
     words: &'a [ScoredWord<'a>],
-    /// By word and range.
+    /// One cursor per posting list, indexed by word and then by range.
     cursors: Vec<Vec<RangeCursor<'a>>>,
     after: Option<&'a RankedId>,
     wanted: usize,
@@ -185,8 +187,8 @@ impl<'a> TopSearch<'a> {
         bound
     }
 
-    /// The lowest score with which a document from `id` on can enter the results. The lower ID wins
-    /// a tie.
+    /// Returns the minimum score that a document with an ID >= `id` needs to enter the top k. The
+    /// lower ID wins a tie.
     fn score_needed(&self, id: &[u8]) -> i64 {
         match self.best.found.last() {
             Some((rank, last)) if self.best.found.len() >= self.wanted => {

@@ -6,6 +6,9 @@
 //!
 //! A document's *rank* is its distance as a fixed-point integer. *Preselected* documents are those
 //! that an index has found for the filter's other conditions.
+//!
+//! Each of the three methods is a [`RankedSource`]: its `find_best` returns the `wanted` nearest
+//! documents that sort after `after`, the last result of the previous batch or page.
 
 mod candidates;
 mod lists;
@@ -48,9 +51,10 @@ const FIRST_RADIUS: f64 = 1_000.0;
 const RADIUS_FACTOR: f64 = 4.0;
 /// The number of candidates that are re-ranked for each wanted result.
 const RERANK_FACTOR: usize = 2;
-/// With up to this many preselected documents, a search reads all IVF lists.
+/// With up to this many preselected documents, a vector search reads the whole index instead of
+/// only the nearest IVF lists.
 const EXACT_DOCUMENTS_MAX: usize = if cfg!(test) { 200 } else { 1_000 };
-/// The number of entries that can be scanned in the time that one document's distance takes.
+/// Reading and ranking one document costs about as much as scanning this many index entries.
 const ENTRIES_PER_DOCUMENT: u64 = 50;
 /// Entries or documents between two checks of the deadline.
 const STEPS_PER_CHECK: usize = 4_096;
@@ -84,19 +88,19 @@ fn has_only_vector(filter: &Filter) -> bool {
     }
 }
 
-/// The rank of a document's nearest value.
+/// Returns the lowest rank among the document's values at `path`, including array elements.
 fn rank_document(path: &FieldPath, near: &NearTest, document: &Value) -> Option<i64> {
     let rank_value = |value: &Value| match near {
         NearTest::Place(center, _) => read_place(value).map(|place| rank_geo_point(*center, place)),
         NearTest::Vector(near) => near.distance_to(value).map(vector_rank),
     };
-    let mut least: Option<i64> = None;
+    let mut rank_min: Option<i64> = None;
     path.any(document, &mut |value| {
         let values = std::iter::once(value).chain(value.as_array().into_iter().flatten());
-        least = values.filter_map(rank_value).chain(least).min();
+        rank_min = values.filter_map(rank_value).chain(rank_min).min();
         false
     });
-    least
+    rank_min
 }
 
 /// [`rank_document`] for a stored document, of which `reader` reads the field.
@@ -169,7 +173,8 @@ impl StateView {
 }
 
 impl<'a> RankedRun<'a> {
-    /// The documents by distance.
+    /// Chooses how to rank by distance: with a geospatial index, with a vector index, or by reading
+    /// documents.
     pub(super) fn open_distance_source(&self) -> Result<Box<dyn RankedSource + 'a>, QueryError> {
         let Some((path, near)) = find_near_test(self.query.own_conditions()) else {
             let problem = "ordering by distance requires a `$near` condition in the filter";
@@ -234,8 +239,8 @@ impl RankedSource for NearGeoPoints<'_> {
             let is_last = radius >= self.distance_max;
             // Add a margin, because a point on the edge can be rounded outwards.
             let around = PlaceArea::Circle(self.center, radius.min(self.distance_max) + 1.0);
-            // The scanned cells extend beyond the circle, but only within it have all points been
-            // seen.
+            // The scanned grid cells extend beyond the circle. Leave points outside it for a later
+            // round, because nearer points could lie in cells that were not scanned.
             let radius_rank = (radius * RANKS_PER_METER) as i64;
             let mut first = TopRanked::new(wanted);
             let mut walk = self.run.walk(self.index, list_area_ranges(&around));
@@ -289,7 +294,8 @@ impl RankedSource for NearVectors<'_> {
         wanted: usize,
     ) -> Result<Vec<RankedId>, QueryError> {
         let entries_max = RERANK_FACTOR * candidates_max(self.run.view).max(wanted);
-        // Short pages use as many candidates as longer ones, so that they have the same order.
+        // `entries` is the number of candidates to select. It has a minimum, so that small page
+        // sizes do not change the approximate order.
         let mut entries = wanted.max(CANDIDATES_MIN) * RERANK_FACTOR;
         loop {
             let (mut found, cutoff_rank) = self.find_nearest(after, wanted, entries)?;
@@ -305,7 +311,8 @@ impl RankedSource for NearVectors<'_> {
             };
             if is_enough {
                 found.truncate(wanted);
-                // A short result ends the page, which would otherwise read every other document.
+                // Drop results beyond the distance limit. The caller then sees fewer than `wanted`
+                // and stops, instead of reading and rejecting all remaining documents.
                 let rank_max = self.wanted.distance_max.map_or(i64::MAX, vector_rank);
                 found.retain(|(rank, _)| *rank <= rank_max);
                 return Ok(found);
@@ -427,8 +434,9 @@ impl<'a> RankedRun<'a> {
             .with_deadline(expired)
     }
 
-    /// Computes the exact ranks of documents. Those that the other conditions exclude keep their
-    /// estimates, which only tell the page how far the search has progressed.
+    /// Reads the documents and returns their exact ranks, sorted. A document that fails the
+    /// filter's other conditions keeps its estimated rank, if it has one. The caller rejects it
+    /// later, and uses the rank only to resume the search.
     fn rank_exactly<'f>(
         &self,
         ids: impl Iterator<Item = EstimatedId<'f>>,

@@ -3,6 +3,9 @@
 //! The column family `INDEX` has the current entries. `INDEX_HISTORY` has the *former* (removed)
 //! ones, each with the interval of revisions in which it existed. [`RangeEntries`] merges both for
 //! one key range, and [`IndexWalk`] reads a sequence of ranges in either direction.
+//!
+//! An entry's key is the encoded values of the indexed fields, followed by the document ID. A
+//! *group* is a run of entries with equal values.
 
 use std::collections::VecDeque;
 
@@ -19,7 +22,7 @@ use crate::storage::kv::{Cf, KvScan, prefix_end};
 use crate::storage::state::record::IndexEntry;
 use crate::storage::state::{INDEX, INDEX_HISTORY, keys};
 
-/// The size on disk from which RocksDB's estimates, which are by block, are useful.
+/// RocksDB estimates sizes in whole blocks, so estimates below this size are unreliable.
 const RELIABLE_SIZE_BYTES_MIN: u64 = 64 << 10;
 
 /// Entries counted between two checks of the deadline.
@@ -207,9 +210,10 @@ impl StateView {
         self.estimate_pairs_in(INDEX, all as f64, (&prefix, &end), ranges)
     }
 
-    /// Estimates how many of the `all` pairs between `prefix` and `end` are in `ranges`. Pairs on
-    /// disk are estimated by their size. If that is too small to be reliable, half of them are
-    /// assumed.
+    /// Estimates the number of key-value pairs in `ranges`, given that there are `all` pairs
+    /// between `prefix` and `end`. Flushed pairs are assumed to be proportional to bytes on disk.
+    /// If there are too few bytes for that, half of the flushed pairs are assumed to be in
+    /// `ranges`.
     pub(in crate::query::view) fn estimate_pairs_in(
         &self,
         cf: Cf,
@@ -325,9 +329,11 @@ pub(in crate::query::view) struct IndexWalk<'a> {
     sort_keys_only: bool,
     /// All ranges are read by one scan.
     single_scan: bool,
+    /// The scan whose entries are returned directly, without buffering in `group`.
     active_range: Option<RangeEntries<'a>>,
     /// The end of the current range of a forward scan.
     end: Vec<u8>,
+    /// The backward scan that fills `group`.
     backwards: Option<ReverseRange<'a>>,
     /// In a backward scan, the buffered keys of entries with equal values, starting with the
     /// current one.
@@ -502,7 +508,7 @@ impl<'a> IndexWalk<'a> {
                     return Ok(true);
                 }
                 let key = backwards.entries.key()?;
-                // No encoded value is a prefix of another.
+                // A prefix test suffices, because no encoded value is a prefix of another.
                 if !key.starts_with(&self.group[0][..values]) {
                     backwards.ahead = Some(key.to_vec());
                     return Ok(true);

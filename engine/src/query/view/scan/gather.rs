@@ -17,7 +17,7 @@ const IDS_PER_CHECK: usize = 1_024;
 /// The approximate memory overhead of an ID.
 const ID_BYTES: usize = 48;
 
-/// The ids of a merge.
+/// Yields the IDs of a union or an intersection in order.
 pub(super) struct GatheredIds<'a> {
     run: &'a QueryRun<'a>,
     merged: &'a MergedAccess,
@@ -25,9 +25,9 @@ pub(super) struct GatheredIds<'a> {
     bytes_max: usize,
     /// The memory that the largest pass took.
     pub(super) bytes: usize,
-    /// The rest of the last pass.
+    /// The IDs of the latest pass that have not been returned yet.
     ids: std::vec::IntoIter<Vec<u8>>,
-    /// The last id of the last pass.
+    /// The next pass starts after this ID.
     after: Option<Vec<u8>>,
     /// Another pass may find more ids.
     more: bool,
@@ -75,7 +75,8 @@ impl<'a> GatheredIds<'a> {
             bytes: 0,
             last: None,
         };
-        // An intersection is a subset of the ids of its first part; the other parts reduce it.
+        // Collect IDs from the `leading` parts: all parts of a union, or the first part of an
+        // intersection. Then keep only the IDs that each remaining part also has.
         let leading = match merged.kind {
             MergeKind::Intersection => merged.parts.len().min(1),
             MergeKind::Union => merged.parts.len(),

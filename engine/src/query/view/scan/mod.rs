@@ -1,5 +1,5 @@
-//! Execution of a plan: documents and index entries are read, checked against the filter, and fill
-//! a page or a group.
+//! Executes a plan: reads documents and index entries, filters them, and paginates or aggregates
+//! the matches.
 
 pub(super) mod adaptive;
 mod block_max;

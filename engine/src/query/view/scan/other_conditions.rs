@@ -11,7 +11,8 @@ use crate::document::query_error::QueryError;
 use crate::query::view::list::{ListQuery, has_ranking};
 use crate::storage::error::Error;
 
-/// The other conditions of `query`, if it has any. Every match satisfies them.
+/// Returns the query's filter without the ranking search (`$text` or `$near`), or `None` if nothing
+/// remains. Every match of the query satisfies the result.
 pub(super) fn other_conditions(query: &ListQuery) -> Option<Filter> {
     let rank = if query.order.is_by_relevance() { RELEVANCE } else { DISTANCE };
     let mut conditions = Vec::new();

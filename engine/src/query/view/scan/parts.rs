@@ -24,7 +24,7 @@ const DOCUMENTS_MIN: u64 = if cfg!(test) { 1_000 } else { 50_000 };
 const BYTES_MIN: f64 = if cfg!(test) { 1.0 } else { 1_048_576.0 };
 /// The maximum number of threads for one query.
 const THREADS_MAX: usize = 8;
-/// The number of bytes after the common prefix that distinguish parts.
+/// How many key bytes after the common prefix are used to place a boundary between parts.
 const POSITION_BYTES: usize = 16;
 /// The tolerated difference in size between parts, as a fraction.
 const SIZE_TOLERANCE: f64 = 0.02;
@@ -52,10 +52,12 @@ enum PartError {
 }
 
 impl QueryRun<'_> {
-    /// Calls `visit` with each matching document and the members read of it. Several threads may do
-    /// so at a time, each with a state of its own; the states are returned in the order of their
-    /// parts. The result does not depend on the number of free threads: if their shares of the
-    /// memory are too small, one thread does all the work. A part ends when `visit` returns false.
+    /// Calls `visit` with each matching document and its parsed fields, on several threads if
+    /// possible. Each part of the scan gets its own state from `new`, and ends early if `visit`
+    /// returns false. Returns the states in key order.
+    ///
+    /// The parts share `memory` equally. If one exceeds its share, the scan is repeated on a single
+    /// thread, so the result does not depend on the number of free threads.
     pub(in crate::query::view) fn visit_in_parallel<T: Send>(
         &self,
         access: &PlannedAccess,
@@ -235,13 +237,14 @@ impl StateView {
 }
 
 impl<'a> DividedRange<'a> {
-    /// All documents of a collection, or a key range of an index-only scan.
+    /// Returns the keys of `access` if it can be split: it must be a full scan, or an index-only
+    /// scan of a single range.
     fn from_access(collection: u32, access: &'a PlannedAccess) -> Option<Self> {
         match access {
             PlannedAccess::Ids(IdRangeScan { bounded: false, ranges, .. }) => {
                 let prefix = keys::collection_prefix(collection);
-                // No ID contains a smaller byte. A boundary with one could separate an ID from its
-                // former versions.
+                // IDs contain no bytes below a space. A boundary with such a byte could fall
+                // between the keys of a document's current and historical versions.
                 Some(Self { cf: DOC, prefix, range: ranges.first()?, byte_min: b' ' })
             }
             PlannedAccess::Index(IndexScan {

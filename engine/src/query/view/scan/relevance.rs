@@ -1,8 +1,9 @@
 //! Orders the results of a text search by BM25 relevance.
 //!
-//! Normally the postings and their counts come from the derived cache, and `block_max` ranks them.
-//! If the cache cannot provide them, the stored entries of all words are counted and then merged in
-//! the order of IDs. Both methods return the same results.
+//! A *posting* is a document ID with a word's weight in that document. Normally postings come from
+//! the in-memory derived cache, and `block_max` ranks them. If the cache cannot provide them, the
+//! stored index entries of all words are counted and then merged in ID order. Both methods return
+//! the same results.
 //!
 //! A cursor stores the statistics that scores depend on, so writes between two pages do not change
 //! the order.
@@ -51,10 +52,12 @@ struct SearchRun<'a> {
     words: Vec<SearchWord>,
     /// The postings of each word, if the cache has all of them.
     postings: Option<Vec<WordPostings>>,
+    /// Whether every document that the search finds matches the whole filter.
     covers_filter: bool,
     /// The size of the collection and of the index, which BM25 scores depend on.
     scale: RelevanceScale,
     expired: DeadlineCheck<'a>,
+    /// The IDs that the filter's other conditions allow, if an index found only a few.
     preselected: Option<&'a PreselectedIds>,
 }
 
@@ -74,7 +77,7 @@ impl<'a> RankedRun<'a> {
         self.ranked_words().is_some_and(|(_, words)| words.is_empty())
     }
 
-    /// The documents by relevance.
+    /// Opens a source of documents in order of relevance. `start` is the previous page's cursor.
     pub(super) fn open_relevance_source(
         &self,
         start: Option<&RankedStart>,

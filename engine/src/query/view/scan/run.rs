@@ -26,7 +26,7 @@ use crate::query::view::list::{CountMode, ListQuery, QueryCost};
 use crate::query::view::plan::{PlannedAccess, remove_implied};
 use crate::storage::error::Error;
 
-/// Documents, and bytes of them, between two checks of the deadline.
+/// The deadline is checked after this many documents or bytes, whichever comes first.
 const STEPS_PER_CHECK: u64 = 256;
 const BYTES_PER_CHECK: usize = 1 << 20;
 /// The maximum initial capacity of a page, in items.
@@ -48,12 +48,13 @@ pub(in crate::query::view) struct QueryRun<'a> {
     pub(in crate::query::view) counter: Option<&'a IndexScan>,
     /// The access path to switch to if the chosen one reads too many non-matching documents.
     pub(in crate::query::view) alternative: Option<&'a AlternativePath>,
-    /// The members that are read of each document.
+    /// The JSON members (fields) to parse in each document.
     pub(in crate::query::view) members: MemberNames,
 }
 
 impl<'a> QueryRun<'a> {
-    /// `query` from its first document on, by one access path. Its cost is added to `actual`.
+    /// Creates a run without a cursor, a counting scan or an alternative path. Its cost is added to
+    /// `actual`.
     pub(in crate::query::view) fn new(
         view: &'a StateView,
         collection: &'a Collection,
@@ -112,7 +113,8 @@ impl QueryRun<'_> {
         let (mut items, mut last, mut more) = (items, None, false);
         let mut skip = self.skip();
         let (mut matched, mut bytes) = (0, 0);
-        // A count includes all matches, so it begins at the start.
+        // If this scan also counts all matches, it cannot seek to the cursor. It starts at the
+        // beginning, and leaves the matches up to the cursor out of the page.
         let counting = self.counts_matches();
         let start = self.start.as_ref().filter(|_| !counting);
         let skips_to_cursor = counting && self.start.is_some();
@@ -142,8 +144,8 @@ impl QueryRun<'_> {
             Ok(true)
         });
         result.map_err(|error| match error {
-            // Suggest half as many items, which leaves time for the extra one that shows whether
-            // more follow.
+            // On a timeout, suggest a page size for the retry: half of the items found. That leaves
+            // time to find the extra match that shows whether another page follows.
             QueryError::OutOfTime { .. } if !counting => {
                 QueryError::OutOfTime { page_items: items.len() / 2 }
             }
@@ -198,10 +200,10 @@ impl QueryRun<'_> {
         Ok(order.map_err(invalid_order_error)?.is_gt())
     }
 
-    /// Pages of an unordered access path. A heap keeps the best `offset + limit` rows after the
-    /// cursor, so memory is bounded by the page. With an offset, only sort keys are kept, and the
-    /// page's documents are fetched again. If an index provides a prefix of the order, the scan
-    /// ends after the ties of the page's last row.
+    /// Reads a page from an access path that is not in the requested order. A heap keeps the best
+    /// `offset + limit` rows after the cursor, which bounds memory. With an offset, only sort keys
+    /// are kept, and the page's documents are fetched again. If an index provides the leading sort
+    /// keys, the scan stops once those exceed the keys of the page's last row.
     pub(in crate::query::view) fn read_sorted_page(
         &self,
         access: &PlannedAccess,
@@ -295,8 +297,9 @@ impl QueryRun<'_> {
         Ok(found.ok_or_else(lost)?.body)
     }
 
-    /// Visits documents as [`QueryRun::visit_matches`] does, through one access path. It also stops
-    /// after `misses_max` non-matching documents, and then returns the position.
+    /// Calls `visit` with each matching document of `access` after `start`, until it returns false.
+    /// After `misses_max` non-matching documents, stops and returns the position, from which
+    /// another path can resume.
     pub(in crate::query::view) fn visit_path(
         &self,
         access: &PlannedAccess,
@@ -320,6 +323,7 @@ impl QueryRun<'_> {
         let filter = residual.as_ref().or(filter);
         let parses_members = filter.is_some() || read == MemberReads::Always;
         let Self { view, collection, .. } = *self;
+        // In a read of history, policies must also admit each document's latest version.
         let policies_for_latest = self.query.policies_for_latest(view, collection, self.revision);
         let mut reader = body::BodyReader::new(self.members.clone());
         let mut source = DocumentSource::new(self, access);
@@ -383,7 +387,8 @@ impl QueryRun<'_> {
     }
 }
 
-/// A cheaper filter that accepts the same documents of `access`, if there can be one.
+/// Returns the residual filter: `filter` without the conditions that `access` or its other
+/// conditions already guarantee. `None` means that `filter` is used unchanged.
 fn simplify_filter(filter: &Filter, access: &PlannedAccess) -> Option<Filter> {
     let mut residual = match access {
         _ if filter.conditions.len() < 2 => return None,

@@ -25,8 +25,8 @@ pub(super) struct WordPostings {
 }
 
 impl WordPostings {
-    /// Loads `ranges`, each of which has all keys with some prefix. Returns `None` if the cache
-    /// cannot provide one of them.
+    /// Loads the postings in `ranges`. Each range must consist of all keys that start with its
+    /// lower bound. Returns `None` if the cache cannot provide a range.
     pub(super) fn load(
         source: SegmentSource<'_>,
         ranges: &[EntryRange],
@@ -61,7 +61,8 @@ impl RangePostings {
         &self.base.list
     }
 
-    /// Converts changes of entries into changes of documents. Also returns the number of entries.
+    /// Computes the overrides from the index entries that have changed since the list was cached.
+    /// Also returns the number of index entries at the query's revision.
     fn resolve(
         index: &CompiledIndex,
         read: SegmentRead<PostingSegment>,
@@ -75,6 +76,7 @@ impl RangePostings {
         // A single-term segment stores no `entries`: it has one index entry per posting.
         let mut entries = base.entries.len().max(base.list.weights().len());
         let (mut overrides, mut cursor) = (Vec::with_capacity(by_id.len()), base.list.cursor());
+        // Apply each document's changes to its cached terms, and keep the highest weight.
         for (id, changed) in by_id {
             let before = cursor.seek(id).map(|position| base.list_terms(position));
             let before = before.unwrap_or_default();
@@ -107,7 +109,8 @@ struct PostingSegment {
     entries: Vec<TermEntry>,
 }
 
-/// One of the terms that a posting stands for.
+/// The weight of one term in one document. It is kept so that the document's highest weight can be
+/// recomputed when another of its terms changes.
 struct TermEntry {
     /// The position of the document in the posting list.
     position: u32,

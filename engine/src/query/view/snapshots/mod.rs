@@ -1,5 +1,10 @@
 //! Reads named snapshots: their retained data, their differences from the current state, and the
 //! steps of a restore.
+//!
+//! A named snapshot copies no data. It *pins* a revision, so that garbage collection keeps the
+//! versions that were current then, even below the *watermark* at which history otherwise ends. A
+//! dropped collection stays in the catalog while it is pinned. An *automatic* snapshot is taken
+//! before a destructive operation.
 
 mod differences;
 mod obstacles;
@@ -114,9 +119,10 @@ impl StateView {
         former.or(current.filter(|current| !current.was_absent(revision)))
     }
 
-    /// Previews a restore of the collections `names` (all if empty) from `snapshot`, for planning
-    /// only. Returns a view whose catalog has the collections added and removed, and the names of
-    /// those that come back. `None` if no SQL table would come back or be removed.
+    /// Previews the catalog after restoring the collections `names` (all if empty) from `snapshot`.
+    /// Returns a view with that catalog, for planning only, and the names of the dropped
+    /// collections that would be recreated. Returns `None` if no SQL table would be recreated or
+    /// dropped.
     ///
     /// # Errors
     /// When the record of a dropped collection is damaged.
@@ -125,7 +131,7 @@ impl StateView {
         snapshot: &NamedSnapshot,
         names: &[String],
     ) -> Result<Option<(Self, Vec<String>)>, QueryError> {
-        let (mut catalog, mut returning) = (Catalog::clone(&self.catalog), Vec::new());
+        let (mut catalog, mut recreated) = (Catalog::clone(&self.catalog), Vec::new());
         let mut has_tables = false;
         for saved in
             snapshot.collections.iter().filter(|it| names.is_empty() || names.contains(&it.name))
@@ -140,7 +146,7 @@ impl StateView {
                     if dropped.dropped().is_some_and(|it| it.name == saved.name) =>
                 {
                     has_tables |= dropped.sql_table.is_some();
-                    returning.push(saved.name.clone());
+                    recreated.push(saved.name.clone());
                     catalog.remove(&dropped.name);
                     let name = saved.name.clone();
                     catalog.insert(Collection {
@@ -153,7 +159,7 @@ impl StateView {
             }
         }
         let view = Self { catalog: Arc::new(catalog), ..self.with_snapshot(self.snapshot.clone()) };
-        Ok(has_tables.then_some((view, returning)))
+        Ok(has_tables.then_some((view, recreated)))
     }
 
     /// Whether a collection that was dropped is still kept for a snapshot.
@@ -174,8 +180,8 @@ impl StateView {
         Ok(None)
     }
 
-    /// The oldest automatic snapshot, if those retain more than their limit or `is_disk_full`
-    /// reports that the disk is nearly full.
+    /// Chooses the oldest automatic snapshot for deletion, if automatic snapshots together exceed
+    /// their size limit or the disk is nearly full.
     ///
     /// # Errors
     /// When the storage fails.

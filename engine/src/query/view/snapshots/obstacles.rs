@@ -1,5 +1,6 @@
-//! Finds the problems that prevent a restore. Restored documents must satisfy the current schema,
-//! indexes and references, and no document may refer to one that the restore deletes.
+//! Finds the problems that prevent restoring collections from a named snapshot. Restored documents
+//! must satisfy the current schema, indexes and references (foreign keys), and no document may
+//! refer to one that the restore deletes.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -162,6 +163,7 @@ impl ObstacleSearch<'_> {
             let Ok(entries) = index.entries(&read_indexed_fields(index, document.body)?) else {
                 continue;
             };
+            // `claims` selects the values that the unique constraint applies to.
             for values in entries.keys().filter(|values| index.claims(values)) {
                 if values_seen.len() >= UNIQUE_VALUES_MAX {
                     let message = format!(

@@ -1,4 +1,6 @@
-//! The steps of a restore, as the leader proposes them.
+//! Prepares the commands that restore collections from a named snapshot. The leader proposes them
+//! in *steps*, each of which writes the documents that differ in one range of IDs. A job's progress
+//! is `at`, the position of its current collection, and `after`, the last ID done.
 
 use aerodb_proto::{EndRestore, RestoreStep, RestoredDocument};
 use bytes::Bytes;
@@ -72,7 +74,7 @@ impl StateView {
             return Ok(RestoreWork::Step(step));
         };
         let source = PastCollection { id: restore.source_id, revision: restore.source_revision };
-        // The state after the steps so far, which no other reader sees.
+        // Compare with the partly restored state, which is hidden from other readers.
         let now = PastCollection { id: target.id, revision: self.revision() };
         let after = Some(&*job.after).filter(|after| !after.is_empty());
         let (mut walk, mut bytes) = (DifferenceWalk::new(self, now, source, after, &|| false), 0);

@@ -25,8 +25,8 @@ const ENTRIES_PER_CANDIDATE: usize = 50;
 const ENTRIES_MIN: usize = 5_000;
 /// Without `probes`, a search reads at least one in this many lists.
 const LISTS_PER_PROBE: usize = 32;
-/// Preselected entries to read per candidate. They are spread over many more lists than as many
-/// unfiltered entries.
+/// A filtered search reads at least this many preselected entries per candidate. The number is low
+/// because such entries are sparse, so finding them takes many lists.
 const PRESELECTED_PER_CANDIDATE: usize = 4;
 
 /// The entries with the smallest estimated distances.
@@ -49,8 +49,8 @@ impl VectorCandidates {
         self.found.len() >= self.capacity
     }
 
-    /// Whether an entry at `distance` may be within the cutoff. It truncates the rank and allows a
-    /// margin of one, because rounding is a library call on x86-64.
+    /// Whether an entry at `distance` may be within the cutoff. For speed, this truncates the rank
+    /// and allows a margin of one: rounding would be a library call on x86-64.
     fn may_accept(&self, distance: f32) -> bool {
         ((f64::from(distance) * RANKS_PER_VECTOR_UNIT) as i64).saturating_sub(1) <= self.cutoff
     }
@@ -119,10 +119,10 @@ impl NearVectors<'_> {
                     deadline::check(run.expired)?;
                 }
                 let (packed, id) = field.split_key(key).ok_or_else(truncated_key_error)?;
-                // Looking up an ID costs more than an estimate, so it comes last unless matches
-                // are still being counted.
-                let is_counted = preselected_needed > 0;
-                if is_counted {
+                // Checking whether an ID is preselected costs more than estimating its distance.
+                // Check it first only while `preselected_needed` is still counting down.
+                let checks_id_first = preselected_needed > 0;
+                if checks_id_first {
                     if !run.may_match(id) {
                         return Ok(());
                     }
@@ -133,7 +133,7 @@ impl NearVectors<'_> {
                 let distance = if search.is_exact { lower_bound } else { estimate };
                 if candidates.may_accept(distance)
                     && after.is_none_or(|after| rank(upper_bound) >= after.0)
-                    && (is_counted || run.may_match(id))
+                    && (checks_id_first || run.may_match(id))
                 {
                     candidates.add(rank(distance), rank(lower_bound), id);
                 }

@@ -69,7 +69,10 @@ impl OverlayWriter<'_> {
             .unwrap_or_default()
     }
 
-    fn parse_sent(&self, document: &NewDocument) -> Result<Vec<(String, Value)>, DecideError> {
+    fn parse_submitted_fields(
+        &self,
+        document: &NewDocument,
+    ) -> Result<Vec<(String, Value)>, DecideError> {
         self.meter.spend(estimate_parse_steps(&document.fields))?;
         let fields = json::parse(&document.fields, &json::STORED);
         Ok(into_members(fields.map_err(|error| Error::malformed("a document", error))?))
@@ -99,7 +102,7 @@ impl OverlayWriter<'_> {
             && self.overlay.catalog().sql().table(target.id).is_some_and(|table| {
                 !table.table.definition.is_schemaless && table.id_column().is_some()
             });
-        let sent = self.parse_sent(document)?;
+        let sent = self.parse_submitted_fields(document)?;
         for name in sent.iter().map(|(name, _)| name.as_str()).chain(names_key.then_some("id")) {
             required.iter().try_for_each(|access| access.check(name))?;
         }
@@ -135,8 +138,9 @@ impl OverlayWriter<'_> {
         !readable.is_all() && patch.list_fields().into_iter().any(|name| !readable.allows(name))
     }
 
-    /// Checks a replacement of `existing`, and adds the hidden fields that it omits. Returns `None`
-    /// if the caller can read and update all fields.
+    /// Checks the field permissions for replacing `existing` with `document`. Returns `document`
+    /// plus the hidden fields that it omits, or `None` if the caller can read and update all
+    /// fields.
     pub(super) fn complete_replacement(
         &self,
         target: &TargetCollection,
@@ -148,7 +152,7 @@ impl OverlayWriter<'_> {
         if readable.is_all() && writable.is_all() {
             return Ok(None);
         }
-        let mut sent = self.parse_sent(document)?;
+        let mut sent = self.parse_submitted_fields(document)?;
         self.meter.spend(estimate_parse_steps(&existing.body))?;
         let stored = into_members(fields_of(parse_stored(existing)?));
         let mut omitted: BTreeMap<&str, &Value> =
@@ -210,6 +214,8 @@ impl OverlayWriter<'_> {
             other => return other,
         };
         for violation in &mut found.violations {
+            // The path is a JSON pointer. Its first segment is the escaped name of a top-level
+            // field.
             let top = violation.path.split('/').nth(1).map(str::to_owned);
             let is_shown = match &top {
                 Some(name) => readable.allows(&name.replace("~1", "/").replace("~0", "~")),

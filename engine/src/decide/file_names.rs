@@ -1,6 +1,9 @@
-//! Checks the file names that callers write into documents. If files are deleted with their
-//! documents, naming a file is enough to have it deleted. Users can therefore name only files that
-//! they uploaded, may delete, or can already see in a readable document.
+//! Authorizes the references to stored files that callers write into documents.
+//!
+//! A schema can declare that a field holds file names, and that those files are deleted together
+//! with the document. Without a check, a user could delete any file by writing its name into a
+//! document and deleting that document. A user may therefore reference a file only if they uploaded
+//! it, may delete it, or can read a document that already references it.
 //!
 //! A missing file gets the same refusal, so that the response reveals nothing about hidden files.
 
@@ -24,7 +27,7 @@ use crate::document::matcher::FilterMatcher;
 use crate::storage::error::Error;
 use crate::storage::state::record::DocumentRecord;
 
-/// The collection of files, with an index on these two members.
+/// The system collection with one document per stored file. It is indexed by bucket and name.
 pub(super) const OBJECTS: &str = "_objects";
 const BUCKET: &str = "bucket_id";
 const NAME: &str = "name";
@@ -42,7 +45,7 @@ const EXAMINED_DOCUMENTS_MAX: usize = 20_000;
 /// A command's cached lookups for files that its caller does not own.
 #[derive(Default)]
 pub(super) struct FileNameLookups {
-    /// Names in documents that the caller may read, with their collection and field.
+    /// File names that were found in a readable document, as (collection ID, field, file name).
     readable: RefCell<HashSet<(u32, String, String)>>,
     /// The number of documents examined.
     examined: Cell<usize>,
@@ -58,7 +61,8 @@ impl PolicyGuard<'_> {
         id: &str,
         body: &[u8],
     ) -> Result<(), DecideError> {
-        // Older leaders would accept what this one refuses.
+        // Skip the check during a rolling upgrade, so that old and new leaders accept the same
+        // writes.
         if overlay.feature_level() < aerodb_proto::FEATURE_LEVEL_7 {
             return Ok(());
         }
@@ -83,7 +87,7 @@ impl PolicyGuard<'_> {
             }
             for name in names {
                 if !self.may_delete_file(overlay, &field.bucket, &name)?
-                    && !self.reads_file_name(overlay, target, field, &name)?
+                    && !self.is_in_readable_document(overlay, target, field, &name)?
                 {
                     let detail = format!(
                         "field {:?} references file {name:?}, which does not exist or belongs to \
@@ -128,7 +132,7 @@ impl PolicyGuard<'_> {
 
     /// Whether a document that the caller can read named the file before the command. The file is
     /// then kept for as long as that document names it.
-    fn reads_file_name(
+    fn is_in_readable_document(
         &self,
         overlay: &Overlay,
         target: &TargetCollection,
@@ -188,8 +192,8 @@ fn build_equality(member: &str, value: &str) -> Option<FilterCondition> {
     Some(FilterCondition::Field { path, tests: vec![FieldTest::Eq(Value::from(value))] })
 }
 
-/// The file names in a field that are within the folder whose files are deleted with their
-/// documents.
+/// Lists the file names in `field` that start with its folder. Only those files are deleted
+/// together with the document.
 fn list_file_names(body: &[u8], field: &FileField) -> Result<BTreeSet<String>, DecideError> {
     let value = read_member(body, &field.name)?;
     let names: Vec<&str> = match &value {

@@ -43,15 +43,16 @@ type AccessKey = (u32, AccessPath, AccessOperation, bool);
 pub(super) struct PolicyGuard<'w> {
     principal: &'w Principal,
     now_ms: u64,
-    /// For a service's write, the collections whose policies apply.
+    /// Set if a built-in service, such as storage, writes on the caller's behalf. Only the policies
+    /// of these collections then apply. Otherwise those of all user collections do.
     policy_collections: Option<Vec<String>>,
     /// The command's work budget.
     pub(super) meter: &'w WorkMeter<'w>,
-    /// Access that is already resolved.
+    /// Cached policies, with the caller's claims and the results of lookups substituted.
     resolved: RefCell<HashMap<AccessKey, Rc<DocumentAccess>>>,
-    /// The documents that the caller writes must also pass its read policies.
+    /// Whether written documents must also pass the caller's read policies.
     pub(super) is_read_back: Cell<bool>,
-    /// The lookups that `resolved` depends on.
+    /// The results of the policies' lookups in other documents, on which `resolved` depends.
     lookups: LookupCache,
     /// The IDs of the documents that the request addresses. Errors may reveal only these.
     named: RefCell<HashSet<String>>,
@@ -60,7 +61,7 @@ pub(super) struct PolicyGuard<'w> {
     is_checking_references: Cell<bool>,
     /// Cached lookups for the files that the caller names.
     pub(super) file_names: FileNameLookups,
-    /// Detects a SQL setting that the command changes and a policy reads, until it is dropped.
+    /// While this scope lives, it detects if a policy reads a SQL setting that the command changes.
     _settings: Option<policy::SettingScope>,
 }
 
@@ -111,17 +112,18 @@ impl<'w> PolicyGuard<'w> {
         self.principal
     }
 
-    /// Brings cached policy lookups up to the start of the current statement, and discards the
-    /// resolved access if their results may have changed.
+    /// Updates the cached lookups to reflect all writes before the current statement. Clears
+    /// `resolved` if a result may have changed.
     fn follow_statement(&self, overlay: &Overlay) -> Result<(), DecideError> {
-        let followed = self.lookups.follow_statement(overlay, self.meter);
-        if !matches!(followed, Ok(false)) {
+        let has_changed = self.lookups.follow_statement(overlay, self.meter);
+        if !matches!(has_changed, Ok(false)) {
             self.resolved.borrow_mut().clear();
         }
-        followed.map(drop)
+        has_changed.map(drop)
     }
 
-    /// The documents on which the policies allow `operation`.
+    /// Returns the documents on which the policies allow `operation`: all (`Open`), none (`Closed`)
+    /// or those that match a filter. `side` selects the version before or after the write.
     pub(super) fn access(
         &self,
         overlay: &Overlay,
@@ -228,7 +230,8 @@ impl<'w> PolicyGuard<'w> {
         DecideError::Refused(refusal(code, detail))
     }
 
-    /// Removes from a refusal any document that the caller has not named.
+    /// Redacts a refusal from a cascade or reference check, so that it mentions only documents
+    /// whose IDs were in the request.
     pub(super) fn hide_other_documents(&self, error: DecideError) -> DecideError {
         // A service can also write to user collections on behalf of its caller.
         let writes_user_collections = self
@@ -245,8 +248,8 @@ impl<'w> PolicyGuard<'w> {
         }
         let is_named_by_caller =
             found.document_id.is_empty() || self.named.borrow().contains(&found.document_id);
-        // Such a refusal describes referring documents, but the caller named only the referenced
-        // one.
+        // A reference violation without `violations` is a restricted delete. Its message identifies
+        // a referring document, which the caller may not be allowed to see.
         let names_others = found.code == "reference_violation" && found.violations.is_empty();
         if is_named_by_caller && !names_others {
             return DecideError::Refused(found);
@@ -411,8 +414,9 @@ impl OverlayWriter<'_> {
         Ok(Filter { conditions })
     }
 
-    /// The `ids` on which the policies allow `operation`. The node that found them may have used
-    /// older policies or lookup results.
+    /// Keeps the `ids` on which the policies allow `operation`. They must be rechecked here,
+    /// because the node that prepared the bulk write may have used older policies or lookup
+    /// results.
     pub(super) fn keep_permitted(
         &self,
         target: &TargetCollection,

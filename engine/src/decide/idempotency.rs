@@ -12,7 +12,7 @@ use crate::storage::error::Error;
 
 /// State of a command's idempotency key.
 pub(super) enum IdempotencyState {
-    /// The command has none.
+    /// The command has no idempotency key.
     Unused,
     /// No request has used the key yet.
     New(IdempotencyDigest),
@@ -22,7 +22,7 @@ pub(super) enum IdempotencyState {
     Refused(Refusal),
 }
 
-/// A key to remember.
+/// A new idempotency key, which is stored if its command succeeds.
 pub(super) struct IdempotencyDigest {
     digest: Vec<u8>,
     body_digest: bytes::Bytes,
@@ -63,6 +63,8 @@ fn name_third_party_user(caller: &aerodb_proto::Caller) -> Option<String> {
     Some(format!("{} {issuer} {subject}", issuer.len()))
 }
 
+/// Looks up the command's idempotency key. Keys are scoped to the caller, so different callers can
+/// use the same key.
 pub(super) fn look_up(overlay: &Overlay, command: &Command) -> Result<IdempotencyState, Error> {
     let Some(key) = &command.idempotency else { return Ok(IdempotencyState::Unused) };
     let caller = command.caller.as_ref().map_or("", |caller| {

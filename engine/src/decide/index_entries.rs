@@ -36,8 +36,9 @@ pub(super) fn measure_bytes(change: &IndexChange) -> usize {
     change.removed.iter().chain(&change.added).map(|entry| entry.len() + ENTRY_OVERHEAD_BYTES).sum()
 }
 
-/// The number of entries that a change counts against the command's limit. Words count less,
-/// because they are numerous and short, and mostly belong to new documents, which need no lookups.
+/// Returns how many entries a change counts against the command's limit. Full-text entries (one per
+/// word) have a lower weight, because they are numerous and short, and mostly belong to new
+/// documents, which need no lookups.
 pub(super) fn count_weighted_entries(change: &IndexChange) -> usize {
     let is_word = |entry: &&Bytes| {
         let role = entry.first().and_then(|role| EntryRole::from_byte(*role));
@@ -97,7 +98,8 @@ fn is_unchanged(before: Option<&Value>, after: Option<&Value>) -> bool {
         }
 }
 
-/// Changes to the indexes of `collection` when a document changes from `base` to `now`.
+/// Computes the changes to the indexes of `collection` when a document changes from version `base`
+/// to version `now`. `None` means that the document does not exist.
 pub(super) fn compute_changes(
     overlay: &Overlay,
     field_reader: &mut IndexFieldReader,
@@ -150,8 +152,8 @@ pub(super) fn compute_changes(
         {
             return Err(refuse_unindexable(&indexing_error).into());
         }
-        // A document stored before the index may not fit it. The build then fails, and there is no
-        // entry to remove.
+        // If the old version predates the index and cannot be indexed, it has no entries to remove.
+        // The index build reports that error.
         let (before, after) = (
             entries(base).unwrap_or_default(),
             entries(now).map_err(|indexing_error| refuse_unindexable(&indexing_error))?,
@@ -172,6 +174,7 @@ pub(super) fn compute_changes(
         if index.definition.unique {
             let key =
                 |values: &[u8]| keys::index_entry(collection, index.definition.id, values, &[]);
+            // Lists the keys of the unique values that are in `entries` but not in `other`.
             let claims = |entries: &IndexEntries, other: &IndexEntries| -> Vec<Vec<u8>> {
                 let new = entries.keys().filter(|values| building || !other.contains_key(*values));
                 new.filter(|values| index.claims(values)).map(|values| key(values)).collect()

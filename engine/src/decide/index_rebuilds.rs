@@ -12,8 +12,8 @@ use super::overlay::Overlay;
 use super::writer::CommitStamp;
 use super::{OperationDecision, indexes, refusal};
 
-/// `text` with the latest tokenizer that all nodes at `feature_level` support, unless it has
-/// PostgreSQL's.
+/// Sets the latest tokenizer version that `feature_level` supports. An index that uses the
+/// PostgreSQL-compatible tokenizer is returned unchanged.
 pub(super) fn with_latest_tokenizer(text: TextIndex, feature_level: u32) -> TextIndex {
     if has_postgres_tokenizer(&text) {
         return text;
@@ -39,6 +39,7 @@ pub(super) fn begin_rebuild(
     stamp: CommitStamp,
 ) -> Result<OperationDecision, DecideError> {
     overlay.require_level(proto::FEATURE_LEVEL_8, "Rebuilding an index")?;
+    // `replaces` is the ID of the index that is being rebuilt, or 0 for an ordinary index.
     let is_requested = |index: &&Index| index.name == name && index.replaces == 0;
     let Some(original) = collection.indexes.iter().find(is_requested).cloned() else {
         let detail = format!("collection {:?} has no index named {name:?}", collection.name);

@@ -25,8 +25,8 @@ use crate::planted;
 use crate::storage::error::Error;
 use crate::storage::state::keys;
 
-/// The maximum number of events to check since a build step was read. Beyond it, the step is read
-/// again.
+/// The maximum number of change events that are scanned to find the documents written after a build
+/// step was prepared. If there are more, the step is refused and prepared again.
 const EVENTS_MAX: usize = 50_000;
 
 /// Creates an index and starts its build.
@@ -38,6 +38,7 @@ pub(super) fn create(
 ) -> Result<OperationDecision, DecideError> {
     let mut collection = load_writable_collection(overlay, &create.collection, "create it first")?;
     let mut new = create.index.clone().unwrap_or_default();
+    // This sentinel requests a rebuild of the existing index with the same name.
     if new.replaces == proto::REPLACES_BY_NAME {
         return index_rebuilds::begin_rebuild(overlay, collection, &new.name, stamp);
     }
@@ -51,6 +52,7 @@ pub(super) fn create(
             format!("collection {:?} already has an index named {:?}", collection.name, new.name);
         return Err(refusal("index_exists", detail).into());
     }
+    // A temporary index that is being built to replace another does not count against the limit.
     let others = collection.indexes.iter().filter(|index| index.replaces == 0);
     if others.count() >= limits.indexes_max {
         let detail = format!(
@@ -219,6 +221,7 @@ impl IndexBuildStep {
         )? {
             return Ok(Err(violation));
         }
+        // `unfit` holds the error message if computing the document's entries failed.
         if !read.unfit.is_empty() {
             return Ok(Err(format!("{} (document {:?})", read.unfit, read.id)));
         }

@@ -11,8 +11,8 @@ use crate::base::levels;
 use crate::catalog::policy::has_custom_claim;
 use crate::document::json;
 
-/// Whether the command may raise the level. It then starts a new entry, which is applied at the new
-/// level.
+/// Whether the command requests a higher feature level. Such a command starts a new log entry,
+/// which is applied at the new level.
 pub(super) fn may_raise(overlay: &Overlay, command: &Command) -> bool {
     let level = match &command.op {
         Some(Op::RaiseFeatureLevel(raise)) => raise.feature_level,
@@ -51,8 +51,7 @@ impl Overlay {
             .map_err(|detail| refusal(levels::UPGRADE_UNFINISHED, detail))
     }
 
-    /// Refuses a policy's filter or a collection's defaults if older nodes cannot resolve their
-    /// variables.
+    /// Rejects a policy filter or default value that uses a custom JWT claim below feature level 8.
     pub(super) fn require_claims_level(&self, template: &[u8]) -> Result<(), Refusal> {
         if json::parse(template, &json::STORED).is_ok_and(|parsed| has_custom_claim(&parsed)) {
             self.require_level(proto::FEATURE_LEVEL_8, "A custom claim")?;

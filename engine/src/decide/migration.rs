@@ -1,5 +1,6 @@
-//! Decides `ApplyMigration`: definitions, then data statements that see them, in one overlay. The
-//! migration's record is among the documents of the catalog change, so all three commit together.
+//! Decides `ApplyMigration`, which runs a SQL migration atomically. The catalog change (DDL) is
+//! staged first, so that the data statements see it. That change also writes the entry in the
+//! migration history, so everything commits together.
 
 use aerodb_proto::{self as proto, ApplyMigration, Command, RunSql};
 

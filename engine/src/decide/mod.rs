@@ -134,9 +134,9 @@ pub struct Decider {
     building: EntryBuilder,
     /// The engine's limits, or those of a large write on the worker.
     limits: Arc<Limits>,
-    /// Set while a detached run is in progress.
+    /// While a detached run is in progress, records other commands' writes to detect conflicts.
     journal: Option<Box<WriteJournal>>,
-    /// The entry with a large write, until it is applied.
+    /// The `seq` of the log entry that contains a large write, until that entry is applied.
     large_seq: Option<u64>,
 }
 
@@ -319,8 +319,8 @@ impl Decider {
         };
         let meter = WorkMeter::with_limit(steps);
         let decided = self.evaluate(command, principal, &meter, (time_ms, now_ms));
-        // A command that exceeded a reduced budget, or the limits of an ordinary write, is retried
-        // later with larger limits if possible.
+        // Defer a command that exceeded a reduced budget or the limits of an ordinary write, if it
+        // can be retried later with larger limits.
         let is_expensive = (steps < steps_max && meter.spent() > steps)
             || work_shares::exceeds_ordinary_limits(&decided, principal, level);
         let is_deferred = is_expensive && may_defer && work_shares::can_defer(command, level);
@@ -532,7 +532,8 @@ impl Decider {
         })
     }
 
-    /// A response that depends on everything decided so far.
+    /// Returns a verdict that writes nothing. The response must wait until all commands decided so
+    /// far are applied, because it may depend on them.
     fn respond_as_read(&self, mut outcome: Outcome) -> CommandVerdict {
         self.overlay.unseal_outcome(&mut outcome);
         let building = !self.building.effects.is_empty();

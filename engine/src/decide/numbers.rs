@@ -1,7 +1,8 @@
-//! Integer IDs, which number the documents of a collection in insertion order.
+//! Auto-increment integer IDs, which number the documents of a collection in insertion order.
 //!
-//! [`crate::document::ids`] defines the stored form. The last number of each collection is a
-//! document of [`SEQUENCES`]. Only `setval` lowers it, so otherwise no number is assigned twice.
+//! [`crate::document::ids`] defines how they are stored. Each collection has a counter with the
+//! last assigned number, stored as a document in [`SEQUENCES`]. Only SQL's `setval` lowers a
+//! counter, so otherwise no number is assigned twice.
 
 use aerodb_proto as proto;
 use proto::operation::Action;
@@ -23,14 +24,14 @@ use crate::document::query_error::QueryError;
 use crate::prepare::check_id;
 use crate::query::view::StateView;
 
-/// Steps for skipping an ID that is taken.
+/// The work budget, in steps, that is charged for skipping an ID that is already in use.
 const SKIP_STEPS: usize = 500;
 /// When searching for a free ID, the increment grows by one after this many taken IDs. That passes
 /// a long run of taken IDs quickly, yet a few IDs chosen by a caller cannot exhaust the counter.
 const SKIPS_PER_STRIDE: u64 = 8;
 /// The largest integer that JavaScript represents safely.
 pub const NUMBER_MAX: u64 = (1 << 53) - 1;
-/// The last number of each collection with integer ids, by the collection's id.
+/// The system collection of counters. A counter's document ID is the ID of its collection.
 const SEQUENCES: &str = "_sequences";
 const LAST: &str = "last";
 
@@ -121,8 +122,8 @@ impl OverlayWriter<'_> {
     /// Takes the next integer ID of a collection.
     pub(super) fn take_number(&mut self, target: &TargetCollection) -> Result<u64, DecideError> {
         let (mut next, mut skips) = (self.last_number(target)? + 1, 0);
-        // Skip IDs that are taken. A failed command gives its number back, so a key that a user
-        // chose would otherwise block all inserts.
+        // Skip IDs that a user has inserted explicitly. A failed command rolls the counter back, so
+        // every later insert would otherwise collide with the same ID.
         while target.may_run_sql
             && self.overlay.document(target.id, &format_counter_id(next))?.is_some()
         {
@@ -194,7 +195,7 @@ impl OverlayWriter<'_> {
         if number == 0 {
             self.overlay.require_level(proto::FEATURE_LEVEL_8, "The integer ID 0")?;
         }
-        // Negative numbers wrap, so they are beyond the counter's range too.
+        // A negative ID wraps to a large number, so the check below covers it too.
         let number = number.cast_unsigned();
         if number > NUMBER_MAX {
             self.overlay

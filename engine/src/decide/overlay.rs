@@ -85,8 +85,9 @@ pub(super) struct Overlay {
     outcomes: HashMap<(u64, u64), Vec<u8>>,
     pub(super) sessions: SessionCache,
     pub(super) sizes: CollectionSizes,
-    /// The document that owns each unique value (`None`: it is free), by the value's index key
-    /// without an ID.
+    /// For each pending value of a unique index: the `seq` of its log entry, and the ID of the
+    /// document that has the value (`None` if it was released). The key is the index key without
+    /// the document ID.
     owners: HashMap<Vec<u8>, (u64, Option<String>)>,
     staged_owners: HashMap<Vec<u8>, Option<String>>,
     /// The key prefixes of the indexes that the command removes.
@@ -95,7 +96,7 @@ pub(super) struct Overlay {
     /// The progress of index builds in this epoch, by collection and index.
     progress: HashMap<(u32, u32), proto::WalkProgress>,
     staged_progress: HashMap<(u32, u32), proto::WalkProgress>,
-    /// Watermarks raised in this epoch.
+    /// The history watermarks (oldest retained revisions) raised in this epoch, by collection.
     watermarks: HashMap<u32, u64>,
     /// The keys that each entry has added, in order, for pruning.
     prune_queue: VecDeque<(u64, OverlayKey)>,
@@ -246,8 +247,8 @@ impl Overlay {
         self.referrers.find(snapshot, key)
     }
 
-    /// The document that owns a value of a unique index; `key` is that of its entries, without an
-    /// id.
+    /// Returns the ID of the document that has a value of a unique index. `key` is the value's
+    /// index key without the trailing document ID.
     pub(super) fn owner(&self, key: &[u8]) -> Result<Option<String>, Error> {
         if let Some(owner) = self.staged_owners.get(key) {
             return Ok(owner.clone());

@@ -1,4 +1,6 @@
-//! The `$from` lookups of policies while a command is decided.
+//! Evaluates the `$from` lookups of row-level security policies during a write. Such a lookup is a
+//! subquery: it collects the values of one field from the matching documents of a collection, such
+//! as the IDs of the caller's teams.
 //!
 //! A lookup sees the state before the current statement, as in PostgreSQL, so a change can never
 //! authorize itself. A command is one statement, except for a transaction, in which each operation
@@ -46,9 +48,10 @@ const PASSED_WRITE_STEPS: usize = 2;
 #[derive(Default)]
 pub(super) struct LookupCache {
     lookups: RefCell<Vec<CachedLookup>>,
-    /// The position among the command's writes at which the results are valid.
+    /// The position in the command's write log up to which the results reflect its writes.
     position: Cell<usize>,
-    /// A SQL predicate was prepared at that position. Any write can change its results.
+    /// Whether a policy's SQL predicate was prepared at `position`. Its reads are not tracked, so
+    /// any write may invalidate it.
     has_predicates: Cell<bool>,
 }
 
@@ -99,7 +102,8 @@ impl LookupCache {
 }
 
 impl CachedLookup {
-    /// Replaces the values of one version of a document by those of another; true if they differ.
+    /// Updates the result for a document that changes from `old` to `new`. Returns whether the
+    /// result has changed.
     fn replace_version(
         &mut self,
         old: Option<&DocumentRecord>,
@@ -214,8 +218,8 @@ fn check_length(query: &MembershipQuery, values: &[Value]) -> Result<(), DecideE
         .map_err(|detail| refusal("query_too_expensive", detail))?)
 }
 
-/// IDs that include all matches, also among the command's own writes. Returns `None` if the
-/// collection is too large to scan and no index serves the filter.
+/// Returns a superset of the IDs that match `filter`, including the command's own writes. Returns
+/// `None` if the collection is too large to scan and no index serves the filter.
 pub(super) fn candidate_ids(
     overlay: &Overlay,
     target: &TargetCollection,

@@ -1,5 +1,6 @@
-//! The SQL predicates of policies in decide. Like `$from` lookups, they see the state before the
-//! statement, except in volatile functions, and their work counts against the command's budget.
+//! Evaluates the SQL predicates of row-level security policies during a write. They read the state
+//! before the current statement, except in volatile functions, and their work counts against the
+//! command's budget.
 
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
@@ -28,7 +29,8 @@ use crate::storage::error::Error;
 use crate::storage::kv::KvSnapshot;
 use crate::storage::state::keys;
 
-/// Steps of the command's `WorkMeter` that take as long as one SQL step.
+/// Converts between two units of work: one step of the SQL interpreter takes as long as this many
+/// steps of the command's `WorkMeter`.
 const WORK_STEPS_PER_SQL_STEP: u64 = 12;
 /// Steps that it costs to find the earlier version of a document that the command has written.
 const STAGED_STEPS: usize = 50;
@@ -128,8 +130,9 @@ impl ScanSource for StatementState<'_> {
         self.overlay().is_changed(collection, id)
     }
 
-    /// The overlay lists the keys of current versions. For each staged document, this substitutes
-    /// the keys of its version before the statement.
+    /// Lists the keys of unapplied documents in `from..to`, as of the start of the statement. The
+    /// overlay only has the keys of the latest versions, so the keys of each document that this
+    /// command has written are removed and recomputed from its earlier version.
     fn list_changed_keys(
         &self,
         collection: u32,

@@ -70,12 +70,13 @@ pub(super) struct ReferenceChecks {
     /// Created on first use.
     snapshot: Option<Arc<dyn KvSnapshot>>,
     lookups: usize,
-    /// The ids that a document had before the command and still has, by collection, index and
-    /// document.
+    /// Caches the IDs that a document referenced before the command and still references. The key
+    /// is (collection ID, index ID, document ID).
     retained: HashMap<(u32, u32, String), ReferencedIds>,
     /// The documents that are known to exist.
     existing_targets: HashSet<(u32, String)>,
-    /// The documents that violate a deferred key, if an AFTER trigger can still satisfy it.
+    /// The documents that violate a deferred foreign key, to be checked again after the AFTER
+    /// triggers. If this is `None`, a violation fails immediately.
     postponed: Option<Vec<(u32, String)>>,
 }
 

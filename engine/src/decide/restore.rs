@@ -1,9 +1,13 @@
 //! Restores collections from a snapshot while the rest of the cluster keeps running.
 //!
-//! A restore starts by marking the record of each collection. From then on, readers see the
-//! revision before the restore, and writes are rejected. The leader checks for problems, proposes
-//! the differences in steps, and finally removes all marks at once. Each step saves its progress in
-//! the job's document, so a new leader can resume.
+//! A restore has three phases:
+//!
+//! - [`begin`] stores a *mark* (`CollectionRestore`) in the catalog record of each collection.
+//!   While a collection is marked, readers see the revision before the restore, and writes are
+//!   rejected. The leader then checks that the restored data will satisfy the constraints.
+//! - Each [`step`] writes a batch of documents that differ from the snapshot. It saves its progress
+//!   in the job's document, so that a new leader can resume.
+//! - [`end`] removes all marks atomically.
 //!
 //! A step checks neither unique values nor references. They hold again at the end, which the leader
 //! has verified before the first step.
@@ -46,7 +50,7 @@ const PAST_RANGES_MAX: usize = 16;
 /// The planned restore of one collection.
 struct RestorePlan {
     target: RestoreTarget,
-    /// Its entry in the undo snapshot, which is taken before the restore.
+    /// The collection's entry in the undo snapshot, which preserves the state before the restore.
     undo: SnapshotCollection,
     effect: Effect,
 }
@@ -83,7 +87,8 @@ pub(super) fn begin(
             "restoring under a new name requires exactly one collection: specify which one";
         return Err(refusal("invalid_parameter", detail).into());
     }
-    // The file collections depend on each other, so restoring one in place restores them all.
+    // The storage service's collections depend on each other, so restoring one of them in place
+    // restores them all.
     let newer = list_newer_file_collections(writer.overlay.catalog(), &snapshot);
     if requested.iter().any(|found| is_file_collection(&found.name)) && begin.new_name.is_empty() {
         let candidates = snapshot.collections.iter().chain(&newer);
@@ -215,7 +220,7 @@ fn plan_restore(
         );
         return Err(refusal("collection_not_found", detail).into());
     }
-    // A SQL table that was created again receives the rows of its predecessor.
+    // If a SQL table was dropped and recreated, restore the old rows into the new table.
     let destination = current.unwrap_or_else(|| source.clone());
     if destination.id != source.id
         && [&destination, &source].iter().any(|it| list_sql_columns(it).is_empty())
@@ -239,6 +244,7 @@ fn plan_restore(
         None => SnapshotCollection::of(&destination),
     };
     let effect = set_restore_mark(writer.overlay, &destination, mark(&requested.name, source_at))?;
+    // If the snapshot has no sequence values for a recreated table, infer them from its rows.
     let derives_sequences = destination.id != source.id && snapshot.sql.is_empty();
     let target = RestoreTarget { derives_sequences, ..target(destination.id, &requested.name) };
     Ok(Some(RestorePlan { target, undo, effect }))
@@ -339,7 +345,8 @@ pub(super) fn step(
     let Some((jobs, mut job)) = find_running_job(writer.overlay, &step.job)? else {
         return Ok(noop);
     };
-    // The step is out of date: its leader did not know how far the restore had progressed.
+    // Ignore a stale step. It must start where the job stands: in the collection at position
+    // `job.at`, after the document ID `job.after`.
     if (job.at, &job.after) != (step.collection as usize, &step.after) {
         return Ok(noop);
     }
@@ -382,7 +389,8 @@ pub(super) fn step(
     Ok(OperationDecision::Change { effects, result: DONE })
 }
 
-/// Ends a restore. If there are problems, everything is left as it was before.
+/// Ends a restore. If the leader reports problems before any document was written, the restore is
+/// refused. If it reports them later, the written documents are reverted first.
 pub(super) fn end(
     writer: &mut OverlayWriter<'_>,
     end: &proto::EndRestore,

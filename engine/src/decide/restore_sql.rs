@@ -35,8 +35,9 @@ fn read_last_value(overlay: &Overlay, sequence: &str) -> Result<Option<i64>, Dec
     })
 }
 
-/// The value of [`NamedSnapshot::sql`] for `collections`, in at most `bytes_max` bytes. It omits
-/// the definitions if they do not fit.
+/// Serializes the SQL definitions and sequence values for [`NamedSnapshot::sql`]. If they exceed
+/// `bytes_max`, the definitions are omitted. Returns an empty string if the rest is still too
+/// large, or if none of the `collections` is a SQL table.
 pub(super) fn save_sql(
     overlay: &Overlay,
     collections: &[SnapshotCollection],
@@ -92,7 +93,7 @@ fn find_sql_change(change: &ChangeCatalog) -> Option<&proto::ChangeSql> {
     }
 }
 
-/// Refuses definitions that were planned on another catalog.
+/// Refuses a restore if the SQL definitions have changed since the API planned its catalog change.
 pub(super) fn check_plan(
     overlay: &Overlay,
     begin: &proto::BeginRestore,
@@ -103,8 +104,8 @@ pub(super) fn check_plan(
     sql_definitions::check_revision(overlay, find_sql_change(change).ok_or_else(missing)?)
 }
 
-/// The values in `snapshot` of the sequences that its tables in `job` use, or that the restore
-/// defines again.
+/// Selects the sequence values to restore from `snapshot`. A sequence qualifies if a column default
+/// of a restored table calls `nextval` on it, or if it was dropped and the restore may recreate it.
 pub(super) fn select_sequences(
     overlay: &Overlay,
     snapshot: &NamedSnapshot,
@@ -158,8 +159,9 @@ pub(super) fn derive_sequences(
     }
 }
 
-/// Applies the `definitions` that have waited for the end of `job`, and advances its sequences so
-/// that new rows do not get the numbers of restored ones. A sequence never moves back.
+/// Applies the catalog change `definitions`, which was postponed until the end of `job`. Then
+/// advances the sequences, so that new rows do not collide with restored ones. A sequence never
+/// moves back.
 pub(super) fn finish(
     writer: &mut OverlayWriter<'_>,
     job: &RestoreJob,

@@ -45,6 +45,7 @@ pub(super) fn check(
         return Ok(());
     }
     let exceed_limit = |exceeded| DecideError::from(exceeded).with_document_id(&document.id);
+    // During a schema change, both the current and the pending schema can be enforced.
     for schema in schemas.binding() {
         meter.spend(estimate_parse_steps(&document.fields)).map_err(exceed_limit)?;
         let new = schemas.next.as_ref().is_some_and(|next| Arc::ptr_eq(next, schema));
@@ -135,6 +136,7 @@ pub(super) fn change_settings(
     for index in after.indexes.iter_mut().filter(|it| change.lacking_indexes.contains(&it.id)) {
         index.lacks_entries = true;
     }
+    // Store the newly trained centroids of a vector index, from which its replacement is built.
     if let Some(trained) = &change.trained_index {
         let mut trained_ones = after
             .indexes
@@ -209,8 +211,8 @@ fn resolve_requested_schema(
     Ok(Some(proto::Schema { json, validation: validation.into(), ..proto::Schema::default() }))
 }
 
-/// Sets the schema `requested`. It is active immediately if it rejects nothing, or equals the
-/// active one.
+/// Sets the schema `requested`. A strict schema stays pending in `next_schema` until the existing
+/// documents are checked. A schema in `warn` mode is active immediately.
 fn set_schema(collection: &mut Collection, requested: proto::Schema, stamp: CommitStamp) {
     let same = |other: &proto::Schema| {
         (&other.json, other.validation) == (&requested.json, requested.validation)
@@ -296,8 +298,9 @@ pub(super) fn decide_check_step(
     indexes::replace_collection(overlay, after, stamp, Vec::new(), effects)
 }
 
-/// Why a document violates the schema. A strict schema has already validated later versions, so
-/// changed documents are skipped. In `warn` mode, the current version is checked.
+/// Validates a document that a check step reported, and returns its violation, if any. With a
+/// strict schema, a document that has changed since is skipped, because that write was validated.
+/// In `warn` mode, the current version is checked.
 fn recheck_offender(
     overlay: &Overlay,
     collection: u32,

@@ -1,6 +1,9 @@
-//! Deduplicates commands (rule 5 in `docs/design/replication.md`). Each command has a sequence
-//! number in the session of the node that received it, so a command that is resent after a leader
-//! change is recognized and takes effect only once.
+//! Deduplicates commands (rule 5 in `docs/design/replication.md`).
+//!
+//! Each node opens a session and gives every command that it submits a sequence number. The outcome
+//! of a logged command is stored under that number. If the node resends the command, for example
+//! after a leader change, it gets the stored outcome and the command does not run again. Once the
+//! node has received an outcome, it *acknowledges* the number, and the outcome is deleted.
 
 use std::collections::HashMap;
 
@@ -19,19 +22,24 @@ use crate::storage::state::{META, keys, record};
 /// A command's session and sequence number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct CommandNumber {
-    /// The session ID, which is the `seq` of the entry that opened it.
+    /// The session ID. It is the value of the cluster's batch counter (`seq`) for the log entry
+    /// that opened the session.
     pub session: u64,
-    /// The command's number in it.
+    /// The command's sequence number within the session.
     pub number: u64,
     /// True if the command was never sent to a leader before, so it cannot have been decided.
     pub first_attempt: bool,
 }
 
-/// State of a command number.
+/// What the leader knows about a submitted command.
 pub(super) enum CommandNumberState {
+    /// No outcome is stored, so the command must be decided.
     New,
+    /// The session has ended, so the outcome of an earlier attempt is unknown.
     Gone,
+    /// The submitting node has already received the outcome, so this is a delayed duplicate.
     Acknowledged,
+    /// The command is a duplicate. Holds the original outcome.
     Decided(Outcome),
 }
 
@@ -39,11 +47,13 @@ pub(super) enum CommandNumberState {
 /// because only the decider that owns it changes sessions.
 #[derive(Default)]
 pub(super) struct SessionCache {
-    sessions: HashMap<u64, Option<SessionView>>,
+    sessions: HashMap<u64, Option<CachedSession>>,
+    /// The current session ID of each node.
     by_node: HashMap<u64, u64>,
 }
 
-struct SessionView {
+struct CachedSession {
+    /// The sequence numbers whose outcomes the session's node has received.
     acknowledged: RangeSet,
 }
 
@@ -51,6 +61,7 @@ impl Overlay {
     /// Looks up the state of `number`.
     pub(super) fn look_up(&mut self, number: CommandNumber) -> Result<CommandNumberState, Error> {
         let Some(session) = self.load_session(number.session)? else {
+            // `planted!` is a deliberate bug that tests must detect. It is false in normal builds.
             return Ok(if planted!("session-lives-twice") {
                 CommandNumberState::New
             } else {
@@ -71,8 +82,9 @@ impl Overlay {
             .map_or(CommandNumberState::New, CommandNumberState::Decided))
     }
 
-    /// Looks up an outcome in the applied state. Outcomes share records, which are keyed by their
-    /// largest number. The scan is short, because acknowledged records are deleted.
+    /// Looks up an outcome in the applied state. Each record stores several outcomes and is keyed
+    /// by their highest sequence number. The scan is short, because acknowledged records are
+    /// deleted.
     fn applied_outcome(&self, number: CommandNumber) -> Result<Option<Outcome>, Error> {
         let snapshot = self.snapshot();
         let (from, to) = keys::outcomes_from(number.session, number.number);
@@ -88,7 +100,7 @@ impl Overlay {
         Ok(None)
     }
 
-    fn load_session(&mut self, id: u64) -> Result<Option<&mut SessionView>, Error> {
+    fn load_session(&mut self, id: u64) -> Result<Option<&mut CachedSession>, Error> {
         if !self.sessions.sessions.contains_key(&id) {
             let found = match self.get_meta(&keys::session(id))? {
                 None => None,
@@ -97,7 +109,7 @@ impl Overlay {
                         .map_err(|e| Error::malformed("a session", e))?;
                     let acknowledged = RangeSet::from_proto(&session.acknowledged);
                     self.sessions.by_node.insert(session.node_id, id);
-                    Some(SessionView { acknowledged })
+                    Some(CachedSession { acknowledged })
                 }
             };
             self.sessions.sessions.insert(id, found);
@@ -105,7 +117,8 @@ impl Overlay {
         Ok(self.sessions.sessions.get_mut(&id).and_then(Option::as_mut))
     }
 
-    /// Records an acknowledgement, and returns the ranges that are new.
+    /// Records that the session's node has received the outcomes in `ranges`. Returns the ranges
+    /// that were not acknowledged before.
     pub(super) fn acknowledge(
         &mut self,
         session: u64,
@@ -118,18 +131,18 @@ impl Overlay {
     }
 }
 
-/// Opens the session `seq` for a node, and ends its previous one.
+/// Opens a session for a node, and ends the node's previous session.
 pub(super) fn open(
     overlay: &mut Overlay,
     open: &OpenSession,
-    seq: u64,
+    session_id: u64,
 ) -> Result<OperationDecision, DecideError> {
     if open.node_id == 0 {
         return Err(refusal("invalid_request", "cannot open a session without a node ID").into());
     }
     // Find the node's previous session in the cache, or else in storage. It is only marked as ended
     // here; apply deletes its record.
-    let former = match overlay.sessions.by_node.insert(open.node_id, seq) {
+    let former = match overlay.sessions.by_node.insert(open.node_id, session_id) {
         Some(former) => Some(former),
         None => {
             let bytes = overlay.get_meta(&keys::node_session(open.node_id))?;
@@ -139,10 +152,13 @@ pub(super) fn open(
     if let Some(former) = former {
         overlay.sessions.sessions.insert(former, None);
     }
-    overlay.sessions.sessions.insert(seq, Some(SessionView { acknowledged: RangeSet::default() }));
+    overlay
+        .sessions
+        .sessions
+        .insert(session_id, Some(CachedSession { acknowledged: RangeSet::default() }));
     let effect = Kind::NewSession(proto::NewSession { node_id: open.node_id });
     Ok(OperationDecision::Internal {
         effects: vec![proto::Effect { kind: Some(effect) }],
-        result: proto::outcome::Result::Session(proto::SessionOpened { session: seq }),
+        result: proto::outcome::Result::Session(proto::SessionOpened { session: session_id }),
     })
 }

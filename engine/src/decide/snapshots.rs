@@ -1,10 +1,12 @@
-//! Creates named snapshots, and automatic ones before destructive changes. Also drops collections:
-//! while a snapshot needs one, it is only hidden.
+//! Creates named snapshots, which users can restore collections from, and automatic ones before
+//! destructive changes. These are not Raft snapshots. This module also drops collections, because a
+//! dropped collection is only hidden while a snapshot needs its data.
 //!
-//! A snapshot *pins* the revision before its command: the document versions of that revision are
-//! kept. This cannot race with garbage collection, which deletes history below a *watermark*
-//! revision. No earlier watermark is beyond the pinned revision, and collection for a later
-//! watermark sees the snapshot in the state (`garbage_collection.rs`).
+//! A snapshot copies no documents. It *pins* the revision before its command, so that the versions
+//! of that revision are kept. This cannot race with garbage collection, which deletes history below
+//! a *watermark* revision: a watermark set before the snapshot is not above the pinned revision,
+//! and when a later one is applied, the garbage collector already sees the snapshot
+//! (`garbage_collection.rs`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -55,6 +57,7 @@ pub(super) fn create(
             format!("snapshot {:?} already exists: delete it, or choose another name", create.name);
         return Err(refusal("snapshot_exists", detail).into());
     }
+    // Only automatic snapshots have `before`, their reason. They have a separate limit.
     let named =
         list_snapshots(writer.overlay)?.iter().filter(|found| found.before.is_none()).count();
     let max = writer.limits.snapshots_max;
@@ -87,8 +90,8 @@ pub(super) fn create(
     Ok(OperationDecision::Change { effects: created.into_iter().collect(), result: DONE })
 }
 
-/// Adds all [`FILE_COLLECTIONS`] to `covered` if it contains one, because they are restored
-/// together.
+/// If `covered` contains one of the storage service's [`FILE_COLLECTIONS`], adds the others,
+/// because they are restored together.
 fn add_file_collections<'c>(catalog: &'c Catalog, covered: &mut Vec<&'c Collection>) {
     if !covered.iter().any(|found| is_file_collection(&found.name)) {
         return;
@@ -224,7 +227,7 @@ pub(super) fn stage_automatic(
         collections,
         ..NamedSnapshot::default()
     };
-    // A caller may have chosen the same name for a snapshot.
+    // Append a number if a user's snapshot already has the generated name.
     let first = format!("before-{reason}-{}", snapshot.revision);
     let (mut name, mut number) = (first.clone(), 1);
     while writer.overlay.document(target.id, &name)?.is_some() {

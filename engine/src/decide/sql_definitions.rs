@@ -40,12 +40,13 @@ const OBJECTS_BY_ID: SystemCollection = SystemCollection {
     indexes: &[r#"{"name":"object_id","fields":["object_id"]}"#],
     history_seconds: 0,
 };
-/// The system collections whose document IDs are names under `/rest/v1/rpc`, with what they hold.
+/// The system collections whose document IDs share the `/rest/v1/rpc` namespace with SQL functions,
+/// each with a description for error messages.
 const RPC_COLLECTIONS: [(&str, &str); 2] =
     [("_stored_queries", "a stored query"), ("_functions", "a JavaScript function")];
 
-/// Refuses a change that was planned on another catalog. It must run before the command changes
-/// the catalog.
+/// Refuses a change if the catalog has changed since it was planned. Must be called before the
+/// command itself changes the catalog.
 pub(super) fn check_revision(overlay: &Overlay, change: &ChangeSql) -> Result<(), DecideError> {
     overlay.require_level(proto::FEATURE_LEVEL_8, "Defining SQL")?;
     levels::check_definitions(overlay.feature_level(), change.definitions.as_ref())
@@ -107,9 +108,9 @@ pub(super) fn change_columns(
 
 /// Whether `change` removes a column of `collection`, whose values SQL then no longer shows.
 pub(super) fn drops_column(collection: &Collection, change: &ChangeSqlTable) -> bool {
-    let wanted = || change.table.iter().flat_map(|table| &table.columns);
+    let new_columns = || change.table.iter().flat_map(|table| &table.columns);
     let mut current = collection.sql_table.iter().flat_map(|table| &table.columns);
-    current.any(|column| wanted().all(|kept| kept.name != column.name))
+    current.any(|column| new_columns().all(|kept| kept.name != column.name))
 }
 
 /// Stores the definitions. Fails if an object no longer compiles, unless it was already broken in
@@ -127,8 +128,8 @@ pub(super) fn change_definitions(
     if keys.any(|key| key.collection == OBJECTS_COLLECTION) {
         let write = SystemWrite::new().create(&OBJECTS_BY_ID);
         let write = write.map_err(|error| Error::malformed("a system collection", error))?;
-        for wanted in &write.message().collections {
-            effects.extend(system::ensure(writer.overlay, wanted, writer.stamp)?);
+        for declaration in &write.message().collections {
+            effects.extend(system::ensure(writer.overlay, declaration, writer.stamp)?);
         }
     }
     if let Some(definitions) = &change.definitions {
@@ -200,6 +201,7 @@ fn change_table(
 fn track_dropped_fields(before: &Collection, after: &mut Collection, revision: u64) {
     let [old, new]: [BTreeSet<String>; 2] =
         [before, &*after].map(|it| list_sql_columns(it).iter().map(name_field).cloned().collect());
+    // The former names of the columns that this command renames or drops.
     let vacated = after.column_changes.iter().filter(|it| it.revision == revision);
     if vacated.map(|it| &it.from).chain(&after.dropped_fields).any(|field| new.contains(field)) {
         after.client_history_start = revision;

@@ -17,8 +17,8 @@ pub(super) fn write(
 ) -> Result<OperationDecision, DecideError> {
     writer.overlay.require_level(proto::FEATURE_LEVEL_6, "Writing to system collections")?;
     let mut effects = Vec::new();
-    for wanted in &write.collections {
-        effects.extend(ensure(writer.overlay, wanted, writer.stamp)?);
+    for declaration in &write.collections {
+        effects.extend(ensure(writer.overlay, declaration, writer.stamp)?);
     }
     let mut transaction = write.transaction.clone().unwrap_or_default();
     effects.extend(audit::link_entries(writer, &mut transaction)?);
@@ -69,11 +69,11 @@ fn check_name(name: &str) -> Result<(), Refusal> {
 /// Creates a system collection, or adds its missing indexes and retention.
 pub(super) fn ensure(
     overlay: &mut Overlay,
-    wanted: &SystemCollection,
+    declaration: &SystemCollection,
     stamp: CommitStamp,
 ) -> Result<Option<Effect>, DecideError> {
-    check_name(&wanted.name)?;
-    let existing = overlay.catalog().get(&wanted.name).cloned();
+    check_name(&declaration.name)?;
+    let existing = overlay.catalog().get(&declaration.name).cloned();
     let is_new = existing.is_none();
     let mut collection = match existing {
         Some(existing) => {
@@ -82,24 +82,24 @@ pub(super) fn ensure(
             };
             // A policy may have created the collection before the service's first write.
             let has_retention =
-                existing.history_retention_seconds >= wanted.history_retention_seconds;
-            if has_retention && wanted.indexes.iter().all(has_index) {
+                existing.history_retention_seconds >= declaration.history_retention_seconds;
+            if has_retention && declaration.indexes.iter().all(has_index) {
                 return Ok(None);
             }
             let history_retention_seconds =
-                existing.history_retention_seconds.max(wanted.history_retention_seconds);
+                existing.history_retention_seconds.max(declaration.history_retention_seconds);
             Collection { history_retention_seconds, ..Collection::clone(&existing) }
         }
         None => Collection {
             id: overlay.take_collection_id(),
-            name: wanted.name.clone(),
+            name: declaration.name.clone(),
             created_revision: stamp.revision,
             created_ms: stamp.time_ms,
-            history_retention_seconds: wanted.history_retention_seconds,
+            history_retention_seconds: declaration.history_retention_seconds,
             ..Collection::default()
         },
     };
-    for index in &wanted.indexes {
+    for index in &declaration.indexes {
         if collection.indexes.iter().any(|found| found.name == index.name) {
             continue;
         }
@@ -116,8 +116,9 @@ pub(super) fn ensure(
         });
     }
     overlay.catalog_mut().insert(collection.clone())?;
+    // A command on the worker thread records the declaration, so that its commit can repeat it.
     if let Some(state) = &mut overlay.detached {
-        state.ensured.push(wanted.clone());
+        state.ensured.push(declaration.clone());
     }
     let kind = match is_new {
         true => Kind::CreateCollection(collection),

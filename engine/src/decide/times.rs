@@ -15,7 +15,8 @@ pub(super) fn is_far_ahead(time_ms: u64, now_ms: u64) -> bool {
 pub(super) struct CommandClock {
     /// The last assigned time, which documents, idempotency keys and history use.
     pub(super) clock_ms: u64,
-    /// The largest assigned time. It never decreases, because earlier releases would stop.
+    /// The largest assigned time. It never decreases, because nodes of earlier releases stop if an
+    /// entry's time does.
     pub(super) largest_ms: u64,
 }
 

@@ -14,7 +14,8 @@ use crate::storage::state::keys;
 pub(super) const DONE: outcome::Result =
     outcome::Result::Done(proto::Done { kept: Vec::new(), kept_because: String::new() });
 
-/// Advances watermarks. They never decrease or exceed the decided revision.
+/// Advances the collections' watermarks: the revisions below which history can be deleted. A
+/// watermark never decreases or exceeds the current revision.
 pub(super) fn advance_watermarks(
     overlay: &mut Overlay,
     marks: &proto::AdvanceWatermarks,
@@ -30,8 +31,8 @@ pub(super) fn advance_watermarks(
     Ok(OperationDecision::Internal { effects, result: DONE })
 }
 
-/// Deletes the idempotency keys that prepare found to be expired, and corrects those dated in the
-/// future. Both are rechecked here.
+/// Deletes expired idempotency keys. Also resets the timestamps of `ahead_keys`, which a wrong
+/// clock dated in the future, so that they expire normally. Each listed key is rechecked first.
 pub(super) fn collect_garbage(
     overlay: &mut Overlay,
     garbage: &proto::CollectGarbage,

@@ -1,9 +1,12 @@
-//! Keeps expensive commands out of the decide task.
+//! Keeps expensive commands from blocking the decide task, on which all writes are serialized.
 //!
-//! Every command is first tried there. A caller to whom policies apply gets only a small grant of
-//! work. If a command exceeds its grant or the limits of an ordinary write, it has no effect and is
-//! deferred to a [detached run](super::detached). The proposer in `raft` chooses the grants and
-//! paces the callers.
+//! Every command is first tried on that task with a *grant*, which is a work limit. Callers that
+//! are subject to row-level security get only a fraction of the full limit. A command that exceeds
+//! its grant or the limits of an ordinary write is discarded and *deferred*: it is retried on a
+//! worker thread, as a [detached run](super::detached).
+//!
+//! The proposer in `raft` chooses the grants. It tracks each caller's time under an *account* name
+//! (also called the holder), and throttles callers that exceed their share.
 
 use aerodb_proto::command::Op;
 use aerodb_proto::{self as proto, Command, Refusal};
@@ -30,7 +33,7 @@ pub enum WorkGrant {
     Small,
     /// About 50 ms.
     Large,
-    /// The whole work limit. The command is refused rather than deferred to a run.
+    /// The full work limit. A command that exceeds it is refused instead of deferred.
     Whole,
     /// The command has run on the worker, and only has to be validated.
     Detached(DetachedRun),
@@ -38,7 +41,7 @@ pub enum WorkGrant {
     Denied(DenialReason),
 }
 
-/// Why a command gets no further work.
+/// Why a command is refused with `rate_limited`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DenialReason {
     /// Its caller has used its share, or too many commands are waiting.
@@ -46,7 +49,7 @@ pub enum DenialReason {
         /// When a retry can succeed.
         retry_after_ms: u64,
     },
-    /// Other writes kept changing what its runs read.
+    /// Its detached runs repeatedly conflicted with other writes.
     Conflicts,
     /// Its run exceeded the time limit.
     TooSlow,
@@ -140,7 +143,8 @@ pub(super) fn exceeds_ordinary_limits(
     }
 }
 
-/// Whether `command` can be deferred. Older members do not know the error code of a denial.
+/// Whether `command` can be deferred. This needs feature level 8, because a deferred command can be
+/// refused with `rate_limited`, which older nodes do not recognize.
 pub(super) fn can_defer(command: &Command, feature_level: u32) -> bool {
     feature_level >= proto::FEATURE_LEVEL_8 && can_detach(command)
 }

@@ -117,8 +117,8 @@ impl OverlayWriter<'_> {
         options: InsertOptions<'_>,
     ) -> Result<WrittenDocument, DecideError> {
         self.check_inserted_fields(target, document, options)?;
-        // A document that defaults have completed needs schema validation again, which
-        // `target.unchecked()` requests.
+        // If defaults were added, the document must be validated against the schema again.
+        // `target.unchecked()` forces that.
         let completed = self.with_defaults(target, document)?;
         if let Some(table) =
             self.find_sql_table(target, &document.id, None, Some(&document.fields))?
@@ -369,8 +369,8 @@ impl OverlayWriter<'_> {
         self.stage_created_at(target, document, body, created_ms, existing)
     }
 
-    /// Like [`Self::stage`], for a `body` whose creation time is `created_ms`. No SQL default,
-    /// trigger or check runs, so only restores and the code that runs them may call this.
+    /// Like [`Self::stage`], for a `body` whose creation time is `created_ms`. This bypasses SQL
+    /// defaults, triggers and checks, so the caller must have run them already or be a restore.
     pub(super) fn stage_created_at(
         &mut self,
         target: &TargetCollection,
@@ -450,8 +450,8 @@ impl OverlayWriter<'_> {
         if let outcome::Result::Documents(written) = &mut result
             && self.overlay.sql.native.has_run
         {
-            // A retry reads the documents from history, so the first response must also show what
-            // later triggers made of them.
+            // Return the documents as the AFTER triggers left them. A retried request reads them
+            // from history, and both responses must match.
             for document in &mut written.documents {
                 if let Some((_, Some(now))) =
                     self.overlay.written(written.collection_id, &document.id)
@@ -461,7 +461,8 @@ impl OverlayWriter<'_> {
             }
         }
         if self.overlay.detached.is_some() {
-            // The remaining steps depend on the revision, so the commit does them.
+            // This is a large command on the worker thread. The remaining steps need the final
+            // revision, so they run when it commits.
             self.overlay.prepare_commit()?;
             return Ok(OperationDecision::Change { effects: Vec::new(), result });
         }

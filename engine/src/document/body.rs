@@ -135,7 +135,7 @@ pub(crate) fn splice(body: &[u8], changes: &[(String, Value)]) -> Option<SpliceR
     json::splice(body, find_header_end(body)?, changes)
 }
 
-/// Reads the same members of successive documents.
+/// Parses the same selected top-level fields from a series of documents, reusing memory.
 pub(crate) struct BodyReader {
     members: MembersReader,
     skips_header: bool,

@@ -108,7 +108,7 @@ fn join_path(parent: &str, name: &str) -> Option<String> {
     (!name.contains('.') && FieldPath::parse(&path).is_ok()).then_some(path)
 }
 
-/// Whether `path`, within the objects that `parent` leads to, is one of a collection's `fields`.
+/// Whether `fields` contains `path`. If `parent` is not empty, `path` is relative to it.
 pub(crate) fn is_among(fields: &[String], parent: &str, path: &FieldPath) -> bool {
     let path = path.to_string();
     fields.iter().any(|field| match field.strip_prefix(parent) {

@@ -1,4 +1,8 @@
-//! The document IDs of primary keys. Stored IDs depend on these formats, so they must never change.
+//! Encodes SQL primary keys as document IDs, which are strings. Stored IDs depend on these formats,
+//! so they must never change.
+//!
+//! Integers are zero-padded, so that their IDs sort numerically. Most have 16 digits. Larger ones
+//! have a prefix and 19 digits. Negative ones have another prefix and their offset from `i64::MIN`.
 
 use std::fmt::Write;
 
@@ -8,14 +12,15 @@ use crate::document::input::ID_BYTES_MAX;
 
 /// The digits of an integer ID without a prefix.
 pub const INTEGER_ID_DIGITS: usize = 16;
-/// The smallest integer with more digits.
+/// The smallest integer that needs more than `INTEGER_ID_DIGITS` digits.
 const LARGE_MIN: i64 = 10_i64.pow(INTEGER_ID_DIGITS as u32);
 /// The digits after a prefix.
 const PREFIXED_DIGITS: usize = 19;
-/// These sort before and after all digits. No integer literal starts with either.
+/// `NEGATIVE_PREFIX` sorts before all digits, and `LARGE_PREFIX` after them. No integer literal
+/// starts with either.
 const NEGATIVE_PREFIX: &str = "-:";
 const LARGE_PREFIX: &str = ":";
-/// The bytes of a digest that an ID has.
+/// The length to which a key's SHA-256 digest is truncated.
 const DIGEST_BYTES: usize = 16;
 
 /// The ID of an integer key. IDs sort as their integers do.

@@ -16,7 +16,8 @@ use crate::storage::error::Error;
 use crate::storage::state::keys;
 use crate::storage::state::record::DocumentRecord;
 
-/// The roles (kinds) of index entries whose presence restricts how an index can be scanned.
+/// The kinds of index entry that restrict how an index can be scanned: entries for array elements,
+/// and entries for values that have no sort order.
 const TRACKED_ROLES: [EntryRole; 2] = [EntryRole::Member, EntryRole::Unsortable];
 
 /// The tracked indexes, by collection.
@@ -89,8 +90,8 @@ impl Overlay {
         self.is_staged(collection, id) || self.is_pending(collection, id)
     }
 
-    /// The first `limit` keys in `from..to` of the pending and staged documents that exist. They
-    /// are entries of `index`, or document keys without one.
+    /// Lists the first `limit` keys in `from..to` that belong to pending or staged documents,
+    /// excluding deleted ones. These are keys of `index`, or primary keys if `index` is `None`.
     pub(in crate::decide) fn list_changed_keys(
         &self,
         (collection, index): (u32, Option<&Arc<CompiledIndex>>),
@@ -123,7 +124,8 @@ impl Overlay {
         })
     }
 
-    /// Brings the keys of an index up to date for `inspect`.
+    /// Starts tracking the index if necessary, recomputes the keys of its stale documents, and then
+    /// calls `inspect`.
     fn inspect_tracked<T>(
         &self,
         collection: u32,
@@ -159,7 +161,8 @@ impl Overlay {
         Ok(inspect(tracked))
     }
 
-    /// Forgets all tracked keys. A panic may have interrupted an update of them.
+    /// Clears the cache. This is needed after a catalog change, and after a panic, which may have
+    /// interrupted an update.
     pub(in crate::decide) fn forget_changed_keys(&mut self) {
         self.changed_keys.get_mut().clear();
     }

@@ -1,4 +1,8 @@
-//! Moves the staged documents of a detached run from the worker's overlay to the decide task's.
+//! Transfers the writes of a large command between overlays.
+//!
+//! Such a command runs on a worker thread, against a snapshot and with a provisional revision and
+//! timestamp. To commit it, the decide task moves its staged documents into the main overlay and
+//! gives them their final revision and timestamp.
 
 use aerodb_proto::effect::Kind;
 use aerodb_proto::{Effect, IndexChange};
@@ -12,7 +16,8 @@ use crate::document::body;
 use crate::prepare::SYSTEM_FIELDS;
 use crate::storage::error::Error;
 
-/// What a command has staged, with the results of computing its effects.
+/// The documents that a command has staged, with their index changes, unique values (`owners`) and
+/// reference entries (`referrers`).
 pub(in crate::decide) struct StagedWrites {
     documents: IndexMap<DocKey, StagedDocument>,
     collections: Vec<u32>,
@@ -30,7 +35,8 @@ fn needs_reindexing_at_commit(catalog: &Catalog, collection: u32) -> bool {
 }
 
 impl Overlay {
-    /// Keeps the index changes of `effects`, which are those of all staged documents.
+    /// Saves the index changes from `effects`, so that the commit does not recompute them.
+    /// `effects` must be in the order of the staged documents.
     pub(in crate::decide) fn keep_index_changes(&mut self, effects: Vec<Effect>) {
         let mut changes = effects.into_iter().map(|effect| match effect.kind {
             Some(Kind::PutDoc(put)) => Some(put.indexes),
@@ -38,6 +44,7 @@ impl Overlay {
             _ => None,
         });
         let pair = |staged: &StagedDocument| {
+            // A document that was inserted and then deleted has no effect.
             let has_effect = staged.base.is_some() || staged.now.is_some();
             if has_effect { changes.next().flatten() } else { None }
         };
@@ -82,7 +89,7 @@ impl Overlay {
             now.body = body::restamp(&now.body, created_ms, to.into())?;
             (now.revision, now.created_ms) = (to.revision, created_ms.unwrap_or(now.created_ms));
         }
-        // Drop the unique values of those collections too. An index key starts with its
+        // Drop the unique values of the `reindexed` collections too. An index key starts with its
         // collection's ID.
         writes
             .owners

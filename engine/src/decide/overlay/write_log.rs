@@ -18,7 +18,8 @@ pub(super) struct WriteLog {
     pub(super) writes: Vec<LoggedWrite>,
     /// The position at which the current statement began.
     statement_start: usize,
-    /// The lowest position that a rollback has returned to since it was last asked for.
+    /// The lowest position that a rollback has returned to since the last call of
+    /// [`Overlay::take_rollback_position`].
     rolled_back_to: Cell<Option<usize>>,
     /// The target of [`Overlay::roll_back`].
     savepoint: Option<OverlaySavepoint>,
@@ -34,7 +35,7 @@ pub(super) struct LoggedWrite {
     pub(super) previous: Option<usize>,
 }
 
-/// A state of the command that it can return to.
+/// A savepoint: the length of the undo log, and the number and size of the staged documents.
 #[derive(Clone, Copy)]
 pub(in crate::decide) struct OverlaySavepoint {
     writes: usize,

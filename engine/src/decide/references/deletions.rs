@@ -31,20 +31,20 @@ use crate::document::order::list_sql_columns;
 use crate::prepare::fields_of;
 use crate::storage::error::Error;
 
-/// Ids that a document loses, by the index of the reference.
+/// The deleted IDs to remove from one document, grouped by the index that implements the reference.
 type LostReferences = Vec<(Arc<CompiledIndex>, BTreeSet<String>)>;
 
 /// Visits a referring document: its collection, the reference, and its id.
 type ReferrerVisitor<'v> = dyn FnMut(&mut OverlayWriter<'_>, u32, &Arc<CompiledIndex>, &str) -> Result<(), DecideError>
     + 'v;
 
-/// The references to which a step applies their deletion rule.
+/// Selects the references whose deletion rules are applied in one pass.
 #[derive(Clone, Copy, PartialEq)]
 enum ReferenceScope {
     All,
     /// The foreign keys of SQL tables that are not deferred.
     Immediate,
-    /// All others.
+    /// All references that are not `Immediate`. They are checked when the cascade is complete.
     Postponed,
 }
 
@@ -363,6 +363,7 @@ fn check_size_limits(writer: &OverlayWriter<'_>) -> Result<(), DecideError> {
     if writer.overlay.staged_count() > max {
         return Err(refuse_too_many(writer).into());
     }
+    // The staged size counts both the old and the new version of each document.
     let detail = if writer.overlay.staged_bytes() > 2 * bytes_max {
         format!(
             "the documents that reference the deleted documents exceed {bytes_max} bytes: delete \

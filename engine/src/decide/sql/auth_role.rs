@@ -1,6 +1,8 @@
-//! Under PostgreSQL's rules, the triggers that the auth service fires on its tables run as
-//! `supabase_auth_admin`. Triggers that a foreign key action fires on other tables keep the owner's
-//! rights, as in PostgreSQL 18.
+//! Checks the privileges of the database role `supabase_auth_admin`.
+//!
+//! If the catalog follows PostgreSQL's rules, a trigger that fires when the auth service writes to
+//! an `auth` table runs as that role. Triggers that a foreign key action fires on other tables keep
+//! the owner's privileges, as in PostgreSQL 18.
 
 use std::sync::LazyLock;
 

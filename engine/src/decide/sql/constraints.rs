@@ -1,7 +1,12 @@
-//! Cascades, unique indexes and foreign keys, at the end of each SQL statement.
+//! Enforces unique indexes and references at the end of each SQL statement. A *reference* is a
+//! foreign key from one field to a document ID, backed by an index. Other foreign keys are enforced
+//! in `foreign_keys.rs`.
 //!
-//! These ignore policies. As in PostgreSQL with row-level security, an error names the constraint
-//! but no other row.
+//! The interpreter calls `find_cascade` repeatedly and performs each `ON DELETE` action that it
+//! returns. `check_statement` then validates all of the statement's writes.
+//!
+//! The checks bypass policies. As in PostgreSQL with row-level security, an error names the
+//! constraint but reveals no other row.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -43,7 +48,7 @@ pub(super) enum RowChange {
     },
 }
 
-/// A document that refers to a deleted one.
+/// A queued `ON DELETE` action: document `id` refers to the deleted document `target`.
 struct PendingCascade {
     collection: u32,
     index: Arc<CompiledIndex>,
@@ -54,6 +59,7 @@ struct PendingCascade {
 /// The writes of one statement, without those of the statements inside it.
 #[derive(Default)]
 pub(super) struct StatementWrites {
+    /// The collection ID, document ID and kind of each write, in order.
     pub(super) changes: Vec<(u32, String, RowChange)>,
     /// How many of `changes` were searched for cascades.
     searched: usize,
@@ -61,7 +67,7 @@ pub(super) struct StatementWrites {
     /// the first depth, and the writes that they cause are the next.
     depth: std::ops::Range<usize>,
     cascades: VecDeque<PendingCascade>,
-    /// The statement's own rows are written, and further ones are cascades.
+    /// Set once the statement has written its own rows. Later writes come from foreign key actions.
     pub(super) is_cascading: bool,
 }
 
@@ -95,8 +101,9 @@ impl OverlayHost<'_, '_> {
         self.schema.table(collection).map_or(native, |table| table.constraint_name(native))
     }
 
-    /// Up to `limit` pending and staged documents with an entry whose key starts with `key`.
-    fn list_changed_holders(
+    /// Lists the IDs of up to `limit` unapplied documents that have an index entry starting with
+    /// `key`.
+    fn list_unapplied_ids(
         &self,
         (collection, index): (u32, &Arc<CompiledIndex>),
         key: &[u8],
@@ -111,8 +118,8 @@ impl OverlayHost<'_, '_> {
         found.iter().map(|found| parse_id(&found[key.len()..])).collect()
     }
 
-    /// A document other than `except` that has `values` in a unique index.
-    fn find_holder(
+    /// Returns the ID of a document other than `except` that has `values` in a unique index.
+    fn find_conflicting_id(
         &self,
         (collection, index): (u32, &Arc<CompiledIndex>),
         values: &[u8],
@@ -121,9 +128,9 @@ impl OverlayHost<'_, '_> {
     ) -> Result<Option<String>, HostError> {
         meter.spend(LOOKUP_STEPS)?;
         let key = keys::index_entry(collection, index.definition.id, values, &[]);
-        let changed = self.list_changed_holders((collection, index), &key, 2)?;
-        if let Some(holder) = changed.into_iter().find(|id| id != except) {
-            return Ok(Some(holder));
+        let changed = self.list_unapplied_ids((collection, index), &key, 2)?;
+        if let Some(conflicting_id) = changed.into_iter().find(|id| id != except) {
+            return Ok(Some(conflicting_id));
         }
         let overlay = &*self.writer.overlay;
         Ok(overlay.owner(&key)?.filter(|id| !overlay.is_changed(collection, id)))
@@ -141,12 +148,12 @@ impl OverlayHost<'_, '_> {
         if table.kind == crate::catalog::sql::TableKind::AuthIdentities {
             return self.find_duplicate_identity((table, position), values, meter);
         }
-        // `holder` is the ID of the document that may already have the key. A key without a stored
-        // index contains the document ID, so it is looked up by that.
-        let mut holder = table.derive_id(values)?;
+        // Find the ID of the document that may already have the key. A unique key without a stored
+        // index includes the document ID, so the ID can be derived from the row.
+        let mut conflicting_id = table.derive_id(values)?;
         if let Some(native) = table.native_index(position) {
             let mut fields = table.write_fields(&mut values.to_vec(), None)?;
-            if let (Value::Object(members), Some(id)) = (&mut fields, holder.take()) {
+            if let (Value::Object(members), Some(id)) = (&mut fields, conflicting_id.take()) {
                 members.push(("id".to_owned(), Value::String(id)));
             }
             let indexes = self.writer.overlay.catalog().indexes(table.id());
@@ -156,13 +163,14 @@ impl OverlayHost<'_, '_> {
             // Values that do not fit the index are refused when they are written.
             let entries = index.entries(&fields).unwrap_or_default();
             for values in entries.keys().filter(|values| index.claims(values)) {
-                holder = self.find_holder((table.id(), index), values, "", meter)?;
-                if holder.is_some() {
+                conflicting_id =
+                    self.find_conflicting_id((table.id(), index), values, "", meter)?;
+                if conflicting_id.is_some() {
                     break;
                 }
             }
         }
-        let Some(id) = holder else { return Ok(None) };
+        let Some(id) = conflicting_id else { return Ok(None) };
         let row = meter.convert(table.table.definition.columns.len(), |charge| {
             self.fetch_row(table, &id, charge)
         })?;
@@ -191,7 +199,7 @@ impl OverlayHost<'_, '_> {
         let overlay = &*self.writer.overlay;
         check_not_restoring(overlay, collection)?;
         let key = index.referrers_key(collection, target);
-        let mut ids = self.list_changed_holders((collection, index), &key, limit)?;
+        let mut ids = self.list_unapplied_ids((collection, index), &key, limit)?;
         meter.spend(LOOKUP_STEPS + ids.len() * ENTRY_STEPS)?;
         let (_, snapshot) = self.source().applied();
         let mut others = overlay.referrers(&*snapshot, &key);
@@ -233,8 +241,9 @@ impl OverlayHost<'_, '_> {
         }
     }
 
-    /// Checks the deletions at one depth of cascades before the next begins. In PostgreSQL, a row
-    /// that only a deeper cascade deletes still restricts them.
+    /// When all changes at one depth of the cascade have been searched, checks their `RESTRICT`
+    /// references and advances to the next depth. As in PostgreSQL, a referring row blocks a
+    /// deletion even if a deeper cascade would delete that row.
     fn finish_depth(&mut self, meter: &mut SqlMeter) -> Result<(), HostError> {
         let writes = &mut self.statement.writes;
         let next = writes.searched..writes.changes.len();
@@ -402,7 +411,7 @@ impl OverlayHost<'_, '_> {
         let before = before.map(|before| parse_members(before, &index.members)).transpose()?;
         let before = before.and_then(|before| index.entries(&before).ok()).unwrap_or_default();
         for values in entries.keys().filter(|it| !before.contains_key(*it) && index.claims(it)) {
-            if self.find_holder((collection, index), values, id, meter)?.is_some() {
+            if self.find_conflicting_id((collection, index), values, id, meter)?.is_some() {
                 let mut error = violate_unique(self.name_constraint(collection, index));
                 if self.is_privileged() {
                     error.detail = Some(format!("{} already exists.", describe_key(index, now)?));

@@ -149,7 +149,8 @@ impl OverlayHost<'_, '_> {
         Ok(format_counter_id(id.cast_unsigned()))
     }
 
-    /// `pg_cron` stores any command, so one that cannot run gives only a warning.
+    /// Checks the size of a job's command. A syntax error is only a warning, because `pg_cron`
+    /// accepts any command.
     fn check_command(&mut self, command: &str, meter: &mut SqlMeter) -> Result<(), SqlError> {
         check_size("command", command, COMMAND_BYTES_MAX)?;
         meter.spend(command.len() * PARSE_STEPS_PER_BYTE)?;

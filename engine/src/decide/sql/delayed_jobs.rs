@@ -74,7 +74,8 @@ impl OverlayHost<'_, '_> {
         Ok(found)
     }
 
-    /// The counts are those of the applied state, so commands in flight can exceed the limit.
+    /// Fails if the job queue is full. Only applied jobs are counted, so commands in flight can
+    /// exceed the limit.
     fn check_queue_capacity(&self) -> Result<(), HostError> {
         let overlay = &*self.writer.overlay;
         let (snapshot, mut jobs, mut bytes) = (overlay.snapshot(), 0, 0);

@@ -1,11 +1,13 @@
-//! Enforces the SQL foreign keys that [native references](crate::decide::references) cannot:
-//! composite keys, keys to unique columns or to the tables of services, and the actions `ON UPDATE`
-//! and `SET DEFAULT`. A key with `has_reference` is also backed by a native reference, which checks
-//! it, so only those two actions run here.
+//! Enforces the SQL foreign keys that [native references](crate::decide::references), which link
+//! one field to a document ID, cannot express:
 //!
-//! When a statement ends, the referential actions run first. Then each key value that a referencing
-//! row gained, or a referenced row lost, is checked: it must not be referenced without a matching
-//! row in the target table. Lookups ignore policies.
+//! - composite keys, and keys to unique columns or to the tables of built-in services;
+//! - the actions `ON UPDATE` and `SET DEFAULT`. If such a key also has a native reference
+//!   (`has_reference`), the reference checks it, and only these actions run here.
+//!
+//! When a statement ends, the referential actions run first. Then this module checks each key value
+//! that was added to a referencing row or removed from a referenced row. If a row still references
+//! the value, the target table must have it. Lookups bypass policies.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -54,7 +56,7 @@ impl KeyChange {
     }
 }
 
-/// The values of some columns of a table. None of them is `NULL`.
+/// A key value, as (column position, value) pairs. No value is `NULL`.
 #[derive(Clone, PartialEq)]
 struct KeyValues(Vec<(usize, SqlValue)>);
 
@@ -75,7 +77,7 @@ impl KeyValues {
     }
 }
 
-/// A foreign key with both of its tables.
+/// A foreign key from `columns` of the table `referrer` to the `referenced` columns of `target`.
 struct ResolvedKey<'s> {
     definition: &'s SqlForeignKey,
     referrer: &'s Arc<MappedTable>,
@@ -114,7 +116,7 @@ impl ResolvedKey<'_> {
     }
 }
 
-/// The values of `row` in `columns`, unless `other` has the same.
+/// Returns the key that `row` has in `columns`, or `None` if `other` has the same key.
 fn find_difference(
     columns: &[usize],
     row: Option<&[SqlValue]>,
@@ -160,7 +162,8 @@ impl<'h> OverlayHost<'h, '_> {
         let schema: &'h SqlSchema = self.schema;
         let stored =
             self.writer.overlay.catalog().get(collection).and_then(|it| schema.table(it.id));
-        // A view of a system collection can have an ID of its own.
+        // Fall back to a search by name: a service's table can have a different ID from its
+        // collection.
         stored.or_else(|| {
             schema
                 .tables()
@@ -385,8 +388,8 @@ impl<'h> OverlayHost<'h, '_> {
             && !self.find_rows(key.referrer, &referencing_values, 1, meter)?.is_empty())
     }
 
-    /// Records a write of the current statement. Migrations and restores load rows in any order, so
-    /// theirs are not checked.
+    /// Records a write for the foreign key checks of the current statement. Migrations and restores
+    /// (`skips_triggers`) are not checked, because they load rows in any order.
     pub(super) fn record_key_change(
         &mut self,
         table: &MappedTable,

@@ -30,7 +30,7 @@ use crate::query::sql::{self, NoticeLog, ScanError, population};
 use crate::storage::error::Error;
 use crate::storage::state::record::DocumentRecord;
 
-/// The caller of the triggers of a node's own writes, such as sign-ups and expiry.
+/// The identity under which triggers run for internal writes, such as sign-ups and document expiry.
 static NODE_CALLER: LazyLock<SqlCaller> =
     LazyLock::new(|| SqlCaller { role: "postgres".to_owned(), claims: None, is_owner: true });
 
@@ -81,12 +81,14 @@ pub(super) struct RunningStatement {
     /// The row being written is returned, so the caller must be allowed to read it.
     pub(super) is_row_returned: bool,
     pub(super) writes: StatementWrites,
-    /// The identities and factors of deleted users, whose triggers have yet to fire.
+    /// The rows of `auth.identities` and `auth.mfa_factors` that belonged to deleted users, and
+    /// whose delete triggers have yet to fire.
     pub(super) orphans: Vec<CascadeAction>,
     pub(super) keys: super::foreign_keys::KeyWrites,
 }
 
-/// The host of one run of SQL.
+/// The host for one *run*: a single invocation of the SQL interpreter. `request` is `None` if the
+/// SQL is a default, check or trigger of a write through the document API.
 pub(super) struct OverlayHost<'h, 'w> {
     pub(super) writer: &'h mut OverlayWriter<'w>,
     pub(super) schema: &'h SqlSchema,
@@ -205,9 +207,9 @@ impl<'h, 'w> OverlayHost<'h, 'w> {
         Err(SqlError::new("58000", "the host ended the call").with_kind(ErrorKind::Host))
     }
 
-    /// Like [`Self::attempt`], and raises the step limit by the cost of `read`. Writes raise the
-    /// limit too. If reads did not, a loop that inserts missing rows would succeed once, and exceed
-    /// the limit when it is repeated and only reads.
+    /// Like [`Self::attempt`], but also raises the interpreter's work limit by the steps that
+    /// `read` used, as writing a row does. Otherwise a loop that inserts missing rows could succeed
+    /// the first time, and exceed the limit on a second run, in which it only reads.
     fn attempt_read<T>(
         &mut self,
         meter: &mut SqlMeter,

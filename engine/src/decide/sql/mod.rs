@@ -1,10 +1,15 @@
 //! SQL that can write. It runs while a command is decided, over the overlay, so it is serializable
 //! without locks, and the log carries only its effects.
 //!
-//! [`run`] decides a call or statements, and [`native`] runs defaults, checks and triggers for
-//! *native* writes, those of the document API. Both use an [`OverlayHost`]. Work is counted in
-//! *steps*. All SQL of one command has one budget of steps, and each caller has a *share*: a token
-//! bucket that limits its steps over time.
+//! [`run`] handles explicit function calls and statements. [`native`] runs defaults, checks and
+//! triggers for *native* writes, which come from the document API. In both cases the interpreter
+//! accesses data through an [`OverlayHost`].
+//!
+//! The interpreter counts work in *steps*, which three mechanisms limit:
+//!
+//! - `CommandBudget` limits all SQL of one command.
+//! - The command's `WorkMeter` limits all of its work, including SQL.
+//! - The caller's *share*, a token bucket, limits its SQL steps across commands.
 
 mod assumed_callers;
 mod auth_role;
@@ -50,7 +55,7 @@ pub use outbox::{SQL_BROADCAST_JOB, SQL_HTTP_JOB, SQL_OUTBOX};
 pub(super) use shares::name_bucket;
 use shares::{CommandBudget, SqlShares};
 
-/// Steps of the command's `WorkMeter` that take as long as one SQL step.
+/// One SQL step takes as long as this many steps of the command's `WorkMeter`.
 const WORK_STEPS_PER_SQL_STEP: u64 = 12;
 
 type LazyRandom = LazyCell<RefCell<SqlRandom>, Box<dyn FnOnce() -> RefCell<SqlRandom> + Send>>;
@@ -63,7 +68,7 @@ pub(super) struct SqlState {
     random: Option<LazyRandom>,
     shares: SqlShares,
     budget: CommandBudget,
-    /// The work of the command so far, if SQL is observed.
+    /// Measurements for the query statistics, if those are enabled.
     trace: Option<Box<SqlTrace>>,
     /// The command migrates or restores data, so no trigger fires.
     pub(super) skips_triggers: bool,
@@ -111,7 +116,8 @@ impl SqlState {
         self.budget.is_exempt = matches!(command.op, Some(Op::Expire(_)));
     }
 
-    /// Takes over the per-command state of a detached run, in order to commit it.
+    /// Takes over the state of a command that ran on the worker thread (a detached run), in order
+    /// to commit it.
     pub(super) fn adopt(&mut self, run: Self) {
         let (random, shares) = (self.random.take(), std::mem::take(&mut self.shares));
         *self = Self { random, shares, catalog_effects: Vec::new(), ..run };
@@ -206,9 +212,10 @@ fn with_host<'w, T>(
     if let Err(DecideError::Failed(error)) = result {
         return Err(error.into());
     }
+    // Scans and written rows may have raised the limit while the SQL ran.
     let steps_max = steps_max + writer.overlay.sql.budget.added_steps - earlier_added_steps;
-    // Count no more than the limit, plus one if it was exceeded. Any further steps are those of
-    // parsing, or of work that the limit prevented.
+    // Charge at most the limit, plus one step to record that it was exceeded. The interpreter can
+    // report more, for parsing or for work that the limit prevented.
     let steps = steps.min(steps_max + u64::from(failure == Some(ErrorKind::Limit)));
     // If this exceeds the command's work meter, return before the caller's share is charged. The
     // command is decided again with a larger budget, and is charged then.
@@ -247,7 +254,8 @@ fn is_read_only(principal: &Principal, schema: &SqlSchema) -> bool {
     !principal.is_bound_by_policies() && !schema.tables().any(|table| can_write(&table.collection))
 }
 
-/// Decides a call or statements. The audit entry is written with them if they change anything.
+/// Runs a function call or SQL statements. If they change anything, the audit entry is written in
+/// the same command.
 pub(super) fn run(
     writer: &mut OverlayWriter<'_>,
     request: &RunSql,
@@ -286,7 +294,8 @@ pub(super) fn run(
         Some(index) => error.with_index(index as usize),
         None => error,
     })?;
-    // Sequences and HTTP requests have no table whose access rules would refuse them.
+    // Refuse any write by a read-only caller here. Table privileges are not enough, because they do
+    // not cover sequences and HTTP requests.
     if writer.overlay.staged_count() > 0 && is_read_only(principal, writer.overlay.catalog().sql())
     {
         let message = "a read-only key or operator cannot change sequences or send HTTP requests";

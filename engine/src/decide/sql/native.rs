@@ -1,8 +1,10 @@
-//! SQL defaults, generated columns, checks and triggers for writes that do not come from SQL.
+//! Runs SQL defaults, generated columns, checks and triggers for *native* writes, which come from
+//! the document API or a built-in service instead of a SQL statement.
 //!
-//! Every method of [`OverlayWriter`] that writes or deletes a document asks
-//! [`OverlayWriter::find_sql_table`] first, and [`OverlayWriter::finish`] fires the AFTER triggers
-//! that are still queued. Only restores and the SQL host stage documents below these methods.
+//! Each method of [`OverlayWriter`] that writes or deletes a document first calls
+//! [`OverlayWriter::find_sql_table`] to learn whether SQL must run. AFTER triggers are queued, and
+//! [`OverlayWriter::finish`] fires those that remain. Only restores and the SQL host bypass these
+//! methods.
 
 mod conflicts;
 mod moves;
@@ -51,7 +53,8 @@ pub(in crate::decide) struct NativeState {
     /// The command writes a user. Its triggers run without a caller, as they do in Supabase, whose
     /// auth server has its own database role.
     pub(super) writes_user: bool,
-    /// The first table and operation that can run SQL, which name the command in the statistics.
+    /// The first table written that can have SQL, and the operation. The query statistics list the
+    /// command under them.
     pub(super) first_write: Option<(u32, RowOperation)>,
     /// Whether any SQL has run for the command's rows.
     pub(in crate::decide) has_run: bool,
@@ -84,10 +87,11 @@ pub(in crate::decide) struct InsertOptions<'a> {
 #[derive(Clone, Copy)]
 pub(in crate::decide) enum WriteOrigin<'a> {
     Insert(InsertOptions<'a>),
-    /// A replacement, which names every field.
+    /// A replacement, which counts as assigning every field.
     Replace,
     Patch(&'a DocumentPatch),
-    /// A reference or the engine itself. It names the fields that change, and no policy applies.
+    /// A write by an `ON DELETE` action or the engine itself. Only the changed fields count as
+    /// assigned, and no policy applies.
     Internal,
 }
 
@@ -107,8 +111,8 @@ pub(in crate::decide) fn refuse_sql(error: SqlError) -> DecideError {
 }
 
 impl OverlayWriter<'_> {
-    /// The table whose SQL has to run when the document `existing` gets these `fields`, if any.
-    /// `None` for `existing` is an insert, and for `fields` a delete.
+    /// Returns the SQL table of `target` if this write must run its defaults, checks or triggers.
+    /// `existing` is `None` for an insert, and the new `fields` are `None` for a delete.
     #[inline]
     pub(in crate::decide) fn find_sql_table(
         &mut self,
@@ -145,10 +149,12 @@ impl OverlayWriter<'_> {
         let has_only_triggers = table.kind != TableKind::Collection
             || (definition.is_schemaless && definition.checks.is_empty());
         let mut versions = existing.map(|it| &it.body[..]).into_iter().chain(fields);
-        // Skip SQL if the table has only triggers and the command skips those. Also skip it for
-        // operators, so that a developer's trigger can neither lock one out nor prevent one's
-        // removal. A user who was migrated with an ID that is not a UUID has no row, but must be
-        // able to sign in.
+        // Skip SQL in three cases:
+        // - The table has only triggers, and the command disables triggers.
+        // - The user is an operator (administrator). A developer's trigger must not be able to lock
+        //   an operator out or prevent their removal.
+        // - The user was migrated with an ID that is not a UUID. Such a user has no row in
+        //   `auth.users`, but must be able to sign in.
         if (has_only_triggers && self.overlay.sql.skips_triggers)
             || (table.kind == TableKind::AuthUsers
                 && (uuid::Uuid::parse_str(id).is_err() || versions.any(is_operator)))
@@ -159,7 +165,7 @@ impl OverlayWriter<'_> {
         Ok(Some(table.clone()))
     }
 
-    /// Runs the actions of the foreign keys that SQL enforces, and checks these keys.
+    /// Runs the foreign key actions and checks that `changes` require, in batches.
     fn settle_keys(&mut self, changes: Vec<KeyChange>) -> Result<(), DecideError> {
         let mut changes = changes.into_iter();
         while changes.len() > 0 {
@@ -198,8 +204,8 @@ impl OverlayWriter<'_> {
         Ok(())
     }
 
-    /// Replaces the refusal that ends a command by its unique violation, if it has one. PostgreSQL
-    /// reports that before foreign keys and AFTER triggers.
+    /// If `error` comes from a foreign key or trigger and the staged writes also violate a unique
+    /// index, returns the unique violation instead, because PostgreSQL reports it first.
     pub(in crate::decide) fn prefer_unique_violation(&mut self, error: DecideError) -> DecideError {
         let DecideError::Refused(refusal) = &error else { return error };
         let is_checked_after_uniqueness =
@@ -214,7 +220,8 @@ impl OverlayWriter<'_> {
         }
     }
 
-    /// Runs SQL on behalf of `request_rows` rows, each of which adds to the command's limits.
+    /// Calls `run` in a new interpreter session. `request_rows` is the number of the request's rows
+    /// that it processes for the first time. Each of them raises the command's budget.
     fn run_for_rows<T>(
         &mut self,
         request_rows: usize,
@@ -237,9 +244,9 @@ impl OverlayWriter<'_> {
         self.overlay.sql.native.has_run = true;
         self.overlay.sql.native.steps += steps;
         result.map_err(|error| match error {
-            // Report a trigger's conflict as a SQL error, because it is about another document. A
-            // service would retry it, or mistake it for its own, such as an email address that is
-            // taken.
+            // Report a conflict inside a trigger as a generic SQL error. Otherwise the calling
+            // service would retry it, or mistake it for a conflict of its own write, such as a
+            // duplicate email address.
             DecideError::Refused(refusal) if is_conflict(&refusal) => {
                 DecideError::Refused(Refusal { code: SQL_ERROR.to_owned(), ..refusal })
             }

@@ -39,8 +39,9 @@ const BACKLOG_BYTES_MAX: u64 = (1 << 30) + FAILED_JOBS_MAX * REQUEST_BYTES_MAX a
 const TIMEOUT_MS_MAX: i64 = 30_000;
 /// The ID that SQL gets for a request is the revision times this, plus the request's position.
 const IDS_PER_REVISION: u64 = 100_000;
-/// Added to the IDs of a detached run. Its provisional revision may be that of an ordinary command,
-/// but never that of another run that commits.
+/// Keeps request IDs unique for large commands, which run on a worker thread with a provisional
+/// revision. An ordinary command can have the same revision, so this offset is added. Two large
+/// commands that both commit never have the same provisional revision.
 const DETACHED_ID_BASE: u64 = 1 << 52;
 
 fn exceed_limit(message: String) -> HostError {

@@ -147,7 +147,7 @@ impl OverlayHost<'_, '_> {
         Ok(page)
     }
 
-    /// Adds rows that SQL has seen to the command's audit entry, if their collection has one.
+    /// Records the IDs of `rows` for the audit log, if their collection audits reads.
     pub(super) fn record_reads(&mut self, table: &MappedTable, rows: &[StoredRow]) {
         let collection = self.writer.overlay.catalog().get(&table.collection);
         if collection.is_some_and(|collection| collection.audit() == AuditScope::ReadsAndWrites) {

@@ -1,6 +1,6 @@
-//! Keeps Vault plaintext out of the log. Once a command has encrypted or decrypted a secret, its
-//! stored results and outbox jobs are sealed: encrypted with the Vault key. Values are not traced,
-//! because SQL can derive anything from a secret.
+//! Keeps the plaintext of Vault secrets out of the Raft log. Once a command has encrypted or
+//! decrypted a secret, its stored results and outbox jobs are *sealed*: encrypted with the Vault
+//! key. All of them are sealed, because SQL can derive any value from a secret.
 
 use aerodb_proto::{Outcome, SqlResults, outcome};
 use prost::Message;

@@ -1,7 +1,8 @@
-//! Sequences. The document `schema.name` of `_sql` has the last value of each.
+//! Implements SQL sequences. The last value of each is stored in the system collection `_sql`, in a
+//! document whose ID is `schema.name`.
 //!
-//! As in PostgreSQL, a caught exception does not give values back. A command that fails changes
-//! nothing, so its values are assigned again.
+//! As in PostgreSQL, catching an exception does not roll a sequence back. Unlike in PostgreSQL, a
+//! failed command does, because it writes nothing.
 
 use aerodb_proto::FEATURE_LEVEL_9;
 use aerodb_sql::SqlError;
@@ -25,8 +26,12 @@ impl OverlayHost<'_, '_> {
     ) -> Result<i64, HostError> {
         let missing = || SqlError::new("42P01", format!("relation \"{name}\" does not exist"));
         let Some(sequence) = self.schema.sequence(name) else {
+            // The name may be that of a primary key's sequence, which is the collection's ID
+            // counter.
             let table = self.schema.tables().find(|table| {
-                table.id_sequence().is_some_and(|(schema, own)| format!("{schema}.{own}") == name)
+                table.id_sequence().is_some_and(|(schema, sequence_name)| {
+                    format!("{schema}.{sequence_name}") == name
+                })
             });
             let collection = table.ok_or_else(missing)?.collection.clone();
             return self.change_counter(&collection, name, restart);

@@ -1,14 +1,22 @@
-//! Rate limiting of SQL on the decide task: a step budget for each command, and a token bucket for
-//! each caller, including keys and operators.
+//! Limits how much SQL runs on the leader's decide task, where it delays all other writes. Work is
+//! measured in interpreter *steps*. There are two limits.
 //!
-//! A step is the interpreter's unit of work. Spent steps are charged to the bucket, even if the
-//! call fails. A small amount for each command and for each row of its request is free, so ordinary
-//! functions and triggers run at any rate. Each row and each scan also raises the command's budget.
-//! A command that exceeds its budget is deferred to a detached run on a worker thread, which has a
-//! larger budget and no bucket.
+//! **Each command has a budget:** `base + request rows * ROW_STEPS + added steps`. Request rows are
+//! the documents of a document API write that run defaults, checks or triggers. Steps are added
+//! while SQL runs, for each scan and for each row that SQL itself writes. A command that exceeds
+//! its budget is retried as a *detached run* on a worker thread, with a larger budget and no rate
+//! limit.
 //!
-//! A command gets its whole budget or, while the bucket is overdrawn, only the free steps. With a
-//! partial budget, early retries would fail and use up each refill, so none would ever succeed.
+//! **Each caller has a token bucket,** including API keys and administrators. A command is charged
+//! `spent - FREE_STEPS - request rows * ROW_STEPS`, even if it fails, so ordinary functions and
+//! triggers cost nothing. A command that exceeds its budget loses the discount for rows.
+//!
+//! A bucket is stored as the time at which it will be full again, and a charge moves that time
+//! forward. The bucket is empty when that time is `REFILL_MS` away, and *overdrawn* beyond that.
+//!
+//! While a bucket is overdrawn, its caller's commands get only `FREE_STEPS`. Otherwise they get the
+//! whole budget. With a partial budget, early retries would fail and use up each refill, so none
+//! would ever succeed.
 
 use std::collections::HashMap;
 
@@ -19,12 +27,12 @@ use crate::catalog::credential::Principal;
 
 /// The base budget of a command: about 10 ms.
 const COMMAND_STEPS_MAX: u64 = SqlLimits::WRITING.steps_max;
-/// The steps that each row of a native write adds to the budget.
+/// The extra budget for each request row.
 const ROW_STEPS: u64 = 2_000;
-/// The steps that each row written by SQL adds, and the most that a scan adds. Unlike `ROW_STEPS`,
-/// they are charged when spent.
+/// The extra budget for each row that SQL writes, and the cap on the extra budget for one scan.
+/// Unlike `ROW_STEPS`, these steps are charged to the bucket when spent.
 pub(super) const ACCESS_STEPS_MAX: u64 = 1_000;
-/// The steps that scans can add on the decide task, so that a loop that only reads ends early.
+/// Caps the extra budget from all scans of a command, so that a loop that only reads ends early.
 const SCAN_STEPS_MAX: u64 = 500_000;
 /// The steps of each command that are not charged.
 const FREE_STEPS: u64 = 8_000;
@@ -32,15 +40,16 @@ const FREE_STEPS: u64 = 8_000;
 const STEPS_PER_MS: u64 = COMMAND_STEPS_MAX / 100;
 /// The time in which an empty bucket fills.
 const REFILL_MS: u64 = 2_500;
-/// The longest time until a bucket is full again.
+/// Caps a caller's debt. An overdrawn bucket takes longer than `REFILL_MS` to fill, but no longer
+/// than this.
 const WAIT_MS_MAX: u64 = 10_000;
 
-/// Names the bucket of a caller. Anonymous callers share one, and so do the nodes' own writes.
-/// Scheduled jobs, which request SQL without a caller, have their own.
+/// Returns the key of a caller's bucket. All anonymous callers share one bucket, and so do all
+/// internal writes. A direct SQL call without a caller is a scheduled job; those share a third.
 pub(in crate::decide) fn name_bucket<'a>(
     principal: Option<&'a Principal>,
     caller: Option<&'a Caller>,
-    is_request: bool,
+    is_direct_sql_call: bool,
 ) -> &'a str {
     match (principal, caller) {
         (Some(Principal::User(user)), _) => &user.id,
@@ -48,12 +57,12 @@ pub(in crate::decide) fn name_bucket<'a>(
         (Some(Principal::Scoped(_)), Some(caller)) => &caller.client_key_id,
         // These names cannot collide with a user or key, because no document ID starts with `_`.
         (Some(_), _) => "_anonymous",
-        (None, _) if is_request => "_cron",
+        (None, _) if is_direct_sql_call => "_cron",
         (None, _) => "_node",
     }
 }
 
-/// The buckets that are not full.
+/// The callers' token buckets. A caller without an entry has a full bucket.
 #[derive(Default)]
 pub(super) struct SqlShares {
     /// The time at which each caller's bucket is full again. The map stays small, because an
@@ -84,13 +93,13 @@ fn measure_wait_ms(full_at_ms: u64, now_ms: u64) -> u64 {
 /// The budget of the command being decided.
 #[derive(Default)]
 pub(super) struct CommandBudget {
-    /// The command is not charged to any bucket.
+    /// Whether the command is exempt from the rate limit. Set for document expiry.
     pub(super) is_exempt: bool,
     /// The caller's debt when the command first ran SQL, as the time until its bucket is full.
     wait_ms: Option<u64>,
-    /// The rows of the request that SQL has run for.
+    /// The number of request rows so far.
     pub(super) rows: u64,
-    /// The steps that the scans and written rows of SQL have added.
+    /// The extra budget that SQL has been granted for its scans and written rows.
     pub(super) added_steps: u64,
     /// The part of `added_steps` that scans have added.
     pub(super) scan_steps: u64,
@@ -111,7 +120,7 @@ impl CommandBudget {
         self.detached_limits.unwrap_or(SqlLimits::WRITING)
     }
 
-    /// The steps that scans can still add. On the worker, only the work limit bounds them.
+    /// Returns how much extra budget scans can still get. A detached run has no such cap.
     pub(super) fn count_scan_steps_left(&self) -> u64 {
         self.detached_limits.map_or_else(|| SCAN_STEPS_MAX - self.scan_steps, |_| u64::MAX)
     }
@@ -136,14 +145,17 @@ impl CommandBudget {
         (self.spent.saturating_sub(self.added_steps), limits.steps_max + self.rows * ROW_STEPS)
     }
 
-    /// How many of the `wanted` steps a scan or a written row can add to the budget.
-    pub(super) fn offer_steps(&self, wanted: u64) -> u64 {
+    /// Returns how much of the `requested` extra budget can be granted for a scan or a written row.
+    pub(super) fn offer_steps(&self, requested: u64) -> u64 {
         if self.is_exempt || self.is_overdrawn() {
             return 0;
         }
-        let wanted =
-            if self.detached_limits.is_some() { wanted } else { wanted.min(ACCESS_STEPS_MAX) };
-        wanted.min(ACCESS_STEPS_MAX * self.limits().written_rows_max - self.added_steps)
+        let requested = if self.detached_limits.is_some() {
+            requested
+        } else {
+            requested.min(ACCESS_STEPS_MAX)
+        };
+        requested.min(ACCESS_STEPS_MAX * self.limits().written_rows_max - self.added_steps)
     }
 
     /// Returns the steps that are left for the next call of the interpreter.
@@ -154,8 +166,9 @@ impl CommandBudget {
         self.steps_max().saturating_sub(self.spent)
     }
 
-    /// Charges the steps of one call. Returns a refusal if they exceeded a budget that the caller's
-    /// earlier commands had reduced, because a retry can then succeed.
+    /// Charges the steps of one interpreter call to the caller's bucket. Returns `rate_limited` if
+    /// the command ran out of steps while the bucket was overdrawn, because a later retry can
+    /// succeed.
     pub(super) fn charge(
         &mut self,
         shares: &mut SqlShares,

@@ -1,7 +1,7 @@
 //! Reports a command's SQL to the query statistics, including how close it came to each limit.
 //!
-//! A command that exceeds the limits of the decide task is repeated on the worker. So its work is
-//! compared with the worker's limits, which are the ones that make it fail.
+//! A command that exceeds the limits of the decide task is retried on a worker thread with higher
+//! limits. Only those can make it fail, so the statistics compare its work with them.
 
 use aerodb_proto::Command;
 use aerodb_proto::command::Op;

@@ -16,7 +16,7 @@ use crate::decide::stored::parse_stored;
 use crate::document::json::Value;
 use crate::storage::state::record::DocumentRecord;
 
-/// The other collections that have a document with a user's ID.
+/// The collections that store further data of a user, under the same document ID as the user.
 const USER_COLLECTIONS: [&str; 2] = [USER_SECRETS.name, "_sign_in_networks"];
 /// The bcrypt costs that the auth service verifies.
 const BCRYPT_COSTS: std::ops::RangeInclusive<u32> = 4..=15;
@@ -93,9 +93,9 @@ impl OverlayHost<'_, '_> {
         Ok(user.map_or(Ok(()), |(_, user)| refuse_operator(&user))?)
     }
 
-    /// Invalidates the sessions and authorization codes of a user by raising its session epoch. A
-    /// later user import sees the raised epoch, compares passwords, and does not restore the old
-    /// password.
+    /// Invalidates a user's sessions and authorization codes by incrementing the user's session
+    /// epoch, a counter that they must match. This also keeps a later user import from restoring
+    /// the old password.
     fn revoke_sessions(&mut self, id: &str, meter: &mut SqlMeter) -> Result<(), HostError> {
         let Some((existing, user)) = self.load_document((USERS.name, id), meter)? else {
             return Ok(());
@@ -157,7 +157,8 @@ impl OverlayHost<'_, '_> {
         Ok(stage_system_document(self.writer, &target, (id, fields), existing)?)
     }
 
-    /// Queues the identities and factors of a user who is being deleted, if they have triggers.
+    /// Queues cascading deletes for a deleted user's rows in `auth.identities` and
+    /// `auth.mfa_factors`, so that the triggers of those tables fire.
     fn queue_orphans(&mut self, id: &str) -> Result<(), HostError> {
         for part in self.schema.list_watched_user_parts() {
             let Some(user) = self.find_system_document(USERS.name, id)? else { break };

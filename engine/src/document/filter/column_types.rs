@@ -44,7 +44,7 @@ fn apply_orders(filter: &mut Filter, find: &dyn Fn(&FieldPath) -> Option<StringO
     }
 }
 
-/// A string, and the results of a comparison with it that pass the test.
+/// The bound of a string range, and a test of how a matching value compares with that bound.
 type StringRange<'t> = (&'t str, fn(Ordering) -> bool);
 
 fn read_range(test: &FieldTest) -> Option<StringRange<'_>> {
@@ -64,8 +64,8 @@ fn has_range(test: &FieldTest) -> bool {
     }
 }
 
-/// Replaces a range of an enum by the list of its labels, which an index can serve. A range whose
-/// bound is not a label is empty.
+/// Rewrites a range on an enum column as an `$in` of the labels in that range, which an index can
+/// serve. If the bound is not a label, the list is empty.
 fn list_labels(test: &mut FieldTest, positions: &BTreeMap<String, usize>) {
     if let FieldTest::Not(tests) = test {
         tests.iter_mut().for_each(|test| list_labels(test, positions));

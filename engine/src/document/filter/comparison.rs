@@ -71,7 +71,7 @@ impl ColumnComparison {
         ))
     }
 
-    /// The left side, given the SQL of the column.
+    /// Renders the left side of the comparison: `column` followed by its JSON path.
     pub(crate) fn render_subject(&self, column: &str, column_type: &SqlType) -> String {
         let is_json = matches!(column_type, SqlType::Json | SqlType::Jsonb);
         let mut sql = if is_json || self.steps.is_empty() {
@@ -89,7 +89,7 @@ impl ColumnComparison {
         if self.steps.is_empty() { sql } else { format!("({sql})") }
     }
 
-    /// The condition, given the SQL of the column.
+    /// Renders the whole condition. `column` is the SQL expression for the column.
     ///
     /// # Errors
     /// If the operator is unknown, or can never be evaluated.

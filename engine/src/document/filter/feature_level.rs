@@ -1,6 +1,8 @@
-//! Filters that nodes at an earlier feature level cannot parse or evaluate differently.
+//! During a rolling upgrade, rejects filters that older nodes cannot parse or would evaluate
+//! differently. `level` is the cluster's feature level, which every node supports.
 //!
-//! Bulk writes and triggers are checked. Policies and partial indexes cannot contain searches.
+//! This matters for filters that another node evaluates: those of bulk writes and triggers.
+//! Policies and partial indexes need no check, because they cannot contain searches.
 
 use aerodb_proto::{Collection, FEATURE_LEVEL_8, FEATURE_LEVEL_9};
 use aerodb_search::text::TokenizerVersion;
@@ -13,10 +15,10 @@ use crate::document::json::Value;
 const TYPED_FILTER: &str = "A filter with `$typed`";
 
 impl Filter {
-    /// Checks that every node of a cluster at `level` can parse the filter `written`.
+    /// Checks that every node can parse the filter `written`, which is the JSON that the user sent.
     ///
     /// # Errors
-    /// The detail for `upgrade_unfinished`, if one cannot.
+    /// The message for an `upgrade_unfinished` error.
     pub fn check_syntax_level(written: &Value, level: u32) -> Result<(), String> {
         if level < FEATURE_LEVEL_9
             && let Ok(filter) = Self::parse(written)
@@ -30,16 +32,17 @@ impl Filter {
         levels::check(level, FEATURE_LEVEL_8, what)
     }
 
-    /// Checks that any leader of a cluster at `level` matches the same documents of `collection`
-    /// as this node, given the canonical form of this filter.
+    /// Checks the filter of a bulk write. This node serializes it for the leader, which may be
+    /// older but must match the same documents of `collection`.
     ///
     /// # Errors
-    /// The detail for `upgrade_unfinished`, if it may not.
+    /// The message for an `upgrade_unfinished` error.
     pub fn check_bulk_level(&self, collection: &Collection, level: u32) -> Result<(), String> {
         self.check_level_9_syntax(level)?;
         if level >= FEATURE_LEVEL_8 || !self.has_search() {
             return Ok(());
         }
+        // Without a text index, a search uses the node's latest tokenizer, which older nodes lack.
         let is_newer = |version: TokenizerVersion| version != TokenizerVersion::V1;
         if has_tokenizer(&self.clone().bind_searches(collection), is_newer, false) {
             let what = "A bulk write with `$text` on a field without a text index";
@@ -79,6 +82,7 @@ fn is_level_8_area(area: &Value) -> bool {
         || edges.filter_map(read_number).any(|degrees| degrees.abs() > 180.0)
 }
 
+/// Whether the center of a geospatial search has a longitude beyond ±180°.
 fn has_wrapped_center(operand: &Value) -> bool {
     let center = operand.get("place").and_then(read_coordinates);
     center.is_some_and(|(longitude, _)| longitude.abs() > 180.0)
@@ -86,32 +90,34 @@ fn has_wrapped_center(operand: &Value) -> bool {
 
 type VersionTest = fn(TokenizerVersion) -> bool;
 
-/// Whether a search uses a tokenizer that `is_wanted`. A search of a whole index, which stores its
-/// version, counts only if `includes_indexes`.
-fn has_tokenizer(filter: &Filter, is_wanted: VersionTest, includes_indexes: bool) -> bool {
-    let check = |filter: &Filter| has_tokenizer(filter, is_wanted, includes_indexes);
+/// Whether `filter` has a text search whose tokenizer version passes `version_test`. A top-level
+/// `$text` takes its version from the index, and counts only if `includes_indexes` is set.
+fn has_tokenizer(filter: &Filter, version_test: VersionTest, includes_indexes: bool) -> bool {
+    let check = |filter: &Filter| has_tokenizer(filter, version_test, includes_indexes);
     filter.conditions.iter().any(|condition| match condition {
         FilterCondition::And(filters)
         | FilterCondition::Or(filters)
         | FilterCondition::Nor(filters) => filters.iter().any(check),
         FilterCondition::Not(filter) => check(filter),
         FilterCondition::Field { tests, .. } => {
-            tests.iter().any(|it| uses_tokenizer(it, is_wanted))
+            tests.iter().any(|it| uses_tokenizer(it, version_test))
         }
         FilterCondition::Text(condition) => {
-            includes_indexes && is_wanted(condition.test.search.analysis().version())
+            includes_indexes && version_test(condition.test.search.analysis().version())
         }
         FilterCondition::Predicate(_) => false,
     })
 }
 
-fn uses_tokenizer(test: &FieldTest, is_wanted: VersionTest) -> bool {
+fn uses_tokenizer(test: &FieldTest, version_test: VersionTest) -> bool {
     match test {
-        FieldTest::Text(TextTest { search, .. }) => is_wanted(search.analysis().version()),
+        FieldTest::Text(TextTest { search, .. }) => version_test(search.analysis().version()),
         FieldTest::Not(tests) | FieldTest::ElemMatch(ElemMatch::Value(tests)) => {
-            tests.iter().any(|it| uses_tokenizer(it, is_wanted))
+            tests.iter().any(|it| uses_tokenizer(it, version_test))
         }
-        FieldTest::ElemMatch(ElemMatch::Object(filter)) => has_tokenizer(filter, is_wanted, false),
+        FieldTest::ElemMatch(ElemMatch::Object(filter)) => {
+            has_tokenizer(filter, version_test, false)
+        }
         _ => false,
     }
 }

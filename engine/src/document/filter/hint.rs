@@ -14,15 +14,18 @@ use crate::document::json::Value;
 /// The steps for comparing one element of an array.
 pub(super) const ELEMENT_STEPS: usize = 8;
 
-/// A necessary condition on a top-level field. It has no syntax, and must never be negated.
+/// A necessary condition on a top-level field. Users cannot write hints. A hint also accepts some
+/// values that fail its comparison, so it must never be negated.
 #[derive(Clone, Debug, PartialEq)]
 pub struct KeyHint(pub(crate) HintKind);
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum HintKind {
-    /// SQL's `transform` of the string is one of `results`, or starts with one.
+    /// After `transform` (such as `lower`), the string equals one of `results` or, with
+    /// `is_prefix`, starts with one.
     Transformed { transform: TextTransform, results: Vec<String>, is_prefix: bool },
-    /// The array has one of these elements, or several dimensions.
+    /// The array contains one of these elements. Multidimensional arrays always pass, because their
+    /// inner elements are not indexed.
     Elements(ValueSet),
     /// The string contains all of these.
     Substrings(SubstringSet),
@@ -64,8 +67,8 @@ fn find_transform(functions: &[ScanFunction]) -> Option<TextTransform> {
     }))
 }
 
-/// The hint for `functions(column)` being one of `values`. Without functions, only a `citext`
-/// column gets a hint, because it compares in lowercase.
+/// Builds the hint for `functions(column) IN (values)`. Without functions, only a `citext` column
+/// gets a hint, because it compares in lowercase.
 fn describe_equality(functions: &[ScanFunction], values: &[SqlValue]) -> Option<HintKind> {
     let is_citext = functions.is_empty();
     let read = |value: &SqlValue| match value {

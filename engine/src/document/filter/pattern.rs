@@ -37,7 +37,7 @@ pub(super) const REGEX_COMPILE_STEPS_MAX: usize = 25_000_000;
 /// Steps that building the NFA costs for each of its bytes.
 const COMPILED_BYTE_STEPS: usize = 2;
 
-/// The most memory that a compiled pattern may take, in bytes: some Unicode classes such as `\w`.
+/// The maximum size of a compiled pattern, which is enough for a few Unicode classes such as `\w`.
 /// It also bounds the time for building the NFA to a millisecond or two.
 const COMPILED_BYTES_MAX: usize = 256 << 10;
 

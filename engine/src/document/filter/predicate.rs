@@ -25,7 +25,7 @@ pub struct RowPredicate {
     pub(crate) source: Arc<str>,
     /// The caller that it is evaluated for, once that is known.
     pub(crate) caller: Option<Arc<dyn CallerIdentity>>,
-    /// What remains to be evaluated for each row.
+    /// The part of the expression that depends on the row, after the caller is substituted.
     pub(crate) prepared: Option<Arc<dyn RowTest>>,
     /// Evaluates `prepared` against the snapshot that the predicate's subqueries read.
     pub(crate) evaluator: Option<Arc<dyn PredicateEvaluator>>,
@@ -53,7 +53,7 @@ pub(crate) trait PredicateEvaluator: Send + Sync {
     fn failure(&self) -> Option<QueryError>;
 }
 
-/// What a predicate amounts to for one caller.
+/// The result of preparing a predicate for one caller.
 pub(crate) enum PredicateOutcome {
     /// It is the same for all documents.
     Constant(bool),
@@ -117,7 +117,7 @@ impl FilterCondition {
 }
 
 impl Filter {
-    /// The first result that `find` has for one of its predicates.
+    /// Calls `find` on each SQL predicate, and returns the first result that is not `None`.
     pub(crate) fn find_in_predicates<T>(
         &self,
         find: &mut dyn FnMut(&RowPredicate) -> Option<T>,
@@ -143,8 +143,9 @@ impl Filter {
         })
     }
 
-    /// This filter without the view that its predicates read, so that it can be kept. They match
-    /// nothing until [`crate::StateView::renew_read_access`] binds them again.
+    /// Unbinds the predicates from their snapshot, so that the filter can be kept without holding
+    /// that snapshot open. They match nothing until [`crate::StateView::renew_read_access`] binds
+    /// them again.
     #[must_use]
     pub fn detach_predicates(self) -> Self {
         self.replace_predicates(|predicate| {
@@ -152,7 +153,7 @@ impl Filter {
         })
     }
 
-    /// A filter without predicates that matches at least the same documents.
+    /// Replaces each predicate with true, so that the result matches a superset of the documents.
     pub(crate) fn widen(self) -> Self {
         self.replace_predicates(|_| PredicateOutcome::Constant(true))
     }
@@ -165,8 +166,8 @@ impl Filter {
         replaced.unwrap_or_else(crate::document::filter::nothing)
     }
 
-    /// Replaces each predicate by its outcome, and moves those that remain behind the cheaper
-    /// conditions. `None` if no document can match.
+    /// Replaces each predicate with the result of `resolve` and folds constants. The remaining
+    /// predicates are moved after the cheaper conditions. Returns `None` if no document can match.
     pub(crate) fn resolve_predicates<E>(
         self,
         resolve: &mut dyn FnMut(RowPredicate) -> Result<PredicateOutcome, E>,
@@ -215,10 +216,10 @@ impl Filter {
         meter: &WorkMeter<'_>,
         test: &dyn Fn(&RowPredicate) -> Result<bool, QueryError>,
     ) -> Result<bool, QueryError> {
-        // Stops at the first filter that fails or evaluates to `wanted`.
-        let find = |filters: &[Self], wanted: bool| {
+        // Short-circuits at the first filter that returns an error or evaluates to `decisive`.
+        let find = |filters: &[Self], decisive: bool| {
             let mut results = filters.iter().map(|it| it.matches_with(document, meter, test));
-            results.find(|it| !matches!(it, Ok(holds) if *holds != wanted)).transpose()
+            results.find(|it| !matches!(it, Ok(holds) if *holds != decisive)).transpose()
         };
         for condition in &self.conditions {
             let holds = match condition {

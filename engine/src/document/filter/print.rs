@@ -7,7 +7,7 @@ use super::{ElemMatch, FieldTest, Filter, FilterCondition, ValueSet};
 use crate::document::json::{JsonType, Value};
 
 impl Filter {
-    /// The filter as a value that [`Filter::parse`] reads as the same filter.
+    /// Converts the filter to JSON that round-trips through [`Filter::parse`].
     pub fn to_value(&self) -> Value {
         Value::Object(self.conditions.iter().map(FilterCondition::to_entry).collect())
     }

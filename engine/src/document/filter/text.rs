@@ -145,8 +145,9 @@ impl Filter {
         Self { conditions: search.ok().map(condition).into_iter().collect() }
     }
 
-    /// Whether it has a search, at any depth. Text and vector searches depend on the indexes, and
-    /// the last bits of a great-circle distance depend on the machine.
+    /// Whether the filter contains `$text`, `$near` or `$within`. Their results do not depend on
+    /// the document alone: text and vector searches use index settings, and the rounding of a
+    /// great-circle distance depends on the machine.
     pub fn has_search(&self) -> bool {
         self.conditions.iter().any(|condition| match condition {
             FilterCondition::And(filters)

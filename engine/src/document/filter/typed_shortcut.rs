@@ -90,7 +90,8 @@ impl TypedShortcut {
         })
     }
 
-    /// Whether the comparison has the result `expected`, or `None` if the interpreter must decide.
+    /// Whether the comparison of `stored` evaluates to `expected`, which is false for a negated
+    /// comparison. Returns `None` if the interpreter must decide.
     pub(super) fn decide(
         &self,
         stored: &Value,
@@ -168,7 +169,8 @@ fn compare_scalars(a: &Value, b: &Value) -> Option<Ordering> {
     }
 }
 
-/// `@>` of `jsonb`, without its exception for a scalar at the top level.
+/// Implements `outer @> inner` for `jsonb`, or returns `None` if the result is uncertain. It omits
+/// the special case that a top-level array contains a bare scalar.
 fn contains(outer: &Value, inner: &Value, meter: impl Metering) -> Option<bool> {
     let is_unmet = |result: &Option<bool>| *result != Some(true);
     match (outer, inner) {

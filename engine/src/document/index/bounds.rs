@@ -31,9 +31,9 @@ impl KeyBound {
         if self.is_after { prefix_end(&key).unwrap_or(key) } else { key }
     }
 
-    /// The equivalent position among document IDs, which are stored without a type tag or
-    /// terminator. A bound without a terminator is a string prefix. An ID followed by `BEHIND_ID`
-    /// is that ID's smallest successor.
+    /// Converts a bound on encoded strings to a bound on document IDs, which are stored without a
+    /// type tag or terminator. A bound without a terminator stands for a string prefix. Appending
+    /// `BEHIND_ID` to an ID gives the first key after that ID.
     fn to_id_bound(&self) -> Vec<u8> {
         let is_terminated = self.bytes.len() > 1 && self.bytes.ends_with(encode::STRING_END);
         let text = self.bytes.get(1..).unwrap_or_default();
@@ -77,8 +77,8 @@ impl KeyInterval {
         Self { from: KeyBound::before(bytes.clone()), to: KeyBound::after(bytes) }
     }
 
-    /// The encoded value, if it is the only one in the interval. `inverted`: the field is
-    /// descending.
+    /// Returns the encoded value if the interval contains exactly one. `inverted` means that the
+    /// field is descending.
     pub(crate) fn as_point(&self, inverted: bool) -> Option<&[u8]> {
         let same = self.from.bytes == self.to.bytes && !self.from.is_after && self.to.is_after;
         let whole = encode::length(&self.from.bytes, inverted) == Some(self.from.bytes.len());
@@ -117,7 +117,7 @@ impl KeyInterval {
 /// Disjoint intervals in ascending order.
 pub(crate) type IntervalSet = Vec<KeyInterval>;
 
-/// The tests that every matching document passes for exactly this path.
+/// Collects the tests on `path` that every match of `filter` must pass.
 pub(crate) fn tests_of<'f>(filter: &'f Filter, path: &FieldPath) -> Vec<&'f FieldTest> {
     let mut found = Vec::new();
     for condition in &filter.conditions {
@@ -140,9 +140,9 @@ fn is_indexable_test(test: &FieldTest, path: &FieldPath) -> bool {
     !path.is_date_time() || !matches!(test, FieldTest::StartsWith(_) | FieldTest::Regex(_))
 }
 
-/// The intervals of the values that can pass all `tests`, or `None` if an index can use none of the
-/// tests. `is_single_valued` means that no document has several values, so one value must pass all
-/// tests.
+/// Returns the intervals to scan for `tests`, or `None` if an index can use none of them.
+/// `is_single_valued` means that no document has several values in the field (as with an array), so
+/// the intervals of the tests can be intersected.
 pub(crate) fn intervals(tests: &[&FieldTest], is_single_valued: bool) -> Option<IntervalSet> {
     combine(tests.iter().filter_map(|test| translate_test(test)), is_single_valued)
 }

@@ -1,7 +1,11 @@
-//! Properties of an index scan that the planner needs: which conditions and columns its entries
-//! cover, and whether it is at least as good as another scan. `bounded` is the number of leading
-//! index fields that the filter restricts. `roles.members` means that some documents have several
-//! entries, as for arrays, and `roles.unsortable` that some have no usable sort key.
+//! Answers the query planner's questions about an index scan: which conditions it enforces, which
+//! columns it can return without reading documents, and whether it makes another scan redundant.
+//!
+//! The main inputs are these fields of [`IndexScan`]:
+//!
+//! - `bounded`: the number of leading index fields that the filter restricts.
+//! - `roles.members`: some documents have several entries, one for each array element.
+//! - `roles.unsortable`: some documents have no usable sort key.
 
 use super::scan::covers;
 use super::{IndexScan, IndexedField};
@@ -24,14 +28,17 @@ impl IndexScan {
         is_used
     }
 
-    /// Whether the scan looks up one key of a unique index, other than a null that can repeat.
+    /// Whether the scan finds at most one document, because it looks up a full key of a unique
+    /// index. A key with a null does not qualify if nulls can repeat.
     pub(crate) fn is_unique_lookup(&self) -> bool {
         self.index.definition.unique
             && self.equal_fields == self.index.fields.len()
             && self.index.claims(&self.prefix)
     }
 
-    /// Whether it is at least as good as `other`, a scan for the same query, whatever the data.
+    /// Whether this scan is at least as good as `other` for the same query, regardless of the data.
+    /// It must restrict the same fields or more, provide as much of the sort order, and need no
+    /// additional filtering or document reads.
     pub(crate) fn dominates(&self, other: &Self) -> bool {
         let is_plain = |scan: &Self| scan.search.is_none() && !scan.roles.members;
         let is_bounded = |field: &IndexedField| {
@@ -59,7 +66,7 @@ impl IndexScan {
         Filter { conditions: uncovered.flat_map(|part| part.conditions).collect() }
     }
 
-    /// Whether its entries have the fields to evaluate `filter` and to return `columns`.
+    /// Whether the index entries alone suffice to evaluate `filter` and return `columns`.
     pub(crate) fn holds_columns(&self, filter: &Filter, columns: &[&str]) -> bool {
         let fields = &self.index.fields;
         let is_column =
@@ -72,6 +79,7 @@ impl IndexScan {
         if holds_all {
             let residual = self.find_residual(filter);
             residual.each_path(&mut |path| holds_all &= fields.iter().any(|it| it.stores(path)));
+            // `$typed` needs the stored value, and an entry does not distinguish missing from null.
             holds_all &= !residual.has_typed_test() && residual.treats_missing_as_null();
         }
         holds_all

@@ -22,8 +22,8 @@ impl<'a> EntryDecoder<'a> {
         Self { index, document, field_positions }
     }
 
-    /// The id at the end of `key`, and the indexed fields as the document has them; missing fields
-    /// are null. `None` if the entry does not hold exact values.
+    /// Decodes an entry into its document ID and a document with only the indexed fields. Missing
+    /// fields are null. Returns `None` if the entry does not hold exact values.
     pub(crate) fn read<'k>(
         &mut self,
         key: &'k [u8],

@@ -7,16 +7,19 @@
 //! ```text
 //! null    10
 //! false   20          true 21
-//! number  30 float:8 rest:2    the greatest float that is not above the number, and what is left of an integer
+//! number  30 float:8 rest:2
 //! decimal 30 float:8 ff ff key  unless it equals an integer or a float
-//! string  40 bytes 00 01       00 within is 00 ff
+//! string  40 bytes 00 01       a zero byte is escaped as 00 ff
 //! array   50 elements 01
-//! object  60 (key value)… 01   pairs by key; keys as strings
+//! object  60 (key value)… 01   sorted by key; keys are encoded as strings
 //! ```
 //!
-//! Tags are hexadecimal, and `:8` is a length in bytes. In a descending field every byte is
-//! inverted, which decoders undo by XOR with `flip`. [`is_misplaced`] is the one exception to the
-//! order.
+//! Tags are hexadecimal, and `:8` is a length in bytes. A number is split into `float`, the
+//! greatest `f64` that does not exceed it, and `rest`, the remainder of an integer that is too
+//! large for an `f64` to hold exactly.
+//!
+//! In a descending field every byte is inverted, which decoders undo by XOR with `flip`.
+//! [`is_misplaced`] describes the one exception to the order.
 
 use crate::document::json::{DecimalNumber, Value};
 use crate::storage::state::entry_role::EntryRole;
@@ -73,7 +76,7 @@ pub(crate) fn encode(value: &Value, out: &mut Vec<u8>) {
     }
 }
 
-/// Whether `value` is a number of a magnitude at which several integers have the same float.
+/// Whether `value` has a magnitude from 2^53 to 2^64, where several integers round to one float.
 pub(crate) fn shares_float(value: &Value) -> bool {
     let magnitudes = (1_u64 << f64::MANTISSA_DIGITS) as f64..=u64::MAX as f64;
     value.to_float().is_some_and(|float| magnitudes.contains(&float.abs()))
@@ -120,9 +123,11 @@ pub(super) fn encode_collated(text: &str, out: &mut Vec<u8>) {
     out.extend_from_slice(STRING_END);
 }
 
-/// Decodes the first value of `bytes` into `value` and returns its length; `None` if the exact
-/// value cannot be told (see [`EntryRole`](super::EntryRole)). `inverted`: the field is descending.
-/// `whole_float`: the value is a float without a fraction.
+/// Decodes the first value of `bytes` into `value` and returns its length. Returns `None` if the
+/// encoding does not preserve the exact value (see [`EntryRole`](super::EntryRole)).
+///
+/// `inverted` means that the field is descending. `1.0` and `1` have the same encoding, so
+/// `whole_float` says whether to decode a whole number as a float.
 pub(crate) fn decode(
     bytes: &[u8],
     inverted: bool,

@@ -1,14 +1,16 @@
 //! TTL indexes. A document expires `ttl_seconds` after the timestamp in the indexed field.
 //!
-//! Expired documents form one key range at the start of the index, because timestamps are indexed
-//! in the canonical form that documents use for their own times: RFC 3339 in UTC, ending in `Z`,
-//! with an optional fraction. Such strings sort chronologically, except within one second. A
-//! timestamp in another form gets an extra entry in the canonical form. A document whose field
-//! holds no timestamp never expires.
+//! The *canonical* form of a timestamp is RFC 3339 in UTC, ending in `Z`, with an optional
+//! fraction. Such strings sort chronologically, except within one second, so expired documents form
+//! one key range. A document whose field holds no timestamp never expires.
 //!
-//! Unique indexes and those from before feature level 6 have no extra entries, so they ignore
-//! timestamps in other forms. An index on a `date-time` field needs none: all of its timestamps are
-//! indexed in the canonical form, some followed by more digits.
+//! Timestamps in other forms, such as with a UTC offset, are handled in one of three ways:
+//!
+//! - An index on a `date-time` field already stores every timestamp in the canonical form,
+//!   sometimes followed by further digits.
+//! - Other indexes give the document an *extra entry* with the canonical form.
+//! - Unique indexes and those from before feature level 6 cannot have extra entries, so they ignore
+//!   such timestamps.
 
 use super::{CompiledIndex, bounds, encode};
 use crate::base::time::{ParsedTime, RFC3339_BYTES, rfc3339, unix_ms};
@@ -38,7 +40,7 @@ impl CompiledIndex {
         Some(self.find_earliest(document, read)?.saturating_add(ttl_seconds.saturating_mul(1_000)))
     }
 
-    /// The values of the extra entry of a `document` whose timestamp is not in the canonical form.
+    /// Encodes the extra entry for `document`, or returns `None` if it needs none.
     #[inline]
     pub(super) fn build_expiry_entry(&self, document: &Value) -> Option<Vec<u8>> {
         match self.accepts_any_format() && !self.has_date_time_field() {
@@ -48,6 +50,7 @@ impl CompiledIndex {
     }
 
     fn build_canonical_entry(&self, document: &Value) -> Option<Vec<u8>> {
+        // `ParsedTime::parse` accepts any form, and the function `unix_ms` only the canonical one.
         let earliest = self.find_earliest(document, |text| ParsedTime::parse(text)?.unix_ms())?;
         if self.find_earliest(document, unix_ms) == Some(earliest) {
             return None;
@@ -57,8 +60,8 @@ impl CompiledIndex {
         Some(values)
     }
 
-    /// Whether the entry at `key` can be the one that determines when its document expires. If the
-    /// index has extra entries, only canonical timestamps can.
+    /// Whether the expiry scan must examine the entry at `key`. It can skip a non-canonical
+    /// timestamp if the document also has a canonical entry.
     pub(crate) fn may_determine_expiry(&self, key: &[u8]) -> bool {
         let mut value = Value::Null;
         let is_descending = self.fields.first().is_some_and(|field| field.is_descending());
@@ -71,8 +74,8 @@ impl CompiledIndex {
                 && value.as_str().is_some_and(is_time))
     }
 
-    /// Whether timestamps can have any form. In a unique index, an extra entry would reserve a
-    /// value that the document does not have.
+    /// Whether non-canonical timestamps expire too. A unique index cannot use extra entries for
+    /// that, because they would reserve values that the document does not have.
     fn accepts_any_format(&self) -> bool {
         self.definition.reads_times
             && self.definition.ttl_seconds.is_some()

@@ -1,5 +1,8 @@
-//! Proves that a filter implies a condition, such as that of a partial index or a policy. A proof
-//! can be missed, but is never wrong.
+//! Decides whether a query's filter logically implies another condition, such as that of a partial
+//! index or a policy. For example, `age > 30` implies `age >= 18`. The check is conservative: it
+//! can miss an implication, but never reports a false one.
+//!
+//! Below, `known` is a condition of the filter (a premise), and `needed` is the one to prove.
 
 use std::cmp::Ordering;
 
@@ -40,8 +43,9 @@ impl<'a> FilterPremises<'a> {
         }
     }
 
-    /// Whether the premises include `needed` or a narrower test of `path`, or exclude each value
-    /// that `needed` rejects.
+    /// Whether the premises imply the test `needed` on `path`. They do if they contain the same or
+    /// a narrower test. If `needed` is a `$ne` or `$nin`, it is enough that they rule out each of
+    /// its values.
     fn imply_test(self, path: &FieldPath, needed: &FieldTest) -> bool {
         let has_test = |accepts: &dyn Fn(&FieldTest) -> bool| {
             has_condition(self.conditions, &|known| match known {

@@ -8,15 +8,15 @@ use super::{CompiledIndex, EntryRoles, IndexedField, encode};
 use crate::document::filter::{FieldTest, Filter, FilterCondition, HintKind};
 use crate::document::json::{JsonType, Value};
 
-/// The maximum number of characters in a string whose alternative lowercase form gets its own
-/// interval.
+/// The maximum number of ambiguous letters for which `add_keys` scans an extra interval.
 const SPELLINGS_MAX: usize = 8;
-/// The elements of an array, besides the first, whose scans the planner compares.
+/// The maximum number of alternative array elements that the planner considers looking up.
 const OTHER_ELEMENTS_MAX: usize = 3;
 
 impl CompiledIndex {
-    /// A scan looks up the first element that an array must contain. These filters are equivalent
-    /// to `filter` but start with another element, so that the planner can find the rarest.
+    /// Lists alternatives for a filter that requires several array elements, such as
+    /// `tags @> '{a,b}'`. A scan looks up only the first required element. Each returned filter is
+    /// equivalent to `filter` but puts another element first, so the planner can pick the rarest.
     pub(crate) fn list_element_filters(&self, filter: &Filter) -> Vec<Filter> {
         let Some(field) = self.fields.last() else { return Vec::new() };
         let hints = field.list_tests(filter).into_iter().flat_map(FieldTest::hints);
@@ -125,9 +125,12 @@ impl IndexedField {
         Some(bounds::unite(intervals))
     }
 
-    /// Adds the keys of the strings that SQL's functions map to `result`. SQL changes the case of
-    /// one character at a time, whereas keys have `SS` for `ß`, a final `ς`, and a dot after the
-    /// `i` of `İ`.
+    /// Adds the intervals for a SQL condition such as `lower(field) = result`, or for a prefix
+    /// match if `is_prefix` is set.
+    ///
+    /// The index key can differ from `result`. SQL maps case one character at a time, whereas index
+    /// keys use the full Unicode mapping: `ß` uppercases to `SS`, a final `Σ` lowercases to `ς`,
+    /// and `İ` lowercases to `i` with a combining dot.
     fn add_keys(&self, result: &str, mut is_prefix: bool, intervals: &mut IntervalSet) {
         let has = |function| self.functions.contains(&function);
         let mut key = if has(KeyFunction::Upper) { result.to_uppercase() } else { result.into() };

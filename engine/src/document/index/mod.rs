@@ -6,9 +6,13 @@
 //! entry for each combination of its fields' values. An array or object that is too long for an
 //! entry is stored as null; no query looks up arrays or objects.
 //!
-//! Each entry has an [`EntryRole`]. One entry of a document is its sort key. Its role is `Whole`,
-//! or `Inexact` if its values cannot be decoded exactly, or `Unsortable` if it does not give the
-//! document's position in the order. Other entries, such as those of array elements, are `Member`s.
+//! Each entry has an [`EntryRole`]. One entry per document is its sort key, and has one of the
+//! first three roles:
+//!
+//! - `Whole`: the document's values can be decoded exactly from the entry.
+//! - `Inexact`: the entry sorts correctly, but its values cannot be decoded exactly.
+//! - `Unsortable`: the entry does not give the document's position in the sort order.
+//! - `Member`: any further entry, such as that of an array element.
 
 pub(crate) mod bounds;
 mod coverage;
@@ -322,9 +326,9 @@ impl CompiledIndex {
         (values.len() - begin <= bytes_max).then_some(role)
     }
 
-    /// Refuses a document that a unique index cannot compare, because a value is too long and
-    /// stored as null. A long array is fine if one of its elements is not null: an equal array has
-    /// the same element.
+    /// Refuses a document whose uniqueness cannot be checked, because an object or array is too
+    /// long and is indexed as null. A long array with a non-null element is accepted: a duplicate
+    /// array would conflict on that element's entry.
     pub(crate) fn check_comparable(&self, document: &Value) -> Result<(), IndexingError> {
         if !self.definition.unique
             || self.filter.as_ref().is_some_and(|filter| !filter.matches(document))

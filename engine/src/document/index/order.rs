@@ -1,7 +1,10 @@
-//! How much of a sort order an index scan provides, and the sequence of key ranges that yields it.
+//! Uses an index scan to satisfy a query's sort order, fully or for a prefix of the sort keys, and
+//! resumes such a scan for the next page.
 //!
-//! An index sorts null first and strings by their bytes. For another null order or for an enum,
-//! the keys of the first sorted field are divided into segments, which are read one by one.
+//! An index key consists of the field values and then the document ID. It sorts null first and
+//! strings by their bytes. For another null order or for an enum, the index is split into key
+//! ranges called *segments*, which are read in the required sequence. For example, ascending
+//! `NULLS LAST` reads the non-null keys and then the nulls.
 
 use super::{EntryRange, IndexScan, IndexedField};
 use crate::document::json::{FieldPath, Value};
@@ -19,7 +22,7 @@ pub(crate) struct EntrySequence {
     pub(crate) sorted_keys: usize,
     /// The number of index fields, after those with an equality condition, that provide these keys.
     sorted_fields: usize,
-    /// In a backward scan, entries with equal values come in descending order of IDs.
+    /// Whether entries with equal values are returned in descending ID order.
     pub(crate) reverses_ties: bool,
     /// The parts of the index that are read, in sequence. Empty for all keys in their own order.
     segments: Vec<EntryRange>,
@@ -32,10 +35,11 @@ impl IndexScan {
             self.ordered = !self.repeats && order.is_by_id();
             return;
         }
-        // Give up, leaving the sort to the query, in two cases. If some document cannot be sorted,
-        // the query must reach it in order to fail. If documents have several entries
-        // (`roles.members`) and the scan is bounded, a match's sort key can lie outside the bounds.
-        // Neither matters if all fields are fixed and the order is by ID.
+        // Leave the sorting to the query in two cases, unless equality conditions fix all fields
+        // and the order is by ID:
+        // - Some document cannot be sorted. The query must reach it in order to report the error.
+        // - Documents have several entries (`roles.members`) and the scan is bounded. A document
+        //   can then match through one entry while its sort key lies outside the bounds.
         let is_by_id = order.by_id().is_some() && self.equal_fields == self.index.fields.len();
         if !is_by_id && (self.roles.unsortable || (self.roles.members && self.bounded > 0)) {
             return;
@@ -51,8 +55,9 @@ impl IndexScan {
         }
     }
 
-    /// The sequence for a prefix of `keys`, whether it runs backwards, and whether it is the total
-    /// order, in which IDs break ties. `None` if the index provides no key.
+    /// Matches the sort `keys` against the index fields. Returns the sequence, whether to scan
+    /// backwards, and whether the scan provides the complete order, including the final tie-breaker
+    /// by ID. Returns `None` if the index provides no part of the order.
     ///
     /// Sort keys that an equality condition fixes are skipped. Each other key must match the next
     /// index field, and all must need the same scan direction.
@@ -76,6 +81,7 @@ impl IndexScan {
                     // A backward scan can return ties in either ID order, a forward scan only in
                     // ascending order.
                     is_total = is_backward || ascends_in_ties;
+                    // If the IDs also follow the scan's direction, all sort keys are satisfied.
                     if is_backward != ascends_in_ties {
                         sequence.sorted_keys = keys.len();
                     }
@@ -145,7 +151,7 @@ impl IndexScan {
         let at = segments.iter().position(|(from, to)| (from..to).contains(&&key)).unwrap_or(0);
         let (from, to) = segments[at].clone();
         let entry = [&key[..], id.as_bytes()].concat();
-        // This also skips the entry's former versions, which have a 0 after the ID.
+        // The first key after `entry` and its historical versions, which have a 0 after the ID.
         let next = [&entry[..], &[keys::BEHIND_ID]].concat();
         let (ties_start, ties_end) = span_prefix(key);
         // Drop the segments before the position, and keep the unread part of the current one.

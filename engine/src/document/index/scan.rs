@@ -317,8 +317,8 @@ impl IndexScan {
         }
     }
 
-    /// Decides whether an index-only scan is possible: the entries hold the fields of `filter` and
-    /// `paths`. `distinct`: one of several documents with equal values is enough.
+    /// Sets `index_only` if the entries hold all fields of `filter` and `paths`. `distinct` means
+    /// that the query needs only one document for each combination of values.
     pub(crate) fn check_index_only(
         &mut self,
         filter: Option<&Filter>,
@@ -383,8 +383,8 @@ impl IndexScan {
     }
 }
 
-/// Whether the key ranges decide the filter: each condition is either exactly a bound of the first
-/// `bounded` fields, or a condition of the partial index.
+/// Whether every entry in the scanned ranges satisfies `filter`. Each condition must be either an
+/// exact bound on one of the first `bounded` fields, or implied by the partial index's filter.
 pub(super) fn covers(filter: &Filter, index: &CompiledIndex, bounded: usize) -> bool {
     let is_implied = |condition: &FilterCondition| {
         index.filter.as_ref().is_some_and(|filter| FilterPremises::of(filter).imply(condition))

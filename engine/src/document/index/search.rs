@@ -1,5 +1,5 @@
-//! Search indexes: full-text, geospatial and vector. A document's entries depend only on the
-//! definition, and are written, built and maintained like those of any other index.
+//! Search indexes: full-text, geospatial, vector and substring. Their entries depend only on the
+//! document and the index definition, and are maintained like those of any other index.
 
 use aerodb_proto as proto;
 

@@ -1,9 +1,14 @@
-//! Substring indexes, which serve the queries of PostgreSQL's trigram indexes.
+//! Substring indexes, which serve queries such as `LIKE '%text%'`, as trigram indexes do in
+//! PostgreSQL.
 //!
-//! A string is case-folded to one byte for each character, and has an entry for the eight bytes at
-//! every second position. A substring starts at an even or an odd position, so two prefix ranges
-//! find it. Compared with trigrams, this halves the entries, and a long pattern is selective
-//! without intersecting the lists of common trigrams. The folding and sizes are part of the format.
+//! A string is *folded*: each character is mapped to one case-insensitive byte. The index has an
+//! entry for the eight bytes that start at each even offset, padded with zeros. For example,
+//! `Hello!` has the entries `hello!`, `llo!` and `o!`. A substring starts at an even or an odd
+//! offset, so a search for `ello` scans the prefixes `ello` and `llo`. The results are candidates,
+//! which the filter rechecks.
+//!
+//! Compared with trigrams, this halves the entries, and a long pattern is selective without
+//! intersecting the lists of common trigrams. The folding and sizes are stored and must not change.
 
 use std::cmp::Reverse;
 
@@ -16,9 +21,10 @@ use crate::document::json::{FieldPath, Value};
 use crate::storage::kv::prefix_end;
 
 pub(super) const ENTRY_BYTES: usize = 8;
-/// A longer string has only [`UNINDEXED`], which bounds the cost of a write.
+/// The longest string that is indexed, which bounds the cost of a write.
 const INDEXED_CHARS_MAX: usize = 300;
-/// The entry of the documents that every lookup returns.
+/// The only entry of a document with a longer string, or with several strings. Every lookup scans
+/// it too.
 const UNINDEXED: [u8; ENTRY_BYTES] = [0; ENTRY_BYTES];
 /// The shortest substring that an index looks up.
 const LOOKUP_CHARS_MIN: usize = 3;
@@ -28,7 +34,7 @@ pub(super) const LOOKUPS_MAX: usize = 4;
 /// The steps of filter evaluation for folding and searching one byte.
 const SEARCHED_BYTE_STEPS: usize = 4;
 
-/// A byte from 1 to 254 that is the same for all cases of a character.
+/// Maps a character to a byte from 1 to 254, ignoring case. Non-ASCII characters can collide.
 fn fold(character: char) -> u8 {
     if character.is_ascii() {
         return (character as u8).to_ascii_lowercase().max(1);
@@ -103,7 +109,8 @@ impl SubstringSet {
         self.0.iter().all(occurs)
     }
 
-    /// Parts of the substrings, each with the key ranges of all documents that contain it.
+    /// Lists alternative lookups for the planner. Each is a short window of a substring, with the
+    /// key ranges of all documents that may contain it.
     pub(super) fn list_lookups(&self) -> Vec<(Self, Vec<EntryRange>)> {
         let mut windows: Vec<&[u8]> = Vec::new();
         // Take a window from the middle, the end and the start of each substring. The middle comes

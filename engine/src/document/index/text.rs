@@ -40,8 +40,9 @@ impl TextFields {
         self.fields.iter().map(|(path, _)| path)
     }
 
-    /// The text searches that `conditions` require and that this index can serve. The flag is true
-    /// if the index has exactly the searched fields.
+    /// Lists the text searches that `conditions` require and that this index can serve. Each comes
+    /// with a flag that says whether it searches exactly the indexed fields, so that an index entry
+    /// proves a match.
     pub(crate) fn searches<'f>(
         &self,
         conditions: &'f [FilterCondition],

@@ -16,7 +16,8 @@ use crate::document::order::{SortDirection, SortKey};
 /// A hundred years.
 const TTL_SECONDS_MAX: u64 = 100 * 366 * 86_400;
 
-/// The index that a body asks for; with one field it may have `"ttl_seconds":60`.
+/// Parses an index definition like the one below. An index with one field can also have
+/// `"ttl_seconds":60`.
 ///
 /// ```json
 /// {"name":"by_age","fields":[{"path":"age","order":"desc"},"name"],"unique":false,"filter":{}}

@@ -1,5 +1,5 @@
-//! The fast path into the stored form of documents: from the text of a body directly, without
-//! parsed values in between.
+//! The fast path for parsing request bodies. It copies JSON directly into the canonical stored
+//! form, without building a `Value` tree.
 //!
 //! It reports no errors. Input that it does not handle, whether invalid or merely unusual, goes to
 //! the parser and to the rules of [`document`](super::document), which report the error. For input

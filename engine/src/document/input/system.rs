@@ -21,8 +21,8 @@ pub struct SystemCollection {
     /// `{"name":"email","fields":["email"],"unique":true}`. An index that a later version adds is
     /// built online like any other. To change an index, give it a new name.
     pub indexes: &'static [&'static str],
-    /// How long earlier versions and events are kept, where 0 means one second. Applies when the
-    /// collection is created.
+    /// How long earlier versions and events are kept, where 0 means one second. It can raise the
+    /// retention of an existing collection, but never lowers it.
     pub history_seconds: u64,
 }
 

@@ -3,9 +3,9 @@
 
 use jiter::{Jiter, JiterError, Peek};
 
-/// Whether `text` is an array of more than `max` items, or, with `member`, an object that has such
-/// an array there. Stops at the first item too many. False for a text that is malformed before
-/// that point: the parser reports it.
+/// Whether the JSON array `text` has more than `max` items. With `member`, `text` is an object, and
+/// the array in that member is checked. Scanning stops as soon as the limit is exceeded. Returns
+/// false for malformed JSON, which the parser reports later.
 pub fn has_more_items(text: &[u8], member: Option<&str>, max: usize) -> bool {
     // Each item takes at least two bytes.
     text.len() / 2 > max && find_excess(&mut Jiter::new(text), member, max).unwrap_or(false)

@@ -1,9 +1,14 @@
-//! Numbers whose digits no 64-bit integer or float preserves, as SQL columns store them.
+//! Exact decimals, for SQL values that would lose digits as an `i64`, `u64` or `f64`.
 //!
-//! Such a *decimal* is stored as an ordinary JSON number, in a spelling that is never written for
-//! an integer or a float: with too many digits, with a trailing zero (`1.50`), or else with the
-//! exponent `e0`. The parser therefore recognizes decimals by their spelling alone, without the
-//! table's column types or a round-trip test of each float.
+//! A decimal is stored as an ordinary JSON number, but in a text format that the serializer never
+//! produces for an integer or a float. It has one of:
+//!
+//! - more digits than those types can have;
+//! - a trailing zero in its fraction, as in `1.50`;
+//! - the suffix `e0`, which is appended if neither of the above applies.
+//!
+//! The parser can therefore recognize a stored decimal from its text alone. It needs neither the
+//! column's type nor a round-trip test of each float.
 
 use std::cmp::Ordering;
 
@@ -12,52 +17,54 @@ use aerodb_sql::ExactDecimal;
 use super::Value;
 use super::parse::number;
 
-/// The most significant digits that a float is written with.
+/// The maximum number of significant digits in a serialized float.
 const FLOAT_DIGITS_MAX: usize = 17;
 /// Floats from this magnitude on are written with an exponent.
 const EXPONENT_FLOAT_MIN: f64 = 1e16;
 /// The maximum number of fractional digits, as for `numeric`.
 const SCALE_MAX: usize = 1_000;
-/// Follows a decimal that would otherwise read as a float.
+/// Appended to a decimal that would otherwise be parsed as a float.
 const DECIMAL_SUFFIX: &str = "e0";
 
 /// How a parser reads a number with more digits than a 64-bit integer or float preserves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NumberMode {
-    /// A fraction is rounded, and an integer is an error.
+    /// Rounds non-integers to the nearest float, and rejects integers that exceed 64 bits.
     Rounded,
-    /// It becomes a [`DecimalNumber`].
+    /// Keeps all digits, as a [`DecimalNumber`].
     Exact,
     /// Like `Exact` and faster, but only for JSON that [`Value::write`] produced.
     Stored,
 }
 
 impl NumberMode {
-    /// The value of a JSON number, unless it is out of range.
+    /// Parses a syntactically valid JSON number. Returns `None` if it is out of range.
     #[inline]
     pub(crate) fn read(self, text: &str) -> Option<Value> {
         match (self, number(text)) {
             (Self::Rounded, found) | (_, found @ Some(Value::Int(_) | Value::UInt(_))) => found,
-            (Self::Stored, found @ Some(_)) if !is_decimal_spelling(text) => found,
+            (Self::Stored, found @ Some(_)) if !has_decimal_format(text) => found,
             (_, rounded) => read_exactly(text, rounded),
         }
     }
 }
 
-/// Whether no float is written as `text`.
-fn is_decimal_spelling(text: &str) -> bool {
-    // A float's spelling ends in zero only as `.0` or in an exponent such as `e20`.
+/// Whether `text` has a format that the float serializer never produces, which marks it as a
+/// decimal.
+fn has_decimal_format(text: &str) -> bool {
+    // A serialized float ends in zero only as `.0` or in an exponent such as `e20`.
     if text.ends_with('0') && !text.ends_with(".0") {
         return text.ends_with(DECIMAL_SUFFIX) || !text.contains('e');
     }
+    // Otherwise it needs more significant digits than a float has. The length is a cheap precheck.
     text.len() > FLOAT_DIGITS_MAX + 1 && {
         let digits = text.trim_start_matches(['-', '0', '.']);
         digits.len() - usize::from(digits.contains('.')) > FLOAT_DIGITS_MAX && !text.contains('e')
     }
 }
 
-/// Reads a number as `rounded`, its nearest float, if that preserves its digits, and otherwise as a
-/// decimal.
+/// Parses `text` without losing digits. Returns `rounded`, its nearest float, if that prints the
+/// same digits, and otherwise a decimal.
 fn read_exactly(text: &str, rounded: Option<Value>) -> Option<Value> {
     let text = text.strip_suffix(DECIMAL_SUFFIX).filter(|it| it.contains('.')).unwrap_or(text);
     // The second value is whether `text` has an exponent.
@@ -70,7 +77,7 @@ fn read_exactly(text: &str, rounded: Option<Value>) -> Option<Value> {
         }
         (_, false) => DecimalNumber::parse(text).map(Value::Decimal),
         (Some(Value::Float(float)), true)
-            if list_significant(text) == list_significant(&format!("{float:e}")) =>
+            if significant_digits(text) == significant_digits(&format!("{float:e}")) =>
         {
             Some(Value::Float(float))
         }
@@ -80,7 +87,7 @@ fn read_exactly(text: &str, rounded: Option<Value>) -> Option<Value> {
 }
 
 /// The significant digits of a number, without sign, point, exponent or outer zeros.
-fn list_significant(text: &str) -> String {
+fn significant_digits(text: &str) -> String {
     let mantissa = text.split(['e', 'E']).next().unwrap_or_default();
     mantissa.trim_matches(['-', '0', '.']).replace('.', "")
 }
@@ -90,8 +97,9 @@ fn trim_fraction(digits: &str) -> &str {
     if digits.contains('.') { digits.trim_end_matches('0').trim_end_matches('.') } else { digits }
 }
 
-/// The decimal that a float equals: its shortest digits, unless it equals a 64-bit integer.
-fn spell_float(float: f64) -> String {
+/// Formats a float exactly if it is a 64-bit integer, and otherwise in its shortest round-trip
+/// form.
+fn format_float(float: f64) -> String {
     if float.fract() == 0.0 && (i64::MIN as f64..u64::MAX as f64).contains(&float) {
         (float as i128).to_string()
     } else {
@@ -99,8 +107,9 @@ fn spell_float(float: f64) -> String {
     }
 }
 
-/// Bytes that sort as plain decimals do: the sign, the length of the whole part in two bytes, the
-/// digits and a zero byte. A negative number has them inverted.
+/// Builds an order-preserving key for a number without an exponent. The key consists of a sign
+/// byte, the number of integer digits (two bytes), all digits, and a terminating zero. All bytes
+/// are inverted for a negative number.
 fn build_sort_key(digits: &str) -> Vec<u8> {
     let magnitude = trim_fraction(digits.trim_start_matches('-'));
     let (whole, fraction) = magnitude.split_once('.').unwrap_or((magnitude, ""));
@@ -113,7 +122,8 @@ fn build_sort_key(digits: &str) -> Vec<u8> {
     key
 }
 
-/// A number with all of its digits, within the range of a float.
+/// An exact decimal within the range of `f64`: its text, and the nearest float for fast
+/// comparisons.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DecimalNumber {
     digits: Box<str>,
@@ -125,8 +135,8 @@ impl DecimalNumber {
         let nearest = digits.parse().ok().filter(|float: &f64| float.is_finite())?;
         let scale = digits.split_once('.').map_or(0, |(_, fraction)| fraction.len());
         let decimal = Self { digits: digits.into(), nearest };
-        // Refuse numbers below `f64::MIN`: an index key starts with a float that is not above the
-        // number.
+        // Reject numbers below `f64::MIN`, because an index key starts with the number rounded down
+        // to a finite float.
         (scale <= SCALE_MAX && decimal.compare(&Value::Float(f64::MIN)).is_ge()).then_some(decimal)
     }
 
@@ -140,26 +150,27 @@ impl DecimalNumber {
         self.nearest
     }
 
-    /// The integer or float that equals it, if there is one.
+    /// Converts the decimal to an integer or float of equal value, if there is one.
     pub(crate) fn to_primitive(&self) -> Option<Value> {
         let digits = trim_fraction(&self.digits);
         let integer = digits.parse().map(Value::Int).or_else(|_| digits.parse().map(Value::UInt));
-        let float = || (spell_float(self.nearest) == digits).then_some(Value::Float(self.nearest));
+        let float = || (format_float(self.nearest) == digits).then_some(Value::Float(self.nearest));
         integer.ok().or_else(float)
     }
 
-    /// The greatest float that is not above it.
+    /// Rounds toward negative infinity, to a float.
     pub(crate) fn round_down(&self) -> f64 {
         let is_below = self.compare(&Value::Float(self.nearest)).is_lt();
         if is_below { self.nearest.next_down() } else { self.nearest }
     }
 
-    /// Bytes that sort as the numbers do. Index entries contain them, so they never change.
+    /// Returns an order-preserving key. The encoding is stored in indexes and must not change.
     pub(crate) fn sort_key(&self) -> Vec<u8> {
         build_sort_key(&self.digits)
     }
 
-    /// The length of the sort key at the start of `bytes`, which can be inverted.
+    /// Returns the length of the sort key at the start of `bytes`. The key's bytes may be inverted,
+    /// so its terminator is either 0x00 or 0xff.
     pub(crate) fn measure_sort_key(bytes: &[u8]) -> Option<usize> {
         // Skip the three bytes of sign and length, and include the terminating byte.
         Some(4 + memchr::memchr2(0, u8::MAX, bytes.get(3..)?)?)
@@ -173,7 +184,7 @@ impl DecimalNumber {
         self.nearest.partial_cmp(&nearest).unwrap_or(Ordering::Equal).then_with(|| {
             self.sort_key().cmp(&match other {
                 Value::Decimal(other) => other.sort_key(),
-                Value::Float(float) => build_sort_key(&spell_float(*float)),
+                Value::Float(float) => build_sort_key(&format_float(*float)),
                 integer => build_sort_key(&integer.to_string()),
             })
         })
@@ -181,19 +192,20 @@ impl DecimalNumber {
 
     pub(super) fn write(&self, out: &mut Vec<u8>) {
         out.extend_from_slice(self.digits.as_bytes());
-        if !is_decimal_spelling(&self.digits) {
+        if !has_decimal_format(&self.digits) {
             out.extend_from_slice(DECIMAL_SUFFIX.as_bytes());
         }
     }
 }
 
 impl Value {
-    /// The number with the digits and the scale of `decimal`, unless it is out of range.
+    /// Converts a SQL `numeric`, keeping its digits and scale. Returns `None` if it is out of
+    /// range.
     pub(crate) fn from_decimal(decimal: &ExactDecimal) -> Option<Self> {
         NumberMode::Exact.read(&decimal.to_string())
     }
 
-    /// The number as SQL reads it.
+    /// Converts a number to a SQL `numeric`.
     pub(crate) fn to_decimal(&self) -> Option<ExactDecimal> {
         match self {
             Self::Int(int) => Some((*int).into()),
@@ -231,7 +243,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::document::index::encode::{encode, is_misplaced, length};
+    use crate::document::index::encode::{FLOAT_END, encode, is_misplaced, length};
 
     /// Numbers that are close to each other and to the limits of floats and integers.
     const DIGITS: &str = "-?(0|1|99999999999999|900719925474099[1-4]|922337203685477580[7-9]|\
@@ -242,7 +254,7 @@ mod tests {
 
         #[test]
         fn decimals_keep_their_digits_and_their_order(a in DIGITS, b in DIGITS) {
-            let [(a, x, p), (b, y, q)] = [a, b].map(|text| {
+            let [(a, a_value, a_key), (b, b_value, b_key)] = [a, b].map(|text| {
                 let exact = ExactDecimal::parse(&text).unwrap();
                 let (value, mut key) = (Value::from_decimal(&exact).unwrap(), Vec::new());
                 for mode in [NumberMode::Stored, NumberMode::Exact] {
@@ -254,10 +266,12 @@ mod tests {
                 assert_eq!([length(&key, false), length(&inverted, true)], [Some(key.len()); 2]);
                 (exact, value, key)
             });
-            prop_assert_eq!(x.compare(&y), a.cmp(&b));
-            prop_assert_eq!(p == q, a == b);
-            let is_unordered = is_misplaced(&x) != is_misplaced(&y) && p[..9] == q[..9];
-            prop_assert!(is_unordered || p.cmp(&q) == a.cmp(&b));
+            prop_assert_eq!(a_value.compare(&b_value), a.cmp(&b));
+            prop_assert_eq!(a_key == b_key, a == b);
+            // Above 2^53, a decimal's index key sorts after all integers with the same float.
+            let is_unordered = is_misplaced(&a_value) != is_misplaced(&b_value)
+                && a_key[..FLOAT_END] == b_key[..FLOAT_END];
+            prop_assert!(is_unordered || a_key.cmp(&b_key) == a.cmp(&b));
         }
 
         #[test]

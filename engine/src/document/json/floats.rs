@@ -1,8 +1,8 @@
 //! Reads a stored array of numbers as floats without building a [`Value`](super::Value) for each.
 //! A vector search reads thousands of numbers to re-rank its candidates.
 
-/// A decimal with at most this many digits is the quotient of two exact 64-bit floats, so one
-/// division rounds it as a parser does.
+/// The digit limit of the fast path. Up to it, both the digits (as an integer) and the power of ten
+/// are exact as `f64`, so one division gives the correctly rounded result.
 const EXACT_DIGITS_MAX: usize = 15;
 const POWERS_OF_TEN: [f64; EXACT_DIGITS_MAX] =
     [1e0, 1e1, 1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9, 1e10, 1e11, 1e12, 1e13, 1e14];
@@ -47,7 +47,8 @@ fn read_float(bytes: &[u8]) -> Option<(f64, usize)> {
     Some((float, end))
 }
 
-/// Appends the digits from `at` on to `number`, which may wrap. Also returns where they end.
+/// Accumulates the decimal digits that start at `at` into `number`. Returns it and the offset after
+/// the digits. Overflow wraps, which is harmless because the caller then ignores the number.
 fn append_digits(mut number: i64, bytes: &[u8], mut at: usize) -> (i64, usize) {
     while let Some(&digit) = bytes.get(at)
         && digit.is_ascii_digit()

@@ -1,4 +1,7 @@
-//! Parses selected members of a document and skips the others.
+//! Parses selected top-level members of a document and skips the others.
+//!
+//! A fast path scans the compact stored form, and falls back to the general parser. When it reads
+//! many documents, it also predicts each member's name from an earlier document (`MemberShape`).
 
 use super::parse::{Error, JsonParser, STORED};
 use super::stored::{self, FastPathMiss, MemberScanner, RawMemberName};

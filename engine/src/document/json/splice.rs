@@ -13,7 +13,7 @@ const CHANGES_MAX: usize = 16;
 pub(crate) enum SpliceResult {
     /// The patch changes nothing.
     Same,
-    /// The members from `begin` on, as an object.
+    /// The patched object as JSON, without the members before the offset `begin` of [`splice`].
     Changed(Vec<u8>),
 }
 

@@ -58,6 +58,7 @@ impl OverlayWriter<'_> {
         let created_ms = existing.as_ref().map_or(self.stamp.time_ms, |it| it.created_ms);
         let (time_ms, revision) = (self.stamp.time_ms, self.stamp.revision);
         let render = |document: &NewDocument| body::render(document, created_ms, time_ms, revision);
+        // Other kinds of table are views of a built-in service's documents, such as `auth.users`.
         let (mut write, document, verdict) = if table.kind == TableKind::Collection {
             let mut fields = parse_fields(sent)?;
             table.resolve_relative_times(&mut fields, time_ms);
@@ -142,8 +143,8 @@ impl OverlayWriter<'_> {
         Ok(WrittenDocument { created: is_created, ..written })
     }
 
-    /// Supabase inserts every user unconfirmed, and projects react to the update that confirms it.
-    /// This removes the confirmation from the insert of a confirmed user, and returns that update.
+    /// Splits the insert of a confirmed user into an unconfirmed insert and an update, and returns
+    /// the update. Supabase always writes users in these two steps, and triggers rely on that.
     fn split_confirmation(
         &self,
         table: &MappedTable,
@@ -153,12 +154,12 @@ impl OverlayWriter<'_> {
         let is_new_user = table.kind == TableKind::AuthUsers && write.old.is_none();
         (is_new_user && self.overlay.catalog().has_postgres_rules()).then_some(())?;
         let find = |name: &str| table.table.row_type.find(name);
-        let (email, either) = (find("email_confirmed_at")?, find("confirmed_at")?);
+        let (email, confirmed_at_column) = (find("email_confirmed_at")?, find("confirmed_at")?);
         let phone = find("phone_confirmed_at")?;
         let inserted = write.new.as_mut().filter(|values| !values[email].is_null())?;
         let confirmed = inserted.clone();
         inserted[email] = SqlValue::Null;
-        inserted[either] = confirmed[phone].clone();
+        inserted[confirmed_at_column] = confirmed[phone].clone();
         let old = StoredRow { key: id.into(), values: inserted.clone() };
         Some(HostWrite {
             table: write.table.clone(),
@@ -219,7 +220,8 @@ impl OverlayWriter<'_> {
         self.meter.unless_exceeded(row)?.map_err(refuse_sql)
     }
 
-    /// The change that a request makes to a row of a collection, before any SQL has run.
+    /// Converts a request's document to the old and new rows and the list of assigned columns,
+    /// before any SQL has run.
     fn describe_write(
         &self,
         (target, table): (&TargetCollection, &MappedTable),
@@ -279,7 +281,7 @@ impl OverlayWriter<'_> {
     }
 
     /// Runs the BEFORE triggers of `auth.users` or `storage.objects`, unless no column changes.
-    /// `body` is how `sent` would be stored.
+    /// `body` is the stored form of `sent`. Returns the row change and the document to store.
     fn prepare_service_row(
         &mut self,
         table: &MappedTable,
@@ -393,8 +395,9 @@ impl OverlayWriter<'_> {
         document.map_err(|error| refusal(error.code, error.message).into())
     }
 
-    /// Checks that the document that was `existing` under `old_id` can be stored under `new_id`,
-    /// and removes it if the two differ. Returns the version that it replaces there.
+    /// Prepares to store a document under `new_id`, and fails if another document has that ID. If
+    /// the primary key has changed, deletes `existing` from `old_id`. Returns the version that the
+    /// write replaces, which is `None` for a new ID.
     fn vacate_id(
         &mut self,
         target: &TargetCollection,
@@ -436,9 +439,9 @@ impl OverlayWriter<'_> {
         }
     }
 
-    /// Queues a staged write for the foreign keys that SQL enforces. If the row's ID has changed
-    /// from `vacated_id`, they are enforced at once, because native references would mistake that
-    /// for a delete.
+    /// Queues the foreign key checks for a staged write. If the row's ID has changed, `vacated_id`
+    /// is the old ID and the checks run immediately. The later reference checks would otherwise
+    /// treat the old ID as deleted, and apply `ON DELETE` actions.
     fn queue_key_change(
         &mut self,
         table: &MappedTable,
@@ -515,7 +518,8 @@ fn find_fields<'n>(
     names.filter_map(find).collect()
 }
 
-/// The row of a service's document `sent`, with the timestamps of the version that it replaces.
+/// Converts `sent` to a row, using the system fields of `existing`. A comparison with the old row
+/// then ignores the timestamps that every write changes.
 fn read_with_old_times(
     table: &MappedTable,
     sent: &NewDocument,

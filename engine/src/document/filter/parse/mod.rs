@@ -123,9 +123,10 @@ struct FilterParser<'s> {
     regexes: usize,
     /// The size of the operands of `$typed` so far.
     typed_bytes: usize,
-    /// The estimated steps of compiling the patterns so far.
+    /// The estimated cost of compiling the regular expressions so far, which is limited.
     compile_steps: usize,
-    /// The steps that compiling them has taken, including their automata.
+    /// Like `compile_steps`, plus the cost of the automata built. It decides when compilation moves
+    /// to another thread.
     compiled_steps: usize,
     /// The filter was accepted earlier, so `compile_steps` is not limited.
     is_stored: bool,

@@ -15,7 +15,7 @@ use crate::document::filter::{
 };
 use crate::document::json::{JsonType, Value};
 
-/// The steps of compiling a filter's patterns on the request's own thread: about 2 ms.
+/// The maximum work for compiling a filter's patterns on the request's thread: about 2 ms.
 const INLINE_COMPILE_STEPS_MAX: usize = 1_000_000;
 
 /// The size of all operands of `$typed` in one filter.
@@ -238,8 +238,8 @@ impl FilterParser<'_> {
         TextTest::parse(value).map_err(|problem| self.invalid(problem))
     }
 
-    /// The cost of a search grows with the length of a value, so policies allow none and other
-    /// filters only a few.
+    /// Checks that the filter may have another search. The cost of a search grows with the size of
+    /// a value, so policies allow none, and other filters share a limit with regular expressions.
     fn check_search(&mut self, operator: &str) -> FilterResult<()> {
         if self.scope.is_some() {
             let message = format!(

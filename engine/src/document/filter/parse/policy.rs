@@ -1,4 +1,8 @@
-//! Syntax that only policies allow: variables and lookups in other collections.
+//! Parses the filter syntax that only policies allow: variables such as `$auth.uid`, `$sql`
+//! predicates, and `$from` lookups in other collections (also called membership queries).
+//!
+//! Variables and lookups are replaced by their values during parsing. A variable is *unset* if the
+//! caller has no usable value for it. The whole filter then matches nothing.
 
 use super::{
     FILTER_LIST_LEN_MAX, FILTER_OPERAND_DEPTH_MAX, FilterErrorKind, FilterParser, FilterResult,
@@ -26,12 +30,13 @@ pub(crate) trait VariableScope {
 
     /// The values of a field in another collection's documents, or `None` if they are unavailable.
     ///
+    /// # Errors
     /// If the lookup is invalid: a message for the policy's author.
     fn members(&self, of: &MembershipQuery) -> FilterResult<Option<Vec<Value>>, String>;
 }
 
-/// `{"$from": "members", "field": "team", "where": {"user": "$auth.uid"}}`: what `$in` and `$nin`
-/// compare with.
+/// A subquery that provides the list for `$in` or `$nin`, such as
+/// `{"$from":"members","field":"team","where":{…}}`.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct MembershipQuery {
     /// The collection's name.
@@ -42,7 +47,7 @@ pub(crate) struct MembershipQuery {
     pub(crate) filter: Filter,
     /// The number of enclosing lookups.
     pub(crate) depth: usize,
-    /// A variable is unset, so the policy fails regardless of the lookup's result.
+    /// Whether the lookup can be skipped, because an unset variable already makes the policy fail.
     pub(crate) is_idle: bool,
 }
 
@@ -61,8 +66,8 @@ pub(crate) enum ResolvedFilter {
 }
 
 impl FilterParser<'_> {
-    /// `{"$sql":"…"}` in a policy. A predicate that cannot be evaluated counts as false, so it must
-    /// not be negated.
+    /// Parses `{"$sql":"…"}`. A predicate that cannot be evaluated counts as false, so it must not
+    /// be negated.
     pub(super) fn parse_predicate(&mut self, value: &Value) -> FilterResult<FilterCondition> {
         self.count_operator()?;
         // `self.at` has the enclosing operators and array positions. None may be a negation.
@@ -82,8 +87,8 @@ impl FilterParser<'_> {
         }
     }
 
-    /// `{"$auth.aal":"aal2"}` in a policy: tests of a variable, which hold for all documents or for
-    /// none.
+    /// Parses a condition on the caller, such as `{"$auth.aal":"aal2"}`. It does not depend on the
+    /// document, so it becomes a constant.
     pub(super) fn parse_caller_condition(
         &mut self,
         name: &str,
@@ -108,7 +113,7 @@ impl FilterParser<'_> {
         })
     }
 
-    /// An operand of a policy's filter, with its variables replaced. `$$` stands for `$`.
+    /// Substitutes the variables in an operand. A leading `$$` escapes a literal `$`.
     pub(super) fn resolve_operand(
         &self,
         scope: &dyn VariableScope,
@@ -123,7 +128,8 @@ impl FilterParser<'_> {
                 let items = items.iter().map(|item| self.resolve_operand(scope, item));
                 Value::Array(items.collect::<FilterResult<_>>()?)
             }
-            // As a literal, a misplaced lookup would match nothing.
+            // Reject a misplaced lookup. It would otherwise be taken as a literal and match
+            // nothing.
             Value::Object(entries) if entries.iter().any(|(key, _)| key == "$from") => {
                 return Err(self.invalid(MISPLACED_FROM_MESSAGE));
             }
@@ -150,9 +156,8 @@ impl FilterParser<'_> {
         Ok(value)
     }
 
-    /// Resolves the operand of `$in` and `$nin` in a policy that is not a list: the elements of a
-    /// variable, or the values of a field in another collection. Null is left out, because it would
-    /// equal a missing field.
+    /// Resolves a list operand that is an array variable or a `$from` lookup. Returns `None` for
+    /// any other operand. Nulls are dropped, because they would match a missing field.
     pub(super) fn resolve_list(
         &mut self,
         scope: &dyn VariableScope,

@@ -35,8 +35,9 @@ pub(super) fn estimate_steps(pattern: &str, ast: &Ast) -> usize {
     estimate.steps
 }
 
-/// The methods for classes return an upper bound of the code points in the class, which is needed
-/// only while case is ignored. The parser's nesting limit bounds the recursion.
+/// Walks a syntax tree and adds up its cost in `steps`. Each method for a character class also
+/// returns an upper bound on the class's code points, which determines the cost of case folding an
+/// enclosing class. The parser's nesting limit bounds the recursion.
 struct CostEstimate<'a> {
     pattern: &'a str,
     ignores_case: bool,

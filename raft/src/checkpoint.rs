@@ -50,7 +50,7 @@ impl Checkpoint {
     /// # Errors
     /// If the checkpoint is corrupted.
     pub fn digest(&self, pause: &mut dyn FnMut()) -> Result<String, aerodb_engine::Error> {
-        // The digest does not read the system collections.
+        // Verify all blocks first, because the digest does not read the system collections.
         self.engine.verify_copy(self.directory.path(), None)?;
         self.engine.digest_of_copy(self.directory.path(), pause)
     }
@@ -74,7 +74,7 @@ impl Handle {
         let (engine, time_ms) = (node.storage.engine.clone(), node.upkeep.clock.now_ms());
         let root = root(&node.options.data_dir);
         let directory = Arc::new(SharedDir::new(root.join(name)));
-        // Deleted with its last owner, also if the copy fails.
+        // Mark the directory for deletion on drop now, so that a failed copy is cleaned up too.
         directory.retire();
         let created =
             run_blocking(node.storage.spawner.as_ref(), move || -> io::Result<Checkpoint> {

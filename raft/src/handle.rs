@@ -194,8 +194,9 @@ impl Handle {
         self.node.consensus.submitter.has_room()
     }
 
-    /// Fills in the missing document bodies of a response. A repeated document has a body only the
-    /// first time. A replayed response has none, so they are read at the revisions that it names.
+    /// Fills in the document bodies that the leader has omitted from a response. If a document
+    /// occurs several times, its body is copied from the first occurrence. A stored response that
+    /// is replayed for a retry has no bodies, so they are read from this node's state.
     async fn fill_in_bodies(
         &self,
         mut outcome: Outcome,
@@ -207,9 +208,9 @@ impl Handle {
         let key = |collection, document: &proto::DocumentRef| {
             (collection, document.id.clone(), document.revision)
         };
-        let carried = outcome.documents_mut().filter(|(_, document)| !document.body.is_empty());
+        let with_body = outcome.documents_mut().filter(|(_, document)| !document.body.is_empty());
         let mut bodies: HashMap<_, _> =
-            carried.map(|(id, document)| (key(id, document), document.body.clone())).collect();
+            with_body.map(|(id, document)| (key(id, document), document.body.clone())).collect();
         if outcome.documents_mut().any(|(id, document)| !bodies.contains_key(&key(id, document))) {
             let revision = outcome.revision;
             self.node
@@ -269,8 +270,8 @@ impl Handle {
         self.node.storage.engine.meta().level_in_force()
     }
 
-    /// Whether external side effects, such as email, webhooks and schedules, are suspended. They
-    /// are in a restored or recovered cluster until it is released.
+    /// Whether external side effects, such as email, webhooks and schedules, are suspended. A
+    /// restored or recovered cluster suspends them until an operator resumes them.
     pub fn holds_outside_effects(&self) -> bool {
         self.node.storage.engine.meta().outside_effects_held
     }
@@ -334,7 +335,7 @@ impl Handle {
     pub async fn topology(&self) -> Topology {
         let node = &self.node;
         reports::refresh_statuses(node).await;
-        // A leader without a majority decides nothing, and neither do its followers.
+        // Report no leader without a quorum, because such a leader cannot commit anything.
         let leadership = *node.consensus.leadership.borrow();
         let leader = leadership.leader.filter(|_| node.has_quorum());
         let own = node.status();
@@ -443,9 +444,13 @@ impl Handle {
         let committed = node.consensus.committed_index();
         let behind = node.upkeep.lag_clock.lock().behind(node.upkeep.clock.monotonic(), applied);
         let entries = committed.saturating_sub(applied);
-        let average = node.average_entry_bytes() * entries;
-        let bytes =
-            node.storage.log.bytes_between(applied + 1, committed + 1).await.unwrap_or(average);
+        let estimated_bytes = node.average_entry_bytes() * entries;
+        let bytes = node
+            .storage
+            .log
+            .bytes_between(applied + 1, committed + 1)
+            .await
+            .unwrap_or(estimated_bytes);
         Lag { entries, bytes, seconds: if entries == 0 { 0.0 } else { behind.as_secs_f64() } }
     }
 
@@ -468,6 +473,7 @@ impl Handle {
         let request =
             |target| proto::PromoteRequest { target, node_id: node, timeout_ms: 1, dry_run: true };
         let response = self.send_promote_request(request, Duration::from_secs(2)).await?;
+        // In a dry run, `failed` lists all checks, including those that pass.
         let checks: Vec<EligibilityCheck> =
             response.failed.into_iter().map(check_from_wire).collect();
         Ok(Promotion { eligible: checks.iter().all(|check| check.ok), checks })

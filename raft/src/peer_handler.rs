@@ -37,8 +37,9 @@ pub(crate) struct Handler {
 }
 
 impl Handler {
-    /// `startup_response` describes the data directory, so that a member looking for new nodes does
-    /// not mistake a starting node for one.
+    /// Creates a handler that returns `startup_response` to status requests until the node runs. It
+    /// describes the data directory, so that other members do not mistake this node for an empty
+    /// one.
     pub(crate) fn new(
         startup_response: proto::StatusResponse,
         identity: Arc<NodeIdentity>,
@@ -90,6 +91,7 @@ impl PeerHandler for Handler {
         })
     }
 
+    /// Confirms ("seconds") the caller's leadership, and grants it a read lease on request.
     fn second(&self, request: proto::SecondRequest) -> Result<proto::SecondResponse, Status> {
         let leader = request.target.map_or(0, |target| target.from);
         let voter = &self.node()?.consensus.voter;
@@ -218,6 +220,7 @@ impl PeerHandler for Handler {
             let timeout = std::time::Duration::from_millis(request.timeout_ms.clamp(1, 60_000));
             let node = self.node()?;
             let mut response = proto::PromoteResponse { group: GROUP, ..Default::default() };
+            // A dry run returns all checks in `failed`, including those that pass.
             if request.dry_run {
                 let checks = node.eligibility(request.node_id).checks;
                 response.failed = checks.into_iter().map(check_to_wire).collect();
@@ -292,6 +295,7 @@ impl PeerHandler for Handler {
         })
     }
 
+    /// Schedules maintenance of this node. A request without flags asks for a drain.
     fn plan(&self, request: proto::PlanRequest) -> Result<proto::PlanResponse, Status> {
         let planned = match request {
             proto::PlanRequest { leave: true, .. } => MaintenanceKind::Leave,

@@ -31,9 +31,9 @@ impl RaftNode {
     pub(crate) fn quorum_age(&self) -> Option<Duration> {
         let (leadership, applied) =
             (*self.consensus.leadership.borrow(), *self.storage.applied.borrow());
-        let own =
+        let has_applied_in_term =
             applied.term == leadership.term || aerodb_engine::planted!("young-age-of-a-new-leader");
-        if leadership.leader != Some(self.options.node_id) || !own {
+        if leadership.leader != Some(self.options.node_id) || !has_applied_in_term {
             return None;
         }
         self.majority_response_age()
@@ -46,6 +46,7 @@ impl RaftNode {
         let mut ages: Vec<Duration> =
             others.filter_map(|&id| self.consensus.heartbeat_age(id)).collect();
         ages.sort();
+        // Together with this node, half of the voters (rounded down) form a majority.
         match voters.len() / 2 {
             0 => Some(Duration::ZERO),
             needed => ages.get(needed - 1).copied(),
@@ -60,7 +61,8 @@ impl RaftNode {
     /// Whether this node or another one has recently led with a quorum.
     pub(crate) fn has_quorum(&self) -> bool {
         let now = self.upkeep.clock.monotonic();
-        // Recorded so that it still counts for a while after another node takes over.
+        // Record this leader's own quorum, so that it still counts for a while after another node
+        // takes over.
         if let Some(age) = self.quorum_age() {
             self.upkeep.record_quorum(now.saturating_sub(age));
         }

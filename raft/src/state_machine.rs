@@ -26,9 +26,9 @@ use crate::types::{
 const BATCH_ENTRIES_MAX: usize = 128;
 /// A batch ends once its effects reach this size. Its writes use several times as much memory.
 const BATCH_BYTES_MAX: usize = 4 << 20;
-/// The maximum size of effects applied on the consensus thread. Size is a poor measure of work: a
-/// 100-byte delete copies the whole document to history. This limit allows about 20 documents,
-/// which heartbeats can wait for whatever their size.
+/// The maximum size of effects applied on the consensus thread, where they delay heartbeats. It is
+/// low because size is a poor measure of work: a 100-byte delete copies the whole document to
+/// history. It allows about 20 documents, which apply quickly enough even if they are large.
 const INLINE_APPLY_BYTES_MAX: usize = 2 << 10;
 
 /// The state machine that openraft drives. Clones share the state.

@@ -5,7 +5,9 @@
 //! - on the leader, expire old history and idempotency keys;
 //! - give a new cluster its identity.
 //!
-//! Each submodule has one further task of the leader.
+//! The submodules have the leader's other tasks: index builds, document expiry, raising the feature
+//! level, suspending heartbeats after quorum loss, restoring named snapshots, and training vector
+//! indexes.
 
 mod build;
 mod expire;
@@ -41,19 +43,18 @@ use crate::time::clock::Clock;
 use crate::time::cluster_clock::VoterClock;
 use crate::time::lag;
 
-/// Members other than the leader are polled only every this many rounds, because their status is
-/// less urgent.
+/// Followers are polled once in this many rounds. The leader is polled in every round.
 const FOLLOWER_POLL_ROUNDS: u64 = 2;
-/// The interval of the more expensive upkeep tasks.
+/// How often storage maintenance runs, and a paused leader tries to transfer leadership.
 const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);
 /// How many times longer than usual the log may grow while a snapshot is being sent.
 const GROWTH_WHILE_SENDING_MAX: u64 = 4;
-/// How often the leader looks for expired history and idempotency keys.
-const COLLECT_EVERY: Duration = Duration::from_secs(10);
+/// How often the leader runs garbage collection and looks for vector indexes to train.
+const GC_INTERVAL: Duration = Duration::from_secs(10);
 /// How often lag is sampled and disk usage is measured. `SAMPLES_MAX` samples are kept.
 const SAMPLE_EVERY: Duration = Duration::from_secs(10);
 const SAMPLES_MAX: usize = 360;
-/// The maximum number of idempotency keys deleted per command, and per collection round.
+/// The maximum number of idempotency keys deleted per command, and per garbage collection round.
 const KEYS_PER_COMMAND: usize = 1_000;
 const KEYS_PER_ROUND: usize = 100_000;
 /// The delay between checks of whether this node has caught up.
@@ -71,9 +72,9 @@ pub(crate) fn start(node: &Arc<RaftNode>) {
     });
     spawn_periodic(node, MAINTENANCE_INTERVAL, maintain_storage);
     spawn_periodic(node, MAINTENANCE_INTERVAL, members::pause::transfer_leadership_if_paused);
-    spawn_periodic(node, COLLECT_EVERY, collect_garbage);
+    spawn_periodic(node, GC_INTERVAL, collect_garbage);
     spawn_periodic(node, SAMPLE_EVERY, sample_lag_and_disk);
-    spawn_periodic(node, COLLECT_EVERY, vectors::train_index);
+    spawn_periodic(node, GC_INTERVAL, vectors::train_index);
     tokio::spawn(initialize_cluster(node.clone()));
     tokio::spawn(build::build_indexes(node.clone()));
     tokio::spawn(expire::expire_documents(node.clone()));
@@ -126,18 +127,18 @@ async fn wait_for_recovery(node: Arc<RaftNode>) {
     tracing::info!(applied = node.storage.applied.borrow().index, "this node has caught up");
 }
 
-/// Updates the cheap metrics on changes, so that an idle node is not woken for them.
+/// Updates the Raft gauges whenever Raft reports a change. Polling would wake an idle node.
 async fn watch_raft_metrics(node: Arc<RaftNode>) {
     let (mut data, mut server) =
         (node.consensus.raft.data_metrics(), node.consensus.raft.server_metrics());
-    let figures = |node: &RaftNode| {
+    let read_progress = |node: &RaftNode| {
         (
             node.consensus.committed_index(),
             *node.storage.applied.borrow(),
             *node.consensus.leadership.borrow(),
         )
     };
-    let mut noted = figures(&node);
+    let mut previous = read_progress(&node);
     update_raft_metrics(&node);
     loop {
         let changed = tokio::select! {
@@ -149,9 +150,10 @@ async fn watch_raft_metrics(node: Arc<RaftNode>) {
             return;
         }
         update_raft_metrics(&node);
-        let now = figures(&node);
-        // Heartbeats change Raft's metrics but none of these values.
-        if std::mem::replace(&mut noted, now) != now {
+        let current = read_progress(&node);
+        // Throttle the updates after real progress, so that they do not run for every write. A
+        // heartbeat also ends the wait above, but it is no progress and needs no delay.
+        if std::mem::replace(&mut previous, current) != current {
             tokio::select! {
                 () = node.upkeep.stop.cancelled() => return,
                 () = sleep(lag::STEP) => {}
@@ -160,7 +162,8 @@ async fn watch_raft_metrics(node: Arc<RaftNode>) {
     }
 }
 
-/// Updates the cheap metrics.
+/// Sets the gauges of term, role, quorum and log position. Also records when the commit index was
+/// reached, which [`compute_lags`] needs to express lag in seconds.
 fn update_raft_metrics(node: &RaftNode) {
     let (leadership, applied): (_, AppliedPosition) =
         (*node.consensus.leadership.borrow(), *node.storage.applied.borrow());
@@ -175,9 +178,9 @@ fn update_raft_metrics(node: &RaftNode) {
     metrics.revision.set(applied.revision as i64);
 }
 
-/// Polls the other members' statuses and updates the lag metrics.
+/// Polls the other members' statuses, then updates the metrics and cluster time from them.
 async fn poll_members(node: Arc<RaftNode>, round: u64) {
-    // A quorum can expire without any event.
+    // Raft reports no change when a quorum times out, so refresh the gauges here too.
     update_raft_metrics(&node);
     members::vault_keys::compare_vault_keys(&node);
     let others: Vec<u64> = node.network.peers.others().into_keys().collect();
@@ -194,18 +197,19 @@ async fn poll_members(node: Arc<RaftNode>, round: u64) {
     compare_clocks(&node);
 }
 
+/// Exports replication lag. The leader exports that of its followers, and a follower its own.
 fn export_lag(node: &RaftNode) {
     let (entries, seconds) = (&node.upkeep.metrics.lag_entries, &node.upkeep.metrics.lag_seconds);
     let lags = compute_lags(node);
     entries.reset();
     seconds.reset();
     for (id, lag) in lags {
-        let shown = if node.consensus.is_leader() {
+        let is_exported = if node.consensus.is_leader() {
             id != node.options.node_id
         } else {
             id == node.options.node_id
         };
-        if shown {
+        if is_exported {
             let label = id.to_string();
             entries.with_label_values(&[&label]).set(lag.entries as i64);
             seconds.with_label_values(&[&label]).set(lag.seconds);
@@ -243,6 +247,7 @@ fn compare_clocks(node: &RaftNode) {
     node.upkeep.metrics.clock_ahead_seconds.set(ahead_ms as f64 / 1e3);
 }
 
+/// Exports the cluster's feature level, and the highest level that each member's binary supports.
 fn export_feature_levels(node: &RaftNode) {
     node.upkeep.metrics.feature_level.set(i64::from(node.storage.engine.meta().level_in_force()));
     let gauges = &node.upkeep.metrics.program_feature_level;
@@ -260,7 +265,7 @@ fn export_feature_levels(node: &RaftNode) {
     }
 }
 
-/// The lag of every member, as far as this node knows.
+/// Computes how far each member's applied index is behind this node's commit index.
 fn compute_lags(node: &RaftNode) -> BTreeMap<u64, Lag> {
     let committed = node.consensus.committed_index();
     let now = node.upkeep.clock.monotonic();
@@ -281,10 +286,11 @@ fn compute_lags(node: &RaftNode) -> BTreeMap<u64, Lag> {
     applied.into_iter().map(|(id, applied)| (id, lag(applied))).collect()
 }
 
+/// Measures disk usage, and adds a sample to the lag history that the dashboard shows.
 async fn sample_lag_and_disk(node: Arc<RaftNode>) {
-    let here = node.clone();
+    let task_node = node.clone();
     run_blocking(node.storage.spawner.as_ref(), move || {
-        here.upkeep.process.measure(&here.options.data_dir)
+        task_node.upkeep.process.measure(&task_node.options.data_dir)
     })
     .await;
     node.upkeep.metrics.disk_size_bytes.set(node.upkeep.process.disk_size_bytes() as i64);
@@ -315,33 +321,33 @@ async fn maintain_storage(node: Arc<RaftNode>) {
 async fn maintain_log(node: &RaftNode) {
     let options = &node.options;
     let applied = node.storage.applied.borrow().index;
-    let covered =
+    let snapshot_index =
         node.consensus.raft.metrics().borrow_watched().snapshot.map_or(0, |last| last.index());
-    let bytes = node.storage.log.bytes_between(covered + 1, applied + 1).await.unwrap_or(0);
+    let bytes = node.storage.log.bytes_between(snapshot_index + 1, applied + 1).await.unwrap_or(0);
     let exceeds_limit = |times: u64| {
-        applied.saturating_sub(covered) > times * options.snapshot_log_entries
+        applied.saturating_sub(snapshot_index) > times * options.snapshot_log_entries
             || bytes > times * options.snapshot_log_bytes
     };
-    // A node that receives a snapshot continues from it with the log, so the log is retained
-    // meanwhile. A new snapshot would purge it and make the receiver start over repeatedly. The
-    // growth is still bounded, however slow the receiver is.
+    // Postpone the next snapshot while one is being sent. The receiver needs the log entries after
+    // its snapshot, and would have to start over if a new snapshot purged them. The growth is still
+    // bounded, however slow the receiver is.
     let growth_factor =
         if node.network.transfers.running().is_empty() { 1 } else { GROWTH_WHILE_SENDING_MAX };
-    let stopped =
+    let log_stopped =
         |fatal| tracing::debug!(%fatal, "log maintenance skipped: replication has stopped");
     if exceeds_limit(growth_factor)
         && let Err(fatal) = node.consensus.raft.trigger().snapshot().await
     {
-        return stopped(fatal);
+        return log_stopped(fatal);
     }
-    let keep = node.storage.log.keep_from(covered + 1, options.log_keep_bytes).await;
-    match keep {
-        Ok(keep)
-            if keep > node.storage.log.first_index()
+    let first_kept = node.storage.log.keep_from(snapshot_index + 1, options.log_keep_bytes).await;
+    match first_kept {
+        Ok(first_kept)
+            if first_kept > node.storage.log.first_index()
                 && node.network.transfers.running().is_empty() =>
         {
-            if let Err(fatal) = node.consensus.raft.trigger().purge_log(keep - 1).await {
-                stopped(fatal);
+            if let Err(fatal) = node.consensus.raft.trigger().purge_log(first_kept - 1).await {
+                log_stopped(fatal);
             }
         }
         Ok(_) => {}
@@ -349,8 +355,10 @@ async fn maintain_log(node: &RaftNode) {
     }
 }
 
+/// Checks the state's store for errors, exports its statistics, and deletes expired history. Blocks
+/// on the disk.
 fn maintain_state(engine: &Engine, metrics: &Metrics) -> Result<(), aerodb_engine::Error> {
-    // Without a write-ahead log, a failed flush is not reported to any writer.
+    // Poll for errors: without a write-ahead log, a failed flush is not reported to any writer.
     let errors = engine.background_errors();
     if errors > 0 {
         let problem = format!("the storage engine reported {errors} background errors");
@@ -369,6 +377,8 @@ fn maintain_state(engine: &Engine, metrics: &Metrics) -> Result<(), aerodb_engin
     let backup = engine.last_backup()?;
     metrics.backup_time.set(backup.map_or(0.0, |backup| backup.time_ms as f64 / 1e3));
     export_build_progress(engine, metrics);
+    // Delete expired history in small steps. Stop after 50, so that a backlog does not delay log
+    // maintenance; the next call continues.
     for _ in 0..50 {
         if !engine.collect_step()? {
             break;
@@ -400,51 +410,54 @@ async fn collect_garbage(node: Arc<RaftNode>) {
             .submitter
             .submit_internal(Command { op: Some(op), ..Command::default() }, deadline)
     };
+    // A collection's watermark is the revision from which its history is retained. Once it has
+    // advanced, every node deletes the older history in `maintain_state`.
     let due = view.watermarks_due(now_ms).unwrap_or_default();
     if !due.is_empty() {
         drop(propose(Op::AdvanceWatermarks(proto::AdvanceWatermarks { watermarks: due })).await);
     }
     let before_ms = now_ms.saturating_sub(node.storage.engine.limits().idempotency_ms);
     let find = move || {
-        let old = view.idempotency_before(before_ms, KEYS_PER_ROUND)?;
-        let ahead = if view.feature_level() >= proto::FEATURE_LEVEL_6 {
+        let expired = view.idempotency_before(before_ms, KEYS_PER_ROUND)?;
+        // Keys that were written while a clock was wrong would otherwise expire far too late.
+        let future_dated = if view.feature_level() >= proto::FEATURE_LEVEL_6 {
             view.idempotency_ahead(now_ms, KEYS_PER_ROUND)?
         } else {
             Vec::new()
         };
-        Ok((old, ahead))
+        Ok((expired, future_dated))
     };
     let found: Result<(Vec<_>, Vec<_>), QueryError> =
         run_blocking(node.storage.spawner.as_ref(), find).await;
-    let (old, ahead) = found.unwrap_or_default();
+    let (expired, future_dated) = found.unwrap_or_default();
     let garbage = proto::CollectGarbage {
         idempotency_before_ms: before_ms,
         ..proto::CollectGarbage::default()
     };
-    let old = old.chunks(KEYS_PER_COMMAND);
-    let old = old
+    let expired = expired.chunks(KEYS_PER_COMMAND);
+    let expired = expired
         .map(|keys| proto::CollectGarbage { idempotency_keys: keys.to_vec(), ..garbage.clone() });
-    let ahead = ahead.chunks(KEYS_PER_COMMAND);
-    let ahead =
-        ahead.map(|keys| proto::CollectGarbage { ahead_keys: keys.to_vec(), ..garbage.clone() });
-    for garbage in old.chain(ahead) {
+    let future_dated = future_dated.chunks(KEYS_PER_COMMAND);
+    let future_dated = future_dated
+        .map(|keys| proto::CollectGarbage { ahead_keys: keys.to_vec(), ..garbage.clone() });
+    for garbage in expired.chain(future_dated) {
         if !node.consensus.is_leader() || propose(Op::CollectGarbage(garbage)).await.is_err() {
             return;
         }
     }
 }
 
-/// The first leader gives the cluster its identity and its first service key; the others learn them
-/// from the log.
+/// Waits until the state has a cluster ID, and adopts it. The first leader proposes that ID
+/// together with the first service key; the other nodes learn both from the log.
 async fn initialize_cluster(node: Arc<RaftNode>) {
     loop {
         match node.storage.engine.cluster_id() {
             Ok(id) if !id.is_empty() => {
-                // The ID is new to this node only if it was restored, or if a founder ran a binary
-                // below feature level 8. It must be durable first: a node that forgets its cluster
-                // in a crash would follow another one.
-                let (store, noted) = (node.storage.log_db.clone(), id.clone());
-                let write_id = move || write_cluster_id(&*store, &noted);
+                // Persist the cluster ID before using it, or after a crash this node could follow
+                // another cluster. It is already stored unless this node was restored, or a
+                // founding member ran a binary below feature level 8.
+                let (store, id_to_persist) = (node.storage.log_db.clone(), id.clone());
+                let write_id = move || write_cluster_id(&*store, &id_to_persist);
                 if *node.network.identity.cluster_id() != id
                     && let Err(error) = run_blocking(node.storage.spawner.as_ref(), write_id).await
                 {
@@ -465,6 +478,8 @@ async fn initialize_cluster(node: Arc<RaftNode>) {
     }
 }
 
+/// Proposes the cluster's ID, secret, first service key and initial feature level. Uses the ID that
+/// the founding members agreed on at startup, if any.
 async fn propose_identity(node: &Arc<RaftNode>) {
     let agreed = node.network.identity.cluster_id();
     let cluster_id = if agreed.is_empty() {
@@ -487,6 +502,8 @@ async fn propose_identity(node: &Arc<RaftNode>) {
     let command = Command { op: Some(Op::Bootstrap(bootstrap)), ..Command::default() };
     let decided =
         node.consensus.submitter.submit_internal(command, Instant::now() + COMMAND_TIMEOUT).await;
+    // If this proposal took effect, this node is the one that shows the service key to the
+    // operator.
     if let Ok(outcome) = decided
         && outcome.changed
         && matches!(outcome.result, Some(outcome::Result::Done(_)))

@@ -60,7 +60,7 @@ pub(super) async fn serve(node: Arc<RaftNode>, mut requests: Inbox) {
 /// On the leader: pauses writes, has every healthy replica take a view, and resumes writes.
 async fn start_digests_everywhere(node: &Arc<RaftNode>) {
     let (consensus, step_timeout) = (&node.consensus, node.options.election_min);
-    // A promotion also holds and resumes writes.
+    // Exclude leadership transfers, which also pause and resume writes.
     let Ok(_promoting) = consensus.promoting.try_lock() else { return };
     // Writes must not wait for a replica that is down or far behind.
     let mut replicas = node.network.messages.others();
@@ -74,6 +74,7 @@ async fn start_digests_everywhere(node: &Arc<RaftNode>) {
         return;
     }
     match timeout(step_timeout, consensus.proposer.drain()).await {
+        // This node is no longer the leader.
         Ok(false) => return,
         Ok(true) => {
             let index = node.storage.applied.borrow().index.to_be_bytes();
@@ -105,8 +106,8 @@ fn start_digest(node: &Arc<RaftNode>) {
     });
 }
 
-/// The members whose digest differs from another member's at the same index, unless a majority of
-/// those digests agrees with it.
+/// Finds the members whose state has diverged. Among the digests taken at the same log index, a
+/// digest has diverged unless more than half of them are equal to it.
 pub(crate) fn diverged_members(node: &RaftNode) -> BTreeSet<u64> {
     let mut statuses = BTreeMap::from([(node.options.node_id, node.storage.integrity.status())]);
     let reports = node.upkeep.member_reports.lock();

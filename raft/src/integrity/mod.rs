@@ -58,7 +58,7 @@ pub(crate) struct Integrity {
     damage_reported: Notify,
 }
 
-/// The part that is not kept across restarts.
+/// The health information that is kept only in memory.
 #[derive(Default)]
 struct LiveIntegrity {
     log_loss: LogLoss,
@@ -164,7 +164,7 @@ pub(crate) fn start(node: &Arc<RaftNode>, env: Arc<dyn StoreEnv>, sender: PeerCl
     let node = node.clone();
     tokio::spawn(async move {
         node.upkeep.stop.cancelled().await;
-        // The extension holds a handle of this node.
+        // Break a reference cycle: the extension holds a handle of this node.
         node.storage.integrity.set_extension(None);
     });
 }

@@ -92,22 +92,26 @@ impl StoreOpener {
         StartError::Data { dir, reason: error.to_string() }
     }
 
+    /// Opens each store and decides whether to replace it. A damaged log can be rebuilt only from
+    /// other voters. A damaged state can also be rebuilt from the local snapshot and log.
     fn examine(&self) -> Result<ExaminedStores, StartError> {
         let record = self.integrity.record();
         if record.verify_at_start {
             self.options.starting.set_step("this node is verifying its data after a failure");
         }
         let mut state = self.open_state(record.verify_at_start)?;
-        // The state is rebuilt from the log and the snapshot, so they must be intact.
-        let verifies = record.verify_at_start || state.is_err();
-        let mut log = self.open_log(verifies)?;
+        // Verify the log and the snapshot if the state is damaged, because it is rebuilt from them.
+        let should_verify = record.verify_at_start || state.is_err();
+        let mut log = self.open_log(should_verify)?;
         let engine = state.as_ref().ok();
         let applied = engine.and_then(|engine| engine.meta().applied);
-        let snapshot = self.examine_snapshot(verifies, applied.map_or(0, |id| id.index + 1))?;
+        let snapshot =
+            self.examine_snapshot(should_verify, applied.map_or(0, |id| id.index + 1))?;
 
         let is_restored = engine.map_or(Ok(false), Engine::lacks_members);
         if is_restored.map_err(|error| self.data_error(error))? {
-            // The log and the snapshot belong to the former cluster.
+            // The state was restored for a new cluster. The log and the snapshot belong to the
+            // former cluster, so they can be replaced without another copy.
             return Ok(ExaminedStores { state, log, snapshot });
         }
         let applied = engine.map(Engine::membership).transpose().map_err(|e| self.data_error(e))?;
@@ -126,6 +130,7 @@ impl StoreOpener {
             log = Ok(self.open_log(false)?.map_err(|damage| self.irreparable_error(&damage))?);
         }
         let next_index = snapshot.as_ref().copied().unwrap_or(0);
+        // A local rebuild needs an intact log that continues the snapshot without a gap.
         let rebuilds_locally = log.as_ref().is_ok_and(|ExaminedLog { extent, .. }| {
             !extent.is_blank && extent.first_index <= next_index
         }) && self.integrity.status().damage.is_empty();
@@ -150,9 +155,9 @@ impl StoreOpener {
         ))
     }
 
-    fn open_state(&self, verifies: bool) -> Result<Examined<Engine>, StartError> {
+    fn open_state(&self, should_verify: bool) -> Result<Examined<Engine>, StartError> {
         let dir = self.path(STATE);
-        if verifies
+        if should_verify
             && let Err(error) = Engine::verify_closed(&*self.env, &dir)
             && is_proven_damage(error.is_corruption(), &error)
         {
@@ -169,16 +174,18 @@ impl StoreOpener {
         }
     }
 
-    fn open_log(&self, verifies: bool) -> Result<Examined<ExaminedLog>, StartError> {
-        match self.try_open_log(verifies) {
+    fn open_log(&self, should_verify: bool) -> Result<Examined<ExaminedLog>, StartError> {
+        match self.try_open_log(should_verify) {
             Ok(log) => Ok(Ok(log)),
             Err(error) if error.is_corruption() => Ok(Err(error.to_string())),
             Err(error) => Err(self.data_error(error)),
         }
     }
 
-    fn try_open_log(&self, verifies: bool) -> Result<ExaminedLog, log::Error> {
+    fn try_open_log(&self, should_verify: bool) -> Result<ExaminedLog, log::Error> {
         let dir = self.path(LOG);
+        // A torn tail is a last write that a crash left incomplete. Record the loss before dropping
+        // it, because this node must not vote as if its log were complete.
         let is_torn = self.env.has_torn_tail(&dir, &LOG_SPEC)?;
         if is_torn {
             let failed = |error: io::Error| {
@@ -196,16 +203,18 @@ impl StoreOpener {
                 "dropped an incomplete write from the end of the log; a copy is in `quarantine`"
             );
         }
-        if verifies
+        if should_verify
             && let Err(error) = kv::verify_if_present(&*self.env, &dir, &LOG_SPEC)
             && is_proven_damage(error.kind == kv::StoreErrorKind::Corruption, &error)
         {
             return Err(error.into());
         }
         let store = self.env.open(&dir, &LOG_SPEC)?;
-        let extent = log::check(&*store, verifies || is_torn)?;
+        let extent = log::check(&*store, should_verify || is_torn)?;
         loss_marker::check_readable(&*store)?;
         let record = self.integrity.record();
+        // The log store holds this node's identity. If only the copy in the `integrity` file is
+        // left, the store was deleted. That is damage unless a repair emptied it.
         let is_being_replaced = record.log_loss() == LogLoss::Entries;
         if read_node_record(&*store)?.is_none() && record.node.is_some() && !is_being_replaced {
             return Err(log::Error::Damaged("the log files are missing".to_owned()));
@@ -213,11 +222,12 @@ impl StoreOpener {
         Ok(ExaminedLog { store, extent })
     }
 
-    /// A snapshot that reaches past `next_index_of_state` is always verified, because this start is
-    /// going to install it.
+    /// Returns the first log index after the current snapshot, or 0 if there is none. A snapshot
+    /// that reaches past `next_index_of_state` is always verified, because this start is going to
+    /// install it.
     fn examine_snapshot(
         &self,
-        verifies: bool,
+        should_verify: bool,
         next_index_of_state: u64,
     ) -> Result<Examined<u64>, StartError> {
         let snapshot = match SnapshotStore::find_current(&self.path(SNAPSHOTS)) {
@@ -233,7 +243,7 @@ impl StoreOpener {
             files.try_for_each(|file| manifest::verify_file(snapshot.path(), file))?;
             Ok(Engine::verify_copy_with(&*self.env, snapshot.path())?)
         };
-        if (verifies || snapshot.next_index() > next_index_of_state)
+        if (should_verify || snapshot.next_index() > next_index_of_state)
             && let Err(error) = verify()
             && is_proven_damage(error.kind() == io::ErrorKind::InvalidData, &error)
         {
@@ -242,6 +252,7 @@ impl StoreOpener {
         Ok(Ok(snapshot.next_index()))
     }
 
+    /// Records in the `integrity` file that log entries may be lost. The more severe loss wins.
     fn record_loss(&self, loss: LogLoss) -> io::Result<()> {
         if loss == LogLoss::TornTail && planted!("torn-log-votes") {
             return Ok(());
@@ -249,7 +260,8 @@ impl StoreOpener {
         self.integrity.file.update(|record| record.set_log_loss(loss.max(record.log_loss())))
     }
 
-    /// The repairs of the last hour. Those from a clock that has since been set back do not count.
+    /// Returns the times of the repairs within an hour of now. Times further in the future do not
+    /// count, because the clock has been set back since.
     fn recent_repairs(&self) -> Vec<u64> {
         let now_ms = self.clock.now_ms();
         let mut recent = self.integrity.record().recent_repairs_ms.clone();
@@ -315,7 +327,9 @@ impl StoreOpener {
         damaged.iter().try_for_each(|(name, _)| quarantine::move_in(&self.options.data_dir, name))
     }
 
-    /// Moves a recorded loss into the log store, and gives a new log store this node's identity.
+    /// Turns a loss recorded in the `integrity` file into a marker in the log store, which keeps
+    /// this node from voting until it has caught up. Also restores the node's identity in a log
+    /// store that was replaced.
     fn mark_loss(&self, engine: &Engine, store: &dyn KvStore) -> io::Result<()> {
         let record = self.integrity.record();
         let mut marker = loss_marker::read(store)?;
@@ -334,7 +348,7 @@ impl StoreOpener {
                 record.set_log_loss(LogLoss::None);
             })?;
         }
-        // A restored node has no other members to learn from.
+        // Ignore the marker on a restored node, which has no other members to catch up from.
         let marker = if engine.lacks_members()? { None } else { marker };
         self.integrity.set_log_loss(marker.map_or(LogLoss::None, |marker| marker.loss));
         Ok(())

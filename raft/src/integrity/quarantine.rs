@@ -50,7 +50,8 @@ pub(super) async fn clear_after_recovery(node: Arc<RaftNode>) {
         return;
     }
     node.wait_until_caught_up().await;
-    // No replica confirms that a sole voter's torn write was never acknowledged.
+    // A sole voter keeps its copies of torn (incomplete) log writes, because no replica can confirm
+    // that they were never acknowledged.
     let keeps_torn_writes = node.network.peers.other_voters().is_empty();
     let clear = move || clear(&root, keeps_torn_writes);
     match run_blocking(node.storage.spawner.as_ref(), clear).await {
@@ -63,7 +64,8 @@ pub(super) async fn clear_after_recovery(node: Arc<RaftNode>) {
     }
 }
 
-/// Returns whether a store was among the deleted data.
+/// Deletes the quarantined stores (directories) and, unless `keeps_torn_writes`, the copies of torn
+/// writes (files). Returns whether a store was deleted.
 fn clear(root: &Path, keeps_torn_writes: bool) -> io::Result<bool> {
     let (mut had_store, mut is_empty) = (false, true);
     for entry in fs::read_dir(root)? {

@@ -45,6 +45,8 @@ pub(super) async fn run_schedule(node: Arc<RaftNode>, env: Arc<dyn StoreEnv>) {
     node.wait_until_caught_up().await;
     let (integrity, interval) = (&node.storage.integrity, node.options.scrub_interval);
     let interval_ms = interval.as_millis() as u64;
+    // `scrub_epoch_ms` is when the current interval began. Backdate the first interval by node ID,
+    // so that the nodes do not all scrub at once.
     if integrity.record().scrub_epoch_ms == 0 {
         let head_start_ms = interval_ms / STAGGER_SLOTS * (node.options.node_id % STAGGER_SLOTS);
         let epoch_ms = node.upkeep.clock.now_ms().saturating_sub(head_start_ms);
@@ -118,7 +120,7 @@ async fn verify_all(node: &RaftNode, env: &Arc<dyn StoreEnv>) -> io::Result<u64>
     let (storage, rate) = (&node.storage, node.options.scrub_bytes_per_second.max(1));
     let snapshot = node.consensus.raft.get_snapshot().await.map_err(io::Error::other)?;
     let copies = SharedDir::new(checkpoint::root(&node.options.data_dir).join("scrub"));
-    // Deleted when it is dropped.
+    // Mark the directory for deletion on drop.
     copies.retire();
     let stores = ScrubbedStores {
         env: env.clone(),
@@ -131,6 +133,7 @@ async fn verify_all(node: &RaftNode, env: &Arc<dyn StoreEnv>) -> io::Result<u64>
     if let Some(snapshot) = snapshot {
         bytes += verify_snapshot(node, &snapshot.snapshot, &tables, rate).await?;
     }
+    // The extension scrubs data that this crate does not store, such as file content.
     let extension = storage.integrity.live.lock().extension.clone();
     let extended = match extension {
         Some(extension) => extension(rate).await,
@@ -169,13 +172,15 @@ impl ScrubbedStores {
     }
 }
 
+/// Returns the total size of the files in `dir`, and the identities of those that are hard links.
 fn list_files(dir: &Path) -> io::Result<(u64, FileIdentities)> {
     let (mut bytes, mut files) = (0, FileIdentities::new());
     for entry in fs::read_dir(dir)? {
         let entry = entry?;
         let metadata = entry.metadata()?;
         bytes += metadata.len();
-        // Only a hard link keeps its inode number from being reused when the copy is deleted.
+        // Skip files without another link. They are deleted with the checkpoint, and an unverified
+        // file could then reuse their inode number.
         if metadata.nlink() > 1 {
             files.insert((entry.file_name(), metadata.ino()));
         }

@@ -75,6 +75,7 @@ impl SnapshotRequest<'_> {
     async fn find_sender(&self, survey: &MemberSurvey, previous: Option<u64>) -> Option<u64> {
         let mut members: Vec<_> = survey.responses().collect();
         members.retain(|status| status.feature_level >= proto::FEATURE_LEVEL_8);
+        // `false` sorts first. Only a leader reports a quorum age.
         members.sort_by_key(|it| (Some(it.node_id) != previous, it.quorum_age_ms.is_none()));
         for id in members.into_iter().map(|status| status.node_id) {
             let request = self.next_index_min.to_be_bytes().to_vec();

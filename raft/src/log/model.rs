@@ -42,7 +42,7 @@ impl LogModel {
         self.last().map_or(0, |id| id.index() + 1)
     }
 
-    /// The index that a truncation may go back to.
+    /// Returns the lowest index that may be truncated: the first that is not committed or purged.
     fn floor(&self) -> u64 {
         [self.purged, self.committed]
             .into_iter()
@@ -141,7 +141,7 @@ impl LogModelRun {
             .collect();
         self.model.entries.extend(added.iter().cloned());
         let ack = self.rig.begin_append(added).await.unwrap();
-        self.note(ack.done().boxed());
+        self.record_pending(ack.done().boxed());
     }
 
     async fn truncate(&mut self) {
@@ -160,7 +160,7 @@ impl LogModelRun {
         while self.rig.log.get_log_state().await.unwrap().last_log_id != self.model.last() {
             tokio::time::sleep(Duration::from_micros(100)).await;
         }
-        self.note(joined(task));
+        self.record_pending(joined(task));
     }
 
     async fn purge(&mut self) {
@@ -168,14 +168,16 @@ impl LogModelRun {
             // A snapshot was installed that reaches beyond the log.
             Some(id(self.term, self.model.next() + self.rng.random_range(0..4)))
         } else {
-            let held = self.model.in_range(0..self.model.floor());
-            held.get(self.rng.random_range(0..held.len().max(1))).map(|entry| entry.log_id)
+            let purgeable = self.model.in_range(0..self.model.floor());
+            purgeable
+                .get(self.rng.random_range(0..purgeable.len().max(1)))
+                .map(|entry| entry.log_id)
         };
         let Some(upto) = upto else { return };
         self.model.entries.retain(|entry| entry.log_id.index() > upto.index());
         self.model.purged = Some(upto);
         self.rig.log.purge(upto).await.unwrap();
-        self.note_unanswered();
+        self.record_state();
     }
 
     fn vote(&mut self) {
@@ -186,36 +188,39 @@ impl LogModelRun {
         let mut saving = async move { log.save_vote(&vote).await }.boxed();
         match (&mut saving).now_or_never() {
             Some(result) => result.unwrap(),
-            None => self.note(saving),
+            None => self.record_pending(saving),
         }
     }
 
     async fn commit(&mut self) {
-        let open = self.model.in_range(self.model.floor()..u64::MAX);
-        let Some(entry) = open.get(self.rng.random_range(0..open.len().max(1))) else {
+        let uncommitted = self.model.in_range(self.model.floor()..u64::MAX);
+        let Some(entry) = uncommitted.get(self.rng.random_range(0..uncommitted.len().max(1)))
+        else {
             return;
         };
         self.model.committed = Some(entry.log_id);
         self.rig.log.save_committed(Some(entry.log_id)).await.unwrap();
-        self.note_unanswered();
+        self.record_state();
     }
 
-    fn note_unanswered(&mut self) {
+    /// Records the model's state after an operation.
+    fn record_state(&mut self) {
         self.past.push(self.model.clone());
     }
 
-    fn note(&mut self, done: BoxFuture<'static, std::io::Result<()>>) {
-        self.note_unanswered();
+    /// Records the model's state after an operation that is durable once `done` completes.
+    fn record_pending(&mut self, done: BoxFuture<'static, std::io::Result<()>>) {
+        self.record_state();
         self.pending.push((self.past.len() - 1, done));
     }
 
     /// Checks which operations have been acknowledged.
     fn poll(&mut self) {
         let mut durable = self.durable;
-        self.pending.retain_mut(|(place, done)| match done.now_or_never() {
+        self.pending.retain_mut(|(position, done)| match done.now_or_never() {
             Some(result) => {
                 result.unwrap();
-                durable = durable.max(*place);
+                durable = durable.max(*position);
                 false
             }
             None => true,
@@ -269,11 +274,11 @@ impl LogModelRun {
                 .unwrap();
         let options = old.options.clone();
         self.rig = LogFixture { log, probe, fatal, durable, options, dir, writers };
-        self.find_oneself().await;
+        self.match_recovered_state().await;
     }
 
     /// Finds the past model state that the recovered log matches.
-    async fn find_oneself(&mut self) {
+    async fn match_recovered_state(&mut self) {
         let mut reader = self.rig.log.reader();
         let entries = reader.try_get_log_entries(..).await.unwrap();
         let vote = reader.read_vote().await.unwrap();
@@ -284,7 +289,7 @@ impl LogModelRun {
         };
         let found = self.past[self.durable..].iter().find(fits);
         let mut model =
-            found.expect("what was acknowledged is there, and nothing that never was").clone();
+            found.expect("the recovered log should match a state since the last sync").clone();
         assert!(
             committed <= self.past.last().and_then(|model| model.committed),
             "{committed:?} was not committed"

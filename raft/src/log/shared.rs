@@ -55,7 +55,8 @@ impl LogCore {
         self.state.lock().check()
     }
 
-    /// Reads consecutive entries that no truncation separates, from memory where possible.
+    /// Reads consecutive entries, from memory where possible. Retries if the log is truncated
+    /// meanwhile, so that the result never mixes entries from before and after a truncation.
     pub(super) async fn read(
         self: &Arc<Self>,
         request: EntryRequest,
@@ -90,12 +91,14 @@ impl LogCore {
             });
             let result = read.await;
             if !self.state.lock().is_read_valid(from, truncations) {
-                // The range was removed concurrently, which can look like corruption.
+                // The range was purged or truncated meanwhile. Ignore the result, whose missing
+                // entries would look like corruption, and start over.
                 found = Vec::new();
                 continue;
             }
             found = result.map_err(|error| self.fail(error))?;
             next = found.last().map_or(from, |entry| entry.log_id.index() + 1);
+            // Stop if a limit was reached. Otherwise continue with the entries in memory.
             if next < disk_to || found.len() >= entries_max {
                 return Ok(found);
             }

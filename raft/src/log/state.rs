@@ -36,8 +36,9 @@ pub(super) struct MemoryLog {
     failed: Option<Error>,
 }
 
-/// State that the only member of a cluster needs for each read, so it is read without the lock. It
-/// changes while the lock is held, before any task can act on the change.
+/// The state that validates a sole voter's cached read index or a leader's lease. Every
+/// linearizable read checks it, so it can be read without the lock. It changes while the lock is
+/// held, before any task can act on the change.
 #[derive(Clone, Copy)]
 pub(super) struct SoleVoterState {
     /// The vote as it is on disk.
@@ -223,6 +224,7 @@ impl MemoryLog {
         } else if let Some(location) = self.locate_entry(next) {
             self.start_bytes = location.begins_at;
         } else {
+            // The new first entry is only on disk, so the writer must look up `start_bytes`.
             needs_position = next > self.first;
         }
         self.first = self.first.max(next);
@@ -255,7 +257,8 @@ impl MemoryLog {
         self.jobs_queued
     }
 
-    /// Records that all jobs up to `job` are on disk. `vote` and `start_bytes` are their results.
+    /// Records that all jobs up to `job` are on disk. `vote` is the last vote that they stored, and
+    /// `start_bytes` is the position of the log's first entry if a purge looked it up.
     pub(super) fn set_jobs_done(&mut self, job: u64, vote: Option<Vote>, start_bytes: Option<u64>) {
         self.jobs_done = job;
         self.ring.evict(job);

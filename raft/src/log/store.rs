@@ -67,9 +67,9 @@ impl LogStore {
         self.shared.state.lock().last()
     }
 
-    /// Makes the log consistent with a state that has applied `applied`, which is newer than the
-    /// log if it was copied from another node: raises the vote to its term, and drops the
-    /// uncommitted entries if they contradict it.
+    /// Makes the log consistent with a state that has applied the entry `applied`. A state that was
+    /// copied from another node can be ahead of the log. This raises the vote to that entry's term,
+    /// and drops the uncommitted entries if they conflict with that entry.
     ///
     /// # Errors
     /// When the log has failed.
@@ -90,7 +90,7 @@ impl LogStore {
         if conflicts { self.truncate_after(committed).await } else { Ok(()) }
     }
 
-    /// The promises that delay this node's votes.
+    /// Returns the guard that delays this node's votes while a leader may hold a read lease.
     pub(crate) fn vote_hold(&self) -> &VoteHold {
         &self.vote_hold
     }

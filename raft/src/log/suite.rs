@@ -45,17 +45,17 @@ struct SuiteBuilder<'a, F> {
 }
 
 /// A store's directory. It is deleted after the store has closed, because closing writes to it.
-struct StoreFolder {
+struct StoreDirectory {
     _writers: WriterThreads,
     _dir: TempDir,
 }
 
-impl<SM, F> StoreBuilder<TypeConfig, LogStore, SM, StoreFolder> for SuiteBuilder<'_, F>
+impl<SM, F> StoreBuilder<TypeConfig, LogStore, SM, StoreDirectory> for SuiteBuilder<'_, F>
 where
     SM: RaftStateMachine<TypeConfig>,
     F: Fn(&Path) -> SM + Send + Sync,
 {
-    async fn build(&self) -> Result<(StoreFolder, LogStore, SM), StorageError<TypeConfig>> {
+    async fn build(&self) -> Result<(StoreDirectory, LogStore, SM), StorageError<TypeConfig>> {
         let (writers, dir) = (WriterThreads::default(), TempDir::new().unwrap());
         // The suite purges entries that were never applied, so the durability guard is disabled.
         let durable = Arc::new(AtomicU64::new(u64::MAX));
@@ -64,7 +64,7 @@ where
             open_log(store, Arc::new(writers.0.clone()), &self.options, &Arc::default(), &durable)
                 .unwrap();
         let machine = (self.machine)(dir.path());
-        Ok((StoreFolder { _writers: writers, _dir: dir }, log, machine))
+        Ok((StoreDirectory { _writers: writers, _dir: dir }, log, machine))
     }
 }
 

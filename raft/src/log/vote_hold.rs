@@ -11,8 +11,8 @@ use parking_lot::Mutex;
 use crate::time::clock::Clock;
 use crate::types::Vote;
 
-/// How long a promise lasts. A restarted node relies on this value for the promises that it has
-/// forgotten, and a leader for those of other versions, so it must never change.
+/// How long a promise lasts. This value must never change: a restarted node uses it to wait out the
+/// promises of its previous process, and a leader assumes it for voters of any version.
 pub(crate) const VOTE_HOLD: Duration = Duration::from_millis(400);
 
 /// Delays this node's votes while a leader may hold a lease from it.
@@ -71,7 +71,7 @@ impl VoteHold {
             let mut state = self.state.lock();
             state.voting_term = state.voting_term.max(vote.leader_id.term);
         }
-        // A committed vote only records that a majority has already voted.
+        // A committed vote need not wait. It elects no one, and only records an election's result.
         if !vote.committed {
             self.wait_for_expiry().await;
         }

@@ -53,7 +53,9 @@ impl RaftNode {
                 request.peer_addr
             ));
         }
+        // The incarnation is a random ID of the node's data directory. It identifies a retry.
         let incarnation = format!("{:016x}", request.incarnation);
+        // Repeat if the write to `_nodes` conflicts with another one.
         loop {
             self.read(ReadConsistency::Linearizable, READ_TIMEOUT).await.map_err(unavailable)?;
             let ((revision, records), members) =
@@ -80,8 +82,9 @@ impl RaftNode {
                     request.replaces
                 ));
             }
-            // The previous node at this address is gone. A node with the same certificate name may
-            // still be running elsewhere.
+            // The joining node implicitly replaces a member with the same address or certificate
+            // name. A member at the same address must be gone, but one with the same name may still
+            // be running elsewhere.
             let same_certificate = records.iter().find(|(id, record)| {
                 !request.certificate.is_empty()
                     && record.certificate == request.certificate
@@ -115,7 +118,7 @@ impl RaftNode {
                     .or(same_certificate)
                     .or(same_address),
             };
-            // Earlier joins from this address that never completed.
+            // Mark earlier joins from this address as removed if they never completed.
             let abandoned = records.iter().filter(|(id, other)| {
                 other.peer_addr == request.peer_addr
                     && other.wanted != DesiredRole::Removed
@@ -126,19 +129,19 @@ impl RaftNode {
                     (*id, MemberRecord { wanted: DesiredRole::Removed, ..other.clone() })
                 })
                 .collect();
-            let highest = records.keys().chain(members.keys()).max().copied().unwrap_or(0);
+            let highest_id = records.keys().chain(members.keys()).max().copied().unwrap_or(0);
             if self
                 .consensus
-                .write_records(revision, Some((highest + 1, &record)), &abandoned)
+                .write_records(revision, Some((highest_id + 1, &record)), &abandoned)
                 .await
                 .map_err(unavailable)?
             {
                 tracing::info!(
-                    node = highest + 1,
+                    node = highest_id + 1,
                     addr = request.peer_addr,
                     "a node is joining the cluster"
                 );
-                return Ok(self.network.build_join_response(highest + 1));
+                return Ok(self.network.build_join_response(highest_id + 1));
             }
         }
     }

@@ -12,7 +12,8 @@ use crate::node::RaftNode;
 
 /// How long a node must be healthy before it gets the leadership.
 const HEALTHY_TIME_MIN: Duration = Duration::from_secs(10);
-/// That time doubles with each transfer, up to this often, so that an unstable zone is avoided.
+/// The required healthy time doubles with each transfer, at most this many times. This backoff
+/// keeps leadership out of an unstable zone.
 const DOUBLINGS_MAX: u32 = 6;
 /// The time without a transfer after which the doubling starts over.
 const BACKOFF_RESET: Duration = Duration::from_secs(30 * 60);
@@ -59,7 +60,8 @@ impl RaftNode {
             && !plans.is_paused()
     }
 
-    /// The voters that want this leader's role, keep up with it and reach a majority.
+    /// Lists the voters in the preferred zone that are healthy, have caught up and reach a
+    /// majority. Empty unless this node leads.
     pub(super) fn list_preferred_successors(&self) -> Vec<u64> {
         if !self.consensus.is_leader() {
             return Vec::new();
@@ -80,7 +82,8 @@ impl RaftNode {
     }
 }
 
-/// Runs until the node stops, unless it is in the preferred zone itself.
+/// Whenever this node leads from outside the preferred zone, transfers leadership to a healthy
+/// voter in that zone. Runs until the node stops.
 pub(crate) async fn return_leadership(node: Arc<RaftNode>) {
     if node.options.is_in_leader_zone {
         return;

@@ -88,11 +88,11 @@ impl CertificateNames {
         let Some(name) = name else { return Ok(()) };
         let recorded = self.recorded.load();
         match recorded.names.get(&id) {
-            Some(own) if own == name => return Ok(()),
-            Some(own) => {
+            Some(recorded_name) if recorded_name == name => return Ok(()),
+            Some(recorded_name) => {
                 return Err(format!(
                     "the peer claims to be node {id}, but that node's certificate is issued for \
-                     {own}"
+                     {recorded_name}"
                 ));
             }
             None if recorded.removed.contains(&id) => {
@@ -100,12 +100,15 @@ impl CertificateNames {
             }
             None => {}
         }
-        if let Some((other, _)) = recorded.names.iter().find(|(_, own)| *own == name) {
+        if let Some((other, _)) =
+            recorded.names.iter().find(|(_, recorded_name)| *recorded_name == name)
+        {
             return Err(format!(
                 "the peer claims to be node {id}, but presented the certificate of node {other}"
             ));
         }
-        // A new cluster knows its founding members only by address.
+        // Members skip the allowlist, because founding members are configured by network address
+        // only.
         if !is_member {
             self.check_listed(name)?;
         }

@@ -126,7 +126,7 @@ impl RaftNode {
     }
 
     /// Makes `node` the leader. Runs on the leader, one promotion at a time. Continues if the
-    /// caller is cancelled, because an aborted promotion would leave the intake stopped.
+    /// caller is cancelled, because an aborted promotion would leave writes paused.
     pub(crate) async fn promote_as_leader(
         self: &Arc<Self>,
         node: u64,
@@ -156,9 +156,10 @@ impl RaftNode {
         if leadership.leader != Some(self.options.node_id) {
             return Err(Error::NoLeader.into());
         }
-        // The lease is no longer renewed. Writes continue until the voters are free to vote.
+        // Voters promise not to vote during a read lease. Holding `promoting` stops the lease's
+        // renewal, so wait for the promises to expire before pausing writes.
         let expiry = self.storage.log.vote_hold().wait_for_expiry();
-        // A node that is deposed meanwhile keeps making promises to its successor.
+        // Limit the wait: if this node is deposed meanwhile, the new leader renews its promise.
         let _ = tokio::time::timeout(VOTE_HOLD, expiry).await;
         if *self.consensus.leadership.borrow() != leadership {
             return Err(Error::NoLeader.into());
@@ -178,7 +179,8 @@ impl RaftNode {
                 return Err(PromoteError::NotEligible(vec![check("drain", false, detail)]));
             }
         }
-        // Everything decided is applied here, and the replica is about to receive the last of it.
+        // Writes are now paused, and all accepted ones are applied. Wait until the replica has
+        // them.
         let timeout = self.options.election_min;
         let ready = self.consensus.wait_until_replicated(node, timeout).await
             && self.network.is_responding(node, timeout).await;
@@ -197,6 +199,7 @@ impl RaftNode {
                 failed
             }));
         }
+        // Stop proposing for the rest of the term, because a transfer cannot be cancelled.
         self.consensus.proposer.bar().await;
         if let Err(fatal) = self.consensus.raft.trigger().transfer_leader(node).await {
             return Err(Error::Fenced(fatal.to_string()).into());

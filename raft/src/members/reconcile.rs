@@ -61,6 +61,7 @@ impl RaftNode {
         if !self.consensus.is_leader() {
             return Ok(false);
         }
+        // Nothing is requested, and no joint consensus (two voter sets) is left to finish.
         if records.is_empty() && stored.get_joint_config().len() < 2 {
             return Ok(false);
         }
@@ -82,6 +83,7 @@ impl RaftNode {
             MembershipStep::Replace(id, replaced) => {
                 self.record_replacement(id, replaced, (revision, &records), &stored).await
             }
+            // An empty change makes openraft leave joint consensus.
             MembershipStep::FinishJointConsensus => {
                 self.consensus
                     .change(ChangeMembers::AddVoterIds(BTreeSet::new()), false, &stored)
@@ -246,7 +248,7 @@ impl RaftNode {
     fn find_ready_learners(&self, stored: &StoredMembership) -> BTreeSet<u64> {
         let voters: Vec<u64> = stored.voter_ids().collect();
         let now = self.upkeep.clock.monotonic();
-        let fresh = |id: u64| {
+        let recent_report = |id: u64| {
             self.upkeep
                 .member_report(id)
                 .filter(|report| now.saturating_sub(report.at) <= SILENCE_MAX)
@@ -256,9 +258,9 @@ impl RaftNode {
         // this learner is to replace.
         let reached_by = |voter: u64, id: u64| {
             if voter == self.options.node_id {
-                Some(fresh(id).is_some())
+                Some(recent_report(id).is_some())
             } else {
-                let report = fresh(voter).filter(|report| !report.status.recovering);
+                let report = recent_report(voter).filter(|report| !report.status.recovering);
                 report.map(|report| report.status.reaches.contains(&id))
             }
         };
@@ -267,7 +269,7 @@ impl RaftNode {
                 .consensus
                 .replication_lag(id)
                 .is_some_and(|lag| lag <= self.options.promotion_lag_max);
-            let serves = fresh(id)
+            let serves = recent_report(id)
                 .is_some_and(|report| !report.status.recovering && !report.status.fetches_files);
             let reachability: Vec<bool> =
                 voters.iter().filter_map(|voter| reached_by(*voter, id)).collect();
@@ -340,7 +342,8 @@ impl NodeConsensus {
         }
     }
 
-    /// Makes one change, if the membership is still `planned_for`.
+    /// Makes one change, if the membership is still `planned_for`. With `retain`, voters that the
+    /// change removes stay as learners.
     async fn change(
         &self,
         change: ChangeMembers<u64, MemberAddresses>,

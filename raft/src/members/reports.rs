@@ -46,6 +46,7 @@ pub(crate) async fn poll_all_statuses(node: &Arc<RaftNode>) {
     futures::future::join_all(others.map(|id| poll_until_response(node.clone(), id, begun))).await;
 }
 
+/// Polls a member until it has a report from after `begun`, or counts as unreachable.
 async fn poll_until_response(node: Arc<RaftNode>, id: u64, begun: Duration) {
     loop {
         poll_status(node.clone(), id).await;
@@ -63,7 +64,8 @@ async fn poll_until_response(node: Arc<RaftNode>, id: u64, begun: Duration) {
 /// Requests and records a member's status.
 pub(crate) async fn poll_status(node: Arc<RaftNode>, id: u64) {
     let Some(mut client) = node.network.peers.client(id, Lane::Control) else { return };
-    // A node that has lost its data learns the members from this request.
+    // Include the membership unless the member is known to have it, because a node that has lost
+    // its data learns the members from this request.
     let knows_members = node
         .upkeep
         .member_report(id)
@@ -75,7 +77,7 @@ pub(crate) async fn poll_status(node: Arc<RaftNode>, id: u64) {
         asks_membership: false,
     };
     // The response is dated conservatively, from when the request was sent.
-    let asked = node.upkeep.clock.monotonic();
+    let sent_at = node.upkeep.clock.monotonic();
     if let Ok(Ok(response)) = timeout(STATUS_POLL_INTERVAL, client.status(request)).await {
         let status = response.into_inner();
         if let Some(problem) = bootstrap::describe_unsupported_level(&status) {
@@ -95,25 +97,27 @@ pub(crate) async fn poll_status(node: Arc<RaftNode>, id: u64) {
         if status.removed {
             return node.storage.fence.retire(bootstrap::REMOVED);
         }
-        // A leader that is partitioned together with this node knows nothing newer either, so its
-        // report is dated from when it last had a quorum.
+        // Only a leader reports a quorum age. Date its commit index from when it last had a quorum,
+        // because it may be partitioned together with this node and miss newer writes.
         if let Some(age) = status.quorum_age_ms {
             let dates_from_arrival = aerodb_engine::planted!("age-from-arrival");
             let at = if dates_from_arrival {
                 node.upkeep.clock.monotonic()
             } else {
-                asked.saturating_sub(Duration::from_millis(age))
+                sent_at.saturating_sub(Duration::from_millis(age))
             };
             node.upkeep.record_quorum(at);
             node.upkeep.commit_reports.lock().record(at, status.committed.map_or(0, |id| id.index));
         }
         let at = node.upkeep.clock.monotonic();
-        // The member read its clock between the request and the response.
+        // The member read its wall clock between the request and the response, which bounds its
+        // offset from this node's monotonic clock. Older versions report 0 instead.
         let clock = match status.clock_ms as i64 {
             0 => VoterClock::Never,
-            wall => {
-                VoterClock::Offset((wall - at.as_millis() as i64, wall - asked.as_millis() as i64))
-            }
+            wall => VoterClock::Offset((
+                wall - at.as_millis() as i64,
+                wall - sent_at.as_millis() as i64,
+            )),
         };
         node.upkeep.member_reports.lock().insert(id, MemberReport { status, at, clock });
         super::vault_keys::compare_vault_keys(&node);

@@ -5,7 +5,7 @@ use aerodb_engine::{Engine, VaultKey};
 
 use crate::node::RaftNode;
 
-/// Empty if the node has no key.
+/// Returns the fingerprint of this node's Vault key, or an empty string if it has none.
 pub(crate) fn compute_fingerprint(engine: &Engine) -> String {
     engine.limits().vault_key.as_ref().map(VaultKey::fingerprint).unwrap_or_default()
 }

@@ -170,7 +170,8 @@ impl PeerLink {
         (self.first_log_index)()
     }
 
-    /// Encodes `request` and records its commit index, which the receiver may then expose to reads.
+    /// Encodes `request`, and records its commit index in `announced_commit`. The follower may
+    /// serve reads up to that index, so this leader's lease reads must wait for it too.
     pub(super) fn announce(&self, request: &Append) -> proto::AppendRequest {
         let committed = request.leader_commit.map_or(0, |id| id.index());
         self.announced_commit.fetch_max(committed, Ordering::SeqCst);
@@ -205,8 +206,8 @@ impl PeerLink {
 /// openraft's client for one node.
 pub(crate) struct RaftPeerClient {
     link: PeerLink,
-    /// Heartbeats are sent one by one on the control connection; entries are pipelined on their
-    /// own.
+    /// Whether this client sends heartbeats, one call each on the control connection. Otherwise it
+    /// pipelines entries on the replication connection.
     heartbeats: bool,
     transfers: Arc<OutgoingTransfers>,
     spawner: Arc<dyn Spawner>,

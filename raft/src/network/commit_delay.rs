@@ -1,10 +1,11 @@
 //! Decides when a commit notice can wait for the next entry.
 //!
-//! After each commit, openraft sends every follower a request without entries that only carries the
-//! new commit index. If writes follow each other closely, these notices are half of all messages,
-//! although the next entry carries the same index. A notice is therefore delayed during a series of
-//! such writes. This delays apply on followers, but no commit. A notice that waits in vain ends the
-//! series, so a client that waits for a follower between its writes is rarely delayed.
+//! After each commit, openraft sends every follower a *commit notice*: a request without entries
+//! that only carries the new commit index. If writes follow each other closely, these notices are
+//! half of all messages, although the next entry carries the same index. A notice is therefore
+//! delayed during a series of such writes. This delays apply on followers, but no commit. The
+//! series ends when no entry follows a notice in time, so a client that waits for a follower
+//! between its writes is rarely delayed.
 
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ use tokio::time::Instant;
 
 /// How long a notice waits for an entry.
 const DELAY_MAX: Duration = Duration::from_millis(1);
-/// How many consecutive notices an entry must have followed within [`DELAY_MAX`].
+/// Notices are delayed once `series` has reached this length.
 const SERIES_MIN: u32 = 16;
 
 /// The recent timing of one replication stream.
@@ -20,6 +21,7 @@ const SERIES_MIN: u32 = 16;
 pub(super) struct CommitDelay {
     /// [`DELAY_MAX`] after the first notice since the last entry.
     deadline: Option<Instant>,
+    /// How many times in a row an entry has followed a notice within [`DELAY_MAX`].
     series: u32,
 }
 

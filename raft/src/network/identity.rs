@@ -68,8 +68,8 @@ impl NodeIdentity {
         *self.cluster_id.write() = id.into();
     }
 
-    /// Whether this node has applied the entry that founds the cluster. It serves clients from then
-    /// on.
+    /// Whether this node has applied the entry that gives the cluster its ID and first service key.
+    /// It serves clients from then on.
     pub(crate) fn is_founded(&self) -> bool {
         self.is_founded.load(Ordering::Acquire)
     }
@@ -148,8 +148,8 @@ impl NodeIdentity {
         )))
     }
 
-    /// A status request may come from any cluster, and from nodes that do not know this node's id
-    /// yet (`to` 0).
+    /// Checks the target of a status request. The sender may belong to any cluster, and sets `to`
+    /// to 0 if it does not know this node's ID yet.
     pub(crate) fn check_status(&self, target: Option<&proto::Target>) -> Result<(), Status> {
         match target {
             Some(target) if target.group == GROUP && target.to == 0 => Ok(()),

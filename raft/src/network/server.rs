@@ -479,6 +479,8 @@ impl Peer for PeerService {
         request: Request<proto::JoinRequest>,
     ) -> Result<Response<proto::JoinResponse>, Status> {
         let (sender, mut message) = (identify_sender(&request), request.into_inner());
+        // Trust the joining node's level and certificate name only if a member forwarded them. In a
+        // direct request, take them from the header and the connection.
         if message.forwarded {
             self.check(&sender, message.target.as_ref())?;
         } else {

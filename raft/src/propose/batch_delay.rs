@@ -12,8 +12,9 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// The fraction of all expected commands, answered or new, that an entry waits for. It is rounded
-/// up, so of two it waits for both. The last few of many take too long to arrive.
+/// The fraction of the expected commands that an entry waits for. Expected are those already in the
+/// entry, plus one for each response just sent. The result is rounded up, so two clients always
+/// share an entry. Waiting for all of many clients would take too long.
 const AWAITED_FRACTION: f64 = 0.75;
 /// The maximum delay, regardless of the latency of entries.
 const WAIT_MAX: Duration = Duration::from_millis(3);
@@ -32,9 +33,10 @@ pub(super) struct BatchDelay {
 }
 
 struct BatchWait {
+    /// The number of responses just sent. Each of those clients is expected to send a command.
     answered: usize,
-    /// The number of commands to wait for. It is set once those that arrived in the meantime are
-    /// counted.
+    /// The number of commands to wait for. The first call of `is_entry_ready` sets it, because it
+    /// depends on how many commands arrived while the previous entry was in flight.
     target: Option<usize>,
     until: Instant,
 }
@@ -44,7 +46,8 @@ impl BatchDelay {
         Self { success_rate: 1.0, entries_since_probe: 0, wait: None }
     }
 
-    /// Records that `commands` have just got their responses. `latency` is that of an entry.
+    /// Starts a wait after responses to `commands` commands were sent, unless recent waits have
+    /// mostly failed. `latency` is the average time that an entry takes.
     pub(super) fn record_responses(&mut self, commands: usize, latency: Duration) {
         self.entries_since_probe += 1;
         if self.success_rate >= SUCCESS_RATE_MIN || self.entries_since_probe >= PROBE_EVERY {
@@ -59,19 +62,20 @@ impl BatchDelay {
     /// Whether to send the entry under construction, which has `commands` commands.
     pub(super) fn is_entry_ready(&mut self, commands: usize) -> bool {
         let Some(wait) = &mut self.wait else { return true };
-        let is_first = wait.target.is_none();
+        let is_first_check = wait.target.is_none();
         let target = *wait
             .target
             .get_or_insert(((wait.answered + commands) as f64 * AWAITED_FRACTION).ceil() as usize);
-        let is_over = Instant::now() >= wait.until;
-        if commands < target && !is_over {
+        let has_timed_out = Instant::now() >= wait.until;
+        if commands < target && !has_timed_out {
             return false;
         }
         self.wait = None;
-        // Waiting for one command or none gives no information. A wait that timed out counts as a
-        // failure.
-        if !is_first && target > 1 {
-            self.success_rate += (f64::from(u8::from(!is_over)) - self.success_rate) * SMOOTHING;
+        // Update the success rate, counting a timeout as a failure. Skip waits that ended at the
+        // first check or expected at most one command, because they say nothing about the clients.
+        if !is_first_check && target > 1 {
+            self.success_rate +=
+                (f64::from(u8::from(!has_timed_out)) - self.success_rate) * SMOOTHING;
             self.entries_since_probe = 0;
         }
         true

@@ -6,6 +6,9 @@
 //!
 //! Bulk commands also pause while compaction is behind. Otherwise RocksDB would eventually stall
 //! all writes for the duration of a large compaction.
+//!
+//! A command's *weight* estimates its work in bytes. The *window* is the total weight that may be
+//! in flight while small writes or reads are arriving.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -24,7 +27,7 @@ const DOCUMENT_WEIGHT: usize = 256;
 const WINDOW_WEIGHT_MIN: usize = 256 << 10;
 /// With high latency, the window grows to hold one round trip at this rate.
 const WINDOW_WEIGHT_PER_SECOND: f64 = 32e6;
-/// How long the window applies after another request.
+/// How long the window is enforced after a small write or a read.
 const WINDOW_HOLDS_FOR: Duration = Duration::from_secs(1);
 /// The maximum time that a command is held. Its node would resend it after two seconds.
 const HOLD_MAX: Duration = Duration::from_secs(1);
@@ -35,7 +38,7 @@ pub(super) fn bulk_weight(task: &PendingCommand) -> usize {
     let weight = |documents: usize| task.bytes + documents * DOCUMENT_WEIGHT;
     let documents = match &task.command.op {
         Some(Op::Insert(insert) | Op::Upsert(insert)) => insert.documents.len(),
-        // Every step counts, so that a small one does not overtake its predecessor.
+        // Every build step is bulk, even an empty one, so that it cannot overtake its predecessor.
         Some(Op::BuildIndex(step)) => return 1 + weight(step.documents.len()),
         Some(Op::RestoreStep(step)) => step.documents.len(),
         Some(Op::RestoreDocuments(restore)) => restore.documents.len(),
@@ -73,13 +76,14 @@ impl BulkQueue {
         self.held.pop_front()
     }
 
-    /// When the next command is due, given bulk commands of weight `in_flight`.
+    /// Returns when the next command may be decided, given bulk commands of weight `in_flight`. It
+    /// waits out a compaction pause, and the window if it does not fit, for at most [`HOLD_MAX`].
     pub(super) fn due(&self, in_flight: usize) -> Option<Instant> {
         let next = self.held.front()?;
         let window = self.round_trip_weight.max(WINDOW_WEIGHT_MIN);
         let fits = in_flight == 0 || in_flight + bulk_weight(next) <= window;
-        let free = self.paused_until.max(self.window_until.filter(|_| !fits));
-        Some(free.map_or(next.arrived, |free| free.min(next.arrived + HOLD_MAX)))
+        let blocked_until = self.paused_until.max(self.window_until.filter(|_| !fits));
+        Some(blocked_until.map_or(next.arrived, |until| until.min(next.arrived + HOLD_MAX)))
     }
 
     /// Notes a request that would wait behind bulk commands.
@@ -99,8 +103,8 @@ impl BulkQueue {
         self.round_trip_weight = (round_trip * WINDOW_WEIGHT_PER_SECOND) as usize;
     }
 
-    /// Records that an entry with bulk commands is applied. For each SST file in the compaction
-    /// `backlog`, the next one waits half as long as this one took.
+    /// Records that an entry with bulk commands, sent at `began`, is applied. Bulk commands then
+    /// pause for half of that entry's latency per SST file in the compaction `backlog`.
     pub(super) fn record_bulk_entry(&mut self, began: Instant, backlog: u32) {
         if backlog > 0 {
             let now = Instant::now();

@@ -7,12 +7,18 @@
 //! - It has exceeded its *grant* (its budget of work in the decide task) or the limits of an
 //!   ordinary write, and needs a detached run on the [worker](super::worker).
 //!
-//! Shares work like a leaky bucket: a command's cost adds to its caller's *debt*, which drains in
-//! real time.
+//! Shares work like a leaky bucket: a command's cost times [`SHARE_PARTS`] is added to its caller's
+//! *debt*, which drains in real time. A caller has used up its share while its debt exceeds
+//! [`BURST_ALLOWANCE`]. *Trusted* callers (API keys, administrators and services) have no debt.
 //!
 //! A *turn* advances one held command to its next [`HeldStage`] or decides it. Callers take turns
 //! round-robin, when the decide task is idle or turns are overdue. A command that has waited too
 //! long is denied.
+//!
+//! A *detached run* is an optimistic transaction. It executes on a snapshot while a *journal*
+//! records concurrent writes, and is then validated against them. After a conflict, it is retried
+//! with a *write hold* ([`WriteHold`]), which blocks the conflicting writes. *Exclusive time* is
+//! time during which a write hold or a large write blocks other writers; it is also rate-limited.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -26,10 +32,10 @@ use tokio::time::Instant;
 use super::worker::{DetachedWorker, RunEnd, RunHistory, RunOrder, deny_as_busy};
 use super::{PendingCommand, ProposeResult, sleep_until_deadline};
 
-/// While others write, a caller gets one part in this many of the decide task's time.
+/// Under contention, a caller may use `1 / SHARE_PARTS` of the decide task's time.
 const SHARE_PARTS: u32 = 4;
-/// A caller whose debt is paid off within this time does not wait.
-const CREDIT: Duration = Duration::from_millis(200);
+/// The debt that a caller can have before its commands wait.
+const BURST_ALLOWANCE: Duration = Duration::from_millis(200);
 /// The time and the bytes of effects that each command gets for free.
 const FREE_TIME: Duration = Duration::from_millis(1);
 const FREE_BYTES: usize = 64 << 10;
@@ -38,17 +44,17 @@ const BYTE_TIME: Duration = Duration::from_nanos(20);
 /// The most time that is charged for a command. Its grant is small, so more means that the thread
 /// was descheduled.
 const CHARGED_TIME_MAX: Duration = Duration::from_millis(50);
-/// How long shares apply after a cheap write of another caller.
-const CONTENTION_HOLDS_FOR: Duration = Duration::from_secs(1);
-/// How long other commands can keep the held ones from their turns.
+/// How long contention lasts after a cheap write by a caller without debt.
+const CONTENTION_DURATION: Duration = Duration::from_secs(1);
+/// Held commands become overdue, and go before new ones, after this long without a turn.
 const OVERDUE_AFTER: Duration = Duration::from_millis(10);
-/// How long overdue turns follow each other before other commands continue.
+/// How long overdue commands may take turns before new commands are decided again.
 pub(super) const OVERDUE_TURNS_TIME: Duration = Duration::from_millis(2);
 /// A command is denied if its turn has not come within this time.
 const HOLD_MAX: Duration = Duration::from_secs(5);
 /// The same for a trusted caller. Requests time out after 10 seconds by default.
 const TRUSTED_HOLD_MAX: Duration = Duration::from_secs(8);
-/// The run of a user or an anonymous caller is cancelled once a trusted command has waited so long.
+/// Once a trusted command has waited this long for the worker, an untrusted run is cancelled.
 const PREEMPTION_AFTER: Duration = Duration::from_secs(4);
 /// The maximum number and total size of held commands.
 const HELD_MAX: usize = 1_024;
@@ -74,7 +80,7 @@ impl HeldCommand {
         self.runs.kind == CallerKind::Trusted
     }
 
-    /// When it is denied if it is still waiting.
+    /// Returns the time at which the command is denied if it is still waiting.
     fn expiry(&self) -> Instant {
         self.since + if self.is_trusted() { TRUSTED_HOLD_MAX } else { HOLD_MAX }
     }
@@ -84,22 +90,24 @@ impl HeldCommand {
 enum HeldStage {
     /// It waits for its caller's share of the decide task.
     Paced,
-    /// It waits for the worker, until this time at least.
+    /// It waits for the worker. A retry after a conflict does not start before this time.
     Queued(Instant),
     /// The journal that detects conflicting writes has started. The run takes its snapshot once the
     /// entry with this `seq` is applied.
     Pinning(u64),
     /// The worker is running it.
     Running,
-    /// It is to be decided at this time.
+    /// It is decided at this time. The grant holds the result of its run, or a denial.
     Granted(WorkGrant, Instant),
 }
 
-/// What the epoch is to do next.
+/// The action that the leader's write loop (`epoch.rs`) must perform for a turn.
 pub(super) enum CallerTurn {
     /// Decide the command, and end its journal if it has one.
     Decide(Box<HeldCommand>, WorkGrant),
+    /// Start recording the writes that may conflict with the command, and apply the write hold.
     BeginJournal(Arc<Command>, WriteHold),
+    /// Start the detached run on a thread.
     Run(RunOrder),
 }
 
@@ -113,7 +121,7 @@ pub(super) struct CommandCost {
 struct CallerAccount {
     /// When the caller's debt is paid off.
     paid_at: Instant,
-    /// The number of its last turn.
+    /// The value of `turns` at this caller's last turn. The caller with the lowest value is next.
     turn: u64,
 }
 
@@ -125,6 +133,7 @@ pub(super) struct CallerQueue {
     /// The callers that have a debt or a held command. Incurring a debt takes the leader's time,
     /// which bounds the size of this map.
     accounts: HashMap<String, CallerAccount>,
+    /// The number of turns so far, which orders the callers for round-robin scheduling.
     turns: u64,
     /// When the held commands go ahead of new ones.
     overdue_at: Option<Instant>,
@@ -136,7 +145,8 @@ pub(super) struct CallerQueue {
 }
 
 impl CallerQueue {
-    /// False if no command needs [`CallerQueue::admit`].
+    /// Drops settled accounts, and returns whether any caller has a debt or a held command. If none
+    /// does, new commands can skip [`CallerQueue::admit`].
     pub(super) fn has_debts(&mut self) -> bool {
         if self.accounts.is_empty() {
             return false;
@@ -148,7 +158,8 @@ impl CallerQueue {
         !self.accounts.is_empty()
     }
 
-    /// Replaces a held earlier attempt with `task`. Returns `task` if there is none.
+    /// If `task` resends a held command, takes over that command's position in the queue. Otherwise
+    /// returns `task`.
     pub(super) fn replace_attempt(&mut self, task: PendingCommand) -> Option<PendingCommand> {
         let id = |task: &PendingCommand| (task.attempt_id.session, task.attempt_id.number);
         if task.attempt_id.attempt > 1
@@ -170,7 +181,8 @@ impl CallerQueue {
         let is_paced = |(held, stage): &(HeldCommand, HeldStage)| {
             matches!(stage, HeldStage::Paced) && held.caller == caller
         };
-        let is_in_debt = self.accounts.get(&caller).is_some_and(|it| it.paid_at > now + CREDIT);
+        let is_in_debt =
+            self.accounts.get(&caller).is_some_and(|it| it.paid_at > now + BURST_ALLOWANCE);
         if !is_in_debt && !self.held.iter().any(is_paced) {
             return Some((task, self.choose_grant(Some(&caller))));
         }
@@ -178,6 +190,7 @@ impl CallerQueue {
             self.hold(HeldCommand::new(task, caller, CallerKind::User), HeldStage::Paced);
             return None;
         }
+        // The queue is full, so deny the command unless it can be decided right away.
         let wait = self.find_turn(&caller, now) - now;
         let grant = if wait.is_zero() {
             self.choose_grant(Some(&caller))
@@ -187,13 +200,14 @@ impl CallerQueue {
         Some((task, grant))
     }
 
-    /// The grant for the first try of a command.
+    /// Chooses how much work a command may do in the decide task before it needs a detached run.
     pub(super) fn choose_grant(&self, caller: Option<&str>) -> WorkGrant {
         let awaits_worker = |(held, stage): &(HeldCommand, HeldStage)| {
             !matches!(stage, HeldStage::Paced) && Some(&*held.caller) == caller
         };
         if caller.is_some() && self.held.iter().any(awaits_worker) {
-            // Most of a burst would run out of its grant as well.
+            // Another command of this caller has exceeded its grant, so this one probably will too.
+            // Waste little work on it.
             WorkGrant::Minimal
         } else if self.is_contended(Instant::now()) {
             WorkGrant::Small
@@ -217,7 +231,8 @@ impl CallerQueue {
         self.hold(held, stage);
     }
 
-    /// Notes that the journal of `held` has ended, and returns how long its run took.
+    /// Ends the detached run of `held`, and charges its write hold as exclusive time. Returns how
+    /// long the run took, or `None` if no run had begun.
     pub(super) fn end_run(&mut self, held: &mut HeldCommand) -> Option<Duration> {
         let began = held.runs.began.take()?;
         if held.runs.is_holding() {
@@ -227,12 +242,14 @@ impl CallerQueue {
         Some(held.runs.ran_for)
     }
 
-    /// Queues a command again whose run took `last_run` and has conflicted.
+    /// Requeues a command whose run took `last_run` and conflicted, so that it runs again with the
+    /// write hold `hold`. Denies it if it has no retries left. Only its first write hold has to
+    /// wait for exclusive time.
     pub(super) fn retry(&mut self, mut held: HeldCommand, hold: WriteHold, last_run: Duration) {
-        let (now, has_held) = (Instant::now(), held.runs.is_holding());
+        let (now, had_write_hold) = (Instant::now(), held.runs.is_holding());
         let due = if !held.runs.escalate(hold, last_run) {
             Err(DenialReason::Conflicts)
-        } else if has_held {
+        } else if had_write_hold {
             Ok(now)
         } else {
             self.worker.find_exclusive_turn((held.runs.kind, held.since), true)
@@ -246,11 +263,12 @@ impl CallerQueue {
         self.worker.charge_exclusive(began);
         // Extend the contention, because blocked writers had no chance to renew it.
         if self.is_contended(began) {
-            self.contended_until = Some(Instant::now() + CONTENTION_HOLDS_FOR);
+            self.contended_until = Some(Instant::now() + CONTENTION_DURATION);
         }
     }
 
-    /// Users cannot take the capacity of trusted callers, which are few.
+    /// Whether a command of `bytes` fits the limits of both its caller and the whole queue. Trusted
+    /// callers, which are few, are exempt from the latter, so that users cannot lock them out.
     fn has_capacity(&self, caller: &str, bytes: usize, is_trusted: bool) -> bool {
         let fits = |only: Option<&str>, fraction: usize| {
             let held = self.held.iter().filter(|it| only.is_none_or(|only| it.0.caller == only));
@@ -272,6 +290,7 @@ impl CallerQueue {
 
     fn open_account(&mut self, caller: &str) -> &mut CallerAccount {
         let now = Instant::now();
+        // Drop settled accounts before the map would have to grow.
         if self.accounts.len() == self.accounts.capacity() {
             let held = &self.held;
             self.accounts.retain(|caller, account| {
@@ -281,29 +300,31 @@ impl CallerQueue {
         self.accounts.entry(caller.to_owned()).or_insert(CallerAccount { paid_at: now, turn: 0 })
     }
 
-    /// Charges a client's command to `caller`, if it has a share.
+    /// Adds the cost of a command to the debt of `caller`, which is `None` for a trusted caller.
     pub(super) fn charge(&mut self, caller: Option<&str>, cost: CommandCost) {
         let time = cost.time.min(CHARGED_TIME_MAX);
         let bytes = u32::try_from(cost.effect_bytes.saturating_sub(FREE_BYTES)).unwrap_or(u32::MAX);
         let (now, charged) = (Instant::now(), time.saturating_sub(FREE_TIME) + BYTE_TIME * bytes);
         if charged.is_zero() {
-            // A caller does not compete with itself.
+            // A cheap write signals contention, unless its own caller is being throttled.
             if caller.is_none_or(|caller| !self.accounts.contains_key(caller)) {
-                self.contended_until = Some(now + CONTENTION_HOLDS_FOR);
+                self.contended_until = Some(now + CONTENTION_DURATION);
             }
         } else if let Some(caller) = caller {
             // The clamp forgives excess debt from periods without contention.
             let account = self.open_account(caller);
-            account.paid_at = account.paid_at.clamp(now, now + CREDIT) + charged * SHARE_PARTS;
+            account.paid_at =
+                account.paid_at.clamp(now, now + BURST_ALLOWANCE) + charged * SHARE_PARTS;
         }
     }
 
-    /// When `caller` may use the decide task again; `now` at the earliest.
+    /// Returns when `caller` may use the decide task again: when its debt has drained to the burst
+    /// allowance or contention ends, whichever is first. Never earlier than `now`.
     fn find_turn(&self, caller: &str, now: Instant) -> Instant {
         let (Some(account), Some(until)) = (self.accounts.get(caller), self.contended_until) else {
             return now;
         };
-        (now + account.paid_at.saturating_duration_since(now + CREDIT)).min(until).max(now)
+        (now + account.paid_at.saturating_duration_since(now + BURST_ALLOWANCE)).min(until).max(now)
     }
 
     /// Whether another run can begin.
@@ -311,19 +332,21 @@ impl CallerQueue {
         self.worker.is_idle() && self.held.iter().all(|(held, _)| held.runs.began.is_none())
     }
 
-    /// When the next held command is due, and its index.
+    /// Finds the held command whose turn is next, and returns its due time and index. A command is
+    /// due when it can advance to its next stage, or when it must be denied.
     fn find_next(&self, applied_seq: u64, now: Instant) -> Option<(Instant, usize)> {
         let is_free = self.is_worker_free();
         let is_waiting = |it: &&(HeldCommand, HeldStage)| {
             it.0.is_trusted() && matches!(it.1, HeldStage::Queued(_))
         };
         let preemption = self.held.iter().find(is_waiting).map(|it| it.0.since + PREEMPTION_AFTER);
-        let dues = self.held.iter().enumerate().filter_map(|(index, (held, stage))| {
+        let candidates = self.held.iter().enumerate().filter_map(|(index, (held, stage))| {
             let (expiry, is_retry) = (held.expiry(), held.runs.count > 0);
             let due = match stage {
                 HeldStage::Granted(_, due) => *due,
                 HeldStage::Pinning(seq) if applied_seq >= *seq => now,
                 HeldStage::Pinning(_) | HeldStage::Running => {
+                    // A run in progress is due only for cancellation: on timeout or preemption.
                     let deadline = held.runs.deadline()?;
                     preemption
                         .filter(|_| !held.is_trusted())
@@ -331,7 +354,7 @@ impl CallerQueue {
                 }
                 HeldStage::Queued(due) if is_retry => is_free.then_some(*due)?,
                 HeldStage::Queued(_) => match self.worker.find_turn(&held.caller, now) {
-                    // Waiting would not help.
+                    // The command would expire before its caller may use the worker: deny it now.
                     turn if turn > expiry => now,
                     turn if is_free => turn,
                     _ => expiry,
@@ -339,15 +362,16 @@ impl CallerQueue {
                 HeldStage::Paced => self.find_turn(&held.caller, now).min(expiry),
             };
             let turn = self.accounts.get(&held.caller).map_or(0, |it| it.turn);
-            // Work in progress goes first. So does an overdue trusted command, or it would cancel
-            // one run after another.
+            // Order by due time, then urgency, then round-robin. Work in progress is urgent. So is
+            // a trusted command that has reached the preemption time, or it would cancel one run
+            // after another without getting the worker.
             let is_waiting = matches!(stage, HeldStage::Paced | HeldStage::Queued(_));
             let is_urgent = !is_waiting
                 || is_retry
                 || (held.is_trusted() && held.since + PREEMPTION_AFTER <= now);
             Some((due.max(now), !is_urgent, turn, index))
         });
-        dues.min().map(|(due, .., index)| (due, index))
+        candidates.min().map(|(due, .., index)| (due, index))
     }
 
     /// Waits until [`CallerQueue::take_turn`] has something to do. Cancel-safe.
@@ -361,7 +385,7 @@ impl CallerQueue {
                 () = sleep_until_deadline(due) => {}
             }
         }
-        // The tasks that deliver other commands may share this thread.
+        // Yield, because the tasks that deliver new commands may share this thread.
         tokio::task::yield_now().await;
     }
 
@@ -375,6 +399,8 @@ impl CallerQueue {
         };
         held.runs.ran_for = held.runs.began.map_or(Duration::ZERO, |began| now - began);
         let granted = match end {
+            // Applying a large write blocks other writers, so it waits for exclusive time. A run
+            // with a write hold is blocking them already, and must not wait.
             RunEnd::Finished(Ok(run)) if run.is_large() && !held.runs.is_holding() => {
                 let due =
                     self.worker.find_exclusive_turn((held.runs.kind, held.since), is_contended);
@@ -439,6 +465,7 @@ impl CallerQueue {
                 return Ok(Some(CallerTurn::Run(order)));
             }
             HeldStage::Pinning(_) | HeldStage::Running => {
+                // The run was preempted if its deadline is still ahead. Otherwise it timed out.
                 self.worker.cancel();
                 WorkGrant::Denied(if held.runs.deadline().is_some_and(|deadline| deadline > now) {
                     deny_as_busy(Duration::ZERO)
@@ -452,7 +479,7 @@ impl CallerQueue {
         Ok(Some(CallerTurn::Decide(Box::new(held), grant)))
     }
 
-    /// Notes that the held commands have had their chance, and that other commands come next.
+    /// Restarts the timer after which held commands are overdue, so that new commands go first.
     pub(super) fn end_turn(&mut self) {
         self.overdue_at = Some(Instant::now() + OVERDUE_AFTER);
     }

@@ -10,6 +10,14 @@
 //! Raft rejects an entry, or one is *void*: ignored because it was decided against a different
 //! state. Commands that had no effect are requeued. Rule numbers refer to
 //! `docs/design/replication.md`.
+//!
+//! An expensive command gets a *detached run*: it executes on a snapshot in another thread, while a
+//! *journal* records the writes that may conflict with it. A *grant* is the budget of work that a
+//! command may use in this loop. *Bulk* commands, such as import batches, are paced by their
+//! *weight*, an estimate of their work in bytes.
+//!
+//! Each node numbers its commands within a *session*, so that resends can be recognized. Session 0
+//! marks internal commands, which are not deduplicated.
 
 use std::collections::{HashMap, VecDeque};
 use std::time::Duration;
@@ -69,11 +77,13 @@ struct LargeCommit {
     seq: u64,
     began: Instant,
     bytes: usize,
+    /// The number of detached runs that it needed.
     runs: u32,
+    /// How long those runs blocked other writes.
     held_for: Duration,
 }
 
-/// The highest attempt number seen in this term, by session and sequence number.
+/// The highest attempt number seen in this term, by session and command number.
 pub(super) type SeenAttempts = HashMap<(u64, u64), u32>;
 
 pub(super) struct Epoch<'a> {
@@ -93,11 +103,12 @@ pub(super) struct Epoch<'a> {
     /// The weight of the bulk commands among them.
     building_bulk: usize,
     in_flight: VecDeque<InFlightEntry>,
-    /// Sequence numbers whose responses the sender has acknowledged, as `(seq, session, range)`.
-    /// Until the entry `seq` is applied, the acknowledgement can be lost with it, and only the
-    /// [`SeenAttempts`] keep a late first attempt from being decided again.
+    /// Command numbers whose responses the submitting node has acknowledged, as `(seq, session,
+    /// range)`. The entry `seq` records the acknowledgement, and may still be lost. Until it is
+    /// applied, the numbers stay in `seen`, so that a delayed first attempt is not decided again.
     acknowledged: VecDeque<(u64, u64, NumberRange)>,
-    /// Responses that write nothing, each with the entry that it depends on (rule 4).
+    /// Responses that write nothing, such as rejections. Each waits until the entry with the given
+    /// `seq`, whose effects it may have observed, is applied (rule 4).
     read_responses: VecDeque<(u64, PendingCommand, Outcome)>,
     /// Commands that had no effect in this epoch, in order.
     to_retry: Vec<PendingCommand>,
@@ -160,7 +171,7 @@ impl<'a> Epoch<'a> {
             if self.in_flight.is_empty()
                 && let Some(drained) = self.draining.take()
             {
-                // A promotion that has been abandoned in the meantime sends `Resume`.
+                // The requester may have timed out. It then sends `Resume`, which ends the pause.
                 let _ = drained.send(());
             }
             let (is_accepting, bulk) = (self.accepts_commands(), self.bulk_in_flight());
@@ -252,8 +263,8 @@ impl<'a> Epoch<'a> {
             && self.decider.building_bytes() + task.bytes > self.context.entry_bytes_max
     }
 
-    /// Lets held commands go first for a moment. Under sustained load, new commands would otherwise
-    /// take every free slot of the pipeline.
+    /// Gives the commands in the caller queue a short time slice. Under sustained load, new
+    /// commands would otherwise take every free slot of the pipeline.
     async fn take_overdue_turns(&mut self) -> Result<(), Error> {
         let until = Instant::now() + OVERDUE_TURNS_TIME;
         while self.take_turn().await? && self.accepts_commands() && Instant::now() < until {}
@@ -280,6 +291,7 @@ impl<'a> Epoch<'a> {
     fn start_run(&self, order: RunOrder) {
         let RunOrder { command, is_low_priority, is_cancelled, result } = order;
         let (engine, now_ms) = (self.context.engine.clone(), self.context.clock.now_ms());
+        // The secret seeds the random values of SQL.
         let mut secret = [0; 32];
         (self.context.random)(&mut secret);
         let run = move || {
@@ -369,7 +381,8 @@ impl<'a> Epoch<'a> {
             *seen = attempt_id.attempt;
         }
         let Some(task) = self.callers.replace_attempt(task) else { return Ok(None) };
-        // Identifying the caller twice is worth it only if its command may have to wait.
+        // Look up the caller only if some caller is being throttled, because `evaluate` has to
+        // repeat the lookup.
         let holder = if self.callers.has_debts() {
             self.decider.find_share_holder(&task.command, self.context.clock.now_ms())?
         } else {
@@ -380,8 +393,8 @@ impl<'a> Epoch<'a> {
             None => Some((task, self.callers.choose_grant(None))),
         };
         let Some((task, grant)) = admitted else { return Ok(None) };
-        // Internal commands are never queued: without a sequence number, their resends could not be
-        // recognized.
+        // Give internal commands the full budget, so that they never enter the caller queue, which
+        // could not recognize their resends.
         let grant = if attempt_id.session == 0 { WorkGrant::Whole } else { grant };
         Ok(match self.evaluate(&task, grant)? {
             Ok(verdict) => self.handle_verdict(task, verdict),
@@ -389,7 +402,8 @@ impl<'a> Epoch<'a> {
                 self.callers.defer(HeldCommand::new(task, caller, kind));
                 None
             }
-            // Only a run can conflict.
+            // The command must wait for the detached run in progress. `Conflict` does not occur
+            // here, because only the result of a run can conflict.
             Err(CommandDeferral::Held | CommandDeferral::Conflict(_)) => {
                 self.blocked.push(task);
                 None
@@ -397,7 +411,8 @@ impl<'a> Epoch<'a> {
         })
     }
 
-    /// Decides a command within `grant`, and charges its caller.
+    /// Decides a command within `grant`, and charges the cost to its caller. The outer error is a
+    /// storage failure. The inner one means that the command must be decided again later.
     fn evaluate(
         &mut self,
         task: &PendingCommand,
@@ -409,7 +424,7 @@ impl<'a> Epoch<'a> {
             number,
             first_attempt: attempt <= 1,
         });
-        // A large write is charged as exclusive time.
+        // A large write is charged in `end_large_commit` instead.
         let is_charged = task.command.caller.is_some() && !is_large(&grant);
         let (began, bytes_before) = (Instant::now(), self.decider.building_bytes());
         let now_ms = self.context.clock.now_ms();
@@ -446,7 +461,7 @@ impl<'a> Epoch<'a> {
         None
     }
 
-    /// Forgets the attempts of numbers whose acknowledgement is applied.
+    /// Removes commands from `seen` once the entry that acknowledges them is applied.
     fn forget_acknowledged(&mut self) {
         let count = self
             .acknowledged
@@ -460,6 +475,7 @@ impl<'a> Epoch<'a> {
     }
 
     fn forget_commands(&mut self, session: u64, first: u64, last: u64) {
+        // Iterate over the range or the map, whichever is smaller.
         if last.saturating_sub(first) < self.seen.len() as u64 {
             for number in first..=last {
                 self.seen.remove(&(session, number));
@@ -507,7 +523,7 @@ impl<'a> Epoch<'a> {
     fn handle_entry_result(
         &mut self,
         result: Option<ClientWriteResult<TypeConfig>>,
-        held: &mut BulkQueue,
+        bulk_queue: &mut BulkQueue,
     ) {
         let in_flight = self.in_flight.len();
         let Some(entry) = self.in_flight.pop_front() else { return };
@@ -518,7 +534,7 @@ impl<'a> Epoch<'a> {
                     || planted!("void-acknowledged") =>
             {
                 self.depth.record_completion(entry.began, in_flight);
-                self.pace_bulk(&entry, held);
+                self.pace_bulk(&entry, bulk_queue);
                 self.applied_seq = entry.seq;
                 self.decider.applied(entry.seq);
                 self.end_large_commit();
@@ -540,6 +556,7 @@ impl<'a> Epoch<'a> {
                         seq = entry.seq,
                         "an entry was voided although no earlier entry was rejected"
                     );
+                    // Recover as after an expired lease: confirm leadership, and start a new epoch.
                     self.end = Some(EpochEnd::LeaseExpired);
                 }
                 self.retry_later(entry.tasks);
@@ -564,17 +581,17 @@ impl<'a> Epoch<'a> {
     }
 
     /// Reports an entry's latency to the bulk queue, and whether reads are waiting.
-    fn pace_bulk(&self, entry: &InFlightEntry, held: &mut BulkQueue) {
+    fn pace_bulk(&self, entry: &InFlightEntry, bulk_queue: &mut BulkQueue) {
         if entry.is_free_of_bulk {
-            held.record_small_entry(entry.began);
+            bulk_queue.record_small_entry(entry.began);
         }
         if entry.bulk == 0 {
             return;
         }
         if self.context.reads.take_was_asked() {
-            held.record_other_request(Instant::now());
+            bulk_queue.record_other_request(Instant::now());
         }
-        held.record_bulk_entry(entry.began, self.context.engine.compaction_backlog());
+        bulk_queue.record_bulk_entry(entry.began, self.context.engine.compaction_backlog());
     }
 
     /// Commands that had no effect are decided again, before all others and in their order.

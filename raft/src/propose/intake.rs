@@ -153,7 +153,7 @@ impl IntakeQueue {
     fn admit(&mut self, task: PendingCommand) -> Option<PendingCommand> {
         let now = Instant::now();
         let is_from_client = task.attempt_id.session != 0;
-        // The nodes' own commands are few, and no client retries them.
+        // Never shed internal commands (session 0): they are few, and no client retries them.
         let is_refused = self.is_standing(task.arrived, now) && is_from_client;
         if !is_refused && bulk_weight(&task) > 0 {
             self.bulk.push(task);

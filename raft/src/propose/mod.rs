@@ -73,7 +73,7 @@ pub(crate) struct Proposer {
     control: mpsc::Sender<ProposerControl>,
 }
 
-/// Requests of a promotion to the proposer.
+/// The control messages with which a leadership transfer pauses and resumes the proposer.
 pub(crate) enum ProposerControl {
     /// Stop accepting commands, and signal once all submitted entries are applied. The sender is
     /// dropped if this node does not lead.
@@ -162,7 +162,8 @@ impl ProposerLoop {
             }
             tokio::select! {
                 changed = self.context.leadership.changed() => changed.ok()?,
-                // On a follower, this would wake a worker thread for every entry.
+                // Watch applied entries only as the leader. On a follower, this would wake a worker
+                // thread for every entry.
                 changed = self.context.applied.changed(), if leads => changed.ok()?,
                 // A newly elected leader keeps commands queued until its first entry is applied.
                 task = self.tasks.recv_any(), if !leads => task?.reply.send(ProposeResult::NotTaken { overloaded: false }),
@@ -172,6 +173,7 @@ impl ProposerLoop {
         }
     }
 
+    /// Runs one epoch after another until `term` ends, then rejects the remaining commands.
     async fn lead(&mut self, term: u64) -> Result<(), aerodb_engine::Error> {
         let mut waiting = VecDeque::new();
         let mut seen = HashMap::new();

@@ -7,6 +7,9 @@
 //!
 //! Both are limited like a leaky bucket. Using a resource adds [`SHARE_PARTS`] times the duration
 //! to a *debt*, which drains in real time and is stored as the instant when it is paid off.
+//!
+//! *Trusted* callers are API keys, administrators and services. The *epoch* is the leader's write
+//! loop (`epoch.rs`), which starts the threads.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -20,16 +23,17 @@ use tokio::sync::oneshot;
 use tokio::sync::oneshot::error::TryRecvError;
 use tokio::time::Instant;
 
-/// A user gets one part in this many of the worker's time, and all callers together get one part
-/// of the leader's time as exclusive time.
+/// Each user may use `1 / SHARE_PARTS` of the worker's time. Exclusive time is limited to the same
+/// fraction of the leader's time, for all callers together.
 const SHARE_PARTS: u32 = 4;
 /// The burst allowances: a debt up to this size causes no delay.
 const WORKER_CREDIT: Duration = Duration::from_secs(10);
 const EXCLUSIVE_CREDIT: Duration = Duration::from_secs(2);
-/// How long a command waits for exclusive time. A trusted command gets it anyway once it is this
-/// old, so that waiting does not push a long run past its request's deadline.
+/// The longest wait for exclusive time. An untrusted command that would wait longer is denied. A
+/// trusted command proceeds once it is this old, so that it does not miss its request's deadline.
 const EXCLUSIVE_WAIT_MAX: Duration = Duration::from_secs(2);
-/// The runs of one command: without a hold, holding the conflicting collections, and holding all.
+/// The maximum number of runs per command. The first blocks no writes, the second blocks writes to
+/// the conflicting collections, and the third blocks all writes.
 const RUNS_MAX: u32 = 3;
 /// How long all runs of one command can hold other writes, for trusted and other callers.
 const TRUSTED_HOLD_MAX: Duration = Duration::from_secs(4);
@@ -45,7 +49,7 @@ pub(super) struct RunHistory {
     pub(super) hold: WriteHold,
     /// How long its earlier runs have held other writes.
     pub(super) held_for: Duration,
-    /// When the journal of its current run began.
+    /// When the current run began to track conflicting writes. `None` between runs.
     pub(super) began: Option<Instant>,
     /// How long its last run took.
     pub(super) ran_for: Duration,
@@ -73,13 +77,14 @@ impl RunHistory {
         max.saturating_sub(self.held_for)
     }
 
-    /// When the current run is cancelled.
+    /// Returns the time at which the current run times out, if one is in progress.
     pub(super) fn deadline(&self) -> Option<Instant> {
         Some(self.began? + if self.is_holding() { self.hold_time_left() } else { RUN_TIME_MAX })
     }
 
-    /// Prepares the next run after a conflict. False if there is none, or if it could not finish
-    /// within its hold. It is usually faster than the last one, whose data is now cached.
+    /// Widens the hold for the next run after a conflict. Returns false if no runs are left, or the
+    /// next run would exceed the remaining hold time. That run is estimated at two thirds of
+    /// `last_run`, because its data is now cached.
     pub(super) fn escalate(&mut self, hold: WriteHold, last_run: Duration) -> bool {
         self.hold = if self.count + 1 == RUNS_MAX { WriteHold::All } else { hold };
         self.count < RUNS_MAX && last_run * 2 / 3 <= self.hold_time_left()
@@ -89,7 +94,8 @@ impl RunHistory {
 /// A run for the epoch to start on a thread.
 pub(super) struct RunOrder {
     pub(super) command: Arc<Command>,
-    /// A run that holds other writes must not be preempted by them.
+    /// Whether the thread gets a low CPU priority. Set for anonymous callers, unless the run has a
+    /// hold: slowing it down would then block other writes for longer.
     pub(super) is_low_priority: bool,
     pub(super) is_cancelled: Arc<AtomicBool>,
     pub(super) result: oneshot::Sender<Result<DetachedRun, Error>>,
@@ -174,7 +180,8 @@ impl DetachedWorker {
             self.paid_at.retain(|_, paid_at| *paid_at > job.began);
             *self.paid_at.entry(payer).or_insert(job.began) += (now - job.began) * SHARE_PARTS;
         }
-        // The error of a cancelled run says nothing about the storage.
+        // Discard the result of a cancelled run, so that its error is not taken for a storage
+        // failure.
         let is_cancelled = job.is_cancelled.load(Ordering::Relaxed);
         result.filter(|_| !is_cancelled).map_or(RunEnd::Abandoned, RunEnd::Finished)
     }
@@ -191,9 +198,9 @@ impl DetachedWorker {
         self.exclusive_paid_at = Some(from + began.elapsed() * SHARE_PARTS);
     }
 
-    /// When a command that was queued at `since` may hold other writes or commit a large one. Large
-    /// writes also delay linearizable reads, so only a trusted caller is exempt while no one else
-    /// writes.
+    /// Returns when a command that was queued at `since` may use exclusive time, or denies it.
+    /// `is_contended` means that other callers are writing. If none are, a trusted caller need not
+    /// wait. Untrusted callers still do, because large writes also delay linearizable reads.
     pub(super) fn find_exclusive_turn(
         &self,
         (kind, since): (CallerKind, Instant),
@@ -211,7 +218,7 @@ impl DetachedWorker {
     }
 }
 
-/// The denial of a caller that would have to `wait`.
+/// Builds a denial that tells the caller to retry after `wait`.
 pub(super) fn deny_as_busy(wait: Duration) -> DenialReason {
     DenialReason::Busy { retry_after_ms: u64::try_from(wait.as_millis()).unwrap_or(u64::MAX) }
 }

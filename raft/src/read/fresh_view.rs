@@ -166,8 +166,8 @@ impl RaftNode {
             return Some(Duration::ZERO);
         }
         if let Some(age) = self.quorum_age() {
-            // Other nodes may already have returned entries that are committed but not applied
-            // here.
+            // On the leader, the age is the time since its last quorum, plus the time for which
+            // committed entries have been unapplied here. Other nodes may already serve those.
             let complete = self.consensus.committed_index() <= applied;
             let complete_at = if complete {
                 now
@@ -177,6 +177,7 @@ impl RaftNode {
             };
             return Some(age + now.saturating_sub(complete_at));
         }
+        // On a follower, it is the time since the leader's commit index was at most `applied`.
         Some(now.saturating_sub(self.upkeep.commit_reports.lock().caught_up_at(applied)?))
     }
 

@@ -72,6 +72,7 @@ impl RaftNode {
         let wall_age = Duration::from_millis(clock.now_ms().abs_diff(lease.started_ms));
         let age = clock.monotonic().saturating_sub(lease.started).max(wall_age);
         let duration = if planted!("lease-too-long") { LEASE * 10 } else { LEASE };
+        // The lease ends when it expires or the log's count of membership entries changes.
         if age >= duration || self.storage.log.sole_voter_state().1 != lease.memberships {
             return None;
         }
@@ -82,7 +83,8 @@ impl RaftNode {
 
 /// Renews the lease if this node is the leader.
 pub(crate) async fn renew_lease(node: Arc<RaftNode>) {
-    // Promises would delay the election of a successor.
+    // Do not renew while heartbeats are suspended or leadership may be in transfer, because the
+    // voters' promises would delay the election of a successor.
     let is_yielding =
         node.consensus.leader_reads.is_silent() || node.consensus.promoting.try_lock().is_err();
     if is_yielding || !node.consensus.is_leader() {

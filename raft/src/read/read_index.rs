@@ -42,7 +42,7 @@ pub(crate) struct LeaderReads {
     /// Set by reads and cleared by the proposer, which throttles bulk commands while reads are
     /// active.
     was_asked: Arc<AtomicBool>,
-    /// The result of the previous round.
+    /// The result of the previous round, for a deliberate bug that tests must detect.
     #[cfg(planted)]
     former: Arc<parking_lot::Mutex<Option<ReadPoint>>>,
 }
@@ -58,9 +58,9 @@ impl LeaderReads {
     ) -> Self {
         let heartbeats =
             HeartbeatCheck { raft, silent: watch::Sender::new(false), rounds: heartbeat_rounds };
-        let asking = (sole_voter.clone(), voter_check.clone(), heartbeats.clone());
+        let checks = (sole_voter.clone(), voter_check.clone(), heartbeats.clone());
         let rounds = SharedRounds::start(move || {
-            let (sole_voter, voter_check, heartbeats) = asking.clone();
+            let (sole_voter, voter_check, heartbeats) = checks.clone();
             Box::pin(async move {
                 // The timeout also covers the Raft core, because all later reads wait for this
                 // round.
@@ -103,15 +103,16 @@ impl LeaderReads {
         }
     }
 
-    /// A read index for a requesting voter. `seconds_term` is the term in which it supported this
-    /// node as leader when it asked, or 0 if it did not.
+    /// Returns a read index for the follower `voter`. `supported_term` is the term in which that
+    /// follower recognized this node as leader when it asked, or 0 if it did not. If the two nodes
+    /// form a majority, no round is needed.
     pub(crate) async fn confirm_for(
         &self,
         voter: u64,
-        seconds_term: u64,
+        supported_term: u64,
     ) -> Result<ReadPoint, Error> {
         self.record_request();
-        match self.voter_check.confirm_by_voter(voter, seconds_term).await? {
+        match self.voter_check.confirm_by_voter(voter, supported_term).await? {
             Some(point) => Ok(point),
             // Do not use the sole voter's cached read index, which can predate later writes. The
             // requester may not have applied those.
@@ -119,8 +120,8 @@ impl LeaderReads {
         }
     }
 
-    /// A read index by Raft's heartbeats, which also renew the leader's lease. The voter check does
-    /// not renew it.
+    /// Gets a read index through Raft's heartbeats. Unlike [`VoterCheck`], they also renew
+    /// openraft's leader lease, without which it rejects writes.
     pub(crate) async fn confirm_by_heartbeats(&self) -> Result<ReadPoint, Error> {
         tokio::time::timeout(self.round_timeout, self.heartbeats.request_read_point())
             .await
@@ -250,7 +251,7 @@ impl ReadIndexClient {
         Self { node_id, leader, leadership, rounds }
     }
 
-    /// A read index from the log of a sole voter.
+    /// Returns a read index without waiting, if this node is the cluster's only member.
     pub(crate) fn confirm_at_once(&self) -> Option<ReadPoint> {
         self.leader.sole_voter.confirm()
     }

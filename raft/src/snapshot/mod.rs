@@ -1,4 +1,4 @@
-//! Snapshots: a checkpoint directory, described by a manifest, sent file by file.
+//! Raft snapshots: a checkpoint directory, described by a manifest, sent file by file.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
@@ -19,7 +19,7 @@ pub(crate) use verifier::SnapshotVerifier;
 /// openraft's snapshot type.
 pub(crate) type Snapshot = openraft::alias::SnapshotOf<TypeConfig, SnapshotDir>;
 
-/// A snapshot on disk. While the value exists all files stay readable, also after a newer snapshot
+/// A snapshot on disk. While the value exists all files stay readable, even after a newer snapshot
 /// has replaced it.
 #[derive(Clone, Debug)]
 pub(crate) struct SnapshotDir {

@@ -6,6 +6,9 @@
 //! majority. It therefore first asks **all** other voters for their term ([`super::survey`]) and
 //! gives up its vote in the highest one. Only then does it accept entries, and it abstains from
 //! elections until that is safe ([`super::relearn`]).
+//!
+//! A [`LossMarker`] in the log store records such a loss across restarts. `planted!` guards
+//! deliberate bugs that tests must detect, and is false in normal builds.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -65,13 +68,13 @@ pub(crate) fn data_status(
 ) -> proto::StatusResponse {
     let (last, vote, applied) = (log.last_log_id(), log.vote(), engine.meta().applied);
     let is_blank = last.is_none() && vote.is_none();
-    let marked = integrity.log_loss();
+    let recorded_loss = integrity.log_loss();
     proto::StatusResponse {
         group: crate::network::GROUP,
         node_id: own.node_id(),
         incarnation: own.incarnation(),
         // A member that has started to recover must not be mistaken for a new one.
-        initialized: !is_blank || applied.is_some() || marked == LogLoss::Entries,
+        initialized: !is_blank || applied.is_some() || recorded_loss == LogLoss::Entries,
         vote: vote.as_ref().map(convert::vote_proto),
         last_log_id: last.as_ref().map(convert::log_id_proto).or(applied),
         applied,
@@ -84,7 +87,7 @@ pub(crate) fn data_status(
         feature_level: options.feature_level,
         vault_key_fingerprint: crate::members::vault_keys::compute_fingerprint(engine),
         cluster_feature_level: engine.meta().level_in_force(),
-        log_loss: if is_blank { LogLoss::Entries } else { marked }.into(),
+        log_loss: if is_blank { LogLoss::Entries } else { recorded_loss }.into(),
         integrity: Some(integrity.status()),
         ..proto::StatusResponse::default()
     }
@@ -106,7 +109,8 @@ impl BootstrapContext<'_> {
     /// Decides how this node starts. Waits for other nodes for as long as it takes.
     pub(crate) async fn decide(&self, log: &mut LogStore) -> Result<BootstrapMode, StartError> {
         let is_blank = log.last_log_id().is_none() && log.vote().is_none();
-        let marked = match loss_marker::read(self.log_db).map_err(wrap_io_error)? {
+        let recorded_loss = match loss_marker::read(self.log_db).map_err(wrap_io_error)? {
+            // An earlier start has already restored the vote.
             Some(LossMarker { has_vote: true, .. }) => return Ok(BootstrapMode::Relearn),
             Some(_) if planted!("damaged-log-votes") => return Ok(BootstrapMode::Resume),
             None if !is_blank => return Ok(BootstrapMode::Resume),
@@ -115,19 +119,22 @@ impl BootstrapContext<'_> {
                 loss_marker::clear(self.log_db).map_err(wrap_io_error)?;
                 None
             }
-            marked => marked.map(|marked| marked.loss),
+            marker => marker.map(|marker| marker.loss),
         };
         let mut round = 0_u32;
         loop {
             let survey = MemberSurvey::take(self.peers, self.learned, self.identity).await;
             survey.check_admission()?;
             let has_had_leader = self.learned.has_had_leader() || survey.shows_earlier_leader();
-            let waiting = if marked.is_some() || (has_had_leader && !planted!("wiped-node-votes")) {
-                self.try_relearn(&survey, marked.unwrap_or(LogLoss::Entries), log).await?
+            // An empty log in a cluster that has had a leader means that this node was wiped.
+            let attempt = if recorded_loss.is_some()
+                || (has_had_leader && !planted!("wiped-node-votes"))
+            {
+                self.try_relearn(&survey, recorded_loss.unwrap_or(LogLoss::Entries), log).await?
             } else {
                 self.try_create_cluster(&survey)?
             };
-            let reason = match waiting {
+            let reason = match attempt {
                 Ok(mode) => return Ok(mode),
                 Err(reason) => reason,
             };
@@ -156,7 +163,7 @@ impl BootstrapContext<'_> {
             )));
         }
         if survey.voters.is_empty() && loss == LogLoss::TornTail {
-            // No other node can have the write.
+            // This is the only voter, so no other node can supply the incomplete write.
             loss_marker::clear(self.log_db).map_err(wrap_io_error)?;
             return Ok(Ok(BootstrapMode::Resume));
         }
@@ -168,7 +175,8 @@ impl BootstrapContext<'_> {
         }
         loss_marker::write(self.log_db, LossMarker { loss, has_vote: false })
             .map_err(wrap_io_error)?;
-        // Vote for no node, because this node may already have voted in this term.
+        // Use up the vote in the highest term on node 0, which does not exist, because this node
+        // may have cast a vote in that term and forgotten it.
         let term = survey.highest_term().max(self.applied_term);
         if log.vote().is_none_or(|held| held.leader_id.term < term) {
             log.save_vote(&Vote::new(term, 0)).await.map_err(wrap_io_error)?;
@@ -184,7 +192,7 @@ impl BootstrapContext<'_> {
         &self,
         survey: &MemberSurvey,
     ) -> Result<Result<BootstrapMode, String>, StartError> {
-        // An unresponsive node may have data.
+        // Wait for all founders, because an unresponsive one may have an existing cluster's data.
         if let Some(silent) = survey.describe_silent_voters() {
             let present = survey.voters.len() + 1;
             return Ok(Err(format!(
@@ -195,7 +203,8 @@ impl BootstrapContext<'_> {
         if let Err(conflict) = self.adopt_cluster_id(survey)? {
             return Ok(Err(conflict));
         }
-        // An older binary would generate a different ID if it became the first leader.
+        // The founder with the lowest node ID chooses the cluster ID, and the others adopt it. Skip
+        // this if one runs an older binary, which would generate its own ID as first leader.
         let levels = survey.voters.values().map(|status| status.feature_level);
         let can_agree =
             levels.chain([self.options.feature_level]).all(|level| level >= proto::FEATURE_LEVEL_8);

@@ -91,6 +91,7 @@ impl Consensus for DeferredConsensus {
                     },
                 );
             }
+            // Ignore a snapshot that was requested for a repair but arrives after it has ended.
             if vote == no_leader_vote() {
                 return Ok(self.known_vote());
             }

@@ -75,7 +75,7 @@ pub fn recover(
     }
     let converted = build_new_state(env, data_dir, &engine, identity);
     let survived = converted.inspect_err(|_| drop(remove(&staging)))?;
-    // It can hold the last copy of writes that the new cluster lacks.
+    // Keep quarantined data, which can hold the last copy of writes that the new cluster lacks.
     preserve_quarantine(data_dir, &survived.former_cluster_id).map_err(recovery_error)?;
     // A single rename activates the new state.
     let new_state = Engine::folder_of_files(&staging.join("state")).map_err(recovery_error)?;
@@ -131,7 +131,7 @@ fn build_new_state(
 /// Installs a snapshot that was received but not yet installed, and so is newer than the state.
 fn install_pending_snapshot(dir: &Path, copy: &Engine) -> Result<(), RecoveryError> {
     let current = match SnapshotStore::find_current(dir) {
-        // The state and the log are complete without it.
+        // Ignore a damaged snapshot. The state and the log are complete without it.
         Err(error) if error.kind() == std::io::ErrorKind::InvalidData => None,
         found => found.map_err(recovery_error)?,
     };
@@ -166,7 +166,7 @@ pub(crate) async fn form_single_node_cluster(
     if !engine.lacks_members()? {
         return Ok(());
     }
-    // There are no others to learn from.
+    // Clear any record of lost log entries, because there are no other members to catch up from.
     loss_marker::clear(log_db)?;
     // Save the vote first, because a log without a vote counts as lost data.
     let term = engine.meta().applied.map_or(0, |id| id.term);

@@ -104,6 +104,7 @@ impl OwnRecord {
         &self.0.cluster_id
     }
 
+    /// The random ID of the data directory, by which the leader recognizes a repeated join.
     pub(crate) fn incarnation(&self) -> u64 {
         self.0.incarnation
     }

@@ -2,6 +2,9 @@
 //!
 //! It is durable before the node responds to anything, and is removed when the node has caught up,
 //! so that a crash in between does not make the node trust its log again.
+//!
+//! Recovery has two phases, each with its own key. The node first *restores its vote*, by storing
+//! one for the highest term that any voter knows. It then catches up from the leader.
 
 use std::io;
 
@@ -14,7 +17,7 @@ const META: Cf = Cf(1);
 const WITHOUT_VOTE: &[u8] = b"lost_log";
 /// The key once the vote is restored. Older binaries read it with the same meaning.
 const WITH_VOTE: &[u8] = b"relearning";
-/// The value after a torn write. After any other loss it is empty.
+/// The value if only a torn (incomplete) last write was lost. After any other loss it is empty.
 const TORN: &[u8] = b"torn";
 
 /// What a node has lost, and the progress of its recovery.

@@ -302,8 +302,9 @@ impl StartingNode {
                 .await
                 .map_err(|e| self.storage.data_error(e))?;
         }
-        // A power failure may leave a snapshot that is older than the applied state. If the log
-        // ends before the applied index, Raft restarts it after that index.
+        // Delete the snapshot if the log does not continue it without a gap. This can happen after
+        // a power failure: if the log ends before the applied index, Raft restarts the log after
+        // that index, while the snapshot is older.
         let first = match applied_id {
             Some(id) if log.last_log_id().is_none_or(|last| last.index() < id.index) => {
                 id.index + 1
@@ -314,7 +315,8 @@ impl StartingNode {
         Ok(applied_id.map_or(0, |id| id.term))
     }
 
-    /// Joins a cluster, or decides whether to found one, resume or relearn.
+    /// Joins a cluster, or decides whether to found one, resume, or *relearn*: catch up without
+    /// voting after losing log entries.
     async fn choose_mode(
         &mut self,
         port: &PeerPort,
@@ -379,7 +381,8 @@ impl StartingNode {
         let config =
             Config { enable_elect: mode != BootstrapMode::Relearn, ..raft_config(options) };
         let config = Arc::new(config.validate().map_err(|e| StartError::Options(e.to_string()))?);
-        // The previous process may have had leases enabled, even if this one does not.
+        // The previous process may have promised a leader not to vote during its read lease. Wait
+        // out that promise, even if leases are now disabled.
         let was_follower =
             log.vote().is_some_and(|it| it.committed && it.leader_id.voted_for != options.node_id);
         if was_follower || mode == BootstrapMode::Relearn {

@@ -32,7 +32,8 @@ pub(super) async fn relearn(node: Arc<RaftNode>, learned: Arc<LearnedMembership>
         () = node.upkeep.stop.cancelled() => return,
         () = catch_up(&node, &learned) => {}
     }
-    // Raft applies entries before they are synced locally.
+    // Sync the log before clearing the loss marker, because Raft applies entries before they are
+    // durable locally.
     let mut cleared = node.storage.log.sync().await;
     if cleared.is_ok() {
         let store = node.storage.log_db.clone();
@@ -49,6 +50,8 @@ pub(super) async fn relearn(node: Arc<RaftNode>, learned: Arc<LearnedMembership>
     tracing::info!("this node has caught up with the leader and votes again");
 }
 
+/// Waits until this node has applied the whole log of a confirmed leader. While there is no leader,
+/// it sets the election floor, and stands for election if its own log reaches that floor.
 async fn catch_up(node: &RaftNode, learned: &LearnedMembership) {
     let what = describe_loss(node.storage.integrity.log_loss());
     let set_step = |step: &str| {
@@ -68,7 +71,8 @@ async fn catch_up(node: &RaftNode, learned: &LearnedMembership) {
         });
         if let (Ok(point), Some(leader)) = (confirmed, leader) {
             set_step("it is catching up from the leader");
-            // The leader may still count acknowledgments of lost entries beyond its commit index.
+            // Catch up to the end of the leader's log, not only to its commit index. The leader may
+            // still commit later entries by counting acknowledgments from before the loss.
             let index = point.index.max(leader.last_log_id.map_or(0, |last| last.index));
             let (mut applied, mut changes) =
                 (node.storage.applied.clone(), node.consensus.leadership.clone());
@@ -97,10 +101,12 @@ async fn catch_up(node: &RaftNode, learned: &LearnedMembership) {
 
 fn describe_election(survey: &MemberSurvey) -> String {
     let step = "waiting for the node with the most up-to-date log to be elected";
+    // Only older binaries report no integrity status.
     let older = survey.voters.iter().filter(|(_, status)| status.integrity.is_none());
     match name_nodes(older.map(|(id, _)| *id)) {
         older if older.is_empty() => step.to_owned(),
-        // The floor can be too high, see `log_end`.
+        // The log end of an older binary can be overestimated (see `log_end`), so that no candidate
+        // reaches the floor.
         older => format!("{step}; if no leader is elected, upgrade {older}"),
     }
 }
@@ -129,7 +135,8 @@ fn election_floor(own: &proto::StatusResponse, survey: &MemberSurvey) -> Result<
 fn log_end(status: &proto::StatusResponse) -> LogEnd {
     let last = status.last_log_id.unwrap_or_default();
     let applied = status.applied.unwrap_or_default();
-    // Older binaries report term 0. Their vote is an upper bound.
+    // Older binaries report term 0 for their last entry. Use the term of their vote, which is an
+    // upper bound.
     let is_term_unknown = last.term == 0 && last.index > applied.index;
     let term = if is_term_unknown { status.vote.unwrap_or_default().term } else { last.term };
     (term, last.index).max((applied.term, applied.index))

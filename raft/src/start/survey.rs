@@ -1,8 +1,8 @@
 //! Asks the other members for their status on behalf of a node that cannot trust its own data.
 //!
 //! The members on its command line may have been replaced. Responses and incoming status requests
-//! both name the current members, and the newest membership wins. A voter of the newest membership
-//! that this node can discover knows every later one that this node may have helped to commit.
+//! both carry a membership, so the survey repeats until it finds no newer one. That is sufficient:
+//! if this node helped to commit a later membership, one of the surveyed voters knows of it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -156,9 +156,10 @@ impl MemberSurvey {
         })
     }
 
-    /// Why the cluster must wait, if a majority of the voters is known to have lost log entries.
-    /// They may have elected a leader and committed writes that no other node knows of. All voters
-    /// must have responded.
+    /// Returns an explanation if a majority of the voters is known to have lost log entries. The
+    /// cluster must then wait, because they may have committed writes that no other node has. Call
+    /// this only after all voters have responded: an ID without a response is taken to be this
+    /// node.
     pub(crate) fn describe_lost_majority(&self, own_loss: proto::LogLoss) -> Option<String> {
         let has_lost = |id: &u64| {
             self.voters.get(id).map_or(own_loss == proto::LogLoss::Entries, has_lost_entries)

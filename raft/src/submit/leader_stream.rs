@@ -21,6 +21,7 @@ const BUFFERED_COMMANDS_MAX: usize = 1_024;
 /// it is.
 const MESSAGE_BYTES: usize = 64 << 10;
 
+/// The session, sequence number and attempt number of a command.
 type AttemptKey = (u64, u64, u32);
 /// The senders for outstanding responses. They are sorted by key, so that a broken stream wakes
 /// callers in a deterministic order. `None` once the response stream has ended, after which nothing
@@ -121,7 +122,8 @@ fn log_stream_end(leader: u64, error: Option<&Status>, unanswered: usize) {
     }
 }
 
-/// Queued commands are sent together, because a message costs as much as the command in it.
+/// Batches queued commands into messages, because the overhead of a message costs as much as a
+/// command does.
 fn batch_commands(
     queued: mpsc::Receiver<ForwardedCommand>,
     peers: Peers,

@@ -53,7 +53,7 @@ struct SubmitterState {
     /// Held while a session is being opened, so that only one is opened at a time.
     opening: tokio::sync::Mutex<()>,
     window: SubmitWindow,
-    /// Numbers commands that have no session.
+    /// A counter that matches responses to internal commands, which have no session.
     unnumbered: AtomicU64,
     /// When the members were last probed to confirm quorum loss. Held during a probe.
     quorum_probed_at: tokio::sync::Mutex<Option<Duration>>,
@@ -81,7 +81,8 @@ impl RaftNode {
         command: Command,
         deadline: Instant,
     ) -> Result<(Outcome, Option<LeaderStages>), Error> {
-        // Before the command takes a slot: writes with an unknown outcome may hold all of them.
+        // Check this before taking a slot in the window. Without a quorum, retrying writes may hold
+        // all slots, and the client would get `Overloaded` instead.
         if self.confirm_quorum_loss().await {
             return Err(Error::QuorumLost);
         }
@@ -178,12 +179,12 @@ impl SubmitterState {
         deadline: Instant,
     ) -> Result<(Outcome, Option<LeaderStages>), Error> {
         let command = Arc::new(command);
-        let mut numbered = unless_quorum_lost(node, self.take_number(deadline)).await?;
+        let mut sequence = unless_quorum_lost(node, self.take_number(deadline)).await?;
         let mut attempt = 0;
         // True once an attempt may have reached the log.
-        let mut unknown = false;
+        let mut may_be_logged = false;
         loop {
-            let leader = if unknown {
+            let leader = if may_be_logged {
                 self.wait_for_leader(deadline).await.map_err(|_| Error::OutcomeUnknown)?
             } else {
                 unless_quorum_lost(node, self.wait_for_leader(deadline)).await?
@@ -192,7 +193,7 @@ impl SubmitterState {
             // Time without a leader does not indicate overload, so it is not measured.
             let began = Instant::now();
             let attempt_id =
-                AttemptId { session: numbered.session, number: numbered.number, attempt };
+                AttemptId { session: sequence.session, number: sequence.number, attempt };
             match self.send_attempt(attempt_id, leader, &command, bytes, deadline).await {
                 SubmitAttempt::Answered(ProposeResult::Outcome(outcome, stages)) => {
                     self.window.record_decision(began);
@@ -204,17 +205,17 @@ impl SubmitterState {
                 }
                 SubmitAttempt::Answered(ProposeResult::SessionGone) => {
                     // The outcome of an earlier attempt under the old session is no longer known.
-                    if unknown {
+                    if may_be_logged {
                         return Err(Error::OutcomeUnknown);
                     }
-                    self.forget_session(numbered.session);
-                    numbered = unless_quorum_lost(node, self.take_number(deadline)).await?;
+                    self.forget_session(sequence.session);
+                    sequence = unless_quorum_lost(node, self.take_number(deadline)).await?;
                     attempt = 0;
                 }
                 SubmitAttempt::Answered(ProposeResult::NotTaken { overloaded }) => {
                     if overloaded {
                         self.window.record_rejection();
-                        if !unknown {
+                        if !may_be_logged {
                             return Err(Error::Overloaded);
                         }
                     }
@@ -222,16 +223,16 @@ impl SubmitterState {
                 }
                 SubmitAttempt::NotSent => self.wait_before_retry(leader, deadline).await,
                 SubmitAttempt::Answered(ProposeResult::Unknown | ProposeResult::Stale) => {
-                    unknown = true;
+                    may_be_logged = true;
                     if planted!("retry-under-a-new-number") {
-                        numbered = self.take_number(deadline).await?;
+                        sequence = self.take_number(deadline).await?;
                         attempt = 0;
                     }
                     // Pause before retrying an unresponsive leader, but try a new one immediately.
                     self.wait_before_retry(leader, deadline).await;
                 }
             }
-            if !unknown && node.confirm_quorum_loss().await {
+            if !may_be_logged && node.confirm_quorum_loss().await {
                 return Err(Error::QuorumLost);
             }
             if Instant::now() >= deadline {
@@ -240,7 +241,7 @@ impl SubmitterState {
                         "the leader did not accept the request before the deadline".into(),
                     )
                 };
-                return Err(if unknown { Error::OutcomeUnknown } else { never_taken() });
+                return Err(if may_be_logged { Error::OutcomeUnknown } else { never_taken() });
             }
         }
     }
@@ -295,8 +296,7 @@ impl SubmitterState {
                 ForwardedCommand { session, number, attempt, term, command, acknowledged };
             match self.send(leader, attempt_id, command) {
                 SendOutcome::Waiting(response) => response,
-                // Many commands can wait for one leader, as after an election. Retry as the stream
-                // drains.
+                // The stream can fill up, as after an election. The caller retries shortly.
                 SendOutcome::Full | SendOutcome::Broken => return SubmitAttempt::NotSent,
             }
         };
@@ -360,6 +360,7 @@ impl SubmitterState {
         }
     }
 
+    /// Allocates the next sequence number, first opening a session if there is none (ID 0).
     async fn take_number(&self, deadline: Instant) -> Result<NumberGuard<'_>, Error> {
         loop {
             {

@@ -28,8 +28,8 @@ const SHRINK_FACTOR: f64 = 0.75;
 const WAITING_MAX: f64 = 512.0;
 /// The weight of the latest command in the average latency.
 const SMOOTHING: f64 = 1.0 / 64.0;
-/// How long the window does not shrink again, because results in that time belong to commands that
-/// were sent before.
+/// The minimum time between two reductions of the window. Responses within that time belong to
+/// commands that were sent before the reduction.
 const SHRINK_COOLDOWN: Duration = Duration::from_millis(100);
 
 /// The window of a node. Cheap to clone.
@@ -123,8 +123,8 @@ impl WindowState {
             .last_shrink
             .is_none_or(|last_shrink| now.duration_since(last_shrink) >= SHRINK_COOLDOWN)
         {
-            let full = self.slots.min(self.in_flight as f64);
-            self.slots = (full * SHRINK_FACTOR).max(floor.min(self.slots));
+            let used_slots = self.slots.min(self.in_flight as f64);
+            self.slots = (used_slots * SHRINK_FACTOR).max(floor.min(self.slots));
             self.last_shrink = Some(now);
         }
     }

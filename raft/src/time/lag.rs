@@ -47,8 +47,8 @@ impl LagClock {
         self.first_beyond(index).map_or(Duration::ZERO, |sample| now.saturating_sub(sample.at))
     }
 
-    /// The latest time at which the log is known to have had nothing beyond `index`. Missing
-    /// entries are only known to have arrived between two samples, so this is the earlier one.
+    /// Returns the latest time at which the log is known to have ended at or before `index`. The
+    /// next entry arrived between two samples, so this is the time of the earlier sample.
     pub(crate) fn nothing_beyond_at(&self, index: u64) -> Duration {
         self.first_beyond(index).map_or(self.sampled_at, |sample| sample.before)
     }

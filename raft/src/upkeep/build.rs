@@ -19,8 +19,8 @@ use crate::runtime::spawn::run_blocking;
 
 /// The number of steps of one build that can be in flight while the next one is read.
 const STEPS_IN_FLIGHT_MAX: usize = 2;
-/// The maximum number and size of the documents read per schema validation step. Few of them reach
-/// decide.
+/// The maximum number and size of the documents read per schema validation step. They are validated
+/// before the step is proposed, so few of them cost time in the decide task.
 const CHECK_DOCUMENTS_PER_STEP: u64 = 2_000;
 const CHECK_BYTES_PER_STEP: usize = 2 << 20;
 /// Error codes of transient step rejections.
@@ -63,7 +63,7 @@ pub(super) async fn run_pending_steps(node: &Arc<RaftNode>) -> bool {
         let documents_max = node.options.build_step_documents_max;
         let next = move || next_step(&engine, documents_max);
         let step: Result<_, QueryError> = run_blocking(node.storage.spawner.as_ref(), next).await;
-        let done = match step {
+        let succeeded = match step {
             Ok(Some(Op::BuildIndex(step))) => build_index(node, step).await,
             Ok(Some(op)) => submit(&node.consensus, op).await,
             Ok(None) => return true,
@@ -72,14 +72,15 @@ pub(super) async fn run_pending_steps(node: &Arc<RaftNode>) -> bool {
                 false
             }
         };
-        if !done {
+        if !succeeded {
             return false;
         }
     }
     true
 }
 
-/// The next step according to the state.
+/// Finds the next command to propose: an index build step, a schema validation step, or the start
+/// of an index rebuild, in that order of priority.
 fn next_step(engine: &Engine, documents_max: usize) -> Result<Option<Op>, QueryError> {
     let view = engine.view()?;
     if let Some(step) = view.build_step(documents_max)? {
@@ -119,9 +120,9 @@ async fn request_index_rebuild(node: &Arc<RaftNode>) {
     }
 }
 
-/// Runs an index build starting at `step`, and returns true if no step is left. The next step is
-/// read while earlier ones replicate. Decide skips a step whose predecessor ended early, and the
-/// state then says where to resume.
+/// Runs an index build starting at `step`. Returns false if a step fails. The next step is read
+/// while earlier ones replicate. If a step is decided only in part, the leader skips the steps
+/// after it, and the caller resumes from the progress recorded in the state.
 async fn build_index(node: &Arc<RaftNode>, mut step: BuildIndex) -> bool {
     let mut in_flight = FuturesOrdered::new();
     loop {
@@ -132,16 +133,17 @@ async fn build_index(node: &Arc<RaftNode>, mut step: BuildIndex) -> bool {
         let next = loop {
             tokio::select! {
                 biased;
-                Some(done) = in_flight.next(), if !in_flight.is_empty() => {
-                    if !done {
+                Some(succeeded) = in_flight.next(), if !in_flight.is_empty() => {
+                    if !succeeded {
                         return false;
                     }
                 }
                 next = &mut reading => break next,
             }
         };
-        let left = if next.is_some() { STEPS_IN_FLIGHT_MAX - 1 } else { 0 };
-        while in_flight.len() > left {
+        // Wait until the pipeline has a free slot, or after the last step until it is empty.
+        let pending_max = if next.is_some() { STEPS_IN_FLIGHT_MAX - 1 } else { 0 };
+        while in_flight.len() > pending_max {
             if in_flight.next().await != Some(true) {
                 return false;
             }

@@ -26,35 +26,36 @@ const EXPIRE_EVERY: Duration = Duration::from_secs(1);
 const EXPIRE_ENTRIES_PER_STEP: usize = 500;
 /// The number of steps on one index before moving to the next.
 const EXPIRE_STEPS_PER_TURN: usize = 20;
-/// How many expired documents that a reference or a trigger keeps are remembered, and for how long
-/// they are not proposed again.
+/// The maximum number of kept documents that are remembered.
 const KEPT_DOCUMENTS_MAX: usize = 10_000;
+/// How long kept documents are remembered, and therefore not proposed again.
 const KEPT_FOR: Duration = Duration::from_secs(10);
 
 /// On the leader, proposes deleting documents that have expired under an index with `ttl_seconds`.
 pub(super) async fn expire_documents(node: Arc<RaftNode>) {
     let (mut catalog, mut leadership) =
         (node.storage.catalog.clone(), node.consensus.leadership.clone());
+    // The unfinished scans, by collection ID and index ID.
     let mut cursors: HashMap<(u32, u32), ExpiryCursor> = HashMap::new();
     let mut kept = RetainedDocuments::default();
     loop {
-        let expiring = if node.consensus.is_leader() {
+        let ttl_indexes = if node.consensus.is_leader() {
             node.storage.engine.view().map(|view| view.expiring()).unwrap_or_default()
         } else {
             Vec::new()
         };
-        cursors.retain(|index, _| expiring.contains(index));
+        cursors.retain(|index, _| ttl_indexes.contains(index));
         kept.forget_old();
         // Nothing expires until a majority has agreed on the time.
-        for &index in expiring.iter().filter(|_| node.upkeep.time.is_agreed()) {
+        for &index in ttl_indexes.iter().filter(|_| node.upkeep.time.is_agreed()) {
             let cursor = cursors.remove(&index).unwrap_or_default();
             let cursor = expire_from_index(&node, index, cursor, &mut kept).await;
             cursors.extend(cursor.map(|cursor| (index, cursor)));
         }
-        let idle = expiring.is_empty();
+        let idle = ttl_indexes.is_empty();
         let changed = tokio::select! {
             () = node.upkeep.stop.cancelled() => return,
-            // A node without such an index is not woken.
+            // Without TTL indexes, wait for a catalog or leader change instead of polling.
             () = sleep(EXPIRE_EVERY), if !idle => Ok(()),
             changed = catalog.changed(), if idle => changed,
             changed = leadership.changed(), if idle => changed,
@@ -75,7 +76,7 @@ struct ExpiryCursor {
 }
 
 impl ExpiryCursor {
-    /// Removes the documents that earlier commands have decided from the page.
+    /// Removes the documents up to `last_kept` from `page`. An earlier command has handled them.
     fn skip_decided(&self, page: &mut proto::ExpireDocuments) {
         let Some(last_kept) = &self.last_kept else { return };
         if let Some(at) = page.documents.iter().position(|seen| seen.id == *last_kept) {
@@ -118,7 +119,7 @@ async fn expire_from_index(
         kept.exclude_from(&mut command);
         let documents = command.documents.len();
         if documents > 0 {
-            let seen = command.clone();
+            let proposed = command.clone();
             let command = Command { op: Some(Op::Expire(command)), ..Command::default() };
             match node
                 .consensus
@@ -127,8 +128,8 @@ async fn expire_from_index(
                 .await
             {
                 Ok(outcome) => match outcome.result {
-                    // Too much for one command. Retry in smaller steps, and finally skip a document
-                    // that cannot be deleted.
+                    // The step may be too large, so retry with fewer documents. If even a single
+                    // document is rejected, skip it.
                     Some(outcome::Result::Refusal(refusal)) if limit == 1 => {
                         tracing::warn!(
                             refusal = refusal.detail.as_str(),
@@ -140,8 +141,8 @@ async fn expire_from_index(
                         continue;
                     }
                     Some(outcome::Result::Done(done)) if !done.kept.is_empty() => {
-                        let is_unfinished = cursor.resume_after(&seen, &done.kept);
-                        kept.record_kept(&seen, done, outcome.revision);
+                        let is_unfinished = cursor.resume_after(&proposed, &done.kept);
+                        kept.record_kept(&proposed, done, outcome.revision);
                         if is_unfinished {
                             continue;
                         }
@@ -164,11 +165,13 @@ struct RetainedDocuments {
     /// The revision of the command that kept a document, by collection and ID. The document's own
     /// revision is not enough, because the trigger that keeps it may also update it.
     documents: HashMap<(u32, String), u64>,
+    /// When the first of these documents was recorded.
     since: Option<Instant>,
 }
 
 impl RetainedDocuments {
-    /// They are tried again after a while, because the referring documents may be gone.
+    /// Forgets all documents after [`KEPT_FOR`], so that their deletion is retried. The references
+    /// to them may be gone by then.
     fn forget_old(&mut self) {
         if self.since.is_some_and(|since| since.elapsed() > KEPT_FOR) {
             *self = Self::default();
@@ -186,7 +189,8 @@ impl RetainedDocuments {
         }
     }
 
-    fn record_kept(&mut self, seen: &proto::ExpireDocuments, done: proto::Done, revision: u64) {
+    /// Remembers the `proposed` documents that the command at `revision` has kept.
+    fn record_kept(&mut self, proposed: &proto::ExpireDocuments, done: proto::Done, revision: u64) {
         if self.since.is_none() {
             let (documents, because) = (done.kept.len(), done.kept_because.as_str());
             tracing::warn!(
@@ -197,9 +201,9 @@ impl RetainedDocuments {
             self.since = Some(Instant::now());
         }
         let ids: HashSet<String> = done.kept.into_iter().collect();
-        let retained = seen.documents.iter().filter(|document| ids.contains(&document.id));
+        let retained = proposed.documents.iter().filter(|document| ids.contains(&document.id));
         let retained = retained.map(|document| {
-            ((seen.collection_id, document.id.clone()), revision.max(document.revision))
+            ((proposed.collection_id, document.id.clone()), revision.max(document.revision))
         });
         let capacity = KEPT_DOCUMENTS_MAX.saturating_sub(self.documents.len());
         self.documents.extend(retained.take(capacity));

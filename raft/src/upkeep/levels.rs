@@ -57,14 +57,15 @@ async fn raise_level(node: &Arc<RaftNode>, feature_level: u32) {
         node.consensus.submitter.submit_internal(command, Instant::now() + COMMAND_TIMEOUT).await;
     if node.storage.engine.meta().level_in_force() >= feature_level {
         tracing::info!(feature_level, "all members support this feature level: it is now active");
-        // Build what the older versions did not support. A new leader resumes this if needed.
+        // Build the indexes that the new level enables. A new leader resumes this if needed.
         run_pending_steps(node).await;
     } else {
         tracing::debug!(?decided, "the feature level has not been raised yet");
     }
 }
 
-/// The initial level of a new cluster. An unresponsive member may run an older version.
+/// Chooses the initial level of a new cluster. Returns 0, which means the first level, if a member
+/// does not respond in time, because that member may run an older version.
 pub(super) async fn choose_initial_level(node: &Arc<RaftNode>) -> u32 {
     let deadline = Instant::now() + NEW_CLUSTER_TIMEOUT;
     loop {

@@ -16,14 +16,14 @@ use crate::node::RaftNode;
 
 /// How often a leader checks its quorum.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
-/// How long heartbeats are suspended, in multiples of `election_max`. A follower withholds its vote
-/// during the first, and another node stands for election within the second.
+/// How long heartbeats are suspended, in election timeouts (`election_max`). Followers refuse to
+/// vote during the first timeout, and one of them stands for election within the second.
 const SILENT_ELECTIONS: u32 = 4;
 /// The minimum number of heartbeat intervals between suspensions, in case the majority is back and
 /// still supports this leader.
 const PROBE_HEARTBEATS: u32 = 2;
 
-/// Runs for the node's lifetime, and is active while the node leads.
+/// Suspends heartbeats whenever this node leads without a quorum. Runs until the node stops.
 pub(super) async fn yield_without_majority(node: Arc<RaftNode>) {
     let mut leadership = node.consensus.leadership.clone();
     loop {
@@ -59,7 +59,7 @@ impl RaftNode {
         }
     }
 
-    /// Reads also trigger heartbeats, so they wait while heartbeats are suspended.
+    /// Suspends or resumes both the periodic heartbeats and those that linearizable reads trigger.
     fn set_silent(&self, silent: bool) {
         self.consensus.raft.runtime_config().heartbeat(!silent);
         self.consensus.leader_reads.set_silent(silent);

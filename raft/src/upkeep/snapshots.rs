@@ -1,6 +1,6 @@
-//! The leader's tasks for named snapshots: running a restore in steps between client commands, and
-//! deleting data that is no longer needed. A restore's progress is part of the state, so a new
-//! leader resumes it.
+//! The leader's tasks for named snapshots of collections (not Raft snapshots): running a restore in
+//! steps between client commands, and deleting data that is no longer needed. A restore's progress
+//! is part of the state, so a new leader resumes it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,8 +21,9 @@ use crate::runtime::spawn::run_blocking;
 const STEP_DOCUMENTS_MAX: usize = 500;
 /// The delay before retrying a failed restore step.
 const RESTORE_PAUSE: Duration = Duration::from_millis(200);
-/// The oldest automatic snapshot is deleted while less than 1/`FREE_PARTS` of the disk is free.
-const FREE_PARTS: u64 = 20;
+/// The disk is low while less than its size divided by this (5%) is free. The oldest automatic
+/// snapshot is then deleted.
+const LOW_DISK_DIVISOR: u64 = 20;
 /// The maximum number of snapshots and collections deleted per round.
 const REMOVED_MAX: usize = 1_000;
 
@@ -77,7 +78,7 @@ async fn run_restore_steps(node: &Arc<RaftNode>) -> bool {
         };
         let Op::RestoreStep(step) = op else { return false };
         if documents_max > 1 {
-            // Too much for one command: it is repeated in smaller steps.
+            // The step may be too large; retry with fewer documents.
             documents_max = (documents_max / 8).max(1);
             continue;
         }
@@ -105,12 +106,13 @@ async fn propose(node: &RaftNode, op: Op) -> Option<Outcome> {
     deciding.await.inspect_err(|error| tracing::debug!(%error, "snapshot operation postponed")).ok()
 }
 
-/// On the leader, proposes deleting dropped collections that no snapshot needs, and the oldest
-/// automatic snapshots if they retain too much. Snapshots named by users are kept.
+/// On the leader, proposes deleting dropped collections that no snapshot needs. Also deletes the
+/// oldest automatic snapshots if the history that they retain exceeds its size limit, or the disk
+/// is low. Snapshots named by users are kept.
 pub(super) async fn remove_unneeded(node: &Arc<RaftNode>) {
     let process = &node.upkeep.process;
     // Both values are 0 before the first disk measurement.
-    let has_no_room = process.disk_free_bytes() < process.disk_size_bytes() / FREE_PARTS;
+    let has_no_room = process.disk_free_bytes() < process.disk_size_bytes() / LOW_DISK_DIVISOR;
     for _ in 0..REMOVED_MAX {
         let engine = node.storage.engine.clone();
         let find = move || {

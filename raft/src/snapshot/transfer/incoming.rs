@@ -153,6 +153,7 @@ impl SnapshotReceiver {
             let received = store.finish(&transfer)?;
             let snapshot = &received.snapshot.snapshot;
             if let Some(Err(error)) = verifier.map(|verifier| verifier.verify(snapshot)) {
+                // End the transfer and delete its files, so that the next offer starts over.
                 store.installed(&transfer, true)?;
                 return Err(error.into());
             }
@@ -215,7 +216,8 @@ struct IncomingTransfer {
 /// Received part of one file.
 struct PartialFile {
     bytes: u64,
-    /// The checksum of these bytes; None when an earlier run wrote some of them.
+    /// The running checksum of these bytes. `None` after a resumed transfer, in which case the file
+    /// is read back to verify it.
     crc: Option<u32>,
 }
 
@@ -244,6 +246,8 @@ impl TransferDir {
         manifest::check(offered)?;
         manifest::meta(offered)?;
         let last_term = offered.last_log_id.map_or(0, |id| id.term);
+        // Only a leader may send a snapshot, unless this node asked for one to repair its state.
+        // The sender then uses `no_leader_vote`.
         if vote != no_leader_vote() && (!vote.committed || last_term > vote.leader_id.term) {
             return Err(SnapshotReceiveError::Invalid(
                 "the sender is not an elected leader, or the snapshot is newer than its term"

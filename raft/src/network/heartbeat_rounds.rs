@@ -6,7 +6,9 @@
 //! the notice, and a deposed leader could confirm a read with acknowledgments that were delayed.
 //!
 //! During a round, the streams drop each acknowledgment that a notice follows; the next one covers
-//! it. At other times it is harmless, because any later round begins after the notice was created.
+//! it. A later round is not affected, because it begins after the notice was created. The age of
+//! stale reads relies on the same times, so an acknowledgment is also dropped if the notice was
+//! created long after its request.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

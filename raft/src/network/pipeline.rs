@@ -90,8 +90,8 @@ struct Pipeline<S> {
 struct PendingAppend {
     sent: Instant,
     bytes: usize,
-    /// openraft would credit its response to the notice (`heartbeat_rounds.rs`).
-    precedes_notice: bool,
+    /// How much later a commit notice directly followed this request, if one did.
+    notice_gap: Option<Duration>,
 }
 
 /// The next event on a stream.
@@ -121,8 +121,7 @@ impl<S: Stream<Item = Append> + Send + Unpin> Pipeline<S> {
                 }
                 PipelineEvent::NoticeDue => self.send_delayed_notice(),
                 PipelineEvent::Response(Ok(Some(response))) => {
-                    let is_misleading = self.in_flight.front().is_some_and(|it| it.precedes_notice)
-                        && self.link.heartbeat_rounds.are_in_progress();
+                    let is_misleading = self.is_next_response_misleading();
                     match self.handle_response(&response) {
                         Ok(Ok(_)) if is_misleading => {}
                         result => return Some(result),
@@ -199,12 +198,16 @@ impl<S: Stream<Item = Append> + Send + Unpin> Pipeline<S> {
     /// openraft matches responses to requests by log ID, so a replaced notice needs no response.
     fn send_or_delay(&mut self, request: Append) {
         self.delayed_notice = None;
-        if let Some(previous) = self.in_flight.back_mut() {
-            previous.precedes_notice |= request.entries.is_empty();
+        if let Some(previous) = self.in_flight.back_mut()
+            && request.entries.is_empty()
+        {
+            previous.notice_gap = Some(previous.sent.elapsed());
         }
         if !request.entries.is_empty() {
             self.commit_delay.record_entries(Instant::now());
-        } else if let Some(due) = self.commit_delay.record_notice(Instant::now()) {
+        } else if let Some(due) = self.commit_delay.record_notice(Instant::now())
+            && !self.link.heartbeat_rounds.are_in_progress()
+        {
             self.delayed_notice = Some((request, due));
             return;
         }
@@ -226,12 +229,15 @@ impl<S: Stream<Item = Append> + Send + Unpin> Pipeline<S> {
             // the stream has failed and its response side reports why.
             let _ = requests.try_send(message);
         }
-        self.in_flight.push_back(PendingAppend {
-            sent: Instant::now(),
-            bytes,
-            precedes_notice: false,
-        });
+        self.in_flight.push_back(PendingAppend { sent: Instant::now(), bytes, notice_gap: None });
         self.in_flight_bytes += bytes;
+    }
+
+    /// Whether openraft must not see the next acknowledgment; `heartbeat_rounds.rs` explains why.
+    fn is_next_response_misleading(&self) -> bool {
+        self.in_flight.front().and_then(|request| request.notice_gap).is_some_and(|gap| {
+            gap > self.link.options().notice_gap_max || self.link.heartbeat_rounds.are_in_progress()
+        })
     }
 
     fn handle_response(

@@ -52,7 +52,7 @@ impl Checkpoint {
     pub fn digest(&self, pause: &mut dyn FnMut()) -> Result<String, aerodb_engine::Error> {
         // Verify all blocks first, because the digest does not read the system collections.
         self.engine.verify_copy(self.directory.path(), None)?;
-        self.engine.digest_of_copy(self.directory.path(), pause)
+        self.engine.digest_checkpoint(self.directory.path(), pause)
     }
 }
 

@@ -272,7 +272,7 @@ impl Handle {
 
     /// Whether external side effects, such as email, webhooks and schedules, are suspended. A
     /// restored or recovered cluster suspends them until an operator resumes them.
-    pub fn holds_outside_effects(&self) -> bool {
+    pub fn are_side_effects_suspended(&self) -> bool {
         self.node.storage.engine.meta().outside_effects_held
     }
 

@@ -81,7 +81,7 @@ pub(crate) fn start(node: &Arc<RaftNode>) {
     tokio::spawn(snapshots::restore_collections(node.clone()));
     tokio::spawn(levels::raise_feature_level(node.clone()));
     tokio::spawn(members::reconcile_members(node.clone()));
-    tokio::spawn(silence::yield_without_majority(node.clone()));
+    tokio::spawn(silence::suspend_heartbeats_on_quorum_loss(node.clone()));
     tokio::spawn(members::leader_zone::return_leadership(node.clone()));
     if node.options.leader_leases {
         spawn_periodic(node, lease::RENEW_EVERY, lease::renew_lease);
@@ -421,7 +421,7 @@ async fn collect_garbage(node: Arc<RaftNode>) {
         let expired = view.idempotency_before(before_ms, KEYS_PER_ROUND)?;
         // Keys that were written while a clock was wrong would otherwise expire far too late.
         let future_dated = if view.feature_level() >= proto::FEATURE_LEVEL_6 {
-            view.idempotency_ahead(now_ms, KEYS_PER_ROUND)?
+            view.find_future_idempotency_keys(now_ms, KEYS_PER_ROUND)?
         } else {
             Vec::new()
         };

@@ -39,8 +39,8 @@ enum OrderObstacle {
 }
 
 impl OrderObstacle {
-    fn of(holds_outside_effects: bool, feature_level: u32) -> Option<Self> {
-        match (holds_outside_effects, feature_level) {
+    fn of(are_side_effects_suspended: bool, feature_level: u32) -> Option<Self> {
+        match (are_side_effects_suspended, feature_level) {
             (true, _) => Some(Self::Restored),
             (_, ..FEATURE_LEVEL_7) => Some(Self::OlderNodes),
             _ => None,
@@ -111,7 +111,8 @@ impl OrderWorker {
         self.log_failure_elsewhere(&record);
         let handle = self.cluster.handle();
         let (is_leader, now_ms) = (handle.is_leader(), self.cluster.now_ms());
-        let obstacle = OrderObstacle::of(handle.holds_outside_effects(), handle.feature_level());
+        let obstacle =
+            OrderObstacle::of(handle.are_side_effects_suspended(), handle.feature_level());
         if record.due_ms() > now_ms {
             self.due_since = None;
             if is_leader && obstacle.is_none() {

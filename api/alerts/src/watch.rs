@@ -37,7 +37,7 @@ pub(super) async fn run(state: ApiState) {
     let stopped = state.shutdown().clone();
     while stopped.run_until_cancelled(looks.tick()).await.is_some() {
         // A copy of another cluster must not send that cluster's alerts.
-        if !state.handle().is_leader() || state.handle().holds_outside_effects() {
+        if !state.handle().is_leader() || state.handle().are_side_effects_suspended() {
             continue;
         }
         if let Err(problem) = look(&state).await {

@@ -76,7 +76,7 @@ pub(super) async fn run(state: ApiState) {
             has_fired: false,
             notified: BTreeSet::new(),
         });
-        if outage.since.elapsed() < PATIENCE || state.handle().holds_outside_effects() {
+        if outage.since.elapsed() < PATIENCE || state.handle().are_side_effects_suspended() {
             continue;
         }
         outage.has_fired = true;

@@ -111,7 +111,7 @@ impl BackupPlan {
     /// and has a place of its own in the target.
     pub(crate) fn in_force(state: &ApiState) -> Result<Option<Self>, Problem> {
         let handle = state.handle();
-        let is_suspended = handle.holds_outside_effects() || state.options().is_fork;
+        let is_suspended = handle.are_side_effects_suspended() || state.options().is_fork;
         let plan = Self::read(&*state.local()?)?.filter(|_| !is_suspended);
         Ok(plan.filter(|plan| *plan.cluster_id == *handle.cluster_id()))
     }
@@ -120,7 +120,7 @@ impl BackupPlan {
     pub(crate) async fn take_over(state: &ApiState) -> Result<(), Problem> {
         let cluster_id = state.handle().cluster_id();
         let Some(plan) = Self::read(&*state.local()?)? else { return Ok(()) };
-        if *plan.cluster_id == *cluster_id || state.handle().holds_outside_effects() {
+        if *plan.cluster_id == *cluster_id || state.handle().are_side_effects_suspended() {
             return Ok(());
         }
         let marking = async { plan.open(&cluster_id).await?.place.mark(&plan.mark).await };

@@ -129,7 +129,7 @@ pub fn plan_backups(
     if is_changed {
         refuse_on_fork(state)?;
     }
-    if is_changed && state.handle().holds_outside_effects() {
+    if is_changed && state.handle().are_side_effects_suspended() {
         let detail = "this cluster was restored from a backup; run `aerodb cluster release` before scheduling backups";
         return Err(Problem::new(Code::Conflict, detail));
     }

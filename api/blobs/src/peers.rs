@@ -147,7 +147,7 @@ pub(super) async fn serve(shared: Arc<ContentState>, mut inbox: Inbox) {
 }
 
 fn answer(shared: &ContentState, message: Message) {
-    if !message.is_question() {
+    if !message.expects_response() {
         return;
     }
     let body = message.body.clone();

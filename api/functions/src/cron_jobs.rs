@@ -26,7 +26,7 @@ const MESSAGE_CHARS_MAX: usize = 1_000;
 /// Runs each job that is due once.
 pub(super) async fn run_due_jobs(state: &ApiState) -> Result<(), Problem> {
     // A copy of another cluster must not repeat its work.
-    if !state.handle().is_leader() || state.handle().holds_outside_effects() {
+    if !state.handle().is_leader() || state.handle().are_side_effects_suspended() {
         return Ok(());
     }
     let now_ms = state.now_ms();

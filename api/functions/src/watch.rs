@@ -61,7 +61,7 @@ async fn look(
     following: &mut HashMap<String, AbortOnDropHandle<()>>,
 ) -> Result<(), Problem> {
     // A copy of another cluster must not do its work once more.
-    if !state.handle().is_leader() || state.handle().holds_outside_effects() {
+    if !state.handle().is_leader() || state.handle().are_side_effects_suspended() {
         following.clear();
         return Ok(());
     }

@@ -74,7 +74,7 @@ pub(super) fn start(state: ApiState) {
 async fn look_after(state: ApiState) {
     loop {
         // A copy of another cluster may share its object store.
-        let is_due = state.handle().is_leader() && !state.handle().holds_outside_effects();
+        let is_due = state.handle().is_leader() && !state.handle().are_side_effects_suspended();
         let has_more = is_due && look(&state).await;
         if !has_more {
             sleep(LOOK).await;

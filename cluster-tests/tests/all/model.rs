@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use aerodb_model::{
     DatabaseModel, DocumentAction, DocumentOperation, DocumentPrecondition, FILTERS,
-    ModelOperation, ModelResult, OperationAnswer, pieces, sequence,
+    ModelOperation, ModelResult, OperationResponse, pieces, sequence,
 };
 use cluster_tests::{Cluster, Options, TestAnswer as Told, TestClient, figure, rounds};
 use proptest::prelude::*;
@@ -64,7 +64,7 @@ impl SequencePlayer {
             self.operations.set(self.operations.get() + 1);
             let (told, done) =
                 (self.ask(turn, op, &prefix, model.revision()).await, model.play(op));
-            if done.changed || matches!(done.answer, OperationAnswer::Refused(_)) {
+            if done.changed || matches!(done.answer, OperationResponse::Refused(_)) {
                 // Requests that wait for an index or a schema get its result.
                 let at = [Some(done.revision), done.settles.as_ref().map(|_| model.revision())];
                 prop_assert!(
@@ -241,43 +241,43 @@ fn without_times(shown: &Value) -> Value {
 fn over_http(
     model: &DatabaseModel,
     op: &ModelOperation,
-    decided: &OperationAnswer,
-) -> OperationAnswer {
+    decided: &OperationResponse,
+) -> OperationResponse {
     match (op, decided) {
-        (ModelOperation::One(step), OperationAnswer::Refused("precondition_failed"))
+        (ModelOperation::One(step), OperationResponse::Refused("precondition_failed"))
             if matches!(step.action, DocumentAction::Patch(_) | DocumentAction::Delete)
                 && model.list(&step.collection, &json!({"id": step.id})).is_empty() =>
         {
-            OperationAnswer::Refused("not_found")
+            OperationResponse::Refused("not_found")
         }
         _ => decided.clone(),
     }
 }
 
 /// The model's answer to a client.
-fn answer(op: &ModelOperation, told: &Told) -> OperationAnswer {
+fn answer(op: &ModelOperation, told: &Told) -> OperationResponse {
     if !told.status.is_success() {
         let code = told.code().unwrap_or_else(|| panic!("{told}"));
-        return OperationAnswer::Refused(Box::leak(code.to_owned().into_boxed_str()));
+        return OperationResponse::Refused(Box::leak(code.to_owned().into_boxed_str()));
     }
     let shown =
         |document: &Value| Some(document).filter(|document| !document.is_null()).map(without_times);
     let each = |items: &Value| items.as_array().unwrap().iter().map(shown).collect();
     match op {
         ModelOperation::Insert(..) | ModelOperation::Upsert(..) => {
-            OperationAnswer::Documents(each(&told.body["items"]))
+            OperationResponse::Documents(each(&told.body["items"]))
         }
         ModelOperation::One(step) if step.action != DocumentAction::Delete => {
-            OperationAnswer::Documents(vec![shown(&told.body)])
+            OperationResponse::Documents(vec![shown(&told.body)])
         }
         ModelOperation::Transact(..) => {
             let results = told.body["results"].as_array().unwrap().iter();
-            OperationAnswer::Documents(results.map(|result| shown(&result["document"])).collect())
+            OperationResponse::Documents(results.map(|result| shown(&result["document"])).collect())
         }
         ModelOperation::Bulk(..) => {
             let number = |name: &str| told.body[name].as_u64().unwrap_or_else(|| panic!("{told}"));
-            OperationAnswer::Affected(number("matched"), number("modified"))
+            OperationResponse::Affected(number("matched"), number("modified"))
         }
-        _ => OperationAnswer::Done,
+        _ => OperationResponse::Done,
     }
 }

@@ -13,7 +13,7 @@ mod value;
 
 pub use filter::matches;
 pub use generate::{FILTERS, IDS, sequence};
-pub use model::{DatabaseModel, ExpectedDocument, ModelResult, OperationAnswer};
+pub use model::{DatabaseModel, ExpectedDocument, ModelResult, OperationResponse};
 pub use op::{
     DocumentAction, DocumentOperation, DocumentPrecondition, IndexDefinition, ModelOperation,
     pieces,
@@ -35,7 +35,7 @@ mod tests {
                 let done = model.play(op);
                 let settled = u64::from(done.changed) + u64::from(done.settles.is_some());
                 prop_assert_eq!(model.revision(), before.0 + settled);
-                if matches!(done.answer, OperationAnswer::Refused(_)) {
+                if matches!(done.answer, OperationResponse::Refused(_)) {
                     prop_assert_eq!(format!("{model:?}"), before.1);
                 }
             }

@@ -54,7 +54,7 @@ pub struct ModelResult {
     /// Whether it changed anything.
     pub changed: bool,
     /// The expected response.
-    pub answer: OperationAnswer,
+    pub answer: OperationResponse,
     /// `(collection name, succeeds)` if the operation starts an index build or schema check. That
     /// background work finishes at the next revision.
     pub settles: Option<(String, bool)>,
@@ -62,7 +62,7 @@ pub struct ModelResult {
 
 /// The response to an operation.
 #[derive(Clone, Debug, PartialEq)]
-pub enum OperationAnswer {
+pub enum OperationResponse {
     /// Success without a result.
     Done,
     /// A rejection with this error code.
@@ -144,7 +144,7 @@ impl DatabaseModel {
                 ModelResult {
                     revision: self.revision,
                     changed: false,
-                    answer: OperationAnswer::Refused(code),
+                    answer: OperationResponse::Refused(code),
                     settles: None,
                 }
             }
@@ -301,7 +301,7 @@ impl DatabaseModel {
         let changed = self.commit(staged)?;
         Ok(AcceptedOperation {
             changed,
-            answer: OperationAnswer::Affected(matched, modified),
+            answer: OperationResponse::Affected(matched, modified),
             settles: None,
         })
     }
@@ -349,7 +349,7 @@ impl DatabaseModel {
             });
         Ok(AcceptedOperation {
             changed,
-            answer: OperationAnswer::Documents(response.collect()),
+            answer: OperationResponse::Documents(response.collect()),
             settles: None,
         })
     }
@@ -482,7 +482,7 @@ impl DatabaseModel {
             .map(|(name, id)| self.doc(name, id).map(|doc| doc.to_response(id)));
         AcceptedOperation {
             changed,
-            answer: OperationAnswer::Documents(response.collect()),
+            answer: OperationResponse::Documents(response.collect()),
             settles: None,
         }
     }
@@ -491,13 +491,13 @@ impl DatabaseModel {
 /// Result of an accepted operation.
 struct AcceptedOperation {
     changed: bool,
-    answer: OperationAnswer,
+    answer: OperationResponse,
     settles: Option<(String, bool)>,
 }
 
 impl AcceptedOperation {
     fn done(changed: bool) -> Self {
-        Self { changed, answer: OperationAnswer::Done, settles: None }
+        Self { changed, answer: OperationResponse::Done, settles: None }
     }
 }
 

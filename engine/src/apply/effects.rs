@@ -139,7 +139,7 @@ impl<'a> EffectWriter<'a> {
         for effects in batch.effects {
             self.apply_effects(effects)?;
         }
-        self.remember_outcomes();
+        self.write_entry_outcomes();
         // Acknowledge after recording the outcomes. A node can abandon a command while it is being
         // decided, so one entry can hold both an outcome and the acknowledgement that deletes it.
         for ack in &batch.acks {

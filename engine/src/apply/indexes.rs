@@ -201,7 +201,7 @@ impl IndexWrites {
                 };
                 // The history key holds the revision that added the entry, and the value holds the
                 // revision that removed it.
-                let past = keys::index_past(&key, entry.revision);
+                let past = keys::index_history_key(&key, entry.revision);
                 self.historical.insert(past.clone(), IndexEntry { revision, role: entry.role });
                 historical.push(past);
                 self.entries.insert(key, None);

@@ -34,7 +34,7 @@ impl SessionOutcomes {
 
 impl EffectWriter<'_> {
     /// Writes the outcomes of the current entry, after its effects.
-    pub(super) fn remember_outcomes(&mut self) {
+    pub(super) fn write_entry_outcomes(&mut self) {
         for (session, outcomes) in std::mem::take(&mut self.outcomes.entry) {
             let largest = outcomes.iter().map(|one| one.number).max().unwrap_or(0);
             self.outcomes.records.insert((session, largest));

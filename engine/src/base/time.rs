@@ -195,7 +195,7 @@ impl TimeParser<'_> {
 /// If the clock is behind the last assigned time by less than this, that time is reused until the
 /// clock catches up. Clocks of successive leaders differ slightly, and `_updated_at` should not go
 /// backwards because of that. A larger difference means that a clock was wrong.
-pub(crate) const CLOCK_FALL_MS_MIN: u64 = 10_000;
+pub(crate) const CLOCK_REGRESSION_MS_MIN: u64 = 10_000;
 
 #[cfg(test)]
 mod tests {

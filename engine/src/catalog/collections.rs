@@ -148,7 +148,8 @@ impl Catalog {
         // `auth.identities` and `auth.mfa_factors` are stored in the user's document, so any write
         // to it can fire their triggers.
         let has_identity_or_factor_triggers = || {
-            collection.name == USERS.name && self.sql().list_watched_user_parts().next().is_some()
+            collection.name == USERS.name
+                && self.sql().list_user_views_with_triggers().next().is_some()
         };
         has_triggers
             && (fires_on(operation)

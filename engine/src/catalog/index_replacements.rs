@@ -178,7 +178,7 @@ pub(crate) fn select_read_fields(index: &Index, fields: &[String]) -> Result<Vec
     if !index.filter.is_empty() {
         let filter = json::parse(&index.filter, &json::STORED)
             .map_err(|error| Error::malformed("the filter of an index", error))?;
-        let filter = Filter::parse_of_index(&filter, true)
+        let filter = Filter::parse_index_filter(&filter, true)
             .map_err(|error| Error::malformed("the filter of an index", error))?;
         filter.each_path(&mut |path| {
             members.extend(path.segments().first().map(|first| first.name().to_owned()));

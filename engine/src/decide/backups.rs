@@ -11,7 +11,7 @@ use super::overlay::Overlay;
 use super::upkeep::DONE;
 
 /// Allows external side effects to resume (`StateMeta::outside_effects_held`).
-pub(super) fn release_outside_effects(overlay: &Overlay) -> Result<OperationDecision, DecideError> {
+pub(super) fn resume_side_effects(overlay: &Overlay) -> Result<OperationDecision, DecideError> {
     overlay.require_level(FEATURE_LEVEL_6, "Releasing a cluster")?;
     Ok(OperationDecision::Internal {
         effects: vec![Effect { kind: Some(Kind::Release(true)) }],

@@ -19,7 +19,7 @@ use super::refusal;
 use super::target::TargetCollection;
 use crate::catalog::credential::{AccessOperation, Principal};
 use crate::catalog::file_fields::FileField;
-use crate::catalog::policy::{PolicySide, TrialOutcome};
+use crate::catalog::policy::{PolicyOutcome, PolicySide};
 use crate::document::body;
 use crate::document::filter::{FieldTest, Filter, FilterCondition};
 use crate::document::json::{FieldPath, MemberNames, Value};
@@ -182,7 +182,7 @@ impl PolicyGuard<'_> {
     ) -> Result<bool, DecideError> {
         let outcome =
             self.check(overlay, target, (operation, PolicySide::Before), &document.body)?;
-        Ok(outcome == TrialOutcome::Allowed)
+        Ok(outcome == PolicyOutcome::Allowed)
     }
 }
 

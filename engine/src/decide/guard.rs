@@ -24,7 +24,7 @@ use crate::base::work::WorkMeter;
 use crate::catalog::credential::{AccessOperation, Principal};
 use crate::catalog::is_system;
 use crate::catalog::policy::{
-    self, AccessPath, DocumentAccess, PolicySide, TrialOutcome, check_document,
+    self, AccessPath, DocumentAccess, PolicyOutcome, PolicySide, check_document,
 };
 use crate::document::filter::Filter;
 use crate::document::matcher::FilterMatcher;
@@ -183,7 +183,7 @@ impl<'w> PolicyGuard<'w> {
         target: &TargetCollection,
         (operation, side): (AccessOperation, PolicySide),
         body: &[u8],
-    ) -> Result<TrialOutcome, DecideError> {
+    ) -> Result<PolicyOutcome, DecideError> {
         check_document(operation, side, |checked| {
             let access = self.access(overlay, target, checked, side)?;
             self.test_access(overlay, &access, body)
@@ -288,7 +288,7 @@ impl OverlayWriter<'_> {
     ) -> Result<bool, DecideError> {
         let Some(guard) = self.guard(target) else { return Ok(true) };
         let read = (AccessOperation::Select, PolicySide::Before);
-        Ok(guard.check(self.overlay, target, read, &document.body)? == TrialOutcome::Allowed)
+        Ok(guard.check(self.overlay, target, read, &document.body)? == PolicyOutcome::Allowed)
     }
 
     /// Rejects an operation that no policy allows for the caller.
@@ -321,9 +321,9 @@ impl OverlayWriter<'_> {
             return Err(document_not_found(&target.name, id).into());
         };
         match guard.check(self.overlay, target, (operation, PolicySide::Before), &existing.body)? {
-            TrialOutcome::Allowed => return Ok(()),
-            TrialOutcome::Hidden => return Err(document_not_found(&target.name, id).into()),
-            TrialOutcome::Refused | TrialOutcome::Closed => {}
+            PolicyOutcome::Allowed => return Ok(()),
+            PolicyOutcome::Hidden => return Err(document_not_found(&target.name, id).into()),
+            PolicyOutcome::Refused | PolicyOutcome::Closed => {}
         }
         let detail = format!(
             "row-level security policies on {:?} do not allow this caller to {} document {id:?}",
@@ -373,11 +373,11 @@ impl OverlayWriter<'_> {
         }
         let mut outcome =
             guard.check(self.overlay, target, (operation, PolicySide::After), body)?;
-        if outcome == TrialOutcome::Allowed && guard.is_read_back.get() {
+        if outcome == PolicyOutcome::Allowed && guard.is_read_back.get() {
             let read = (AccessOperation::Select, PolicySide::Before);
             outcome = guard.check(self.overlay, target, read, body)?;
         }
-        if outcome == TrialOutcome::Allowed {
+        if outcome == PolicyOutcome::Allowed {
             return guard.check_file_names(self.overlay, target, id, body);
         }
         let what = if operation == AccessOperation::Insert { "insert" } else { "update" };
@@ -428,7 +428,7 @@ impl OverlayWriter<'_> {
         for id in ids {
             if let Some(document) = self.overlay.document(target.id, &id)?
                 && guard.check(self.overlay, target, checked, &document.body)?
-                    == TrialOutcome::Allowed
+                    == PolicyOutcome::Allowed
             {
                 guard.named.borrow_mut().insert(id.clone());
                 kept.insert(id);

@@ -86,7 +86,9 @@ use detached::WriteJournal;
 pub use detached::{DetachedRun, WriteHold};
 use error::DecideError;
 use guard::PolicyGuard;
-pub use numbers::{NUMBER_MAX, is_made_up, read_last_id, take_ids, take_ids_before, taken_ids};
+pub use numbers::{
+    NUMBER_MAX, is_placeholder_id, read_last_id, take_ids, take_ids_before, taken_ids,
+};
 use overlay::Overlay;
 pub use preview::{preview_insert, preview_update};
 pub use sessions::CommandNumber;
@@ -281,7 +283,7 @@ impl Decider {
             Err(refusal) => return Ok(Ok(self.refuse(refusal))),
         };
         let (principal, level) = (principal.as_ref(), self.overlay.feature_level());
-        *holder = work_shares::name_holder(command, principal, level);
+        *holder = work_shares::find_charged_account(command, principal, level);
         let idempotency_key = match idempotency::look_up(&self.overlay, command)? {
             idempotency::IdempotencyState::Unused => None,
             idempotency::IdempotencyState::New(key) => Some(key),
@@ -418,7 +420,7 @@ impl Decider {
             Op::OpenSession(open) => sessions::open(overlay, open, self.seq + 1)?,
             Op::AdvanceWatermarks(marks) => upkeep::advance_watermarks(overlay, marks, stamp)?,
             Op::CollectGarbage(garbage) => upkeep::collect_garbage(overlay, garbage, stamp)?,
-            Op::Release(_) => backups::release_outside_effects(overlay)?,
+            Op::Release(_) => backups::resume_side_effects(overlay)?,
             Op::ChangePolicies(change) => policies::change(overlay, change, stamp, |_| false)?,
             Op::ChangeCatalog(change) => catalog_change::change(&mut writer, change)?,
             Op::NoteBackup(backup) => backups::record_backup(overlay, backup)?,

@@ -47,7 +47,7 @@ pub(super) fn format_counter_id(number: u64) -> String {
 
 /// Whether `id` is a generated placeholder (a UUIDv7), which a collection with integer IDs replaces
 /// with a number. Nodes generate one for a request without an ID, and so do offline clients.
-pub fn is_made_up(id: &str) -> bool {
+pub fn is_placeholder_id(id: &str) -> bool {
     let bytes = id.as_bytes();
     // Check the positions of a UUID's hyphens and its version digit.
     bytes.len() == 36 && [8, 13, 18, 23].iter().all(|at| bytes[*at] == b'-') && bytes[14] == b'7'
@@ -112,7 +112,7 @@ impl OverlayWriter<'_> {
         target: &TargetCollection,
         document: &NewDocument,
     ) -> Result<Option<NewDocument>, DecideError> {
-        if !target.integer_ids || !is_made_up(&document.id) {
+        if !target.integer_ids || !is_placeholder_id(&document.id) {
             return Ok(None);
         }
         let id = format_counter_id(self.take_number(target)?);
@@ -149,7 +149,8 @@ impl OverlayWriter<'_> {
         target: &TargetCollection,
         documents: &[NewDocument],
     ) -> Result<Option<Vec<NewDocument>>, DecideError> {
-        if !target.integer_ids || !documents.iter().any(|document| is_made_up(&document.id)) {
+        if !target.integer_ids || !documents.iter().any(|document| is_placeholder_id(&document.id))
+        {
             return Ok(None);
         }
         let numbered = documents
@@ -257,7 +258,8 @@ mod tests {
     #[test]
     fn generated_ids_are_recognized() {
         assert!(
-            is_made_up("0197c6a0-1c1e-7f3a-8a44-6f7d3d2b1a00") && !is_made_up("0000000000000042")
+            is_placeholder_id("0197c6a0-1c1e-7f3a-8a44-6f7d3d2b1a00")
+                && !is_placeholder_id("0000000000000042")
         );
     }
 }

@@ -32,8 +32,8 @@ use super::{OperationDecision, refusal, restore_sql, sql_definitions};
 use crate::base::time::rfc3339;
 use crate::catalog::snapshots::{
     FILE_COLLECTIONS, NamedSnapshot, RESTORES, RestoreJob, RestoreObstacle, RestoreState,
-    RestoreTarget, SnapshotCollection, hidden_name, is_file_collection, obstacle_message,
-    stored_fields,
+    RestoreTarget, SnapshotCollection, hidden_name, is_file_collection, stored_fields,
+    truncate_restore_error,
 };
 use crate::catalog::{Catalog, is_system};
 use crate::document::body;
@@ -454,7 +454,7 @@ pub(super) fn end(
                 let obstacle = RestoreObstacle {
                     collection: collection.unwrap_or_default(),
                     id: String::new(),
-                    message: obstacle_message(&cause.detail),
+                    message: truncate_restore_error(&cause.detail),
                 };
                 let job = RestoreJob { problems: vec![obstacle], problem_count: 1, ..unfinished };
                 return revert(writer, &jobs, &end.job, job);

@@ -27,8 +27,7 @@ use crate::catalog::Catalog;
 use crate::catalog::credential::Principal;
 use crate::catalog::snapshots::{
     FILE_COLLECTIONS, NamedSnapshot, RESTORES, RestoreJob, SNAPSHOTS, SnapshotCollection,
-    SnapshotSummary, hidden_name, in_order_of_removal, is_covered, is_file_collection,
-    stored_fields,
+    SnapshotSummary, hidden_name, is_covered, is_file_collection, sort_for_eviction, stored_fields,
 };
 use crate::prepare::{self, SystemWrite};
 use crate::storage::error::Error;
@@ -214,7 +213,7 @@ pub(super) fn stage_automatic(
         restores.iter().map(|found| RestoreJob::decode(&found.body)).collect::<Result<_, _>>()?;
     let automatic = snapshots.iter().filter(|found| found.before.is_some()).count();
     let surplus = (automatic + 1).saturating_sub(writer.limits.automatic_snapshots_max.max(1));
-    for oldest in in_order_of_removal(snapshots, &restores).iter().take(surplus) {
+    for oldest in sort_for_eviction(snapshots, &restores).iter().take(surplus) {
         let existing = writer.overlay.document(target.id, &oldest.name)?;
         writer.overlay.stage_document(target.id, &oldest.name, existing, None);
     }

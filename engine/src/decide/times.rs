@@ -4,12 +4,12 @@
 //! step is treated as a correction, and timestamps follow it. Log entries also carry the largest
 //! timestamp so far, because apply rejects an entry whose `time_ms` decreases.
 
-use crate::base::time::CLOCK_FALL_MS_MIN;
+use crate::base::time::CLOCK_REGRESSION_MS_MIN;
 use aerodb_proto as proto;
 
 /// Whether `time_ms` is so far ahead that it came from a wrong clock.
 pub(super) fn is_far_ahead(time_ms: u64, now_ms: u64) -> bool {
-    time_ms > now_ms.saturating_add(CLOCK_FALL_MS_MIN)
+    time_ms > now_ms.saturating_add(CLOCK_REGRESSION_MS_MIN)
 }
 
 pub(super) struct CommandClock {

@@ -110,7 +110,7 @@ pub enum CommandDeferral {
 pub struct SharedVerdict {
     /// The verdict, unless the command is deferred.
     pub verdict: Result<CommandVerdict, CommandDeferral>,
-    /// The account to charge; see [`Decider::find_share_holder`].
+    /// The account to charge; see [`Decider::find_caller_account`].
     pub holder: Option<String>,
 }
 
@@ -152,12 +152,12 @@ pub(super) fn can_defer(command: &Command, feature_level: u32) -> bool {
 /// The account of a command: the name under which its caller's use of the leader's time is tracked.
 fn name_account(command: &Command, principal: Option<&Principal>) -> String {
     let is_request = matches!(command.op, Some(Op::RunSql(_)));
-    sql::name_bucket(principal, command.caller.as_ref(), is_request).to_owned()
+    sql::rate_limit_key(principal, command.caller.as_ref(), is_request).to_owned()
 }
 
 /// The account to charge for time on the decide task. Only deferrable commands of callers to whom
 /// policies apply are charged.
-pub(super) fn name_holder(
+pub(super) fn find_charged_account(
     command: &Command,
     principal: Option<&Principal>,
     feature_level: u32,
@@ -186,13 +186,13 @@ impl Decider {
     ///
     /// # Errors
     /// When the storage fails.
-    pub fn find_share_holder(
+    pub fn find_caller_account(
         &self,
         command: &Command,
         now_ms: u64,
     ) -> Result<Option<String>, Error> {
         let principal = caller::check(&self.overlay, command, now_ms)?.ok().flatten();
-        Ok(name_holder(command, principal.as_ref(), self.feature_level()))
+        Ok(find_charged_account(command, principal.as_ref(), self.feature_level()))
     }
 
     /// Like [`Decider::decide`], but defers a command that exceeds `grant` or is held.

@@ -104,7 +104,7 @@ fn trim_history(
             for former in event.former_entries {
                 // Check each removed index entry's own lifetime, which can begin before the
                 // version's.
-                let added = keys::index_past_parts(&former).map_or(0, |(_, added)| added);
+                let added = keys::split_index_history_key(&former).map_or(0, |(_, added)| added);
                 match last_pin(pins, added, revision) {
                     Some(_) => is_needed = true,
                     None => batch.delete(INDEX_HISTORY, former),

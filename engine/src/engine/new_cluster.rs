@@ -36,7 +36,7 @@ impl Engine {
     ///
     /// # Errors
     /// If `dir` already exists or cannot be created.
-    pub fn folder_for_files(dir: &Path) -> Result<PathBuf, Error> {
+    pub fn create_store_dir(dir: &Path) -> Result<PathBuf, Error> {
         if dir.exists() {
             return Err(Error::Inconsistent(format!("{} already exists", dir.display())));
         }
@@ -47,7 +47,7 @@ impl Engine {
     ///
     /// # Errors
     /// When there is none.
-    pub fn folder_of_files(dir: &Path) -> Result<PathBuf, Error> {
+    pub fn find_store_dir(dir: &Path) -> Result<PathBuf, Error> {
         StateDir::open(dir)?.current()
     }
 
@@ -56,7 +56,7 @@ impl Engine {
     ///
     /// # Errors
     /// When the copy is damaged.
-    pub fn digest_of_copy(&self, dir: &Path, pause: &mut dyn FnMut()) -> Result<String, Error> {
+    pub fn digest_checkpoint(&self, dir: &Path, pause: &mut dyn FnMut()) -> Result<String, Error> {
         let store = self.env.open_read_only(dir, &SPEC)?;
         let limits = Limits { document_cache_bytes_max: COPY_CACHE_BYTES, ..self.limits.clone() };
         let current = load_state(store, dir.to_path_buf(), &limits)?;

@@ -44,7 +44,7 @@ impl StateLoader {
     /// # Errors
     /// When it exists or cannot be written.
     pub fn create(env: &dyn StoreEnv, dir: &Path) -> Result<Self, Error> {
-        Ok(Self(env.open(&Engine::folder_for_files(dir)?, &SPEC)?))
+        Ok(Self(env.open(&Engine::create_store_dir(dir)?, &SPEC)?))
     }
 
     /// Adds `pairs`, sorted by key, to a column family. Several threads can load disjoint key

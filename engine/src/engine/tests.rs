@@ -337,7 +337,7 @@ fn new_cluster_starts_from_an_existing_state() {
     let dir = TempDir::new().unwrap();
     let copy = dir.path().join("copy");
     node.engine().checkpoint(&copy).unwrap();
-    assert_eq!(node.engine().digest_of_copy(&copy, &mut || {}).unwrap(), digest);
+    assert_eq!(node.engine().digest_checkpoint(&copy, &mut || {}).unwrap(), digest);
 
     let mut node = node;
     let identity = proto::Identity { cluster_id: "new".into(), secret: vec![1; 32].into() };

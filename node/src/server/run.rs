@@ -399,7 +399,7 @@ fn not_started(error: StartError, mode: NodeMode) -> anyhow::Error {
                 "stop the process that is using the port, or choose another port with {option}"
             ))
         }
-        StartError::OlderProgram(_) => advice.remedy(
+        StartError::BinaryTooOld(_) => advice.remedy(
             "install the version that last used this data directory, or a newer one; the data \
              is unchanged",
         ),

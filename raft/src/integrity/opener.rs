@@ -168,7 +168,7 @@ impl StoreOpener {
             Ok(engine) => Ok(Ok(engine)),
             Err(error) if error.is_corruption() => Ok(Err(error.to_string())),
             Err(error @ aerodb_engine::Error::NewerData { .. }) => {
-                Err(StartError::OlderProgram(error.to_string()))
+                Err(StartError::BinaryTooOld(error.to_string()))
             }
             Err(error) => Err(self.data_error(error)),
         }

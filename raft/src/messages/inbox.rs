@@ -38,7 +38,7 @@ impl Message {
     }
 
     /// Whether the sender is waiting for a response.
-    pub fn is_question(&self) -> bool {
+    pub fn expects_response(&self) -> bool {
         self.answer.as_ref().is_some_and(|answer| !answer.is_closed())
     }
 }

@@ -14,7 +14,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use crate::convert;
 use crate::runtime::spawn::{Spawner, run_blocking};
 use crate::snapshot::transfer::{
-    OutgoingTransfers, SnapshotPiece, SnapshotReadError, SnapshotReader, TransferProgress,
+    OutgoingTransfers, SnapshotFileChunk, SnapshotReadError, SnapshotReader, TransferProgress,
 };
 use crate::snapshot::{SnapshotDir, SnapshotVerifier};
 use crate::types::{TypeConfig, Vote};
@@ -117,7 +117,7 @@ impl SnapshotFeeder<'_> {
         let idle = self.link.options().snapshot_idle_timeout;
         // An empty chunk identifies the transfer even if no data is missing.
         self.send_chunk(
-            self.build_chunk(SnapshotPiece { file: 0, offset: 0, data: Bytes::new() }),
+            self.build_chunk(SnapshotFileChunk { file: 0, offset: 0, data: Bytes::new() }),
             idle,
         )
         .await?;
@@ -148,7 +148,7 @@ impl SnapshotFeeder<'_> {
         }
     }
 
-    fn build_chunk(&self, piece: SnapshotPiece) -> proto::SnapshotChunk {
+    fn build_chunk(&self, piece: SnapshotFileChunk) -> proto::SnapshotChunk {
         proto::SnapshotChunk {
             group: GROUP,
             transfer: self.transfer.clone(),

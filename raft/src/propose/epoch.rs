@@ -384,7 +384,7 @@ impl<'a> Epoch<'a> {
         // Look up the caller only if some caller is being throttled, because `evaluate` has to
         // repeat the lookup.
         let holder = if self.callers.has_debts() {
-            self.decider.find_share_holder(&task.command, self.context.clock.now_ms())?
+            self.decider.find_caller_account(&task.command, self.context.clock.now_ms())?
         } else {
             None
         };
@@ -588,7 +588,7 @@ impl<'a> Epoch<'a> {
         if entry.bulk == 0 {
             return;
         }
-        if self.context.reads.take_was_asked() {
+        if self.context.reads.take_had_reads() {
             bulk_queue.record_other_request(Instant::now());
         }
         bulk_queue.record_bulk_entry(entry.began, self.context.engine.compaction_backlog());

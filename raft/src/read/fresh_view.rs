@@ -103,7 +103,7 @@ impl RaftNode {
     /// lease, and has applied the read index.
     fn try_read_linearizable(&self) -> Result<Option<Arc<StateView>>, Error> {
         let leased = self.confirm_by_lease();
-        let Some(point) = leased.or_else(|| self.consensus.reads.confirm_at_once()) else {
+        let Some(point) = leased.or_else(|| self.consensus.reads.confirm_as_sole_voter()) else {
             return Ok(None);
         };
         // Taken after the read arrived, so it includes every write acknowledged before then.

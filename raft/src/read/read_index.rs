@@ -92,7 +92,7 @@ impl LeaderReads {
     }
 
     /// Whether a read has asked for a round since the last call.
-    pub(crate) fn take_was_asked(&self) -> bool {
+    pub(crate) fn take_had_reads(&self) -> bool {
         self.was_asked.swap(false, Ordering::Relaxed)
     }
 
@@ -252,7 +252,7 @@ impl ReadIndexClient {
     }
 
     /// Returns a read index without waiting, if this node is the cluster's only member.
-    pub(crate) fn confirm_at_once(&self) -> Option<ReadPoint> {
+    pub(crate) fn confirm_as_sole_voter(&self) -> Option<ReadPoint> {
         self.leader.sole_voter.confirm()
     }
 

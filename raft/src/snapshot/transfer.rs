@@ -11,7 +11,7 @@ mod progress;
 mod tests;
 
 pub(crate) use incoming::{AcceptedOffer, ReceivedSnapshot, SnapshotReceiver};
-pub(crate) use outgoing::{SnapshotPiece, SnapshotReadError, SnapshotReader};
+pub(crate) use outgoing::{SnapshotFileChunk, SnapshotReadError, SnapshotReader};
 pub(crate) use progress::{OutgoingTransfers, TransferProgress};
 
 /// The maximum size of a chunk.

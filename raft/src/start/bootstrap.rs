@@ -23,7 +23,7 @@ use openraft::storage::RaftLogStorage;
 use tokio::time::sleep;
 
 use super::error::StartError;
-use super::joining::OwnRecord;
+use super::joining::StoredNodeIdentity;
 use super::loss_marker::{self, LossMarker};
 use super::relearn::relearn;
 use super::survey::{LearnedMembership, MemberSurvey, name_nodes};
@@ -61,7 +61,7 @@ const LOG_EVERY_ROUNDS: u32 = 50;
 /// The state of the data directory, which the node reports to other members until Raft runs.
 pub(crate) fn data_status(
     options: &Options,
-    own: &OwnRecord,
+    own: &StoredNodeIdentity,
     log: &LogStore,
     engine: &Engine,
     integrity: &Integrity,

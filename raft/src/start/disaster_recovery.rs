@@ -78,7 +78,7 @@ pub fn recover(
     // Keep quarantined data, which can hold the last copy of writes that the new cluster lacks.
     preserve_quarantine(data_dir, &survived.former_cluster_id).map_err(recovery_error)?;
     // A single rename activates the new state.
-    let new_state = Engine::folder_of_files(&staging.join("state")).map_err(recovery_error)?;
+    let new_state = Engine::find_store_dir(&staging.join("state")).map_err(recovery_error)?;
     engine.install(&new_state).map_err(recovery_error)?;
     remove(&staging).map_err(recovery_error)?;
     Ok(survived)
@@ -95,7 +95,7 @@ fn build_new_state(
     let log = env.open(&data_dir.join("log"), &LOG_SPEC).map_err(recovery_error)?;
     // Work on a copy, so that the old cluster can use the directory until the conversion is
     // complete.
-    let files = Engine::folder_for_files(&staging.join("state")).map_err(recovery_error)?;
+    let files = Engine::create_store_dir(&staging.join("state")).map_err(recovery_error)?;
     remove(&files).map_err(recovery_error)?;
     engine.checkpoint(&files).map_err(recovery_error)?;
     let copy = Engine::open(env.clone(), &staging.join("state"), Limits::default())

@@ -34,7 +34,7 @@ pub enum StartError {
     Options(String),
     /// This binary is too old for the node's data or its cluster.
     #[error("{0}")]
-    OlderProgram(String),
+    BinaryTooOld(String),
     /// The cluster rejected this node.
     #[error("{0}")]
     Refused(String),

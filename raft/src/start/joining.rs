@@ -40,9 +40,9 @@ pub(crate) enum DataDirContent {
 
 /// A node's stored identity.
 #[derive(Clone, Debug)]
-pub(crate) struct OwnRecord(proto::NodeRecord);
+pub(crate) struct StoredNodeIdentity(proto::NodeRecord);
 
-impl OwnRecord {
+impl StoredNodeIdentity {
     /// Reads the record, and fills in missing fields from the configuration.
     pub(crate) fn load(
         store: &dyn KvStore,
@@ -160,7 +160,7 @@ pub(crate) async fn check_cluster(
 /// If the cluster rejects the node.
 pub(crate) async fn join(
     options: &Options,
-    own: &OwnRecord,
+    own: &StoredNodeIdentity,
     store: &dyn KvStore,
     channels: &PeerConnections,
     identity: &NodeIdentity,

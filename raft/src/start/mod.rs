@@ -29,7 +29,7 @@ use tokio_util::sync::CancellationToken;
 use self::bootstrap::{BootstrapContext, BootstrapMode};
 use self::deferred::DeferredConsensus;
 pub use self::error::StartError;
-use self::joining::OwnRecord;
+use self::joining::StoredNodeIdentity;
 use self::storage::OpenStorage;
 use self::survey::LearnedMembership;
 use crate::Raft;
@@ -123,7 +123,7 @@ struct StartingNode {
     storage: OpenStorage,
     process: ProcessStats,
     metrics: Arc<Metrics>,
-    own: OwnRecord,
+    own: StoredNodeIdentity,
     /// Whether the state must be replaced by a snapshot from another member.
     needs_snapshot: bool,
     /// The newest known membership, if this node needs other members before Raft can run.
@@ -164,7 +164,7 @@ impl StartingNode {
         let metrics = Metrics::new(registry).map_err(|e| StartError::Options(e.to_string()))?;
         let metrics = Arc::new(metrics);
 
-        let own = OwnRecord::load(&*storage.log_db, &options, random, storage.content()?)?;
+        let own = StoredNodeIdentity::load(&*storage.log_db, &options, random, storage.content()?)?;
         options.node_id = own.node_id();
         let cluster_id = storage.cluster_id(&own)?;
         let needs_snapshot = storage.needs_snapshot();
@@ -562,7 +562,7 @@ fn fence_when_raft_stops(raft: &Raft, fence: Fence, stop: CancellationToken) {
 /// The members of a new cluster. Every founder writes them as the first entry of its own log, so
 /// the result must be identical on all of them. It therefore uses only the shared configuration,
 /// and nothing that a node knows only about itself.
-fn first_members(options: &Options, own: &OwnRecord) -> BTreeMap<u64, MemberAddresses> {
+fn first_members(options: &Options, own: &StoredNodeIdentity) -> BTreeMap<u64, MemberAddresses> {
     if own.is_joining() {
         return BTreeMap::new();
     }

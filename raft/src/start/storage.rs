@@ -8,7 +8,7 @@ use aerodb_engine::Engine;
 use aerodb_engine::kv::{self, ErrorReportingEnv, KvStore};
 use aerodb_proto::{self as proto, LogLoss};
 
-use super::joining::{DataDirContent, OwnRecord};
+use super::joining::{DataDirContent, StoredNodeIdentity};
 use super::survey::newest_membership;
 use super::{Services, StartError};
 use crate::integrity::{Integrity, StoreOpener};
@@ -117,7 +117,7 @@ impl OpenStorage {
     }
 
     /// The ID of this node's cluster; empty if it has none yet. A restored state has a new one.
-    pub(super) fn cluster_id(&self, own: &OwnRecord) -> Result<String, StartError> {
+    pub(super) fn cluster_id(&self, own: &StoredNodeIdentity) -> Result<String, StartError> {
         let applied = self.engine.cluster_id().map_err(|error| self.data_error(error))?;
         if applied.is_empty() {
             return Ok(own.cluster_id().to_owned());

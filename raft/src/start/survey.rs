@@ -140,7 +140,7 @@ impl MemberSurvey {
     /// Fails if a response shows that this node cannot be a member.
     pub(crate) fn check_admission(&self) -> Result<(), StartError> {
         if let Some(problem) = self.responses().find_map(describe_unsupported_level) {
-            return Err(StartError::OlderProgram(problem));
+            return Err(StartError::BinaryTooOld(problem));
         }
         if self.responses().any(|status| status.removed) {
             return Err(StartError::Refused(REMOVED.to_owned()));

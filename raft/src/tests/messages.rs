@@ -27,7 +27,7 @@ async fn messages_reach_one_node_or_all_and_questions_are_answered() {
     for number in 0..500_u32 {
         let message = next(&mut second).await;
         assert_eq!((message.from, &message.body[..]), (1, &number.to_le_bytes()[..]));
-        assert!(!message.is_question());
+        assert!(!message.expects_response());
     }
     one.send_to_others("chat", "all").unwrap();
     assert_eq!(

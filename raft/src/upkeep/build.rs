@@ -89,12 +89,12 @@ fn next_step(engine: &Engine, documents_max: usize) -> Result<Option<Op>, QueryE
     if let Some(step) = view.schema_step(CHECK_DOCUMENTS_PER_STEP, CHECK_BYTES_PER_STEP)? {
         return Ok(Some(Op::CheckSchema(step)));
     }
-    Ok(due_replacement(&view)?.map(Op::ChangeSettings))
+    Ok(find_due_rebuild(&view)?.map(Op::ChangeSettings))
 }
 
 /// The settings change that starts a pending index rebuild, if any.
-fn due_replacement(view: &StateView) -> Result<Option<ChangeSettings>, QueryError> {
-    let due = view.due_replacement()?;
+fn find_due_rebuild(view: &StateView) -> Result<Option<ChangeSettings>, QueryError> {
+    let due = view.find_due_rebuild()?;
     if let Some(ChangeSettings { collection, lacking_indexes, .. }) = &due
         && !lacking_indexes.is_empty()
     {
@@ -111,7 +111,7 @@ fn due_replacement(view: &StateView) -> Result<Option<ChangeSettings>, QueryErro
 /// On a follower, requests a rebuild of indexes that lack entries only on this node.
 async fn request_index_rebuild(node: &Arc<RaftNode>) {
     let engine = node.storage.engine.clone();
-    let find = move || due_replacement(&*engine.view()?);
+    let find = move || find_due_rebuild(&*engine.view()?);
     let due = run_blocking(node.storage.spawner.as_ref(), find).await;
     if let Ok(Some(change)) = due
         && !change.lacking_indexes.is_empty()

@@ -24,7 +24,7 @@ const SILENT_ELECTIONS: u32 = 4;
 const PROBE_HEARTBEATS: u32 = 2;
 
 /// Suspends heartbeats whenever this node leads without a quorum. Runs until the node stops.
-pub(super) async fn yield_without_majority(node: Arc<RaftNode>) {
+pub(super) async fn suspend_heartbeats_on_quorum_loss(node: Arc<RaftNode>) {
     let mut leadership = node.consensus.leadership.clone();
     loop {
         node.set_silent(false);

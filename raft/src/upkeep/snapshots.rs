@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aerodb_engine::prepare::SystemWrite;
-use aerodb_engine::snapshots::{SNAPSHOTS, obstacle_message};
+use aerodb_engine::snapshots::{SNAPSHOTS, truncate_restore_error};
 use aerodb_engine::view::{QueryError, RestoreWork};
 use aerodb_proto as proto;
 use proto::command::Op;
@@ -87,7 +87,7 @@ async fn run_restore_steps(node: &Arc<RaftNode>) -> bool {
             "rolling back a restore because a document cannot be written"
         );
         let id = step.documents.into_iter().next().map(|document| document.id).unwrap_or_default();
-        let message = obstacle_message(&refusal.detail);
+        let message = truncate_restore_error(&refusal.detail);
         let problem = RestoreProblem { collection: String::new(), id, message };
         let end = proto::EndRestore { job: step.job, problems: vec![problem], problem_count: 1 };
         if propose(node, Op::EndRestore(end)).await.is_none() {

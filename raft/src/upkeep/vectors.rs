@@ -17,7 +17,7 @@ pub(super) async fn train_index(node: Arc<RaftNode>) {
     }
     let engine = node.storage.engine.clone();
     let stop = node.upkeep.stop.clone();
-    let find = move || engine.view()?.due_centers(&|| stop.is_cancelled());
+    let find = move || engine.view()?.train_due_centroids(&|| stop.is_cancelled());
     let found: Result<_, QueryError> = run_blocking(node.storage.spawner.as_ref(), find).await;
     match found {
         Ok(Some(change)) => {

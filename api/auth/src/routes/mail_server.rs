@@ -61,7 +61,7 @@ pub(crate) async fn send_trial(
     let refused = |message: String| Problem::new(Code::InvalidParameter, message);
     let wanted: TrialMail = serde_json::from_slice(&body.bytes)
         .map_err(|error| refused(format!(r#"such as {{"to":"you@app.example"}}: {error}"#)))?;
-    if state.handle().holds_outside_effects() {
+    if state.handle().are_side_effects_suspended() {
         let detail = "this cluster was restored from a backup and does not send email until it \
              is released";
         return Err(Problem::new(Code::Conflict, detail));

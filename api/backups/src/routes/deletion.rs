@@ -46,7 +46,9 @@ pub(super) async fn delete(
         |reason: &str| Problem::new(Code::Conflict, format!("cannot delete backup {id}: {reason}"));
     let plan = plan.ok_or_else(|| refusal("no backup destination is configured"))?;
     // A restored cluster must never write to the backups of the cluster that it came from.
-    if state.handle().holds_outside_effects() || *plan.cluster_id != *state.handle().cluster_id() {
+    if state.handle().are_side_effects_suspended()
+        || *plan.cluster_id != *state.handle().cluster_id()
+    {
         return Err(refusal("this cluster was restored; run `aerodb cluster release` first"));
     }
     let unavailable = |error: Error| refusal(&format!("the destination is unavailable: {error}"));

@@ -268,7 +268,7 @@ async fn answer(state: &ApiState, caller: &Caller) -> Result<Response, Problem> 
     let may_restore = matches!(recovery, Some(RecoveryState::Available | RecoveryState::Unknown));
     let delay = delay.filter(|_| may_restore);
     let archived_until = delay.map(|delay| aerodb_engine::rfc3339(delay.archived_until_ms));
-    let outside_effects_held = state.handle().holds_outside_effects();
+    let outside_effects_held = state.handle().are_side_effects_suspended();
     let answer = ScheduledBackups {
         schedule,
         backups,
@@ -306,7 +306,7 @@ pub(super) async fn put(
     let new: NewBackupSchedule = serde_json::from_slice(&body.bytes).map_err(|error| {
         Problem::new(Code::InvalidParameter, format!("invalid backup schedule: {error}"))
     })?;
-    if state.handle().holds_outside_effects() {
+    if state.handle().are_side_effects_suspended() {
         let detail = "this cluster was restored from a backup; run `aerodb cluster release` before scheduling backups";
         return Err(Problem::new(Code::Conflict, detail));
     }

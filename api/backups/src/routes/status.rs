@@ -65,7 +65,7 @@ fn answer(state: &ApiState) -> Result<Response, Problem> {
         let proto::BackupNote { id, revision, time_ms, bytes } = note;
         BackupRecord { id, revision, time_ms, bytes }
     });
-    let outside_effects_held = state.handle().holds_outside_effects();
+    let outside_effects_held = state.handle().are_side_effects_suspended();
     let at = ReadRevision::revision(state.local()?.revision());
     Ok(at.add_to(serialized(StatusCode::OK, &BackupStatus { last, outside_effects_held })?))
 }

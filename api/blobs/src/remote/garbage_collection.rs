@@ -42,7 +42,7 @@ pub(crate) async fn run(shared: Arc<ContentState>) {
     loop {
         sleep(PAUSE).await;
         // A copy of another cluster changes nothing at other services.
-        if !shared.handle.is_leader() || shared.handle.holds_outside_effects() {
+        if !shared.handle.is_leader() || shared.handle.are_side_effects_suspended() {
             unwanted.clear();
             continue;
         }
@@ -227,7 +227,7 @@ async fn empty(shared: &Arc<ContentState>, store: &RemoteStore) -> Result<(), Pr
 impl ContentService {
     /// Removes what is left in a deleted store. Where that fails, the leader does it later.
     pub async fn empty_former_store(&self, key: &str) {
-        if self.0.handle.holds_outside_effects() {
+        if self.0.handle.are_side_effects_suspended() {
             return;
         }
         let emptying = async {

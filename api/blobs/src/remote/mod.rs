@@ -197,7 +197,7 @@ impl ContentState {
         chunk: &Chunk,
         content: Bytes,
     ) -> Result<(), Problem> {
-        if self.handle.holds_outside_effects() {
+        if self.handle.are_side_effects_suspended() {
             let detail = "this cluster was restored from a backup; run `aerodb cluster release` to allow writes to external services";
             return Err(Problem::new(Code::StoreUnavailable, detail));
         }

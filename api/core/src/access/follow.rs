@@ -262,7 +262,7 @@ async fn read_policy_filter(
 /// Whether a collection's policies depend on other documents or on the time.
 fn has_dynamic_policies(view: &StateView, collection: &Collection) -> bool {
     let names_time = |text: &[u8]| text.windows(TIME.len()).any(|part| part == TIME);
-    view.policies_look_elsewhere(collection)
+    view.policies_have_lookups(collection)
         || collection.policies.iter().any(|policy| names_time(&policy.using))
 }
 

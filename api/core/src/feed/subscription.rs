@@ -204,7 +204,7 @@ impl Subscription {
         let view = feed.node.local_view()?;
         self.wanted.confirm(&view)?;
         if self.wanted.caller.is_bound_by_policies()
-            && view.policies_look_elsewhere(&self.wanted.collection)
+            && view.policies_have_lookups(&self.wanted.collection)
         {
             return Ok(None);
         }

@@ -329,7 +329,7 @@ impl OutboxWorker {
 
     /// Starts the due jobs and returns the delay until the next check.
     async fn take_due(&self) -> Result<Duration, Problem> {
-        if self.state.handle().holds_outside_effects() {
+        if self.state.handle().are_side_effects_suspended() {
             // A copy of another cluster must not send that cluster's emails again.
             return Ok(IDLE);
         }

@@ -582,7 +582,7 @@ impl ApiState {
         operation: AccessOperation,
     ) -> Result<DocumentAccess, Problem> {
         let now_ms = self.now_ms();
-        if who.is_bound_by_policies() && view.policies_look_elsewhere(collection) {
+        if who.is_bound_by_policies() && view.policies_have_lookups(collection) {
             let runs_sql = view.policies_run_sql(collection);
             let (view, collection) = (caller.attach_settings(view), collection.clone());
             let resolve =

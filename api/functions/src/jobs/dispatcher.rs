@@ -85,7 +85,7 @@ impl JobDispatcher {
         let (due_ms, now_ms) = (earliest.first().map(|job| job.due_ms), self.state.now_ms());
         self.update_gauges(&view, due_ms.map_or(0, |due_ms| now_ms.saturating_sub(due_ms)))?;
         // A copy of another cluster must not repeat its work.
-        let is_held = self.state.handle().holds_outside_effects();
+        let is_held = self.state.handle().are_side_effects_suspended();
         let Some(due_ms) = due_ms.filter(|_| !is_held) else { return Ok(IDLE) };
         if due_ms > now_ms {
             return Ok(Duration::from_millis(due_ms - now_ms).min(IDLE));

@@ -9,8 +9,8 @@ use aerodb_engine::decide::{preview_insert, preview_update};
 use aerodb_engine::filter::Filter;
 use aerodb_engine::json::{self, Value};
 use aerodb_engine::policy::{
-    CollectionPolicies, PolicyResult, PolicyTrial, SYSTEM_COLLECTIONS, TrialDocuments,
-    TrialOutcome, TrialVerdict, has_predicates,
+    CollectionPolicies, PolicyOutcome, PolicyResult, PolicyTrial, SYSTEM_COLLECTIONS,
+    TrialDocuments, TrialVerdict, has_predicates,
 };
 use aerodb_engine::view::ListQuery;
 use aerodb_engine::{InCollection, StateView, prepare};
@@ -155,11 +155,11 @@ impl PolicyFinding {
 impl TrialItem {
     fn of(id: Option<String>, verdict: &TrialVerdict, who: &Principal) -> Result<Self, Problem> {
         let (outcome, status) = match verdict.outcome {
-            TrialOutcome::Allowed => ("allowed", 200),
-            TrialOutcome::Closed if *who == Principal::Anonymous => ("closed", 401),
-            TrialOutcome::Closed => ("closed", 403),
-            TrialOutcome::Hidden => ("hidden", 404),
-            TrialOutcome::Refused => ("refused", 403),
+            PolicyOutcome::Allowed => ("allowed", 200),
+            PolicyOutcome::Closed if *who == Principal::Anonymous => ("closed", 401),
+            PolicyOutcome::Closed => ("closed", 403),
+            PolicyOutcome::Hidden => ("hidden", 404),
+            PolicyOutcome::Refused => ("refused", 403),
         };
         let deciding =
             verdict.deciding().into_iter().map(PolicyFinding::of).collect::<Result<_, _>>()?;

@@ -29,6 +29,6 @@ pub use postgres::{TextVector, WEIGHT_MARKS, is_source_text};
 pub use postings::{BlockSummary, PostingCursor, PostingList};
 pub use relevance::{RelevanceScale, WeightSet, WordScores, WordWeight};
 pub use search::{SEARCH_BYTES_MAX, SEARCH_WORDS_MAX, SearchError, SearchSyntax, TextSearch};
-pub use spelling::{TypedWord, near_words};
+pub use spelling::{TypedWord, list_single_edits};
 pub use term::{TermGroup, TermRange};
 pub use version::TokenizerVersion;

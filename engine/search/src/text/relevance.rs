@@ -74,7 +74,7 @@ pub struct RelevanceScale {
 
 impl RelevanceScale {
     /// The BM25 score of a word with this weight that occurs in `document_frequency` documents.
-    pub fn of_word(&self, weight: WordWeight, document_frequency: u64) -> i64 {
+    pub fn score_word(&self, weight: WordWeight, document_frequency: u64) -> i64 {
         let documents = self.documents.max(document_frequency) as f64;
         let document_frequency = document_frequency as f64;
         let idf = (1.0 + (documents - document_frequency + 0.5) / (document_frequency + 0.5)).ln();
@@ -84,10 +84,10 @@ impl RelevanceScale {
         (idf * frequency / (frequency + BM25_K1 * length) * SCORE_SCALE).round() as i64
     }
 
-    /// The result of [`RelevanceScale::of_word`] for every weight.
+    /// The result of [`RelevanceScale::score_word`] for every weight.
     pub fn tabulate(&self, document_frequency: u64) -> WordScores {
         WordScores(std::array::from_fn(|number| {
-            self.of_word(WordWeight(number as u8), document_frequency)
+            self.score_word(WordWeight(number as u8), document_frequency)
         }))
     }
 }
@@ -153,8 +153,9 @@ mod tests {
                 let mut set = WeightSet::default();
                 set.insert(a);
                 set.insert(b);
-                let expected =
-                    scale.of_word(a, document_frequency).max(scale.of_word(b, document_frequency));
+                let expected = scale
+                    .score_word(a, document_frequency)
+                    .max(scale.score_word(b, document_frequency));
                 assert_eq!(scores.max_of(set), expected);
             }
         }
@@ -166,7 +167,7 @@ mod tests {
         const { assert!(WordWeight::COUNT <= 124) };
         let scale = RelevanceScale { documents: 1_000, entries: 100_000 };
         let of = |frequency, words, document_frequency| {
-            scale.of_word(WordWeight::new(frequency, words), document_frequency)
+            scale.score_word(WordWeight::new(frequency, words), document_frequency)
         };
         assert!(of(2, 100, 10) > of(1, 100, 10), "more often");
         assert!(of(1, 20, 10) > of(1, 500, 10), "a shorter text");

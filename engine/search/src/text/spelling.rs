@@ -72,7 +72,7 @@ impl TextSearch {
 
 /// The words that differ from `word` by one insertion, deletion, substitution or swap of adjacent
 /// letters.
-pub fn near_words(word: &str) -> Vec<String> {
+pub fn list_single_edits(word: &str) -> Vec<String> {
     let letters: Vec<char> = word.chars().collect();
     let alphabet = ALPHABETS
         .iter()
@@ -108,12 +108,12 @@ mod tests {
 
     #[test]
     fn near_words_differ_by_one_letter() {
-        let near = near_words("raft");
+        let near = list_single_edits("raft");
         for word in ["rft", "arft", "craft", "rafts", "rift"] {
             assert!(near.contains(&word.to_owned()), "{word}");
         }
         assert!(!near.iter().any(|word| word == "raft" || word == "rifts"));
-        assert!(near_words("книга").contains(&"книги".to_owned()));
+        assert!(list_single_edits("книга").contains(&"книги".to_owned()));
     }
 
     #[test]

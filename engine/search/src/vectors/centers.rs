@@ -71,7 +71,7 @@ impl VectorCenters {
 
 /// The number of lists for an index of `vectors` vectors, chosen so that a search compares about as
 /// many centroids as vectors.
-pub fn groups_for(vectors: u64, dimensions: usize) -> usize {
+pub fn choose_list_count(vectors: u64, dimensions: usize) -> usize {
     let capacity = CENTERS_BYTES_MAX / PackedVector::bytes_of(dimensions);
     (2 * vectors.isqrt() as usize).min(capacity).clamp(1, usize::from(u16::MAX))
 }

@@ -7,7 +7,7 @@ mod centers;
 mod kernel;
 mod packed;
 
-pub use centers::{VectorCenters, groups_for, train};
+pub use centers::{VectorCenters, choose_list_count, train};
 pub use packed::{DistanceBounds, PackedVector, QuantizedQuery};
 
 /// The maximum number of dimensions.

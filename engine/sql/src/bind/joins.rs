@@ -12,7 +12,7 @@
 //! also reads inputs that are joined earlier. An [`AccessClass`] says how an input is read, from a
 //! unique lookup to a full scan. A smaller class is cheaper.
 
-use super::optimize::{filter, optimize, rate_plan, reads_any, split_conjunction};
+use super::optimize::{estimate_access_class, filter, optimize, reads_any, split_conjunction};
 use super::stable::cache_stable_parts;
 use crate::limits::{JOIN_ORDERS_MAX, REORDERED_RELATIONS_MAX, with_stack};
 use crate::plan::*;
@@ -83,14 +83,14 @@ fn estimate_input_access(
     local: &[&BoundExpr],
     linked: &[&BoundExpr],
 ) -> (AccessClass, bool) {
-    let alone = rate_plan(plan, local, true);
+    let alone = estimate_access_class(plan, local, true);
     if linked.is_empty() || alone == AccessClass::Unique {
         return (alone, false);
     }
-    let joined = rate_plan(plan, &[local, linked].concat(), true);
+    let joined = estimate_access_class(plan, &[local, linked].concat(), true);
     // The linked conditions use an index if they improve the class, or if they use one by
     // themselves. Passing `false` ignores the filters that are already in `plan`.
-    let is_lookup = joined < alone || rate_plan(plan, linked, false).uses_index();
+    let is_lookup = joined < alone || estimate_access_class(plan, linked, false).uses_index();
     (joined, is_lookup)
 }
 

@@ -2,11 +2,11 @@
 //!
 //! [`optimize`] walks a plan from the top, and moves each condition as close to a scan as it can
 //! without changing the result. On the way, it orders joins and asks scans for sort orders.
-//! [`rate_plan`] predicts the resulting index use without rewriting the plan. The rules use no
-//! statistics, so a plan depends only on the catalog.
+//! [`estimate_access_class`] predicts the resulting index use without rewriting the plan. The rules
+//! use no statistics, so a plan depends only on the catalog.
 
 use super::joins::optimize_join;
-use super::order::limit_to_extreme;
+use super::order::rewrite_min_max;
 use super::stable::cache_stable_parts;
 use crate::limits::with_stack;
 use crate::plan::*;
@@ -50,18 +50,18 @@ pub(super) fn substitute(
 
 /// Predicts how `plan` would be read if `conditions` were pushed into it. If `with_filters` is set,
 /// the filters already in the plan count too.
-pub(super) fn rate_plan(
+pub(super) fn estimate_access_class(
     plan: &PlanNode,
     conditions: &[&BoundExpr],
     with_filters: bool,
 ) -> AccessClass {
     let rate_passing = |input: &PlanNode, passes: &dyn Fn(&BoundExpr) -> bool| {
         let passing: Vec<_> = conditions.iter().copied().filter(|it| passes(it)).collect();
-        rate_plan(input, &passing, with_filters)
+        estimate_access_class(input, &passing, with_filters)
     };
     let rate_rewritten = |input: &PlanNode, rewrite: &dyn Fn(&BoundExpr) -> Option<BoundExpr>| {
         let rewritten: Vec<_> = conditions.iter().copied().filter_map(rewrite).collect();
-        rate_plan(input, &rewritten.iter().collect::<Vec<_>>(), with_filters)
+        estimate_access_class(input, &rewritten.iter().collect::<Vec<_>>(), with_filters)
     };
     with_stack(|| match plan {
         PlanNode::Scan(scan) => scan.rate_access(&scan.narrow_by(conditions.iter().copied())),
@@ -75,7 +75,7 @@ pub(super) fn rate_plan(
                     all.push(condition);
                 }
             }
-            rate_plan(input, &all, with_filters)
+            estimate_access_class(input, &all, with_filters)
         }
         PlanNode::Project(input, outputs, base) => {
             let is_stable = !outputs.iter().any(BoundExpr::is_volatile);
@@ -91,13 +91,13 @@ pub(super) fn rate_plan(
         PlanNode::Distinct(input, keys) => {
             rate_passing(input, &|it| can_push_below_distinct(it, input, keys))
         }
-        PlanNode::Sort(sort) => rate_plan(&sort.input, conditions, with_filters),
+        PlanNode::Sort(sort) => estimate_access_class(&sort.input, conditions, with_filters),
         PlanNode::Barrier(barrier) => {
             rate_rewritten(&barrier.input, &|it| barrier.make_leakproof(it, &mut Vec::new()))
         }
         PlanNode::SetOperation { sides, work_buffer: None, .. } => {
-            let [a, b] =
-                [0, 1].map(|side: usize| rate_plan(&sides[side], conditions, with_filters));
+            let [a, b] = [0, 1]
+                .map(|side: usize| estimate_access_class(&sides[side], conditions, with_filters));
             if a.uses_index() == b.uses_index() { a.max(b) } else { AccessClass::Full }
         }
         PlanNode::Join(join) if join.kind != JoinKind::Full => {
@@ -220,7 +220,7 @@ pub(super) fn optimize(plan: PlanNode, mut conditions: Vec<BoundExpr>) -> PlanNo
                 let mut input = optimize(*input, pushed);
                 if keys.is_empty() {
                     // Rewrite a lone `min` or `max` as `ORDER BY ... LIMIT 1`.
-                    input = limit_to_extreme(input, &calls);
+                    input = rewrite_min_max(input, &calls);
                 }
                 cache_stable_parts(&mut keys);
                 for call in &mut calls {

@@ -138,7 +138,7 @@ impl SortPlan {
 
 /// Rewrites the input of a lone `min(column)` or `max(column)` as `ORDER BY column LIMIT 1`, if the
 /// column is indexed.
-pub(super) fn limit_to_extreme(input: PlanNode, calls: &[AggregateCall]) -> PlanNode {
+pub(super) fn rewrite_min_max(input: PlanNode, calls: &[AggregateCall]) -> PlanNode {
     let [call] = calls else { return input };
     let FunctionBody::Aggregate(AggregateKind::Extreme(winning_order)) = call.function.body else {
         return input;

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use super::QueryBinder;
-use super::optimize::{optimize, rate_plan, reads_any, split_conjunction};
+use super::optimize::{estimate_access_class, optimize, reads_any, split_conjunction};
 use super::walk::can_copy;
 use crate::plan::*;
 use crate::syntax::tree::SubqueryKind;
@@ -104,7 +104,7 @@ impl QueryBinder<'_> {
         let rows = PlanNode::Filter(Box::new(from.clone()), conditions.to_vec());
         let test = compare_with_slot(key, slot);
         // Use a probe only if testing the key gives a cheaper (lower rated) access path.
-        if rate_plan(&rows, &[&test], true) >= rate_plan(&rows, &[], true) {
+        if estimate_access_class(&rows, &[&test], true) >= estimate_access_class(&rows, &[], true) {
             return Ok(None);
         }
         Ok(Some(ProbePlan { plan: optimize(rows, vec![test]), slot, is_exists: false }))

@@ -429,7 +429,7 @@ impl SqlSession<'_> {
             };
             self.meter.spend(32 + error.message.len() / crate::limits::BYTES_PER_STEP)?;
             // Set `SQLSTATE` and `SQLERRM`.
-            for (slot, text) in (block.error_variables..).zip([&error.code, &error.message]) {
+            for (slot, text) in (block.sqlstate_slot..).zip([&error.code, &error.message]) {
                 self.assign(run, &slot.into(), SqlValue::text(&**text), &SqlType::Text)?;
             }
             let outer = run.caught.replace(error);

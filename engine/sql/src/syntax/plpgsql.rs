@@ -281,9 +281,9 @@ impl<'a> ProgramParser<'a> {
         self.cursor.expect("begin")?;
         self.enclosing.push((label.clone(), false));
         let body = self.read_statements()?;
-        let (mut handlers, mut error_variables) = (Vec::new(), 0);
+        let (mut handlers, mut sqlstate_slot) = (Vec::new(), 0);
         if self.cursor.eat("exception") {
-            error_variables = self.declare_typed("sqlstate", SqlType::Text)?;
+            sqlstate_slot = self.declare_typed("sqlstate", SqlType::Text)?;
             self.declare_typed("sqlerrm", SqlType::Text)?;
             while self.cursor.eat("when") {
                 let codes = self.cursor.read_list("or", |cursor| {
@@ -302,7 +302,7 @@ impl<'a> ProgramParser<'a> {
             variables,
             body,
             handlers,
-            error_variables,
+            sqlstate_slot,
         })))
     }
 

@@ -193,7 +193,7 @@ pub(crate) struct BlockSyntax {
     /// The SQLSTATEs or classes that each handler catches. An empty one is `OTHERS`.
     pub(crate) handlers: Vec<(Vec<String>, StatementList)>,
     /// The index of the variable `sqlstate`. `sqlerrm` has the next index.
-    pub(crate) error_variables: usize,
+    pub(crate) sqlstate_slot: usize,
 }
 
 #[derive(Debug)]

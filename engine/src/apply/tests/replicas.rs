@@ -49,7 +49,8 @@ fn random_leader(seed: u64) -> TestLeader {
                 let idempotency_before_ms = leader.clock_ms - 2_000;
                 let idempotency_keys =
                     leader.node.view().idempotency_before(idempotency_before_ms, 5).unwrap();
-                let ahead_keys = leader.node.view().idempotency_ahead(leader.clock_ms, 5).unwrap();
+                let ahead_keys =
+                    leader.node.view().find_future_idempotency_keys(leader.clock_ms, 5).unwrap();
                 let garbage =
                     proto::CollectGarbage { idempotency_before_ms, idempotency_keys, ahead_keys };
                 leader.decide(&command(Op::CollectGarbage(garbage)));

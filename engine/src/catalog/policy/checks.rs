@@ -1,7 +1,7 @@
 //! Defines which policies an operation must pass, and in which order. Real writes and policy dry
 //! runs share [`check_document`], so they cannot disagree.
 
-use super::{PolicySide, TrialOutcome};
+use super::{PolicyOutcome, PolicySide};
 use crate::catalog::credential::AccessOperation;
 
 /// Checks one version of a document for `operation`: the stored one, or the one being written.
@@ -10,7 +10,7 @@ pub(crate) fn check_document<E>(
     operation: AccessOperation,
     side: PolicySide,
     mut admits: impl FnMut(AccessOperation) -> Result<bool, E>,
-) -> Result<TrialOutcome, E> {
+) -> Result<PolicyOutcome, E> {
     use AccessOperation::{Delete, Insert, Select, Update};
     let required: &[AccessOperation] = match (operation, side) {
         (Select, PolicySide::Before) => &[Select],
@@ -23,11 +23,11 @@ pub(crate) fn check_document<E>(
     for &checked in required {
         if !admits(checked)? {
             return Ok(if checked == Select {
-                TrialOutcome::Hidden
+                PolicyOutcome::Hidden
             } else {
-                TrialOutcome::Refused
+                PolicyOutcome::Refused
             });
         }
     }
-    Ok(TrialOutcome::Allowed)
+    Ok(PolicyOutcome::Allowed)
 }

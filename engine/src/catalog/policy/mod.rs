@@ -49,9 +49,9 @@ use crate::storage::error::Error;
 pub(crate) use checks::check_document;
 pub(crate) use dependencies::PredicateInputs;
 pub(crate) use setting_uses::{SettingScope, record_setting_change};
-pub(crate) use trial::values_given;
+pub(crate) use trial::lookup_test_values;
 pub use trial::{
-    PolicyTrial, TrialDocuments, TrialOutcome, TrialVerdict,
+    PolicyOutcome, PolicyTrial, TrialDocuments, TrialVerdict,
     principal_from_claims as assumed_caller,
 };
 pub(crate) use variables::{
@@ -344,7 +344,7 @@ impl CollectionPolicies {
     }
 
     /// Whether any policy can read other documents, which may need disk I/O.
-    pub fn look_elsewhere(&self) -> bool {
+    pub fn have_lookups(&self) -> bool {
         self.all.iter().any(|policy| policy.has_predicates || !policy.lookup_collections.is_empty())
     }
 
@@ -354,7 +354,11 @@ impl CollectionPolicies {
     }
 
     /// Whether a permissive policy applies to `principal` and `operation`.
-    pub(crate) fn can_open(&self, principal: &Principal, operation: AccessOperation) -> bool {
+    pub(crate) fn has_permissive_policy(
+        &self,
+        principal: &Principal,
+        operation: AccessOperation,
+    ) -> bool {
         self.all.iter().any(|it| !it.definition.restrictive && it.applies_to(operation, principal))
     }
 
@@ -378,7 +382,7 @@ impl CollectionPolicies {
         };
         let can_have_subquery = |source: &str| source.to_ascii_lowercase().contains("from");
         if policy.definition.restrictive {
-            return !self.can_open(principal, operation);
+            return !self.has_permissive_policy(principal, operation);
         }
         self.all.iter().any(allows_all_documents)
             && !list_predicates(policy.template(side)).into_iter().any(can_have_subquery)

@@ -36,7 +36,7 @@ pub struct PolicyTrial<'a> {
 
 /// Whether the policies allow an operation, and how a denial is reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum TrialOutcome {
+pub enum PolicyOutcome {
     /// The operation is allowed.
     Allowed,
     /// No policy allows the operation for the caller's role: 403, or 401 for anonymous callers.
@@ -51,7 +51,7 @@ pub enum TrialOutcome {
 #[derive(Clone, Debug, PartialEq)]
 pub struct TrialVerdict {
     /// The outcome.
-    pub outcome: TrialOutcome,
+    pub outcome: PolicyOutcome,
     /// Whether `using` or `check` decided the outcome.
     pub side: PolicySide,
     /// The results of the policies that were evaluated.
@@ -64,7 +64,7 @@ pub type TrialDocuments = BTreeMap<String, Vec<Value>>;
 impl TrialVerdict {
     /// Whether the operation is allowed.
     pub fn is_allowed(&self) -> bool {
-        self.outcome == TrialOutcome::Allowed
+        self.outcome == PolicyOutcome::Allowed
     }
 
     /// The deciding results: the policy that allows the operation, or all that deny it.
@@ -94,23 +94,23 @@ impl fmt::Display for TrialVerdict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let deciding = self.deciding();
         match self.outcome {
-            TrialOutcome::Allowed => {
+            PolicyOutcome::Allowed => {
                 return match deciding.first() {
                     Some(finding) => write!(f, "allowed by policy {:?}", finding.policy),
                     None => f.write_str("policies do not apply to this caller"),
                 };
             }
-            TrialOutcome::Closed => {
+            PolicyOutcome::Closed => {
                 return f.write_str("no policy allows this operation for this caller");
             }
-            TrialOutcome::Hidden if deciding.is_empty() => {
+            PolicyOutcome::Hidden if deciding.is_empty() => {
                 return f.write_str("no policy allows this caller to read documents");
             }
-            TrialOutcome::Hidden => f.write_str("the caller cannot read the document: ")?,
-            TrialOutcome::Refused if self.side == PolicySide::After => {
+            PolicyOutcome::Hidden => f.write_str("the caller cannot read the document: ")?,
+            PolicyOutcome::Refused if self.side == PolicySide::After => {
                 f.write_str("the new document violates a policy: ")?
             }
-            TrialOutcome::Refused => f.write_str("the caller cannot modify the document: ")?,
+            PolicyOutcome::Refused => f.write_str("the caller cannot modify the document: ")?,
         }
         for (at, finding) in deciding.iter().enumerate() {
             let comma = if at == 0 { "" } else { "; " };
@@ -144,11 +144,11 @@ impl CollectionPolicies {
     ) -> Result<TrialVerdict, L::Error> {
         let verdict = |outcome, side, findings| Ok(TrialVerdict { outcome, side, findings });
         if !trial.who.is_bound_by_policies() {
-            return verdict(TrialOutcome::Allowed, PolicySide::Before, Vec::new());
+            return verdict(PolicyOutcome::Allowed, PolicySide::Before, Vec::new());
         }
         let rules = |operation, side| self.rules(trial.who, operation, side, trial.now_ms, lookup);
         if rules(trial.operation, PolicySide::Before)?.access().is_closed() {
-            return verdict(TrialOutcome::Closed, PolicySide::Before, Vec::new());
+            return verdict(PolicyOutcome::Closed, PolicySide::Before, Vec::new());
         }
         // The side and the policy results of the latest check, which explain the verdict.
         let mut last = (PolicySide::Before, Vec::new());
@@ -164,16 +164,16 @@ impl CollectionPolicies {
                     DocumentAccess::Where(filter) => filter.matches(document),
                 })
             })?;
-            if outcome != TrialOutcome::Allowed {
+            if outcome != PolicyOutcome::Allowed {
                 return verdict(outcome, last.0, last.1);
             }
         }
-        verdict(TrialOutcome::Allowed, last.0, last.1)
+        verdict(PolicyOutcome::Allowed, last.0, last.1)
     }
 }
 
 /// Runs a `$from` lookup on the `given` documents. Returns `None` if they lack the collection.
-pub(crate) fn values_given(
+pub(crate) fn lookup_test_values(
     query: &MembershipQuery,
     given: &TrialDocuments,
 ) -> Result<Option<Vec<Value>>, String> {
@@ -192,7 +192,7 @@ impl MembershipLookup for TrialLookup<'_> {
     type Error = String;
 
     fn values(&self, query: &MembershipQuery) -> Result<Option<Vec<Value>>, String> {
-        values_given(query, self.0)
+        lookup_test_values(query, self.0)
     }
 
     fn prepare_predicate(
@@ -299,7 +299,7 @@ mod tests {
         operation: AccessOperation,
         before: &str,
         after: &str,
-    ) -> (TrialOutcome, String) {
+    ) -> (PolicyOutcome, String) {
         let who = principal_from_claims(&value(who)).unwrap();
         let given = TrialDocuments::from([(
             "members".to_owned(),
@@ -314,7 +314,7 @@ mod tests {
     #[test]
     fn policy_trial_names_the_deciding_clause() {
         use AccessOperation::{Delete, Insert, Select, Update};
-        use TrialOutcome::{Allowed, Closed, Hidden, Refused};
+        use PolicyOutcome::{Allowed, Closed, Hidden, Refused};
         let (ann, bob) = (r#"{"sub":"ann"}"#, r#"{"sub":"bob"}"#);
         let (mine, shared) = (r#"{"owner":"ann"}"#, r#"{"open":true,"team":"red"}"#);
         let hidden = r#"the caller cannot read the document: "own" requires {"owner":{"$eq":"bob"}}; "open" requires {"open":{"$eq":true}}"#;

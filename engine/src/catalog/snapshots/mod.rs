@@ -242,7 +242,7 @@ impl RestoreJob {
 /// Returns the automatic `snapshots` in eviction order, oldest first. Those that one of `restores`
 /// has restored from come last, because they may be used again. The source and undo snapshots of a
 /// running restore are omitted.
-pub(crate) fn in_order_of_removal(
+pub(crate) fn sort_for_eviction(
     mut snapshots: Vec<SnapshotSummary>,
     restores: &[RestoreJob],
 ) -> Vec<SnapshotSummary> {
@@ -260,7 +260,7 @@ pub(crate) fn in_order_of_removal(
 
 /// Truncates `message` to the length that a job stores. Messages can quote documents, and a job
 /// that is too large to write would never end.
-pub fn obstacle_message(message: &str) -> String {
+pub fn truncate_restore_error(message: &str) -> String {
     match message.char_indices().nth(OBSTACLE_CHARS_MAX) {
         Some((end, _)) => format!("{}…", &message[..end]),
         None => message.to_owned(),

@@ -42,7 +42,7 @@ impl MappedTable {
 
     /// Checks that each changed `tsvector` value is a valid literal, and normalizes it. Older rows
     /// can hold plain text in such a column, so unchanged values are skipped.
-    pub(crate) fn parse_sent_vectors(
+    pub(crate) fn parse_changed_tsvectors(
         &self,
         old: Option<&StoredRow>,
         new: &mut [SqlValue],

@@ -550,7 +550,7 @@ impl SqlSchema {
     }
 
     /// Returns the views `auth.identities` and `auth.mfa_factors`, omitting any without triggers.
-    pub(crate) fn list_watched_user_parts(&self) -> impl Iterator<Item = &Arc<MappedTable>> {
+    pub(crate) fn list_user_views_with_triggers(&self) -> impl Iterator<Item = &Arc<MappedTable>> {
         // Search only the end of the map: these service views have synthetic IDs near `u32::MAX`.
         let views = self.tables.values().rev().take(SERVICE_VIEWS.len());
         views.filter(|it| it.kind.is_part_of_user() && !self.catalog.triggers(&it.table).is_empty())

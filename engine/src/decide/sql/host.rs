@@ -227,7 +227,7 @@ impl<'h, 'w> OverlayHost<'h, 'w> {
     fn extend_budget(&mut self, steps: u64, meter: &mut SqlMeter) -> u64 {
         let ceiling = self.writer.meter.remaining() / super::WORK_STEPS_PER_SQL_STEP;
         let budget = &mut self.writer.overlay.sql.budget;
-        let added = meter.raise_step_limit(budget.offer_steps(steps), ceiling);
+        let added = meter.raise_step_limit(budget.extra_steps_allowed(steps), ceiling);
         budget.added_steps += added;
         added
     }

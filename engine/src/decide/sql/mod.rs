@@ -52,7 +52,7 @@ use crate::query::sql::{SqlTrace, run_traced, trace_session};
 use assumed_callers::{ASSUMED_CALLERS_MAX, AssumedCallers};
 use host::OverlayHost;
 pub use outbox::{SQL_BROADCAST_JOB, SQL_HTTP_JOB, SQL_OUTBOX};
-pub(super) use shares::name_bucket;
+pub(super) use shares::rate_limit_key;
 use shares::{CommandBudget, SqlShares};
 
 /// One SQL step takes as long as this many steps of the command's `WorkMeter`.
@@ -178,7 +178,7 @@ fn with_host<'w, T>(
     request: Option<&RunSql>,
     run: impl FnOnce(&SqlSchema, &mut OverlayHost<'_, 'w>, SqlLimits) -> (SqlResult<T>, u64),
 ) -> Result<T, DecideError> {
-    let caller = shares::name_bucket(writer.principal, writer.caller, request.is_some());
+    let caller = shares::rate_limit_key(writer.principal, writer.caller, request.is_some());
     let now_ms = writer.stamp.time_ms;
     let detached_limits = writer.overlay.detached.as_ref().map(|state| state.sql_limits);
     let SqlState { shares, budget, .. } = &mut writer.overlay.sql;

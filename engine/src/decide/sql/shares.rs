@@ -46,7 +46,7 @@ const WAIT_MS_MAX: u64 = 10_000;
 
 /// Returns the key of a caller's bucket. All anonymous callers share one bucket, and so do all
 /// internal writes. A direct SQL call without a caller is a scheduled job; those share a third.
-pub(in crate::decide) fn name_bucket<'a>(
+pub(in crate::decide) fn rate_limit_key<'a>(
     principal: Option<&'a Principal>,
     caller: Option<&'a Caller>,
     is_direct_sql_call: bool,
@@ -146,7 +146,7 @@ impl CommandBudget {
     }
 
     /// Returns how much of the `requested` extra budget can be granted for a scan or a written row.
-    pub(super) fn offer_steps(&self, requested: u64) -> u64 {
+    pub(super) fn extra_steps_allowed(&self, requested: u64) -> u64 {
         if self.is_exempt || self.is_overdrawn() {
             return 0;
         }
@@ -238,9 +238,12 @@ mod tests {
     #[test]
     fn added_steps_are_bounded_for_each_access_and_for_the_command() {
         let mut budget = CommandBudget::default();
-        assert_eq!([300, u64::MAX].map(|it| budget.offer_steps(it)), [300, ACCESS_STEPS_MAX]);
+        assert_eq!(
+            [300, u64::MAX].map(|it| budget.extra_steps_allowed(it)),
+            [300, ACCESS_STEPS_MAX]
+        );
         budget.added_steps = ACCESS_STEPS_MAX * SqlLimits::WRITING.written_rows_max - 7;
-        assert_eq!(budget.offer_steps(300), 7);
+        assert_eq!(budget.extra_steps_allowed(300), 7);
     }
 
     #[test]

@@ -160,7 +160,7 @@ impl OverlayHost<'_, '_> {
     /// Queues cascading deletes for a deleted user's rows in `auth.identities` and
     /// `auth.mfa_factors`, so that the triggers of those tables fire.
     fn queue_orphans(&mut self, id: &str) -> Result<(), HostError> {
-        for part in self.schema.list_watched_user_parts() {
+        for part in self.schema.list_user_views_with_triggers() {
             let Some(user) = self.find_system_document(USERS.name, id)? else { break };
             for row in read_user_rows(part, &user.body)? {
                 let table = part.table.clone();

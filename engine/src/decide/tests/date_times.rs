@@ -113,7 +113,7 @@ fn date_times_are_compared_as_texts_until_the_upgrade_is_finished() {
     let fields = |leader: &TestLeader| {
         leader.node.view().collection("c").unwrap().date_time_fields().to_vec()
     };
-    let unsettled = |leader: &TestLeader| leader.node.view().due_replacement().unwrap();
+    let unsettled = |leader: &TestLeader| leader.node.view().find_due_rebuild().unwrap();
     assert_eq!((fields(&leader), unsettled(&leader)), (Vec::new(), None));
     let raise = proto::RaiseFeatureLevel { feature_level: proto::FEATURE_LEVEL };
     leader.submit(&command(Op::RaiseFeatureLevel(raise)));

@@ -38,7 +38,7 @@ fn index_that_lacks_an_entry_is_made_again() {
     leader.submit(&delete("c", "b"));
     let view = leader.node.view();
     assert!(view.collection("c").unwrap().indexes[0].lacks_entries, "it serves no query");
-    let due = view.due_replacement().unwrap().expect("it has to be made again");
+    let due = view.find_due_rebuild().unwrap().expect("it has to be made again");
     assert_eq!(due.lacking_indexes, [1]);
     let more = proto::ChangeSettings { drop_schema: true, ..due.clone() };
     assert!(show(&leader.decide(&index_upkeep(more))).contains("unauthorized"));
@@ -49,5 +49,5 @@ fn index_that_lacks_an_entry_is_made_again() {
     let index = &collection.indexes[0];
     assert_eq!((&*index.name, index.id, index.lacks_entries), ("by_n", 2, false));
     assert_eq!(view.indexes(&collection).unwrap()[0].entries, 1);
-    assert_eq!(view.due_replacement().unwrap(), None);
+    assert_eq!(view.find_due_rebuild().unwrap(), None);
 }

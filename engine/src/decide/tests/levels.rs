@@ -88,7 +88,7 @@ fn clock_correction_reaches_document_times_and_idempotency_keys() {
             let garbage = proto::CollectGarbage {
                 idempotency_before_ms: before_ms,
                 idempotency_keys: view.idempotency_before(before_ms, 10).unwrap(),
-                ahead_keys: view.idempotency_ahead(leader.clock_ms, 10).unwrap(),
+                ahead_keys: view.find_future_idempotency_keys(leader.clock_ms, 10).unwrap(),
             };
             leader.submit(&command(Op::CollectGarbage(garbage)));
             leader.node.view().idempotency_before(u64::MAX, 10).unwrap().len()

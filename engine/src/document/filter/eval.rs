@@ -9,7 +9,7 @@ use std::cmp::Ordering;
 use super::{ElemMatch, FieldTest, Filter, FilterCondition, TextTest, ValueSet};
 use crate::base::work::{Metering, Unmetered, WorkExceeded, WorkMeter};
 use crate::document::date_time::comparable;
-use crate::document::index::{collect_strings_at, read_place};
+use crate::document::index::{collect_strings_at, parse_geo_point};
 use crate::document::json::{FieldPath, Value};
 
 /// Steps that a test costs for each value that it compares.
@@ -250,7 +250,7 @@ fn passes_test(test: &FieldTest, subject: TestSubject<'_, impl Metering>) -> boo
         FieldTest::Within(area) => {
             let edges = area.count_edges();
             let contains = |place| meter.allows(edges * EDGE_STEPS) && area.contains(place);
-            subject.any(|value| read_place(value).is_some_and(contains))
+            subject.any(|value| parse_geo_point(value).is_some_and(contains))
         }
     }
 }

@@ -5,7 +5,7 @@ use aerodb_search::vectors::{DIMENSIONS_MAX, VectorDistance, is_measurable};
 
 use super::{FieldTest, FilterCondition};
 use crate::document::index::{
-    describe_invalid_vector, read_coordinates, read_number, read_place, read_vector,
+    describe_invalid_vector, parse_geo_point, read_coordinates, read_number, read_vector,
 };
 use crate::document::json::{FieldPath, Value, read_floats};
 
@@ -110,7 +110,7 @@ impl NearTest {
     pub(super) fn holds(&self, value: &Value) -> bool {
         match self {
             NearTest::Place(center, distance_max) => {
-                read_place(value).is_some_and(|place| center.distance(place) <= *distance_max)
+                parse_geo_point(value).is_some_and(|place| center.distance(place) <= *distance_max)
             }
             NearTest::Vector(near) => near
                 .distance_to(value)
@@ -225,8 +225,9 @@ fn read_rings(value: &Value, points_left: &mut usize) -> Result<Vec<Vec<Place>>,
         *points_left = points_left.checked_sub(points.len()).ok_or_else(|| {
             format!("a Polygon or MultiPolygon can have at most {AREA_POINTS_MAX} points")
         })?;
-        let points =
-            points.iter().map(|point| read_place(point).ok_or_else(|| format_point_error(point)));
+        let points = points
+            .iter()
+            .map(|point| parse_geo_point(point).ok_or_else(|| format_point_error(point)));
         let ring = points.collect::<Result<Vec<Place>, String>>()?;
         if ring.len() < 3 {
             return Err("a polygon ring must have at least three points".to_owned());

@@ -787,7 +787,7 @@ fn system_times_are_compared_as_instants() {
     }
     // An index keeps the semantics that it was created with.
     let kept = |text: &str, reads_times| {
-        Filter::parse_of_index(&value(text), reads_times).unwrap().matches(&document)
+        Filter::parse_index_filter(&value(text), reads_times).unwrap().matches(&document)
     };
     let text = r#"{"_updated_at":{"$gte":"2026-12-20T10:00:04Z"}}"#;
     assert_eq!((kept(text, false), kept(text, true)), (false, true));

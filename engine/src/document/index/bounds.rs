@@ -33,7 +33,7 @@ impl KeyBound {
 
     /// Converts a bound on encoded strings to a bound on document IDs, which are stored without a
     /// type tag or terminator. A bound without a terminator stands for a string prefix. Appending
-    /// `BEHIND_ID` to an ID gives the first key after that ID.
+    /// `AFTER_ID` to an ID gives the first key after that ID.
     fn to_id_bound(&self) -> Vec<u8> {
         let is_terminated = self.bytes.len() > 1 && self.bytes.ends_with(encode::STRING_END);
         let text = self.bytes.get(1..).unwrap_or_default();
@@ -44,11 +44,11 @@ impl KeyBound {
         };
         // No ID contains NUL, so nothing after it matters.
         if let Some(end) = memchr::memchr(0, text) {
-            return [&text[..end], &[keys::BEHIND_ID]].concat();
+            return [&text[..end], &[keys::AFTER_ID]].concat();
         }
         match (is_terminated, self.is_after) {
             (_, false) => text.to_vec(),
-            (true, true) => [text, &[keys::BEHIND_ID]].concat(),
+            (true, true) => [text, &[keys::AFTER_ID]].concat(),
             (false, true) => prefix_end(text).unwrap_or_else(keys::ids_end),
         }
     }
@@ -204,7 +204,7 @@ pub(super) fn translate_test(test: &FieldTest) -> Option<IntervalSet> {
         FieldTest::Eq(value) => vec![KeyInterval::point(value)],
         FieldTest::In(values) => values.as_slice().iter().map(KeyInterval::point).collect(),
         // Above 2^53, several numbers round to one float, and their keys can be out of order (see
-        // `encode::is_misplaced`). Widen the bound to include all of them.
+        // `encode::has_unordered_key`). Widen the bound to include all of them.
         FieldTest::Gt(value) | FieldTest::Gte(value) if encode::shares_float(value) => {
             restrict_to_type(value, Some(KeyBound::before(encode_float(value))), None)
         }

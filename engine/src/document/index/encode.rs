@@ -19,7 +19,7 @@
 //! large for an `f64` to hold exactly.
 //!
 //! In a descending field every byte is inverted, which decoders undo by XOR with `flip`.
-//! [`is_misplaced`] describes the one exception to the order.
+//! [`has_unordered_key`] describes the one exception to the order.
 
 use crate::document::json::{DecimalNumber, Value};
 use crate::storage::state::entry_role::EntryRole;
@@ -84,7 +84,7 @@ pub(crate) fn shares_float(value: &Value) -> bool {
 
 /// Whether `value` is a decimal whose key is out of order. Above 2^53, several integers share a
 /// float and have consecutive keys, so a decimal between them sorts after all of them.
-pub(crate) fn is_misplaced(value: &Value) -> bool {
+pub(crate) fn has_unordered_key(value: &Value) -> bool {
     matches!(value, Value::Decimal(it) if shares_float(value) && it.to_primitive().is_none())
 }
 
@@ -282,7 +282,7 @@ impl EntryRole {
     /// The role of an entry after `value` is added as its field number `field`. It stays `Whole` if
     /// the value can be decoded exactly, and otherwise becomes `Inexact` or `Unsortable`.
     pub(crate) fn with(self, field: usize, value: &Value) -> Self {
-        if super::encode::is_misplaced(value) {
+        if super::encode::has_unordered_key(value) {
             return EntryRole::Unsortable;
         }
         let EntryRole::Whole(floats) = self else { return self };

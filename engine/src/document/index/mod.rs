@@ -38,7 +38,9 @@ pub(crate) use functions::{
     split_key_functions,
 };
 pub(crate) use implication::FilterPremises;
-pub(crate) use place::{PlaceField, list_area_ranges, read_coordinates, read_number, read_place};
+pub(crate) use place::{
+    PlaceField, list_area_ranges, parse_geo_point, read_coordinates, read_number,
+};
 pub(crate) use scan::{EntryRange, IndexScan};
 pub(crate) use search::SearchIndex;
 pub(crate) use substring::SubstringSet;
@@ -162,7 +164,7 @@ impl CompiledIndex {
             false => {
                 let value = json::parse(&definition.filter, &json::STORED)
                     .map_err(|error| damaged(&error))?;
-                let filter = Filter::parse_of_index(&value, definition.reads_times)
+                let filter = Filter::parse_index_filter(&value, definition.reads_times)
                     .map_err(|error| damaged(&error))?;
                 Some(filter.comparing_date_times(&definition.date_time_fields))
             }
@@ -293,7 +295,7 @@ impl CompiledIndex {
     fn find_sort_role(&self, document: &Value) -> EntryRole {
         self.fields.iter().enumerate().fold(EntryRole::WHOLE, |role, (at, field)| {
             match field.path.single(document) {
-                PathMatch::One(value) if self.holds_values || encode::is_misplaced(value) => {
+                PathMatch::One(value) if self.holds_values || encode::has_unordered_key(value) => {
                     field.extend_role(role, at, value)
                 }
                 _ => role,
@@ -316,7 +318,7 @@ impl CompiledIndex {
                 PathMatch::Missing => &Value::Null,
             };
             field.encode(value, values);
-            if self.holds_values || encode::is_misplaced(value) {
+            if self.holds_values || encode::has_unordered_key(value) {
                 role = field.extend_role(role, at, value);
             }
         }

@@ -152,7 +152,7 @@ impl IndexScan {
         let (from, to) = segments[at].clone();
         let entry = [&key[..], id.as_bytes()].concat();
         // The first key after `entry` and its historical versions, which have a 0 after the ID.
-        let next = [&entry[..], &[keys::BEHIND_ID]].concat();
+        let next = [&entry[..], &[keys::AFTER_ID]].concat();
         let (ties_start, ties_end) = span_prefix(key);
         // Drop the segments before the position, and keep the unread part of the current one.
         let rest = match (self.ordered, self.reverse) {

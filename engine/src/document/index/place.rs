@@ -34,11 +34,11 @@ impl PlaceField {
             entries.insert(PlaceCell::from(place).0.to_be_bytes().to_vec(), EntryRole::Member);
         };
         self.path.any(document, &mut |value| {
-            match (read_place(value), value) {
+            match (parse_geo_point(value), value) {
                 (Some(place), _) => add(place),
                 (None, Value::Null) => {}
                 (None, Value::Array(items)) => {
-                    let places = items.iter().map(read_place);
+                    let places = items.iter().map(parse_geo_point);
                     places.for_each(|place| place.map_or_else(|| is_wrong = true, &mut add));
                 }
                 _ => is_wrong = true,
@@ -56,12 +56,13 @@ impl PlaceField {
 
 /// Parses a geo point: `[longitude, latitude]`, a GeoJSON Point, or an object with members such as
 /// `lng` and `lat`.
-pub(crate) fn read_place(value: &Value) -> Option<Place> {
+pub(crate) fn parse_geo_point(value: &Value) -> Option<Place> {
     let (longitude, latitude) = read_coordinates(value)?;
     Place::new(longitude, latitude).ok()
 }
 
-/// The longitude and latitude of a point in any format of [`read_place`], without a range check.
+/// The longitude and latitude of a point in any format of [`parse_geo_point`], without a range
+/// check.
 pub(crate) fn read_coordinates(value: &Value) -> Option<(f64, f64)> {
     let pair =
         |longitude: &Value, latitude: &Value| read_number(longitude).zip(read_number(latitude));
@@ -115,7 +116,7 @@ mod tests {
             ("[10.75]", None),
             (r#""10.75,59.91""#, None),
         ] {
-            assert_eq!(read_place(&value(text)), expected, "{text}");
+            assert_eq!(parse_geo_point(&value(text)), expected, "{text}");
         }
         let field = PlaceField { path: FieldPath::parse("at").unwrap() };
         let count = |text: &str| field.entries("i", &value(text)).map(|entries| entries.len());

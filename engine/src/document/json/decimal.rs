@@ -243,7 +243,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::document::index::encode::{FLOAT_END, encode, is_misplaced, length};
+    use crate::document::index::encode::{FLOAT_END, encode, has_unordered_key, length};
 
     /// Numbers that are close to each other and to the limits of floats and integers.
     const DIGITS: &str = "-?(0|1|99999999999999|900719925474099[1-4]|922337203685477580[7-9]|\
@@ -269,7 +269,7 @@ mod tests {
             prop_assert_eq!(a_value.compare(&b_value), a.cmp(&b));
             prop_assert_eq!(a_key == b_key, a == b);
             // Above 2^53, a decimal's index key sorts after all integers with the same float.
-            let is_unordered = is_misplaced(&a_value) != is_misplaced(&b_value)
+            let is_unordered = has_unordered_key(&a_value) != has_unordered_key(&b_value)
                 && a_key[..FLOAT_END] == b_key[..FLOAT_END];
             prop_assert!(is_unordered || a_key.cmp(&b_key) == a.cmp(&b));
         }

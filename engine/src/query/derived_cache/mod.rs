@@ -159,7 +159,7 @@ impl DerivedCache {
                 // entry was added and removed. Unlike the deletion from `INDEX`, this also covers
                 // an entry that was added within the same batch.
                 StoreWrite::Put { cf, key, value } if *cf == INDEX_HISTORY => {
-                    let (key, added) = keys::index_past_parts(key).ok_or_else(|| {
+                    let (key, added) = keys::split_index_history_key(key).ok_or_else(|| {
                         Error::malformed("a historical index entry", "corrupt key")
                     })?;
                     let entry = IndexEntry::decode(value)?;

@@ -85,7 +85,7 @@ fn changes_reach_every_segment_with_a_matching_prefix() {
     // An entry that exists only within the batch, at revision 3.
     let mut batch = WriteBatch::new();
     let former = IndexEntry { revision: 4, role: EntryRole::Member };
-    batch.put(INDEX_HISTORY, keys::index_past(&make_key("abcx"), 3), former.encode());
+    batch.put(INDEX_HISTORY, keys::index_history_key(&make_key("abcx"), 3), former.encode());
     cache.record(&batch, 4).unwrap();
     assert_eq!(read_changes(&cache, "a", 2), ["+abd", "+ac"]);
     assert_eq!(read_changes(&cache, "ab", 3), ["+abcx", "+abd"]);

@@ -161,7 +161,7 @@ fn find_closed_access<'c>(
     };
     let known = &catalog.sql_definitions()?.closed_access;
     let policies = catalog.get(collection).and_then(|found| catalog.policies(found.id));
-    if policies.is_some_and(|policies| policies.can_open(who, operation)) {
+    if policies.is_some_and(|policies| policies.has_permissive_policy(who, operation)) {
         return None;
     }
     roles.into_iter().find_map(|role| {
@@ -208,7 +208,9 @@ pub fn check_privilege(
         && let Some(definitions) = catalog.sql_definitions().filter(|it| it.postgres_rules)
         && definitions.roles.iter().all(|known| known.name != role)
         && let Some(table) = catalog.get(collection).filter(|it| !list_sql_columns(it).is_empty())
-        && !catalog.policies(table.id).is_some_and(|policies| policies.can_open(who, operation))
+        && !catalog
+            .policies(table.id)
+            .is_some_and(|policies| policies.has_permissive_policy(who, operation))
     {
         let message = format!("permission denied to set role \"{role}\"");
         return Err(with_hint(SqlError::new("42501", message), "Grant the role to authenticator."));

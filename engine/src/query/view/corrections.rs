@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use aerodb_proto::Collection;
-use aerodb_search::text::{SearchSyntax, TermRange, TextSearch, TypedWord, near_words};
+use aerodb_search::text::{SearchSyntax, TermRange, TextSearch, TypedWord, list_single_edits};
 use parking_lot::Mutex;
 
 use super::cursor;
@@ -143,7 +143,7 @@ impl WordCounter<'_> {
         count: impl Fn(&Self, &str) -> Result<usize, QueryError>,
     ) -> Result<Option<String>, QueryError> {
         let mut best: Option<(usize, String)> = None;
-        for near in near_words(word) {
+        for near in list_single_edits(word) {
             deadline::check(self.expired)?;
             let found = count(self, &near)?;
             if found > best.as_ref().map_or(0, |(most, _)| *most) {

@@ -343,7 +343,7 @@ impl StateView {
             return Err(QueryError::RevisionAhead { current: self.meta.revision });
         }
         let revision = self.catalog.settled_revision(collection.id, revision);
-        match self.check_kept(collection, revision) {
+        match self.check_retained(collection, revision) {
             Err(QueryError::Compacted { .. })
                 if self.pins()?.of(collection.id).contains(&revision) =>
             {
@@ -354,7 +354,7 @@ impl StateView {
     }
 
     /// Rejects a revision unless all of the collection's later events are retained.
-    fn check_kept(&self, collection: &Collection, revision: u64) -> Result<(), QueryError> {
+    fn check_retained(&self, collection: &Collection, revision: u64) -> Result<(), QueryError> {
         if revision > self.meta.revision {
             return Err(QueryError::RevisionAhead { current: self.meta.revision });
         }

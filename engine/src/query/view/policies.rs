@@ -29,7 +29,7 @@ impl StateView {
     /// keys have their scope, and policies decide for all others. `now_ms` is the node's clock.
     ///
     /// `side` selects the policies for the document before or after a write. The call can block on
-    /// disk I/O only if [`StateView::policies_look_elsewhere`] is true.
+    /// disk I/O only if [`StateView::policies_have_lookups`] is true.
     ///
     /// # Errors
     /// If a `$from` lookup returns too many values, or the storage fails.
@@ -147,8 +147,8 @@ impl StateView {
     }
 
     /// Whether [`StateView::access`] may read documents of other collections.
-    pub fn policies_look_elsewhere(&self, collection: &Collection) -> bool {
-        self.catalog.policies(collection.id).is_some_and(|policies| policies.look_elsewhere())
+    pub fn policies_have_lookups(&self, collection: &Collection) -> bool {
+        self.catalog.policies(collection.id).is_some_and(|policies| policies.have_lookups())
     }
 
     /// Evaluates each of `policies` separately for `document`. They can be unsaved drafts.

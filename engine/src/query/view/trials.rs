@@ -7,7 +7,7 @@ use super::{QueryError, StateView};
 use crate::catalog::credential::{AccessOperation, Principal};
 use crate::catalog::policy::{
     CollectionPolicies, DocumentAccess, MembershipLookup, PolicySide, PolicyTrial, PredicateInputs,
-    TrialDocuments, TrialVerdict, values_given,
+    TrialDocuments, TrialVerdict, lookup_test_values,
 };
 use crate::document::filter::{MembershipQuery, PredicateOutcome, RowPredicate};
 use crate::document::json::Value;
@@ -61,7 +61,7 @@ impl MembershipLookup for TrialViewLookup<'_> {
     type Error = QueryError;
 
     fn values(&self, membership: &MembershipQuery) -> Result<Option<Vec<Value>>, QueryError> {
-        match values_given(membership, self.given).map_err(QueryError::TooExpensive)? {
+        match lookup_test_values(membership, self.given).map_err(QueryError::TooExpensive)? {
             Some(values) => Ok(Some(values)),
             None => self.view.values(membership),
         }

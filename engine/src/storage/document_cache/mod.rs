@@ -88,8 +88,8 @@ impl DocumentCache {
         let prefetch_all = |touch: &dyn Fn(u64) -> u64| {
             black_box(hashes.iter().fold(0, |all, hash| all ^ touch(*hash)))
         };
-        prefetch_all(&|hash| self.shard(hash).touch_slot(hash));
-        prefetch_all(&|hash| self.shard(hash).touch_entry(hash));
+        prefetch_all(&|hash| self.shard(hash).prefetch_slot(hash));
+        prefetch_all(&|hash| self.shard(hash).prefetch_entry(hash));
         let mut documents = Vec::with_capacity(keys.len() * DOCUMENT_BYTES_TYPICAL);
         let found: Vec<_> = keys
             .iter()

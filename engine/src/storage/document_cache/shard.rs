@@ -53,13 +53,13 @@ impl CacheShard {
     }
 
     /// Prefetches the home slot of `hash`.
-    pub(super) fn touch_slot(&self, hash: u64) -> u64 {
+    pub(super) fn prefetch_slot(&self, hash: u64) -> u64 {
         self.slots[self.home_slot(hash)].load(Ordering::Relaxed)
     }
 
     /// Prefetches the entry that the home slot of `hash` points to.
-    pub(super) fn touch_entry(&self, hash: u64) -> u64 {
-        match self.touch_slot(hash) {
+    pub(super) fn prefetch_entry(&self, hash: u64) -> u64 {
+        match self.prefetch_slot(hash) {
             slot if has_tag(slot, hash) => self.log.touch(slot & POSITION_MASK),
             _ => 0,
         }

@@ -21,7 +21,7 @@ pub(crate) enum EntryRole {
     Whole(FloatFields),
     /// As `Whole`, but the document cannot be sorted by these fields: a path leads through an array
     /// of objects, or a decimal's key is [out of
-    /// order](crate::document::index::encode::is_misplaced).
+    /// order](crate::document::index::encode::has_unordered_key).
     Unsortable,
     /// As `Whole`, but the original value cannot be decoded from the key. For example, the key
     /// loses the sign of -0.0 and the order of an object's fields.

@@ -62,13 +62,13 @@ pub(crate) fn doc_parts<'k>(collection: &'k [u8; 4], id: &'k [u8]) -> [&'k [u8];
 }
 
 /// The suffix that turns an ID into its smallest successor, because IDs contain no NUL.
-pub(crate) const BEHIND_ID: u8 = 1;
+pub(crate) const AFTER_ID: u8 = 1;
 /// An upper bound on all IDs, because UTF-8 never contains this byte.
 const IDS_END: u8 = u8::MAX;
 
 /// The byte range of all IDs after `id`, or of all IDs if it is `None`.
-pub(crate) fn ids_behind(id: Option<&str>) -> (Vec<u8>, Vec<u8>) {
-    let from = id.map_or_else(Vec::new, |id| [id.as_bytes(), &[BEHIND_ID]].concat());
+pub(crate) fn ids_after(id: Option<&str>) -> (Vec<u8>, Vec<u8>) {
+    let from = id.map_or_else(Vec::new, |id| [id.as_bytes(), &[AFTER_ID]].concat());
     (from, ids_end())
 }
 
@@ -98,7 +98,7 @@ pub(crate) fn history_of(collection: u32, id: &[u8]) -> Vec<u8> {
 
 /// The exclusive end of a document's history.
 pub(crate) fn history_end(collection: u32, id: &[u8]) -> Vec<u8> {
-    key(&[&collection.to_be_bytes(), id, &[BEHIND_ID]])
+    key(&[&collection.to_be_bytes(), id, &[AFTER_ID]])
 }
 
 /// The id and the first revision in a `history` key.
@@ -141,12 +141,12 @@ pub(crate) fn index_parts(key: &[u8]) -> &[u8] {
 }
 
 /// The `index_history` key of a former entry, given its `index` key.
-pub(crate) fn index_past(entry: &[u8], added: u64) -> Vec<u8> {
+pub(crate) fn index_history_key(entry: &[u8], added: u64) -> Vec<u8> {
     key(&[entry, &[0], &added.to_be_bytes()])
 }
 
 /// The key of the entry, and the revision that added it, in an `index_history` key.
-pub(crate) fn index_past_parts(key: &[u8]) -> Option<(&[u8], u64)> {
+pub(crate) fn split_index_history_key(key: &[u8]) -> Option<(&[u8], u64)> {
     let (entry, added) = key.split_last_chunk::<8>()?;
     let (end, entry) = entry.split_last()?;
     (*end == 0).then(|| (entry, u64::from_be_bytes(*added)))

@@ -86,7 +86,7 @@ pub(super) struct UnpackOptions<'u> {
 impl UnpackOptions<'_> {
     /// Writes all files, checks every part, and opens the state.
     pub(super) fn run(&self, bar: &ProgressBar) -> anyhow::Result<Engine> {
-        let files = Engine::folder_for_files(self.state)?;
+        let files = Engine::create_store_dir(self.state)?;
         let (mut backup, _) = open(self.path)?;
         bar.set_length(backup.header().content_bytes);
         // Opened before the first write: the sync then reports every error of the disk since.

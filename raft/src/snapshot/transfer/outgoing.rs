@@ -37,7 +37,7 @@ impl From<io::Error> for SnapshotReadError {
 
 /// A chunk of a file.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct SnapshotPiece {
+pub(crate) struct SnapshotFileChunk {
     /// Position of the file in the manifest.
     pub(crate) file: u32,
     /// The chunk's offset in the file.
@@ -89,7 +89,7 @@ impl SnapshotReader {
     }
 
     /// Reads the next chunk, or returns `None` after the last one. Blocks.
-    pub(crate) fn next(&mut self) -> Result<Option<SnapshotPiece>, SnapshotReadError> {
+    pub(crate) fn next(&mut self) -> Result<Option<SnapshotFileChunk>, SnapshotReadError> {
         while let Some(file) = self.snapshot.manifest.files.get(self.current) {
             let mut open = match self.open.take() {
                 Some(open) => open,
@@ -125,7 +125,7 @@ impl SnapshotFileReader {
         &mut self,
         file: &proto::SnapshotFile,
         index: usize,
-    ) -> Result<SnapshotPiece, SnapshotReadError> {
+    ) -> Result<SnapshotFileChunk, SnapshotReadError> {
         let length = (file.size_bytes - self.offset).min(CHUNK_BYTES_MAX as u64) as usize;
         let mut data = vec![0; length];
         self.file.read_exact_at(&mut data, self.offset).map_err(|error| match error.kind() {
@@ -134,7 +134,8 @@ impl SnapshotFileReader {
             }
             _ => SnapshotReadError::Io(error),
         })?;
-        let piece = SnapshotPiece { file: index as u32, offset: self.offset, data: data.into() };
+        let piece =
+            SnapshotFileChunk { file: index as u32, offset: self.offset, data: data.into() };
         self.offset += length as u64;
         self.crc = self.crc.map(|crc| crc32c::crc32c_append(crc, &piece.data));
         Ok(piece)

@@ -12,7 +12,7 @@ use crate::types::Vote;
 
 use super::incoming::SnapshotReceiveError;
 use super::{
-    AcceptedOffer, CHUNK_BYTES_MAX, SnapshotPiece, SnapshotReadError, SnapshotReader,
+    AcceptedOffer, CHUNK_BYTES_MAX, SnapshotFileChunk, SnapshotReadError, SnapshotReader,
     SnapshotReceiver,
 };
 
@@ -47,7 +47,7 @@ fn snapshot(dir: &Path, index: u64) -> SnapshotDir {
     SnapshotDir::new(path, manifest)
 }
 
-fn chunk(transfer: &str, piece: SnapshotPiece) -> proto::SnapshotChunk {
+fn chunk(transfer: &str, piece: SnapshotFileChunk) -> proto::SnapshotChunk {
     proto::SnapshotChunk {
         transfer: transfer.to_owned(),
         file: piece.file,
@@ -243,7 +243,7 @@ async fn hostile_manifests_and_pieces_are_refused() {
 
     let offered = receiver.offer(&sent).await;
     let piece = |file, offset, data: Vec<u8>| {
-        chunk(&offered.transfer, SnapshotPiece { file, offset, data: data.into() })
+        chunk(&offered.transfer, SnapshotFileChunk { file, offset, data: data.into() })
     };
     for hostile in [
         piece(99, 0, vec![1]),

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use aerodb_engine::StateView;
 use aerodb_engine::credential::AccessOperation;
-use aerodb_engine::decide::{is_made_up, take_ids, taken_ids};
+use aerodb_engine::decide::{is_placeholder_id, take_ids, taken_ids};
 use aerodb_engine::json::Value;
 use aerodb_engine::prepare::{SystemCollection, SystemWrite};
 use aerodb_proto as proto;
@@ -176,5 +176,5 @@ pub(super) fn inserted_ids(operations: &Value) -> Vec<String> {
 
 fn drawn_id(operation: &Value) -> Option<&str> {
     let id = operation.get("id").or_else(|| operation.get("document")?.get("id"))?;
-    id.as_str().filter(|id| is_made_up(id))
+    id.as_str().filter(|id| is_placeholder_id(id))
 }

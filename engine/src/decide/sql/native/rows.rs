@@ -265,7 +265,7 @@ impl OverlayWriter<'_> {
             // the counter or is checked by `check_new_id`.
             let checked = assigned.iter().chain(sent_id.as_ref().filter(|_| !target.integer_ids));
             check_assignable(table, checked, old.as_ref(), &new).map_err(refuse_sql)?;
-            table.parse_sent_vectors(old.as_ref(), &mut new).map_err(refuse_sql)?;
+            table.parse_changed_tsvectors(old.as_ref(), &mut new).map_err(refuse_sql)?;
         }
         assigned.extend(sent_id);
         if let Some(old) = &old {

@@ -47,7 +47,7 @@ impl OverlayWriter<'_> {
             return Ok(writes);
         }
         let schema = self.overlay.catalog().sql().clone();
-        for part in schema.list_watched_user_parts() {
+        for part in schema.list_user_views_with_triggers() {
             let read = |body: Option<&[u8]>| {
                 body.map_or(Ok(Vec::new()), |body| read_user_rows(part, body)).map_err(refuse_sql)
             };

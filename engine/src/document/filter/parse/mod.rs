@@ -83,7 +83,10 @@ impl Filter {
     ///
     /// # Errors
     /// See [`FilterErrorKind`].
-    pub(crate) fn parse_of_index(value: &Value, reads_times: bool) -> FilterResult<Self, Error> {
+    pub(crate) fn parse_index_filter(
+        value: &Value,
+        reads_times: bool,
+    ) -> FilterResult<Self, Error> {
         let times = if reads_times { TimeStrictness::Lenient } else { TimeStrictness::AsText };
         FilterParser { times, is_stored: true, ..FilterParser::default() }.parse_filter(value)
     }
@@ -352,7 +355,7 @@ mod tests {
         let expensive = match_any(r"(?i)[\x{20000}-\x{10FFFF}]", 16);
         assert_eq!(Filter::parse(&expensive).unwrap_err().code(), "filter_too_large");
         Filter::parse_stored(&expensive).unwrap();
-        Filter::parse_of_index(&expensive, true).unwrap();
+        Filter::parse_index_filter(&expensive, true).unwrap();
         Filter::parse(&match_any(r"(?i)^[\w.+-]+@[\w-]+(\.[\w-]+)+$", 16)).unwrap();
     }
 

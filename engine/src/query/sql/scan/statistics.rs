@@ -152,7 +152,7 @@ impl PlanStatistics for MeteredStatistics<'_> {
             return view.estimate_documents(ranges, limits);
         }
         let selectivity =
-            if ranges.contains(&keys::ids_behind(None)) { 1.0 } else { RANGE_SELECTIVITY };
+            if ranges.contains(&keys::ids_after(None)) { 1.0 } else { RANGE_SELECTIVITY };
         self.count_keys(
             KeyWalk::over_ids(self.collection, ranges.to_vec(), false),
             limits.entries_max,

@@ -178,7 +178,7 @@ impl StateView {
         range: FeedRange,
     ) -> Result<(FeedPage, Option<(u64, u32)>), QueryError> {
         let FeedRange { since, position, limit, bytes_max, split_bytes, split_events } = range;
-        self.check_kept(collection, since)?;
+        self.check_retained(collection, since)?;
         let mut page = FeedPage::default();
         // A restore's writes become visible only when it has finished.
         let last_visible = self.settled_revision(collection);

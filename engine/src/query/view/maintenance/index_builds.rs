@@ -49,7 +49,7 @@ impl StateView {
             return Ok(None);
         };
         let after = Some(step.after.as_str()).filter(|after| !after.is_empty());
-        let ids = keys::ids_behind(after);
+        let ids = keys::ids_after(after);
         let mut found = self.documents_at(step.collection_id, self.revision(), &ids, false);
         (step.read_revision, step.last) = (self.revision(), true);
         let (mut visited, mut bytes) = (0, 0);
@@ -90,7 +90,7 @@ impl StateView {
     ///
     /// # Errors
     /// When the catalog is damaged.
-    pub fn due_replacement(&self) -> Result<Option<ChangeSettings>, QueryError> {
+    pub fn find_due_rebuild(&self) -> Result<Option<ChangeSettings>, QueryError> {
         // Collections that are dropped or being restored are handled once they are available again.
         let is_available =
             |found: &&Arc<Collection>| found.dropped().is_none() && found.restore().is_none();

@@ -7,7 +7,7 @@
 
 use aerodb_proto::{Collection, Watermark};
 
-use crate::base::time::CLOCK_FALL_MS_MIN;
+use crate::base::time::CLOCK_REGRESSION_MS_MIN;
 use crate::document::query_error::QueryError;
 use crate::query::view::StateView;
 use crate::storage::error::Error;
@@ -156,13 +156,13 @@ impl StateView {
     ///
     /// # Errors
     /// When the storage fails.
-    pub fn idempotency_ahead(
+    pub fn find_future_idempotency_keys(
         &self,
         now_ms: u64,
         limit: usize,
     ) -> Result<Vec<bytes::Bytes>, QueryError> {
         self.idempotency_between(
-            keys::idempotency_after(now_ms.saturating_add(CLOCK_FALL_MS_MIN)),
+            keys::idempotency_after(now_ms.saturating_add(CLOCK_REGRESSION_MS_MIN)),
             limit,
         )
     }

@@ -44,7 +44,7 @@ impl StateView {
             ..CheckSchema::default()
         };
         let after = Some(step.after.as_str()).filter(|after| !after.is_empty());
-        let range = keys::ids_behind(after);
+        let range = keys::ids_after(after);
         let (mut found, mut bytes) =
             (self.documents_at(collection_id, self.revision(), &range, false), 0);
         while let Some(document) = found.next()? {

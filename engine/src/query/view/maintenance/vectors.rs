@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use aerodb_proto::{ChangeSettings, Collection, TrainedIndex, VectorCenters};
-use aerodb_search::vectors::{PackedVector, groups_for, train};
+use aerodb_search::vectors::{PackedVector, choose_list_count, train};
 
 use crate::document::index::{CompiledIndex, SearchIndex};
 use crate::document::query_error::QueryError;
@@ -23,7 +23,7 @@ impl StateView {
     ///
     /// # Errors
     /// When the storage fails.
-    pub fn due_centers(
+    pub fn train_due_centroids(
         &self,
         expired: DeadlineCheck<'_>,
     ) -> Result<Option<ChangeSettings>, QueryError> {
@@ -65,7 +65,7 @@ impl StateView {
         if is_changing || !index.serves(self.revision()) || vectors < vectors_min {
             return Ok(None);
         }
-        let lists = groups_for(vectors, field.dimensions);
+        let lists = choose_list_count(vectors, field.dimensions);
         let step = (vectors as usize / (SAMPLE_PER_LIST * lists)).max(1);
         let all = (Vec::new(), vec![u8::MAX; field.dimensions]);
         let walk = IndexWalk::new(self, collection.id, index, self.revision(), vec![all], false);

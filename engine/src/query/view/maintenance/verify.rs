@@ -145,7 +145,7 @@ impl StateView {
             false => None,
         };
         let mut documents =
-            self.documents_at(collection.id, self.revision(), &keys::ids_behind(None), false);
+            self.documents_at(collection.id, self.revision(), &keys::ids_after(None), false);
         while let Some(document) = documents.next()? {
             let is_indexed = |after: &Vec<u8>| {
                 (!after.is_empty() && document.id <= after.as_slice())

@@ -38,14 +38,14 @@ impl IdRangeScan {
         let bounded = ranges.is_some();
         let (id, mut covers_filter) = (FieldPath::id(), bounded);
         filter.iter().for_each(|filter| filter.each_path(&mut |path| covers_filter &= *path == id));
-        let ranges = ranges.unwrap_or_else(|| vec![keys::ids_behind(None)]);
+        let ranges = ranges.unwrap_or_else(|| vec![keys::ids_after(None)]);
         Self { ranges, reverse, ordered, bounded, covers_filter }
     }
 
     /// The IDs, if every range contains exactly one ID (point lookups).
     pub(crate) fn points(&self) -> Option<impl Iterator<Item = &[u8]>> {
         let is_point =
-            |(from, to): &EntryRange| to.strip_prefix(&from[..]) == Some(&[keys::BEHIND_ID]);
+            |(from, to): &EntryRange| to.strip_prefix(&from[..]) == Some(&[keys::AFTER_ID]);
         self.ranges.iter().all(is_point).then(|| self.ranges.iter().map(|(from, _)| &from[..]))
     }
 
@@ -54,7 +54,7 @@ impl IdRangeScan {
         match self.reverse {
             false => {
                 // The smallest key after `id`.
-                let (next, _) = keys::ids_behind(Some(id));
+                let (next, _) = keys::ids_after(Some(id));
                 self.ranges.retain(|(_, to)| *to > next);
                 self.ranges
                     .iter_mut()

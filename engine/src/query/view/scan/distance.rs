@@ -32,7 +32,7 @@ use crate::document::filter::{
     FieldTest, Filter, FilterCondition, NearTest, NearVector, add_vectors,
 };
 use crate::document::index::{
-    CompiledIndex, EntryRange, SearchIndex, VectorField, list_area_ranges, read_place,
+    CompiledIndex, EntryRange, SearchIndex, VectorField, list_area_ranges, parse_geo_point,
 };
 use crate::document::json::{FieldPath, MemberNames, Value, member_as_text};
 use crate::document::order::DISTANCE;
@@ -91,7 +91,9 @@ fn has_only_vector(filter: &Filter) -> bool {
 /// Returns the lowest rank among the document's values at `path`, including array elements.
 fn rank_document(path: &FieldPath, near: &NearTest, document: &Value) -> Option<i64> {
     let rank_value = |value: &Value| match near {
-        NearTest::Place(center, _) => read_place(value).map(|place| rank_geo_point(*center, place)),
+        NearTest::Place(center, _) => {
+            parse_geo_point(value).map(|place| rank_geo_point(*center, place))
+        }
         NearTest::Vector(near) => near.distance_to(value).map(vector_rank),
     };
     let mut rank_min: Option<i64> = None;
@@ -402,7 +404,7 @@ impl RankedSource for NearDocuments<'_> {
         members.add(self.path);
         let (mut reader, mut first) = (BodyReader::new(members), TopRanked::new(wanted));
         let mut documents = view
-            .documents_at(collection.id, revision, &keys::ids_behind(None), false)
+            .documents_at(collection.id, revision, &keys::ids_after(None), false)
             .with_deadline(expired);
         while let Some(document) = documents.next()? {
             let rank = rank_stored(self.path, self.near, &mut reader, document.body)?;

@@ -309,7 +309,7 @@ impl<'a> RangeEntries<'a> {
 }
 
 fn split_history_key(key: &[u8]) -> Result<(&[u8], u64), Error> {
-    keys::index_past_parts(key)
+    keys::split_index_history_key(key)
         .ok_or_else(|| Error::malformed("a historical index entry", "corrupt key"))
 }
 

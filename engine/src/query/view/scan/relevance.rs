@@ -285,7 +285,7 @@ impl SearchRun<'_> {
             }
             let here = words.iter().filter(|walk| walk.is_at(&id));
             let relevance: i64 =
-                here.map(|walk| self.scale.of_word(walk.weight, walk.word.frequency)).sum();
+                here.map(|walk| self.scale.score_word(walk.weight, walk.word.frequency)).sum();
             if after.is_none_or(|after| (-relevance, &id[..]) > (after.0, &after.1[..])) {
                 best.add(-relevance, &id);
             }

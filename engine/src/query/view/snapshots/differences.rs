@@ -94,7 +94,7 @@ impl<'v> WalkSide<'v> {
         after: Option<&str>,
         expired: DeadlineCheck<'v>,
     ) -> Self {
-        let ids = keys::ids_behind(after);
+        let ids = keys::ids_after(after);
         let documents = view
             .documents_at(collection.id, collection.revision, &ids, false)
             .with_deadline(expired);

@@ -21,7 +21,7 @@ pub use self::restore::RestoreWork;
 
 use crate::catalog::Catalog;
 use crate::catalog::snapshots::{
-    NamedSnapshot, RESTORES, RestoreJob, SNAPSHOTS, SnapshotSummary, in_order_of_removal,
+    NamedSnapshot, RESTORES, RestoreJob, SNAPSHOTS, SnapshotSummary, sort_for_eviction,
 };
 use crate::document::query_error::QueryError;
 use crate::query::view::StateView;
@@ -37,7 +37,7 @@ impl StateView {
         let Some(collection) = self.system_collection(SNAPSHOTS.name) else {
             return Ok(Vec::new());
         };
-        let all = keys::ids_behind(None);
+        let all = keys::ids_after(None);
         let mut documents = self.documents_at(collection.id, self.revision(), &all, false);
         let mut found = Vec::new();
         while let Some(document) = documents.next()? {
@@ -196,14 +196,14 @@ impl StateView {
         if bytes <= self.limits.automatic_snapshot_bytes_max && !is_disk_full {
             return Ok(None);
         }
-        let removable = in_order_of_removal(snapshots.to_vec(), &self.restore_jobs()?);
+        let removable = sort_for_eviction(snapshots.to_vec(), &self.restore_jobs()?);
         Ok(removable.into_iter().next().map(|oldest| oldest.name))
     }
 
     /// The restores that are running or ended within the last day.
     fn restore_jobs(&self) -> Result<Vec<RestoreJob>, QueryError> {
         let Some(collection) = self.system_collection(RESTORES.name) else { return Ok(Vec::new()) };
-        let all = keys::ids_behind(None);
+        let all = keys::ids_after(None);
         let mut documents = self.documents_at(collection.id, self.revision(), &all, false);
         let mut found = Vec::new();
         while let Some(document) = documents.next()? {

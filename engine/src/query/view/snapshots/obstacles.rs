@@ -9,7 +9,7 @@ use aerodb_proto::{Collection, RestoreProblem};
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::differences::{DifferenceKind, DifferenceWalk, PastCollection};
-use crate::catalog::snapshots::{RestoreJob, obstacle_message};
+use crate::catalog::snapshots::{RestoreJob, truncate_restore_error};
 use crate::document::body;
 use crate::document::index::CompiledIndex;
 use crate::document::json::Value;
@@ -51,7 +51,7 @@ impl ObstacleSearch<'_> {
         self.count += 1;
         if self.found.len() < DESCRIBED_MAX {
             let (collection, id) = (collection.to_owned(), id.to_owned());
-            let message = obstacle_message(&message);
+            let message = truncate_restore_error(&message);
             self.found.push(RestoreProblem { collection, id, message });
         }
     }
@@ -121,7 +121,7 @@ impl ObstacleSearch<'_> {
         if was_dropped
             && view.catalog.indexes(collection.id).iter().any(|index| index.reference().is_some())
         {
-            let all = keys::ids_behind(None);
+            let all = keys::ids_after(None);
             let mut documents = view.documents_at(source.id, source.revision, &all, false);
             while let Some(document) = documents.next()? {
                 let id = String::from_utf8_lossy(document.id);
@@ -156,7 +156,7 @@ impl ObstacleSearch<'_> {
         name: &str,
         source: PastCollection,
     ) -> Result<(), QueryError> {
-        let (view, all) = (self.view, keys::ids_behind(None));
+        let (view, all) = (self.view, keys::ids_after(None));
         let mut documents = view.documents_at(source.id, source.revision, &all, false);
         let (mut values_seen, index_name) = (HashSet::new(), &index.definition.name);
         while let Some(document) = documents.next()? {

@@ -137,7 +137,7 @@ fn damage_and_repair_index(leader: &mut TestLeader) {
     leader.push(ApplyPayload::Batch(batch.encode_to_vec().into()));
     leader.apply();
     leader.submit(&delete("c", "unindexed"));
-    let due = leader.node.view().due_replacement().unwrap().expect("the index needs a repair");
+    let due = leader.node.view().find_due_rebuild().unwrap().expect("the index needs a repair");
     leader.submit(&index_upkeep(due));
     leader.build(500);
 }

@@ -137,7 +137,7 @@ fn few_vectors_are_ordered_exactly_in_whatever_groups() {
     let look = |leader: &TestLeader| queries.each_ref().map(|query| all_pages(leader, query));
     let exact = look(&leader);
     add_indexes(&mut leader);
-    let centers = leader.node.view().due_centers(&|| false).unwrap().unwrap();
+    let centers = leader.node.view().train_due_centroids(&|| false).unwrap().unwrap();
     leader.submit(&crate::testing::index_upkeep(centers));
     build(&mut leader);
     assert_eq!(look(&leader), exact);

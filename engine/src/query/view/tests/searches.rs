@@ -62,7 +62,7 @@ fn ranked(index: &CompiledIndex, documents: &[Value], filter: &Filter) -> Vec<St
     let Some(SearchIndex::Text(text)) = &index.search else { panic!("{index:?}") };
     let words: Vec<TermGroup> =
         text.searches(&filter.conditions).iter().flat_map(|(search, _)| search.words()).collect();
-    let of_word = |entries: &IndexEntries, word: &TermGroup| {
+    let score_word = |entries: &IndexEntries, word: &TermGroup| {
         let ranges = list_term_ranges(&word.ranges);
         let found = entries
             .iter()
@@ -76,9 +76,9 @@ fn ranked(index: &CompiledIndex, documents: &[Value], filter: &Filter) -> Vec<St
     };
     let relevance = |at: usize| {
         let of = |word: &TermGroup| {
-            let found: usize = entries.iter().map(|entries| of_word(entries, word).len()).sum();
-            let weight = of_word(&entries[at], word).into_iter().max();
-            weight.map_or(0, |weight| scale.of_word(weight, found as u64))
+            let found: usize = entries.iter().map(|entries| score_word(entries, word).len()).sum();
+            let weight = score_word(&entries[at], word).into_iter().max();
+            weight.map_or(0, |weight| scale.score_word(weight, found as u64))
         };
         words.iter().map(of).sum::<i64>()
     };
@@ -557,7 +557,7 @@ fn nearest_documents_come_first() {
     let (found, _) = ids_by_page(&view, &collection, &by_distance);
     assert_eq!(found.len(), 1_200);
     // After the index is rebuilt with IVF lists, most of the nearest vectors are still found.
-    let centers = view.due_centers(&|| false).unwrap().expect("there are many vectors");
+    let centers = view.train_due_centroids(&|| false).unwrap().expect("there are many vectors");
     drop(view);
     leader.submit(&crate::testing::index_upkeep(centers));
     build(&mut leader);
@@ -566,7 +566,7 @@ fn nearest_documents_come_first() {
     let index = view.storage().1.indexes(collection.id)[1].clone();
     let Some(SearchIndex::Vector(own)) = &index.search else { panic!("{index:?}") };
     assert!(own.centers.len() > 10 && index.definition.replaces == 0);
-    assert!(view.due_centers(&|| false).unwrap().is_none());
+    assert!(view.train_due_centroids(&|| false).unwrap().is_none());
     let found = look(&leader);
     for (found, expected) in found.iter().zip(&without_index) {
         let met = expected.iter().filter(|one| found.contains(one)).count();

@@ -3,7 +3,7 @@
 
 use std::cell::RefCell;
 
-use aerodb_model::{DatabaseModel as Naive, FILTERS, ModelOperation, OperationAnswer, sequence};
+use aerodb_model::{DatabaseModel as Naive, FILTERS, ModelOperation, OperationResponse, sequence};
 use aerodb_proto as proto;
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestCaseError, TestRunner};
@@ -93,7 +93,7 @@ fn play(
         let Some(command) = command_of(leader, op, prefix) else {
             prop_assert_eq!(
                 model.play(op).answer,
-                OperationAnswer::Refused("collection_not_found")
+                OperationResponse::Refused("collection_not_found")
             );
             continue;
         };
@@ -170,21 +170,21 @@ fn without_times(body: &[u8]) -> Json {
 }
 
 /// Converts an outcome into the model's response type.
-fn answer(outcome: &proto::Outcome) -> OperationAnswer {
+fn answer(outcome: &proto::Outcome) -> OperationResponse {
     let shown = |document: &proto::DocumentRef| without_times(&document.body);
     match outcome.result.as_ref().unwrap() {
         Outcome::Refusal(refusal) => {
-            OperationAnswer::Refused(Box::leak(refusal.code.clone().into_boxed_str()))
+            OperationResponse::Refused(Box::leak(refusal.code.clone().into_boxed_str()))
         }
-        Outcome::Documents(documents) => OperationAnswer::Documents(
+        Outcome::Documents(documents) => OperationResponse::Documents(
             documents.documents.iter().map(|one| Some(shown(one))).collect(),
         ),
-        Outcome::Transacted(transacted) => OperationAnswer::Documents(
+        Outcome::Transacted(transacted) => OperationResponse::Documents(
             transacted.operations.iter().map(|one| one.document.as_ref().map(shown)).collect(),
         ),
         Outcome::Affected(affected) => {
-            OperationAnswer::Affected(affected.matched, affected.modified)
+            OperationResponse::Affected(affected.matched, affected.modified)
         }
-        _ => OperationAnswer::Done,
+        _ => OperationResponse::Done,
     }
 }

@@ -98,7 +98,7 @@ impl VectorCollection {
     }
 
     fn train(&mut self) {
-        let centers = self.leader.node.view().due_centers(&|| false).unwrap().unwrap();
+        let centers = self.leader.node.view().train_due_centroids(&|| false).unwrap().unwrap();
         self.leader.submit(&index_upkeep(centers));
         self.leader.build(1_000);
     }
@@ -117,7 +117,7 @@ impl VectorCollection {
         leader.push(ApplyPayload::Batch(batch.encode_to_vec().into()));
         leader.apply();
         leader.submit(&delete("c", "lost"));
-        let repair = leader.node.view().due_replacement().unwrap().unwrap();
+        let repair = leader.node.view().find_due_rebuild().unwrap().unwrap();
         leader.submit(&index_upkeep(repair));
         leader.build(1_000);
     }

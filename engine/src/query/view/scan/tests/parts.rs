@@ -146,7 +146,7 @@ fn parallel_scan_parts_have_similar_sizes() {
     leader.node.engine().flush().unwrap();
     let view = leader.node.view();
     let collection = view.collection("c").unwrap();
-    let all = keys::ids_behind(None);
+    let all = keys::ids_after(None);
     let whole = DividedRange {
         cf: DOC,
         prefix: keys::collection_prefix(collection.id),

@@ -81,7 +81,7 @@ pub const SETS: &[CellSet] = &[
             "register:pause",
             "register:power",
             "register:clock",
-            "register:leases:90",
+            "register:leases:150",
             "register:corrupt",
             "set:none",
             "set:partition",

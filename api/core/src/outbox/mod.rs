@@ -475,6 +475,7 @@ mod tests {
             revision: 1,
             kind: "mail".into(),
             data: Value::Null,
+            sealed_data: None,
             created_ms: 0,
             due_ms: Some(0),
             attempts,

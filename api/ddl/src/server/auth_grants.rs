@@ -7,6 +7,7 @@ use aerodb_engine::sql::AUTH_SERVICE_ROLE;
 use aerodb_proto::SqlAuthGrant;
 
 use super::model::{DefinitionModel, ModelTable, name_collection};
+use super::views::change_grants;
 use crate::ROW_OPERATIONS;
 
 /// The role is `NOINHERIT`, so memberships do not count.
@@ -35,6 +36,23 @@ pub(super) fn describe_auth_grants(model: &DefinitionModel) -> Vec<SqlAuthGrant>
         }
     }
     grants
+}
+
+/// Without PostgreSQL's rules, the reader skips grants to the role, so none may be stored.
+pub(super) fn remove_auth_grants(model: &mut DefinitionModel) {
+    let all = ROW_OPERATIONS.map(|operation| (AUTH_SERVICE_ROLE.to_owned(), operation));
+    for table in model.tables.values_mut() {
+        table.grants.retain(|grant| !all.contains(grant));
+        table.column_grants.revoke_all(&all);
+    }
+    for view in model.views.values_mut() {
+        change_grants(view, &all, false);
+    }
+    for sequence in model.sequences.values_mut() {
+        sequence.change_grants(|grants| grants.retain(|(role, _)| role != AUTH_SERVICE_ROLE));
+    }
+    model.file_grants.retain(|grant| !all.contains(grant));
+    model.schema_usage.retain(|(_, role)| role != AUTH_SERVICE_ROLE);
 }
 
 /// Whether the policies admit all rows or none, or `None` if that depends on a condition.

@@ -54,6 +54,9 @@ impl DefinitionReader {
         if is_on && !self.model.postgres_rules {
             self.warn_of_unpublished_tables();
         }
+        if !is_on {
+            super::auth_grants::remove_auth_grants(&mut self.model);
+        }
         (self.model.postgres_rules, self.is_stale) = (is_on, true);
         Ok(true)
     }

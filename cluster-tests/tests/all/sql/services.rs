@@ -129,6 +129,9 @@ async fn auth_triggers_have_the_privileges_of_the_auth_role() -> Result<()> {
         ("alter policy p on events with check (true)", auth),
         ("revoke insert on events from supabase_auth_admin", None),
         ("alter function note() security definer", owner),
+        ("grant all on events to supabase_auth_admin", owner),
+        ("grant usage on schema public to supabase_auth_admin", owner),
+        ("alter database postgres set aerodb.postgres_rules = off", owner),
     ];
     for (number, (change, expected)) in steps.into_iter().enumerate() {
         cluster.define_sql(change).await?;

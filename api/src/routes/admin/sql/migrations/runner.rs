@@ -136,14 +136,18 @@ impl MigrationRunner<'_> {
         if !vault_use::may_store_secrets(view, sql) {
             return Ok(None);
         }
-        if view.feature_level() < proto::FEATURE_LEVEL_9 {
+        let key = self.state.limits().vault_key.as_ref();
+        let has_level_9 = view.feature_level() >= proto::FEATURE_LEVEL_9;
+        if !vault_use::calls_vault(view, sql) {
+            return Ok(key.filter(|_| has_level_9));
+        }
+        if !has_level_9 {
             return Err(sql_problem(
                 "0A000",
                 "Vault needs feature level 9: upgrade all nodes".to_owned(),
             ));
         }
-        let key = require_vault_key(self.state.limits().vault_key.as_ref());
-        Ok(Some(key.map_err(|error| to_failure(&error))?))
+        Ok(Some(require_vault_key(key).map_err(|error| to_failure(&error))?))
     }
 
     /// Runs steps for a while. Returns the buckets to create once all have run.

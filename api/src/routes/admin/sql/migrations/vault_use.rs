@@ -7,16 +7,33 @@ use std::collections::BTreeSet;
 
 use aerodb_engine::StateView;
 
-use super::super::redaction::contains_word;
+use super::super::redaction::{RedactedValues, contains_word, redact_literals};
+
+const STORING_FUNCTIONS: [&str; 2] = ["create_secret", "update_secret"];
 
 /// Whether the literals of `sql` can become secrets.
 pub(super) fn may_store_secrets(view: &StateView, sql: &str) -> bool {
-    reaches_vault(view, sql, &["create_secret", "update_secret", "secrets"])
+    reaches_vault(view, sql, mentions_storing)
+}
+
+/// Like [`may_store_secrets`], but certain enough to refuse a file that cannot be encrypted.
+pub(super) fn calls_vault(view: &StateView, sql: &str) -> bool {
+    reaches_vault(view, sql, has_storing_call)
+}
+
+fn mentions_storing(text: &str) -> bool {
+    STORING_FUNCTIONS.iter().any(|name| contains_word(text, name))
+        || (contains_word(text, "vault") && contains_word(text, "secrets"))
+}
+
+fn has_storing_call(text: &str) -> bool {
+    let code = redact_literals(text, RedactedValues::Strings).replace('"', "");
+    STORING_FUNCTIONS.iter().any(|name| contains_word(&code, &format!("vault.{name}")))
 }
 
 /// Whether the errors of `sql` can quote existing secrets.
 pub(super) fn may_read_secrets(view: &StateView, sql: &str) -> bool {
-    reaches_vault(view, sql, &["decrypted_secrets"])
+    reaches_vault(view, sql, |text| contains_word(text, "decrypted_secrets"))
 }
 
 fn list_words(text: &str) -> BTreeSet<String> {
@@ -24,11 +41,8 @@ fn list_words(text: &str) -> BTreeSet<String> {
     words.filter(|word| !word.is_empty()).map(str::to_lowercase).collect()
 }
 
-/// Whether `sql` names one of Vault's `objects`, or a definition that leads to one.
-fn reaches_vault(view: &StateView, sql: &str, objects: &[&str]) -> bool {
-    let names_object = |text: &str| {
-        contains_word(text, "vault") && objects.iter().any(|name| contains_word(text, name))
-    };
+/// Whether `names_object` holds for `sql`, or for a definition that it leads to.
+fn reaches_vault(view: &StateView, sql: &str, names_object: fn(&str) -> bool) -> bool {
     if names_object(sql) {
         return true;
     }
@@ -55,4 +69,22 @@ fn reaches_vault(view: &StateView, sql: &str, objects: &[&str]) -> bool {
         }
     }
     false
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn mentions_are_hidden_but_only_calls_need_the_key() {
+        for (sql, expected) in [
+            ("select 'a' from secrets", (false, false)),
+            ("select 1 -- use vault.create_secret", (true, false)),
+            ("create table t (id uuid references vault.secrets)", (true, false)),
+            ("select valut.create_secret('hush')", (true, false)),
+            (r#"do $$ begin perform "vault".UPDATE_SECRET(a, b); end $$"#, (true, true)),
+        ] {
+            assert_eq!((mentions_storing(sql), has_storing_call(sql)), expected, "{sql}");
+        }
+    }
 }

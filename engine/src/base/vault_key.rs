@@ -1,5 +1,5 @@
-//! The key of Vault's secrets. It is node configuration, and never part of the replicated state or
-//! of a backup.
+//! The encryption key for Vault secrets. It is node configuration, and never part of the replicated
+//! state or of a backup.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -52,7 +52,8 @@ impl VaultKey {
         XChaCha20Poly1305::new(&self.0.into()).decrypt(&(*nonce).into(), payload).ok()
     }
 
-    /// Encrypts `plaintext` as Base64. `context` identifies the record that will hold it.
+    /// Encrypts `plaintext` and Base64-encodes the result. `context` identifies the record that
+    /// will hold it.
     pub fn encrypt(&self, context: &str, plaintext: impl AsRef<[u8]>) -> Option<String> {
         Some(STANDARD.encode(self.encrypt_bytes(context, plaintext.as_ref())?))
     }

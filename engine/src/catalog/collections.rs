@@ -304,7 +304,9 @@ impl Catalog {
     /// The first JSON Schema that existing documents have yet to be validated against, and its
     /// collection's ID.
     pub(crate) fn unchecked_schema(&self) -> Option<(u32, &Arc<Schema>)> {
-        self.schemas.iter().find_map(|(&id, schemas)| Some((id, schemas.unchecked()?)))
+        self.schemas
+            .iter()
+            .find_map(|(&id, schemas)| Some((id, schemas.schema_awaiting_validation()?)))
     }
 
     /// Adds or replaces a collection.

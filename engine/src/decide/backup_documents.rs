@@ -36,7 +36,8 @@ pub(super) fn restore_documents(
     }
     let mut collections = Vec::with_capacity(restore.documents.len());
     for (index, saved) in restore.documents.iter().enumerate() {
-        collections.push(stage_as_saved(writer, saved).map_err(|error| error.with_index(index))?);
+        collections
+            .push(stage_backup_document(writer, saved).map_err(|error| error.with_index(index))?);
     }
     for (collection, saved) in collections.into_iter().zip(&restore.documents) {
         omit_pending_references(writer, collection, saved)?;
@@ -45,7 +46,7 @@ pub(super) fn restore_documents(
 }
 
 /// Stages `saved` unless the stored document equals it. Returns the ID of its collection.
-fn stage_as_saved(
+fn stage_backup_document(
     writer: &mut OverlayWriter<'_>,
     saved: &BackupDocument,
 ) -> Result<u32, DecideError> {

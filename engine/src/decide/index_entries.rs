@@ -234,7 +234,7 @@ fn refuse_unindexable(indexing_error: &IndexingError) -> Refusal {
     let detail = indexing_error.to_string();
     match indexing_error {
         // Geospatial and vector indexes constrain their field as a schema does.
-        IndexingError::NoPlace { path, .. } | IndexingError::NoVector { path, .. } => {
+        IndexingError::NoPlace { path, .. } | IndexingError::InvalidVector { path, .. } => {
             let (path, message) = (references::pointer_to(path), detail.clone());
             let violations =
                 vec![Violation { path, keyword: "format".into(), message, reason: None }];

@@ -77,7 +77,9 @@ pub(super) fn create(
         ready_revision: 0,
         failure: String::new(),
         reference: None,
+        // Entries record exact values, such as 1.0 as opposed to 1.
         tells_values: true,
+        // The filter compares system timestamps as instants, and the TTL accepts any ISO 8601 form.
         reads_times: overlay.feature_level() >= proto::FEATURE_LEVEL_6,
         date_time_fields,
         replaces: 0,
@@ -146,35 +148,36 @@ pub(super) fn build(
         step.read_revision,
         EVENTS_MAX,
     )?);
-    let mut done = IndexBuildStep { progress, ..IndexBuildStep::default() };
-    let mut added = 0;
+    let mut batch = IndexBuildStep { progress, ..IndexBuildStep::default() };
+    let mut processed = 0;
     for document in &step.documents {
         // `planted!` enables a deliberate bug, with which tests verify their own checks.
-        let skipped = planted!("build-loses-a-document") && added == 0 && !step.after.is_empty();
+        let skipped =
+            planted!("build-loses-a-document") && processed == 0 && !step.after.is_empty();
         if !skipped && !rewritten.contains(&document.id) {
-            if done.lookups > limits.reference_lookups_max {
+            if batch.lookups > limits.reference_lookups_max {
                 break;
             }
-            if let Err(failure) = done.add(overlay, &collection, &index, document)? {
+            if let Err(failure) = batch.add(overlay, &collection, &index, document)? {
                 return fail_build(overlay, &collection, &index, stamp, failure);
             }
         }
-        added += 1;
-        done.progress.after.clone_from(&document.id);
+        processed += 1;
+        batch.progress.after.clone_from(&document.id);
     }
-    let is_step_complete = added == step.documents.len();
+    let is_step_complete = processed == step.documents.len();
     if is_step_complete {
-        done.progress.after.clone_from(&step.up_to);
+        batch.progress.after.clone_from(&step.up_to);
     }
     let ready = step.last && is_step_complete;
     let effect = proto::IndexStep {
         collection_id: collection.id,
         index_id: index.definition.id,
-        documents: done.documents,
-        progress: (!ready).then(|| done.progress.clone()),
+        documents: batch.documents,
+        progress: (!ready).then(|| batch.progress.clone()),
     };
     let effect = Effect { kind: Some(Kind::IndexStep(effect)) };
-    overlay.stage_progress(collection.id, index.definition.id, done.progress);
+    overlay.stage_progress(collection.id, index.definition.id, batch.progress);
     if !ready {
         return Ok(OperationDecision::Internal {
             effects: vec![effect],
@@ -211,41 +214,43 @@ impl IndexBuildStep {
         overlay: &mut Overlay,
         collection: &Collection,
         index: &CompiledIndex,
-        read: &proto::IndexableDocument,
+        document: &proto::IndexableDocument,
     ) -> Result<Result<(), String>, DecideError> {
         if let Some(violation) = references::reference_violation(
             overlay,
             (collection.id, index),
-            &read.id,
+            &document.id,
             &mut self.lookups,
         )? {
             return Ok(Err(violation));
         }
         // `unfit` holds the error message if computing the document's entries failed.
-        if !read.unfit.is_empty() {
-            return Ok(Err(format!("{} (document {:?})", read.unfit, read.id)));
+        if !document.unfit.is_empty() {
+            return Ok(Err(format!("{} (document {:?})", document.unfit, document.id)));
         }
         if index.definition.unique {
             // The first byte of an entry is its kind, and the rest encodes the indexed values.
-            let values = read.entries.iter().filter_map(|entry| entry.get(1..));
+            let values = document.entries.iter().filter_map(|entry| entry.get(1..));
+            // `claims` skips values that a null exempts from the constraint. The owner of a key is
+            // the document that already has those values.
             for values in values.filter(|values| index.claims(values)) {
                 let key = keys::index_entry(collection.id, index.definition.id, values, &[]);
                 match overlay.owner(&key)? {
-                    Some(owner) if owner != read.id => {
+                    Some(owner) if owner != document.id => {
                         return Ok(Err(format!(
                             "documents {owner:?} and {:?} have duplicate values",
-                            read.id
+                            document.id
                         )));
                     }
-                    _ => overlay.stage_owner(key, Some(read.id.clone())),
+                    _ => overlay.stage_owner(key, Some(document.id.clone())),
                 }
             }
         }
         self.progress.documents += 1;
-        if !read.entries.is_empty() {
-            overlay.stage_built_references(collection.id, index, &read.id, &read.entries);
-            let id = Bytes::copy_from_slice(read.id.as_bytes());
-            self.documents.push(proto::IndexedDocument { id, added: read.entries.clone() });
+        if !document.entries.is_empty() {
+            overlay.stage_built_references(collection.id, index, &document.id, &document.entries);
+            let id = Bytes::copy_from_slice(document.id.as_bytes());
+            self.documents.push(proto::IndexedDocument { id, added: document.entries.clone() });
         }
         Ok(Ok(()))
     }
@@ -276,8 +281,8 @@ fn copy_with_index_change(
     collection
 }
 
-/// Replaces the collection's record, updates its indexes for its schema, and deletes the entries of
-/// `cleared_indexes`.
+/// Replaces the collection's record, starts or completes the index rebuilds that its schema
+/// requires, and deletes the entries of `cleared_indexes`.
 pub(super) fn replace_collection(
     overlay: &mut Overlay,
     mut collection: Collection,

@@ -21,15 +21,15 @@ pub(super) fn apply(
     let Some(change) = &migration.catalog else {
         return Err(refusal("invalid_request", "the migration has no catalog change").into());
     };
-    let defined = catalog_change::change(writer, change)?;
+    let ddl_decision = catalog_change::change(writer, change)?;
     let request = RunSql { statements: migration.statements.clone(), ..RunSql::default() };
-    let written = sql::run(writer, &request, command);
+    let dml_result = sql::run(writer, &request, command);
     // Clear the cached index keys of unapplied documents. They were computed for the staged
     // catalog, which may be discarded.
     writer.overlay.forget_changed_keys();
     // Log the effects of the definitions first. Collections must be created in ID order, and system
     // collections that the statements create have higher IDs than the new tables.
-    Ok(match (defined, writer.overlay.sql.add_catalog_effects(written?)) {
+    Ok(match (ddl_decision, writer.overlay.sql.add_catalog_effects(dml_result?)) {
         (
             OperationDecision::Change { mut effects, .. },
             OperationDecision::Change { effects: documents, result },
@@ -37,8 +37,8 @@ pub(super) fn apply(
             effects.extend(documents);
             OperationDecision::Change { effects, result }
         }
-        (defined @ OperationDecision::Change { .. }, _) => defined,
-        (_, written) => written,
+        (ddl_decision @ OperationDecision::Change { .. }, _) => ddl_decision,
+        (_, dml_decision) => dml_decision,
     })
 }
 

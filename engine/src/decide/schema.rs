@@ -46,7 +46,7 @@ pub(super) fn check(
     }
     let exceed_limit = |exceeded| DecideError::from(exceeded).with_document_id(&document.id);
     // During a schema change, both the current and the pending schema can be enforced.
-    for schema in schemas.binding() {
+    for schema in schemas.enforced_schemas() {
         meter.spend(estimate_parse_steps(&document.fields)).map_err(exceed_limit)?;
         let new = schemas.next.as_ref().is_some_and(|next| Arc::ptr_eq(next, schema));
         let refusal = match schema.violations(&document.fields, meter) {
@@ -254,8 +254,10 @@ pub(super) fn decide_check_step(
     let Some(collection) = overlay.catalog().by_id(step.collection_id).cloned() else {
         return Ok(noop);
     };
-    let unchecked =
-        overlay.catalog().schemas(collection.id).and_then(|schemas| schemas.unchecked());
+    let unchecked = overlay
+        .catalog()
+        .schemas(collection.id)
+        .and_then(|schemas| schemas.schema_awaiting_validation());
     let checked =
         unchecked.filter(|schema| schema.definition.created_revision == step.schema_version);
     let Some(schema) = checked.cloned() else { return Ok(noop) };

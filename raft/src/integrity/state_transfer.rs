@@ -1,6 +1,6 @@
 //! A snapshot on request, for a node whose state is lost but whose log is intact.
 //!
-//! Raft cannot start with a log that begins after the state, and a leader sees no reason to send a
+//! Raft cannot start if there is a gap between the applied state and the log, and a leader sends no
 //! snapshot to a node whose log matches. The node therefore asks before it starts Raft. A snapshot
 //! has only committed data, so any member can send one, even while there is no leader.
 

@@ -6,5 +6,5 @@ pub(crate) mod spawn;
 
 use std::sync::Arc;
 
-/// Fills bytes with randomness.
+/// Fills a buffer with random bytes.
 pub type Random = Arc<dyn Fn(&mut [u8]) + Send + Sync>;

@@ -315,7 +315,7 @@ impl StartingNode {
         Ok(applied_id.map_or(0, |id| id.term))
     }
 
-    /// Joins a cluster, or decides whether to found one, resume, or *relearn*: catch up without
+    /// Joins a cluster, or decides whether to bootstrap one, resume, or *relearn*: catch up without
     /// voting after losing log entries.
     async fn choose_mode(
         &mut self,

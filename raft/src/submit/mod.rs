@@ -54,7 +54,7 @@ struct SubmitterState {
     opening: tokio::sync::Mutex<()>,
     window: SubmitWindow,
     /// A counter that matches responses to internal commands, which have no session.
-    unnumbered: AtomicU64,
+    internal_id_counter: AtomicU64,
     /// When the members were last probed to confirm quorum loss. Held during a probe.
     quorum_probed_at: tokio::sync::Mutex<Option<Duration>>,
     metrics: Arc<Metrics>,
@@ -126,7 +126,7 @@ impl Submitter {
             session: Mutex::default(),
             opening: tokio::sync::Mutex::default(),
             window,
-            unnumbered: AtomicU64::new(0),
+            internal_id_counter: AtomicU64::new(0),
             quorum_probed_at: tokio::sync::Mutex::default(),
             metrics,
         };
@@ -155,13 +155,13 @@ impl Submitter {
 }
 
 /// A command's sequence number. Dropping it marks the number as answered, whatever the outcome.
-struct NumberGuard<'a> {
+struct SequenceGuard<'a> {
     inner: &'a SubmitterState,
     session: u64,
     number: u64,
 }
 
-impl Drop for NumberGuard<'_> {
+impl Drop for SequenceGuard<'_> {
     fn drop(&mut self) {
         let mut session = self.inner.session.lock();
         if session.id == self.session {
@@ -250,7 +250,7 @@ impl SubmitterState {
         let (bytes, command) = (command.encoded_len(), Arc::new(command));
         loop {
             let leader = self.wait_for_leader(deadline).await?;
-            let number = self.unnumbered.fetch_add(1, Ordering::Relaxed) + 1;
+            let number = self.internal_id_counter.fetch_add(1, Ordering::Relaxed) + 1;
             let attempt_id = AttemptId { session: 0, number, attempt: 1 };
             match self.send_attempt(attempt_id, leader, &command, bytes, deadline).await {
                 SubmitAttempt::Answered(ProposeResult::Outcome(outcome, _)) => return Ok(outcome),
@@ -361,12 +361,12 @@ impl SubmitterState {
     }
 
     /// Allocates the next sequence number, first opening a session if there is none (ID 0).
-    async fn take_number(&self, deadline: Instant) -> Result<NumberGuard<'_>, Error> {
+    async fn take_number(&self, deadline: Instant) -> Result<SequenceGuard<'_>, Error> {
         loop {
             {
                 let mut session = self.session.lock();
                 if session.id != 0 {
-                    return Ok(NumberGuard {
+                    return Ok(SequenceGuard {
                         inner: self,
                         session: session.id,
                         number: session.take_number(),

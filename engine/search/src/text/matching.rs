@@ -24,6 +24,8 @@ impl TextSearch {
 }
 
 impl SearchNode {
+    /// Whether this node matches the tokenized strings. `Beginning` is a prefix query, and
+    /// `BegunPhrase` is a phrase whose last word is a prefix.
     fn matches(&self, texts: &[Vec<Word>], analysis: &TextAnalysis) -> bool {
         let any = |test: &dyn Fn(&Word) -> bool| {
             texts.iter().flatten().flat_map(Word::spellings).any(|(word, _)| test(word))
@@ -47,7 +49,8 @@ impl SearchNode {
 }
 
 /// Whether the document's `word` matches `query_word`: they share a stem, or `word` contains it and
-/// is a compound or a run (unsegmented text in a script such as Chinese).
+/// is a compound or a run (unsegmented text in a script such as Chinese). A joined word is several
+/// words without the hyphens or apostrophes between them, such as `wifi` for `wi-fi`.
 pub(super) fn matches_word(query_word: &Word, word: &Word, analysis: &TextAnalysis) -> bool {
     match (query_word.kind, word.kind) {
         (WordKind::Run, WordKind::Run) => word.form.contains(&query_word.form),
@@ -95,11 +98,11 @@ mod tests {
     }
 
     #[test]
-    fn searches_find_what_people_mean() {
+    fn matches_across_syntaxes_and_languages() {
         use SearchSyntax::{Expression, Phrase, Plain, Web};
         use TextLanguage::{Arabic, English, French, German, Simple, Spanish};
         let text = "The leaders of a Raft cluster agree on one log. Elections are rare.";
-        for (syntax, wanted, expected) in [
+        for (syntax, query, expected) in [
             (Web, "raft leader", true),
             (Web, "the leader", true),
             (Web, "raft paxos", false),
@@ -132,9 +135,9 @@ mod tests {
             (Expression, "raft <-> cluster", true),
             (Expression, "raft <-> log", false),
         ] {
-            assert_eq!(search(English, syntax, wanted).matches([text]), expected, "{wanted}");
+            assert_eq!(search(English, syntax, query).matches([text]), expected, "{query}");
         }
-        for (language, text, wanted, expected) in [
+        for (language, text, query, expected) in [
             (German, "Die Donaudampfschifffahrt", "dampfschiff", true),
             (German, "Die Donaudampfschifffahrt", "Fahrt", true),
             (German, "Der Kalender", "Ende", false),
@@ -159,9 +162,9 @@ mod tests {
             (Spanish, "mas informacion", "información", true),
             (Simple, "\u{1112}\u{1161}\u{11ab}\u{1100}\u{116e}\u{11a8}", "한국", true),
         ] {
-            assert_eq!(search(language, Web, wanted).matches([text]), expected, "{wanted}");
+            assert_eq!(search(language, Web, query).matches([text]), expected, "{query}");
         }
-        // Words of a search may stand in different texts, those of a phrase may not.
+        // Query words can match in different strings, but a phrase must match within one.
         assert!(search(English, Web, "raft log").matches(["a raft", "its log"]));
         assert!(!search(English, Web, "\"raft log\"").matches(["a raft", "log"]));
     }
@@ -169,7 +172,7 @@ mod tests {
     #[test]
     fn queries_match_other_spellings() {
         use SearchSyntax::{Expression, Phrase, Plain, Web};
-        for (syntax, text, wanted, expected) in [
+        for (syntax, text, query, expected) in [
             (Web, "C++ developer", "c++", true),
             (Web, "C++ developer", "C#", false),
             (Web, "Vitamin C", "C++", false),
@@ -193,13 +196,13 @@ mod tests {
             (Web, "raft log", "raft －log", false),
             (Web, "raft log", "ｒａ＊", true),
         ] {
-            let found = search(TextLanguage::English, syntax, wanted).matches([text]);
-            assert_eq!(found, expected, "{wanted} in {text}");
+            let found = search(TextLanguage::English, syntax, query).matches([text]);
+            assert_eq!(found, expected, "{query} in {text}");
         }
         let forms = ["informação", "informações", "informacao", "informacoes"];
-        for wanted in forms {
-            let search = search(TextLanguage::Portuguese, Web, wanted);
-            assert!(forms.iter().all(|text| search.matches([*text])), "{wanted}");
+        for query in forms {
+            let search = search(TextLanguage::Portuguese, Web, query);
+            assert!(forms.iter().all(|text| search.matches([*text])), "{query}");
         }
     }
 
@@ -224,14 +227,14 @@ mod tests {
                 let stop_words = language.stop_words().map(str::to_owned);
                 let analysis = Arc::new(TextAnalysis::new(version, language, stop_words));
                 let all_words = texts.map(|text| vec![analysis.words(text)]);
-                for wanted in searches.split('|') {
+                for query in searches.split('|') {
                     let search =
-                        TextSearch::new(wanted, SearchSyntax::Web, analysis.clone()).unwrap();
+                        TextSearch::new(query, SearchSyntax::Web, analysis.clone()).unwrap();
                     for (text, words) in texts.iter().zip(&all_words) {
                         let root = search.root.as_ref();
                         let expected = root.is_some_and(|root| root.matches(words, &analysis));
                         let found = search.matches([*text]);
-                        assert_eq!(found, expected, "{language:?}: {wanted} in {text}");
+                        assert_eq!(found, expected, "{language:?}: {query} in {text}");
                     }
                 }
             }
@@ -241,14 +244,14 @@ mod tests {
     /// Backtracking over the joined spellings of this phrase would not terminate.
     #[test]
     fn phrases_with_many_spellings_take_polynomial_time() {
-        let wanted = format!("{}y", "x-".repeat(60));
-        let search = search(TextLanguage::Simple, SearchSyntax::Web, &wanted);
+        let query = format!("{}y", "x-".repeat(60));
+        let search = search(TextLanguage::Simple, SearchSyntax::Web, &query);
         assert!(!search.matches(["x-".repeat(200).as_str()]));
-        assert!(search.matches([wanted.as_str()]));
+        assert!(search.matches([query.as_str()]));
     }
 
     #[test]
-    fn wrong_searches_name_their_place() {
+    fn syntax_errors_report_their_position() {
         let analysis = Arc::new(TextAnalysis::of(TextLanguage::English));
         let error = |text: &str, syntax| {
             TextSearch::new(text, syntax, analysis.clone()).unwrap_err().to_string()
@@ -272,23 +275,23 @@ mod tests {
     fn long_runs_of_letters_look_up_few_terms() {
         let text: String = ('一'..='龥').take(2_000).collect();
         let other = format!("{}一", &text[3..]);
-        for (wanted, groups_max) in [(text.clone(), 32), (format!("{text} ").repeat(2), 64)] {
-            let search = search(TextLanguage::Simple, SearchSyntax::Web, &wanted);
+        for (query, groups_max) in [(text.clone(), 32), (format!("{text} ").repeat(2), 64)] {
+            let search = search(TextLanguage::Simple, SearchSyntax::Web, &query);
             assert!((1..=groups_max).contains(&search.groups().len()));
             assert!(search.matches([text.as_str()]) && !search.matches([other.as_str()]));
         }
     }
 
     proptest! {
-        /// Whatever a search finds, its terms lead there.
+        /// Every matching document has an index term in each of the query's term groups.
         #[test]
-        fn terms_lead_to_every_match(
+        fn index_lookup_has_no_false_negatives(
             words in proptest::collection::vec("[a-e]{1,9}|dampfschiff|müsliriegel|müsli|fahrt|東京都|京都|ดี|running|runs|dying|happy|beings|be|résumé|resume|créée|[a-e]{1,2}[-'][a-e]{1,2}(-[a-e])?|c[+][+]|informação", 1..8),
-            wanted in "[a-e]{1,3}[*]?|schiff|muesli[*]?|京|東京|runn[*]|dyi[*]|happ[*]|happy[*]|beings|be[*]|run|résumé|resume[*]?|creee|ran or run|runs[*]|\"(a|be|dying) [a-e]{1,2}|\"a b\"|schiff -fahrt|[a-e]{1,2}[-'][a-e]{1,2}(-[a-e])?[*]?|dampf-schiff|c[+][+]|informacoes",
+            query in "[a-e]{1,3}[*]?|schiff|muesli[*]?|京|東京|runn[*]|dyi[*]|happ[*]|happy[*]|beings|be[*]|run|résumé|resume[*]?|creee|ran or run|runs[*]|\"(a|be|dying) [a-e]{1,2}|\"a b\"|schiff -fahrt|[a-e]{1,2}[-'][a-e]{1,2}(-[a-e])?[*]?|dampf-schiff|c[+][+]|informacoes",
             language in 0_usize..19,
         ) {
             let language = TextLanguage::ALL[language];
-            let search = search(language, SearchSyntax::Web, &wanted);
+            let search = search(language, SearchSyntax::Web, &query);
             let text = words.join(if words.len() % 2 == 0 { " " } else { "" });
             if search.matches([text.as_str()]) {
                 let (analysis, mut terms) = (search.analysis(), Vec::new());
@@ -296,7 +299,7 @@ mod tests {
                 for group in search.groups() {
                     prop_assert!(
                         group.ranges.iter().any(|range| terms.iter().any(|term| range.contains(term))),
-                        "{group:?} of {wanted} not among {terms:?}"
+                        "{group:?} of {query} not among {terms:?}"
                     );
                 }
             }

@@ -449,7 +449,7 @@ pub(crate) fn refuse_pgsodium_object(name: &QualifiedName) -> SqlResult<()> {
 
 /// Rejects PostgreSQL functions that are known to be unsupported, so that code that uses them fails
 /// when it is defined instead of when it first runs.
-pub(crate) fn refuse_known_gap(name: &QualifiedName) -> SqlResult<()> {
+pub(crate) fn reject_unsupported_function(name: &QualifiedName) -> SqlResult<()> {
     let alternative = match (name.schema.as_deref(), name.name.as_str()) {
         (Some("pgsodium"), _) | (_, "pgp_pub_encrypt" | "pgp_pub_decrypt") => {
             "Handle secrets in a JavaScript function."

@@ -4,7 +4,7 @@
 use sqlparser::ast::{self, Expr};
 
 use super::lower_expr::{
-    FOREIGN_SYNTAX, TreeLowering, make_literal, refuse_clauses, spread_fields, strip_path_cast,
+    OTHER_DIALECT_HINT, TreeLowering, make_literal, refuse_clauses, spread_fields, strip_path_cast,
 };
 use super::rewrite::VARIADIC_ARGUMENT;
 use super::tree::*;
@@ -23,7 +23,7 @@ impl TreeLowering<'_> {
         // Refuse functions that are known to be unsupported. A PL/pgSQL body may still name those
         // of the pgsodium extension, and fails only if it reaches the call.
         if !(self.summary.is_resolved_late && crate::builtins::is_pgsodium_object(&name)) {
-            crate::builtins::refuse_known_gap(&name)?;
+            crate::builtins::reject_unsupported_function(&name)?;
         }
         if arguments.len() > COLUMNS_MAX {
             return Err(too_complex("columns_max", COLUMNS_MAX));
@@ -133,7 +133,7 @@ impl TreeLowering<'_> {
                 (!matches!(parameters, Arguments::None), "a second argument list"),
                 (null_treatment.is_some(), "IGNORE NULLS or RESPECT NULLS"),
             ],
-            FOREIGN_SYNTAX,
+            OTHER_DIALECT_HINT,
         )?;
         call.filter = self.lower_optional(filter.as_deref())?;
         call.window = match over {
@@ -205,7 +205,7 @@ impl TreeLowering<'_> {
             }
             other => self.lower_expr(other)?,
         };
-        refuse_clauses(&[(with_fill.is_some(), "WITH FILL")], FOREIGN_SYNTAX)?;
+        refuse_clauses(&[(with_fill.is_some(), "WITH FILL")], OTHER_DIALECT_HINT)?;
         let is_descending = match sort {
             None | Some(ast::OrderBySort::Asc) => false,
             Some(ast::OrderBySort::Desc) => true,

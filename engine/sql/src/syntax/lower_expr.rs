@@ -16,7 +16,7 @@ use crate::limits::{PLAN_NODES_MAX, check_syntax_depth, too_complex, with_stack}
 use crate::{ExactDecimal, SourcePosition, SqlError, SqlResult, SqlType, SqlValue};
 
 /// The error hint for the syntax of other SQL dialects.
-pub(super) const FOREIGN_SYNTAX: &str = "Use PostgreSQL's syntax.";
+pub(super) const OTHER_DIALECT_HINT: &str = "Use PostgreSQL's syntax.";
 
 /// The state of lowering one statement.
 pub(super) struct TreeLowering<'a> {
@@ -147,7 +147,7 @@ impl<'a> TreeLowering<'a> {
     pub(super) fn lower_path(&mut self, name: &ast::ObjectName) -> SqlResult<Vec<String>> {
         self.lower_all(&name.0, |this, part| match part {
             ast::ObjectNamePart::Identifier(ident) => this.lower_ident(ident),
-            ast::ObjectNamePart::Function(_) => refuse!("a computed name", FOREIGN_SYNTAX),
+            ast::ObjectNamePart::Function(_) => refuse!("a computed name", OTHER_DIALECT_HINT),
         })
     }
 

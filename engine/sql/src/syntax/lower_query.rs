@@ -7,7 +7,7 @@ use std::rc::Rc;
 
 use sqlparser::ast;
 
-use super::lower_expr::{FOREIGN_SYNTAX, TreeLowering, lower_type, refuse_clauses};
+use super::lower_expr::{OTHER_DIALECT_HINT, TreeLowering, lower_type, refuse_clauses};
 use super::rewrite::ALL_FIELDS;
 use super::tokens::locate;
 use super::tree::*;
@@ -17,7 +17,7 @@ use crate::{SqlResult, SqlType, SqlValue};
 /// Refuses clauses of other dialects, given as optional or repeated fields.
 macro_rules! refuse_foreign {
     ($($field:ident),*) => {
-        refuse_clauses(&[$(($field.iter().next().is_some(), concat!("the clause ", stringify!($field)))),*], FOREIGN_SYNTAX)?
+        refuse_clauses(&[$(($field.iter().next().is_some(), concat!("the clause ", stringify!($field)))),*], OTHER_DIALECT_HINT)?
     };
 }
 
@@ -82,7 +82,7 @@ impl TreeLowering<'_> {
             Some(ast::OrderBy { kind: ast::OrderByKind::Expressions(keys), interpolate: None }) => {
                 lowered.order = self.lower_all(keys, Self::lower_order)?;
             }
-            Some(_) => refuse!("this form of ORDER BY", FOREIGN_SYNTAX),
+            Some(_) => refuse!("this form of ORDER BY", OTHER_DIALECT_HINT),
         }
         match limit_clause {
             None => {}
@@ -170,7 +170,7 @@ impl TreeLowering<'_> {
                 SetExpr::Merge(_) => refuse!("MERGE", "Use INSERT ... ON CONFLICT."),
                 SetExpr::Table(_) => refuse!("TABLE", "Use SELECT * FROM."),
                 SetExpr::SetOperation { .. } | SetExpr::Values(_) => {
-                    refuse!("this form of query", FOREIGN_SYNTAX)
+                    refuse!("this form of query", OTHER_DIALECT_HINT)
                 }
             }))
         })
@@ -216,13 +216,13 @@ impl TreeLowering<'_> {
         refuse_foreign!(cluster_by, distribute_by, sort_by, qualify, value_table_mode);
         refuse_clauses(
             &[(*flavor != ast::SelectFlavor::Standard, "FROM before SELECT")],
-            FOREIGN_SYNTAX,
+            OTHER_DIALECT_HINT,
         )?;
         refuse_clauses(&[(into.is_some(), "SELECT INTO a table")], "Use INSERT ... SELECT.")?;
         self.windows.clear();
         for ast::NamedWindowDefinition(name, definition) in named_window {
             let ast::NamedWindowExpr::WindowSpec(definition) = definition else {
-                refuse!("a window without parentheses", FOREIGN_SYNTAX);
+                refuse!("a window without parentheses", OTHER_DIALECT_HINT);
             };
             let name = self.lower_ident(name)?;
             self.windows.insert(name, Rc::new(definition.clone()));
@@ -273,7 +273,7 @@ impl TreeLowering<'_> {
                     Some(self.lower_ident(alias)?),
                 ));
             }
-            ExprWithAliases { .. } => refuse!("a list of aliases", FOREIGN_SYNTAX),
+            ExprWithAliases { .. } => refuse!("a list of aliases", OTHER_DIALECT_HINT),
             Wildcard(options) => (None, options),
             QualifiedWildcard(Qualifier::Expr(expr), options) => {
                 (Some(self.lower_expr(expr)?), options)
@@ -325,7 +325,7 @@ impl TreeLowering<'_> {
         let mut left = self.lower_relation(relation)?;
         for ast::Join { relation, global, join_operator } in joins {
             let right = self.lower_relation(relation)?;
-            refuse_clauses(&[(*global, "GLOBAL")], FOREIGN_SYNTAX)?;
+            refuse_clauses(&[(*global, "GLOBAL")], OTHER_DIALECT_HINT)?;
             let (kind, constraint) = match join_operator {
                 CrossJoin(JoinConstraint::None) => {
                     left = cross_join(left, right);
@@ -602,7 +602,7 @@ impl TreeLowering<'_> {
         let is_foreign =
             *ignore || !into || *by_name || *overwrite || *has_table_keyword || *replace_into;
         let (ast::TableObject::TableName(table), false) = (table, is_foreign) else {
-            refuse!("this form of INSERT", FOREIGN_SYNTAX);
+            refuse!("this form of INSERT", OTHER_DIALECT_HINT);
         };
         let (table, position) = (self.lower_table_name(table)?, self.position);
         let alias = table_alias
@@ -669,7 +669,7 @@ impl TreeLowering<'_> {
             None => None,
             Some(ast::UpdateTableFromKind::AfterSet(from)) => self.lower_from(from)?,
             Some(ast::UpdateTableFromKind::BeforeSet(_)) => {
-                refuse!("FROM before SET", FOREIGN_SYNTAX)
+                refuse!("FROM before SET", OTHER_DIALECT_HINT)
             }
         };
         let change = self.lower_change(assignments, selection.as_ref())?;

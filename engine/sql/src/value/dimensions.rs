@@ -54,7 +54,7 @@ impl SqlValue {
         matches!(self, Self::Array(items) if matches!(items.first(), Some(Self::Array(_))))
     }
 
-    /// The elements of a multidimensional array in one dimension. Other values are unchanged.
+    /// Flattens a multidimensional array. Other values are unchanged.
     #[must_use]
     pub fn flatten(mut self) -> Self {
         while self.is_multidimensional() {
@@ -70,7 +70,7 @@ impl SqlValue {
             .then((a.len(), a).cmp(&(b.len(), b)))
     }
 
-    /// Refuses a value that an operation on the elements of an array would misread.
+    /// Returns an error if this is an array with more than one dimension.
     pub(crate) fn require_one_dimension(&self) -> SqlResult<()> {
         if self.is_multidimensional() {
             refuse!("this operation on a multidimensional array", "Convert it with to_jsonb.");

@@ -26,7 +26,7 @@ const INLINE_BYTES_MAX: usize = 16 << 10;
 pub(crate) struct SchemaVersions {
     /// The active schema.
     pub(crate) current: Option<Arc<Schema>>,
-    /// The schema that replaces it once all documents are found to be valid.
+    /// The pending schema, which becomes active once all existing documents pass validation.
     pub(crate) next: Option<Arc<Schema>>,
     /// The latest version number. A document that satisfies all schemas need not be validated again
     /// while this number stays the same.
@@ -46,6 +46,7 @@ impl SchemaVersions {
         let references = integer_references(collection);
         let schema = |definition: &proto::Schema| {
             let new = Schema::with_references(definition.clone(), &references);
+            // `numbers` lists the foreign keys whose IDs are validated as numbers.
             let is_same = |known: &&&Arc<Schema>| {
                 known.definition == *definition && known.numbers == new.numbers
             };
@@ -66,14 +67,14 @@ impl SchemaVersions {
 
     /// Returns the strict schemas, which every write must satisfy. They include the pending schema
     /// unless its check has failed.
-    pub(crate) fn binding(&self) -> impl Iterator<Item = &Arc<Schema>> {
+    pub(crate) fn enforced_schemas(&self) -> impl Iterator<Item = &Arc<Schema>> {
         let next = self.next.iter().filter(|next| !next.definition.failed);
         self.current.iter().chain(next).filter(|schema| schema.is_strict())
     }
 
     /// The schema against which the existing documents still have to be checked: `next` if it is
     /// pending, or else an active schema that only warns.
-    pub(crate) fn unchecked(&self) -> Option<&Arc<Schema>> {
+    pub(crate) fn schema_awaiting_validation(&self) -> Option<&Arc<Schema>> {
         let next = self.next.as_ref().filter(|next| !next.definition.failed);
         next.or_else(|| self.current.as_ref().filter(|current| current.definition.awaits_check()))
     }
@@ -94,12 +95,14 @@ impl Catalog {
         let list_unvalidated = || -> Vec<u32> {
             let meter = WorkMeter::with_limit(steps.min(WORK_STEPS_MAX));
             let is_valid = |document: &NewDocument| {
-                schemas.binding().all(|schema| schema.is_satisfied_by(&document.fields, &meter))
+                schemas
+                    .enforced_schemas()
+                    .all(|schema| schema.is_satisfied_by(&document.fields, &meter))
             };
             let unvalidated = documents.iter().zip(0..).filter(|(document, _)| !is_valid(document));
             unvalidated.map(|(_, index)| index).collect()
         };
-        let is_inline = bytes <= INLINE_BYTES_MAX || schemas.binding().next().is_none();
+        let is_inline = bytes <= INLINE_BYTES_MAX || schemas.enforced_schemas().next().is_none();
         let unvalidated = if is_inline {
             Some(list_unvalidated())
         } else {
@@ -112,9 +115,9 @@ impl Catalog {
     /// A document's violations of the schemas that every write must satisfy.
     pub fn violations(&self, collection: &str, document: &NewDocument) -> Vec<Violation> {
         let schemas = self.get(collection).and_then(|collection| self.schemas(collection.id));
-        let binding = schemas.into_iter().flat_map(SchemaVersions::binding);
+        let enforced = schemas.into_iter().flat_map(SchemaVersions::enforced_schemas);
         let meter = WorkMeter::with_limit(WORK_STEPS_MAX);
-        binding.flat_map(|schema| schema.violations(&document.fields, &meter)).flatten().collect()
+        enforced.flat_map(|schema| schema.violations(&document.fields, &meter)).flatten().collect()
     }
 
     /// The first violation of a `warn` schema in each of the stored documents `bodies`.

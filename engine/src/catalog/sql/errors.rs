@@ -9,7 +9,7 @@ pub const SQL_ERROR: &str = "sql_error";
 /// The maximum size of each string in a [`SqlFailure`]. Messages can quote values of any size.
 const FAILURE_TEXT_BYTES_MAX: usize = 4 << 10;
 
-/// `text`, shortened to `bytes_max` and an ellipsis.
+/// Truncates `text` to at most `bytes_max` bytes, adding an ellipsis if it was cut.
 pub(crate) fn truncate_text(text: &str, bytes_max: usize) -> String {
     if text.len() <= bytes_max {
         return text.to_owned();
@@ -24,7 +24,7 @@ pub(crate) fn with_hint(mut error: SqlError, hint: &str) -> SqlError {
     error
 }
 
-/// The refusal of a missing feature, which exception blocks cannot catch.
+/// An unsupported-feature error, which exception blocks cannot catch.
 pub(crate) fn unsupported(message: impl Into<String>, hint: &str) -> SqlError {
     with_hint(SqlError::new("0A000", message), hint).with_kind(ErrorKind::Unsupported)
 }

@@ -25,7 +25,7 @@ pub use schema::{DefinitionProblem, SqlSchema};
 pub use tables::{MappedTable, TableKind};
 pub use typed_column::{TypedColumn, translate_like};
 pub(crate) use user_rows::{
-    raise_session_epoch, read_identities, refuse_operator, write_identities,
+    increment_session_epoch, read_identities, refuse_operator, write_identities,
 };
 pub use vault::{VAULT_SECRETS, require_vault_key};
 

@@ -105,9 +105,9 @@ pub struct MappedTable {
     /// Whether SQL skips the policy that hides tables of unexposed schemas from the API.
     pub(crate) is_internal: bool,
     pub(crate) layout: TableLayout,
-    /// Why its columns do not compile. It can then be neither read nor written.
+    /// The column compilation error, if any. If set, the table cannot be read or written.
     pub(crate) column_failure: Option<SqlError>,
-    /// Why one of its triggers does not compile. It then cannot be written.
+    /// The trigger compilation error, if any. If set, the table cannot be written.
     pub(crate) trigger_failure: Option<SqlError>,
 }
 
@@ -201,7 +201,7 @@ impl MappedTable {
         self.table.definition.columns.iter().any(|column| is_composite(&column.column_type))
     }
 
-    /// Whether it has the rows of a materialized view.
+    /// Whether this table stores a materialized view.
     pub fn is_materialized(&self) -> bool {
         self.layout.is_materialized
     }

@@ -70,7 +70,7 @@ pub fn translate_like(pattern: &str, ignores_case: bool) -> String {
 }
 
 impl<'t> TypedColumn<'t> {
-    /// Builds a filter for the rows in which `comparison` is true or, if `is_negated`, false.
+    /// Builds a filter for the rows in which `comparison` is true (false if `is_negated`).
     /// `comparison.steps` are the `->` and `->>` accessors applied to the column, if any.
     ///
     /// # Errors

@@ -1,7 +1,8 @@
 //! Converts between rows of `auth.users` and `auth.identities` and the auth service's documents.
 //!
-//! An *operator* is a user with the role `admin`. SQL can never create, change or delete one,
-//! because an operator with the `developer` role could otherwise use SQL to become an owner.
+//! An *operator* is a user whose `role` is `admin`. Each also has a separate operator role, such as
+//! `developer` or `owner`. SQL can never create, change or delete an operator, because a developer
+//! could otherwise promote themselves to owner.
 
 use aerodb_sql::{JsonValue, SqlError, SqlResult, SqlType, SqlValue, StoredRow};
 
@@ -45,7 +46,8 @@ impl UserFields {
     }
 }
 
-/// Whether Supabase keeps a pending token or phone number in the column. Here it is always empty.
+/// Whether Supabase keeps a pending token or phone number in the column. AeroDB always leaves these
+/// columns empty.
 pub(crate) fn is_token_column(column: &str) -> bool {
     column.contains("_token") && column != "path_tokens" || column == "phone_change"
 }
@@ -77,14 +79,14 @@ pub(crate) fn refuse_operator(user: &Value) -> SqlResult<()> {
 }
 
 /// Returns the fields of `user` with the session epoch incremented, which revokes all sessions.
-pub(crate) fn raise_session_epoch(user: &Value) -> Value {
+pub(crate) fn increment_session_epoch(user: &Value) -> Value {
     let epoch = user.get("session_epoch").and_then(Value::as_u64).unwrap_or(0);
     let mut fields = UserFields::from_document(user);
     fields.set("session_epoch", Value::Int(epoch.cast_signed().saturating_add(1)));
     Value::Object(fields.0)
 }
 
-fn store_millis(value: &SqlValue) -> Value {
+fn encode_millis(value: &SqlValue) -> Value {
     match value {
         SqlValue::TimestampTz(micros) => {
             Value::Int((micros / 1_000).clamp(0, MILLIS_MAX.cast_signed()))
@@ -93,7 +95,7 @@ fn store_millis(value: &SqlValue) -> Value {
     }
 }
 
-fn store_metadata(column: &str, value: &SqlValue) -> SqlResult<Value> {
+fn encode_metadata(column: &str, value: &SqlValue) -> SqlResult<Value> {
     let metadata = match value {
         SqlValue::Null => Value::empty_object(),
         SqlValue::Json(json @ JsonValue::Object(_)) => from_sql_json(json)?,
@@ -107,7 +109,7 @@ fn store_metadata(column: &str, value: &SqlValue) -> SqlResult<Value> {
     Ok(metadata)
 }
 
-fn store_role(role: &str) -> SqlResult<Value> {
+fn encode_role(role: &str) -> SqlResult<Value> {
     let is_word = role.starts_with(|it: char| it.is_ascii_lowercase())
         && role.len() <= ROLE_BYTES_MAX
         && role.chars().all(|it| matches!(it, 'a'..='z' | '0'..='9' | '_' | '-'));
@@ -124,7 +126,7 @@ fn store_role(role: &str) -> SqlResult<Value> {
 }
 
 /// Validates an email address and converts it to lowercase, in which the auth service looks it up.
-fn store_email(email: &str) -> SqlResult<Value> {
+fn encode_email(email: &str) -> SqlResult<Value> {
     let is_valid = email.len() <= NAME_BYTES_MAX
         && !email.contains(|it: char| it.is_whitespace() || it.is_control() || "<>,".contains(it))
         && email.split_once('@').is_some_and(|(name, domain)| {
@@ -166,28 +168,30 @@ pub(crate) fn write_user(
             // Ignore tokens imported from a dump: another server issued them, so they are invalid
             // here.
             name if is_new && is_token_column(name) => {}
-            // `old` is a document that has not been stored yet.
+            // Allow setting the ID of a user that has not been stored yet.
             "id" if old_value.is_null() => {}
             "encrypted_password" if is_new => {}
             "email" => {
-                user.set("email", if is_empty { Value::Null } else { store_email(text)? });
+                user.set("email", if is_empty { Value::Null } else { encode_email(text)? });
                 user.set("email_unproven", Value::Bool(true));
             }
             "is_anonymous" if is_new => user.set("is_anonymous", Value::Bool(true)),
-            "role" => user.set("role", store_role(text)?),
-            "raw_app_meta_data" => user.set("app_metadata", store_metadata(&column.name, value)?),
-            "raw_user_meta_data" => user.set("user_metadata", store_metadata(&column.name, value)?),
+            "role" => user.set("role", encode_role(text)?),
+            "raw_app_meta_data" => user.set("app_metadata", encode_metadata(&column.name, value)?),
+            "raw_user_meta_data" => {
+                user.set("user_metadata", encode_metadata(&column.name, value)?)
+            }
             "email_confirmed_at" => {
-                user.set("email_confirmed_ms", store_millis(value));
+                user.set("email_confirmed_ms", encode_millis(value));
                 if old_value.is_null() {
                     // SQL can mark the address as confirmed, but no email has verified it.
                     user.set("email_unproven", Value::Bool(true));
                 }
             }
-            "created_at" => user.set("created_ms", store_millis(value)),
-            "invited_at" => user.set("invited_ms", store_millis(value)),
-            "last_sign_in_at" => user.set("last_sign_in_ms", store_millis(value)),
-            "banned_until" => user.set("banned_until_ms", store_millis(value)),
+            "created_at" => user.set("created_ms", encode_millis(value)),
+            "invited_at" => user.set("invited_ms", encode_millis(value)),
+            "last_sign_in_at" => user.set("last_sign_in_ms", encode_millis(value)),
+            "banned_until" => user.set("banned_until_ms", encode_millis(value)),
             "email_change" if is_empty => user.set("new_email", Value::Null),
             name if is_empty && (old_value.is_null() || is_token_column(name)) => {}
             name => {
@@ -245,7 +249,7 @@ pub(crate) fn read_identities(user: &Value) -> SqlResult<Vec<StoredRow>> {
     list_identities(user).iter().map(read_row).collect()
 }
 
-/// The rows of `auth.mfa_factors` in the document of a user, which has no secrets.
+/// The rows of `auth.mfa_factors` in a user's document. The rows contain no factor secrets.
 fn read_factors(user: &Value) -> Vec<StoredRow> {
     let user_id = read_text(user, ID_FIELD);
     let read_row = |factor: &Value| {
@@ -269,7 +273,7 @@ fn read_factors(user: &Value) -> Vec<StoredRow> {
 
 /// Converts a row of `auth.identities` to its stored form. [`read_identities`] shows the column
 /// order.
-fn store_identity(values: &mut [SqlValue], now_ms: u64) -> SqlResult<Value> {
+fn encode_identity(values: &mut [SqlValue], now_ms: u64) -> SqlResult<Value> {
     let (subject, provider) = (values[0].to_string(), values[3].to_string());
     if subject.len().max(provider.len()) > NAME_BYTES_MAX || provider.contains(':') {
         let message = format!(
@@ -277,7 +281,7 @@ fn store_identity(values: &mut [SqlValue], now_ms: u64) -> SqlResult<Value> {
         );
         return Err(SqlError::new("22023", message));
     }
-    let data = store_metadata("identity_data", &values[2])?;
+    let data = encode_metadata("identity_data", &values[2])?;
     values[2] = SqlValue::Json(to_sql_json(&data));
     // Default `last_sign_in_at`, `created_at` and `updated_at` to now: the auth service requires
     // them.
@@ -289,9 +293,9 @@ fn store_identity(values: &mut [SqlValue], now_ms: u64) -> SqlResult<Value> {
         ("id", Value::from(subject)),
         ("provider", Value::from(provider)),
         ("identity_data", data),
-        ("last_sign_in_ms", store_millis(&values[4])),
-        ("created_ms", store_millis(&values[5])),
-        ("updated_ms", store_millis(&values[6])),
+        ("last_sign_in_ms", encode_millis(&values[4])),
+        ("created_ms", encode_millis(&values[5])),
+        ("updated_ms", encode_millis(&values[6])),
     ];
     Ok(Value::Object(members.map(|(name, value)| (name.to_owned(), value)).into()))
 }
@@ -308,7 +312,7 @@ pub(crate) fn write_identities(
     let old_key = old.and_then(|old| old.key.split_once('/')).map(|(_, key)| key);
     identities.retain(|identity| Some(&*build_identity_key(identity)) != old_key);
     if let Some(values) = new {
-        let added = store_identity(values, now_ms)?;
+        let added = encode_identity(values, now_ms)?;
         let key = build_identity_key(&added);
         if identities.iter().any(|identity| build_identity_key(identity) == key) {
             let message = "duplicate key value violates unique constraint \

@@ -10,7 +10,8 @@ use super::host::{HostError, OverlayHost, stage_system_document};
 use crate::catalog::credential::{SESSIONS, USER_SECRETS, USERS};
 use crate::catalog::sql::user_rows::read_user_rows;
 use crate::catalog::sql::{
-    MappedTable, TableKind, raise_session_epoch, read_identities, refuse_operator, write_identities,
+    MappedTable, TableKind, increment_session_epoch, read_identities, refuse_operator,
+    write_identities,
 };
 use crate::decide::stored::parse_stored;
 use crate::document::json::Value;
@@ -101,7 +102,7 @@ impl OverlayHost<'_, '_> {
             return Ok(());
         };
         let (target, fields) =
-            (self.ensure_collection(&USERS)?, raise_session_epoch(&user).to_bytes());
+            (self.ensure_collection(&USERS)?, increment_session_epoch(&user).to_bytes());
         Ok(stage_system_document(self.writer, &target, (id.to_owned(), fields), Some(existing))?)
     }
 

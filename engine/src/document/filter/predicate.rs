@@ -15,7 +15,7 @@ use crate::base::work::{Metering, WorkMeter};
 use crate::document::json::{FieldPath, Value};
 use crate::document::query_error::QueryError;
 
-/// The size of one predicate.
+/// The maximum size of one predicate.
 pub const PREDICATE_BYTES_MAX: usize = 16 << 10;
 
 /// A SQL expression that must be true for a document.
@@ -136,7 +136,7 @@ impl Filter {
         self.find_in_predicates(&mut RowPredicate::find_failure)
     }
 
-    /// Identifies the caller that its predicates are evaluated for. The printed filter does not.
+    /// Identifies the caller that predicates are evaluated for. The printed filter omits it.
     pub fn describe_predicate_caller(&self) -> Option<String> {
         self.find_in_predicates(&mut |predicate| {
             predicate.caller.as_ref().map(|caller| caller.describe())

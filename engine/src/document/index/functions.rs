@@ -8,10 +8,11 @@ use crate::document::json::Value;
 
 /// The maximum number of functions on one field.
 const KEY_FUNCTIONS_MAX: usize = 5;
-/// The prefix that [`KeyFunction::Shorten`] keeps.
+/// The maximum length in bytes of a key truncated by [`KeyFunction::Shorten`].
 const SHORTENED_BYTES_MAX: usize = 256;
 
-/// A function of a string. Other values are indexed as they are.
+/// A string transform or an index option. Transforms leave non-string values unchanged. The options
+/// (`Nulls`, `Collate` and `Substrings`) are applied outside this module.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum KeyFunction {
     Lower,
@@ -30,7 +31,8 @@ pub(crate) enum KeyFunction {
 }
 
 impl KeyFunction {
-    /// Whether different strings can have the same result.
+    /// Whether different strings can have the same result. `Shorten` is not listed because it only
+    /// ever follows one of these functions.
     pub(super) fn is_lossy(&self) -> bool {
         matches!(self, Self::Lower | Self::Upper | Self::Trim)
     }
@@ -45,14 +47,15 @@ pub(crate) struct TextTransform {
 }
 
 impl TextTransform {
-    /// Its functions as they follow a field in an index definition, such as `.$trim.$lower`.
+    /// Formats the transform as the suffix of an index field path, such as `.$trim.$lower`.
     pub(crate) fn to_suffix(self) -> String {
         let functions =
             [(self.trims, ".$trim"), (self.lowers, ".$lower"), (self.uppers, ".$upper")];
         functions.into_iter().filter(|it| it.0).map(|it| it.1).collect()
     }
 
-    /// `None` if `functions` change nothing, or change the case in both directions.
+    /// Combines `functions` into one transform. Returns `None` if they include none of `Lower`,
+    /// `Upper` and `Trim`, or both `Lower` and `Upper`.
     pub(crate) fn compose(functions: impl Iterator<Item = KeyFunction>) -> Option<Self> {
         let mut all = Self::default();
         for function in functions {
@@ -66,7 +69,7 @@ impl TextTransform {
 
 /// Truncates a string to fit an entry. It also drops the combining dot above and replaces the final
 /// sigma, which are the differences between Rust's lowercase and SQL's `lower`.
-pub(super) fn shorten(text: &str) -> String {
+pub(super) fn normalize_and_truncate(text: &str) -> String {
     let kept = text.chars().filter(|it| *it != '\u{307}').take(SHORTENED_BYTES_MAX);
     let mut key: String = kept.map(|it| if it == 'ς' { 'σ' } else { it }).collect();
     key.truncate(key.floor_char_boundary(SHORTENED_BYTES_MAX));
@@ -125,22 +128,22 @@ pub(crate) fn has_key_function(path: &str) -> bool {
     !split_key_functions(path).1.is_empty()
 }
 
-/// The result of `functions`, or `None` if it is `value` itself.
+/// Applies `functions` to `value`. Returns `None` if no string transform applies.
 pub(super) fn apply_key_functions(functions: &[KeyFunction], value: &Value) -> Option<Value> {
     let text = value.as_str().filter(|_| functions.iter().any(KeyFunction::is_lossy))?;
     let apply = |text: String, function: &KeyFunction| match function {
         KeyFunction::Lower => text.to_lowercase(),
         KeyFunction::Upper => text.to_uppercase(),
         KeyFunction::Trim => text.trim_matches(' ').to_owned(),
-        KeyFunction::Shorten => shorten(&text),
+        KeyFunction::Shorten => normalize_and_truncate(&text),
         KeyFunction::Nulls | KeyFunction::Collate | KeyFunction::Substrings => text,
     };
     Some(Value::String(functions.iter().fold(text.to_owned(), apply)))
 }
 
 impl IndexedField {
-    /// Whether different strings can have the same key. Such keys can neither decide a condition
-    /// nor provide an order.
+    /// Whether different strings can have the same key. If so, matches must be rechecked against
+    /// the document, and the field cannot be used for sorting.
     pub(crate) fn is_transformed(&self) -> bool {
         self.functions.iter().any(KeyFunction::is_lossy)
     }

@@ -3,7 +3,7 @@
 //! are derived from SQL comparisons.
 
 use super::bounds::{self, IntervalSet, KeyInterval};
-use super::functions::{KeyFunction, TextTransform, shorten};
+use super::functions::{KeyFunction, TextTransform, normalize_and_truncate};
 use super::{CompiledIndex, EntryRoles, IndexedField, encode};
 use crate::document::filter::{FieldTest, Filter, FilterCondition, HintKind};
 use crate::document::json::{JsonType, Value};
@@ -135,7 +135,7 @@ impl IndexedField {
         let has = |function| self.functions.contains(&function);
         let mut key = if has(KeyFunction::Upper) { result.to_uppercase() } else { result.into() };
         if has(KeyFunction::Shorten) {
-            key = shorten(&key);
+            key = normalize_and_truncate(&key);
         } else if has(KeyFunction::Lower) {
             // Each `i` or `σ` may be spelled differently in the key, so scan the prefix that ends
             // in the other spelling too. Past the limit, scan all keys with the prefix so far.

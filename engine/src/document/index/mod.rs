@@ -120,7 +120,7 @@ pub(crate) enum IndexingError {
     )]
     TooManyWords(String),
     #[error("field `{path}` must be a vector of {dimensions} numbers for index {name:?}: {found}")]
-    NoVector { name: String, path: String, dimensions: usize, found: String },
+    InvalidVector { name: String, path: String, dimensions: usize, found: String },
     #[error(
         "field `{path}` is not a valid geo point for index {name:?}: expected [longitude, \
          latitude] in degrees, {{\"lat\":59.91,\"lng\":10.75}}, or a GeoJSON Point"

@@ -61,7 +61,7 @@ impl VectorField {
         });
         match problem {
             None => Ok(entries),
-            Some(found) => Err(IndexingError::NoVector {
+            Some(found) => Err(IndexingError::InvalidVector {
                 name: name.to_owned(),
                 path: self.path.to_string(),
                 dimensions: self.dimensions,
@@ -123,7 +123,7 @@ mod tests {
     use crate::document::json::tests::value;
 
     #[test]
-    fn vector_index_wants_vectors_of_one_length() {
+    fn rejects_invalid_vectors() {
         let definition = proto::VectorIndex {
             path: "v".into(),
             dimensions: 2,

@@ -1,5 +1,5 @@
-//! `EXPLAIN`: reports how a query read each table. The interpreter chooses a scan when it has the
-//! values of the conditions, so the report is recorded while the query runs.
+//! `EXPLAIN`: reports how a query read each table. Access paths are chosen at run time, so even
+//! plain `EXPLAIN` executes the query.
 
 use std::cell::RefCell;
 
@@ -23,17 +23,18 @@ const COLUMNS: [(&str, &str); 7] = [
 /// The leading [`COLUMNS`] that are returned without `ANALYZE`.
 const PLAN_COLUMNS: usize = 3;
 
-/// How an operator inspects statements. Inspected statements cannot write.
+/// Options for an administrator to explain statements or run them as another user. Inspected
+/// statements cannot write.
 #[derive(Clone, Debug, Default)]
 pub struct SqlInspection {
-    /// The caller whose rights apply instead of the operator's.
+    /// The principal to impersonate.
     pub assumed: Option<Principal>,
     /// Replaces the results with a report of the scans.
     pub explain: Option<ExplainMode>,
 }
 
 impl SqlInspection {
-    /// Whether it differs from an ordinary run.
+    /// Whether any option is set.
     pub fn is_active(&self) -> bool {
         self.assumed.is_some() || self.explain.is_some()
     }
@@ -44,7 +45,7 @@ impl SqlInspection {
 pub enum ExplainMode {
     /// How each table is read.
     Plan,
-    /// Also the work that was done.
+    /// The plan, plus scan, row and step counts.
     Analyze,
 }
 

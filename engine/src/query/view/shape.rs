@@ -1,5 +1,7 @@
 //! The shape of a query: its fields, operators, order and groups, and none of its values. Queries
 //! of one shape cost about the same, and one index serves them all.
+//!
+//! This module also reports query cost and index usage.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::mem::discriminant;
@@ -13,8 +15,8 @@ use crate::document::json::Value;
 use crate::document::order::{SortDirection, SortOrder};
 use crate::document::query_error::QueryError;
 
-/// Stands for a value.
-const VALUE: &str = "?";
+/// Replaces each value in a query shape.
+const PLACEHOLDER: &str = "?";
 
 /// The shape of a query.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -68,7 +70,7 @@ impl StateView {
         self.uses.use_count(collection.id, index)
     }
 
-    /// Changes whenever a query may be planned with other indexes of `collection`.
+    /// A hash that changes when the set of usable indexes of `collection` changes.
     pub fn index_fingerprint(&self, collection: &Collection) -> u64 {
         let mut hasher = DefaultHasher::new();
         let ready = self.catalog.indexes(collection.id).iter().filter(|index| !index.is_building());
@@ -88,7 +90,7 @@ fn format_order(order: &SortOrder) -> Vec<String> {
 
 /// A filter, or the tests of a field, with `?` for each value.
 fn mask_values(value: &Value) -> Value {
-    let Value::Object(members) = value else { return VALUE.into() };
+    let Value::Object(members) = value else { return PLACEHOLDER.into() };
     let entry = |(name, value): &(String, Value)| {
         let value = match (name.as_str(), value) {
             ("$and" | "$or" | "$nor", Value::Array(filters)) => {
@@ -97,7 +99,7 @@ fn mask_values(value: &Value) -> Value {
                 Value::Array(filters)
             }
             ("$not" | "$elemMatch", value) => mask_values(value),
-            (operator, _) if operator.starts_with('$') => VALUE.into(),
+            (operator, _) if operator.starts_with('$') => PLACEHOLDER.into(),
             (_, tests) => mask_values(tests),
         };
         (name.clone(), value)

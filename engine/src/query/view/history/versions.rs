@@ -19,7 +19,7 @@ pub struct DocumentVersion {
     pub from: u64,
     /// The revision that replaced or deleted it; `None` while it is the latest.
     pub to: Option<u64>,
-    /// The final JSON.
+    /// The JSON returned to clients.
     pub body: bytes::Bytes,
 }
 

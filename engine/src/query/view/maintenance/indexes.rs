@@ -15,7 +15,7 @@ pub struct IndexInfo {
     pub entries: u64,
     /// The approximate size of its entries on disk and in memory.
     pub bytes: u64,
-    /// Queries of this node that used it since the state was opened.
+    /// The number of queries on this node that have used the index since the store was opened.
     pub uses: u64,
     /// Documents that its build has processed, while it is being built.
     pub built_documents: Option<u64>,

@@ -35,8 +35,8 @@ const STEPS_MAX: usize = 32;
 /// Documents between two checks of the deadline.
 const DOCUMENTS_PER_CHECK: usize = 4_096;
 
-/// Fixed statistics for callers under policies. The true ones would reveal how many documents they
-/// cannot read, and which words those contain.
+/// Fixed statistics for callers subject to row-level security. The true ones would reveal how many
+/// documents they cannot read, and which words those contain.
 const SCALE_UNDER_POLICIES: RelevanceScale = RelevanceScale { documents: 1_000, entries: 100_000 };
 const FREQUENCY_UNDER_POLICIES: u64 = 10;
 
@@ -98,7 +98,7 @@ impl<'a> RankedRun<'a> {
             revision,
             words,
             postings: None,
-            covers_filter: self.is_decided_by(index),
+            covers_filter: self.index_covers_filter(index),
             scale,
             expired,
             preselected,
@@ -118,7 +118,7 @@ impl<'a> RankedRun<'a> {
     }
 
     /// Whether every document that has the ranked words in `index` matches the whole filter.
-    fn is_decided_by(&self, index: &CompiledIndex) -> bool {
+    fn index_covers_filter(&self, index: &CompiledIndex) -> bool {
         let (Some(SearchIndex::Text(text)), Some(filter)) = (&index.search, &self.query.filter)
         else {
             return false;
@@ -137,7 +137,7 @@ impl<'a> RankedRun<'a> {
         self.view.catalog.indexes(self.collection.id).iter().find_map(|index| {
             let Some(SearchIndex::Text(text)) = &index.search else { return None };
             let searches = text.searches(conditions);
-            // A partial index lacks documents.
+            // Skip partial indexes, which could miss matches.
             if searches.is_empty() || index.filter.is_some() || !index.serves(self.revision) {
                 return None;
             }

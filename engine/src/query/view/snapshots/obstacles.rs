@@ -192,7 +192,8 @@ impl ObstacleSearch<'_> {
         body: &[u8],
     ) -> Result<(), QueryError> {
         let view = self.view;
-        for schema in view.catalog.schemas(collection).into_iter().flat_map(|found| found.binding())
+        for schema in
+            view.catalog.schemas(collection).into_iter().flat_map(|found| found.enforced_schemas())
         {
             match schema.first_violation_of(body) {
                 Ok(None) => {}

@@ -41,7 +41,7 @@ pub(super) fn list_failed(view: &StateView) -> Result<Vec<OutboxJob>, Problem> {
 /// Summarizes the jobs in `failed` that are addressed to `receiver`.
 pub(super) fn summarize_failures(failed: &[OutboxJob], receiver: &str) -> Option<DeliveryFailure> {
     let jobs = || failed.iter().filter(move |job| is_addressed_to(job, receiver));
-    let attempted = jobs().filter(|job| !job.is_postponed);
+    let attempted = jobs().filter(|job| job.error.as_deref() != Some(POSTPONED));
     let newest = attempted.max_by_key(|job| job.created_ms)?;
     Some(DeliveryFailure {
         // Jobs that an earlier version attempted still contain the response body.
@@ -124,7 +124,7 @@ async fn attempt_delivery(
 fn check_order(view: &StateView, message: &AlertMessage) -> Result<Option<JobOutcome>, Problem> {
     let mut stored = select_related(&outbox::list_pending(view, ALERT)?, message);
     if stored.iter().any(|other| precedes(other, message)) {
-        return Ok(Some(JobOutcome::Postponed(POSTPONED.to_owned())));
+        return Ok(Some(JobOutcome::Failed(POSTPONED.to_owned())));
     }
     stored.extend(select_related(&list_failed(view)?, message));
     let id = AlertRecord::id(&message.alert.rule, &message.alert.labels);

@@ -185,7 +185,7 @@ async fn check_reachable(state: &ApiState, receiver: &AlertReceiver) -> Result<(
     }
     match send_test(state, receiver).await? {
         JobOutcome::Done => Ok(()),
-        JobOutcome::Failed(error) | JobOutcome::Postponed(error) | JobOutcome::Hopeless(error) => {
+        JobOutcome::Failed(error) | JobOutcome::Hopeless(error) => {
             Err(Problem::parameter("/email", format!("failed to send a test email: {error}")))
         }
     }

@@ -174,9 +174,7 @@ async fn see_to(
                 receiver.took();
                 return true;
             }
-            JobOutcome::Hopeless(error)
-            | JobOutcome::Postponed(error)
-            | JobOutcome::Failed(error) => error,
+            JobOutcome::Hopeless(error) | JobOutcome::Failed(error) => error,
         };
         receiver.failed(&error);
         tracing::debug!(

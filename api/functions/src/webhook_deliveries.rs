@@ -111,9 +111,7 @@ pub(crate) async fn send_test(
             error: answer.error,
             duration_ms: 0.0,
         },
-        Err(
-            JobOutcome::Failed(error) | JobOutcome::Postponed(error) | JobOutcome::Hopeless(error),
-        ) => WebhookTrial {
+        Err(JobOutcome::Failed(error) | JobOutcome::Hopeless(error)) => WebhookTrial {
             delivered: false,
             status: None,
             answer: String::new(),

@@ -61,9 +61,7 @@ pub(super) async fn deliver(state: &ApiState, event: &CallEvent) -> Option<JobOu
     };
     let error = match &outcome {
         JobOutcome::Done => None,
-        JobOutcome::Failed(error) | JobOutcome::Postponed(error) | JobOutcome::Hopeless(error) => {
-            Some(error.clone())
-        }
+        JobOutcome::Failed(error) | JobOutcome::Hopeless(error) => Some(error.clone()),
     };
     FunctionHost::of(state).activity.delivered(Invocation {
         time: aerodb_engine::rfc3339(begun_ms),

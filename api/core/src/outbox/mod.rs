@@ -101,9 +101,6 @@ pub struct OutboxJob {
     /// Why the last attempt failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
-    /// Whether the last attempt ended with [`JobOutcome::Postponed`].
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub is_postponed: bool,
     /// When a permanently failed job is deleted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     expires_at: Option<String>,
@@ -135,7 +132,6 @@ impl OutboxJob {
             due_ms: Some(now_ms),
             attempts: 0,
             error: None,
-            is_postponed: false,
             expires_at: None,
         }
     }
@@ -148,8 +144,6 @@ pub enum JobOutcome {
     Done,
     /// A transient failure. The job is retried.
     Failed(String),
-    /// The job must wait for another one. It is retried as after a failure.
-    Postponed(String),
     /// A permanent failure. The job is not retried.
     Hopeless(String),
 }
@@ -414,10 +408,9 @@ async fn run_attempt(state: &ApiState, work: JobHandler, job: OutboxJob) {
 
 /// Returns the job's state after an attempt, or `None` if it succeeded.
 fn apply_outcome(job: OutboxJob, result: JobOutcome, now_ms: u64) -> Option<OutboxJob> {
-    let is_postponed = matches!(result, JobOutcome::Postponed(_));
     let (error, is_over) = match result {
         JobOutcome::Done => return None,
-        JobOutcome::Failed(error) | JobOutcome::Postponed(error) => {
+        JobOutcome::Failed(error) => {
             (error, now_ms.saturating_sub(job.created_ms) >= GIVEN_UP_AFTER_MS)
         }
         JobOutcome::Hopeless(error) => (error, true),
@@ -427,7 +420,6 @@ fn apply_outcome(job: OutboxJob, result: JobOutcome, now_ms: u64) -> Option<Outb
         due_ms: (!is_over).then_some(now_ms + wait_ms),
         expires_at: is_over.then(|| aerodb_engine::rfc3339(now_ms + KEPT_MS)),
         error: Some(error.chars().take(500).collect()),
-        is_postponed,
         ..job
     })
 }
@@ -480,7 +472,6 @@ mod tests {
             due_ms: Some(0),
             attempts,
             error: None,
-            is_postponed: false,
             expires_at: None,
         };
         let failed = || JobOutcome::Failed("busy".into());

@@ -34,7 +34,6 @@ from .requests import (
     encode_json,
     find_role,
 )
-from .row_choices import ENABLE_WARNING, RowChoiceDetector
 from .sequences import build_sequence_reset, restart_key_sequences
 from .table_reader import TableReader
 from .translation import find_overloads, quote_literal, translate_request
@@ -83,7 +82,6 @@ class PostgresOracle:
         self._counter_sequences = restart_key_sequences(connection, catalog)
         self._sequence_reset = build_sequence_reset(self.connection, self._counter_sequences)
         self._reader = TableReader(connection)
-        self._row_choices = RowChoiceDetector(connection)
         self.rows = self._read_tables(self._stored)
         self._token_hook = find_token_hook(catalog)
         self._claims: dict[str, JsonRow] = {}
@@ -132,8 +130,7 @@ class PostgresOracle:
         index = len(self.recording.steps)
         table = self.catalog.tables.get(request.target)
         is_repeatable = request.action in READ_ACTIONS and not (table and table.is_view)
-        self._row_choices.clear()
-        result = self.run(request, commit=False, setup=ENABLE_WARNING)
+        result = self.run(request, commit=False)
         for policy, is_allowed in self.find_new_outcomes(request, result):
             self.policies.outcomes[policy].add(is_allowed)
         has_values = result.tables or result.outcome.body or result.outcome.is_raised
@@ -154,7 +151,6 @@ class PostgresOracle:
         step = RecordedStep(
             request, result.outcome, result.period, self._reader.encode_tables(changed)
         )
-        step.unordered_choice = self._row_choices.find_unordered()
         is_sign_in = request.action == "sign_in"
         if USERS_TABLE in changed or (self._token_hook and (changed or is_sign_in)):
             step.token_hooks = self.refresh_claims(request.target if is_sign_in else None)
@@ -187,11 +183,11 @@ class PostgresOracle:
                 codes.add(outcome.code)
         return codes
 
-    def run(self, request: ApiRequest, commit: bool, setup: str = "") -> TrialResult:
+    def run(self, request: ApiRequest, commit: bool) -> TrialResult:
         start = time.time()
         is_read = request.action in READ_ACTIONS
         before = None if is_read else self._read_counters("begin;")
-        self._begin(request, setup)
+        self._begin(request, "")
         outcome = self._execute(request)
         result = TrialResult(outcome, (start, time.time()))
         if before and not result.outcome.code:

@@ -26,8 +26,6 @@ class RecordedStep:
     other_codes: set[str] = field(default_factory=set)
     # A column of the result whose order is specified.
     ordered_by: str | None = None
-    # A `SELECT INTO` that took one of several unordered rows.
-    unordered_choice: str | None = None
     # The tables that can influence the outcome, and those that the request could write.
     reads: frozenset[str] = frozenset()
     writes: frozenset[str] = frozenset()

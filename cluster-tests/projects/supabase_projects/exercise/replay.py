@@ -82,13 +82,7 @@ class RecordingReplay:
             finding = self._compare_outcomes(step, actual) or self._compare_effects(
                 step, mismatches
             )
-            is_unspecified = step.unordered_choice and not (step.outcome.code or actual.code)
-            if finding and finding[0] == DIFFERENT_RESULT and is_unspecified:
-                self._report.notes.append(
-                    f"{request.target}: {step.unordered_choice} takes an unspecified row "
-                    f"(PostgreSQL: {finding[1]}; AeroDB: {finding[2]})"
-                )
-            elif finding:
+            if finding:
                 self._add_difference(request, actual, *finding)
         else:
             self._report.skipped += 1

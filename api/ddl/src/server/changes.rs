@@ -209,8 +209,11 @@ fn describe_wanted(
     if old.stored.is_below_level_9 {
         reader.collect_routines();
         refuse_level_9_forms(&reader.model)?;
+        // Older nodes would discard these grants and `INCLUDE` when they change a definition.
+        reader.model.schema_usage.retain(|(_, role)| role != "service_role");
         let mut had_deferral = false;
         for table in reader.model.tables.values_mut() {
+            table.indexes.iter_mut().for_each(|index| index.included.clear());
             let indexes = table.indexes.iter_mut().map(|it| &mut it.timing);
             for timing in indexes.chain(table.foreign_keys.iter_mut().map(|it| &mut it.timing)) {
                 had_deferral |= std::mem::take(timing) != ConstraintTiming::Immediate;

@@ -239,7 +239,7 @@ fn with_text_id(row: Value) -> Result<Value, RestFailure> {
     if let Some(at) = members.iter().position(|(name, _)| name == "id") {
         match &members[at].1 {
             Value::Null => drop(members.remove(at)),
-            Value::Int(_) | Value::UInt(_) | Value::Decimal(_) => {
+            Value::Bool(_) | Value::Int(_) | Value::UInt(_) | Value::Decimal(_) => {
                 members[at].1 =
                     Value::String(String::from_utf8(members[at].1.to_bytes()).unwrap_or_default());
             }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::SqlCatalog;
 use crate::syntax::definitions::FunctionSyntax;
+use crate::syntax::tree::TypeSyntax;
 use crate::{RowType, SqlResult, SqlType};
 
 /// A user-defined function or procedure, with the types of its signature resolved.
@@ -38,6 +39,20 @@ impl SqlFunction {
         self.inputs.iter().map(|&slot| {
             let parameter = &self.syntax.parameters[slot];
             (parameter.name.as_str(), &self.parameter_types[slot], parameter.default.is_some())
+        })
+    }
+
+    /// For each input whose type is not built in, the schema and name that it is declared with,
+    /// and whether it is an array of that type. Resolved row types and domains have no name.
+    pub fn list_named_types(&self) -> impl Iterator<Item = Option<((String, String), bool)>> {
+        self.inputs.iter().map(|&slot| {
+            let (mut declared, mut is_array) = (&self.syntax.parameters[slot].declared, false);
+            while let TypeSyntax::Array(element) = declared {
+                (declared, is_array) = (&**element, true);
+            }
+            let TypeSyntax::Named(name) = declared else { return None };
+            let schema = name.schema.as_deref().unwrap_or("public");
+            Some(((schema.to_owned(), name.name.clone()), is_array))
         })
     }
 

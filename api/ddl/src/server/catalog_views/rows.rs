@@ -497,7 +497,12 @@ impl ViewRows<'_> {
         let (schema, name) = function.name();
         let qualified = format_oid(&(schema.to_owned(), name.to_owned()));
         let print = |it: String| it.split('(').next().unwrap_or_default().to_owned();
-        let types: Vec<_> = function.inputs().map(|it| print(it.1.to_string())).collect();
+        let types =
+            function.inputs().zip(function.list_named_types()).map(|(input, named)| match named {
+                Some((key, is_array)) => format_oid(&key) + if is_array { "[]" } else { "" },
+                None => print(input.1.to_string()),
+            });
+        let types: Vec<_> = types.collect();
         let oid = format!("{qualified}({})", types.join(","));
         let names: Vec<_> = function.inputs().map(|it| it.0).collect();
         let describe = |(name, printed): (&&str, &String)| {

@@ -59,7 +59,8 @@ pub use syntax::dialect::MeteredDialect;
 pub use syntax::tokens::{check_nesting, split_script};
 pub use syntax::tree::SortDirection;
 pub use table::{
-    ColumnDefinition, ColumnSource, IndexDefinition, IndexKind, SqlTable, TableDefinition,
+    ColumnDefinition, ColumnSource, DomainColumn, IndexDefinition, IndexKind, SqlTable,
+    TableDefinition,
 };
 pub use value::collation::{build_sort_key, collate_text};
 pub use value::decimal::ExactDecimal;

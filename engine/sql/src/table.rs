@@ -24,6 +24,19 @@ pub struct TableDefinition {
     pub checks: Vec<(String, String)>,
     /// The primary key, unique constraints and other indexes.
     pub indexes: Vec<IndexDefinition>,
+    /// The columns whose domain is checked before triggers run. `checks` applies it again later.
+    pub domain_columns: Vec<DomainColumn>,
+}
+
+/// A column whose type is a domain, or an array of one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DomainColumn {
+    /// The position of the column.
+    pub position: usize,
+    /// The schema and name of the domain.
+    pub domain: (String, String),
+    /// Whether the column is an array of the domain.
+    pub is_array: bool,
 }
 
 /// A typed column.

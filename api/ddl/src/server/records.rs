@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use aerodb_proto::{
     Collection, SqlCheck, SqlColumn, SqlColumnSource, SqlCompositeType, SqlDeferral,
-    SqlDefinitions, SqlDomain, SqlEnum, SqlImpliedKey, SqlSchemaUsage, SqlSequence, SqlTableSchema,
+    SqlDefinitions, SqlDomain, SqlDomainColumn, SqlEnum, SqlImpliedKey, SqlSchemaUsage,
+    SqlSequence, SqlTableSchema,
 };
 
 use super::foreign_keys::{describe_foreign_key, has_reference, list_referrers};
@@ -211,7 +212,22 @@ pub(super) fn describe_table(
         deferrable: list_deferrable(table),
         service_denials: list_service_denials(model, key, table),
         implied_keys: if model.postgres_rules { list_implied_keys(table) } else { Vec::new() },
+        domain_columns: list_domain_columns(model, table),
     }
+}
+
+fn list_domain_columns(model: &DefinitionModel, table: &ModelTable) -> Vec<SqlDomainColumn> {
+    let describe = |column: &ModelColumn| {
+        let key = column.column_type.named().filter(|key| model.domains.contains_key(*key))?;
+        let is_generated = matches!(column.source, ValueSource::Generated(_));
+        (model.postgres_rules && !is_generated).then(|| SqlDomainColumn {
+            column: column.name.clone(),
+            domain_schema: key.0.clone(),
+            domain_name: key.1.clone(),
+            is_array: column.column_type.is_array,
+        })
+    };
+    table.columns.iter().filter_map(describe).collect()
 }
 
 /// The unique keys that need no index, because they contain the document ID.

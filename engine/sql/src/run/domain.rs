@@ -6,10 +6,10 @@
 use std::sync::Arc;
 
 use crate::catalog::{SearchPath, expand_search_path};
-use crate::syntax::tree::TypeSyntax;
+use crate::syntax::tree::{QualifiedName, TypeSyntax};
 use crate::{
-    ColumnDefinition, ColumnSource, SqlCatalog, SqlFunction, SqlResult, SqlSession, SqlTable,
-    SqlType, SqlValue, TableDefinition,
+    ColumnDefinition, ColumnSource, DomainColumn, SqlCatalog, SqlFunction, SqlResult, SqlSession,
+    SqlTable, SqlType, SqlValue, TableDefinition,
 };
 
 impl SqlCatalog {
@@ -98,6 +98,18 @@ impl SqlSession<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Fails if the domain of `column` does not allow its value in `row`.
+    pub(super) fn check_domain_column(
+        &mut self,
+        column: &DomainColumn,
+        row: &[SqlValue],
+    ) -> SqlResult<()> {
+        let (schema, name) = column.domain.clone();
+        let named = TypeSyntax::Named(QualifiedName { schema: Some(schema), name });
+        let declared = if column.is_array { TypeSyntax::Array(Box::new(named)) } else { named };
+        self.check_domain(&declared, &row[column.position])
     }
 
     /// Fails if `declared` is a domain that does not allow `value`.

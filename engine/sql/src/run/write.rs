@@ -280,6 +280,13 @@ impl<'a> SqlSession<'a> {
     /// Fires the BEFORE row triggers, with the owner's rights if the write is a cascade. Returns
     /// false if a trigger skips the row.
     fn fire_before_triggers(&mut self, write: &mut PendingWrite<'_>) -> SqlResult<bool> {
+        // A value is converted to its domain first, so a trigger cannot correct it.
+        for column in &write.table.definition.domain_columns {
+            let is_assigned = write.assigned.contains(&&TableField::Column(column.position));
+            if let Some(row) = write.new.as_ref().filter(|_| is_assigned || write.old.is_none()) {
+                self.check_domain_column(column, row)?;
+            }
+        }
         let was_definer = self.set_definer(self.is_definer || write.is_cascade);
         let is_kept = self.run_before_triggers(write);
         self.set_definer(was_definer);

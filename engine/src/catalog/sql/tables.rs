@@ -9,8 +9,8 @@ use aerodb_proto::{
     SqlTableSchema,
 };
 use aerodb_sql::{
-    ColumnDefinition, ColumnSource, ErrorKind, IndexDefinition, IndexKind, SqlCatalog, SqlError,
-    SqlResult, SqlTable, SqlType, TableDefinition, TableField,
+    ColumnDefinition, ColumnSource, DomainColumn, ErrorKind, IndexDefinition, IndexKind,
+    SqlCatalog, SqlError, SqlResult, SqlTable, SqlType, TableDefinition, TableField,
 };
 
 use super::errors::with_hint;
@@ -260,6 +260,13 @@ impl TableDraft {
         if let Some(table) = stored {
             let checks = table.checks.iter().map(|it| (it.name.clone(), it.expression.clone()));
             draft.definition.checks = checks.collect();
+            let domains = table.domain_columns.iter().filter_map(|it| {
+                let position =
+                    draft.definition.columns.iter().position(|column| column.name == it.column)?;
+                let domain = (it.domain_schema.clone(), it.domain_name.clone());
+                Some(DomainColumn { position, domain, is_array: it.is_array })
+            });
+            draft.definition.domain_columns = domains.collect();
             draft.layout.constraint_names.clone_from(&table.constraint_names);
             draft.layout.foreign_keys.clone_from(&table.foreign_keys);
             draft.layout.referenced_by.clone_from(&table.referenced_by);

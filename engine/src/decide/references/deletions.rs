@@ -31,8 +31,8 @@ use crate::document::order::list_sql_columns;
 use crate::prepare::fields_of;
 use crate::storage::error::Error;
 
-/// The deleted IDs to remove from one document, grouped by the index that implements the reference.
-type LostReferences = Vec<(Arc<CompiledIndex>, BTreeSet<String>)>;
+/// The index that implements a reference, and the deleted IDs to remove from it in one document.
+type LostReference = (Arc<CompiledIndex>, BTreeSet<String>);
 
 /// Visits a referring document: its collection, the reference, and its id.
 type ReferrerVisitor<'v> = dyn FnMut(&mut OverlayWriter<'_>, u32, &Arc<CompiledIndex>, &str) -> Result<(), DecideError>
@@ -183,7 +183,7 @@ impl ReferenceChecks {
         deleted: &[DocKey],
         scope: ReferenceScope,
     ) -> Result<(), DecideError> {
-        let mut losses: BTreeMap<DocKey, LostReferences> = BTreeMap::new();
+        let mut losses: BTreeMap<DocKey, Vec<LostReference>> = BTreeMap::new();
         for target in deleted {
             self.visit_referrers(
                 writer,
@@ -204,9 +204,15 @@ impl ReferenceChecks {
                 },
             )?;
         }
-        losses
-            .into_iter()
-            .try_for_each(|(document, losses)| clear_lost_references(writer, &document, &losses))
+        for (document, losses) in losses {
+            // PostgreSQL updates the row, and fires its triggers, once for each foreign key.
+            let is_per_key =
+                writer.overlay.catalog().has_postgres_rules() && writer.is_sql_table(document.0);
+            for losses in losses.chunks(if is_per_key { 1 } else { usize::MAX }) {
+                clear_lost_references(writer, &document, losses)?;
+            }
+        }
+        Ok(())
     }
 
     /// Refuses to give a document another ID while others refer to it by `id`.
@@ -278,7 +284,7 @@ impl ReferenceChecks {
 fn clear_lost_references(
     writer: &mut OverlayWriter<'_>,
     (collection, id): &DocKey,
-    losses: &LostReferences,
+    losses: &[LostReference],
 ) -> Result<(), DecideError> {
     let Some(existing) = writer.overlay.document(*collection, id)? else { return Ok(()) };
     writer.meter.spend(estimate_parse_steps(&existing.body))?;

@@ -28,7 +28,8 @@ impl RowWrite<'_> {
             row => vec![row],
         };
         let rows = rows.into_iter().map(|row| self.named(row));
-        let rows = rows.map(|row| with_text_id(self.types.row_to_document(row)));
+        let is_sql_table = self.sql_key.is_some();
+        let rows = rows.map(|row| with_text_id(self.types.row_to_document(row), is_sql_table));
         let rows: Vec<Value> = rows.collect::<Result<_, _>>()?;
         let Some(resolution) = self.preferences.resolution else {
             self.check(rows.len())?;
@@ -232,13 +233,14 @@ fn is_race(problem: &Problem) -> bool {
 }
 
 /// The row with its id as text: ids of documents are strings.
-fn with_text_id(row: Value) -> Result<Value, RestFailure> {
+fn with_text_id(row: Value, is_sql_table: bool) -> Result<Value, RestFailure> {
     let Value::Object(mut members) = row else {
         return Err(RestError::new(400, "PGRST102", "each row must be a JSON object").into());
     };
     if let Some(at) = members.iter().position(|(name, _)| name == "id") {
         match &members[at].1 {
             Value::Null => drop(members.remove(at)),
+            Value::Bool(_) if !is_sql_table => {}
             Value::Bool(_) | Value::Int(_) | Value::UInt(_) | Value::Decimal(_) => {
                 members[at].1 =
                     Value::String(String::from_utf8(members[at].1.to_bytes()).unwrap_or_default());

@@ -50,10 +50,14 @@ enum ReferenceScope {
 
 impl ReferenceScope {
     fn includes(self, writer: &OverlayWriter<'_>, referrer: u32, index: &CompiledIndex) -> bool {
+        // PostgreSQL defers only `NO ACTION`.
+        let is_deferred = || {
+            index.reference().is_some_and(|it| it.on_delete() == OnDelete::Restrict)
+                && writer.defers_reference(referrer, &index.definition.name)
+                && !writer.restricts_delete(referrer, &index.definition.name)
+        };
         self == Self::All
-            || (self == Self::Immediate)
-                == (writer.is_sql_table(referrer)
-                    && !writer.defers_reference(referrer, &index.definition.name))
+            || (self == Self::Immediate) == (writer.is_sql_table(referrer) && !is_deferred())
     }
 }
 

@@ -251,7 +251,7 @@ impl OverlayHost<'_, '_> {
         // from `foreign_keys.rs` are involved, because their actions do not run in depth order.
         if next.start != writes.depth.end
             || next.is_empty()
-            || !self.statement.keys.changes.is_empty()
+            || self.statement.keys.has_actions
             || !self.writer.overlay.catalog().has_postgres_rules()
         {
             return Ok(());

@@ -107,6 +107,14 @@ impl OverlayWriter<'_> {
             .is_some_and(|it| it.is_initially_deferred)
     }
 
+    /// Whether a deferrable reference has `ON DELETE RESTRICT`, which is never deferred.
+    pub(in crate::decide) fn restricts_delete(&self, collection: u32, index: &str) -> bool {
+        let table = self.overlay.catalog().sql().table(collection);
+        table
+            .and_then(|it| it.layout.deferrable.get(it.constraint_name(index)))
+            .is_some_and(|it| it.restricts_delete)
+    }
+
     /// Checks the references of a document again when the command ends.
     pub(in crate::decide) fn defer_checks(&mut self, (collection, id): (u32, String)) {
         self.overlay.sql.deferred.rows.push((collection, id, RowChange::Written { before: None }));

@@ -155,6 +155,8 @@ pub(super) struct KeyWrites {
     /// How many of `changes` were searched for actions.
     searched: usize,
     actions: VecDeque<PendingAction>,
+    /// Whether any of `changes` has required an action.
+    pub(super) has_actions: bool,
 }
 
 impl<'h> OverlayHost<'h, '_> {
@@ -313,6 +315,7 @@ impl<'h> OverlayHost<'h, '_> {
         // 2 and key 2 to 3, a row that referenced 1 would be updated twice.
         while let Some(change) = self.statement.keys.changes.get(self.statement.keys.searched) {
             let actions = self.list_actions(change, meter)?;
+            self.statement.keys.has_actions |= !actions.is_empty();
             self.statement.keys.actions.extend(actions);
             self.statement.keys.searched += 1;
         }

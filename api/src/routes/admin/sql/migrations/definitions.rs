@@ -152,6 +152,7 @@ pub(super) fn close_functions(
 fn add_temporary_column(table: &mut proto::SqlTableSchema, column: &TemporaryColumn) {
     let expression = format!("\"{}\" is null", column.vacated.replace('"', "\"\""));
     table.checks = vec![proto::SqlCheck { name: MOVE_CHECK.to_owned(), expression }];
+    table.domain_columns.clear();
     for other in table.columns.iter_mut().filter(|it| !table.primary_key.contains(&it.name)) {
         other.not_null = false;
     }

@@ -12,6 +12,7 @@ create schema shop;
 create schema hidden;
 create table shop.items (id int primary key);
 create table hidden.codes (id int primary key);
+grant usage on schema shop, hidden to service_role;
 grant select on shop.items, hidden.codes to service_role;
 insert into shop.items values (1);
 ";

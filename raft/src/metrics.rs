@@ -25,6 +25,7 @@ pub(crate) struct Metrics {
     pub(crate) intake_bytes: IntGauge,
     pub(crate) session_open: IntGauge,
     pub(crate) storage: GaugeVec,
+    pub(crate) skipped_keys: IntCounter,
     pub(crate) index_build: GaugeVec,
     pub(crate) feature_level: IntGauge,
     pub(crate) program_feature_level: IntGaugeVec,
@@ -160,6 +161,13 @@ impl Metrics {
                         "Storage engine statistics. The name of each statistic includes its unit.",
                     ),
                     &["store", "figure"],
+                )?,
+            )?,
+            skipped_keys: register(
+                registry,
+                IntCounter::new(
+                    "aerodb_storage_skipped_keys_total",
+                    "Deleted keys and old versions that scans have stepped over.",
                 )?,
             )?,
             index_build: register(

@@ -14,6 +14,7 @@ mod expire;
 mod levels;
 mod silence;
 mod snapshots;
+mod tombstones;
 mod vectors;
 
 use std::collections::BTreeMap;
@@ -75,6 +76,7 @@ pub(crate) fn start(node: &Arc<RaftNode>) {
     spawn_periodic(node, GC_INTERVAL, collect_garbage);
     spawn_periodic(node, SAMPLE_EVERY, sample_lag_and_disk);
     spawn_periodic(node, GC_INTERVAL, vectors::train_index);
+    tombstones::start(node);
     tokio::spawn(initialize_cluster(node.clone()));
     tokio::spawn(build::build_indexes(node.clone()));
     tokio::spawn(expire::expire_documents(node.clone()));
@@ -374,6 +376,7 @@ fn maintain_state(engine: &Engine, metrics: &Metrics) -> Result<(), aerodb_engin
     for (name, value) in engine.figures() {
         metrics.storage.with_label_values(&["state", name]).set(value);
     }
+    metrics.skipped_keys.inc_by(engine.take_skipped_keys());
     let backup = engine.last_backup()?;
     metrics.backup_time.set(backup.map_or(0.0, |backup| backup.time_ms as f64 / 1e3));
     export_build_progress(engine, metrics);

@@ -280,6 +280,11 @@ impl Engine {
         self.current().store.background_errors()
     }
 
+    /// The keys that scans have skipped since the last call: [`KvStore::take_skipped_keys`].
+    pub fn take_skipped_keys(&self) -> u64 {
+        self.current().store.take_skipped_keys()
+    }
+
     /// Metrics of the store and the caches.
     pub fn figures(&self) -> Vec<(&'static str, f64)> {
         let current = self.current();

@@ -81,6 +81,14 @@ impl KvStore for ErrorReporting<Arc<dyn KvStore>> {
         report_failure(self.inner.discard_through(cf, last), &self.on_error)
     }
 
+    fn compact(&self, cf: Cf, from: &[u8], to: &[u8]) -> Result<()> {
+        report_failure(self.inner.compact(cf, from, to), &self.on_error)
+    }
+
+    fn take_skipped_keys(&self) -> u64 {
+        self.inner.take_skipped_keys()
+    }
+
     fn snapshot(&self) -> Arc<dyn KvSnapshot> {
         Arc::new(ErrorReporting { inner: self.inner.snapshot(), on_error: self.on_error.clone() })
     }

@@ -26,6 +26,12 @@ const LOAD_BATCH_BYTES: usize = 4 << 20;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Cf(pub u8);
 
+impl Cf {
+    fn index(self) -> usize {
+        usize::from(self.0)
+    }
+}
+
 /// Durability of a batch of writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WalMode {
@@ -154,6 +160,20 @@ pub trait KvStore: Send + Sync + 'static {
     /// As [`KvStore::write`].
     fn discard_through(&self, _cf: Cf, _last: &[u8]) -> Result<()> {
         Ok(())
+    }
+
+    /// Flushes the store and rewrites the files that hold `from..to` of `cf`, so that they contain
+    /// no deleted or overwritten value that an open snapshot does not need. Blocks until done.
+    ///
+    /// # Errors
+    /// As [`KvStore::write`].
+    fn compact(&self, _cf: Cf, _from: &[u8], _to: &[u8]) -> Result<()> {
+        Ok(())
+    }
+
+    /// The number of tombstones and old versions that scans have stepped over since the last call.
+    fn take_skipped_keys(&self) -> u64 {
+        0
     }
 
     /// A consistent view of all column families as of now.

@@ -4,25 +4,35 @@
 //! A node has two stores, which are tuned differently: the Raft *log* (`WalMode::WriteAhead`) and
 //! the *state* (`WalMode::None`).
 
+mod empty_ranges;
 mod framing;
 mod integrity;
+mod range_tracker;
 mod ranges;
+mod scan;
 mod sizes;
+mod skipped_keys;
 mod synced_marker;
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod tombstone_tests;
 
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use rocksdb::{
-    BlockBasedOptions, Cache, ColumnFamily, ColumnFamilyDescriptor, DB, DBCompressionType,
-    DBRawIteratorWithThreadMode, FlushOptions, IngestExternalFileOptions, Options, ReadOptions,
-    ReadTier, SnapshotWithThreadMode, SstFileWriter, WriteOptions, checkpoint::Checkpoint,
+    BlockBasedOptions, BottommostLevelCompaction, Cache, ColumnFamily, ColumnFamilyDescriptor,
+    CompactOptions, DB, DBCompressionType, DBRawIteratorWithThreadMode, FlushOptions,
+    IngestExternalFileOptions, Options, ReadOptions, ReadTier, SnapshotWithThreadMode,
+    SstFileWriter, WriteOptions, checkpoint::Checkpoint,
 };
 use self_cell::self_cell;
 
+use self::range_tracker::{RangeTracker, SnapshotRanges};
+use self::scan::{RangeScan, ScanOrder};
+use self::skipped_keys::SkippedKeys;
 use self::synced_marker::SyncedMarker;
 use super::{
     Cf, Error, KeyRange, KeyValue, KvScan, KvSnapshot, KvStore, Result, StoreEnv, StoreErrorKind,
@@ -38,6 +48,9 @@ const BLOCK_BYTES: usize = 16 << 10;
 /// The maximum number of consecutive tombstones that a memory-only scan skips before it defers to a
 /// caller that may block.
 const SKIPPED_AT_ONCE_MAX: u64 = 4_096;
+/// A table is compacted as soon as it is written if half of this many consecutive keys are
+/// tombstones.
+const TOMBSTONE_WINDOW_KEYS: usize = 8_192;
 
 /// Up to this many L0 tables are normal and do not count as a backlog: a compaction starts at four,
 /// and more arrive while it runs.
@@ -133,6 +146,8 @@ impl RocksEnv {
                 options.set_bottommost_compression_type(DBCompressionType::Zstd);
                 let base_bytes = spec.write_buffer_bytes as u64 * BASE_LEVEL_BUFFERS;
                 options.set_max_bytes_for_level_base(base_bytes);
+                let window = TOMBSTONE_WINDOW_KEYS;
+                options.add_compact_on_deletion_collector_factory(window, window / 2, 0.0);
             }
         }
         options.set_block_based_table_factory(&block);
@@ -162,29 +177,29 @@ impl RocksEnv {
         DB::open_cf_descriptors_read_only(&options, dir, families, false)
             .map_err(|e| open_error("opening the store for reading", &e))
     }
-
-    fn wrap(db: DB, spec: &StoreOptions, synced: Option<SyncedMarker>) -> Arc<dyn KvStore> {
-        let StoreOptions { families, logging, .. } = *spec;
-        Arc::new(RocksStore { db: Arc::new(db), families, logging, synced })
-    }
 }
 
 impl StoreEnv for RocksEnv {
     fn open(&self, dir: &Path, spec: &StoreOptions) -> Result<Arc<dyn KvStore>> {
         framing::check(dir)?;
-        let db = DB::open_cf_descriptors(
-            &self.options(spec),
-            dir,
-            Self::build_descriptors(spec, &self.cache),
-        )
-        .map_err(|e| open_error("opening the store", &e))?;
-        let synced = (spec.logging == WalMode::WriteAhead).then(|| SyncedMarker::open(dir));
-        Ok(Self::wrap(db, spec, synced.transpose()?))
+        let mut options = self.options(spec);
+        let is_state = spec.logging == WalMode::None;
+        let skipped_keys = is_state.then(|| SkippedKeys::enable(&mut options));
+        let db = DB::open_cf_descriptors(&options, dir, Self::build_descriptors(spec, &self.cache))
+            .map_err(|e| open_error("opening the store", &e))?;
+        let mut store = RocksStore::new(db, spec);
+        if is_state {
+            store.skipped_keys = skipped_keys;
+            store.empty_ranges = Some(RangeTracker::new(spec.families.len()));
+        } else {
+            store.synced = Some(SyncedMarker::open(dir)?);
+        }
+        Ok(Arc::new(store))
     }
 
     fn open_read_only(&self, dir: &Path, spec: &StoreOptions) -> Result<Arc<dyn KvStore>> {
         framing::check(dir)?;
-        Ok(Self::wrap(self.open_copy(dir, spec, self.options(spec))?, spec, None))
+        Ok(Arc::new(RocksStore::new(self.open_copy(dir, spec, self.options(spec))?, spec)))
     }
 
     fn verify(&self, dir: &Path, spec: &StoreOptions, bytes_per_second: Option<u64>) -> Result<()> {
@@ -206,9 +221,32 @@ struct RocksStore {
     logging: WalMode,
     /// Present if the store has a write-ahead log and is writable.
     synced: Option<SyncedMarker>,
+    /// Present in a writable state. The log deletes only by range.
+    empty_ranges: Option<Arc<RangeTracker>>,
+    /// Present in a writable state.
+    skipped_keys: Option<SkippedKeys>,
 }
 
 impl RocksStore {
+    fn new(db: DB, spec: &StoreOptions) -> Self {
+        Self {
+            db: Arc::new(db),
+            families: spec.families,
+            logging: spec.logging,
+            synced: None,
+            empty_ranges: None,
+            skipped_keys: None,
+        }
+    }
+
+    /// Runs `change`, which adds or removes tables without a write batch.
+    fn change_files(&self, change: impl FnOnce() -> Result<()>) -> Result<()> {
+        match &self.empty_ranges {
+            Some(tracker) => tracker.track_file_change(change),
+            None => change(),
+        }
+    }
+
     fn family(&self, cf: Cf) -> Result<&ColumnFamily> {
         family(&self.db, self.families, cf)
     }
@@ -227,7 +265,7 @@ impl RocksStore {
 }
 
 fn family<'a>(db: &'a DB, families: &'static [&'static str], cf: Cf) -> Result<&'a ColumnFamily> {
-    families.get(usize::from(cf.0)).and_then(|name| db.cf_handle(name)).ok_or_else(|| {
+    families.get(cf.index()).and_then(|name| db.cf_handle(name)).ok_or_else(|| {
         Error::new(
             StoreErrorKind::Misuse,
             "finding a column family",
@@ -276,7 +314,11 @@ impl KvStore for RocksStore {
             }
             WalMode::None => options.disable_wal(true),
         }
-        self.db.write_opt(native, &options).map_err(|e| error("writing", &e))?;
+        let write = || self.db.write_opt(native, &options).map_err(|e| error("writing", &e));
+        match &self.empty_ranges {
+            Some(tracker) => tracker.track_write(&batch, write)?,
+            None => write()?,
+        }
         match self.synced.as_ref().filter(|_| sync) {
             Some(synced) => synced.advance(self.db.latest_sequence_number()),
             None => Ok(()),
@@ -306,20 +348,53 @@ impl KvStore for RocksStore {
         table.finish().map_err(failed)?;
         let mut ingestion = IngestExternalFileOptions::default();
         ingestion.set_move_files(true);
-        self.db.ingest_external_file_cf_opts(family, &ingestion, vec![path]).map_err(failed)
+        self.change_files(|| {
+            self.db.ingest_external_file_cf_opts(family, &ingestion, vec![path]).map_err(failed)
+        })
     }
 
     /// Deletes the tables whose keys are all at most `last`. RocksDB skips tables in level 0 and
     /// those that are being compacted, which a later call deletes.
     fn discard_through(&self, cf: Cf, last: &[u8]) -> Result<()> {
-        self.db
-            .delete_file_in_range_cf(self.family(cf)?, b"".as_slice(), last)
-            .map_err(|e| error("deleting table files", &e))
+        self.change_files(|| {
+            self.db
+                .delete_file_in_range_cf(self.family(cf)?, b"".as_slice(), last)
+                .map_err(|e| error("deleting table files", &e))
+        })
+    }
+
+    fn compact(&self, cf: Cf, from: &[u8], to: &[u8]) -> Result<()> {
+        self.flush()?;
+        let mut options = CompactOptions::default();
+        options.set_exclusive_manual_compaction(false);
+        options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
+        self.db.compact_range_cf_opt(self.family(cf)?, Some(from), Some(to), &options);
+        // The C API discards the status, but a failure also counts as a background error.
+        if self.background_errors() > 0 {
+            let detail = "RocksDB reported a background error; see the file LOG of the store";
+            return Err(Error::new(StoreErrorKind::Io, "compacting", detail));
+        }
+        Ok(())
+    }
+
+    fn take_skipped_keys(&self) -> u64 {
+        self.skipped_keys.as_ref().map_or(0, SkippedKeys::take)
     }
 
     fn snapshot(&self) -> Arc<dyn KvSnapshot> {
-        let view = RocksView::new(self.db.clone(), |db| SnapshotWithThreadMode::new(db));
-        Arc::new(RocksSnapshot { view: Arc::new(view), families: self.families, reads_disk: true })
+        let take = || RocksView::new(self.db.clone(), |db| SnapshotWithThreadMode::new(db));
+        let shared = match &self.empty_ranges {
+            Some(tracker) => {
+                let (view, ranges) = tracker.track_snapshot(take);
+                SharedSnapshot { view, empty_ranges: Some(ranges) }
+            }
+            None => SharedSnapshot { view: take(), empty_ranges: None },
+        };
+        Arc::new(RocksSnapshot {
+            shared: Arc::new(shared),
+            families: self.families,
+            reads_disk: true,
+        })
     }
 
     fn flush(&self) -> Result<()> {
@@ -403,8 +478,14 @@ self_cell!(
     }
 );
 
+/// What a snapshot shares with its memory-only version.
+struct SharedSnapshot {
+    view: RocksView,
+    empty_ranges: Option<SnapshotRanges>,
+}
+
 struct RocksSnapshot {
-    view: Arc<RocksView>,
+    shared: Arc<SharedSnapshot>,
     families: &'static [&'static str],
     reads_disk: bool,
 }
@@ -429,8 +510,8 @@ impl RocksSnapshot {
     ) -> Result<RawIterator<'_>> {
         options.set_iterate_lower_bound(from);
         options.set_iterate_upper_bound(to);
-        let family = family(self.view.borrow_owner(), self.families, cf)?;
-        Ok(self.view.borrow_dependent().raw_iterator_cf_opt(family, options))
+        let family = family(self.shared.view.borrow_owner(), self.families, cf)?;
+        Ok(self.shared.view.borrow_dependent().raw_iterator_cf_opt(family, options))
     }
 
     /// Converts a read error.
@@ -441,8 +522,8 @@ impl RocksSnapshot {
 
 impl KvSnapshot for RocksSnapshot {
     fn get(&self, cf: Cf, key: &[u8]) -> Result<Option<Vec<u8>>> {
-        let family = family(self.view.borrow_owner(), self.families, cf)?;
-        let found = self.view.borrow_dependent().get_cf_opt(family, key, self.options());
+        let family = family(self.shared.view.borrow_owner(), self.families, cf)?;
+        let found = self.shared.view.borrow_dependent().get_cf_opt(family, key, self.options());
         found.map_err(|e| self.error("reading a snapshot", &e))
     }
 
@@ -452,10 +533,10 @@ impl KvSnapshot for RocksSnapshot {
             // returns an empty value for a key whose block is not cached.
             return keys.iter().map(|key| self.get(cf, key)).collect();
         }
-        let db = self.view.borrow_owner();
+        let db = self.shared.view.borrow_owner();
         let family = family(db, self.families, cf)?;
         let mut options = self.options();
-        options.set_snapshot(self.view.borrow_dependent());
+        options.set_snapshot(self.shared.view.borrow_dependent());
         let found = db.batched_multi_get_cf_opt(&family, keys, false, &options).into_iter();
         let value = |value: rocksdb::DBPinnableSlice<'_>| value.to_vec();
         found
@@ -464,29 +545,18 @@ impl KvSnapshot for RocksSnapshot {
     }
 
     fn bytes_between(&self, cf: Cf, from: &[u8], to: &[u8]) -> Result<u64> {
-        let db = self.view.borrow_owner();
+        let db = self.shared.view.borrow_owner();
         sizes::bytes_between(db, family(db, self.families, cf)?, from, to)
     }
 
     fn unflushed_between(&self, cf: Cf, from: &[u8], to: &[u8]) -> Result<UnflushedData> {
-        let db = self.view.borrow_owner();
+        let db = self.shared.view.borrow_owner();
         sizes::unflushed_between(db, family(db, self.families, cf)?, from, to)
     }
 
     fn scan<'a>(&'a self, cf: Cf, from: &[u8], to: &[u8], reverse: bool) -> Box<dyn KvScan + 'a> {
-        if from >= to {
-            return Box::new(EmptyScan);
-        }
-        let mut iterator = match self.open_iterator(cf, from, to, self.options()) {
-            Ok(iterator) => iterator,
-            Err(error) => return Box::new(FailedScan(error)),
-        };
-        if reverse {
-            iterator.seek_to_last();
-        } else {
-            iterator.seek_to_first();
-        }
-        Box::new(RocksScan { iterator, reverse, fresh: true, reads_disk: self.reads_disk })
+        let order = if reverse { ScanOrder::Descending } else { ScanOrder::Ascending };
+        Box::new(RangeScan::new(self, cf, (from.to_vec(), to.to_vec()), order))
     }
 
     fn scan_ranges<'a>(&'a self, cf: Cf, ranges: Vec<KeyRange>) -> Box<dyn KvScan + 'a> {
@@ -498,36 +568,7 @@ impl KvSnapshot for RocksSnapshot {
     }
 
     fn in_memory(&self) -> Arc<dyn KvSnapshot> {
-        Arc::new(Self { view: self.view.clone(), families: self.families, reads_disk: false })
-    }
-}
-
-struct RocksScan<'a> {
-    iterator: RawIterator<'a>,
-    reverse: bool,
-    /// True until the first pair has been returned.
-    fresh: bool,
-    reads_disk: bool,
-}
-
-impl KvScan for RocksScan<'_> {
-    fn next(&mut self) -> Result<Option<KeyValue<'_>>> {
-        // `prev` and `next` check validity themselves, and do nothing past the end.
-        if self.fresh {
-            self.fresh = false;
-        } else if self.reverse {
-            self.iterator.prev();
-        } else {
-            self.iterator.next();
-        }
-        match self.iterator.item() {
-            None => self
-                .iterator
-                .status()
-                .map(|()| None)
-                .map_err(|e| read_error(self.reads_disk, "scanning", &e)),
-            pair => Ok(pair),
-        }
+        Arc::new(Self { shared: self.shared.clone(), families: self.families, reads_disk: false })
     }
 }
 

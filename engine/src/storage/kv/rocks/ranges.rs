@@ -3,7 +3,8 @@
 
 use rocksdb::ErrorKind;
 
-use super::{RawIterator, RocksSnapshot, SKIPPED_AT_ONCE_MAX};
+use super::scan::{RangeScan, STEPPED_OVER_KEYS_MAX, ScanOrder};
+use super::{RawIterator, RocksSnapshot};
 use crate::storage::kv::{Cf, KeyRange, KeyValue, KvScan, Result};
 
 /// A scan of several ranges in sequence.
@@ -14,8 +15,8 @@ pub(super) struct MultiRangeScan<'a> {
     /// gives up after too many tombstones, because those may lie between two ranges, where reading
     /// them is wasted work.
     shared: RawIterator<'a>,
-    /// A fallback iterator over the rest of the current range, used once `shared` has given up.
-    fallback: Option<RawIterator<'a>>,
+    /// A scan of the rest of the current range, used once `shared` has given up.
+    fallback: Option<RangeScan<'a>>,
     /// The next ranges.
     ranges: std::vec::IntoIter<KeyRange>,
     /// The rest of the current range, after the last returned pair.
@@ -38,7 +39,7 @@ impl<'a> MultiRangeScan<'a> {
             return Ok(None);
         }
         let mut options = snapshot.options();
-        options.set_max_skippable_internal_keys(SKIPPED_AT_ONCE_MAX);
+        options.set_max_skippable_internal_keys(STEPPED_OVER_KEYS_MAX);
         let shared = snapshot.open_iterator(cf, from, to, options)?;
         let (ranges, rest) = (ranges.into_iter(), KeyRange::default());
         Ok(Some(Self { snapshot, cf, shared, fallback: None, ranges, rest, is_within: false }))
@@ -48,45 +49,32 @@ impl<'a> MultiRangeScan<'a> {
     /// needed.
     fn check_position(&mut self) -> Result<bool> {
         let (from, to) = &mut self.rest;
-        if self.fallback.is_none() {
-            if let Some(key) = self.shared.key() {
-                let is_within = *key < **to;
-                if is_within {
-                    key.clone_into(from);
-                    from.push(0);
-                }
-                return Ok(is_within);
+        if let Some(key) = self.shared.key() {
+            let is_within = *key < **to;
+            if is_within {
+                key.clone_into(from);
+                from.push(0);
             }
-            match self.shared.status() {
-                Ok(()) => return Ok(false),
-                // The shared iterator has skipped too many tombstones, so use the fallback.
-                Err(error) if error.kind() == ErrorKind::Incomplete && self.snapshot.reads_disk => {
-                }
-                Err(error) => return Err(self.snapshot.error("scanning ranges", &error)),
-            }
-            if from >= to {
-                return Ok(false);
-            }
-            let mut fallback =
-                self.snapshot.open_iterator(self.cf, from, to, self.snapshot.options())?;
-            fallback.seek_to_first();
-            self.fallback = Some(fallback);
+            return Ok(is_within);
         }
-        let Some(fallback) = &self.fallback else { return Ok(false) };
-        match fallback.valid() {
-            true => Ok(true),
-            false => fallback
-                .status()
-                .map(|()| false)
-                .map_err(|e| self.snapshot.error("scanning a range", &e)),
+        match self.shared.status() {
+            Ok(()) => Ok(false),
+            Err(error) if error.kind() == ErrorKind::Incomplete => {
+                let rest = self.rest.clone();
+                let scan = RangeScan::new(self.snapshot, self.cf, rest, ScanOrder::Ascending);
+                Ok(self.fallback.insert(scan).next()?.is_some())
+            }
+            Err(error) => Err(self.snapshot.error("scanning ranges", &error)),
         }
     }
 }
 
 impl KvScan for MultiRangeScan<'_> {
     fn next(&mut self) -> Result<Option<KeyValue<'_>>> {
-        if self.is_within {
-            self.fallback.as_mut().unwrap_or(&mut self.shared).next();
+        if let Some(fallback) = &mut self.fallback {
+            self.is_within = fallback.next()?.is_some();
+        } else if self.is_within {
+            self.shared.next();
             self.is_within = self.check_position()?;
         }
         while !self.is_within {
@@ -100,6 +88,9 @@ impl KvScan for MultiRangeScan<'_> {
             self.rest = range;
             self.is_within = self.check_position()?;
         }
-        Ok(self.fallback.as_ref().unwrap_or(&self.shared).item())
+        match &self.fallback {
+            Some(fallback) => Ok(fallback.pair()),
+            None => Ok(self.shared.item()),
+        }
     }
 }

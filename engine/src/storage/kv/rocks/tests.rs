@@ -12,8 +12,8 @@ use crate::storage::kv::{
 };
 use crate::testing::copy_dir;
 
-const A: Cf = Cf(0);
-const B: Cf = Cf(1);
+pub(super) const A: Cf = Cf(0);
+pub(super) const B: Cf = Cf(1);
 
 fn spec(logging: WalMode) -> StoreOptions {
     StoreOptions { families: &["a", "b"], logging, write_buffer_bytes: 1 << 20 }
@@ -24,7 +24,7 @@ fn open(dir: &Path, logging: WalMode) -> Arc<dyn KvStore> {
 }
 
 /// A store without a write-ahead log, as the state is.
-fn store() -> (Arc<dyn KvStore>, TempDir) {
+pub(super) fn store() -> (Arc<dyn KvStore>, TempDir) {
     let dir = TempDir::new().unwrap();
     (open(dir.path(), WalMode::None), dir)
 }
@@ -99,6 +99,9 @@ fn scan_ranges_equals_a_scan_of_each_range() {
     let key = |n: i32| format!("{n:05}").into_bytes();
     let bounds =
         |of: &[(i32, i32)]| of.iter().map(|(from, to)| (key(*from), key(*to))).collect::<Vec<_>>();
+    let in_memory = snapshot.in_memory();
+    let error = in_memory.scan_ranges(A, bounds(&[(1_000, 7_010)])).next().unwrap_err();
+    assert_eq!(error.kind, StoreErrorKind::NotInMemory);
     for (ranges, pairs) in [
         (&[(0, 10), (10, 12), (500, 501), (900, 7_100), (7_100, 7_103)][..], 144),
         (&[(5, 8), (990, 1_000), (14_000, 14_010)], 15),
@@ -124,16 +127,6 @@ fn scan_ranges_equals_a_scan_of_each_range() {
         assert!(scan.next().unwrap().is_none(), "a scan that ended stays ended");
         assert_eq!(found, expected, "{ranges:?}");
     }
-    let (in_memory, behind_many) = (snapshot.in_memory(), bounds(&[(990, 1_000), (7_000, 7_010)]));
-    let mut scan = in_memory.scan_ranges(A, behind_many);
-    let error = loop {
-        match scan.next() {
-            Ok(Some(_)) => {}
-            Ok(None) => panic!("very many removed keys are passed over"),
-            Err(error) => break error,
-        }
-    };
-    assert_eq!(error.kind, StoreErrorKind::NotInMemory);
 }
 
 /// A multi-get matches single gets at the snapshot, for keys in memtables and tables, including

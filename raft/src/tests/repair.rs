@@ -1,6 +1,7 @@
 //! Nodes whose files are damaged repair themselves, and never lose an acknowledged write.
 
 use std::fs;
+use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -24,11 +25,12 @@ fn files(dir: &Path, extension: &str) -> Vec<PathBuf> {
     found
 }
 
-/// Changes a file in place, so that its hard links change too.
+/// Changes a file in place, so that its hard links change too. The file is never truncated, because
+/// a running node may be reading it, so `change` must not remove bytes.
 fn change(path: &Path, change: impl FnOnce(&mut Vec<u8>)) {
     let mut bytes = fs::read(path).unwrap();
     change(&mut bytes);
-    fs::write(path, bytes).unwrap();
+    fs::File::options().write(true).open(path).unwrap().write_all(&bytes).unwrap();
 }
 
 fn damage_tables(dir: &Path) {
@@ -53,13 +55,18 @@ fn tear_tail(dir: &Path) {
     change(&wal(dir), |bytes| bytes.extend(b"\0\0\0\0\xff\0\x01torn"));
 }
 
+/// Skips what a running node renames or deletes during the copy, such as `integrity.new`.
 fn copy_tree(from: &Path, to: &Path) {
+    let entries = match fs::read_dir(from) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return,
+        entries => entries.unwrap(),
+    };
     fs::create_dir_all(to).unwrap();
-    for entry in fs::read_dir(from).unwrap().map(Result::unwrap) {
+    for entry in entries.map(Result::unwrap) {
         if entry.path().is_dir() {
             copy_tree(&entry.path(), &to.join(entry.file_name()));
-        } else {
-            fs::copy(entry.path(), to.join(entry.file_name())).unwrap();
+        } else if let Err(error) = fs::copy(entry.path(), to.join(entry.file_name())) {
+            assert_eq!(error.kind(), ErrorKind::NotFound, "{entry:?}: {error}");
         }
     }
 }

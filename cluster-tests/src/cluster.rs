@@ -280,6 +280,25 @@ impl Cluster {
         self.folder.as_ref().map_or(Path::new(""), TempDir::path)
     }
 
+    /// Runs `action` while the nodes `ids` are paused, so that it can read or change their files
+    /// without racing with their writes and deletions. A node may be paused in the middle of an
+    /// operation, so its temporary files may exist. A long action causes an election.
+    pub fn run_while_paused<T>(
+        &self,
+        ids: impl IntoIterator<Item = NodeId>,
+        action: impl FnOnce() -> Result<T>,
+    ) -> Result<T> {
+        let nodes: Vec<_> = ids.into_iter().map(|id| self.node(id)).collect();
+        for node in &nodes {
+            node.pause()?;
+        }
+        let result = action();
+        for node in &nodes {
+            node.resume()?;
+        }
+        result
+    }
+
     /// Cuts one node off from all others, both ways.
     pub fn partition(&self, id: NodeId) {
         self.network().isolate(id);

@@ -198,7 +198,9 @@ async fn restore(
     rows: &mut BackupCostRows<'_>,
 ) -> Result<()> {
     let node = aerodb.cluster.node(1);
-    let copying = copy_time(target, &folder.join("copy"))?.as_secs_f64();
+    // `cp` fails if the log archiver renames a temporary file during the copy.
+    let copy = || copy_time(target, &folder.join("copy"));
+    let copying = aerodb.cluster.run_while_paused(aerodb.cluster.ids(), copy)?.as_secs_f64();
     let restored = folder.join("restored");
     let (from, to) = (target.display().to_string(), restored.display().to_string());
     let command = ["backup", "restore", "--from", &from, "--data-dir", &to];

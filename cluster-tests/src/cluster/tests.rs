@@ -91,6 +91,10 @@ async fn nodes_are_started_killed_paused_and_wiped() {
     node.resume().unwrap();
     assert!(node.is_running() && proc_state(pid) != Some('T'));
 
+    assert_eq!(cluster.run_while_paused([2], || Ok(proc_state(pid))).unwrap(), Some('T'));
+    assert!(cluster.run_while_paused([2], || node.wipe()).is_err());
+    assert!(node.is_running(), "the node resumes after a failed action");
+
     node.pause().unwrap();
     node.kill().unwrap();
     assert_eq!((node.pid(), node.is_paused(), proc_state(pid)), (None, false, None));

@@ -67,12 +67,19 @@ async fn trouble_at_the_target(cluster: &Cluster, mounted: &Path, target: &Path,
         target_is_up(cluster, true).await;
     }
     let elsewhere = mounted.join("elsewhere");
-    std::fs::rename(target, &elsewhere).unwrap();
-    std::fs::write(target, "no folder").unwrap();
+    // An upload would recreate the directory between the two steps of each swap.
+    let replace_with_file = || {
+        std::fs::rename(target, &elsewhere)?;
+        Ok(std::fs::write(target, "no folder")?)
+    };
+    cluster.run_while_paused(cluster.ids(), replace_with_file).unwrap();
     target_is_up(cluster, false).await;
     client.put("/api/numbers/away", &json!({})).await.unwrap().ok().unwrap();
-    std::fs::remove_file(target).unwrap();
-    std::fs::rename(&elsewhere, target).unwrap();
+    let restore_directory = || {
+        std::fs::remove_file(target)?;
+        Ok(std::fs::rename(&elsewhere, target)?)
+    };
+    cluster.run_while_paused(cluster.ids(), restore_directory).unwrap();
     target_is_up(cluster, true).await;
 }
 

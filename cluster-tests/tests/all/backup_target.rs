@@ -148,6 +148,11 @@ async fn cluster_backs_itself_up_and_any_moment_comes_back() {
     other.client(1).get("/api/ballast/late").await.unwrap().ok().unwrap();
     has_a_place_of_its_own(&other, folder.path()).await;
     brings_a_collection_back(&cluster, target, &last).await;
+    // A newly elected leader would respond to damage or a gap with another backup, and would then
+    // delete the damaged one.
+    for node in cluster.nodes() {
+        node.kill().unwrap();
+    }
     names_what_is_damaged(&cluster, folder.path()).await;
     tells_of_a_gap(&cluster, folder.path()).await;
 }

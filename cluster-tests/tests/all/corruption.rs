@@ -58,8 +58,8 @@ struct InjectedDamage {
 }
 
 impl InjectedDamage {
-    /// Damages a random file of `class`. Fails if there is none, or if the node replaces the file
-    /// at the same time.
+    /// Damages a random file of `class`. Fails if there is none, or if the damage changes nothing.
+    /// The node must be paused, or a file that it has just replaced could be recorded as damaged.
     fn inject(data_dir: &Path, class: DataFileClass, dice: &mut SeededDice) -> Result<Self> {
         let mut files = class.list_files(data_dir)?;
         ensure!(!files.is_empty(), "the node has no file of class {class:?}");
@@ -181,7 +181,8 @@ async fn corrupted_live_data_is_repaired_without_an_operator() {
         let victim = 1 + dice.below(3);
         let inject = || {
             let data_dir = cluster.node(victim).data_dir();
-            std::future::ready(InjectedDamage::inject(data_dir, class, &mut dice))
+            let damage = || InjectedDamage::inject(data_dir, class, &mut dice);
+            std::future::ready(cluster.run_while_paused([victim], damage))
         };
         let injected = cluster.wait_until(DEADLINE, "a file to damage", inject).await.unwrap();
         let damaged_at = Instant::now();

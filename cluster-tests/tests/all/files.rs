@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
-use anyhow::ensure;
-use cluster_tests::{Cluster, NodeId, Options};
+use anyhow::{Result, ensure};
+use cluster_tests::{Cluster, DataFileClass, NodeId, Options};
 use reqwest::Method;
 use serde_json::json;
 use tokio::process::Command;
@@ -18,16 +18,23 @@ const LATER: Duration = Duration::from_secs(60);
 /// A disk of which uploads may take four fifths.
 const DISK_BYTES: u64 = 256 << 20;
 
-/// The files of a node's content, and what is in them.
+/// The complete chunks of a node, with their contents.
 fn content(data_dir: &Path) -> Vec<(PathBuf, Vec<u8>)> {
-    let folders = fs::read_dir(data_dir.join("content")).into_iter().flatten().flatten();
-    let files =
-        folders.flat_map(|folder| fs::read_dir(folder.path()).into_iter().flatten().flatten());
-    // One that is being written may go meanwhile.
-    let mut found: Vec<_> =
-        files.filter_map(|file| Some((file.path(), fs::read(file.path()).ok()?))).collect();
-    found.sort();
-    found
+    let paths = DataFileClass::Chunk.list_files(data_dir).unwrap();
+    // Garbage collection may delete a chunk after it was listed.
+    paths.iter().filter_map(|path| Some((path.clone(), fs::read(path).ok()?))).collect()
+}
+
+/// Flips a bit in every chunk of a paused node, and returns the original contents.
+fn damage_chunks(data_dir: &Path) -> Result<Vec<(PathBuf, Vec<u8>)>> {
+    let chunks = content(data_dir);
+    for (path, bytes) in &chunks {
+        let mut bytes = bytes.clone();
+        let middle = bytes.len() / 2;
+        bytes[middle] ^= 1;
+        fs::write(path, bytes)?;
+    }
+    Ok(chunks)
 }
 
 /// Runs a client to its end.
@@ -53,14 +60,9 @@ async fn files_survive_a_node_and_are_never_delivered_damaged() {
     run(&[1, 2, 3], "write").await;
 
     // Every chunk on the disk of node 1 gets another byte; no client may see one.
-    let damaged = content(cluster.node(1).data_dir());
+    let data_dir = cluster.node(1).data_dir();
+    let damaged = cluster.run_while_paused([1], || damage_chunks(data_dir)).unwrap();
     assert!(damaged.len() >= 3, "{damaged:?}");
-    for (path, bytes) in &damaged {
-        let mut bytes = bytes.clone();
-        let middle = bytes.len() / 2;
-        bytes[middle] ^= 1;
-        fs::write(path, bytes).unwrap();
-    }
     cluster.node(3).kill().unwrap();
     run(&[1, 2], "read").await;
     let is_whole =

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::ensure;
-use cluster_tests::{Cluster, NodeId, Options};
+use cluster_tests::{Cluster, DataFileClass, FileDamage, NodeId, Options};
 use reqwest::Method;
 use serde_json::json;
 
@@ -37,13 +37,7 @@ async fn start_with_files(limits: &str, files: u8) -> Cluster {
 }
 
 fn list_chunks(cluster: &Cluster, node: NodeId) -> Vec<PathBuf> {
-    let list = |path: PathBuf| fs::read_dir(path).into_iter().flatten().flatten();
-    let shards = list(cluster.node(node).data_dir().join("content"));
-    let files = shards.flat_map(|shard| list(shard.path()));
-    let chunks = files.filter(|file| !file.file_name().to_string_lossy().starts_with('.'));
-    let mut chunks: Vec<_> = chunks.map(|file| file.path()).collect();
-    chunks.sort();
-    chunks
+    DataFileClass::Chunk.list_files(cluster.node(node).data_dir()).unwrap()
 }
 
 fn read_chunks(cluster: &Cluster, node: NodeId) -> Vec<Vec<u8>> {
@@ -53,9 +47,8 @@ fn read_chunks(cluster: &Cluster, node: NodeId) -> Vec<Vec<u8>> {
 /// Flips one bit of the node's first chunk. A second call restores it.
 fn flip_bit(cluster: &Cluster, node: NodeId) {
     let path = &list_chunks(cluster, node)[0];
-    let mut content = fs::read(path).unwrap();
-    content[FILE_BYTES / 2] ^= 1;
-    fs::write(path, content).unwrap();
+    // Rewriting the file would truncate it first, and the node replaces chunks of the wrong size.
+    FileDamage::Flip { bit: FILE_BYTES as u64 / 2 * 8 }.apply(path).unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -110,10 +110,13 @@ async fn backup_status_follows_the_contents_of_the_target() {
     assert_eq!(created["recovery"], "no_backup", "{created}");
     wait_for_backup().await;
 
-    std::fs::remove_dir_all(target.join("aerodb-backups")).unwrap();
+    let empty_target = || Ok(std::fs::remove_dir_all(target.join("aerodb-backups"))?);
+    cluster.run_while_paused([1], empty_target).unwrap();
     let status = client.get(SCHEDULE).await.unwrap().ok().unwrap().body;
     assert_eq!(status["recovery"], "missing", "{status}");
-    assert_eq!(status["backups"][0]["is_missing"], true, "{status}");
+    // The log archiver may already have noticed the loss and queued another backup.
+    let oldest = status["backups"].as_array().unwrap().last().unwrap();
+    assert_eq!(oldest["is_missing"], true, "{status}");
     assert!(status["archived_until"].is_null(), "{status}");
     run_command(&cluster, 1, "backup schedule", 0, &["restores   nothing"]).await.unwrap();
 

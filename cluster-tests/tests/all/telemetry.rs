@@ -336,14 +336,16 @@ async fn send_everywhere(client: &TestClient, described: &Value) {
     }
 }
 
-fn files_below(folder: &Path, found: &mut Vec<Vec<u8>>) {
-    for entry in std::fs::read_dir(folder).unwrap() {
-        let path = entry.unwrap().path();
-        match path.is_dir() {
-            true => files_below(&path, found),
-            false => found.push(std::fs::read(path).unwrap()),
+fn files_below(folder: &Path, found: &mut Vec<Vec<u8>>) -> Result<()> {
+    for entry in std::fs::read_dir(folder)? {
+        let path = entry?.path();
+        if path.is_dir() {
+            files_below(&path, found)?;
+        } else {
+            found.push(std::fs::read(path)?);
         }
     }
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -371,7 +373,9 @@ async fn records_and_metrics_hold_nothing_that_clients_sent() {
     for node in cluster.nodes() {
         for kind in ["records", "metrics"] {
             let mut files = Vec::new();
-            files_below(&node.data_dir().join(kind), &mut files);
+            // A running node rotates these files.
+            let read_files = || files_below(&node.data_dir().join(kind), &mut files);
+            cluster.run_while_paused([node.id()], read_files).unwrap();
             assert!(files.iter().any(|file| !file.is_empty()), "{kind} has files");
             for file in files {
                 let text = String::from_utf8_lossy(&file);

@@ -16,6 +16,20 @@ readonly NODE_MIN=20.19 NODE_WHEEL=22.20.0
 say() { printf '\n==> %s\n' "$*"; }
 note() { printf '    %s\n' "$*"; }
 
+# plan_steps COUNT: starts the numbering of announce_step
+plan_steps() {
+    STEP_COUNT=$1
+    STEP_NUMBER=0
+}
+
+elapsed_time() { printf '%d:%02d' $((SECONDS / 60)) $((SECONDS % 60)); }
+
+# announce_step TITLE
+announce_step() {
+    STEP_NUMBER=$((STEP_NUMBER + 1))
+    say "[$STEP_NUMBER/$STEP_COUNT] $1 ($(elapsed_time) elapsed)"
+}
+
 # die CODE MESSAGE..: exits with 1 for a failure, or 2 for a missing prerequisite
 die() {
     local code=$1
@@ -96,7 +110,7 @@ install_packages() {
                 "run this as root, then retry:" "  apt-get update && apt-get install -y ${packages[*]}"
         fi
     fi
-    say "Installing ${packages[*]} (a minute or two)"
+    say "Installing ${packages[*]}"
     "${as_root[@]}" apt-get update -qq </dev/null || note "apt-get update failed; continuing with the existing package lists"
     "${as_root[@]}" env DEBIAN_FRONTEND=noninteractive \
         apt-get install -y -qq --no-install-recommends "${packages[@]}" </dev/null ||
@@ -108,7 +122,6 @@ at_least() { [[ $(printf '%s\n' "$1" "$2" | sort -V | head -n 1) == "$1" ]]; }
 
 # Everything that a build needs, installed where it can be.
 prepare_machine() {
-    say "Checking prerequisites"
     # A fresh install of Rust is there before the shell knows.
     command -v cargo >/dev/null || PATH=$PATH:${CARGO_HOME:-$HOME/.cargo}/bin
     command -v cargo >/dev/null ||
@@ -199,19 +212,25 @@ prepare_pebble() {
 
 # --- building ------------------------------------------------------------------------------------------------------
 
-# Warns before the first build.
-say_build_time() {
-    [[ -x $AERODB ]] || note "the first build takes about 25 minutes on 2 cores"
-}
-
 # shellcheck source=deploy/build-steps/rocksdb.sh
 source "$ROOT/deploy/build-steps/rocksdb.sh"
 
-build_aerodb() {
-    use_rocksdb
-    say "Building aerodb"
-    say_build_time
-    (cd "$ROOT" && cargo build --release --locked --bin aerodb) || die 1 "the build failed (see above)"
+# Compiles the libraries that do not embed the dashboard or the JavaScript engine, while npm builds
+# those two. Fails if the dashboard cannot be built, and exits if Cargo fails.
+build_libraries_and_assets() {
+    local log=$TARGET/assets.log npm_job cargo_status=0 npm_status=0
+    # In the foreground, because an installation can ask for a password.
+    (prepare_node) || return
+    "$ROOT/deploy/build-steps/dashboard" assets >"$log" 2>&1 &
+    npm_job=$!
+    # The packages `aerodb` and `compare` have no library. They give the dependencies the features
+    # of the whole workspace, so that the next Cargo run compiles none of them again.
+    (cd "$ROOT" && cargo build --release --locked --package aerodb --package compare \
+        --package aerodb-raft --package aerodb-wasm --lib --bin aerodb-precompile) || cargo_status=$?
+    wait "$npm_job" || npm_status=$?
+    cat "$log"
+    ((cargo_status == 0)) || die 1 "the build failed (see above)"
+    ((npm_status == 0)) && "$ROOT/deploy/build-steps/dashboard"
 }
 
 # --- small tools ---------------------------------------------------------------------------------------------------

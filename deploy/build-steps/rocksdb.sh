@@ -65,7 +65,7 @@ use_rocksdb() {
     [[ -n $crate && -r $crate/rocksdb_lib_sources.txt ]] || return 0
     to=$TARGET/${crate##*/}
     if [[ ! -s $to/librocksdb.a ]]; then
-        say "Compiling RocksDB (about 7 minutes on 2 cores)"
+        say "Compiling RocksDB"
         compile_rocksdb "$crate" "$to" || { note "the unity build failed; Cargo will compile RocksDB instead"; return 0; }
     fi
     export ROCKSDB_LIB_DIR=$to ROCKSDB_STATIC=1

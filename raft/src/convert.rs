@@ -65,25 +65,22 @@ pub(crate) fn required_vote(found: Option<&proto::Vote>) -> Result<Vote, Malform
     found.map(vote).ok_or_else(|| MalformedMessage::new("vote", "the field is missing"))
 }
 
+pub(crate) fn member_addresses(node: &proto::NodeInfo) -> MemberAddresses {
+    MemberAddresses {
+        http_addr: node.http_addr.clone(),
+        peer_addr: node.peer_addr.clone(),
+        generation: node.generation,
+    }
+}
+
 pub(crate) fn membership(message: &proto::Membership) -> Result<Membership, MalformedMessage> {
     let configs = message
         .configs
         .iter()
         .map(|set| set.ids.iter().copied().collect::<BTreeSet<_>>())
         .collect();
-    let nodes: BTreeMap<u64, MemberAddresses> = message
-        .nodes
-        .iter()
-        .map(|(id, node)| {
-            (
-                *id,
-                MemberAddresses {
-                    http_addr: node.http_addr.clone(),
-                    peer_addr: node.peer_addr.clone(),
-                },
-            )
-        })
-        .collect();
+    let nodes: BTreeMap<u64, MemberAddresses> =
+        message.nodes.iter().map(|(id, node)| (*id, member_addresses(node))).collect();
     Membership::new(configs, nodes).map_err(|e| MalformedMessage::new("membership", e))
 }
 
@@ -99,6 +96,7 @@ pub(crate) fn membership_proto(membership: &Membership) -> proto::Membership {
                 let info = proto::NodeInfo {
                     http_addr: node.http_addr.clone(),
                     peer_addr: node.peer_addr.clone(),
+                    generation: node.generation,
                 };
                 (*id, info)
             })

@@ -310,6 +310,7 @@ impl Handle {
             _ if self.node.upkeep.plans.is_paused() => {
                 "the node is paused: run `aerodb cluster resume` to resume it"
             }
+            _ if self.node.is_rejoining() => "the node is rejoining the cluster at its new address",
             _ => "",
         };
         Readiness { live, started, ready: reason.is_empty(), reason: reason.to_owned() }

@@ -98,6 +98,8 @@ pub(crate) struct NodeNetwork {
     /// The node and cluster IDs, which every message carries. Upkeep sets the cluster ID once it is
     /// known; clients are served from then on.
     pub(crate) identity: Arc<NodeIdentity>,
+    /// Whether this node was a voter when it last moved to a new address.
+    pub(crate) rejoins_as_voter: bool,
     /// Certificate names by node, loaded from `_nodes` by the reconciler. The peer port rejects
     /// senders whose certificate does not match.
     pub(crate) names: CertificateNames,
@@ -295,6 +297,11 @@ impl RaftNode {
             quorum_age_ms: self.quorum_age().map(age_ms),
             reaches: self.upkeep.reachable_members().into_iter().collect(),
             removed: false,
+            generation: self.network.identity.generation(),
+            requester_generation: 0,
+            can_lead: false,
+            shared_settings: BTreeMap::new(),
+            decrypts_secrets: None,
             membership: None,
             fetches_files,
             chunks_missing,

@@ -77,6 +77,12 @@ impl PeerHandler for Handler {
         checked.map_err(Status::permission_denied)
     }
 
+    fn find_generation(&self, id: u64) -> u64 {
+        let membership = self.node.get().and_then(|node| node.network.peers.membership());
+        let listed = membership.and_then(|members| Some(members.get_node(&id)?.generation));
+        listed.unwrap_or(0).max(self.identity.overridden_generation(id))
+    }
+
     fn read_index(
         &self,
         request: proto::ReadIndexRequest,
@@ -271,6 +277,16 @@ impl PeerHandler for Handler {
             let response =
                 client.join(proto::JoinRequest { target, forwarded: true, ..request }).await?;
             Ok(response.into_inner())
+        })
+    }
+
+    fn rejoin(
+        &self,
+        request: proto::RejoinRequest,
+    ) -> BoxFuture<'_, Result<proto::RejoinResponse, Status>> {
+        Box::pin(async move {
+            let result = self.node()?.handle_rejoin(&request).await?;
+            Ok(proto::RejoinResponse { group: GROUP, result: Some(result) })
         })
     }
 

@@ -70,6 +70,8 @@ pub(crate) struct MemberAddresses {
     pub(crate) http_addr: String,
     /// The peer address, as host:port.
     pub(crate) peer_addr: String,
+    /// Increases when the member moves. Processes of earlier generations are fenced.
+    pub(crate) generation: u64,
 }
 
 impl fmt::Display for MemberAddresses {

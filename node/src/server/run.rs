@@ -208,10 +208,12 @@ pub(super) fn cannot_listen(what: String, error: &std::io::Error, setting: &str)
 }
 
 fn ended(reason: Arc<str>) -> anyhow::Error {
-    match &*reason == aerodb_raft::REMOVED {
-        // To start it again would not help.
-        true => UserError::usage(aerodb_raft::REMOVED).into(),
-        false => NodeFenced(reason).into(),
+    match &*reason {
+        // Restarting the node would not help.
+        aerodb_raft::REMOVED | aerodb_raft::SUPERSEDED => {
+            UserError::usage(reason.to_string()).into()
+        }
+        _ => NodeFenced(reason).into(),
     }
 }
 

@@ -22,7 +22,7 @@ use crate::options::Options;
 use crate::runtime::spawn::{Spawner, run_blocking};
 use crate::snapshot::{SnapshotStore, manifest};
 use crate::start::StartError;
-use crate::start::loss_marker::{self, LossMarker};
+use crate::start::loss_marker;
 use crate::start::survey::newest_membership;
 use crate::time::clock::Clock;
 
@@ -334,10 +334,7 @@ impl StoreOpener {
         let record = self.integrity.record();
         let mut marker = loss_marker::read(store)?;
         if record.log_loss() != LogLoss::None {
-            let loss = record.log_loss().max(marker.map_or(LogLoss::None, |marker| marker.loss));
-            let new = LossMarker { loss, has_vote: false };
-            loss_marker::write(store, new)?;
-            marker = Some(new);
+            marker = Some(loss_marker::add_loss(store, record.log_loss())?);
             if let (Some(node), None) = (&record.node, read_node_record(store)?) {
                 write_node_record(store, node)?;
             }

@@ -83,8 +83,9 @@ pub(super) async fn refresh_identity_copy(node: Arc<RaftNode>) {
         let membership = node.network.peers.membership();
         let membership = membership.map(|current| convert::stored_membership_proto(&current));
         let cluster_id = node.network.identity.cluster_id();
-        let is_current = record.node.as_ref().is_some_and(|own| *own.cluster_id == *cluster_id)
-            && (membership.is_none() || membership == record.membership);
+        let is_current = record.node.as_ref().is_some_and(|own| {
+            *own.cluster_id == *cluster_id && own.generation == node.network.identity.generation()
+        }) && (membership.is_none() || membership == record.membership);
         if !is_current {
             let (store, integrity) = (node.storage.log_db.clone(), node.storage.integrity.clone());
             let write = move || {

@@ -19,6 +19,7 @@ use crate::node::RaftNode;
 use crate::snapshot::SnapshotStore;
 use crate::snapshot::transfer::SnapshotReceiver;
 use crate::start::StartError;
+use crate::start::bootstrap::SUPERSEDED;
 use crate::start::startup_status::StartupStatus;
 use crate::start::survey::{LearnedMembership, MemberSurvey};
 
@@ -53,6 +54,10 @@ impl SnapshotRequest<'_> {
             if before == progress {
                 let survey = MemberSurvey::take(self.peers, self.learned, self.identity).await;
                 survey.check_admission()?;
+                let generation = self.identity.generation();
+                if survey.responses().any(|status| status.requester_generation > generation) {
+                    return Err(StartError::Refused(SUPERSEDED.to_owned()));
+                }
                 sender = self.find_sender(&survey, sender).await;
                 let step = match (sender, survey.describe_silent_voters()) {
                     (Some(id), _) => format!("receiving a snapshot from node {id}"),

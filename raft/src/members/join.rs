@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aerodb_proto as proto;
-use tokio::time::timeout;
 use tonic::Status;
 
 use super::record::{DesiredRole, MemberRecord, MemberRecords};
@@ -13,10 +12,8 @@ use crate::network::GROUP;
 use crate::node::{NodeNetwork, RaftNode};
 use crate::read::fresh_view::ReadConsistency;
 
-/// How long the joining node may take to respond at its advertised address.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The timeout of the linearizable read of `_nodes`.
-const READ_TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl RaftNode {
     /// Assigns the joining node an ID. The same data directory always gets the same ID.
@@ -46,7 +43,7 @@ impl RaftNode {
                     .to_owned(),
             );
         }
-        if let Some(other) = self.network.node_at(request).await? {
+        if let Some(other) = self.network.node_at(&request.peer_addr, request.incarnation).await? {
             return refused(format!(
                 "the advertised address {} is already used by node {other}: set a unique address \
                  with --advertise-peer",
@@ -66,6 +63,13 @@ impl RaftNode {
                     return refused(format!(
                         "the joining node was removed from the cluster as node {node_id}: to \
                          rejoin, start it with an empty data directory"
+                    ));
+                }
+                if record.peer_addr != request.peer_addr {
+                    return refused(format!(
+                        "the node began to join at {}: start it at that address, or with an empty \
+                         data directory",
+                        record.peer_addr
                     ));
                 }
                 return Ok(self.network.build_join_response(node_id));
@@ -112,6 +116,7 @@ impl RaftNode {
                 http_addr: request.http_addr.clone(),
                 peer_addr: request.peer_addr.clone(),
                 incarnation: incarnation.clone(),
+                generation: 0,
                 certificate: request.certificate.clone(),
                 replaces: Some(request.replaces)
                     .filter(|id| *id != 0)
@@ -158,12 +163,12 @@ impl NodeNetwork {
     ///
     /// # Errors
     /// If nothing responds there. The fault may lie with the network rather than the address.
-    async fn node_at(&self, request: &proto::JoinRequest) -> Result<Option<u64>, Status> {
-        let addr = &request.peer_addr;
-        let asked =
-            proto::StatusRequest { target: Some(self.peers.target(0)), ..Default::default() };
-        let mut client = self.peers.client_at_address(addr);
-        let Ok(Ok(status)) = timeout(RESPONSE_TIMEOUT, client.status(asked)).await else {
+    pub(super) async fn node_at(
+        &self,
+        addr: &str,
+        incarnation: u64,
+    ) -> Result<Option<u64>, Status> {
+        let Some(found) = self.peers.probe_address(addr).await else {
             return Err(Status::unavailable(format!(
                 "node {} cannot reach the joining node at {addr}: if this persists, set \
                  --advertise-peer to an address that the other nodes can reach, and open that \
@@ -171,11 +176,10 @@ impl NodeNetwork {
                 self.identity.node_id()
             )));
         };
-        let found = status.get_ref();
-        Ok((found.incarnation != request.incarnation).then_some(found.node_id))
+        Ok((found.incarnation != incarnation).then_some(found.node_id))
     }
 }
 
-fn unavailable(error: Error) -> Status {
+pub(super) fn unavailable(error: Error) -> Status {
     Status::unavailable(error.to_string())
 }

@@ -6,6 +6,8 @@
 //! ([`plan`]). A step runs only if the membership is unchanged since it was planned, so requests
 //! can be retried and a new leader continues where the previous one stopped.
 //!
+//! A member that has a new address is removed and added again ([`rejoin`]).
+//!
 //! Node IDs are never reused, because the documents of removed nodes are kept.
 
 mod join;
@@ -17,6 +19,7 @@ mod plan;
 pub(crate) mod promotion;
 mod reconcile;
 mod record;
+mod rejoin;
 mod remove;
 pub(crate) mod reports;
 pub(crate) mod topology;

@@ -2,14 +2,19 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use aerodb_proto as proto;
 use openraft::async_runtime::watch::WatchReceiver;
 use parking_lot::RwLock;
+use tokio::time::timeout;
 
 use crate::Raft;
 use crate::network::{Lane, NodeIdentity, PeerConnections, PeerRpcClient};
 use crate::types::{MemberAddresses, Membership, StoredMembership};
+
+/// How long a node may take to respond on a new connection.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The members, their addresses, and clients for them. Cheap to clone.
 #[derive(Clone)]
@@ -67,9 +72,12 @@ impl Peers {
 
     /// All members by ID, including this node.
     pub(crate) fn all(&self) -> BTreeMap<u64, MemberAddresses> {
+        let locate = |(id, listed): (&u64, &MemberAddresses)| {
+            (*id, self.identity.locate_member(*id, listed))
+        };
         match self.membership() {
-            Some(membership) => membership.nodes().map(|(id, peer)| (*id, peer.clone())).collect(),
-            None => self.initial.read().nodes.clone(),
+            Some(membership) => membership.nodes().map(locate).collect(),
+            None => self.initial.read().nodes.iter().map(locate).collect(),
         }
     }
 
@@ -117,6 +125,18 @@ impl Peers {
     /// A client for a node of which only the address is known.
     pub(crate) fn client_at_address(&self, addr: &str) -> PeerRpcClient {
         self.channels.client_at_address(addr)
+    }
+
+    /// Requests the status and membership of whichever node listens at `addr`.
+    pub(crate) async fn probe_address(&self, addr: &str) -> Option<proto::StatusResponse> {
+        let request = proto::StatusRequest {
+            target: Some(self.target(0)),
+            asks_membership: true,
+            membership: None,
+        };
+        let mut client = self.client_at_address(addr);
+        let response = timeout(PROBE_TIMEOUT, client.status(request)).await;
+        Some(response.ok()?.ok()?.into_inner())
     }
 
     /// The target header for a message to node `to`.

@@ -85,9 +85,17 @@ pub(super) fn next(current: &MembershipState<'_>) -> Option<MembershipStep> {
     let wanted = |id: u64, wanted: DesiredRole| {
         current.records.get(&id).is_some_and(|record| record.wanted == wanted)
     };
+    // A member that moves leaves at its former address, and is then added at the new one.
+    let is_moving = |id: u64| match (current.records.get(&id), current.membership.get_node(&id)) {
+        (Some(record), Some(listed)) => record.generation > listed.generation,
+        _ => false,
+    };
+    let must_leave = |id: u64| wanted(id, DesiredRole::Removed) || is_moving(id);
 
     let missing = records().find(|(id, record)| {
-        record.wanted != DesiredRole::Removed && !members.contains(id) && current.up.contains(id)
+        // Add a moved node even if it is down, so that it never disappears from the topology.
+        let is_due = current.up.contains(id) || record.generation > 0;
+        record.wanted != DesiredRole::Removed && !members.contains(id) && is_due
     });
     if let Some((id, _)) = missing {
         return Some(MembershipStep::AddLearner(id));
@@ -105,11 +113,8 @@ pub(super) fn next(current: &MembershipState<'_>) -> Option<MembershipStep> {
         .ready_learners
         .iter()
         .copied()
-        .find(|id| wanted(*id, DesiredRole::Voter) && !voters.contains(id));
-    let leaves = voters
-        .iter()
-        .copied()
-        .find(|id| wanted(*id, DesiredRole::Removed) && *id != current.leader);
+        .find(|id| wanted(*id, DesiredRole::Voter) && !voters.contains(id) && !is_moving(*id));
+    let leaves = voters.iter().copied().find(|id| must_leave(*id) && *id != current.leader);
     // Prefer swapping one voter for another; otherwise add or remove one.
     for (joins, leaves) in [(joins, leaves), (joins, None), (None, leaves)] {
         let mut target = voters.clone();
@@ -122,13 +127,10 @@ pub(super) fn next(current: &MembershipState<'_>) -> Option<MembershipStep> {
             return Some(MembershipStep::SetVoters(target));
         }
     }
-    if let Some(&id) =
-        members.iter().find(|id| !voters.contains(*id) && wanted(**id, DesiredRole::Removed))
-    {
+    if let Some(&id) = members.iter().find(|id| !voters.contains(*id) && must_leave(**id)) {
         return Some(MembershipStep::RemoveLearner(id));
     }
-    (wanted(current.leader, DesiredRole::Removed) && voters.len() > 1)
-        .then_some(MembershipStep::TransferLeadership)
+    (must_leave(current.leader) && voters.len() > 1).then_some(MembershipStep::TransferLeadership)
 }
 
 #[cfg(test)]

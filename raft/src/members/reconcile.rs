@@ -54,12 +54,20 @@ impl RaftNode {
             return Ok(false);
         }
         let Some(stored) = self.network.peers.membership() else { return Ok(false) };
+        // Records that are older than the membership could undo its last change.
+        let applied_index = self.storage.applied.borrow().index;
+        let is_applied = stored.log_id().is_none_or(|id| id.index() <= applied_index);
         let (revision, records) = self.storage.records().await?;
         if has_tls {
             self.sync_certificate_names(revision, &records, &stored).await?;
         }
-        if !self.consensus.is_leader() {
+        if !self.consensus.is_leader() || !is_applied {
             return Ok(false);
+        }
+        let addresses = self.list_uncommitted_addresses(&stored);
+        if !addresses.is_empty() {
+            tracing::info!(event = "members_changing", "committing the members' new addresses");
+            return self.consensus.change(ChangeMembers::SetNodes(addresses), false, &stored).await;
         }
         // Nothing is requested, and no joint consensus (two voter sets) is left to finish.
         if records.is_empty() && stored.get_joint_config().len() < 2 {
@@ -269,8 +277,11 @@ impl RaftNode {
                 .consensus
                 .replication_lag(id)
                 .is_some_and(|lag| lag <= self.options.promotion_lag_max);
-            let serves = recent_report(id)
-                .is_some_and(|report| !report.status.recovering && !report.status.fetches_files);
+            // After a move, the latest report may still be from the former process.
+            let generation = stored.get_node(&id).map_or(0, |listed| listed.generation);
+            let serves = recent_report(id).map(|report| report.status).is_some_and(|status| {
+                !status.recovering && !status.fetches_files && status.generation >= generation
+            });
             let reachability: Vec<bool> =
                 voters.iter().filter_map(|voter| reached_by(*voter, id)).collect();
             caught_up

@@ -43,11 +43,18 @@ pub(super) struct MemberRecord {
     pub(super) peer_addr: String,
     /// Identifies the data directory that was assigned the ID, in hex. Empty for founding members.
     pub(super) incarnation: String,
+    /// Increases when the node moves. The reconciler replaces a member of an earlier generation.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub(super) generation: u64,
     /// The name in its certificate; empty without TLS.
     pub(super) certificate: String,
     /// The member that it replaces once it can vote.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) replaces: Option<u64>,
+}
+
+fn is_zero(value: &u64) -> bool {
+    *value == 0
 }
 
 pub(super) type MemberRecords = BTreeMap<u64, MemberRecord>;
@@ -102,11 +109,15 @@ impl MemberRecord {
     /// Creates a record for a member that has none.
     pub(super) fn new(peer: &MemberAddresses, wanted: DesiredRole) -> Self {
         let (http_addr, peer_addr) = (peer.http_addr.clone(), peer.peer_addr.clone());
-        Self { wanted, http_addr, peer_addr, ..Self::default() }
+        Self { wanted, http_addr, peer_addr, generation: peer.generation, ..Self::default() }
     }
 
     pub(super) fn peer(&self) -> MemberAddresses {
-        MemberAddresses { http_addr: self.http_addr.clone(), peer_addr: self.peer_addr.clone() }
+        MemberAddresses {
+            http_addr: self.http_addr.clone(),
+            peer_addr: self.peer_addr.clone(),
+            generation: self.generation,
+        }
     }
 
     fn read(document: &Value) -> Self {
@@ -121,6 +132,7 @@ impl MemberRecord {
             http_addr: text("http_addr"),
             peer_addr: text("peer_addr"),
             incarnation: text("incarnation"),
+            generation: document.get("generation").and_then(Value::as_u64).unwrap_or(0),
             certificate: text("certificate"),
             replaces: document.get("replaces").and_then(Value::as_u64),
         }

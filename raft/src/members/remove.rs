@@ -73,7 +73,7 @@ impl RaftNode {
 
     /// Why `id` cannot be removed now, if so. The current and the remaining voters both need a
     /// reachable majority, and that of the remaining voters must have fetched all files.
-    fn find_removal_obstacle(&self, id: u64) -> Option<String> {
+    pub(super) fn find_removal_obstacle(&self, id: u64) -> Option<String> {
         let voters: BTreeSet<u64> = self.network.peers.voters().into_iter().collect();
         if !voters.contains(&id) {
             return None;

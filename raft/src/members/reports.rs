@@ -1,6 +1,6 @@
 //! Polls the other members for their status, and keeps the latest *report* of each. Reports
 //! determine reachability, quorum age and clock offsets. A report can also stop this node, if it
-//! was removed or its binary is too old.
+//! was removed, has moved elsewhere, or its binary is too old.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -96,6 +96,9 @@ pub(crate) async fn poll_status(node: Arc<RaftNode>, id: u64) {
         }
         if status.removed {
             return node.storage.fence.retire(bootstrap::REMOVED);
+        }
+        if status.requester_generation > node.network.identity.generation() {
+            return node.storage.fence.retire(bootstrap::SUPERSEDED);
         }
         // Only a leader reports a quorum age. Date its commit index from when it last had a quorum,
         // because it may be partitioned together with this node and miss newer writes.

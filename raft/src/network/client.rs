@@ -105,6 +105,7 @@ impl PeerClientFactory {
         peer: &MemberAddresses,
         heartbeats: bool,
     ) -> RaftPeerClient {
+        let peer = self.identity.locate_member(target, peer);
         let link = PeerLink {
             identity: self.identity.clone(),
             channels: self.channels.clone(),

@@ -1,11 +1,15 @@
 //! This node's identity, and the checks of every request between nodes.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 
 use aerodb_proto as proto;
 use parking_lot::RwLock;
 use tonic::Status;
+
+use crate::convert;
+use crate::types::MemberAddresses;
 
 /// The ID of the Raft group. There is currently only one.
 pub(crate) const GROUP: u64 = 0;
@@ -26,6 +30,10 @@ pub(crate) struct NodeIdentity {
     feature_level: u32,
     /// The cluster's feature level, as this node has applied it.
     cluster_level: AtomicU32,
+    /// Distinguishes this process from those that ran as the same node at earlier addresses.
+    generation: AtomicU64,
+    /// The members' addresses from `aerodb cluster readdress`.
+    address_overrides: BTreeMap<u64, proto::NodeInfo>,
 }
 
 impl NodeIdentity {
@@ -37,12 +45,47 @@ impl NodeIdentity {
             is_founded: AtomicBool::new(false),
             feature_level: proto::FEATURE_LEVEL,
             cluster_level: AtomicU32::new(proto::FEATURE_LEVEL_FIRST),
+            generation: AtomicU64::new(0),
+            address_overrides: BTreeMap::new(),
         }
     }
 
     /// Sets the highest feature level that the node supports.
     pub(crate) fn with_feature_level(self, feature_level: u32) -> Self {
         Self { feature_level, ..self }
+    }
+
+    /// Adopts the generation and the address overrides of the node's record.
+    pub(crate) fn with_record(self, record: &proto::NodeRecord) -> Self {
+        self.set_generation(record.generation);
+        Self { address_overrides: record.address_overrides.clone(), ..self }
+    }
+
+    pub(crate) fn generation(&self) -> u64 {
+        self.generation.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn set_generation(&self, generation: u64) {
+        self.generation.store(generation, Ordering::Release);
+    }
+
+    /// The generation that an operator has given member `id`, or 0.
+    pub(crate) fn overridden_generation(&self, id: u64) -> u64 {
+        self.address_overrides.get(&id).map_or(0, |node| node.generation)
+    }
+
+    /// Returns where member `id` is, given its entry in a membership. An override applies until the
+    /// membership reaches its generation.
+    pub(crate) fn locate_member(&self, id: u64, listed: &MemberAddresses) -> MemberAddresses {
+        match self.address_overrides.get(&id) {
+            Some(node) if node.generation > listed.generation => convert::member_addresses(node),
+            _ => listed.clone(),
+        }
+    }
+
+    /// Whether the sender is known to belong to this node's cluster.
+    pub(crate) fn is_same_cluster(&self, sender: &proto::Target) -> bool {
+        !sender.cluster_id.is_empty() && *self.cluster_id() == *sender.cluster_id
     }
 
     /// Sets the cluster's feature level. Raft messages from binaries below it are rejected from now
@@ -86,6 +129,7 @@ impl NodeIdentity {
             from: self.node_id(),
             cluster_id: self.cluster_id().to_string(),
             feature_level: self.feature_level,
+            generation: self.generation(),
         }
     }
 

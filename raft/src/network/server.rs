@@ -35,6 +35,11 @@ pub(crate) trait PeerHandler: Send + Sync + 'static {
         Ok(())
     }
 
+    /// The latest known generation of member `id`. Also called for every message.
+    fn find_generation(&self, _id: u64) -> u64 {
+        0
+    }
+
     /// A read index, confirmed by a quorum after this call began.
     fn read_index(
         &self,
@@ -76,6 +81,12 @@ pub(crate) trait PeerHandler: Send + Sync + 'static {
         &self,
         request: proto::JoinRequest,
     ) -> BoxFuture<'_, Result<proto::JoinResponse, Status>>;
+
+    /// Moves a member to a new address.
+    fn rejoin(
+        &self,
+        request: proto::RejoinRequest,
+    ) -> BoxFuture<'_, Result<proto::RejoinResponse, Status>>;
 
     /// Removes a member.
     fn remove_node(
@@ -204,7 +215,21 @@ impl PeerService {
     ) -> Result<(), Status> {
         let from = target.map_or(0, |target| target.from);
         let checked = checked.and_then(|()| self.handler.check_sender(sender, from));
+        let checked = checked.and_then(|()| self.check_generation(target));
         checked.inspect_err(|status| self.refusals.log(sender, status.message()))
+    }
+
+    /// Fences the process at a member's former address.
+    fn check_generation(&self, target: Option<&proto::Target>) -> Result<(), Status> {
+        match target {
+            Some(target) if target.generation < self.handler.find_generation(target.from) => {
+                Err(Status::permission_denied(format!(
+                    "node {} has moved to another address: stop its former process",
+                    target.from
+                )))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Yields a stream's messages until `admit` rejects one or the node stops.
@@ -442,9 +467,20 @@ impl Peer for PeerService {
         &self,
         request: Request<proto::StatusRequest>,
     ) -> Result<Response<proto::StatusResponse>, Status> {
+        let sender = identify_sender(&request);
         let message = request.into_inner();
         self.identity.check_status(message.target.as_ref())?;
-        Ok(Response::new(self.handler.status(message).await?))
+        let target = message.target.clone().unwrap_or_default();
+        let mut status = self.handler.status(message).await?;
+        if self.identity.is_same_cluster(&target)
+            && self.handler.check_sender(&sender, target.from).is_ok()
+        {
+            status.requester_generation = self.handler.find_generation(target.from);
+        } else {
+            // A fingerprint would let other holders of a certificate guess the join token offline.
+            status.shared_settings.clear();
+        }
+        Ok(Response::new(status))
     }
 
     async fn tell(
@@ -490,6 +526,22 @@ impl Peer for PeerService {
             message.certificate = sender.name.as_deref().unwrap_or_default().to_owned();
         }
         Ok(Response::new(self.handler.join(message).await?))
+    }
+
+    async fn rejoin(
+        &self,
+        request: Request<proto::RejoinRequest>,
+    ) -> Result<Response<proto::RejoinResponse>, Status> {
+        let sender = identify_sender(&request);
+        let message = request.into_inner();
+        self.identity.check_status(message.target.as_ref())?;
+        let target = message.target.clone().unwrap_or_default();
+        if !self.identity.is_same_cluster(&target) {
+            return Err(Status::failed_precondition("the node belongs to another cluster"));
+        }
+        // A stale copy has an earlier generation, so only the certificate is checked.
+        self.handler.check_sender(&sender, target.from)?;
+        Ok(Response::new(self.handler.rejoin(message).await?))
     }
 
     async fn remove_node(

@@ -54,6 +54,11 @@ pub(crate) enum BootstrapMode {
 pub const REMOVED: &str = "this node was removed from the cluster; to rejoin, move its data \
     directory away and start it with --join and the address of a member";
 
+/// The error that the former process of a moved node receives.
+pub const SUPERSEDED: &str = "this node has moved to another address, so this copy of its data is \
+    no longer a member; run `aerodb cluster status` to find the node, or start this one with an \
+    empty data directory and --join to add it as a new member";
+
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// The number of rounds after which a waiting node logs its reason again.
 const LOG_EVERY_ROUNDS: u32 = 50;
@@ -157,13 +162,16 @@ impl BootstrapContext<'_> {
         if survey.configs.is_empty() {
             return Ok(Err(format!("{what}; waiting for a cluster member to contact this node")));
         }
+        if let Err(reason) = self.confirm_address(survey).await? {
+            return Ok(Err(format!("{what}; {reason}")));
+        }
         if let Some(silent) = survey.describe_silent_voters() {
             return Ok(Err(format!(
                 "{what}, and it needs a response from all other voters; waiting for {silent}"
             )));
         }
-        if survey.voters.is_empty() && loss == LogLoss::TornTail {
-            // This is the only voter, so no other node can supply the incomplete write.
+        if survey.voters.is_empty() && loss != LogLoss::Entries {
+            // This is the only voter, so no other node can have newer entries.
             loss_marker::clear(self.log_db).map_err(wrap_io_error)?;
             return Ok(Ok(BootstrapMode::Resume));
         }
@@ -175,6 +183,7 @@ impl BootstrapContext<'_> {
         }
         loss_marker::write(self.log_db, LossMarker { loss, has_vote: false })
             .map_err(wrap_io_error)?;
+        self.adopt_generation(survey).map_err(wrap_io_error)?;
         // Use up the vote in the highest term on node 0, which does not exist, because this node
         // may have cast a vote in that term and forgotten it.
         let term = survey.highest_term().max(self.applied_term);
@@ -185,6 +194,52 @@ impl BootstrapContext<'_> {
             .map_err(wrap_io_error)?;
         tracing::warn!("{what}; it does not vote until it has caught up");
         Ok(Ok(BootstrapMode::Relearn))
+    }
+
+    /// Checks that the other members expect this node at its address; otherwise returns why the
+    /// node waits.
+    async fn confirm_address(
+        &self,
+        survey: &MemberSurvey,
+    ) -> Result<Result<(), String>, StartError> {
+        let Some(listed) = &survey.own_entry else { return Ok(Ok(())) };
+        let generation = self.identity.generation();
+        if listed.generation < self.identity.overridden_generation(self.options.node_id) {
+            // A voter without the override could still form a quorum with the former process.
+            let unaware =
+                survey.voters.values().filter(|status| status.requester_generation < generation);
+            let unaware = name_nodes(unaware.map(|status| status.node_id));
+            if !unaware.is_empty() {
+                return Ok(Err(format!("also run `aerodb cluster readdress` on {unaware}")));
+            }
+        }
+        let own_addr = &self.options.peer_addr;
+        let is_only_voter = survey.voters.is_empty() && survey.silent.is_empty();
+        if is_only_voter || listed.generation < generation || listed.peer_addr == *own_addr {
+            return Ok(Ok(()));
+        }
+        let found = self.peers.probe_address(&listed.peer_addr).await;
+        if found.is_some_and(|status| status.peer_addr == *own_addr) {
+            return Ok(Ok(()));
+        }
+        if listed.generation > generation {
+            return Err(StartError::Refused(SUPERSEDED.to_owned()));
+        }
+        Ok(Err(format!(
+            "the cluster expects it at {}, not {own_addr}: start it there, or with an empty data \
+             directory, --join and --replace {}",
+            listed.peer_addr, self.options.node_id
+        )))
+    }
+
+    /// Restores this node's generation, which it may have lost with its log.
+    fn adopt_generation(&self, survey: &MemberSurvey) -> io::Result<()> {
+        let generation = survey.own_entry.as_ref().map_or(0, |listed| listed.generation);
+        if generation > self.identity.generation() {
+            StoredNodeIdentity::update(self.log_db, |record| record.generation = generation)?;
+            self.identity.set_generation(generation);
+        }
+        Ok(())
     }
 
     /// Founds a cluster if all founders have responded; otherwise returns why the node waits.
@@ -249,6 +304,7 @@ fn wrap_io_error(error: io::Error) -> StartError {
 pub(super) fn describe_loss(loss: LogLoss) -> &'static str {
     match loss {
         LogLoss::TornTail => "this node dropped an incomplete write from its log",
+        LogLoss::Moved => "this node has a new address and its data may be stale",
         LogLoss::None | LogLoss::Entries => "this node has lost its log",
     }
 }

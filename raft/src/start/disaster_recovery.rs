@@ -175,7 +175,11 @@ pub(crate) async fn form_single_node_cluster(
     if held.is_none_or(|held| vote > held) {
         log.save_vote(&vote).await?;
     }
-    let me = proto::NodeInfo { http_addr: String::new(), peer_addr: options.peer_addr.clone() };
+    let me = proto::NodeInfo {
+        http_addr: String::new(),
+        peer_addr: options.peer_addr.clone(),
+        generation: 0,
+    };
     engine.set_first_membership(proto::Membership {
         configs: vec![proto::VoterSet { ids: vec![options.node_id] }],
         nodes: BTreeMap::from([(options.node_id, me)]),

@@ -85,14 +85,37 @@ impl StoredNodeIdentity {
             return Err(data_error(why.to_owned()));
         }
         if own.incarnation == 0 {
-            let mut bytes = [0; 8];
-            random(&mut bytes);
-            own.incarnation = u64::from_le_bytes(bytes).max(1);
+            own.incarnation = generate_incarnation(random);
+        }
+        if content != DataDirContent::Data {
+            own.peer_addr.clone_from(&options.peer_addr);
+        }
+        if content == DataDirContent::Restored {
+            // Moves in the former cluster do not apply to the new one.
+            own.generation = 0;
+            own.rejoins_as_voter = false;
+            own.address_overrides.clear();
         }
         if found.as_ref() != Some(&own) {
             write_node_record(store, &own).map_err(|error| data_error(error.to_string()))?;
         }
         Ok(Self(own))
+    }
+
+    /// The record as it was at startup, or after a move.
+    pub(super) fn record(&self) -> &proto::NodeRecord {
+        &self.0
+    }
+
+    /// Changes the stored record durably.
+    pub(super) fn update(
+        store: &dyn KvStore,
+        change: impl FnOnce(&mut proto::NodeRecord),
+    ) -> io::Result<Self> {
+        let mut record = read_node_record(store)?.unwrap_or_default();
+        change(&mut record);
+        write_node_record(store, &record)?;
+        Ok(Self(record))
     }
 
     pub(crate) fn node_id(&self) -> u64 {
@@ -113,6 +136,13 @@ impl StoredNodeIdentity {
     pub(crate) fn is_joining(&self) -> bool {
         self.0.joined || self.0.node_id == 0
     }
+}
+
+/// A random, nonzero ID for a data directory.
+pub(super) fn generate_incarnation(random: &Random) -> u64 {
+    let mut bytes = [0; 8];
+    random(&mut bytes);
+    u64::from_le_bytes(bytes).max(1)
 }
 
 /// Checks that the data belongs to the same cluster as the members given with `--join`.
@@ -220,7 +250,7 @@ pub(crate) async fn join(
 
 /// Describes a failed join request. A member that uses TLS closes connections from a node without a
 /// certificate.
-fn describe_failure(status: &Status, has_certificate: bool) -> String {
+pub(super) fn describe_failure(status: &Status, has_certificate: bool) -> String {
     let Some(cause) = std::iter::successors(status.source(), |cause| (*cause).source()).last()
     else {
         return status.message().to_owned();

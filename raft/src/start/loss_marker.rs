@@ -17,8 +17,10 @@ const META: Cf = Cf(1);
 const WITHOUT_VOTE: &[u8] = b"lost_log";
 /// The key once the vote is restored. Older binaries read it with the same meaning.
 const WITH_VOTE: &[u8] = b"relearning";
-/// The value if only a torn (incomplete) last write was lost. After any other loss it is empty.
+/// The value if only a torn (incomplete) last write was lost.
 const TORN: &[u8] = b"torn";
+/// The value after a move to a new address. Any other value means that entries were lost.
+const MOVED: &[u8] = b"moved";
 
 /// What a node has lost, and the progress of its recovery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,7 +38,11 @@ pub(crate) fn check_readable(store: &dyn KvStore) -> kv::Result<()> {
 pub(crate) fn read(store: &dyn KvStore) -> io::Result<Option<LossMarker>> {
     for key in [WITHOUT_VOTE, WITH_VOTE] {
         if let Some(value) = store.get(META, key)? {
-            let loss = if value == TORN { LogLoss::TornTail } else { LogLoss::Entries };
+            let loss = match &value[..] {
+                TORN => LogLoss::TornTail,
+                MOVED => LogLoss::Moved,
+                _ => LogLoss::Entries,
+            };
             return Ok(Some(LossMarker { loss, has_vote: key == WITH_VOTE }));
         }
     }
@@ -44,7 +50,11 @@ pub(crate) fn read(store: &dyn KvStore) -> io::Result<Option<LossMarker>> {
 }
 
 pub(crate) fn write(store: &dyn KvStore, marker: LossMarker) -> io::Result<()> {
-    let value = if marker.loss == LogLoss::TornTail { TORN.to_vec() } else { Vec::new() };
+    let value = match marker.loss {
+        LogLoss::TornTail => TORN.to_vec(),
+        LogLoss::Moved => MOVED.to_vec(),
+        LogLoss::None | LogLoss::Entries => Vec::new(),
+    };
     let mut batch = WriteBatch::new();
     if marker.has_vote {
         batch.delete(META, WITHOUT_VOTE);
@@ -53,6 +63,16 @@ pub(crate) fn write(store: &dyn KvStore, marker: LossMarker) -> io::Result<()> {
         batch.put(META, WITHOUT_VOTE, value);
     }
     Ok(store.write(batch, true)?)
+}
+
+/// Records a further loss, after which the node must restore its vote again. A known loss of
+/// entries is never downgraded.
+pub(crate) fn add_loss(store: &dyn KvStore, loss: LogLoss) -> io::Result<LossMarker> {
+    let has_lost_entries = read(store)?.is_some_and(|marker| marker.loss == LogLoss::Entries);
+    let loss = if has_lost_entries { LogLoss::Entries } else { loss };
+    let marker = LossMarker { loss, has_vote: false };
+    write(store, marker)?;
+    Ok(marker)
 }
 
 pub(crate) fn clear(store: &dyn KvStore) -> io::Result<()> {

@@ -7,6 +7,8 @@ pub(crate) mod disaster_recovery;
 mod error;
 pub(crate) mod joining;
 pub(crate) mod loss_marker;
+mod moving;
+pub(crate) mod readdress;
 mod relearn;
 pub(crate) mod startup_status;
 mod storage;
@@ -30,6 +32,7 @@ use self::bootstrap::{BootstrapContext, BootstrapMode};
 use self::deferred::DeferredConsensus;
 pub use self::error::StartError;
 use self::joining::StoredNodeIdentity;
+use self::moving::PendingMove;
 use self::storage::OpenStorage;
 use self::survey::LearnedMembership;
 use crate::Raft;
@@ -96,8 +99,12 @@ pub async fn start(options: Options, services: Services) -> Result<Handle, Start
     let mut starting = StartingNode::open(options, services).await?;
     joining::check_cluster(&starting.options, &starting.channels, &starting.identity).await?;
     starting.form_cluster_if_restored().await?;
+    let pending_move = starting.detect_move()?;
     // The port opens before Raft runs: nodes of a new cluster ask each other for their status.
-    let port = starting.open_peer_port().await?;
+    let port = starting.open_peer_port(pending_move.as_ref()).await?;
+    if let Some(pending_move) = &pending_move {
+        starting.complete_move(pending_move).await?;
+    }
     if starting.needs_snapshot {
         starting.receive_snapshot(&port).await?;
     }
@@ -171,7 +178,8 @@ impl StartingNode {
         let membership = storage.membership_for_recovery()?;
 
         let identity = NodeIdentity::new(options.node_id, &options.peer_addr, &cluster_id)
-            .with_feature_level(options.feature_level);
+            .with_feature_level(options.feature_level)
+            .with_record(own.record());
         identity.set_cluster_level(storage.engine.meta().level_in_force());
         let identity = Arc::new(identity);
         let network_options = NetworkOptions::for_election(options.election_max);
@@ -221,7 +229,10 @@ impl StartingNode {
     }
 
     /// Starts serving other nodes. Votes and entries are rejected until the gate opens.
-    async fn open_peer_port(&self) -> Result<PeerPort, StartError> {
+    async fn open_peer_port(
+        &self,
+        pending_move: Option<&PendingMove>,
+    ) -> Result<PeerPort, StartError> {
         let Self { options, own, membership, identity, .. } = self;
         let Services { connector, spawner, .. } = &self.services;
         let OpenStorage { engine, log, incoming, integrity, .. } = &self.storage;
@@ -229,6 +240,7 @@ impl StartingNode {
         let consensus = Arc::new(DeferredConsensus::default());
         let found = aerodb_proto::StatusResponse {
             membership: membership.clone(),
+            incarnation: pending_move.map_or(own.incarnation(), |pending| pending.incarnation),
             ..bootstrap::data_status(options, own, log, engine, integrity)
         };
         let is_new = !found.initialized;
@@ -515,6 +527,7 @@ impl StartingNode {
             network: NodeNetwork {
                 connector,
                 identity,
+                rejoins_as_voter: own.record().rejoins_as_voter,
                 names,
                 peers,
                 messages,
@@ -567,7 +580,7 @@ fn first_members(options: &Options, own: &StoredNodeIdentity) -> BTreeMap<u64, M
         return BTreeMap::new();
     }
     let peer =
-        |addr: &String| MemberAddresses { http_addr: String::new(), peer_addr: addr.clone() };
+        |addr: &String| MemberAddresses { peer_addr: addr.clone(), ..MemberAddresses::default() };
     let mut members: BTreeMap<u64, MemberAddresses> =
         options.peers.iter().map(|(id, addr)| (*id, peer(addr))).collect();
     members.entry(options.node_id).or_insert_with(|| peer(&options.peer_addr));

@@ -19,6 +19,7 @@ use super::survey::{LearnedMembership, MemberSurvey, has_lost_entries, name_node
 use crate::convert;
 use crate::node::RaftNode;
 use crate::runtime::spawn::run_blocking;
+use crate::types::MemberAddresses;
 
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
@@ -84,6 +85,8 @@ async fn catch_up(node: &RaftNode, learned: &LearnedMembership) {
             if has_caught_up {
                 return;
             }
+        } else if survey.own_entry.as_ref().is_some_and(|entry| is_outdated(node, entry)) {
+            set_step("waiting for the leader to send the current membership");
         } else {
             match election_floor(&status, &survey) {
                 Ok(floor) => {
@@ -97,6 +100,13 @@ async fn catch_up(node: &RaftNode, learned: &LearnedMembership) {
         }
         sleep(RETRY_DELAY).await;
     }
+}
+
+/// Whether `entry` predates this node's move. The vote in that membership belongs to the former
+/// process.
+fn is_outdated(node: &RaftNode, entry: &MemberAddresses) -> bool {
+    let identity = &node.network.identity;
+    identity.locate_member(node.options.node_id, entry).generation < identity.generation()
 }
 
 fn describe_election(survey: &MemberSurvey) -> String {

@@ -145,6 +145,13 @@ impl OpenStorage {
         if self.integrity.log_loss() == LogLoss::None && !self.needs_snapshot() {
             return Ok(None);
         }
+        self.find_newest_membership()
+    }
+
+    /// The newest membership in this node's data. Reads all log entries that are not applied.
+    pub(super) fn find_newest_membership(
+        &self,
+    ) -> Result<Option<proto::StoredMembership>, StartError> {
         let from = self.next_index_of_state().max(self.log.first_index());
         let of_log = log::last_membership(&*self.log_db, from).map_err(|e| self.data_error(e))?;
         Ok(newest_membership([

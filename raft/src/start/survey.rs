@@ -17,6 +17,7 @@ use super::error::StartError;
 use crate::convert;
 use crate::members::peers::Peers;
 use crate::network::{Lane, NodeIdentity};
+use crate::types::MemberAddresses;
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
 
@@ -69,6 +70,8 @@ pub(crate) struct MemberSurvey {
     pub(crate) silent: BTreeSet<u64>,
     /// The nodes that responded for another cluster.
     pub(super) foreign: BTreeSet<u64>,
+    /// This node's entry in the membership, without address overrides.
+    pub(super) own_entry: Option<MemberAddresses>,
 }
 
 impl MemberSurvey {
@@ -84,7 +87,7 @@ impl MemberSurvey {
                 peers.learn(stored.membership());
             }
             let members = known.as_ref().and_then(|known| known.membership.as_ref());
-            let survey = Self::ask_members(peers, members, &identity.cluster_id()).await;
+            let survey = Self::ask_members(peers, members, identity).await;
             survey.responses().for_each(|status| learned.record(status.membership.as_ref()));
             if learned.newest() == known || survey.check_admission().is_err() {
                 return survey;
@@ -95,11 +98,17 @@ impl MemberSurvey {
     async fn ask_members(
         peers: &Peers,
         members: Option<&proto::Membership>,
-        cluster: &str,
+        identity: &NodeIdentity,
     ) -> Self {
+        let cluster = &*identity.cluster_id();
+        let locate = |(id, node): (&u64, &proto::NodeInfo)| {
+            (*id, identity.locate_member(*id, &convert::member_addresses(node)).peer_addr)
+        };
+        let own_entry = members.and_then(|members| members.nodes.get(&peers.node_id()));
+        let own_entry = own_entry.map(convert::member_addresses);
         let (mut addresses, mut configs): (BTreeMap<u64, String>, Vec<Vec<u64>>) = match members {
             Some(members) => (
-                members.nodes.iter().map(|(id, node)| (*id, node.peer_addr.clone())).collect(),
+                members.nodes.iter().map(locate).collect(),
                 members.configs.iter().map(|voters| voters.ids.clone()).collect(),
             ),
             None => (
@@ -116,7 +125,7 @@ impl MemberSurvey {
             let response = timeout(RESPONSE_TIMEOUT, client.status(request)).await;
             (id, response.ok().and_then(Result::ok).map(tonic::Response::into_inner))
         });
-        let mut survey = Self { configs, ..Self::default() };
+        let mut survey = Self { configs, own_entry, ..Self::default() };
         for (id, response) in join_all(requests).await {
             let is_foreign = response.as_ref().is_some_and(|status| {
                 !cluster.is_empty() && !status.cluster_id.is_empty() && status.cluster_id != cluster

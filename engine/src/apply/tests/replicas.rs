@@ -116,7 +116,9 @@ fn system_write(dice: &mut SeededRandom) -> proto::Command {
 fn membership(dice: &mut SeededRandom) -> proto::Membership {
     let ids: Vec<u64> = (1..2 + dice.below(3)).collect();
     // Only one node, because protobuf does not guarantee the order of map entries.
-    let nodes = [(1, proto::NodeInfo { http_addr: "h".into(), peer_addr: "p".into() })].into();
+    let nodes =
+        [(1, proto::NodeInfo { http_addr: "h".into(), peer_addr: "p".into(), generation: 0 })]
+            .into();
     proto::Membership { configs: vec![proto::VoterSet { ids }], nodes }
 }
 

@@ -13,8 +13,7 @@ use serde::Deserialize;
 
 pub(crate) use file::read_file;
 pub(crate) use log_format::LogFormat;
-use peers::InitialPeers;
-pub(crate) use peers::own_number;
+pub(crate) use peers::{InitialPeers, own_number};
 
 use crate::shared::secret::Secret;
 

@@ -7,7 +7,7 @@ mod file;
 mod files;
 mod fork_data;
 mod keys;
-mod owner;
+pub(super) mod owner;
 mod recover;
 mod restore;
 mod schedule;

@@ -7,7 +7,7 @@ use std::path::Path;
 
 /// Gives `path`, and everything in it, the owner and group that the folder `like` has. Only root
 /// can, and nobody else needs it.
-pub(super) fn give_to_owner_of(like: &Path, path: &Path) -> io::Result<()> {
+pub(in crate::tools) fn give_to_owner_of(like: &Path, path: &Path) -> io::Result<()> {
     let owner = fs::metadata(like)?;
     match rustix::process::geteuid().is_root() {
         true => give(path, owner.uid(), owner.gid()),

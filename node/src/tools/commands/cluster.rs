@@ -1,12 +1,12 @@
 //! `aerodb cluster …`: status, lag, settings, promote, remove, drain, pause, resume, restart,
-//! scrub, recover, release, wait-ready.
+//! scrub, readdress, recover, release, wait-ready.
 
 use std::time::{Duration, Instant};
 
 use clap::{Args, Subcommand};
 use serde_json::Value;
 
-use super::{items, members, node_settings, scrub, status, wait_ready};
+use super::{items, members, node_settings, readdress, scrub, status, wait_ready};
 use crate::shared::client::{ApiRequest, ConnectArgs, Problem};
 use crate::shared::exit::UserError;
 use crate::shared::output::CommandOutput;
@@ -50,6 +50,8 @@ pub(crate) enum ClusterClientCommand {
     Restart(members::RestartCommand),
     /// Verify the checksums of all stored data, and repair corruption from the other nodes
     Scrub(scrub::ScrubCommand),
+    /// Change the peer addresses of most or all nodes at once. Stop all nodes, and run this on each
+    Readdress(readdress::ReaddressCommand),
     /// Recover from permanent quorum loss: create a single-node cluster from the data directory of
     /// a surviving node
     Recover(RecoverCommand),
@@ -100,6 +102,7 @@ pub(crate) async fn run(
         ClusterClientCommand::Resume(command) => members::resume(command, output).await,
         ClusterClientCommand::Restart(command) => members::restart(command, output).await,
         ClusterClientCommand::Scrub(command) => scrub::run(command, output).await,
+        ClusterClientCommand::Readdress(command) => readdress::run(&command, output),
         ClusterClientCommand::Recover(command) => backup::recover(&command, output),
         ClusterClientCommand::Release { connect } => backup::release(&connect, output).await,
         ClusterClientCommand::WaitReady(command) => wait_ready::run(command, output).await,

@@ -21,6 +21,7 @@ pub(crate) mod project;
 pub(crate) mod query;
 pub(crate) mod query_args;
 pub(crate) mod rate_limit;
+mod readdress;
 mod scrub;
 mod service_key;
 pub(crate) mod snapshot;

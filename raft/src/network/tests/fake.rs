@@ -258,6 +258,13 @@ impl PeerHandler for FakePeerHandler {
         Box::pin(async { Ok(proto::RemoveNodeResponse::default()) })
     }
 
+    fn rejoin(
+        &self,
+        _: proto::RejoinRequest,
+    ) -> BoxFuture<'_, Result<proto::RejoinResponse, Status>> {
+        Box::pin(async { Ok(proto::RejoinResponse::default()) })
+    }
+
     fn plan(&self, _: proto::PlanRequest) -> Result<proto::PlanResponse, Status> {
         Ok(proto::PlanResponse::default())
     }
@@ -303,7 +310,7 @@ impl TestPeerServer {
     }
 
     pub(crate) fn peer(&self) -> MemberAddresses {
-        MemberAddresses { http_addr: String::new(), peer_addr: self.addr.clone() }
+        MemberAddresses { generation: 0, http_addr: String::new(), peer_addr: self.addr.clone() }
     }
 }
 

@@ -20,6 +20,7 @@ fn target(to: u64) -> proto::Target {
         from: 1,
         cluster_id: "here".to_owned(),
         feature_level: proto::FEATURE_LEVEL,
+        generation: 0,
     }
 }
 

@@ -107,6 +107,7 @@ async fn snapshot_transfer_is_cancelled_at_once() {
     let sent = snapshot(dir.path());
     let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let peer = crate::types::MemberAddresses {
+        generation: 0,
         http_addr: String::new(),
         peer_addr: silent.local_addr().unwrap().to_string(),
     };

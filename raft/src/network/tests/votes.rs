@@ -35,6 +35,7 @@ async fn hazard_5_a_pre_vote_is_forwarded_and_not_granted_by_itself() {
         &mut gone,
         NODE,
         &crate::types::MemberAddresses {
+            generation: 0,
             http_addr: String::new(),
             peer_addr: granting.addr.clone(),
         },
@@ -56,6 +57,7 @@ async fn a_vote_is_asked_for_and_given() {
 async fn vote_request_to_a_silent_node_times_out() {
     let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let peer = crate::types::MemberAddresses {
+        generation: 0,
         http_addr: String::new(),
         peer_addr: silent.local_addr().unwrap().to_string(),
     };

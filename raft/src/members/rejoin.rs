@@ -1,0 +1,164 @@
+//! The leader's side of a member's move to a new peer address.
+//!
+//! The process at the new address may run on a stale copy while the original is still up. Changing
+//! only the address would let each of them complete a different quorum. The two are therefore
+//! different members to Raft: this module raises the member's *generation* in `_nodes`, and the
+//! reconciler removes the former generation before it adds the new one as a learner. The new
+//! process starts Raft only after that is committed (`start/moving.rs`).
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use aerodb_proto as proto;
+use proto::rejoin_response::Result as RejoinResult;
+use tonic::Status;
+
+use super::join::{READ_TIMEOUT, unavailable};
+use super::record::{DesiredRole, MemberRecord, MemberRecords};
+use crate::node::RaftNode;
+use crate::read::fresh_view::ReadConsistency;
+use crate::start::bootstrap::{REMOVED, SUPERSEDED};
+use crate::types::{MemberAddresses, StoredMembership};
+
+const CHANGING: &str = "waiting for the cluster to commit the new address";
+
+impl RaftNode {
+    /// Starts the requester's move, or reports its progress.
+    ///
+    /// # Errors
+    /// If the same request may succeed later.
+    pub(crate) async fn handle_rejoin(
+        self: &Arc<Self>,
+        request: &proto::RejoinRequest,
+    ) -> Result<RejoinResult, Status> {
+        if !self.consensus.is_leader() {
+            let leader = self.consensus.leadership.borrow().leader;
+            let leader = leader.and_then(|id| self.network.peers.all().remove(&id));
+            return Ok(RejoinResult::LeaderAddr(leader.unwrap_or_default().peer_addr));
+        }
+        let _guard = self.consensus.joining.lock().await;
+        self.read(ReadConsistency::Linearizable, READ_TIMEOUT).await.map_err(unavailable)?;
+        let sender = request.target.clone().unwrap_or_default();
+        let id = sender.from;
+        let (revision, mut records) = self.storage.records().await.map_err(unavailable)?;
+        let listed = self.network.peers.all().remove(&id);
+        let of_founder = listed.as_ref().map(|peer| MemberRecord::new(peer, DesiredRole::Voter));
+        let record = match records.remove(&id).or(of_founder) {
+            Some(record) if record.wanted != DesiredRole::Removed => record,
+            _ => return Ok(RejoinResult::Refused(REMOVED.to_owned())),
+        };
+        let incarnation = format!("{:016x}", request.incarnation);
+        if record.incarnation == incarnation && record.peer_addr == request.peer_addr {
+            return Ok(self.report_move_progress(id, &record));
+        }
+        let latest = match listed {
+            Some(listed) if listed.generation >= record.generation => listed,
+            _ => record.peer(),
+        };
+        // A fenced process that restarts at yet another address must not displace its successor.
+        if sender.generation < latest.generation
+            && let Some(successor) = self.network.peers.probe_address(&latest.peer_addr).await
+            && successor.node_id == id
+            && successor.incarnation != request.incarnation
+        {
+            return Ok(RejoinResult::Refused(SUPERSEDED.to_owned()));
+        }
+        if let Some(obstacle) = self.find_move_obstacle(&sender, request).await? {
+            return Ok(RejoinResult::Pending(obstacle));
+        }
+        let moved = MemberRecord {
+            http_addr: request.http_addr.clone(),
+            peer_addr: request.peer_addr.clone(),
+            incarnation,
+            generation: latest.generation.max(sender.generation) + 1,
+            ..record
+        };
+        let changed = MemberRecords::from([(id, moved)]);
+        if self.consensus.write_records(revision, None, &changed).await.map_err(unavailable)? {
+            tracing::info!(
+                node = id,
+                addr = request.peer_addr,
+                "a node is moving to a new address"
+            );
+        }
+        Ok(RejoinResult::Pending(CHANGING.to_owned()))
+    }
+
+    /// Why the move cannot start now, if so. Until it starts, the node can return to its former
+    /// address.
+    async fn find_move_obstacle(
+        &self,
+        sender: &proto::Target,
+        request: &proto::RejoinRequest,
+    ) -> Result<Option<String>, Status> {
+        let level = self.storage.engine.meta().level_in_force();
+        if level < proto::FEATURE_LEVEL_10 || sender.feature_level < level {
+            return Ok(Some(format!(
+                "the cluster is at feature level {level}: upgrade all nodes at their former \
+                 addresses first"
+            )));
+        }
+        if let Some(other) = self.network.node_at(&request.peer_addr, request.incarnation).await? {
+            return Ok(Some(format!(
+                "another process responds at the new address as node {other}: set a unique address \
+                 with --advertise-peer"
+            )));
+        }
+        let obstacle = self.find_removal_obstacle(sender.from);
+        Ok(obstacle.map(|why| format!("its former address cannot be removed yet: {why}")))
+    }
+
+    /// Admits the node once the membership with its new generation is committed.
+    fn report_move_progress(&self, id: u64, record: &MemberRecord) -> RejoinResult {
+        let applied = *self.storage.applied.borrow();
+        let is_committed = self.network.peers.membership().is_some_and(|stored| {
+            stored.log_id().is_some_and(|entry| entry.index() <= applied.index)
+                && stored.get_node(&id).is_some_and(|node| node.generation == record.generation)
+        });
+        if !is_committed {
+            return RejoinResult::Pending(CHANGING.to_owned());
+        }
+        RejoinResult::Admitted(proto::RejoinAdmission {
+            generation: record.generation,
+            term: applied.term,
+            is_voter: record.wanted == DesiredRole::Voter,
+        })
+    }
+
+    /// The addresses that are in use but not in the membership yet: those that an operator has set,
+    /// and that of an only voter. Committing them does not change which processes form a quorum.
+    pub(super) fn list_uncommitted_addresses(
+        &self,
+        stored: &StoredMembership,
+    ) -> BTreeMap<u64, MemberAddresses> {
+        let has_generations =
+            self.storage.engine.meta().level_in_force() >= proto::FEATURE_LEVEL_10;
+        let mut changed = BTreeMap::new();
+        for (&id, listed) in stored.nodes() {
+            let mut current = if has_generations {
+                self.network.identity.locate_member(id, listed)
+            } else {
+                listed.clone()
+            };
+            if id == self.options.node_id && stored.voter_ids().eq([id]) {
+                current.peer_addr.clone_from(&self.options.peer_addr);
+            }
+            if current != *listed {
+                changed.insert(id, current);
+            }
+        }
+        changed
+    }
+
+    /// Whether this node has moved and does not vote again yet. It is not ready meanwhile, because
+    /// moving the next node would cost the cluster its quorum.
+    pub(crate) fn is_rejoining(&self) -> bool {
+        if self.storage.integrity.log_loss() == proto::LogLoss::Moved {
+            return true;
+        }
+        let is_voter = |stored: Arc<StoredMembership>| {
+            stored.get_joint_config().iter().all(|voters| voters.contains(&self.options.node_id))
+        };
+        self.network.rejoins_as_voter && !self.network.peers.membership().is_some_and(is_voter)
+    }
+}

@@ -189,6 +189,18 @@ tests:
           - exp_labels: {severity: critical}
             exp_annotations: {summary: The replicas have different data at the same revision.}
 
+  - name: a setting differs briefly on one node and permanently on another
+    interval: 1m
+    input_series:
+      - {series: 'aerodb_mismatched_settings{instance="a"}', values: '0x4 1 0x4'}
+      - {series: 'aerodb_mismatched_settings{instance="b"}', values: '2x10'}
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: AerodbSettingsMismatched
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: b}
+            exp_annotations: {summary: "b has settings that do not match the cluster's."}
+
   - name: a disk fills and is slow
     interval: 15s
     input_series:

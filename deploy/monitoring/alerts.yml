@@ -59,6 +59,13 @@ groups:
         annotations:
           summary: The replicas have different data at the same revision.
 
+      - alert: AerodbSettingsMismatched
+        expr: aerodb_mismatched_settings > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has settings that do not match the cluster's."
+
       - alert: AerodbDiskAlmostFull
         expr: aerodb_disk_free_bytes / (aerodb_disk_size_bytes > 0) < 0.15
         for: 5m

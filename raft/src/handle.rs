@@ -344,6 +344,7 @@ impl Handle {
         let now = node.upkeep.clock.monotonic();
         let sending = node.network.transfers.running();
         let diverged = crate::integrity::diverged_members(node);
+        let settings = node.compare_settings();
         let mut nodes = Vec::new();
         for (id, peer) in node.network.peers.all() {
             let report = node.upkeep.member_report(id);
@@ -415,6 +416,7 @@ impl Handle {
                     missing: status.chunks_missing,
                 },
                 recovery: status.recovery,
+                mismatched_settings: settings.list_mismatches(id),
                 is_diverged: diverged.contains(&id),
                 integrity: status.integrity.unwrap_or_default(),
                 snapshot_transfer: if is_self {
@@ -469,7 +471,7 @@ impl Handle {
             return Err(PromoteError::UnknownNode(node));
         }
         if self.node.consensus.is_leader() {
-            return Ok(self.node.eligibility(node));
+            return Ok(self.node.check_requested_promotion(node));
         }
         let request =
             |target| proto::PromoteRequest { target, node_id: node, timeout_ms: 1, dry_run: true };
@@ -491,7 +493,7 @@ impl Handle {
         timeout: Duration,
     ) -> Result<LeaderPromotion, PromoteError> {
         if self.node.consensus.is_leader() {
-            return self.node.promote_as_leader(node, timeout).await;
+            return self.node.promote_on_request(node, timeout).await;
         }
         if !self.node.network.peers.all().contains_key(&node) {
             return Err(PromoteError::UnknownNode(node));

@@ -29,6 +29,7 @@ pub(crate) struct Metrics {
     pub(crate) index_build: GaugeVec,
     pub(crate) feature_level: IntGauge,
     pub(crate) program_feature_level: IntGaugeVec,
+    pub(crate) mismatched_settings: IntGauge,
     pub(crate) clock_ahead_seconds: Gauge,
     pub(crate) disk_size_bytes: IntGauge,
     pub(crate) disk_free_bytes: IntGauge,
@@ -204,6 +205,10 @@ impl Metrics {
                     "Unix time of the state in the cluster's last successful backup, or 0 if \
                      there is none.",
                 )?,
+            )?,
+            mismatched_settings: gauge(
+                "aerodb_mismatched_settings",
+                "Number of settings that must be the same on all nodes but differ on this node.",
             )?,
             clock_ahead_seconds: register(
                 registry,

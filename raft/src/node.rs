@@ -21,6 +21,7 @@ use crate::log::LogStore;
 use crate::maintenance::MaintenancePlans;
 use crate::members::CertificateNames;
 use crate::members::peers::Peers;
+use crate::members::settings::SettingsMonitor;
 use crate::members::topology::{FileStatus, LagSample, MemberReport};
 use crate::messages::Messages;
 use crate::metrics::Metrics;
@@ -171,6 +172,8 @@ pub(crate) struct NodeUpkeep {
     /// The latest status of each other member, polled by upkeep. Used by promotions, membership
     /// changes and the topology.
     pub(crate) member_reports: Mutex<BTreeMap<u64, MemberReport>>,
+    /// Whether this node has the settings that the cluster needs. Upkeep compares them.
+    pub(crate) settings: SettingsMonitor,
     /// Commit indexes reported by leaders with a quorum. Upkeep records them, and a follower
     /// derives the age of stale reads from them.
     pub(crate) commit_reports: Mutex<CommitReports>,
@@ -299,9 +302,9 @@ impl RaftNode {
             removed: false,
             generation: self.network.identity.generation(),
             requester_generation: 0,
-            can_lead: false,
-            shared_settings: BTreeMap::new(),
-            decrypts_secrets: None,
+            can_lead: self.can_lead(),
+            shared_settings: self.options.shared_settings.clone(),
+            decrypts_secrets: self.upkeep.settings.decrypts_secrets(),
             membership: None,
             fetches_files,
             chunks_missing,

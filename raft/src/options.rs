@@ -47,6 +47,8 @@ pub struct Options {
     pub join_token: String,
     /// The secret of the first service key, for a new cluster.
     pub service_key: String,
+    /// The settings that must be the same on all nodes, by name, apart from the Vault key.
+    pub shared_settings: BTreeMap<String, aerodb_proto::SharedSetting>,
     /// The interval between a leader's heartbeats.
     pub heartbeat: Duration,
     /// The minimum election timeout.
@@ -124,6 +126,7 @@ impl Options {
             peer_names: Vec::new(),
             join_token: String::new(),
             service_key: String::new(),
+            shared_settings: BTreeMap::new(),
             heartbeat: Duration::from_millis(200),
             election_min: Duration::from_millis(250),
             election_max: Duration::from_millis(400),

@@ -228,12 +228,12 @@ impl PeerHandler for Handler {
             let mut response = proto::PromoteResponse { group: GROUP, ..Default::default() };
             // A dry run returns all checks in `failed`, including those that pass.
             if request.dry_run {
-                let checks = node.eligibility(request.node_id).checks;
+                let checks = node.check_requested_promotion(request.node_id).checks;
                 response.failed = checks.into_iter().map(check_to_wire).collect();
                 response.not_leader = !node.consensus.is_leader();
                 return Ok(response);
             }
-            match node.promote_as_leader(request.node_id, timeout).await {
+            match node.promote_on_request(request.node_id, timeout).await {
                 Ok(promoted) => {
                     response.leader = promoted.leader;
                     response.term = promoted.term;

@@ -73,6 +73,7 @@ pub(crate) fn start(node: &Arc<RaftNode>) {
     });
     spawn_periodic(node, MAINTENANCE_INTERVAL, maintain_storage);
     spawn_periodic(node, MAINTENANCE_INTERVAL, members::pause::transfer_leadership_if_paused);
+    spawn_periodic(node, STATUS_POLL_INTERVAL, members::leader_fitness::yield_to_fitter_voter);
     spawn_periodic(node, GC_INTERVAL, collect_garbage);
     spawn_periodic(node, SAMPLE_EVERY, sample_lag_and_disk);
     spawn_periodic(node, GC_INTERVAL, vectors::train_index);
@@ -197,6 +198,7 @@ async fn poll_members(node: Arc<RaftNode>, round: u64) {
     export_peer_silence(&node);
     export_feature_levels(&node);
     compare_clocks(&node);
+    members::settings::monitor_settings(&node).await;
 }
 
 /// Exports replication lag. The leader exports that of its followers, and a follower its own.

@@ -257,6 +257,7 @@ mod tests {
             ("storage_repaired", &[(NOW - 60.0, 0.0)], &[(0.0, 0.0)]),
             ("storage_damaged", &[(1.0, 0.0)], &[(0.0, 0.0)]),
             ("state_diverged", &[(1.0, 0.0)], &[(0.0, 0.0)]),
+            ("settings_mismatched", &[(1.0, 0.0)], &[(0.0, 0.0)]),
             ("disk_almost_full", &[(0.1, 0.0)], &[(0.5, 0.0)]),
             (
                 "disk_full_soon",

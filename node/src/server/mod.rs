@@ -19,6 +19,7 @@ pub(crate) mod quickstart;
 mod run;
 mod service_key;
 mod settings;
+mod shared_settings;
 pub(crate) mod supervisor;
 mod traces;
 mod validate;

@@ -308,6 +308,7 @@ fn replication(config: &ServerConfig, key: &str) -> Options {
         peer_names: config.peer_names.clone(),
         join_token: config.join_token.as_ref().map_or("", Secret::expose).to_owned(),
         service_key: key.to_owned(),
+        shared_settings: super::shared_settings::fingerprint_settings(config),
         heartbeat: Duration::from_millis(config.heartbeat_ms),
         election_min: Duration::from_millis(config.election_min_ms),
         election_max: Duration::from_millis(config.election_max_ms),

@@ -52,9 +52,13 @@ impl ReturnSchedule {
 impl RaftNode {
     /// Whether this node is in the preferred zone and ready to lead.
     pub(crate) fn wants_leadership(&self) -> bool {
+        self.options.is_in_leader_zone && self.can_lead()
+    }
+
+    /// Whether this node has caught up and is in service.
+    pub(crate) fn can_lead(&self) -> bool {
         let plans = &self.upkeep.plans;
-        self.options.is_in_leader_zone
-            && *self.upkeep.recovered.borrow()
+        *self.upkeep.recovered.borrow()
             && !*self.consensus.relearning.borrow()
             && !plans.is_leaving()
             && !plans.is_paused()
@@ -96,7 +100,12 @@ pub(crate) async fn return_leadership(node: Arc<RaftNode>) {
         .await
         .is_some()
     {
-        let healthy = node.list_preferred_successors();
+        let mut healthy = node.list_preferred_successors();
+        if !healthy.is_empty() {
+            let settings = node.compare_settings();
+            let own_fitness = settings.rate_fitness(node.options.node_id);
+            healthy.retain(|id| settings.rate_fitness(*id) >= own_fitness);
+        }
         let Some(id) = schedule.choose_successor(&healthy, node.upkeep.clock.monotonic()) else {
             continue;
         };

@@ -11,6 +11,7 @@
 //! Node IDs are never reused, because the documents of removed nodes are kept.
 
 mod join;
+pub(crate) mod leader_fitness;
 pub(crate) mod leader_zone;
 mod names;
 pub(crate) mod pause;
@@ -22,6 +23,7 @@ mod record;
 mod rejoin;
 mod remove;
 pub(crate) mod reports;
+pub(crate) mod settings;
 pub(crate) mod topology;
 pub(crate) mod vault_keys;
 

@@ -4,6 +4,7 @@
 //! one step that [`plan`] chooses. With TLS, every node also reloads the members' certificate
 //! names.
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -208,9 +209,11 @@ impl RaftNode {
         let mut others = self.network.peers.voters();
         others.retain(|id| *id != self.options.node_id);
         let preferred = self.list_preferred_successors();
+        let settings = self.compare_settings();
         others.sort_by_key(|id| {
             (
                 !self.eligibility(*id).eligible,
+                Reverse(settings.rate_fitness(*id)),
                 !preferred.contains(id),
                 self.consensus.replication_lag(*id),
             )

@@ -99,6 +99,8 @@ pub struct NodeStatus {
     pub integrity: proto::IntegrityStatus,
     /// Its state digest differs from another node's, and no majority confirms it.
     pub is_diverged: bool,
+    /// The settings that must be the same on all nodes but differ on this one.
+    pub mismatched_settings: Vec<String>,
 }
 
 /// Whether a node has all files that documents refer to. The user of this crate stores the files.

@@ -45,6 +45,7 @@ use crate::leadership;
 use crate::maintenance::MaintenancePlans;
 use crate::members::CertificateNames;
 use crate::members::peers::Peers;
+use crate::members::settings::SettingsMonitor;
 use crate::messages::Messages;
 use crate::metrics::Metrics;
 use crate::network::{
@@ -545,6 +546,7 @@ impl StartingNode {
                 process,
                 plans: MaintenancePlans::default(),
                 member_reports: Mutex::default(),
+                settings: SettingsMonitor::default(),
                 commit_reports: Mutex::default(),
                 last_quorum: Mutex::default(),
                 lag_clock: Mutex::default(),

@@ -6300,6 +6300,8 @@ export interface components {
             matched_index?: number | null;
             /** Format: int64 */
             memory_bytes?: number | null;
+            /** @description The settings that must be the same on all nodes but differ on this one, such as `vault_key`. */
+            mismatched_settings?: string[];
             /** @description Whether the binary is fully optimized. False for a development build, which is slower. */
             optimized?: boolean | null;
             peer_addr: string;

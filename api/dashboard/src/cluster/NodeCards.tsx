@@ -82,6 +82,7 @@ function rows(node: Node, cpu: number | undefined): [string, string][] {
         ? node.zone + (node.preferred_leader ? ' (preferred for the leader)' : '')
         : undefined,
     ],
+    ['Mismatched settings', node.mismatched_settings?.join(', ') || undefined],
     ['Version', node.version],
     ['Build', node.optimized === false ? 'Development (slower)' : undefined],
     ['Certificate', expires == null ? undefined : `until ${time(expires)}`],

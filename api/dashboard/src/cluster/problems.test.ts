@@ -66,3 +66,10 @@ test('corruption and divergence are critical', () => {
     'critical: The state of node 1 differs from the other replicas',
   ]);
 });
+
+test('mismatched settings are named', () => {
+  const node = { mismatched_settings: ['cors_origins', 'vault_key'] };
+  expect(titles(topology(['healthy'], {}, node))).toEqual([
+    'warning: Node 1 has mismatched settings: cors_origins, vault_key',
+  ]);
+});

@@ -92,6 +92,13 @@ function ofNode(node: Node): Problem[] {
       advice: 'Keep a copy of its data directory, and restart the node with an empty one.',
     });
   }
+  if (node.mismatched_settings?.length) {
+    found.push({
+      severity: 'warning',
+      title: `Node ${node.id} has mismatched settings: ${node.mismatched_settings.join(', ')}`,
+      advice: 'Restart it with the same values as the other nodes, and the original Vault key.',
+    });
+  }
   if (node.state === 'paused') {
     found.push({
       severity: 'notice',

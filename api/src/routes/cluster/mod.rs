@@ -153,6 +153,9 @@ pub struct ClusterNode {
     pub recovery: Option<String>,
     /// Whether the node's state digest differs from the majority's at the same log index.
     pub diverged: bool,
+    /// The settings that must be the same on all nodes but differ on this one, such as `vault_key`.
+    #[serde(default)]
+    pub mismatched_settings: Vec<String>,
     pub integrity: integrity::NodeIntegrity,
 }
 
@@ -509,6 +512,7 @@ mod shapes {
                 .map(|(sent_bytes, total_bytes)| SnapshotProgress { sent_bytes, total_bytes }),
             recovery: Some(node.recovery).filter(|reason| !reason.is_empty()),
             diverged: node.is_diverged,
+            mismatched_settings: node.mismatched_settings,
             integrity: node.integrity.into(),
             http_addr: node.http_addr,
             peer_addr: node.peer_addr,

@@ -28,6 +28,7 @@ mod statistics;
 #[cfg(test)]
 mod tests;
 mod trials;
+mod vault;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};

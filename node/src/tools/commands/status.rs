@@ -88,7 +88,8 @@ fn notes(cluster: &Topology) -> String {
         );
     }
     for node in &cluster.nodes {
-        for line in describe_data_problems(node).into_iter().chain(describe_repairs(node)) {
+        let problems = describe_data_problems(node).into_iter().chain(describe_mismatches(node));
+        for line in problems.chain(describe_repairs(node)) {
             notes += &format!("{line}\n");
         }
         let ahead_ms = node.clock_ahead_ms.unwrap_or(0);
@@ -165,6 +166,7 @@ pub(crate) fn check_health(response: &Value) -> Result<(), UserError> {
             problems.push(format!("node {} is {}", node.id, node.state));
         }
         problems.extend(describe_data_problems(node));
+        problems.extend(describe_mismatches(node));
     }
     if problems.is_empty() {
         return Ok(());
@@ -191,6 +193,18 @@ pub(crate) fn describe_data_problems(node: &ClusterNode) -> Vec<String> {
         problems.push(format!("node {id} is missing {missing}"));
     }
     problems
+}
+
+/// Names the settings that must be the same on all nodes but differ on this one.
+fn describe_mismatches(node: &ClusterNode) -> Option<String> {
+    if node.mismatched_settings.is_empty() {
+        return None;
+    }
+    let names = node.mismatched_settings.join(", ");
+    Some(format!(
+        "node {} has mismatched settings ({names}): restart it with the cluster's values",
+        node.id
+    ))
 }
 
 /// Explains a node's recovery, and describes its last repair.

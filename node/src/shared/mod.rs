@@ -18,4 +18,5 @@ pub(crate) mod secret;
 pub(crate) mod similar;
 pub(crate) mod tls;
 pub(crate) mod units;
+pub(crate) mod vault_key;
 pub(crate) mod version;

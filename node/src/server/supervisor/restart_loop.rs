@@ -177,7 +177,7 @@ fn command(options: &Options) -> Command {
         .args(options.settings.flags());
     if let Some(path) = &options.vault_key_file
         && std::env::var_os("AERODB_VAULT_KEY_FILE").is_none()
-        && crate::server::vault_key::read_key_variable().is_none()
+        && crate::shared::vault_key::read_key_variable().is_none()
     {
         command.arg("--vault-key-file").arg(path);
     }

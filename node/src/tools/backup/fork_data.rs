@@ -73,8 +73,9 @@ pub(crate) fn restore_fork(
     output: CommandOutput,
 ) -> anyhow::Result<BackupHeader> {
     let key = KeyArgs { key_file: key_file.map(Path::to_owned) };
-    let (header, _) =
-        restore_file(file, &key, data_dir, output, |engine| remove_secrets(engine, service_key))?;
+    let (header, _) = restore_file(file, &key, None, data_dir, output, |engine| {
+        remove_secrets(engine, service_key)
+    })?;
     std::fs::write(data_dir.join(FORK_MARKER), "")?;
     Ok(header)
 }

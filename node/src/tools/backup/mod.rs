@@ -13,6 +13,7 @@ mod restore;
 mod schedule;
 mod target;
 mod unpack;
+mod vault_check;
 mod verify;
 
 use std::path::{Path, PathBuf};
@@ -27,6 +28,7 @@ pub(crate) use fork_data::restore_fork;
 pub(crate) use recover::{RecoverCommand, recover, release};
 pub(crate) use target::prove;
 use target::{RestorePoint, TargetArgs};
+use vault_check::VaultKeyArgs;
 
 /// Back a cluster up, and restore it.
 #[derive(Debug, Subcommand)]
@@ -120,6 +122,8 @@ pub(crate) struct VerifyCommand {
     scratch: Option<PathBuf>,
     #[command(flatten)]
     key: KeyArgs,
+    #[command(flatten)]
+    vault_key: VaultKeyArgs,
 }
 
 /// Arguments of `aerodb backup restore`.
@@ -153,6 +157,8 @@ pub(crate) struct RestoreCommand {
     scratch: Option<PathBuf>,
     #[command(flatten)]
     key: KeyArgs,
+    #[command(flatten)]
+    vault_key: VaultKeyArgs,
     #[command(flatten)]
     connect: ConnectArgs,
 }

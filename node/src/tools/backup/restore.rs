@@ -4,12 +4,13 @@ use std::fs::{self, File};
 use std::path::Path;
 use std::time::Instant;
 
-use aerodb_engine::Engine;
+use aerodb_engine::{Engine, VaultKey};
 use aerodb_proto::{BackupEncryption, BackupHeader, Identity};
 use rand::Rng;
 use serde_json::json;
 
 use super::unpack::{self, UnpackOptions};
+use super::vault_check::VaultKeyVerdict;
 use super::{KeyArgs, RestoreCommand, create, keys, owner};
 use crate::shared::data_folder;
 use crate::shared::exit::UserError;
@@ -36,7 +37,8 @@ pub(super) fn run(
     let begun = Instant::now();
     refuse_local_backup(unpack::open(file)?.0.header())?;
     let dir = command.data_dir()?;
-    let (header, restored) = restore_file(file, &command.key, dir, output, Ok)?;
+    let vault_key = command.vault_key.read(Some(dir))?;
+    let (header, restored) = restore_file(file, &command.key, vault_key.as_ref(), dir, output, Ok)?;
     let (source, restored) =
         (file.display().to_string(), RestoredState { time_ms: header.time_ms, ..restored });
     RestoreReport { source, dir, begun, header: &header, restored }.print(output)
@@ -46,6 +48,7 @@ pub(super) fn run(
 pub(super) fn restore_file(
     file: &Path,
     key: &KeyArgs,
+    vault_key: Option<&VaultKey>,
     dir: &Path,
     output: CommandOutput,
     adapt: impl FnOnce(Engine) -> anyhow::Result<Engine>,
@@ -58,7 +61,7 @@ pub(super) fn restore_file(
             .remedy("specify the secret key file with --key-file")
             .into());
     }
-    let restored = into_data_dir(dir, &file.display().to_string(), |state| {
+    let restored = into_data_dir(dir, &file.display().to_string(), vault_key, |state| {
         unpack::check_room(dir, header.content_bytes)?;
         let bar = create::bar(output);
         let unpacking = UnpackOptions { path: file, keys: keys.as_ref(), state, durable: true };
@@ -89,6 +92,8 @@ pub(super) struct RestoredState {
     /// epoch.
     pub(super) revision: u64,
     pub(super) time_ms: u64,
+    /// Whether the operator's key decrypts the restored secrets.
+    vault_verdict: VaultKeyVerdict,
 }
 
 /// Makes a data folder of the state that `make` puts into a new folder, with files of users beside
@@ -96,6 +101,7 @@ pub(super) struct RestoredState {
 pub(super) fn into_data_dir(
     dir: &Path,
     source: &str,
+    vault_key: Option<&VaultKey>,
     make: impl FnOnce(&Path) -> anyhow::Result<Engine>,
 ) -> anyhow::Result<RestoredState> {
     let existed = dir.exists();
@@ -110,6 +116,7 @@ pub(super) fn into_data_dir(
         let workshop = dir.join(WORKSHOP);
         let state = workshop.join("state");
         let engine = make(&state)?;
+        let vault_verdict = VaultKeyVerdict::test_key(&engine, vault_key)?;
         let (identity, meta) = (new_identity(), engine.meta());
         engine.convert_to_new_cluster(&identity)?;
         drop(engine);
@@ -123,7 +130,7 @@ pub(super) fn into_data_dir(
         fs::remove_dir_all(&workshop)?;
         File::open(dir)?.sync_all()?;
         let (revision, time_ms) = (meta.revision, meta.last_clock_ms());
-        Ok(RestoredState { identity, revision, time_ms })
+        Ok(RestoredState { identity, revision, time_ms, vault_verdict })
     };
     made().map_err(|error| {
         // Deletes unfinished data: the folder is as before.
@@ -146,10 +153,12 @@ pub(super) struct RestoreReport<'r> {
 impl RestoreReport<'_> {
     pub(super) fn print(self, output: CommandOutput) -> anyhow::Result<()> {
         let Self { source, dir, begun, header, restored } = self;
-        let RestoredState { identity, revision, time_ms } = restored;
+        let RestoredState { identity, revision, time_ms, vault_verdict } = restored;
+        vault_verdict.warn(output);
         let value = json!({
             "file": source, "data_dir": dir, "cluster_id": identity.cluster_id, "former_cluster_id": header.cluster_id,
             "revision": revision, "time": super::files::time(time_ms), "seconds": begun.elapsed().as_secs_f64(),
+            "vault_key": vault_verdict,
         });
         Ok(output.result(&value, || {
             format!(

@@ -7,6 +7,7 @@ use indicatif::ProgressBar;
 use serde_json::json;
 
 use super::unpack::{self, UnpackOptions};
+use super::vault_check::VaultKeyVerdict;
 use super::{VerifyCommand, keys};
 use crate::shared::exit::UserError;
 use crate::shared::output::CommandOutput;
@@ -28,7 +29,9 @@ pub(super) fn run(
         parts.check_keys(keys).map_err(|error| bad(error.to_string()))?;
     }
     let mut checked = vec!["checksums"];
+    let mut vault_verdict = None;
     if !command.checksums {
+        let vault_key = command.vault_key.read(None)?;
         if header.encryption() == BackupEncryption::Age && keys.is_none() {
             return Err(UserError::usage(
                 "the backup is encrypted, and the test restore requires its key",
@@ -56,11 +59,14 @@ pub(super) fn run(
             ))
             .into());
         }
+        let verdict = VaultKeyVerdict::test_key(&engine, vault_key.as_ref())?;
+        verdict.verify(output)?;
+        vault_verdict = Some(verdict);
         checked.push("restore");
     }
     let value = json!({
         "file": file, "checked": checked, "revision": header.revision, "digest": summary.digest,
-        "parts": header.parts, "content_bytes": header.content_bytes,
+        "parts": header.parts, "content_bytes": header.content_bytes, "vault_key": vault_verdict,
     });
     Ok(output.result(&value, || {
         let what = if command.checksums {

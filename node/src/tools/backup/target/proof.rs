@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use aerodb_backup_target::{
     BackupName, BackupTarget, Error, LogChain, ProofRequest, faults, read_manifest, segments,
 };
+use aerodb_engine::VaultKey;
 use aerodb_proto::BackupManifest;
 use anyhow::{Context, ensure};
 use indicatif::ProgressBar;
@@ -19,6 +20,7 @@ use super::state::{StateAssembly, UserFiles};
 use crate::shared::exit::{Exit, UserError};
 use crate::shared::output::CommandOutput;
 use crate::shared::units;
+use crate::tools::backup::vault_check::VaultKeyVerdict;
 use crate::tools::backup::{VerifyCommand, keys, unpack};
 
 /// Niceness of that process: clients come first.
@@ -49,20 +51,24 @@ pub(in crate::tools::backup) async fn verify(
             .why(format!("{error:#}"))
     })?;
     let mut checked = vec!["checksums"];
+    let mut vault_verdict = None;
     if !command.checksums {
+        let vault_key = command.vault_key.read(None)?;
         found.check_key()?;
         let scratch = command.scratch.clone().unwrap_or_else(std::env::temp_dir);
         unpack::check_room(&scratch, header.content_bytes)
             .map_err(|error| error.remedy("specify another directory with --scratch"))?;
-        restores(found, scratch).await.map_err(|error| {
+        let verdict = restores(found, scratch, vault_key).await.map_err(|error| {
             UserError::failed(format!("the backup of {name} failed verification"))
                 .why(format!("{error:#}"))
         })?;
+        verdict.verify(output)?;
+        vault_verdict = Some(verdict);
         checked.push("restore");
     }
     let value = json!({
         "from": command.target.from, "checked": checked, "revision": header.revision, "digest": digest,
-        "objects": header.parts, "content_bytes": header.content_bytes,
+        "objects": header.parts, "content_bytes": header.content_bytes, "vault_key": vault_verdict,
     });
     Ok(output.result(&value, || {
         let and_restores = if checked.len() > 1 { " and the test restore succeeded" } else { "" };
@@ -101,7 +107,8 @@ async fn try_backup(request: ProofRequest, unanswered: Arc<AtomicBool>) -> anyho
     let bytes: u64 = found.manifest.ranges.iter().map(|range| range.content_bytes).sum();
     unpack::check_room(&request.scratch, bytes + room_left(&request.scratch))
         .map_err(|error| error.with_exit(Exit::Unavailable))?;
-    restores(found, request.scratch).await
+    // Running nodes test their own Vault keys.
+    restores(found, request.scratch, None).await.map(drop)
 }
 
 /// Room that a proof leaves on the disk of `dir`: a node stops when its disk is full.
@@ -134,9 +141,13 @@ async fn check_later_log(found: &FoundBackup) -> anyhow::Result<()> {
 
 /// Restores a backup into a folder in `scratch`, and compares a digest of all documents, history
 /// and indexes with that of the cluster at the same entry of its log.
-async fn restores(found: FoundBackup, scratch: PathBuf) -> anyhow::Result<()> {
+async fn restores(
+    found: FoundBackup,
+    scratch: PathBuf,
+    vault_key: Option<VaultKey>,
+) -> anyhow::Result<VaultKeyVerdict> {
     let runtime = Handle::current();
-    let work = move || -> anyhow::Result<()> {
+    let work = move || -> anyhow::Result<VaultKeyVerdict> {
         let folder = tempfile::Builder::new().prefix("aerodb-verify-").tempdir_in(&scratch)?;
         let point = RestorePoint::Backup(BackupName::of(&found.manifest));
         let (backup, files, bar) = (&found, UserFiles::Checked, &ProgressBar::hidden());
@@ -149,7 +160,7 @@ async fn restores(found: FoundBackup, scratch: PathBuf) -> anyhow::Result<()> {
             digest == *expected,
             "the restored documents have digest {digest}, expected {expected}"
         );
-        Ok(())
+        VaultKeyVerdict::test_key(&engine, vault_key.as_ref())
     };
     tokio::task::spawn_blocking(work).await?
 }

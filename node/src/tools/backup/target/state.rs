@@ -76,8 +76,9 @@ pub(in crate::tools::backup) async fn restore(
             (command.data_dir()?, backup.manifest.header.clone().unwrap_or_default());
         refuse_local_backup(&header)?;
         let source = command.target.from.clone().unwrap_or_default();
+        let vault_key = command.vault_key.read(Some(dir))?;
         let bar = create::bar(output);
-        let restored = into_data_dir(dir, &source, |state| {
+        let restored = into_data_dir(dir, &source, vault_key.as_ref(), |state| {
             unpack::check_room(dir, header.content_bytes)?;
             backup.make_state(state, &runtime, output, |backup| {
                 let (runtime, bar) = (&runtime, &bar);

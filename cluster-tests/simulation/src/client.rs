@@ -291,7 +291,7 @@ impl SimClient {
     }
 
     fn draw_node(&mut self) -> u64 {
-        self.rng.random_range(1..=self.world.plan.nodes)
+        self.rng.random_range(1..=self.world.plan.count_hosts())
     }
 
     fn draw_place(&mut self) -> (String, String) {

@@ -75,9 +75,23 @@ fn find_damage(world: &SimWorld) -> Option<(u64, SimStoreRole)> {
     })
 }
 
+/// A stale copy must end up as a voter, and its original must have been fenced.
+fn check_move(world: &SimWorld) -> Result<(), String> {
+    let Some(copy) = world.plan.stale_copy else { return Ok(()) };
+    let checker = world.checker.lock();
+    if !checker.has_joined(copy.host) {
+        return Err(format!("the copy of n{} is not a voter", copy.node));
+    }
+    if copy.keeps_original && checker.coverage.originals_fenced == 0 {
+        return Err(format!("the original of n{} was not fenced", copy.node));
+    }
+    Ok(())
+}
+
 /// Every node takes a write and answers a linearizable read of everything.
 async fn serves(world: &Arc<SimWorld>, client: &mut SimClient) -> Result<(), String> {
-    for node in world.places.keys() {
+    check_move(world)?;
+    for node in &world.plan.list_final_hosts() {
         let fields = OracleFields::from([("w".to_owned(), (-(*node as i64)).into())]);
         let (collection, id) = (COLLECTIONS[0].0.to_owned(), format!("last-{node}"));
         let op = SimOperation::Put { collection, id, fields, pre: SimPrecondition::Any };
@@ -88,7 +102,7 @@ async fn serves(world: &Arc<SimWorld>, client: &mut SimClient) -> Result<(), Str
             other => return Err(format!("n{node} does not take a write: {other:?}")),
         }
     }
-    for node in world.places.keys() {
+    for node in &world.plan.list_final_hosts() {
         for (collection, _) in world.plan.collections() {
             read_all(world, client, *node, collection).await?;
             follow_all(world, client, *node, collection).await?;
@@ -157,13 +171,13 @@ async fn follow_all(
 /// All nodes have applied the same entry and hold the same state.
 async fn agrees(world: &Arc<SimWorld>, client: &mut SimClient) -> Result<(), String> {
     let mut digests = Vec::new();
-    for node in world.places.keys() {
+    for node in &world.plan.list_final_hosts() {
         match client.ask(*node, SimRequest::Digest).await {
             Some(SimReply::Digest(index, digest)) => digests.push((*node, index, digest)),
             other => return Err(format!("n{node} gives no digest: {other:?}")),
         }
     }
-    for node in world.places.keys() {
+    for node in &world.plan.list_final_hosts() {
         match client.ask(*node, SimRequest::Indexes).await {
             Some(SimReply::Indexes(building, problems)) => {
                 let checker = &mut *world.checker.lock();

@@ -87,6 +87,9 @@ struct SimulationArgs {
     /// to every fourth.
     #[arg(long, conflicts_with = "calm")]
     corruption: bool,
+    /// Starts a stale copy of a node at a new address. In even seeds, the original keeps running.
+    #[arg(long, conflicts_with = "corruption")]
+    stale_copy: bool,
     /// Workload of half of the clients, instead of the seed's choice.
     #[arg(long)]
     workload: Option<SimWorkload>,
@@ -99,6 +102,7 @@ impl SimulationArgs {
             calm: self.calm,
             lying_disks: self.lying_disks,
             corruption: self.corruption,
+            stale_copy: self.stale_copy,
             workload: self.workload,
             folder: None,
         }
@@ -111,7 +115,8 @@ impl SimulationArgs {
         let workload = self.workload.and_then(|workload| workload.to_possible_value());
         let workload = workload.map(|workload| format!("--workload={}", workload.get_name()));
         let corruption = self.corruption.then(|| "--corruption".to_owned());
-        [nodes, calm, lying, corruption, workload].into_iter().flatten().collect()
+        let stale_copy = self.stale_copy.then(|| "--stale-copy".to_owned());
+        [nodes, calm, lying, corruption, stale_copy, workload].into_iter().flatten().collect()
     }
 }
 

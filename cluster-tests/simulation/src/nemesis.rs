@@ -3,6 +3,7 @@
 
 mod corruption;
 mod snapshot_transfer;
+mod stale_copy;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,6 +16,7 @@ use rand::{RngExt, SeedableRng};
 use turmoil::Sim;
 
 use self::snapshot_transfer::count_refused_transfer;
+use self::stale_copy::MovePhase;
 use crate::call::SimRequest;
 use crate::clocks;
 use crate::network::SimNetwork;
@@ -99,6 +101,8 @@ pub(crate) struct Nemesis {
     first_fault: Option<SimFaultKind>,
     /// Passing troubles and when each passes.
     passing: Vec<(Duration, TemporaryFault)>,
+    /// The progress of the move of a stale copy.
+    move_phase: MovePhase,
     over: bool,
 }
 
@@ -117,7 +121,7 @@ impl Nemesis {
     /// The nemesis of `world`.
     pub(crate) fn new(world: Arc<SimWorld>) -> Self {
         let rng = SmallRng::seed_from_u64(world.plan.seed.wrapping_mul(104_729));
-        let lives = world.places.keys().map(|id| (*id, SimNodeState::Runs)).collect();
+        let lives = (1..=world.plan.nodes).map(|id| (id, SimNodeState::Runs)).collect();
         Self {
             rng,
             lives,
@@ -128,6 +132,7 @@ impl Nemesis {
             first_fault: Some(SimFaultKind::DamagedTransfer)
                 .filter(|kind| world.plan.kinds.contains(kind)),
             passing: Vec::new(),
+            move_phase: MovePhase::BeforeCopy,
             over: false,
             world,
         }
@@ -138,6 +143,7 @@ impl Nemesis {
         self.clear_away(sim, now);
         self.revive(sim, now);
         self.pass(sim, now);
+        self.advance_move(sim, now);
         if !self.over && now >= self.next {
             let pause = self.rng.random_range(20..=self.world.plan.pause_max.as_millis() as u64);
             self.next = now + Duration::from_millis(pause);
@@ -444,6 +450,9 @@ impl Nemesis {
 
     /// Whether a node that is gone for good may still be a voter.
     fn is_replacing(&self) -> bool {
+        if self.world.plan.stale_copy.is_some() {
+            return true;
+        }
         self.world.places.iter().any(|(id, place)| {
             place.joins.load(Ordering::Relaxed) && !self.world.checker.lock().has_joined(*id)
         })
@@ -496,6 +505,11 @@ impl Nemesis {
             self.crash(sim, now, id, false);
             let reason = ended.unwrap_or_default();
             count_refused_transfer(&mut self.world.checker.lock().coverage, &reason);
+            let is_original = self.world.plan.stale_copy.is_some_and(|copy| copy.node == id);
+            if is_original && reason == aerodb_raft::SUPERSEDED {
+                self.world.checker.lock().coverage.originals_fenced += 1;
+                continue;
+            }
             let damaged = self.damaged_hosts.contains(&id);
             if !is_excused(&reason, failed, damaged) {
                 let disk = match (failed, damaged) {

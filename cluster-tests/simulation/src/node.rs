@@ -87,7 +87,7 @@ fn given(plan: &SimPlan, place: &SimHost, life: u64, fence: Fence) -> (Options, 
     let rng = Mutex::new(SmallRng::seed_from_u64(seed));
     let address = |id: u64| format!("{}:{PORT}", name(id));
     let joins = place.joins.load(Ordering::Relaxed);
-    let options = Options {
+    let mut options = Options {
         node_id: if joins { 0 } else { place.id },
         data_dir: place.dir.clone(),
         http_addr: format!("{}:80", name(place.id)),
@@ -99,6 +99,10 @@ fn given(plan: &SimPlan, place: &SimHost, life: u64, fence: Fence) -> (Options, 
         starting: StartupStatus::default(),
         ..plan.options.clone()
     };
+    if let Some(copy) = plan.stale_copy.filter(|copy| copy.host == place.id) {
+        options.node_id = copy.node;
+        options.peers.insert(copy.node, address(copy.host));
+    }
     let services = Services {
         env: Arc::new(SimEnv::new(place.disk.clone())),
         clock: Arc::new(SimClock::new(trace::now(), place.skew_ms.clone())),

@@ -32,6 +32,8 @@ const RETENTION_SECONDS: u64 = 3_600;
 
 /// The interval between scrubs, in most runs with corruption.
 const SCRUB_INTERVAL: Duration = Duration::from_secs(2);
+/// How much longer faults continue in a run with a stale copy.
+const MOVE_TIME: Duration = Duration::from_secs(6);
 /// A rate limit for repairs that no run reaches.
 const REPAIRS_PER_HOUR_MAX: u32 = 10_000;
 
@@ -124,6 +126,8 @@ pub struct SimOptions {
     /// Adds corruption and power cuts to the faults of the seed, and damaged snapshot transfers to
     /// every fourth seed.
     pub corruption: bool,
+    /// Starts a stale copy of a node at a new address, if there are at least three nodes.
+    pub stale_copy: bool,
     /// This workload, instead of one that is dealt by the seed.
     pub workload: Option<SimWorkload>,
     /// Where real files lie, instead of in a folder of this run's own.
@@ -174,6 +178,19 @@ pub struct SimPlan {
     pub workload: SimWorkload,
     /// Lists that are appended to.
     pub lists: u64,
+    /// The node that moves, if any.
+    pub stale_copy: Option<StaleCopyPlan>,
+}
+
+/// A node's move to a new address, with an outdated copy of its disk.
+#[derive(Clone, Copy, Debug)]
+pub struct StaleCopyPlan {
+    /// The node, and the host of its original.
+    pub node: u64,
+    /// The additional host that runs the copy.
+    pub host: u64,
+    /// Whether the original keeps running, and is restarted whenever it exits.
+    pub keeps_original: bool,
 }
 
 impl SimPlan {
@@ -217,6 +234,7 @@ impl SimPlan {
             idempotency_bytes_max: *[256 << 20, 256 << 20, 2_000].choose(rng).unwrap_or(&0),
             workload: SimWorkload::Documents,
             lists: 0,
+            stale_copy: None,
         };
         // As above.
         if !asked.calm && seed.is_multiple_of(7) {
@@ -234,6 +252,22 @@ impl SimPlan {
             // A follower needs a snapshot only if the leader purges its log soon.
             drawn.options.snapshot_log_entries = 8;
             drawn.options.log_keep_entries = 0;
+        }
+        if asked.stale_copy && nodes >= 3 {
+            let node = rng.random_range(1..=nodes);
+            drawn.stale_copy = Some(StaleCopyPlan {
+                node,
+                host: nodes + 1,
+                keeps_original: seed.is_multiple_of(2),
+            });
+            drawn.chaos += MOVE_TIME;
+            // A node that loses data waits for all voters, including the original.
+            drawn.kinds.retain(|kind| {
+                !matches!(
+                    kind,
+                    SimFaultKind::Corruption | SimFaultKind::Wipe | SimFaultKind::Replace
+                )
+            });
         }
         drawn.options.repairs_per_hour_max = REPAIRS_PER_HOUR_MAX;
         // Without scrubs, damage stays until something reads it.
@@ -287,6 +321,17 @@ impl SimPlan {
     /// Whether nodes are scrubbed during the run.
     pub fn has_scrubs(&self) -> bool {
         self.options.scrub_interval == SCRUB_INTERVAL
+    }
+
+    /// The number of hosts, including that of a stale copy.
+    pub fn count_hosts(&self) -> u64 {
+        self.stale_copy.map_or(self.nodes, |copy| copy.host)
+    }
+
+    /// The hosts that must serve at the end.
+    pub fn list_final_hosts(&self) -> Vec<u64> {
+        let original = self.stale_copy.map(|copy| copy.node);
+        (1..=self.count_hosts()).filter(|host| Some(*host) != original).collect()
     }
 
     /// The names of all nodes.

@@ -194,9 +194,12 @@ fn verify_indexes(world: &SimWorld) {
 
 /// Nodes do not start at the same moment.
 fn stagger(sim: &mut Sim<'_>, world: &SimWorld, nemesis: &mut Nemesis, rng: &mut SmallRng) {
-    for id in world.places.keys() {
+    if let Some(copy) = world.plan.stale_copy {
+        sim.crash(name(copy.host));
+    }
+    for id in 1..=world.plan.nodes {
         if rng.random_bool(0.3) {
-            nemesis.start_late(sim, *id, Duration::from_millis(rng.random_range(1..800)));
+            nemesis.start_late(sim, id, Duration::from_millis(rng.random_range(1..800)));
         }
     }
 }

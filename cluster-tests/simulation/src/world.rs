@@ -95,7 +95,7 @@ impl SimWorld {
             (id, Arc::new(place))
         };
         Self {
-            places: (1..=plan.nodes).map(place).collect(),
+            places: (1..=plan.count_hosts()).map(place).collect(),
             checker,
             history: Mutex::default(),
             floor: Mutex::new(0),

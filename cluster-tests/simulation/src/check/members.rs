@@ -12,6 +12,10 @@ pub(super) type JointVoterSets = Vec<BTreeSet<u64>>;
 /// A node that has no id yet is told apart by its host.
 const WITHOUT_ID: u64 = 1_000_000;
 
+/// Added to the ID of a node's copy. The checker treats the copy as another node, so that an
+/// acknowledgment from one process never counts for the other.
+const COPY_OFFSET: u64 = 2_000_000;
+
 /// The memberships in the logs.
 pub(super) struct LoggedMemberships {
     /// Every membership that was written anywhere; the first one is that of the founders.
@@ -34,8 +38,12 @@ impl LoggedMemberships {
         membership: Option<&proto::Membership>,
     ) -> usize {
         let Some(membership) = membership else { return before };
+        let identify = |id: &u64| {
+            let has_moved = membership.nodes.get(id).is_some_and(|node| node.generation > 0);
+            if has_moved { id + COPY_OFFSET } else { *id }
+        };
         let voters =
-            membership.configs.iter().map(|set| set.ids.iter().copied().collect()).collect();
+            membership.configs.iter().map(|set| set.ids.iter().map(identify).collect()).collect();
         self.all.push((Some(at), voters));
         self.all.len() - 1
     }
@@ -79,9 +87,23 @@ impl InvariantChecker {
         self.coverage.replaced += 1;
     }
 
+    /// `host` has a copy of the disk of `node`.
+    pub fn note_copy(&mut self, host: u64, node: u64) {
+        self.members.nodes.insert(host, node + COPY_OFFSET);
+    }
+
+    /// The host of the process that votes as `node`.
+    pub(super) fn find_voting_host(&self, node: u64) -> Option<u64> {
+        let copy = self.members.nodes.iter().find(|(_, other)| **other == node + COPY_OFFSET);
+        match copy {
+            Some((&host, _)) if self.has_joined(host) => Some(host),
+            _ => self.host_of(node),
+        }
+    }
+
     /// The node on `host` has this id.
     pub(super) fn named(&mut self, host: u64, node: u64) {
-        if node != 0 && node != self.node_on(host) {
+        if node != 0 && node != self.node_on(host) % COPY_OFFSET {
             self.members.nodes.insert(host, node);
         }
     }

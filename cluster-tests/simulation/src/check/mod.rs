@@ -109,6 +109,10 @@ pub struct SimCoverage {
     pub fences: u64,
     pub wipes: u64,
     pub replaced: u64,
+    /// Committed entries that a stale copy lacked when it started.
+    pub entries_missing_from_copies: u64,
+    /// Exits of a process whose node has moved.
+    pub originals_fenced: u64,
     pub partitions: u64,
     pub promotions: u64,
     pub acknowledged: u64,
@@ -234,7 +238,7 @@ impl InvariantChecker {
     /// The host of the last leader, and its term.
     pub fn leadership(&self) -> Option<(u64, u64)> {
         let (term, leader) = self.leaders.last_key_value()?;
-        Some((self.host_of(*leader)?, *term))
+        Some((self.find_voting_host(*leader)?, *term))
     }
 
     /// All data of the node on `host` is gone, and what it promised is forgotten. Its earlier

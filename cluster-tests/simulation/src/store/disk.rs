@@ -114,6 +114,7 @@ pub(super) struct SimDiskState {
 }
 
 /// Data of one store on the disk.
+#[derive(Clone)]
 pub(super) struct SimVolume {
     pub(super) logging: WalMode,
     pub(super) open: bool,
@@ -254,6 +255,17 @@ impl SimDisk {
         for volume in inner.volumes.values_mut() {
             volume.cut(&mut inner.rng);
         }
+    }
+
+    /// Replaces this disk with a crash-consistent snapshot of `source`.
+    pub fn copy_from(&self, source: &Self) {
+        {
+            let source = source.inner.lock();
+            let mut inner = self.inner.lock();
+            inner.volumes.clone_from(&source.volumes);
+            inner.next = source.next;
+        }
+        self.crash();
     }
 
     /// Everything on the disk is gone. The node must not be running.

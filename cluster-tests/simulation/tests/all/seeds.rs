@@ -174,6 +174,16 @@ fn members_are_replaced_amid_other_faults() {
     assert!(seeds.iter().map(|summary| summary.seen["replaced"]).sum::<u64>() >= 4);
 }
 
+/// Even seeds keep the original running, and odd seeds stop it.
+#[test]
+fn stale_copy_at_a_new_address_loses_nothing() {
+    let summary = run(1, 8, &["--stale-copy"]);
+    assert!(summary.is_clean(), "{}\n{:#?}", summary.text(), (&summary.failed, &summary.unknown));
+    for counter in ["entries_missing_from_copies", "originals_fenced"] {
+        assert!(summary.seen[counter] > 0, "no {counter}: {}", summary.text());
+    }
+}
+
 /// The same seed is the same run, down to the last event, in a fresh process. One thing of the real
 /// world is left in a run (README.md), and a busy machine shows it: then another replay must be the
 /// same as one before.

@@ -5,6 +5,7 @@
 #![allow(clippy::disallowed_methods, clippy::unwrap_used, unreachable_pub)]
 
 mod accounts;
+mod addresses;
 mod alerts;
 mod all_killed;
 mod answers;
@@ -64,6 +65,7 @@ mod script_dialog;
 mod scrub;
 mod searches;
 mod sessions;
+mod shared_settings;
 mod snapshot;
 mod snapshots;
 mod sql;

@@ -8,6 +8,7 @@ mod hazards;
 mod leases;
 mod levels;
 mod messages;
+mod moves;
 mod pause;
 mod proposer;
 mod quorum;

@@ -1,23 +1,29 @@
 //! Calls a function for every change of documents, in the order of each document's changes.
 
 use std::collections::HashSet;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use aerodb_engine::prepare::SystemWrite;
 use aerodb_engine::view::{FeedEvent, TRIGGER_POSITIONS, UnreadChanges};
+use aerodb_proto::FEATURE_LEVEL_10;
 use aerodb_proto::precondition::Kind as Condition;
+use aerodb_raft::ReadConsistency;
 use serde_json::{Value, json};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval, sleep};
+use tokio_util::sync::CancellationToken;
 
 use super::changes::ChangeSource;
 use super::events::{self, CallEvent, deliver};
 use super::node::FunctionHost;
-use super::queue::ChangeQueue;
+use super::queue::{ChangeKey, ChangeQueue};
 use super::receiver::{FailedAttempts, TriggerReceiver};
+use super::trigger_handover::{FINISH_TIME_MAX, wait_for_release};
 use super::triggers::{ChangeEvent, Trigger, TriggerPosition};
+use aerodb_api_core::access::TypedCollection;
 use aerodb_api_core::outbox::JobOutcome;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
@@ -32,12 +38,46 @@ const REFUSED_MAX: usize = 10_000;
 const RETRY_MIN: Duration = Duration::from_secs(1);
 const RETRY_MAX: Duration = Duration::from_secs(60);
 
-/// Calls the function for every change, until something is wrong. What its receiver does not take
-/// stays in the collection's history, of which the engine keeps what the trigger's position needs.
-pub(super) async fn follow(
+/// How the calls for one change ended.
+enum ChangeOutcome {
+    Accepted,
+    /// The receiver refuses it, so its retries have moved to the outbox.
+    Refused,
+    /// The trigger stopped first. The change stays undelivered.
+    Postponed,
+}
+
+/// Takes over the trigger whose position has the ID `id`, and runs it until `stop` is cancelled.
+pub(super) async fn run_trigger(
+    state: &ApiState,
+    id: &str,
+    trigger: &Trigger,
+    stop: &CancellationToken,
+) -> Result<(), Problem> {
+    wait_for_release(state, id).await;
+    let time_max = state.live_limits().request_time_max();
+    let view = state.handle().read(ReadConsistency::Linearizable, time_max).await?.view;
+    let Some(place) = TRIGGER_POSITIONS.get(&view, id)? else { return Ok(()) };
+    drop(view);
+    // Register before checking the leadership, so that the next leader cannot miss this run.
+    let receiver = Arc::new(TriggerReceiver::new());
+    FunctionHost::of(state).receivers.add(id, &receiver);
+    if !state.handle().is_leader() {
+        return Ok(());
+    }
+    let Some(_delivery) = state.acquire_delivery() else { return Ok(()) };
+    follow(state, place, trigger, &receiver, stop).await
+}
+
+/// Calls the function for every change. Undelivered changes stay in the collection's history, which
+/// the engine retains from the trigger's position on. Once `stop` is cancelled, this finishes the
+/// calls in progress and saves the position.
+async fn follow(
     state: &ApiState,
     mut place: TriggerPosition,
     trigger: &Trigger,
+    receiver: &Arc<TriggerReceiver>,
+    stop: &CancellationToken,
 ) -> Result<(), Problem> {
     if place.collection.is_none() {
         // An older version has stored it without, and would not have the history kept.
@@ -46,10 +86,14 @@ pub(super) async fn follow(
     }
     let since = place.revision.unwrap_or_default();
     let mut changes = ChangeSource::open(state, trigger, since).await?;
-    let (mut queue, mut calls, turns) =
-        (ChangeQueue::new(since), JoinSet::new(), Arc::new(Semaphore::new(CALLS_RUNNING_MAX)));
-    let receiver = Arc::new(TriggerReceiver::new());
-    FunctionHost::of(state).receivers.add(&place.id, &receiver);
+    let mut queue = ChangeQueue::new(since, place.delivered.clone());
+    let mut calls = JoinSet::new();
+    let turns = Arc::new(Semaphore::new(CALLS_RUNNING_MAX));
+    let mut has_unsaved_calls = false;
+    let mut overdue = pin!(async {
+        stop.cancelled().await;
+        sleep(FINISH_TIME_MAX).await;
+    });
     // Documents whose last change was refused.
     let mut refused = HashSet::new();
     let gauges = FunctionHost::of(state).activity.trigger(&place.function, trigger.source());
@@ -59,17 +103,21 @@ pub(super) async fn follow(
         while let Some((document, event)) = queue.next() {
             let (state, turns, receiver) = (state.clone(), turns.clone(), receiver.clone());
             let attempts = FailedAttempts::none(&receiver, refused.contains(&document));
+            let stop = stop.clone();
             calls.spawn(async move {
-                (see_to(&state, &turns, &receiver, attempts, event).await, document)
+                (see_to(&state, &turns, &receiver, attempts, event, &stop).await, document)
             });
         }
         gauges.waiting(queue.waiting);
         tokio::select! {
-            part = changes.next(), if !queue.is_full() => match part {
+            () = stop.cancelled(), if calls.is_empty() => break,
+            () = &mut overdue => break,
+            part = changes.next(), if !queue.is_full() && !stop.is_cancelled() => match part {
                 Ok(Some((changes, revision))) => {
                     for change in changes {
                         if let Some(event) = event(&place.function, trigger, &change) {
-                            queue.add(change.revision, &change.id, event);
+                            let FeedEvent { revision, position, .. } = *change;
+                            queue.add(ChangeKey { revision, position }, &change.id, event);
                         }
                     }
                     queue.read_to = revision;
@@ -79,8 +127,9 @@ pub(super) async fn follow(
                     let read_to = queue.read_to;
                     let Some(oldest) = oldest_behind(state, trigger, read_to)? else {
                         // The cluster was restored: its revisions mean something else now.
-                        let now = Some(state.local()?.revision());
-                        return write(state, &TriggerPosition { revision: now, ..place }).await;
+                        place.revision = Some(state.local()?.revision());
+                        place.delivered = None;
+                        return write(state, &place).await;
                     };
                     tracing::warn!(
                         function = place.function,
@@ -100,24 +149,52 @@ pub(super) async fn follow(
                 Err(problem) => return Err(problem),
             },
             Some(done) = calls.join_next() => {
-                let (was_taken, document) = done.map_err(Problem::from_join_error)?;
-                queue.done(&document);
-                match was_taken {
-                    true => drop(refused.remove(&document)),
-                    false if refused.len() < REFUSED_MAX => drop(refused.insert(document)),
-                    false => {}
+                let (outcome, document) = done.map_err(Problem::from_join_error)?;
+                match outcome {
+                    ChangeOutcome::Postponed => continue,
+                    ChangeOutcome::Accepted => drop(refused.remove(&document)),
+                    ChangeOutcome::Refused if refused.len() < REFUSED_MAX => {
+                        refused.insert(document.clone());
+                    }
+                    ChangeOutcome::Refused => {}
                 }
+                queue.done(&document);
+                has_unsaved_calls = true;
             }
             _ = save.tick() => {
-                let (reached, error) = (Some(queue.completed_revision()), receiver.error());
                 gauges.unread(unread(state, trigger, &queue).await?, state.now_ms());
-                if place.revision < reached || place.error.is_some() != error.is_some() {
-                    (place.revision, place.error) = (reached.max(place.revision), error);
-                    write(state, &place).await?;
-                }
+                save_position(state, &mut place, &queue, receiver).await?;
+                has_unsaved_calls = false;
             }
         }
     }
+    if has_unsaved_calls {
+        save_position(state, &mut place, &queue, receiver).await?;
+    }
+    Ok(())
+}
+
+/// Stores the progress of `queue`, if it has changed.
+async fn save_position(
+    state: &ApiState,
+    place: &mut TriggerPosition,
+    queue: &ChangeQueue,
+    receiver: &TriggerReceiver,
+) -> Result<(), Problem> {
+    let revision = place.revision.max(Some(queue.completed_revision()));
+    let delivered =
+        if state.feature_level() >= FEATURE_LEVEL_10 { queue.list_delivered() } else { None };
+    let error = receiver.error();
+    if place.revision == revision
+        && place.delivered == delivered
+        && place.error.is_some() == error.is_some()
+    {
+        return Ok(());
+    }
+    place.revision = revision;
+    place.delivered = delivered;
+    place.error = error;
+    write(state, place).await
 }
 
 async fn write(state: &ApiState, place: &TriggerPosition) -> Result<(), Problem> {
@@ -154,25 +231,28 @@ async fn unread(
     state.fetching(move || view.unread_changes(&collection, reached, now_ms)).await
 }
 
-/// Calls the function for one change, until it succeeds or is refused for good. Returns whether it
-/// was taken.
+/// Calls the function for one change, until it succeeds, is refused for good or `stop` is cancelled.
 async fn see_to(
     state: &ApiState,
     turns: &Semaphore,
     receiver: &TriggerReceiver,
     mut attempts: FailedAttempts,
     event: CallEvent,
-) -> bool {
+    stop: &CancellationToken,
+) -> ChangeOutcome {
     let mut wait = RETRY_MIN;
     loop {
         let attempt = {
-            let Ok(_turn) = turns.acquire().await else { return false };
+            let _turn = turns.acquire().await;
+            if stop.is_cancelled() {
+                return ChangeOutcome::Postponed;
+            }
             deliver(state, &event, u64::MAX).await
         };
         let error = match attempt {
             JobOutcome::Done => {
                 receiver.took();
-                return true;
+                return ChangeOutcome::Accepted;
             }
             JobOutcome::Hopeless(error) | JobOutcome::Failed(error) => error,
         };
@@ -187,20 +267,23 @@ async fn see_to(
             tokio::select! {
                 () = sleep(wait) => wait = (wait * 2).min(RETRY_MAX),
                 () = receiver.is_back() => {}
+                () = stop.cancelled() => {}
             }
             continue;
         }
         match events::enqueue(state, events::CALL, event.clone()).await {
-            Ok(_) => return false,
+            Ok(_) => return ChangeOutcome::Refused,
             Err(problem) if problem.code() == Code::DocumentTooLarge => {
                 tracing::warn!(
                     function = event.function,
                     event_id = event.id,
                     "dropped an invocation that is too large to store for retry"
                 );
-                return false;
+                return ChangeOutcome::Refused;
             }
-            Err(_) => sleep(wait).await,
+            Err(_) => {
+                stop.run_until_cancelled(sleep(wait)).await;
+            }
         }
     }
 }

@@ -57,6 +57,7 @@ mod run;
 mod source_map;
 mod sql_requests;
 mod trigger_filter;
+mod trigger_handover;
 mod triggers;
 mod variables;
 mod watch;

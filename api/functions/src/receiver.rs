@@ -78,6 +78,11 @@ impl ReceiverRegistry {
         known.insert(position.to_owned(), Arc::downgrade(receiver));
     }
 
+    /// Whether this node runs the trigger.
+    pub(super) fn contains(&self, position: &str) -> bool {
+        self.0.lock().get(position).is_some_and(|receiver| receiver.strong_count() > 0)
+    }
+
     /// Has what waits for a function or webhook sent again now.
     pub(super) fn send_again(&self, function: &str) {
         let known = self.0.lock();

@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::ToSchema;
 
+use super::queue::DeliveredChanges;
 use aerodb_api_core::access::TypedCollection;
 use aerodb_api_http::error::{Code, Problem};
 
@@ -128,6 +129,9 @@ pub(super) struct TriggerPosition {
     pub(super) collection: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) revision: Option<u64>,
+    /// The changes after `revision` that were delivered too. From feature level 10 on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) delivered: Option<DeliveredChanges>,
     /// Why calls fail, since the last one that was taken.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) error: Option<String>,

@@ -1,8 +1,7 @@
 //! Looks after triggers, on the leader.
 //!
-//! How far a trigger has come is one document, written at most once a second: a new leader goes on
-//! from there, and makes some calls once more. So a call happens at least once, always with the
-//! same `ce-id`.
+//! A trigger's position is one document, written once a second and when the trigger stops. After a
+//! crash, the next leader repeats the calls since the last write, with the same `ce-id`.
 
 use std::collections::{HashMap, VecDeque};
 use std::time::Duration;
@@ -13,11 +12,13 @@ use aerodb_engine::view::TRIGGER_POSITIONS;
 use aerodb_proto::precondition::Kind as Condition;
 use serde_json::json;
 use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::change_triggers::follow;
+use super::change_triggers::run_trigger;
 use super::events::{CALL, CallEvent};
 use super::record::all;
+use super::trigger_handover;
 use super::triggers::{Trigger, TriggerPosition, TriggerPositions};
 use super::webhooks;
 use aerodb_api_core::outbox;
@@ -30,8 +31,35 @@ const LOOK: Duration = Duration::from_secs(1);
 /// passed over.
 const MISSED_TIMES_MAX: usize = 60;
 
+/// A change trigger that this node runs. Dropping it interrupts its calls.
+struct RunningTrigger {
+    task: AbortOnDropHandle<()>,
+    /// Makes the task finish its calls, save its position and exit.
+    stop: CancellationToken,
+}
+
+impl RunningTrigger {
+    fn start(state: ApiState, place: TriggerPosition, trigger: Trigger) -> Self {
+        let stop = state.watch_delivery_drain();
+        let stopped = stop.clone();
+        let task = tokio::spawn(async move {
+            if let Err(problem) = run_trigger(&state, &place.id, &trigger, &stopped).await {
+                tracing::warn!(
+                    function = place.function,
+                    code = problem.code().name(),
+                    detail = problem.detail(),
+                    "trigger stopped; restarting it"
+                );
+            }
+        });
+        Self { task: AbortOnDropHandle::new(task), stop }
+    }
+}
+
 /// Has this node look after triggers whenever it leads.
 pub(super) fn start(state: ApiState) {
+    let serving = trigger_handover::serve_requests(state.clone());
+    tokio::spawn(state.shutdown().clone().run_until_cancelled_owned(serving));
     tokio::spawn(async move {
         let stopped = state.shutdown().clone();
         stopped.run_until_cancelled(look_after(state)).await;
@@ -39,7 +67,7 @@ pub(super) fn start(state: ApiState) {
 }
 
 async fn look_after(state: ApiState) {
-    let mut following: HashMap<String, AbortOnDropHandle<()>> = HashMap::new();
+    let mut following: HashMap<String, RunningTrigger> = HashMap::new();
     loop {
         match look(&state, &mut following).await {
             Ok(()) => {}
@@ -58,11 +86,12 @@ async fn look_after(state: ApiState) {
 /// Begins to follow new triggers, ends others, and sees to schedules that are due.
 async fn look(
     state: &ApiState,
-    following: &mut HashMap<String, AbortOnDropHandle<()>>,
+    following: &mut HashMap<String, RunningTrigger>,
 ) -> Result<(), Problem> {
+    following.retain(|_, running| !running.task.is_finished());
     // A copy of another cluster must not do its work once more.
     if !state.handle().is_leader() || state.handle().are_side_effects_suspended() {
-        following.clear();
+        following.values().for_each(|running| running.stop.cancel());
         return Ok(());
     }
     let view = state.local()?;
@@ -82,7 +111,7 @@ async fn look(
             .into_iter()
             .map(|(owner, trigger)| (trigger.place_id(&owner), trigger)),
     );
-    following.retain(|id, task| wanted.contains_key(id) && !task.is_finished());
+    following.retain(|id, _| wanted.contains_key(id));
     for (id, trigger) in wanted {
         let Some(place) = places.0.get(&id) else { continue };
         match trigger {
@@ -97,20 +126,8 @@ async fn look(
                 }
             }
             Trigger::Database { .. } | Trigger::Signup {} => {
-                let (state, place) = (state.clone(), place.clone());
                 following.entry(id).or_insert_with(|| {
-                    AbortOnDropHandle::new(tokio::spawn(async move {
-                        let function = place.function.clone();
-                        if let Err(problem) = follow(&state, place, &trigger).await {
-                            let (code, detail) = (problem.code().name(), problem.detail());
-                            tracing::warn!(
-                                function,
-                                code,
-                                detail,
-                                "trigger stopped; restarting it"
-                            );
-                        }
-                    }))
+                    RunningTrigger::start(state.clone(), place.clone(), trigger)
                 });
             }
         }

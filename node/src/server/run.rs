@@ -161,7 +161,7 @@ pub(super) async fn run(
     if let Some(acme) = acme {
         acme.start(state.clone());
     }
-    door.open(aerodb_api::service(state));
+    door.open(aerodb_api::service(state.clone()));
     handle.set_serving(true);
     tokio::spawn(announce(config.clone(), handle.clone(), key, generated, project_ready));
 
@@ -170,6 +170,9 @@ pub(super) async fn run(
         ended = until_it_ends(&handle, &door, wait) => Ok(ended),
         reason = fence.fenced() => Err(ended(reason)),
     };
+    if outcome.is_ok() {
+        state.drain_deliveries(drain).await;
+    }
     tracing::info!("shutting down: waiting for in-flight requests to finish");
     stop.cancel();
     if outcome.is_ok() {

@@ -3,7 +3,7 @@
 //!
 //! A node leases a job by moving its due time forward. If the node crashes, the job becomes due
 //! again, so jobs run at least once. The leader takes jobs immediately; other nodes take only
-//! overdue ones.
+//! overdue ones. An orderly shutdown finishes the jobs that the node has leased.
 //!
 //! HTTP requests from SQL and delayed jobs each have a queue and a worker of their own, because any
 //! user's write can create them and a backlog must not delay authentication emails.
@@ -334,6 +334,7 @@ impl OutboxWorker {
         for job in list_jobs(&view, self.queue, ("$lte", due_ms), self.running_max)? {
             let Ok(turn) = self.running.clone().acquire_owned().await else { break };
             let Some(work) = self.work.get(job.kind.as_str()).copied() else { continue };
+            let Some(delivery) = self.state.acquire_delivery() else { return Ok(IDLE) };
             let (lease, attempts) = (self.state.now_ms() + LEASE_MS, job.attempts + 1);
             let taken = OutboxJob { due_ms: Some(lease), attempts, ..job };
             let unchanged = Condition::IfRevision(taken.revision);
@@ -348,6 +349,7 @@ impl OutboxWorker {
             let state = self.state.clone();
             tokio::spawn(async move {
                 let _turn = turn;
+                let _delivery = delivery;
                 run_attempt(&state, work, taken).await;
             });
         }

@@ -5,6 +5,7 @@
 
 mod background;
 mod caller_quota;
+mod deliveries;
 mod freshness;
 mod keys;
 mod local_mode;
@@ -53,6 +54,7 @@ use aerodb_api_http::route::begin_stage;
 use background::BackgroundThreads;
 pub use caller_quota::CallerQuota;
 use caller_quota::CallerQuotas;
+pub use deliveries::DeliveryPermit;
 pub use freshness::{Freshness, FreshnessMode};
 pub(crate) use keys::VerifiedToken;
 pub use local_mode::{LOCAL_VERSION_SUFFIX, LocalKeyRole, LocalKeyVerifier, LocalMode};

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use aerodb_api_core::access::TypedCollection;
 use aerodb_api_core::outbox::{self, LEFT_TO_LEADER_MS, QueueWatch};
-use aerodb_api_core::state::ApiState;
+use aerodb_api_core::state::{ApiState, DeliveryPermit};
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_engine::StateView;
 use aerodb_engine::delayed_jobs::{
@@ -103,7 +103,8 @@ impl JobDispatcher {
         let end = format_first_position(now_ms - patience_ms + 1);
         let query = build_pending_query(None, ("$lt", &end), free_slots)?;
         let due = self.list(&view, ListQuery { bytes_max: BATCH_BYTES_MAX, ..query }).await?;
-        self.start_batch(due).await?;
+        let Some(delivery) = self.state.acquire_delivery() else { return Ok(IDLE) };
+        self.start_batch(due, &delivery).await?;
         Ok(Duration::ZERO)
     }
 
@@ -118,7 +119,11 @@ impl JobDispatcher {
 
     /// Moves `jobs` to the outbox and runs them, unless any of them has changed. If the outcome of
     /// the write is unknown, nothing runs here: the jobs are still pending, or their leases expire.
-    async fn start_batch(&self, jobs: Vec<PendingJob>) -> Result<(), Problem> {
+    async fn start_batch(
+        &self,
+        jobs: Vec<PendingJob>,
+        delivery: &DeliveryPermit,
+    ) -> Result<(), Problem> {
         let (mut write, mut leased) = (SystemWrite::new(), Vec::with_capacity(jobs.len()));
         for job in jobs {
             write = write.delete(&PENDING_JOBS, &job.id)?.when(Condition::IfRevision(job.revision));
@@ -134,8 +139,10 @@ impl JobDispatcher {
             let delay_seconds = self.state.now_ms().saturating_sub(due_ms) as f64 / 1e3;
             JobMetrics::update(&self.state, |it| it.start_delay.observe(delay_seconds));
             let state = self.state.clone();
+            let delivery = delivery.clone();
             tokio::spawn(async move {
                 let _permit = permit;
+                let _delivery = delivery;
                 lease.run(&state, invoke_target, revision).await;
             });
         }

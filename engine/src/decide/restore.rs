@@ -120,6 +120,7 @@ pub(super) fn begin(
         before.push(undo);
         effects.push(effect);
     }
+    effects.extend(restore_sql::relink_foreign_keys(writer.overlay, &job)?);
     job.sequences = restore_sql::select_sequences(writer.overlay, &snapshot, begin, &job);
     let (jobs, created) = ensure_collection(writer, &RESTORES)?;
     effects.extend(created);
@@ -199,15 +200,22 @@ fn plan_restore(
         return Err(refusal("collection_not_found", detail).into());
     };
     let source_at = (source.id, snapshot.revision);
-    if !begin.new_name.is_empty() {
-        let name = &begin.new_name;
-        let mut marked = new_collection(writer, &source, requested, name)?;
+    let plan_copy = |writer: &mut OverlayWriter<'_>, definition: Collection, name: &str| {
+        let mut marked = new_collection(writer, definition, name)?;
         let id = marked.id;
         marked.change_past(|past| past.restore = Some(mark(name, source_at)));
         writer.overlay.catalog_mut().insert(marked.clone())?;
+        if marked.sql_table.is_some() {
+            carry_id_counter(writer, &source, &marked)?;
+        }
         let effect = Effect { kind: Some(Kind::CreateCollection(marked)) };
         let target = RestoreTarget { is_new: true, ..target(id, name) };
-        return Ok(Some(RestorePlan { target, undo: absent(name), effect }));
+        Ok(Some(RestorePlan { target, undo: absent(name), effect }))
+    };
+    if !begin.new_name.is_empty() {
+        let mut definition = requested.settings().unwrap_or_else(|| Collection::clone(&source));
+        sql_definitions::detach_copy(&mut definition);
+        return plan_copy(writer, definition, &begin.new_name);
     }
     // Refuse to restore a renamed table under its earlier name, which its SQL definitions no longer
     // use.
@@ -219,6 +227,12 @@ fn plan_restore(
             requested.name
         );
         return Err(refusal("collection_not_found", detail).into());
+    }
+    if current.is_none()
+        && let Some(definition) =
+            snapshot.find_earlier_definition(&source, writer.overlay.feature_level())
+    {
+        return plan_copy(writer, definition, &requested.name);
     }
     // If a SQL table was dropped and recreated, restore the old rows into the new table.
     let destination = current.unwrap_or_else(|| source.clone());
@@ -233,12 +247,7 @@ fn plan_restore(
         return Err(refusal("collection_exists", detail).into());
     }
     restore_sql::check_rows_fit(snapshot, requested, &destination)?;
-    // Carry the ID counter over, so that new rows do not get the IDs of restored ones.
-    let last_id = writer.last_number(&TargetCollection::from(&*source))?;
-    let counter_owner = TargetCollection::from(&*destination);
-    if destination.integer_ids && last_id > writer.last_number(&counter_owner)? {
-        writer.set_last_number(&counter_owner, last_id)?;
-    }
+    carry_id_counter(writer, &source, &destination)?;
     let undo = match destination.dropped() {
         Some(_) => absent(&requested.name),
         None => SnapshotCollection::of(&destination),
@@ -248,6 +257,20 @@ fn plan_restore(
     let derives_sequences = destination.id != source.id && snapshot.sql.is_empty();
     let target = RestoreTarget { derives_sequences, ..target(destination.id, &requested.name) };
     Ok(Some(RestorePlan { target, undo, effect }))
+}
+
+/// Carries the ID counter over, so that new rows do not get the IDs of restored ones.
+fn carry_id_counter(
+    writer: &mut OverlayWriter<'_>,
+    source: &Collection,
+    destination: &Collection,
+) -> Result<(), DecideError> {
+    let last_id = writer.last_number(&TargetCollection::from(source))?;
+    let counter_owner = TargetCollection::from(destination);
+    if destination.integer_ids && last_id > writer.last_number(&counter_owner)? {
+        writer.set_last_number(&counter_owner, last_id)?;
+    }
+    Ok(())
 }
 
 /// Marks a collection to which a restore writes.
@@ -261,18 +284,15 @@ fn set_restore_mark(
     replace_record(overlay, &collection.name, marked)
 }
 
-/// Creates the hidden collection for a restore under a new name.
+/// Creates the hidden collection that a restore copies the documents of `source` to.
 fn new_collection(
     writer: &mut OverlayWriter<'_>,
-    source: &Collection,
-    requested: &SnapshotCollection,
+    source: Collection,
     name: &str,
 ) -> Result<Collection, DecideError> {
-    if is_system(&requested.name) {
-        let detail = format!(
-            "{:?} is a system collection and can only be restored in place",
-            requested.name
-        );
+    if is_system(&source.name) {
+        let detail =
+            format!("{:?} is a system collection and can only be restored in place", source.name);
         return Err(refusal("invalid_collection_name", detail).into());
     }
     if writer.overlay.catalog().get(name).is_some() {
@@ -289,9 +309,8 @@ fn new_collection(
         created_ms: time_ms,
         past: None,
         next_schema: None,
-        ..requested.settings().unwrap_or_else(|| source.clone())
+        ..source
     };
-    sql_definitions::detach_copy(&mut new);
     // No build is needed, because each restored document adds its own entries.
     new.indexes.retain(|index| index.state() != IndexState::Failed && index.replaces == 0);
     for index in &mut new.indexes {

@@ -12,6 +12,7 @@ use aerodb_proto::{self as proto, ChangeCatalog, Collection, Effect, NewDocument
 
 use super::error::DecideError;
 use super::overlay::Overlay;
+use super::snapshots::replace_record;
 use super::stored::parse_stored;
 use super::target::TargetCollection;
 use super::writer::OverlayWriter;
@@ -84,6 +85,44 @@ pub(super) fn check_rows_fit(
         saved.name, snapshot.name
     );
     Err(refusal(DEFINITIONS_DIFFER, detail))
+}
+
+/// Points the foreign keys of the dropped tables that `job` brings back at the tables that will have
+/// the referenced names, which can be other collections than before. The restore then checks every
+/// row against them.
+pub(super) fn relink_foreign_keys(
+    overlay: &mut Overlay,
+    job: &RestoreJob,
+) -> Result<Vec<Effect>, DecideError> {
+    let mut effects = Vec::new();
+    if overlay.feature_level() < proto::FEATURE_LEVEL_10 {
+        return Ok(effects);
+    }
+    for target in &job.collections {
+        let catalog = overlay.catalog();
+        let Some(table) = catalog.by_id(target.id).cloned() else { continue };
+        let is_returning = target.is_new || table.dropped().is_some();
+        if !is_returning || list_sql_columns(&table).is_empty() {
+            continue;
+        }
+        let mut relinked = Collection::clone(&table);
+        for reference in relinked.indexes.iter_mut().filter_map(|it| it.reference.as_mut()) {
+            if catalog.by_id(reference.collection_id).is_some_and(|it| it.dropped().is_none()) {
+                continue;
+            }
+            let parent = match job.collections.iter().find(|it| it.name == reference.collection) {
+                Some(restored) => catalog.by_id(restored.id),
+                None => catalog.get(&reference.collection),
+            };
+            if let Some(parent) = parent.filter(|it| it.integer_ids == reference.integer_ids) {
+                reference.collection_id = parent.id;
+            }
+        }
+        if relinked != *table {
+            effects.push(replace_record(overlay, &table.name, relinked)?);
+        }
+    }
+    Ok(effects)
 }
 
 fn find_sql_change(change: &ChangeCatalog) -> Option<&proto::ChangeSql> {

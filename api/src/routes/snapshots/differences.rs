@@ -8,6 +8,7 @@ use utoipa::ToSchema;
 
 use aerodb_engine::StateView;
 use aerodb_engine::snapshots::{NamedSnapshot, SnapshotCollection};
+use aerodb_engine::sql::{ColumnDifference, ColumnDifferenceKind, compare_columns};
 use aerodb_engine::view::{DifferenceKind, DocumentDifference, PastCollection};
 use aerodb_proto::{Collection, Index, VectorIndex};
 use aerodb_raft::ReadConsistency;
@@ -44,10 +45,35 @@ pub struct CollectionDifferences {
     pub deleted: u64,
     /// The settings that differ: `schema`, `indexes`, `policies` or `defaults`.
     pub settings: Vec<String>,
+    /// The changes to the columns of a SQL table. They do not count as modified documents.
+    pub columns: Vec<ChangedColumn>,
     /// The changed documents, sorted by ID. Returned only when `collection` is specified.
     pub documents: Vec<ChangedDocument>,
     /// The document ID to pass as `after` to get the next page.
     pub next: Option<String>,
+}
+
+/// A change to a column of a SQL table.
+#[derive(Serialize, Deserialize, ToSchema)]
+pub struct ChangedColumn {
+    /// The column's name in the snapshot, or that of an added column.
+    pub name: String,
+    /// `added`, `dropped`, `renamed` or `retyped`.
+    pub change: String,
+    /// The new name or type.
+    pub to: Option<String>,
+}
+
+impl From<ColumnDifference> for ChangedColumn {
+    fn from(found: ColumnDifference) -> Self {
+        let (change, to) = match found.kind {
+            ColumnDifferenceKind::Added => ("added", None),
+            ColumnDifferenceKind::Dropped => ("dropped", None),
+            ColumnDifferenceKind::Renamed(name) => ("renamed", Some(name)),
+            ColumnDifferenceKind::Retyped(sql_type) => ("retyped", Some(sql_type)),
+        };
+        Self { name: found.column, change: change.to_owned(), to }
+    }
 }
 
 /// A document that was added, modified or deleted.
@@ -118,13 +144,19 @@ pub(super) async fn read(
             let page = view.differences(sides, after.as_deref(), limit, expired)?;
             let [added, changed, deleted] = page.counts;
             let next = page.items.last().map(|last| last.id.clone()).filter(|_| page.more);
+            let saved = before.settings();
+            let columns = match (&saved, &settings) {
+                (Some(saved), Some(later)) => compare_columns(saved, snapshot.revision, later),
+                _ => Vec::new(),
+            };
             collections.push(CollectionDifferences {
                 name: before.name.clone(),
                 exists: now.id != 0,
                 added,
                 changed,
                 deleted,
-                settings: changed_settings(before.settings(), settings),
+                settings: changed_settings(saved, settings),
+                columns: columns.into_iter().map(ChangedColumn::from).collect(),
                 documents: page.items.into_iter().map(ChangedDocument::from).collect(),
                 next,
             });

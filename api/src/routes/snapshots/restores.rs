@@ -6,8 +6,10 @@ use http::StatusCode;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use aerodb_engine::StateView;
 use aerodb_engine::prepare::check_collection_name;
 use aerodb_engine::snapshots::{RestoreJob, RestoreObstacle, RestoreState};
+use aerodb_engine::sql::{ColumnDifference, ColumnDifferenceKind, compare_columns};
 use aerodb_proto as proto;
 use aerodb_raft::ReadConsistency;
 use proto::command::Op;
@@ -58,6 +60,8 @@ pub struct RestoreDescription {
     pub problems: Vec<RestoreProblem>,
     /// The total number of items that cannot be restored.
     pub problem_count: u64,
+    /// The columns that do not return as the snapshot has them, such as dropped ones.
+    pub warnings: Vec<String>,
 }
 
 /// A document or collection that cannot be restored.
@@ -69,8 +73,8 @@ pub struct RestoreProblem {
     pub message: String,
 }
 
-impl From<RestoreJob> for RestoreDescription {
-    fn from(job: RestoreJob) -> Self {
+impl RestoreDescription {
+    fn new(job: RestoreJob, warnings: Vec<String>) -> Self {
         let problem = |RestoreObstacle { collection, id, message }| RestoreProblem {
             collection,
             id,
@@ -93,6 +97,7 @@ impl From<RestoreJob> for RestoreDescription {
             undo: job.undo,
             problems: job.problems.into_iter().map(problem).collect(),
             problem_count: job.problem_count,
+            warnings,
         }
     }
 }
@@ -174,6 +179,35 @@ async fn answer(
             format!("restore {id:?} not found; restore records expire after one day"),
         )
     })?;
-    let answer = serialized(status, &RestoreDescription::from(job))?;
+    let warnings = list_warnings(&view, &job)?;
+    let answer = serialized(status, &RestoreDescription::new(job, warnings))?;
     Ok(ReadRevision::revision(view.revision()).add_to(answer))
+}
+
+/// Describes how the columns of the tables that `job` restores in place differ from the snapshot's.
+fn list_warnings(view: &StateView, job: &RestoreJob) -> Result<Vec<String>, Problem> {
+    let mut warnings = Vec::new();
+    let Some(snapshot) = view.snapshot(&job.snapshot)? else { return Ok(warnings) };
+    for target in job.collections.iter().filter(|target| !target.is_new) {
+        let saved = snapshot.collection(&target.name).and_then(|it| it.settings());
+        let Some((saved, table)) = saved.zip(view.collection_by_id(target.id)) else { continue };
+        for ColumnDifference { column, kind } in compare_columns(&saved, snapshot.revision, &table)
+        {
+            let consequence = match kind {
+                ColumnDifferenceKind::Dropped => {
+                    "was dropped, so its values are not restored; to recover them, keep the \
+                     snapshot and restore the table under a new name"
+                        .to_owned()
+                }
+                ColumnDifferenceKind::Added => {
+                    "is not in the snapshot, so its values are reset to its initial default"
+                        .to_owned()
+                }
+                ColumnDifferenceKind::Renamed(name) => format!("keeps its new name {name:?}"),
+                ColumnDifferenceKind::Retyped(sql_type) => format!("now has the type {sql_type}"),
+            };
+            warnings.push(format!("column {column:?} of table {:?} {consequence}", target.name));
+        }
+    }
+    Ok(warnings)
 }

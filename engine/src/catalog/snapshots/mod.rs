@@ -13,7 +13,7 @@ mod index;
 
 use std::collections::BTreeMap;
 
-use aerodb_proto::{Collection, SnapshotSql};
+use aerodb_proto::{Collection, FEATURE_LEVEL_10, SnapshotSql};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
@@ -22,6 +22,7 @@ use serde::{Deserialize, Serialize};
 
 pub(crate) use self::index::{SnapshotIndex, SnapshotSummary};
 
+use crate::catalog::sql::{RowLayout, compare_columns};
 use crate::catalog::{Catalog, is_system};
 use crate::document::input::{self, InputErrorKind, SystemCollection, fields_of};
 use crate::document::json;
@@ -133,6 +134,31 @@ impl NamedSnapshot {
     /// The collection that had this name.
     pub fn collection(&self, name: &str) -> Option<&SnapshotCollection> {
         self.collections.iter().find(|collection| collection.name == name)
+    }
+
+    /// If the table `dropped` was altered between this snapshot and its drop, returns the definition
+    /// that it had in the snapshot. A restore then copies the rows to a new collection with that
+    /// definition, because later snapshots may still need the altered one.
+    pub(crate) fn find_earlier_definition(
+        &self,
+        dropped: &Collection,
+        feature_level: u32,
+    ) -> Option<Collection> {
+        if feature_level < FEATURE_LEVEL_10 {
+            return None;
+        }
+        let saved = self.collections.iter().find(|it| it.id == dropped.id)?.settings()?;
+        let saved_layout = RowLayout::of(saved.sql_table.as_deref())?;
+        let last_layout = RowLayout::of(dropped.sql_table.as_deref())?;
+        let was_altered = !compare_columns(&saved, self.revision, dropped).is_empty()
+            || saved_layout.describe_difference(&last_layout).is_some();
+        // The copied rows have exactly the saved columns.
+        was_altered.then(|| Collection {
+            column_changes: Vec::new(),
+            dropped_fields: Vec::new(),
+            client_history_start: 0,
+            ..saved
+        })
     }
 
     /// The shared SQL definitions and the values of sequences, if it has saved them.

@@ -2,7 +2,8 @@
 //! rows.
 
 pub(crate) mod cache;
-pub(crate) mod cron_jobs;
+pub(crate) mod column_differences;
+mod cron_jobs;
 pub(crate) mod errors;
 pub(crate) mod input;
 pub(crate) mod migration_history;
@@ -17,6 +18,7 @@ pub(crate) mod user_rows;
 pub(crate) mod vault;
 
 pub(crate) use cache::SchemaCache;
+pub use column_differences::{ColumnDifference, ColumnDifferenceKind, compare_columns};
 pub use cron_jobs::{CRON_JOBS, CRON_JOBS_MAX, CRON_RUNS, CronJob, JobSchedule};
 pub use errors::{SQL_ERROR, from_refusal, to_failure, to_refusal};
 pub use migration_history::{MIGRATION_LEDGER_ID, MIGRATIONS};

@@ -164,10 +164,19 @@ async fn diff(command: &SnapshotDiffCommand, output: CommandOutput) -> anyhow::R
 /// The counts of each collection; of a single one its documents, a line for each.
 fn differences(page: &Value) -> Result<String, UserError> {
     let SnapshotDifferences { collections } = decode(page)?;
+    // Column changes follow the last page.
+    let mut columns = String::new();
+    for found in collections.iter().filter(|found| found.next.is_none()) {
+        for column in &found.columns {
+            let to = column.to.as_ref().map(|to| format!(" to {to}")).unwrap_or_default();
+            columns +=
+                &format!("\ncolumn {}.{} was {}{to}", found.name, column.name, column.change);
+        }
+    }
     let documents = collections.first().map_or(&[][..], |only| only.documents.as_slice());
     if !documents.is_empty() {
         let line = |found: &ChangedDocument| format!("{}  {}", found.change, found.id);
-        return Ok(documents.iter().map(line).collect::<Vec<_>>().join("\n"));
+        return Ok(documents.iter().map(line).collect::<Vec<_>>().join("\n") + columns.as_str());
     }
     let mut table = TextTable::new([
         ("collection", Align::Left),
@@ -182,7 +191,7 @@ fn differences(page: &Value) -> Result<String, UserError> {
             [found.added, found.changed, found.deleted].map(|count| count.to_string());
         table.row([found.name, added, changed, deleted, settings]);
     }
-    Ok(table.to_string())
+    Ok(format!("{table}{columns}"))
 }
 
 async fn restore(command: &SnapshotRestoreCommand, output: CommandOutput) -> anyhow::Result<()> {
@@ -198,6 +207,9 @@ async fn restore(command: &SnapshotRestoreCommand, output: CommandOutput) -> any
         .context("the restore was started, but its outcome is unknown")?;
     if job.state == "refused" {
         return Err(refused(&job).into());
+    }
+    for warning in &job.warnings {
+        output.note(format!("warning: {warning}"));
     }
     Ok(output.result(&response, || {
         format!(

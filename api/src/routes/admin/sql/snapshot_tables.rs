@@ -57,7 +57,7 @@ fn refuse(reason: &str) -> Problem {
     Problem::new(Code::DefinitionsDiffer, detail)
 }
 
-/// `after` already has the `returning` tables, as they were when they were dropped.
+/// `after` already has the `returning` tables, with the definitions that they return with.
 fn plan_definitions(
     after: &StateView,
     snapshot: &NamedSnapshot,

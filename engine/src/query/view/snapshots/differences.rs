@@ -68,7 +68,18 @@ impl StateView {
         limit: usize,
         expired: &(dyn Fn() -> bool + Sync),
     ) -> Result<DifferencePage, QueryError> {
-        let mut walk = DifferenceWalk::new(self, before, now, after, expired);
+        // Columns that were dropped after the compared revisions still count.
+        let mut view: Option<Self> = None;
+        for side in [before, now] {
+            let revision =
+                if before.id == now.id { before.revision.max(now.revision) } else { side.revision };
+            if self.catalog.column_changes(side.id).last().is_some_and(|it| it.revision > revision)
+            {
+                view = Some(view.as_ref().unwrap_or(self).with_columns_at(side.id, revision));
+            }
+        }
+        let view = view.as_ref().unwrap_or(self);
+        let mut walk = DifferenceWalk::new(view, before, now, after, expired);
         let mut page = DifferencePage::default();
         while let Some(found) = walk.next()? {
             page.counts[found.kind as usize] += 1;

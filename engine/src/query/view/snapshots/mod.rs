@@ -149,11 +149,9 @@ impl StateView {
                     recreated.push(saved.name.clone());
                     catalog.remove(&dropped.name);
                     let name = saved.name.clone();
-                    catalog.insert(Collection {
-                        name,
-                        past: None,
-                        ..Collection::clone(dropped)
-                    })?;
+                    let earlier = snapshot.find_earlier_definition(dropped, self.feature_level());
+                    let definition = earlier.unwrap_or_else(|| Collection::clone(dropped));
+                    catalog.insert(Collection { name, past: None, ..definition })?;
                 }
                 _ => {}
             }

@@ -16,7 +16,7 @@ use crate::shared::{os, version};
 use crate::tools::commands::{
     admin, api_key, audit, bulk, cert, cluster, collection, dashboard, db, explain, function,
     index, job, logs as node_logs, policy, project, query, rate_limit, snapshot, sql,
-    sql_migration, test_db, transaction, types,
+    sql_migration, test_db, transaction, types, vacuum,
 };
 use crate::tools::{backup, bench, export, fork, import, local, mcp, migration};
 
@@ -180,6 +180,8 @@ enum AerodbCommand {
     /// Create, compare and restore snapshots
     #[command(subcommand)]
     Snapshot(snapshot::SnapshotCommand),
+    /// Erase deleted data and dropped columns from the files of every node
+    Vacuum(vacuum::VacuumCommand),
     /// Verify a backup (used internally by nodes)
     #[command(name = server::PROVE, hide = true)]
     ProveBackup,
@@ -336,6 +338,7 @@ fn client(command: AerodbCommand, output: CommandOutput) -> anyhow::Result<()> {
         AerodbCommand::ApiKey(command) => on_one_core(api_key::run(command, output)),
         AerodbCommand::Audit(command) => on_one_core(audit::run(command, output)),
         AerodbCommand::Snapshot(command) => on_one_core(snapshot::run(command, output)),
+        AerodbCommand::Vacuum(command) => on_one_core(vacuum::run(command, output)),
         AerodbCommand::Function(command) => on_one_core(function::run(command, output)),
         AerodbCommand::Job(command) => on_one_core(job::run(command, output)),
         AerodbCommand::CompileFunction(command) => function::compile(&command, output),

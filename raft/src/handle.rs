@@ -4,6 +4,7 @@
 mod applied_entries;
 mod maintenance;
 mod scrub;
+mod vacuum;
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -6,8 +6,8 @@
 //! - give a new cluster its identity.
 //!
 //! The submodules have the leader's other tasks: index builds, document expiry, raising the feature
-//! level, suspending heartbeats after quorum loss, restoring named snapshots, and training vector
-//! indexes.
+//! level, suspending heartbeats after quorum loss, restoring named snapshots, vacuums, and
+//! training vector indexes.
 
 mod build;
 mod expire;
@@ -15,6 +15,7 @@ mod levels;
 mod silence;
 mod snapshots;
 mod tombstones;
+pub(crate) mod vacuum;
 mod vectors;
 
 use std::collections::BTreeMap;
@@ -78,6 +79,7 @@ pub(crate) fn start(node: &Arc<RaftNode>) {
     spawn_periodic(node, SAMPLE_EVERY, sample_lag_and_disk);
     spawn_periodic(node, GC_INTERVAL, vectors::train_index);
     tombstones::start(node);
+    vacuum::start(node);
     tokio::spawn(initialize_cluster(node.clone()));
     tokio::spawn(build::build_indexes(node.clone()));
     tokio::spawn(expire::expire_documents(node.clone()));

@@ -231,7 +231,8 @@ async fn unread(
     state.fetching(move || view.unread_changes(&collection, reached, now_ms)).await
 }
 
-/// Calls the function for one change, until it succeeds, is refused for good or `stop` is cancelled.
+/// Calls the function for one change, until it succeeds, is refused for good or `stop` is
+/// cancelled.
 async fn see_to(
     state: &ApiState,
     turns: &Semaphore,

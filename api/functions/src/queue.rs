@@ -46,7 +46,8 @@ pub(super) struct ChangeQueue {
     ready: VecDeque<String>,
     /// The changes that are not done.
     open: BTreeSet<ChangeKey>,
-    /// The stored progress that this queue resumed from. Exceptions move to `open` as they are read.
+    /// The stored progress that this queue resumed from. Exceptions move to `open` as they are
+    /// read.
     resumed: Option<DeliveredChanges>,
     /// The latest change that is done.
     last_done: Option<ChangeKey>,

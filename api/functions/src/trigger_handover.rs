@@ -1,7 +1,7 @@
 //! Hands a change trigger over to a new leader without repeating calls.
 //!
-//! The former leader finishes its calls and saves its position. The new leader waits for that before
-//! it reads the position, so the leadership transfer itself never waits for a receiver.
+//! The former leader finishes its calls and saves its position. The new leader waits for that
+//! before it reads the position, so the leadership transfer itself never waits for a receiver.
 
 use std::time::Duration;
 

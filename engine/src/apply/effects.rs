@@ -219,6 +219,7 @@ impl<'a> EffectWriter<'a> {
         match kind {
             Kind::PutDoc(put) => self.put_doc(put, position)?,
             Kind::DeleteDoc(delete) => self.delete_doc(&delete, position)?,
+            Kind::RewriteDoc(rewrite) => self.rewrite_doc(rewrite)?,
             Kind::CreateCollection(collection) => self.create_collection(&collection)?,
             Kind::DropCollection(dropped) => {
                 self.delete_meta(keys::collection(dropped.collection_id));
@@ -307,6 +308,31 @@ impl<'a> EffectWriter<'a> {
         self.record_event(collection, position, event, None, replaced)
     }
 
+    fn rewrite_doc(&mut self, rewrite: proto::RewriteDoc) -> Result<(), Error> {
+        let key = keys::doc(rewrite.collection_id, &rewrite.id);
+        let stored = self.read_document(&key)?.map(DocumentRecord::decode).transpose()?;
+        let Some(stored) = stored.filter(|stored| stored.revision == rewrite.revision) else {
+            return Err(Error::Inconsistent(format!(
+                "a log entry rewrites revision {} of a document, which is not its current version",
+                rewrite.revision
+            )));
+        };
+        let counts = self.load_counts(rewrite.collection_id)?;
+        counts.bytes =
+            (counts.bytes + rewrite.body.len() as u64).saturating_sub(stored.body.len() as u64);
+        let document = DocumentRecord { body: rewrite.body, ..stored };
+        self.documents.insert(key, Some(document.encode().into()));
+        Ok(())
+    }
+
+    fn load_counts(&mut self, collection: u32) -> Result<&mut CollectionCounts, Error> {
+        Ok(match self.counts.entry(collection) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(vacant) => vacant
+                .insert(state::collection_counts(&|key| self.store.get(META, key), collection)?),
+        })
+    }
+
     /// Records a change event and updates the collection's counts. `added_bytes` is the size of the
     /// new body, and `replaced` the size of the version that moved to history.
     fn record_event(
@@ -317,11 +343,8 @@ impl<'a> EffectWriter<'a> {
         added_bytes: Option<usize>,
         replaced: Option<HistoryRecordSize>,
     ) -> Result<(), Error> {
-        let counts = match self.counts.entry(collection) {
-            Entry::Occupied(known) => known.into_mut(),
-            Entry::Vacant(vacant) => vacant
-                .insert(state::collection_counts(&|key| self.store.get(META, key), collection)?),
-        };
+        let counts_history = self.counts_history;
+        let counts = self.load_counts(collection)?;
         if let Some(body) = added_bytes {
             counts.documents += 1;
             counts.bytes += body as u64;
@@ -330,7 +353,7 @@ impl<'a> EffectWriter<'a> {
             counts.documents = counts.documents.saturating_sub(1);
             counts.bytes = counts.bytes.saturating_sub(body as u64);
         }
-        if self.counts_history {
+        if counts_history {
             counts.history_bytes_written +=
                 event.bytes() + replaced.map_or(0, |replaced| replaced.history) as u64;
             event.written = counts.history_bytes_written;
@@ -567,6 +590,8 @@ fn takes_revision(kind: &Kind) -> bool {
         | Kind::CreateCollection(_)
         | Kind::DropCollection(_)
         | Kind::ChangeCollection(_) => true,
+        // The new revision keeps older readers from caching the former bytes again.
+        Kind::RewriteDoc(_) => true,
         Kind::NewSession(_)
         | Kind::Identity(_)
         | Kind::Watermark(_)

@@ -13,5 +13,6 @@ pub(crate) mod reference_names;
 pub mod schema;
 pub mod snapshots;
 pub(crate) mod sql;
+pub mod vacuum;
 
 pub use collections::*;

@@ -33,6 +33,7 @@ pub(super) fn check(
                 | Op::RestoreStep(_)
                 | Op::EndRestore(_)
                 | Op::PurgeCollection(_)
+                | Op::EraseDroppedValues(_)
         )
     );
     // A service writes either for itself or on behalf of a caller, who is then checked as usual.

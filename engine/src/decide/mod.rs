@@ -66,6 +66,7 @@ mod times;
 mod transaction;
 mod upkeep;
 mod upsert;
+mod vacuum;
 mod work_shares;
 mod writer;
 
@@ -433,6 +434,7 @@ impl Decider {
                 backup_documents::restore_documents(&mut writer, restore)?
             }
             Op::PurgeCollection(id) => snapshots::purge(&mut writer, *id)?,
+            Op::EraseDroppedValues(step) => vacuum::erase_dropped_values(overlay, step, stamp)?,
             Op::RunSql(run) => sql::run(&mut writer, run, command)?,
             Op::ApplyMigration(apply) => migration::apply(&mut writer, apply, command)?,
         };

@@ -87,9 +87,9 @@ pub(super) fn check_rows_fit(
     Err(refusal(DEFINITIONS_DIFFER, detail))
 }
 
-/// Points the foreign keys of the dropped tables that `job` brings back at the tables that will have
-/// the referenced names, which can be other collections than before. The restore then checks every
-/// row against them.
+/// Points the foreign keys of the dropped tables that `job` brings back at the tables that will
+/// have the referenced names, which can be other collections than before. The restore then checks
+/// every row against them.
 pub(super) fn relink_foreign_keys(
     overlay: &mut Overlay,
     job: &RestoreJob,

@@ -166,6 +166,15 @@ fn list_snapshots(overlay: &Overlay) -> Result<Vec<SnapshotSummary>, DecideError
     Ok(found)
 }
 
+/// The revisions of a collection that snapshots and running restores pin, in any order.
+pub(super) fn list_pins(overlay: &Overlay, collection: u32) -> Result<Vec<u64>, DecideError> {
+    let mut snapshots = list_snapshots(overlay)?;
+    snapshots.retain(|snapshot| snapshot.collections.iter().any(|it| it.id == collection));
+    let restores = overlay.catalog().iter().filter_map(|found| found.restore());
+    let sources = restores.filter(|it| it.source_id == collection).map(|it| it.source_revision);
+    Ok(snapshots.iter().map(|snapshot| snapshot.revision).chain(sources).collect())
+}
+
 /// The snapshot called `name`, as the command sees it.
 pub(super) fn find_snapshot(
     overlay: &Overlay,

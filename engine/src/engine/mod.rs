@@ -5,6 +5,7 @@ mod new_cluster;
 mod state_pairs;
 #[cfg(test)]
 mod tests;
+mod vacuum;
 mod verify;
 
 use std::path::{Path, PathBuf};
@@ -33,6 +34,7 @@ use crate::storage::shared_dir::SharedDir;
 use crate::storage::state::{DOC, META, SPEC, keys};
 use crate::storage::state_dir::{self, StateDir};
 pub use state_pairs::{PairVisitor, StateLoader};
+pub use vacuum::OpenViews;
 
 /// One node's state. Cheap to share behind an `Arc`; every method may block on the disk.
 pub struct Engine {
@@ -332,6 +334,7 @@ fn load_state(
         helpers,
         retained: Arc::default(),
         snapshot_index: Arc::default(),
+        view_token: Arc::default(),
         generation,
     })
 }

@@ -11,7 +11,7 @@ use crate::storage::kv::{Cf, KvScan, KvStore, StoreEnv};
 use crate::storage::state::SPEC;
 
 /// Greater than every key: a collection number has four bytes, and no ID starts with 0xff.
-const KEYS_END: [u8; 5] = [u8::MAX; 5];
+pub(super) const KEYS_END: [u8; 5] = [u8::MAX; 5];
 
 /// Receives the column family, key and value of each pair.
 pub type PairVisitor<'v> = dyn FnMut(u8, &[u8], &[u8]) -> io::Result<()> + 'v;

@@ -25,6 +25,7 @@ const ROUTES: &[(&str, &[OperatorRole], &[OperatorRole])] = &[
     ("/admin/policies", &[Developer], &[Developer]),
     ("/admin/rate-limits", &[Developer, Support, Viewer], &[Developer]),
     ("/admin/snapshots", &[Developer], &[Developer]),
+    ("/admin/vacuum", &[Developer], &[Developer]),
     ("/admin/restores", &[Developer], &[]),
     ("/admin/backups/documents", &[], &[Developer]),
     ("/admin/sql", &[Developer, Support, Viewer], &[Developer]),

@@ -24,8 +24,9 @@ pub struct DeliveryPermit {
 }
 
 impl ApiState {
-    /// Acquires the permit to claim a delivery. Hold it until the result is recorded. Returns `None`
-    /// if the node is stopping, and must leave the work to another node or to its next start.
+    /// Acquires the permit to claim a delivery. Hold it until the result is recorded. Returns
+    /// `None` if the node is stopping, and must leave the work to another node or to its next
+    /// start.
     pub fn acquire_delivery(&self) -> Option<DeliveryPermit> {
         let tracker = self.service::<DeliveryTracker>();
         // Take the token first, so that a concurrent drain either waits for it or is seen here.

@@ -64,6 +64,7 @@ mod translate;
 mod triggers;
 mod type_changes;
 mod types;
+mod vacuum;
 mod validate;
 mod views;
 
@@ -95,6 +96,7 @@ pub use restrictions::{AccessSnapshot, EarlyRestrictions, list_early_restriction
 pub use script::{ScriptStatement, StatementKind, classify_script, split_mixed_statement};
 pub use table_changes::CollectionOrigins;
 pub use test_script::{TestAction, TestLibrary, TestStatement, read_test_script};
+pub use vacuum::{FullVacuum, read_full_vacuum};
 
 use crate::CollectionPlan;
 use changes::{StoredState, plan_changes};

@@ -178,6 +178,11 @@ impl DefinitionReader {
             Some("drop") => self.drop_objects(cursor)?,
             Some("comment on") => self.accept_comment(cursor)?,
             Some("reindex") => self.reindex(cursor)?,
+            Some("vacuum") if super::read_full_vacuum(text)?.is_some() => {
+                let message = "VACUUM FULL has no effect in a migration or block; run it by itself";
+                self.notify("warning", message.to_owned());
+                cursor.take_until(&[]);
+            }
             Some("set") => {
                 self.report_planner_setting(*cursor);
                 accept_setting(cursor)?;

@@ -18,6 +18,7 @@ mod settle;
 mod sql;
 mod sql_literals;
 mod trusted_fields;
+pub(crate) mod vacuum;
 
 use aerodb_engine::view::CollectionStats;
 use aerodb_proto as proto;
@@ -75,6 +76,7 @@ pub(crate) fn routes() -> OpenApiRouter<ApiState> {
         .routes(routes!(sql::adopt::adopt))
         .routes(routes!(sql::assumed_calls::call))
         .routes(routes!(sql::dump::dump))
+        .routes(routes!(vacuum::read, vacuum::start))
         .routes(routes!(digest))
 }
 

@@ -8,6 +8,7 @@
 //! `to` drops one.
 
 mod definitions;
+mod dropped_values;
 
 use aerodb_proto::{Collection, ColumnChange};
 
@@ -17,6 +18,7 @@ use crate::storage::error::Error;
 use crate::storage::state::record::DocumentRecord;
 
 pub use definitions::{ColumnChangeError, change_columns};
+pub(crate) use dropped_values::DroppedValues;
 
 /// The maximum number of changes in a collection's record. Reading a row that is older than all of
 /// them applies each one.
@@ -123,11 +125,21 @@ pub(crate) fn upgrade_record(
 
 fn write_upgraded(later: LaterChanges<'_>, stored: &[u8]) -> Result<Vec<u8>, Error> {
     let growth = later.changes.iter().map(|it| it.to.len() + it.value.len() + r#","":"#.len());
-    let mut body = Vec::with_capacity(stored.len() + growth.sum::<usize>());
+    let body = Vec::with_capacity(stored.len() + growth.sum::<usize>());
+    Ok(later.finish(copy_members(stored, body, |name| later.map_field_name(name))?))
+}
+
+/// Copies `stored` to the empty buffer `body`, without the closing brace. `map_name` drops, keeps
+/// or renames each member, as [`LaterChanges::map_field_name`] does.
+fn copy_members<'c>(
+    stored: &[u8],
+    mut body: Vec<u8>,
+    map_name: impl Fn(&[u8]) -> Option<Option<&'c str>>,
+) -> Result<Vec<u8>, Error> {
     if let Some(head) = BodyHeader::of(stored) {
         body.extend_from_slice(&stored[..head.end]);
         let scanned = json::each_member(stored, head.end, |member| {
-            match later.map_field_name(member.name) {
+            match map_name(member.name) {
                 Some(Some(name)) => write_member(name, member.value, &mut body),
                 Some(None) => {
                     body.push(b',');
@@ -138,7 +150,7 @@ fn write_upgraded(later: LaterChanges<'_>, stored: &[u8]) -> Result<Vec<u8>, Err
             true
         });
         if scanned.is_some() {
-            return Ok(later.finish(body));
+            return Ok(body);
         }
     }
     // Slow path: the ID or a member name contains a JSON escape, so parse the document.
@@ -147,11 +159,11 @@ fn write_upgraded(later: LaterChanges<'_>, stored: &[u8]) -> Result<Vec<u8>, Err
     body.clear();
     body.push(b'{');
     for (name, value) in document.as_object().unwrap_or_default() {
-        if let Some(renamed) = later.map_field_name(name.as_bytes()) {
+        if let Some(renamed) = map_name(name.as_bytes()) {
             write_member(renamed.unwrap_or(name.as_str()), &value.to_bytes(), &mut body);
         }
     }
-    Ok(later.finish(body))
+    Ok(body)
 }
 
 fn write_member(name: &str, value: &[u8], body: &mut Vec<u8>) {

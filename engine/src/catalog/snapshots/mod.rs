@@ -136,9 +136,9 @@ impl NamedSnapshot {
         self.collections.iter().find(|collection| collection.name == name)
     }
 
-    /// If the table `dropped` was altered between this snapshot and its drop, returns the definition
-    /// that it had in the snapshot. A restore then copies the rows to a new collection with that
-    /// definition, because later snapshots may still need the altered one.
+    /// If the table `dropped` was altered between this snapshot and its drop, returns the
+    /// definition that it had in the snapshot. A restore then copies the rows to a new collection
+    /// with that definition, because later snapshots may still need the altered one.
     pub(crate) fn find_earlier_definition(
         &self,
         dropped: &Collection,

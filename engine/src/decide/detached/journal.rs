@@ -101,6 +101,7 @@ impl WriteJournal {
                 | Kind::DropCollection(_)
                 | Kind::Identity(_) => self.record_barrier(revision),
                 Kind::NewSession(_)
+                | Kind::RewriteDoc(_)
                 | Kind::Watermark(_)
                 | Kind::ForgetIdempotency(_)
                 | Kind::RedateIdempotency(_)

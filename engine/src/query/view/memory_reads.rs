@@ -48,6 +48,7 @@ impl StateView {
             pins: self.pins.clone(),
             in_memory: Default::default(),
             request_settings: self.request_settings.clone(),
+            _token: self._token.clone(),
             _generation: self._generation.clone(),
         }
     }

@@ -46,6 +46,7 @@ pub use index_advice::{ADVISED_ROWS_MIN, IndexAdvice};
 pub use list::{CountMode, DocumentPage, ListQuery, QueryCost, QueryPlan};
 pub use maintenance::{
     EngineDigest, ExpirySearch, IndexBuildProgress, IndexInfo, TRIGGER_POSITIONS, UnreadChanges,
+    VacuumRetention,
 };
 pub use plan::{AccessPath, PlanCandidate};
 #[cfg(test)]
@@ -102,6 +103,8 @@ pub struct StateView {
     /// The HTTP request's settings, such as its headers, for policies to read. Set only in a copy
     /// of the view that serves one request.
     request_settings: Option<Arc<BTreeMap<String, String>>>,
+    /// Counts this view as open ([`EngineState::view_token`]).
+    _token: Arc<()>,
     /// Keeps the store's directory alive. It is declared after `snapshot`, so it is dropped later.
     _generation: Arc<SharedDir>,
 }
@@ -128,6 +131,7 @@ pub struct CollectionStats {
 
 impl StateView {
     pub(crate) fn new(current: &EngineState, limits: Limits) -> Result<Self, Error> {
+        let _token = current.view_token.load_full();
         let (snapshot, cached) = (current.store.snapshot(), &current.catalog);
         let meta = snapshot
             .get(META, keys::STATE)?
@@ -159,6 +163,7 @@ impl StateView {
             pins: Arc::default(),
             in_memory,
             request_settings: None,
+            _token,
             _generation,
         })
     }

@@ -20,6 +20,8 @@ pub(crate) const IDENTITY: &[u8] = b"I";
 
 /// The last backup ([`aerodb_proto::BackupNote`]).
 pub(crate) const BACKUP: &[u8] = b"B";
+/// The latest vacuum request that this node has completed.
+pub(crate) const VACUUMED: &[u8] = b"V";
 
 const COLLECTION: u8 = b'c';
 const DROPPED: u8 = b'd';
@@ -271,9 +273,9 @@ pub(crate) fn revision_times_until(second: u64) -> (Vec<u8>, Vec<u8>) {
     (vec![REVISION_TIME], revision_time(second.saturating_add(1)))
 }
 
-/// Whether each node trims this key independently, which excludes it from the digest.
+/// Whether each node maintains this key independently, which excludes it from the digest.
 pub(crate) fn is_local(key: &[u8]) -> bool {
-    matches!(key.first(), Some(&REVISION_TIME | &DROPPED))
+    matches!(key.first(), Some(&REVISION_TIME | &DROPPED)) || key == VACUUMED
 }
 
 #[cfg(test)]

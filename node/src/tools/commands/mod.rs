@@ -33,6 +33,7 @@ pub(crate) mod test_db;
 mod text;
 pub(crate) mod transaction;
 pub(crate) mod types;
+pub(crate) mod vacuum;
 mod wait_ready;
 
 use serde_json::Value;

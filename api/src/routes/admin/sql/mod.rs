@@ -21,6 +21,7 @@ pub(super) mod secrets;
 pub(super) mod snapshot_tables;
 pub(super) mod stored;
 mod undo;
+mod vacuum;
 
 use std::sync::Arc;
 
@@ -46,7 +47,7 @@ use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::response::shapes::ProblemResponses;
 use aerodb_api_http::response::{ReadRevision, serialized};
 use errors::ScriptFailure;
-use script::{CheckedScript, ScriptTransaction};
+use script::{CheckedScript, ScriptTransaction, TransactionKind};
 
 /// The size of a request.
 const BODY_BYTES_MAX: usize = 1 << 20;
@@ -243,8 +244,15 @@ impl ScriptRunner<'_> {
         response: &mut SqlScriptResults,
     ) -> Result<(), ScriptFailure> {
         let range = transaction.statements.clone();
-        if transaction.is_definition {
-            return self.apply_definitions(transaction, response).await;
+        match &transaction.kind {
+            TransactionKind::Definitions => {
+                return self.apply_definitions(transaction, response).await;
+            }
+            TransactionKind::Vacuum(statement) => {
+                let ran = vacuum::run_vacuum(self.state, self.caller, statement, response).await;
+                return ran.map_err(|problem| ScriptFailure::of_data(problem, transaction));
+            }
+            TransactionKind::Data => {}
         }
         let statements = &self.script.statements[range.clone()];
         let sql = proto::RunSql {

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use aerodb_ddl::{
-    AccessSnapshot, DefinitionPlan, ScriptStatement, StatementKind, StoredCatalog, classify_script,
-    list_early_restrictions, plan_statements, split_mixed_statement,
+    AccessSnapshot, DefinitionPlan, FullVacuum, ScriptStatement, StatementKind, StoredCatalog,
+    classify_script, list_early_restrictions, plan_statements, read_full_vacuum,
+    split_mixed_statement,
 };
 use aerodb_engine::StateView;
 use aerodb_engine::sql::interpreter::{SourcePosition, SqlError, SqlStatement};
@@ -26,6 +27,7 @@ const TRANSACTIONS_MAX: usize = 200;
 const AUDITED_STATEMENTS_MAX: usize = 200;
 /// Characters of a statement in an audit entry.
 const AUDITED_CHARACTERS_MAX: usize = 500;
+const ACTIVE_SQL_TRANSACTION: &str = "25001";
 
 /// A statement that owns its text, so that it can move between threads.
 pub(super) struct OwnedStatement {
@@ -37,12 +39,20 @@ pub(super) struct OwnedStatement {
     pub(super) command: String,
 }
 
+/// What the statements of a transaction are.
+#[derive(PartialEq)]
+pub(super) enum TransactionKind {
+    Data,
+    Definitions,
+    /// `VACUUM FULL`, which runs by itself.
+    Vacuum(FullVacuum),
+}
+
 /// Consecutive statements that commit together.
 pub(super) struct ScriptTransaction {
     /// The positions of the statements in the script, without `BEGIN` and `COMMIT`.
     pub(super) statements: Range<usize>,
-    /// Whether the statements are definitions rather than data statements.
-    pub(super) is_definition: bool,
+    pub(super) kind: TransactionKind,
     /// The number of statements that are committed when the transaction starts.
     pub(super) committed_before: usize,
     /// The statements for the audit log, without their literals.
@@ -60,7 +70,22 @@ pub(super) struct CheckedScript {
     reopening: BTreeMap<usize, Vec<String>>,
 }
 
+impl ScriptTransaction {
+    fn is_definition(&self) -> bool {
+        self.kind == TransactionKind::Definitions
+    }
+}
+
 impl OwnedStatement {
+    fn choose_transaction_kind(&self) -> Result<TransactionKind, SqlError> {
+        if self.kind == StatementKind::Data {
+            return Ok(TransactionKind::Data);
+        }
+        let vacuum =
+            read_full_vacuum(&self.text).map_err(|it| self.as_borrowed().locate_error(it))?;
+        Ok(vacuum.map_or(TransactionKind::Definitions, TransactionKind::Vacuum))
+    }
+
     fn as_borrowed(&self) -> ScriptStatement<'_> {
         let Self { text, position, kind, command } = self;
         ScriptStatement { text, position: *position, kind: *kind, command: command.clone() }
@@ -90,7 +115,10 @@ impl CheckedScript {
 
     /// Whether one idempotency key can cover the script.
     pub(super) fn is_one_data_transaction(&self) -> bool {
-        matches!(&self.transactions[..], [] | [ScriptTransaction { is_definition: false, .. }])
+        matches!(
+            &self.transactions[..],
+            [] | [ScriptTransaction { kind: TransactionKind::Data, .. }]
+        )
     }
 
     /// Plans the definitions in `range`. An error has the failing statement in [`STATEMENT`].
@@ -159,12 +187,12 @@ impl CheckedScript {
         let (mut catalog, mut notices) = (None, Vec::new());
         let (mut starts, mut snapshots) = (Vec::new(), Vec::new());
         let mut has_changed_rows = false;
-        let has_gaps = self.transactions.iter().filter(|found| found.is_definition).count() > 1;
+        let has_gaps = self.transactions.iter().filter(|found| found.is_definition()).count() > 1;
         let take_snapshot = |catalog: &StoredCatalog, plan: Option<&DefinitionPlan>| {
             AccessSnapshot::take(catalog, plan)
                 .map_err(|error| ScriptFailure::before_start(convert_error(&error), 0))
         };
-        for transaction in self.transactions.iter().filter(|found| found.is_definition) {
+        for transaction in self.transactions.iter().filter(|found| found.is_definition()) {
             super::migrations::check_idle(view).map_err(|problem| {
                 ScriptFailure::before_start(problem, transaction.statements.start)
             })?;
@@ -246,7 +274,11 @@ fn group_statements(
             (StatementKind::Begin, None) => open_block = Some(index),
             (StatementKind::Begin, Some(_)) => {
                 let message = "there is already a transaction in progress";
-                return refuse("25001", message, "Add COMMIT before this statement.");
+                return refuse(
+                    ACTIVE_SQL_TRANSACTION,
+                    message,
+                    "Add COMMIT before this statement.",
+                );
             }
             (StatementKind::Commit, Some(_)) => open_block = None,
             (StatementKind::Commit, None) => {
@@ -254,9 +286,15 @@ fn group_statements(
                 return refuse("25P01", "there is no transaction in progress", hint);
             }
             (StatementKind::Definition | StatementKind::Data, _) => {
-                let is_definition = statement.kind == StatementKind::Definition;
+                let kind = statement
+                    .choose_transaction_kind()
+                    .map_err(|error| ScriptFailure::before_start(convert_error(&error), index))?;
+                if matches!(kind, TransactionKind::Vacuum(_)) && open_block.is_some() {
+                    let message = "VACUUM cannot run inside a transaction block";
+                    return refuse(ACTIVE_SQL_TRANSACTION, message, "Run it after COMMIT.");
+                }
                 match transactions.last_mut().filter(|last| last.statements.end == index) {
-                    Some(last) if last.is_definition == is_definition => last.statements.end += 1,
+                    Some(last) if last.kind == kind => last.statements.end += 1,
                     Some(_) if open_block.is_some() => {
                         let message = "a transaction cannot have both definitions and data \
                                        statements";
@@ -265,7 +303,7 @@ fn group_statements(
                     }
                     _ => transactions.push(ScriptTransaction {
                         statements: index..index + 1,
-                        is_definition,
+                        kind,
                         committed_before: open_block.unwrap_or(index),
                         audit_detail: Value::Null,
                     }),
@@ -284,7 +322,7 @@ fn group_statements(
     }
     for transaction in &mut transactions {
         let statements = &statements[transaction.statements.clone()];
-        transaction.audit_detail = describe_for_audit(statements, transaction.is_definition);
+        transaction.audit_detail = describe_for_audit(statements, transaction.is_definition());
     }
     Ok(transactions)
 }

@@ -10,6 +10,7 @@ mod schemas;
 #[cfg(test)]
 mod tests;
 mod trigger_history;
+mod vacuum;
 mod vectors;
 mod verify;
 
@@ -17,3 +18,4 @@ pub use digest::EngineDigest;
 pub use expiry::ExpirySearch;
 pub use indexes::{IndexBuildProgress, IndexInfo};
 pub use trigger_history::{TRIGGER_POSITIONS, UnreadChanges};
+pub use vacuum::VacuumRetention;

@@ -99,7 +99,7 @@ impl StateView {
     }
 
     /// The last event of a collection in the revisions `(after, up_to]`, and its revision.
-    fn last_event(
+    pub(super) fn last_event(
         &self,
         collection: &Collection,
         after: u64,

@@ -48,7 +48,7 @@ impl StateView {
     }
 
     /// All snapshots by name, without the settings of their collections.
-    fn snapshot_summaries(&self) -> Result<Arc<[SnapshotSummary]>, QueryError> {
+    pub(super) fn snapshot_summaries(&self) -> Result<Arc<[SnapshotSummary]>, QueryError> {
         match self.system_collection(SNAPSHOTS.name) {
             Some(collection) => Ok(self.snapshot_index.all(&*self.snapshot, collection.id)?),
             None => Ok(Arc::default()),
@@ -199,7 +199,7 @@ impl StateView {
     }
 
     /// The restores that are running or ended within the last day.
-    fn restore_jobs(&self) -> Result<Vec<RestoreJob>, QueryError> {
+    pub(super) fn restore_jobs(&self) -> Result<Vec<RestoreJob>, QueryError> {
         let Some(collection) = self.system_collection(RESTORES.name) else { return Ok(Vec::new()) };
         let all = keys::ids_after(None);
         let mut documents = self.documents_at(collection.id, self.revision(), &all, false);

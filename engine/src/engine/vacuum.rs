@@ -1,0 +1,90 @@
+//! The phase of a [vacuum](crate::vacuum) that each node runs on its own files.
+
+use std::sync::{Arc, Weak};
+
+use super::Engine;
+use super::state_pairs::KEYS_END;
+use crate::catalog::vacuum::VacuumScope;
+use crate::storage::error::Error;
+use crate::storage::kv::{KvStore, WriteBatch};
+use crate::storage::state::{CHANGE, DOC, HISTORY, INDEX, INDEX_HISTORY, META, keys, record};
+
+/// The views that were open when a vacuum had deleted its garbage. Compaction keeps what they see.
+pub struct OpenViews {
+    token: Weak<()>,
+    /// The store that they read. Installing a Raft snapshot replaces it.
+    store: Weak<dyn KvStore>,
+}
+
+impl OpenViews {
+    /// Whether all of them have been dropped.
+    pub fn are_closed(&self) -> bool {
+        self.token.strong_count() == 0
+    }
+}
+
+impl Engine {
+    /// The latest vacuum request that this node has completed, or 0.
+    ///
+    /// # Errors
+    /// When the storage fails.
+    pub fn read_completed_vacuum(&self) -> Result<u64, Error> {
+        let stored = self.current().store.get(META, keys::VACUUMED)?;
+        Ok(stored.map(|bytes| record::number(&bytes)).transpose()?.unwrap_or(0))
+    }
+
+    /// Deletes all expired history and dropped collections. Returns the views that still see them.
+    ///
+    /// # Errors
+    /// When the storage fails.
+    pub fn begin_vacuum(&self) -> Result<OpenViews, Error> {
+        let store = Arc::downgrade(&self.current().store);
+        while self.collect_step()? {}
+        let current = self.current();
+        let token = Arc::downgrade(&current.view_token.swap(Arc::default()));
+        current.forget_view();
+        Ok(OpenViews { token, store })
+    }
+
+    /// Rewrites the files of `scope` without deleted and overwritten values. This can take hours.
+    ///
+    /// # Errors
+    /// When the storage fails.
+    pub fn compact(&self, scope: &VacuumScope) -> Result<(), Error> {
+        let ranges = match scope {
+            VacuumScope::Database => vec![(Vec::new(), KEYS_END.to_vec())],
+            VacuumScope::Collections(ids) => ids
+                .iter()
+                .map(|&id| (keys::collection_prefix(id), keys::collection_end(id)))
+                .collect(),
+        };
+        // Holding the whole state would keep its shared view open.
+        let current = self.current();
+        let _generation = current.generation.clone();
+        let store = current.store.clone();
+        drop(current);
+        for (from, to) in &ranges {
+            for family in [DOC, HISTORY, CHANGE, INDEX, INDEX_HISTORY] {
+                store.compact(family, from, to)?;
+            }
+        }
+        // The stored outcomes of commands can contain rows.
+        Ok(store.compact(META, &[], &KEYS_END)?)
+    }
+
+    /// Records that this node has completed `request`, unless its store was replaced since
+    /// [`Engine::begin_vacuum`] returned `views`.
+    ///
+    /// # Errors
+    /// When the storage fails.
+    pub fn finish_vacuum(&self, request: u64, views: &OpenViews) -> Result<(), Error> {
+        let current = self.current();
+        if !Weak::ptr_eq(&views.store, &Arc::downgrade(&current.store)) {
+            return Ok(());
+        }
+        let mut batch = WriteBatch::new();
+        batch.put(META, keys::VACUUMED, request.to_be_bytes().to_vec());
+        current.store.write(batch, false)?;
+        Ok(current.store.flush()?)
+    }
+}

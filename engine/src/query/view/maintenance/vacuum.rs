@@ -1,0 +1,144 @@
+//! Finds what a [vacuum](crate::vacuum) can erase, and what it has to keep.
+
+use aerodb_proto::{Collection, EraseDroppedValues};
+
+use crate::base::time::unix_ms;
+use crate::catalog::column_changes::DroppedValues;
+use crate::catalog::credential::USERS;
+use crate::catalog::is_system;
+use crate::catalog::snapshots::{SnapshotSummary, sort_for_eviction};
+use crate::catalog::vacuum::{VACUUM, VACUUM_ID, VacuumRecord, VacuumScope};
+use crate::document::query_error::QueryError;
+use crate::query::view::StateView;
+use crate::storage::error::Error;
+use crate::storage::state::record::DocumentRecord;
+use crate::storage::state::{DOC, keys};
+
+/// The rows that one step examines, and their approximate size.
+const STEP_ROWS_MAX: usize = 1_000;
+const STEP_BYTES_MAX: usize = 1 << 20;
+
+/// The snapshots and the history that hold earlier data of a vacuum's collections.
+#[derive(Debug, Default)]
+pub struct VacuumRetention {
+    /// The automatic snapshots that cover only these collections, and are older than the history
+    /// retention of each. The deletion that is to be erased has usually created one.
+    pub expired_snapshots: Vec<String>,
+    /// The other snapshots.
+    pub kept_snapshots: Vec<String>,
+    /// The collections, including that of users, whose history has not expired.
+    pub kept_history: Vec<String>,
+}
+
+impl StateView {
+    /// The vacuum requests so far.
+    ///
+    /// # Errors
+    /// When the storage fails.
+    pub fn read_vacuum_record(&self) -> Result<VacuumRecord, QueryError> {
+        let stored = match self.system_collection(VACUUM.name) {
+            Some(collection) => self.get(&collection, VACUUM_ID)?,
+            None => None,
+        };
+        let Some(stored) = stored else { return Ok(VacuumRecord::default()) };
+        let record = serde_json::from_slice(&stored.body);
+        Ok(record.map_err(|error| Error::malformed("the record of vacuums", error))?)
+    }
+
+    /// The IDs of the collection `name`, and of dropped ones of that name that are still stored.
+    pub fn list_stored_collections(&self, name: &str) -> Vec<u32> {
+        self.catalog.iter().filter(|it| read_last_name(it) == name).map(|it| it.id).collect()
+    }
+
+    /// Lists what holds earlier data of `scope` at `now_ms`.
+    ///
+    /// # Errors
+    /// When the storage fails.
+    pub fn find_vacuum_retention(
+        &self,
+        scope: &VacuumScope,
+        now_ms: u64,
+    ) -> Result<VacuumRetention, QueryError> {
+        let is_expired = |snapshot: &SnapshotSummary| {
+            let age_ms = now_ms.saturating_sub(unix_ms(&snapshot.created_at).unwrap_or(now_ms));
+            let mut covered =
+                snapshot.collections.iter().filter_map(|it| self.catalog.by_id(it.id));
+            covered.all(|it| {
+                scope.covers(it.id) && age_ms / 1_000 >= it.history_retention_seconds.max(1)
+            })
+        };
+        let mut snapshots = self.snapshot_summaries()?.to_vec();
+        snapshots.retain(|snapshot| {
+            snapshot.collections.iter().any(|it| it.id != 0 && scope.covers(it.id))
+        });
+        let evictable = sort_for_eviction(snapshots.clone(), &self.restore_jobs()?);
+        let mut retention = VacuumRetention::default();
+        for snapshot in snapshots {
+            if is_expired(&snapshot) && evictable.iter().any(|it| it.name == snapshot.name) {
+                retention.expired_snapshots.push(snapshot.name);
+            } else {
+                retention.kept_snapshots.push(snapshot.name);
+            }
+        }
+        let due = self.watermarks_due(now_ms)?;
+        for collection in self.catalog.iter().filter(|it| scope.covers(it.id)) {
+            if is_system(&collection.name) && collection.name != USERS.name {
+                continue;
+            }
+            let watermark = match due.iter().find(|it| it.collection_id == collection.id) {
+                Some(due) => due.revision,
+                None => self.watermark(collection.id)?,
+            };
+            if self.last_event(collection, watermark, self.revision())?.is_some() {
+                retention.kept_history.push(collection.name.clone());
+            }
+        }
+        Ok(retention)
+    }
+
+    /// Examines some rows after the ID `after` for values of columns that were dropped up to
+    /// `up_to_revision`. Returns the step that erases them and the last ID examined, or `None` at
+    /// the end of the collection.
+    ///
+    /// # Errors
+    /// When the storage fails.
+    pub fn find_dropped_values(
+        &self,
+        collection_id: u32,
+        up_to_revision: u64,
+        after: Option<&str>,
+    ) -> Result<Option<(EraseDroppedValues, String)>, QueryError> {
+        let changes = self.catalog.column_changes(collection_id);
+        if changes.is_empty() {
+            return Ok(None);
+        }
+        let dropped =
+            DroppedValues { changes, pins: self.pins()?.of(collection_id), up_to_revision };
+        let from = keys::doc(collection_id, &keys::ids_after(after).0);
+        let to = keys::collection_end(collection_id);
+        let mut scan = self.snapshot.scan(DOC, &from, &to, false);
+        let mut step = EraseDroppedValues { collection_id, up_to_revision, ids: Vec::new() };
+        let mut last_id = None;
+        let mut bytes = 0;
+        for _ in 0..STEP_ROWS_MAX {
+            let Some((key, value)) = scan.next()? else { break };
+            let id = String::from_utf8(keys::doc_id(key).to_vec());
+            let id = id.map_err(|error| Error::malformed("an id", error))?;
+            let (revision, body) = DocumentRecord::split(value)?;
+            if dropped.remove_from(revision, body)?.is_some() {
+                step.ids.push(id.clone());
+            }
+            last_id = Some(id);
+            bytes += value.len();
+            if bytes >= STEP_BYTES_MAX {
+                break;
+            }
+        }
+        Ok(last_id.map(|last_id| (step, last_id)))
+    }
+}
+
+/// The name of a collection, or the one that it had when it was dropped.
+fn read_last_name(collection: &Collection) -> &str {
+    collection.dropped().map_or(&collection.name, |dropped| &dropped.name)
+}

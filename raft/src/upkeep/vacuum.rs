@@ -1,0 +1,175 @@
+//! Runs the two phases of [vacuums](aerodb_engine::vacuum): the leader's, and that of every node.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use aerodb_engine::Engine;
+use aerodb_engine::vacuum::{VACUUM, VacuumRecord};
+use aerodb_engine::view::QueryError;
+use aerodb_proto as proto;
+use openraft::async_runtime::watch::WatchReceiver;
+use proto::command::Op;
+use proto::{Command, outcome};
+use tokio::time::{Instant, sleep};
+
+use super::{COMMAND_TIMEOUT, MAINTENANCE_INTERVAL, snapshots, spawn_periodic};
+use crate::messages::Inbox;
+use crate::node::RaftNode;
+use crate::runtime::spawn::{run_blocking, run_in_background};
+
+/// A node responds to a message under this topic with the latest request that it has completed, as
+/// a big-endian number.
+pub(crate) const PROGRESS_TOPIC: &str = "raft/vacuum";
+/// How often a vacuum checks the readers or the Raft snapshot that it waits for.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Why a vacuum has stopped. It is retried.
+#[derive(Debug, thiserror::Error)]
+enum VacuumError {
+    #[error(transparent)]
+    Query(#[from] QueryError),
+    #[error(transparent)]
+    Storage(#[from] aerodb_engine::Error),
+    #[error(transparent)]
+    Replication(#[from] crate::Error),
+    #[error("{0}")]
+    Refused(String),
+}
+
+/// Starts this node's tasks.
+pub(super) fn start(node: &Arc<RaftNode>) {
+    let serving = report_progress(node.clone(), node.network.messages.inbox(PROGRESS_TOPIC));
+    tokio::spawn(node.upkeep.stop.clone().run_until_cancelled_owned(serving));
+    spawn_periodic(node, MAINTENANCE_INTERVAL, |node| async move {
+        if let Some(Err(error)) = node.upkeep.stop.run_until_cancelled(run_pending(&node)).await {
+            tracing::warn!(%error, "a vacuum was interrupted and will be retried");
+        }
+    });
+}
+
+async fn report_progress(node: Arc<RaftNode>, mut requests: Inbox) {
+    while let Some(request) = requests.next().await {
+        if let Ok(completed) = read_state(&node, |it| Ok(it.read_completed_vacuum()?)).await {
+            request.answer(completed.to_be_bytes().to_vec());
+        }
+    }
+}
+
+async fn run_pending(node: &Arc<RaftNode>) -> Result<(), VacuumError> {
+    if node.storage.engine.catalog().get(VACUUM.name).is_none() {
+        return Ok(());
+    }
+    let read_progress = |engine: &Engine| {
+        Ok((engine.view()?.read_vacuum_record()?, engine.read_completed_vacuum()?))
+    };
+    let (mut record, completed) = read_state(node, read_progress).await?;
+    // History expires by the clock, so it must agree with those of the other nodes.
+    if record.rewritten < record.requested
+        && node.consensus.is_leader()
+        && node.upkeep.time.is_agreed()
+    {
+        rewrite_rows(node, record).await?;
+        record = read_state(node, |engine| engine.view()?.read_vacuum_record()).await?;
+    }
+    if completed < record.rewritten {
+        compact_files(node, &record, completed).await?;
+    }
+    Ok(())
+}
+
+/// The leader's phase.
+async fn rewrite_rows(node: &Arc<RaftNode>, mut record: VacuumRecord) -> Result<(), VacuumError> {
+    snapshots::remove_unneeded(node).await;
+    let scope = record.find_scope_after(record.rewritten);
+    let requested = record.requested;
+    let collections: Vec<u32> = node
+        .storage
+        .engine
+        .catalog()
+        .iter()
+        .map(|it| it.id)
+        .filter(|id| scope.covers(*id))
+        .collect();
+    for collection in collections {
+        let mut after: Option<String> = None;
+        loop {
+            if !node.consensus.is_leader() {
+                return Ok(());
+            }
+            let find = move |engine: &Engine| {
+                engine.view()?.find_dropped_values(collection, requested, after.as_deref())
+            };
+            let Some((step, last_id)) = read_state(node, find).await? else { break };
+            if !step.ids.is_empty() {
+                propose(node, Op::EraseDroppedValues(step)).await?;
+            }
+            after = Some(last_id);
+        }
+    }
+    let now_ms = node.upkeep.time.now_ms();
+    let watermarks = read_state(node, move |engine| engine.view()?.watermarks_due(now_ms)).await?;
+    propose(node, Op::AdvanceWatermarks(proto::AdvanceWatermarks { watermarks })).await?;
+    record.rewritten = requested;
+    let write = record.prepare_write().map_err(|error| VacuumError::Refused(error.message))?;
+    propose(node, Op::System(write.message())).await
+}
+
+/// Every node's phase, for the requests after `completed`.
+async fn compact_files(
+    node: &Arc<RaftNode>,
+    record: &VacuumRecord,
+    completed: u64,
+) -> Result<(), VacuumError> {
+    let request = record.rewritten;
+    let spawner = node.storage.spawner.as_ref();
+    let engine = node.storage.engine.clone();
+    let views = run_in_background(spawner, "vacuum", move || engine.begin_vacuum()).await?;
+    tracing::info!(request, "vacuum: waiting for earlier reads, such as dumps, to finish");
+    while !views.are_closed() {
+        sleep(POLL_INTERVAL).await;
+    }
+    tracing::info!(request, "vacuum: compacting");
+    let engine = node.storage.engine.clone();
+    let scope = record.find_scope_after(completed);
+    run_in_background(spawner, "vacuum", move || engine.compact(&scope)).await?;
+    replace_raft_snapshot(node).await?;
+    let engine = node.storage.engine.clone();
+    run_blocking(spawner, move || engine.finish_vacuum(request, &views)).await?;
+    tracing::info!(request, "vacuum: finished");
+    Ok(())
+}
+
+/// Takes a new Raft snapshot, because the current one links to the files from before the
+/// compaction.
+async fn replace_raft_snapshot(node: &RaftNode) -> Result<(), VacuumError> {
+    let raft = &node.consensus.raft;
+    let compacted_at = node.storage.applied.borrow().index;
+    // Only a snapshot at a later index replaces the current one, so log an entry without effects.
+    while propose(node, Op::AdvanceWatermarks(proto::AdvanceWatermarks::default())).await.is_err() {
+        sleep(MAINTENANCE_INTERVAL).await;
+    }
+    let read_snapshot_index =
+        || raft.metrics().borrow_watched().snapshot.map_or(0, |it| it.index());
+    while read_snapshot_index() <= compacted_at {
+        raft.trigger().snapshot().await.map_err(|fatal| crate::Error::Fenced(fatal.to_string()))?;
+        sleep(POLL_INTERVAL).await;
+    }
+    Ok(())
+}
+
+async fn read_state<T: Send + 'static>(
+    node: &RaftNode,
+    read: impl FnOnce(&Engine) -> Result<T, QueryError> + Send + 'static,
+) -> Result<T, QueryError> {
+    let engine = node.storage.engine.clone();
+    run_blocking(node.storage.spawner.as_ref(), move || read(&engine)).await
+}
+
+async fn propose(node: &RaftNode, op: Op) -> Result<(), VacuumError> {
+    let command = Command { op: Some(op), ..Command::default() };
+    let deadline = Instant::now() + COMMAND_TIMEOUT;
+    match node.consensus.submitter.submit_internal(command, deadline).await?.result {
+        Some(outcome::Result::Refusal(refusal)) => Err(VacuumError::Refused(refusal.detail)),
+        _ => Ok(()),
+    }
+}

@@ -1,4 +1,5 @@
-import { Badge, Button, Group, Loader, Stack, Table, TextInput, Title } from '@mantine/core';
+import { Badge, Button, Group, List, Loader, Stack, Table, TextInput, Title } from '@mantine/core';
+import { modals } from '@mantine/modals';
 import { useQuery, useQueryClient } from '@tanstack/react-query';
 import { type FormEvent, useState } from 'react';
 import { useEditable } from '../frame/settings';
@@ -81,6 +82,21 @@ function Create() {
   );
 }
 
+/** A dialog instead of a notification, because the snapshot may have the only copy of a column. */
+function showRestoreWarnings(warnings: string[]): void {
+  if (warnings.length === 0) return;
+  modals.open({
+    title: 'Some columns differ from the snapshot',
+    children: (
+      <List size="sm">
+        {warnings.map((warning) => (
+          <List.Item key={warning}>{warning}</List.Item>
+        ))}
+      </List>
+    ),
+  });
+}
+
 function Row({ snapshot, onCompare }: { snapshot: Snapshot; onCompare: () => void }) {
   const client = useQueryClient();
   const editable = useEditable('collections');
@@ -92,7 +108,7 @@ function Row({ snapshot, onCompare }: { snapshot: Snapshot; onCompare: () => voi
       action: 'Restore',
       message: `Restored ${collections.join(', ')}`,
       work: async () => {
-        await restore(name, []);
+        showRestoreWarnings(await restore(name, []));
         await client.invalidateQueries();
       },
     });
@@ -170,6 +186,7 @@ function Differences({ name }: { name: string }) {
               <Table.Th className="number">Changed</Table.Th>
               <Table.Th className="number">Deleted</Table.Th>
               <Table.Th>Settings</Table.Th>
+              <Table.Th>Columns</Table.Th>
             </Table.Tr>
           </Table.Thead>
           <Table.Tbody>
@@ -180,6 +197,11 @@ function Differences({ name }: { name: string }) {
                 <Table.Td className="number">{count(found.changed)}</Table.Td>
                 <Table.Td className="number">{count(found.deleted)}</Table.Td>
                 <Table.Td>{found.exists ? found.settings.join(', ') : 'dropped'}</Table.Td>
+                <Table.Td>
+                  {found.columns
+                    ?.map(({ name, change, to }) => `${name} ${change}${to ? ` to ${to}` : ''}`)
+                    .join(', ')}
+                </Table.Td>
               </Table.Tr>
             ))}
           </Table.Tbody>

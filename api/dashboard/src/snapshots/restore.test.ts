@@ -19,3 +19,9 @@ test('a restore is followed while no node leads, and says what cannot come back'
   await vi.runAllTimersAsync();
   await told;
 });
+
+test('a restore returns its warnings', async () => {
+  const warnings = ['column "phone" of table "contacts" was dropped'];
+  requests.exchange.mockResolvedValue({ id: 'job', state: 'done', warnings });
+  expect(await restore('before', [])).toEqual(warnings);
+});

@@ -22,6 +22,8 @@ export interface CollectionDifferences {
   changed: number;
   deleted: number;
   settings: string[];
+  /** Absent on older nodes. */
+  columns?: { name: string; change: string; to: string | null }[];
 }
 
 interface RestoreJob {
@@ -30,6 +32,8 @@ interface RestoreJob {
   undo: string;
   problems: { collection: string; id: string; message: string }[];
   problem_count: number;
+  /** Absent on older nodes. */
+  warnings?: string[];
 }
 
 const PATH = '/admin/snapshots';
@@ -55,8 +59,8 @@ export const create = (name: string) => exchange('POST', PATH, { name });
 
 export const remove = (name: string) => exchange('DELETE', `${PATH}/${step(name)}`);
 
-/** Brings collections back, and waits until that is done. */
-export async function restore(name: string, collections: string[]): Promise<void> {
+/** Brings collections back, and waits until that is done. Returns the warnings. */
+export async function restore(name: string, collections: string[]): Promise<string[]> {
   const path = `${PATH}/${step(name)}/restore`;
   let job = await exchange<RestoreJob>('POST', path, { collections });
   while (job.state !== 'done' && job.state !== 'refused') {
@@ -71,4 +75,5 @@ export async function restore(name: string, collections: string[]): Promise<void
     const example = first ? `, for example ${place}: ${first.message}` : '';
     throw new Error(`${plural(job.problem_count, 'document')} cannot be restored${example}`);
   }
+  return job.warnings ?? [];
 }

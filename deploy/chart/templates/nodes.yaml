@@ -29,7 +29,7 @@ spec:
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
-      # More than the preStop hook, drain_wait_ms and drain_ms_max together.
+      # More than the preStop hook, drain_wait_ms and twice drain_ms_max together.
       terminationGracePeriodSeconds: {{ add 60 $deregistration }}
       {{- with .Values.imagePullSecrets }}
       imagePullSecrets: {{- toYaml . | nindent 8 }}

@@ -36,7 +36,7 @@ pub(crate) struct Limits {
     pub(crate) requests_in_flight_max: u64,
     /// Duration after which a request is logged as slow.
     pub(crate) slow_request_ms: u64,
-    /// Time allowed for in-flight requests to finish during shutdown.
+    /// Time allowed for in-flight deliveries, and then again for requests, during shutdown.
     pub(crate) drain_ms_max: u64,
     /// Maximum cache size, allocated on demand and shared by documents, file blocks and search
     /// indexes. From 1 MiB to 1 TiB.

@@ -104,6 +104,8 @@ const ROUTES: &[(&str, &str, [u16; 5])] = &[
     ("GET", "/admin/snapshots/{snapshot}/differences", [401, 403, 403, IN, IN]),
     ("POST", "/admin/snapshots/{snapshot}/restore", [401, 403, 403, IN, IN]),
     ("GET", "/admin/restores/{restore}", [401, 403, 403, IN, IN]),
+    ("GET", "/admin/vacuum", [401, 403, 403, IN, IN]),
+    ("POST", "/admin/vacuum", [401, 403, 403, IN, IN]),
     ("GET", "/admin/backups/schedule", [401, 403, 403, IN, IN]),
     ("PUT", "/admin/backups/schedule", [401, 403, 403, IN, IN]),
     ("DELETE", "/admin/backups/schedule", [401, 403, 403, IN, IN]),

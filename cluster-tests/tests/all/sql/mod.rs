@@ -5,6 +5,7 @@ mod aged_data;
 mod alterations;
 mod api_writes;
 mod column_grants;
+mod deliveries;
 mod execution;
 mod exposed_schemas;
 mod extensions;
@@ -26,6 +27,7 @@ mod seeds;
 mod services;
 mod supabase_projects;
 mod text_search;
+mod vacuum;
 mod vault;
 mod views;
 

@@ -160,3 +160,43 @@ async fn rows_are_restored_only_into_definitions_that_they_fit() -> Result<()> {
     ensure!(rows == expected, "{rows}");
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_returns_or_names_every_column() -> Result<()> {
+    const SCHEMA: &str = "
+        create table contacts (id serial primary key, name text, phone text unique, age int);
+        create table calls (id int primary key, contact int references contacts);
+        insert into contacts (name, phone, age) values ('Ann', '555', 7);
+        insert into calls values (1, 1)";
+    let cluster = start_cluster(1, SCHEMA).await?;
+    let client = cluster.client(1);
+    let definitions = read_definitions(&client).await?;
+    check(&cluster, &["snapshot", "create", "good"], 0, &[]).await;
+    client.query_rows("alter table contacts drop phone").await?;
+    client.query_rows("alter table contacts rename name to title").await?;
+    let changes = ["contacts.phone was dropped", "contacts.name was renamed to title"];
+    check(&cluster, &["snapshot", "diff", "good"], 0, &changes).await;
+    check(&cluster, &["snapshot", "restore", "good"], 0, &["\"phone\"", "not restored"]).await;
+
+    client.query_rows("alter table contacts add phone text default 'new'").await?;
+    check(&cluster, &["sql", "--batched", "alter table contacts alter age type text"], 0, &[])
+        .await;
+    let changes = ["phone was dropped", "phone was added", "contacts.age was"];
+    check(&cluster, &["snapshot", "diff", "good"], 0, &changes).await;
+    check(&cluster, &["snapshot", "create", "altered"], 0, &[]).await;
+    client.query_rows("drop table calls, contacts").await?;
+    restore(&cluster, "good").await?;
+    let restored = read_definitions(&client).await?;
+    ensure!(restored == definitions, "expected {definitions}, got {restored}");
+    client.query_rows("insert into contacts (name) values ('Bob')").await?;
+    let rows = json!([[1, "Ann", "555", 7], [2, "Bob", null, null]]);
+    expect_rows(&client, "select * from contacts order by id", rows).await?;
+    expect_sqlstate(&client.post("/rest/v1/contacts", &json!({ "phone": "555" })).await?, "23505")?;
+    expect_sqlstate(&client.delete("/rest/v1/contacts?id=eq.1").await?, "23503")?;
+
+    // The later snapshot still has its own columns.
+    client.query_rows("drop table calls, contacts").await?;
+    restore(&cluster, "altered").await?;
+    expect_rows(&client, "select title, phone, age from contacts", json!([["Ann", "new", "7"]]))
+        .await
+}

@@ -6,7 +6,7 @@ use serde_json::{Map, Value, json};
 
 use super::*;
 use crate::catalog::column_changes::{COLUMN_CHANGES_MAX, follow_field};
-use crate::testing::{command, create_index, patch, restore, snapshot};
+use crate::testing::{command, create_index, patch, replay, restore, snapshot};
 
 type Rows = BTreeMap<String, Map<String, Value>>;
 
@@ -47,6 +47,15 @@ fn get(leader: &TestLeader, collection: &str, id: &str) -> Value {
     let view = leader.node.view();
     let found = view.get(&view.collection(collection).unwrap(), id).unwrap();
     read_fields(&found.unwrap().body).into()
+}
+
+/// The step of a vacuum that rewrites the rows `ids`.
+fn erase(leader: &TestLeader, ids: &[&str]) -> Command {
+    command(Op::EraseDroppedValues(proto::EraseDroppedValues {
+        collection_id: leader.node.view().collection("c").unwrap().id,
+        ids: ids.iter().map(|id| (*id).to_owned()).collect(),
+        up_to_revision: leader.node.view().revision(),
+    }))
 }
 
 #[track_caller]
@@ -95,6 +104,9 @@ fn random_changes_read_as_if_every_version_was_rewritten() {
                     row.extend(value.filter(|_| !change.1.is_empty()).map(|it| (to.into(), it)));
                 }
             }
+            if dice.once_in(3) {
+                leader.decide(&erase(&leader, &["0", "1", "2", "3"]));
+            }
             // Otherwise the next command finds this one pending.
             if dice.once_in(3) {
                 leader.append();
@@ -107,6 +119,7 @@ fn random_changes_read_as_if_every_version_was_rewritten() {
         check_indexes(&mut leader);
         let view = leader.node.view();
         let collection = view.collection("c").unwrap();
+        assert_eq!(replay(&leader.log, &mut dice).digest(), leader.node.digest(), "seed {seed}");
         let events = view.changes(&collection, start, 100, usize::MAX).unwrap().items;
         assert_eq!(events.len(), states.len());
         for ((revision, id, rows), event) in states.iter().zip(events) {
@@ -199,4 +212,36 @@ fn a_full_list_accepts_changes_once_no_version_needs_the_old_ones() {
 fn column_changes_need_feature_level_9() {
     let outcome = TestLeader::at_first_level().submit(&alter(&[("a", "", "")]));
     assert_eq!(find_code(&outcome), Some("upgrade_unfinished"));
+}
+
+#[test]
+fn a_vacuum_erases_only_the_dropped_values_that_no_snapshot_has() {
+    let mut leader = TestLeader::new();
+    leader.submit(&put("c", "1", r#"{"early":1,"late":2,"old":3}"#));
+    leader.submit(&alter(&[("early", "", ""), ("old", "new", "")]));
+    leader.submit(&snapshot("between"));
+    leader.submit(&alter(&[("late", "", "")]));
+    let count_bytes = |leader: &TestLeader| {
+        let view = leader.node.view();
+        view.stats(&view.collection("c").unwrap()).unwrap().bytes as usize
+    };
+    let before = count_bytes(&leader);
+    assert!(leader.submit(&erase(&leader, &["1", "missing"])).changed);
+    assert!(!leader.submit(&erase(&leader, &["1"])).changed);
+    assert_eq!(before - count_bytes(&leader), r#","early":1"#.len());
+    assert_eq!(get(&leader, "c", "1"), json!({ "new": 3 }));
+    leader.submit(&restore("job", "between", "c", "copy"));
+    leader.restore(10);
+    assert_eq!(get(&leader, "copy", "1"), json!({ "late": 2, "new": 3 }));
+}
+
+#[test]
+fn a_vacuum_waits_only_for_earlier_views() {
+    let leader = TestLeader::new();
+    let earlier = leader.node.view();
+    let views = leader.node.engine().begin_vacuum().unwrap();
+    let _later = leader.node.view();
+    assert!(!views.are_closed());
+    std::mem::drop(earlier);
+    assert!(views.are_closed());
 }

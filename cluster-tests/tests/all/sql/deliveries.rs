@@ -1,0 +1,101 @@
+//! Orderly restarts and leadership transfers neither repeat nor drop deliveries.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use cluster_tests::{Cluster, Options};
+use serde_json::{Value, json};
+use tokio::io::AsyncWriteExt;
+
+use super::SOON;
+use crate::mock_http::{read_request, start_server};
+
+/// The receiver's latency, which keeps calls in flight when a node stops.
+const RESPONSE_DELAY: Duration = Duration::from_millis(100);
+const ROWS: usize = 400;
+
+/// A cluster, and a mock that records the `record.id` of each request.
+struct DeliveryTest {
+    cluster: Cluster,
+    url: String,
+    received: Arc<Mutex<Vec<u64>>>,
+}
+
+impl DeliveryTest {
+    async fn start(nodes: usize) -> Result<Self> {
+        let args = vec!["--private-networks=127.0.0.1/32".to_owned()];
+        let cluster = Cluster::start(nodes, Options { args, ..Options::unproxied() }).await?;
+        cluster.define_sql("alter database postgres set aerodb.postgres_rules = on").await?;
+        let received = Arc::new(Mutex::new(Vec::new()));
+        let log = received.clone();
+        let url = start_server(move |mut connection| {
+            let log = log.clone();
+            async move {
+                let body: Value = serde_json::from_slice(&read_request(&mut connection).await?.1)?;
+                log.lock().unwrap().push(body["record"]["id"].as_u64().context("no ID")?);
+                tokio::time::sleep(RESPONSE_DELAY).await;
+                Ok(connection.write_all(b"HTTP/1.1 204 OK\r\nconnection: close\r\n\r\n").await?)
+            }
+        });
+        Ok(Self { cluster, url: url.await, received })
+    }
+
+    /// Waits for `count` different IDs, and returns the number of requests.
+    async fn wait_for_rows(&self, count: usize) -> Result<usize> {
+        let have_arrived = || async {
+            let received = self.received.lock().unwrap();
+            let distinct = received.iter().collect::<BTreeSet<_>>().len();
+            ensure!(distinct >= count, "{distinct} of {count} have arrived");
+            Ok(received.len())
+        };
+        self.cluster.wait_until(SOON, "the deliveries", have_arrived).await
+    }
+
+    async fn restart_leader(&self) -> Result<()> {
+        let leader = self.cluster.node(self.cluster.wait_leader(SOON).await?.id);
+        leader.terminate(SOON).await?;
+        leader.start()?;
+        self.cluster.wait_ready(SOON).await
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_webhook_continues_within_a_transaction_on_the_next_leader() -> Result<()> {
+    let test = DeliveryTest::start(3).await?;
+    let client = test.cluster.client(1);
+    client.query_rows("create table orders (id int primary key)").await?;
+    let triggers = json!([{ "kind": "database", "collection": "orders" }]);
+    client
+        .put("/admin/webhooks/orders", &json!({ "url": test.url, "triggers": triggers }))
+        .await?
+        .ok()?;
+    client.query_rows(&format!("insert into orders select generate_series(1, {ROWS})")).await?;
+    test.wait_for_rows(ROWS / 10).await?;
+    let follower = test.cluster.wait_leader(SOON).await?.id % 3 + 1;
+    let path = format!("/cluster/nodes/{follower}/promote");
+    let promote = || async { client.post(&path, &json!({})).await?.ok() };
+    test.cluster.wait_until(SOON, "the promotion", promote).await?;
+    test.wait_for_rows(ROWS / 2).await?;
+    test.restart_leader().await?;
+    assert_eq!(test.wait_for_rows(ROWS).await?, ROWS);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stopping_node_finishes_the_requests_that_it_has_claimed() -> Result<()> {
+    let test = DeliveryTest::start(1).await?;
+    let send = format!(
+        "select net.http_post('{}', jsonb_build_object('record', jsonb_build_object('id', n)))
+         from generate_series(1, {ROWS}) n",
+        test.url
+    );
+    test.cluster.client(1).query_rows(&send).await?;
+    for part in 1..=5 {
+        test.wait_for_rows(part * ROWS / 6).await?;
+        test.restart_leader().await?;
+    }
+    assert_eq!(test.wait_for_rows(ROWS).await?, ROWS);
+    Ok(())
+}

@@ -96,7 +96,8 @@ impl RaftNode {
         }
     }
 
-    fn is_quorum_loss_suspected(&self) -> bool {
+    /// Whether the latest reports indicate quorum loss.
+    pub(crate) fn is_quorum_loss_suspected(&self) -> bool {
         // Every write runs this check. In a healthy cluster, the first comparison returns early.
         let last = self.upkeep.last_quorum.lock().unwrap_or(self.upkeep.started);
         let age = self.upkeep.clock.monotonic().saturating_sub(last);

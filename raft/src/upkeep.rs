@@ -187,6 +187,7 @@ fn update_raft_metrics(node: &RaftNode) {
 async fn poll_members(node: Arc<RaftNode>, round: u64) {
     // Raft reports no change when a quorum times out, so refresh the gauges here too.
     update_raft_metrics(&node);
+    node.record_own_commit_report();
     members::vault_keys::compare_vault_keys(&node);
     let others: Vec<u64> = node.network.peers.others().into_keys().collect();
     let leader = node.consensus.leadership.borrow().leader;

@@ -27,7 +27,8 @@ pub enum ReadConsistency {
     },
     /// This node's current state, however old.
     Stale {
-        /// The maximum age of the data, if any.
+        /// The maximum age of the data, if any. A node that cannot vouch for it asks the leader,
+        /// unless the read's timeout is zero.
         max_staleness: Option<Duration>,
     },
     /// At least `revision`. If this node is behind it, a linearizable read checks whether the
@@ -90,13 +91,46 @@ impl RaftNode {
             }
             ReadConsistency::Stale { max_staleness } => {
                 let age = self.estimate_age();
-                match (max_staleness, age) {
-                    (Some(max), Some(age)) if age > max => Err(Error::TooStale { age }),
-                    (Some(_), None) => Err(Error::TooStale { age: Duration::MAX }),
-                    _ => Ok(FreshView { view: self.storage.local_view()?, age }),
+                if let Some(max) = max_staleness
+                    && age.is_none_or(|age| age > max)
+                {
+                    // Boxed, so that this rare path does not enlarge the future of every read.
+                    let confirmed = Box::pin(self.confirm_age(timeout.min(max))).await;
+                    return confirmed.ok_or(Error::TooStale { age: age.unwrap_or(Duration::MAX) });
                 }
+                Ok(FreshView { view: self.storage.local_view()?, age })
             }
         }
+    }
+
+    /// Gets a view that is at most `age_max` old from a ReadIndex round. The estimate of the age
+    /// relies on periodic reports, which a healthy node lacks just after a restart or an election.
+    /// A node that is cut off returns `None` without waiting.
+    async fn confirm_age(&self, age_max: Duration) -> Option<FreshView> {
+        if age_max.is_zero() || self.is_quorum_loss_suspected() {
+            return None;
+        }
+        let begun = self.upkeep.clock.monotonic();
+        let deadline = Instant::now() + age_max;
+        let confirming = async {
+            let mut recovered = self.upkeep.recovered.subscribe();
+            recovered.wait_for(|recovered| *recovered).await.ok()?;
+            self.read_linearizable(deadline).await.ok()
+        };
+        let view = timeout_at(deadline, confirming).await.ok()??.view;
+        self.upkeep.commit_reports.lock().record(begun, view.applied_index());
+        let age = self.upkeep.clock.monotonic().saturating_sub(begun);
+        (age <= age_max).then_some(FreshView { view, age: Some(age) })
+    }
+
+    /// On the leader, records the commit report that it gives to its followers, so that it still
+    /// knows the age of its data after it steps down.
+    pub(crate) fn record_own_commit_report(&self) {
+        let now = self.upkeep.clock.monotonic();
+        let Some(age) = self.quorum_age() else { return };
+        // An applied entry may be acknowledged before Raft updates its own commit index.
+        let committed = self.consensus.committed_index().max(self.storage.applied.borrow().index);
+        self.upkeep.commit_reports.lock().record(now.saturating_sub(age), committed);
     }
 
     /// Returns a linearizable view without waiting, if this node is the sole voter or holds a

@@ -46,6 +46,9 @@ pub const SKIP_TRIGGERS: &str = "aerodb-skip-triggers";
 pub const KEY_BYTES_MAX: usize = 1_024;
 /// Maximum staleness of the state that a node uses to authorize a caller.
 pub(crate) const RIGHTS_AGE_MAX: Duration = Duration::from_secs(5);
+/// State that is recent enough to authorize users.
+pub(crate) const RECENT_STATE: aerodb_raft::ReadConsistency =
+    aerodb_raft::ReadConsistency::Stale { max_staleness: Some(RIGHTS_AGE_MAX) };
 /// Maximum length of an access token, which includes the user's metadata.
 pub const TOKEN_BYTES_MAX: usize = 16 << 10;
 

@@ -8,12 +8,11 @@ use aerodb_engine::filter::Filter;
 use aerodb_engine::policy::DocumentAccess;
 use aerodb_engine::view::{ChangeKind, EventImages, FeedEvent, FeedRange, QueryError, StateView};
 use aerodb_engine::work::WorkMeter;
-use aerodb_raft::ReadConsistency;
 use bytes::Bytes;
 
 use super::filter_work::page_meter;
 use super::{FeedHandle, Options, SubscriptionRequest};
-use crate::caller::RIGHTS_AGE_MAX;
+use crate::caller::{RECENT_STATE, RIGHTS_AGE_MAX};
 use aerodb_api_http::error::Problem;
 use aerodb_api_http::panics;
 
@@ -146,7 +145,7 @@ pub(super) async fn read_changes(
         // A partitioned node could apply outdated policies.
         feed.0
             .node
-            .read(ReadConsistency::Stale { max_staleness: Some(RIGHTS_AGE_MAX) }, RIGHTS_AGE_MAX)
+            .read(RECENT_STATE, RIGHTS_AGE_MAX)
             .await?;
     }
     let view = match &wanted.view {

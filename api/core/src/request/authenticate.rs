@@ -147,10 +147,14 @@ pub async fn caller(
     // Record the caller even if authorization fails.
     record_caller(known.shared_id());
     let caller = Caller::authorized(known, access)?;
-    if !access.is_without_leader() {
-        state.check_age(&caller).await?;
+    if access.is_without_leader() || state.check_age(&caller).await.is_ok() {
+        return Ok(caller);
     }
-    Ok(caller)
+    state.wait_until_recent().await?;
+    // The entries that this node has just applied may have revoked the secret.
+    let view = state.local()?;
+    let known = Box::pin(identify(state, secret, &view)).await?;
+    Caller::authorized(Arc::new(known), access)
 }
 
 /// Identifies a secondary API key that accompanies the caller's credential, using this node's local

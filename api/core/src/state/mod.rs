@@ -39,7 +39,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::audit::{AuditedReader, DocumentReadLog};
-use crate::caller::{Caller, KeySetCache, LastCaller, RIGHTS_AGE_MAX};
+use crate::caller::{Caller, KeySetCache, LastCaller, RECENT_STATE};
 use crate::feed;
 use crate::slow_queries::SlowQueries;
 use aerodb_api_blobs::ContentService;
@@ -481,8 +481,8 @@ impl ApiState {
         caller: &Caller,
         consistency: ReadConsistency,
     ) -> Result<(Arc<StateView>, Option<Duration>), Problem> {
-        if !matches!(consistency, ReadConsistency::Linearizable) {
-            self.check_age(caller).await?;
+        if !matches!(consistency, ReadConsistency::Linearizable) && !caller.is_service() {
+            self.wait_until_recent().await?;
         }
         let read = self.fresh(consistency).await?;
         caller.confirm(&read.view)?;
@@ -491,18 +491,25 @@ impl ApiState {
 
     /// Fails if this node's state is too stale to authorize the caller. Otherwise a partitioned
     /// node would accept revoked sessions indefinitely. Service keys are exempt.
+    ///
+    /// It never waits, so it also vouches for a view that was taken just before.
     pub async fn check_age(&self, caller: &Caller) -> Result<(), Problem> {
         if !caller.is_service() {
             // Boxed to keep the future small for service keys, which send most requests.
-            Box::pin(self.fresh(ReadConsistency::Stale { max_staleness: Some(RIGHTS_AGE_MAX) }))
-                .await?;
+            Box::pin(panics::of_cluster(self.0.handle.read(RECENT_STATE, Duration::ZERO))).await?;
         }
         Ok(())
     }
 
+    /// Waits until this node's state is recent enough to authorize users, as after a restart.
+    /// Callers that were resolved before the wait must be checked again.
+    pub(crate) async fn wait_until_recent(&self) -> Result<(), Problem> {
+        Box::pin(self.fresh(RECENT_STATE)).await.map(drop)
+    }
+
     /// Returns a view at the requested consistency, without checking a caller.
     pub async fn fresh(&self, consistency: ReadConsistency) -> Result<FreshView, Problem> {
-        // A stale read does not wait.
+        // A stale read rarely waits.
         let is_stale = matches!(consistency, ReadConsistency::Stale { .. });
         let _stage = (!is_stale).then(|| begin_stage(RequestStage::ReadIndex));
         let reading = self.0.handle.read(consistency, self.options().read_timeout);

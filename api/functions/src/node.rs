@@ -114,7 +114,9 @@ pub fn start(state: &ApiState, api: LocalApi) {
     tokio::spawn(load_all(state.clone()));
     watch::start(state.clone());
     super::jobs::dispatcher::start(state.clone());
-    let (stopped, state) = (state.shutdown().clone(), state.clone());
+    // Requests that are served during the shutdown still call functions and auth hooks.
+    let stopped = state.handle().watch_stop();
+    let state = state.clone();
     tokio::spawn(async move {
         stopped.cancelled().await;
         // It holds the state, which holds this.

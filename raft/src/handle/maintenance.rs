@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use aerodb_proto as proto;
 use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
 
 use super::Handle;
 use crate::error::Error;
@@ -98,6 +99,12 @@ impl Handle {
     /// removed.
     pub fn set_serving(&self, serving: bool) {
         self.node.upkeep.plans.set_serving(serving);
+    }
+
+    /// Returns a token that is cancelled when replication stops, after the last client request has
+    /// finished. Services that requests depend on must run until then.
+    pub fn watch_stop(&self) -> CancellationToken {
+        self.node.upkeep.stop.child_token()
     }
 
     /// Marks the node as not ready and stops it from standing for election. It keeps serving.

@@ -154,7 +154,7 @@ pub(crate) async fn find_grant(
 /// Responds to lookups from other nodes until this node stops.
 pub async fn serve_token_lookups(state: ApiState) {
     let mut inbox = state.handle().messages().inbox(TOPIC);
-    let stopped = state.shutdown().clone();
+    let stopped = state.handle().watch_stop();
     while let Some(Some(message)) = stopped.run_until_cancelled(inbox.next()).await {
         let grant = find_local_grant(&state, &String::from_utf8_lossy(&message.body));
         message.answer(serde_json::to_vec(&grant).unwrap_or_default());

@@ -143,10 +143,7 @@ pub(super) async fn read_changes(
     let place = feed.0.reads.clone().acquire_owned().await.map_err(Problem::internal)?;
     if wanted.caller.is_bound_by_policies() {
         // A partitioned node could apply outdated policies.
-        feed.0
-            .node
-            .read(RECENT_STATE, RIGHTS_AGE_MAX)
-            .await?;
+        feed.0.node.read(RECENT_STATE, RIGHTS_AGE_MAX).await?;
     }
     let view = match &wanted.view {
         Some(view) => view.clone(),

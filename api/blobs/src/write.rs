@@ -178,8 +178,9 @@ async fn store(
     let mut asked = shared.reachable(&voters);
     let others = asked.iter().map(|node| remote(shared.clone(), *node, frame.clone()).boxed());
     let mut writing: FuturesUnordered<BoxFuture<'static, _>> = others.collect();
-    writing.push(local(shared.clone(), upload, chunk.hash, frame).boxed());
+    writing.push(local(shared.clone(), upload, chunk.hash, frame.clone()).boxed());
     asked.insert(own);
+    let mut skipped: Vec<u64> = voters.iter().copied().filter(|id| !asked.contains(id)).collect();
     let (mut stored, mut is_full) = (0, false);
     while let Some((node, written)) = writing.next().await {
         asked.remove(&node);
@@ -189,6 +190,11 @@ async fn store(
                 tracing::debug!(node, ?refused, %upload, "a peer failed to store a chunk");
                 is_full |= refused == ChunkRefusal::Full;
                 shared.note_away(node);
+                // In a rolling restart, the node that failed before this one is back by now.
+                for voter in skipped.drain(..) {
+                    asked.insert(voter);
+                    writing.push(remote(shared.clone(), voter, frame.clone()).boxed());
+                }
             }
         }
         if stored >= needed {

@@ -55,6 +55,11 @@ impl TestClient {
         Ok(Self { http, base: base.into(), token: token.map(str::to_owned) })
     }
 
+    /// The node's URL.
+    pub fn url(&self) -> &str {
+        &self.base
+    }
+
     /// A client with the same token that talks to the node at `base`.
     pub fn at(&self, base: impl Into<String>) -> Self {
         Self { base: base.into(), ..self.clone() }

@@ -357,6 +357,15 @@ impl Cluster {
         .await
     }
 
+    /// Makes a node the leader, and retries while it is not eligible.
+    pub async fn promote(&self, id: NodeId, deadline: Duration) -> Result<()> {
+        let path = format!("/cluster/nodes/{id}/promote");
+        self.wait_until(deadline, &format!("node {id} to lead"), || async {
+            self.client(id).request(Method::POST, &path).send().await?.expect_status(200).map(drop)
+        })
+        .await
+    }
+
     /// Waits until all running nodes say that they are ready.
     pub async fn wait_ready(&self, deadline: Duration) -> Result<()> {
         self.wait_until(deadline, "all running nodes to be ready", || async {

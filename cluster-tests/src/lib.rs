@@ -54,6 +54,7 @@ mod skip;
 mod sql;
 mod stalls;
 mod supabase_project;
+pub mod users;
 mod wait;
 pub mod workload;
 

@@ -66,6 +66,7 @@ mod scrub;
 mod searches;
 mod sessions;
 mod shared_settings;
+mod signed_in;
 mod snapshot;
 mod snapshots;
 mod sql;

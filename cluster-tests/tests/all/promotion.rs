@@ -4,6 +4,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::ensure;
+use cluster_tests::users::UserLoad;
 use cluster_tests::workload::{BackgroundLoad, Options as Work, TimedLoadRequest};
 use cluster_tests::{
     BlockedTraffic, Cluster, ClusterTestLeader, NodeId, Options, StallRecorder, TestAnswer, figure,
@@ -101,6 +102,18 @@ async fn replicas_are_promoted_and_clients_do_not_notice() {
         inexcusable.is_empty(),
         "longer than {PAUSE_MAX:?}, and the machine had time: {inexcusable:?}"
     );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn twenty_promotions_fail_no_request_of_signed_in_users() {
+    let cluster = Cluster::start(3, Options::unproxied()).await.unwrap();
+    let users = UserLoad::start(&cluster, cluster.install_user_app(9).await.unwrap());
+    for _ in 0..20 {
+        users.wait_for_round().await.unwrap();
+        let next = cluster.wait_leader(SOON).await.unwrap().id % 3 + 1;
+        cluster.promote(next, PROMOTE_TIMEOUT).await.unwrap();
+    }
+    users.finish(|_| false).await.unwrap();
 }
 
 /// A cluster that is held to changing nothing.

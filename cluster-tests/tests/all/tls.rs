@@ -8,6 +8,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use cluster_tests::users::{UserFailureKind, UserLoad};
 use cluster_tests::workload::{BackgroundLoad, Options as Work};
 use cluster_tests::{
     CERTIFICATES, ChildGuard, Cluster, Exposition, Options, PortLease, SERVICE_KEY, binary,
@@ -160,6 +161,7 @@ async fn tls_refuses_foreign_nodes_and_heartbeats_go_on() {
 async fn a_rolling_restart_with_new_certificates_fails_no_request() {
     let cluster =
         Cluster::start(3, Options { proxy: false, tls: true, ..Options::default() }).await.unwrap();
+    let users = UserLoad::start(&cluster, cluster.install_user_app(6).await.unwrap());
     let work = Work { clients: 4, rest: Some(Duration::from_millis(10)), ..Work::default() };
     let load = BackgroundLoad::start(&cluster, work).await.unwrap();
     let subjects = cluster.nodes().iter().map(|node| {
@@ -172,6 +174,7 @@ async fn a_rolling_restart_with_new_certificates_fails_no_request() {
     restart.args(["cluster", "restart", "--url", &urls.join(",")]).env("AERODB_TOKEN", SERVICE_KEY);
     let restarted = restart.output().await.unwrap();
     assert!(restarted.status.success(), "{}", String::from_utf8_lossy(&restarted.stderr));
+    users.finish(|failed| failed.failure.kind == UserFailureKind::NodeAway).await.unwrap();
     load.wait_progress(50, SOON).await.unwrap();
     let report = load.stop().await;
     eprintln!("{}", report.figures());

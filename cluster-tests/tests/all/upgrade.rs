@@ -1,13 +1,14 @@
 //! Rolling upgrades: nodes of each released program are replaced by today's one after the other,
 //! under writes. Backups of released programs are restored by today's.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::ensure;
+use cluster_tests::users::{UserFailureKind, UserLoad};
 use cluster_tests::workload::{BackgroundLoad, Options as Work};
 use cluster_tests::{Cluster, NodeId, Options, SQL_FEATURE_LEVEL, binary, skip_test};
-use reqwest::Method;
 use serde_json::json;
 use tokio::process::Command;
 
@@ -38,27 +39,27 @@ const FAILURES: [&str; 8] = [
 struct RollingUpgradeTest {
     cluster: Cluster,
     load: BackgroundLoad,
+    /// `None` if the release lacks features that their app needs.
+    users: Option<UserLoad>,
+    /// When each node was last started with another binary.
+    replaced_at: BTreeMap<NodeId, Instant>,
 }
 
 impl RollingUpgradeTest {
     /// Stops a node as an operator does, and starts `program` on its data.
-    async fn replace(&self, id: NodeId, program: &Path) {
+    async fn replace(&mut self, id: NodeId, program: &Path) {
         let node = self.cluster.node(id);
         let ended = node.terminate(SOON).await.unwrap();
         assert!(ended.success(), "node {id} ended with {ended}");
         node.set_binary(program);
+        self.replaced_at.insert(id, Instant::now());
         node.start().unwrap();
         self.cluster.wait_ready(SOON).await.unwrap();
         self.go_on().await;
     }
 
     async fn lead(&self, id: NodeId) {
-        let client = self.cluster.client(id);
-        let promote = || async {
-            let request = client.request(Method::POST, &format!("/cluster/nodes/{id}/promote"));
-            request.timeout(SOON).send().await?.expect_status(200)
-        };
-        self.cluster.wait_until(SOON, &format!("node {id} to lead"), promote).await.unwrap();
+        self.cluster.promote(id, SOON).await.unwrap();
         self.go_on().await;
     }
 
@@ -80,6 +81,9 @@ impl RollingUpgradeTest {
 
     async fn go_on(&self) {
         self.load.wait_progress(WRITES, SOON).await.unwrap();
+        if let Some(users) = &self.users {
+            users.wait_for_round().await.unwrap();
+        }
         self.cluster.check_alive().unwrap();
     }
 }
@@ -174,9 +178,15 @@ async fn upgrade_from(released: &Path) {
     let cluster = Cluster::start_binary(released, 3, Options::unproxied()).await.unwrap();
     restore_backup_of(released, &cluster).await;
     write_times(&cluster).await;
+    let level = cluster.status(1).await.unwrap()["nodes"][0]["feature_level"].as_u64();
+    let users = if level >= Some(POSTGRES_RULES_FEATURE_LEVEL) {
+        Some(UserLoad::start(&cluster, cluster.install_user_app(3).await.unwrap()))
+    } else {
+        None
+    };
     let load =
         BackgroundLoad::start(&cluster, Work { clients: 6, ..Work::default() }).await.unwrap();
-    let upgrade = RollingUpgradeTest { cluster, load };
+    let mut upgrade = RollingUpgradeTest { cluster, load, users, replaced_at: BTreeMap::new() };
     upgrade.go_on().await;
 
     upgrade.replace(1, &today).await;
@@ -195,7 +205,16 @@ async fn upgrade_from(released: &Path) {
     let count = upgrade.cluster.client(2).call_rpc("count_times", &json!({})).await.unwrap();
     assert_eq!(count.body, 2, "{count}");
 
-    let RollingUpgradeTest { cluster, load } = upgrade;
+    let RollingUpgradeTest { cluster, load, users, replaced_at } = upgrade;
+    if let Some(users) = users {
+        let finished = users.finish(|failed| match failed.failure.kind {
+            UserFailureKind::NodeAway => true,
+            // Release 0.2.0 refuses users after it has stepped down or restarted.
+            UserFailureKind::Unavailable => failed.begun < replaced_at[&failed.node],
+            UserFailureKind::Incorrect => false,
+        });
+        finished.await.unwrap();
+    }
     let report = load.stop().await;
     let verified = report.verify(&cluster, SOON).await;
     eprintln!("verified: {verified:?}");

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use anyhow::ensure;
+use cluster_tests::users::UserLoad;
 use cluster_tests::workload::{BackgroundLoad, Options as Work};
 use cluster_tests::{Cluster, LinkTreatment, NodeId, Options, TestRequest, figure, median};
 use reqwest::Method;
@@ -45,6 +46,7 @@ async fn measure_latencies(cluster: &Cluster, id: NodeId) -> Value {
 async fn leadership_returns_to_the_preferred_zone() {
     let options = Options { args: vec!["--leader-leases".to_owned()], ..Options::default() };
     let cluster = Cluster::start(3, options).await.unwrap();
+    let users = cluster.install_user_app(6).await.unwrap();
     for (id, zone) in [(3, "--zone=c"), (2, "--zone=b"), (1, "--zone=a")] {
         cluster.node(id).add_args(&[zone, "--leader-zone=a"]);
         cluster.node(id).kill().unwrap();
@@ -58,6 +60,7 @@ async fn leadership_returns_to_the_preferred_zone() {
     }
     delay_links(&cluster);
     let load = BackgroundLoad::start(&cluster, Work::default()).await.unwrap();
+    let users = UserLoad::start(&cluster, users);
     assert_ne!(cluster.wait_leader(DEADLINE).await.unwrap().id, 1, "it must first stay healthy");
     let has_returned = || async {
         ensure!(cluster.leader().await.is_some_and(|leader| leader.id == 1));
@@ -66,6 +69,7 @@ async fn leadership_returns_to_the_preferred_zone() {
     cluster.wait_until(DEADLINE, "a leader in the preferred zone", has_returned).await.unwrap();
     let leader = cluster.wait_leader(DEADLINE).await.unwrap();
     load.wait_progress(50, DEADLINE).await.unwrap();
+    users.finish(|_| false).await.unwrap();
     let report = load.stop().await;
     assert!(report.failures.is_empty() && report.unresolved.is_empty(), "{:#?}", report.failures);
 

@@ -19,6 +19,7 @@ pub mod replay;
 pub mod seats;
 pub mod session;
 pub mod set;
+pub mod users;
 
 mod finding;
 mod last;

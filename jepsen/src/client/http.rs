@@ -1,9 +1,11 @@
 //! Operations as HTTP requests.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
+use cluster_tests::TestClient;
 use reqwest::header::{HeaderMap, IF_MATCH, IF_NONE_MATCH};
 use reqwest::{Method, RequestBuilder, Url};
 use serde_json::{Map, Value, json};
@@ -54,6 +56,21 @@ impl JepsenClient {
     /// The nodes.
     pub fn nodes(&self) -> Vec<u64> {
         self.endpoints.iter().map(|(node, _)| *node).collect()
+    }
+
+    /// Replaces the service key with `token`.
+    pub fn set_token(&mut self, token: &str) {
+        self.key = token.into();
+    }
+
+    /// A client of the cluster tests for each node.
+    ///
+    /// # Errors
+    /// If the HTTP client cannot be built.
+    pub fn build_test_clients(&self) -> Result<BTreeMap<u64, TestClient>> {
+        let client = TestClient::new("", Some(&self.key))?;
+        let at = |url: &Url| client.at(url.as_str().trim_end_matches('/'));
+        Ok(self.endpoints.iter().map(|(node, url)| (*node, at(url))).collect())
     }
 
     /// Sends `op` to `node`, once.

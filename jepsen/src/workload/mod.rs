@@ -8,7 +8,7 @@
 //! Places that are ready for what the product does not have yet: transactions over several
 //! documents come into `append.rs` (its checker, `checker/cycles`, already knows them); unique and
 //! index workloads need only a file here and a model in `checker/query.rs`; membership is a
-//! nemesis; rules need a second client with another key.
+//! nemesis.
 
 mod accounts;
 mod append;
@@ -23,6 +23,7 @@ mod register;
 mod seats;
 mod session;
 mod set;
+mod users;
 mod worker;
 
 use std::sync::Arc;
@@ -117,6 +118,11 @@ pub const ALL: &[NamedWorkload] = &[
         name: "files",
         about: "uploads at any node; whatever was acknowledged is read back, from every node at the end",
         make: || Arc::new(files::FilesWorkload::default()),
+    },
+    NamedWorkload {
+        name: "users",
+        about: "signed-in users under policies: the set, REST, token refresh, signed URLs, functions and realtime",
+        make: || Arc::new(users::UserWorkload::default()),
     },
     NamedWorkload {
         name: "append",

@@ -79,6 +79,11 @@ impl WorkloadClient {
         &self.client
     }
 
+    /// Sends the following operations with a user's access token.
+    pub fn set_token(&mut self, token: &str) {
+        self.client.set_token(token);
+    }
+
     /// Where it is recorded.
     pub fn recorder(&self) -> &HistoryRecorder {
         &self.recorder

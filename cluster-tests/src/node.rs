@@ -1,5 +1,6 @@
 //! One node of a cluster under test: a real process, and what can be done to it.
 
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{Read, Seek, SeekFrom, Write};
 use std::net::SocketAddr;
@@ -62,6 +63,8 @@ struct TestNodeState {
     binary: Option<PathBuf>,
     /// Additional arguments of its next starts.
     added_args: Vec<String>,
+    /// New values of flags for its next starts.
+    changed_flags: BTreeMap<&'static str, String>,
 }
 
 impl TestNode {
@@ -146,7 +149,11 @@ impl TestNode {
         state.starts += 1;
         writeln!(log, "--- harness: start {} of node {} ---", state.starts, self.id)?;
         let binary = state.binary.as_ref().unwrap_or(&setup.binary);
-        let args = [&setup.args[..], &state.added_args].concat();
+        let mut args = [&setup.args[..], &state.added_args].concat();
+        for (flag, value) in &state.changed_flags {
+            let position = args.iter().position(|arg| arg == flag);
+            args[position.with_context(|| format!("no flag {flag}"))? + 1].clone_from(value);
+        }
         let command = process::build_node_command(binary, &args, &setup.env, log)?;
         let child = match &setup.network {
             Some(network) => network.enter(self.id, || process::spawn(command)),
@@ -212,6 +219,11 @@ impl TestNode {
     /// Adds arguments to its next starts.
     pub fn add_args(&self, args: &[&str]) {
         self.look().added_args.extend(args.iter().map(|arg| (*arg).to_owned()));
+    }
+
+    /// Changes the value of a flag for its next starts.
+    pub fn change_flag(&self, flag: &'static str, value: &str) {
+        self.look().changed_flags.insert(flag, value.to_owned());
     }
 
     /// Kills it if it runs, and starts it again.

@@ -4,7 +4,7 @@
 //!
 //! `runner` coordinates a run: `world` starts the nodes, `workload` sends requests through
 //! `client`, and `nemesis` injects faults. `history` records the events, `checker` verifies them,
-//! and `report` presents the result.
+//! and `report` presents the result. `soak` is a separate test of resource usage over time.
 
 // A test tool stands outside of what is decided alike on every node: it may read clocks.
 #![allow(clippy::disallowed_methods)]
@@ -18,5 +18,6 @@ pub mod nemesis;
 pub mod planted;
 pub mod report;
 pub mod runner;
+pub mod soak;
 pub mod workload;
 pub mod world;

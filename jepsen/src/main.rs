@@ -10,6 +10,7 @@ use jepsen::cells::{self, MatrixCell};
 use jepsen::matrix::{self, RunMatrix};
 use jepsen::planted::{self, BUGS, PlantedBug, PlantedBuild};
 use jepsen::runner::{self, FaultRunConfig, RunResults, judge_again, run};
+use jepsen::soak::{AppSoakArgs, run_app_soak};
 use jepsen::{nemesis, workload};
 
 /// Tries to prove a cluster of real AeroDB processes wrong.
@@ -45,6 +46,8 @@ enum JepsenCommand {
     /// Builds, lists and hunts the bugs that stand in our own code on purpose; exit code 0 only if
     /// each is caught in time.
     Planted(PlantedArgs),
+    /// Runs an app under faults; exit code 0 only if nothing is lost and resource usage is steady.
+    Soak(AppSoakArgs),
 }
 
 #[derive(Args)]
@@ -203,6 +206,16 @@ fn execute(cli: &JepsenCli) -> Result<bool> {
             Ok(true)
         }
         JepsenCommand::Matrix(args) => run_matrix(args, cli.output),
+        JepsenCommand::Soak(args) => {
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+            let report = runtime.block_on(run_app_soak(args))?;
+            let text = match cli.output {
+                JepsenOutput::Human => report.render(),
+                JepsenOutput::Json => serde_json::to_string(&report)?,
+            };
+            writeln!(std::io::stdout(), "{text}")?;
+            Ok(report.problems.is_empty())
+        }
         JepsenCommand::Planted(args) => hunt_planted(args, cli.output),
     }
 }

@@ -267,7 +267,7 @@ pub trait KvSnapshot: Send + Sync {
 pub struct UnflushedData {
     /// Size in memory. On disk it may be a fraction of that.
     pub bytes: u64,
-    /// The number of pairs, counting every version and tombstone.
+    /// The number of pairs, counting overwritten versions but not deleted ones.
     pub pairs: u64,
 }
 

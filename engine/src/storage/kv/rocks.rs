@@ -7,6 +7,7 @@
 mod empty_ranges;
 mod framing;
 mod integrity;
+mod manifest;
 mod range_tracker;
 mod ranges;
 mod scan;
@@ -374,7 +375,7 @@ impl KvStore for RocksStore {
             let detail = "RocksDB reported a background error; see the file LOG of the store";
             return Err(Error::new(StoreErrorKind::Io, "compacting", detail));
         }
-        Ok(())
+        manifest::replace_manifest(&self.db)
     }
 
     fn take_skipped_keys(&self) -> u64 {
@@ -599,6 +600,24 @@ fn read_error(reads_disk: bool, what: &'static str, native: &rocksdb::Error) -> 
         ),
         _ => error(what, native),
     }
+}
+
+/// Converts and frees the error of a call to RocksDB's C API.
+///
+/// # Safety
+/// `error` must be null, or an error of that API which is not used afterwards.
+#[allow(unsafe_code)]
+unsafe fn check_c_error(what: &'static str, error: *mut std::ffi::c_char) -> Result<()> {
+    if error.is_null() {
+        return Ok(());
+    }
+    // SAFETY: an error is a NUL-terminated string that the caller owns and frees once.
+    let detail = unsafe {
+        let detail = std::ffi::CStr::from_ptr(error).to_string_lossy().into_owned();
+        librocksdb_sys::rocksdb_free(error.cast());
+        detail
+    };
+    Err(Error::new(StoreErrorKind::Io, what, detail))
 }
 
 /// An error while opening a store. A missing file counts as corruption.

@@ -240,7 +240,7 @@ impl StateView {
             true => 0.5,
             false => (bytes as f64 * ranges.factor() / all_bytes as f64).min(1.0),
         };
-        // The in-memory count can be too high, because it includes replaced and deleted pairs.
+        // The in-memory count can be too high, because it includes replaced pairs.
         let flushed = (all - all_unflushed as f64).max(0.0);
         Ok((unflushed as f64 * ranges.factor() + flushed * flushed_fraction).min(all))
     }

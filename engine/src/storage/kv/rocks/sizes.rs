@@ -7,7 +7,8 @@ use std::ptr;
 use librocksdb_sys as ffi;
 use rocksdb::{AsColumnFamilyRef, AsRawPtr, ColumnFamily, DB};
 
-use super::super::{Error, Result, StoreErrorKind, UnflushedData};
+use super::super::{Result, UnflushedData};
+use super::check_c_error;
 
 /// An upper bound on all keys: none starts with this many `0xff` bytes.
 const KEYS_END: [u8; 32] = [u8::MAX; 32];
@@ -35,8 +36,12 @@ pub(super) fn unflushed_between(
     // can be recovered from it.
     let all_bytes = estimate_size(db, family, &[], &KEYS_END, MEMORY)?.max(bytes);
     let count = |name| db.property_int_value_cf(family, name).ok().flatten().unwrap_or(0);
-    let all_pairs =
+    let entries =
         count("rocksdb.num-entries-active-mem-table") + count("rocksdb.num-entries-imm-mem-tables");
+    let tombstones =
+        count("rocksdb.num-deletes-active-mem-table") + count("rocksdb.num-deletes-imm-mem-tables");
+    // A tombstone is not a pair, and it cancels one.
+    let all_pairs = entries.saturating_sub(2 * tombstones);
     Ok(UnflushedData {
         bytes,
         pairs: (all_pairs as f64 * bytes as f64 / all_bytes as f64).round() as u64,
@@ -69,15 +74,7 @@ fn estimate_size(
             &mut bytes,
             &mut error,
         );
+        check_c_error("estimating a size", error)?;
     }
-    if error.is_null() {
-        return Ok(bytes);
-    }
-    // SAFETY: an error is a NUL-terminated string that the caller owns and frees once.
-    let detail = unsafe {
-        let detail = std::ffi::CStr::from_ptr(error).to_string_lossy().into_owned();
-        ffi::rocksdb_free(error.cast());
-        detail
-    };
-    Err(Error::new(StoreErrorKind::Io, "estimating a size", detail))
+    Ok(bytes)
 }

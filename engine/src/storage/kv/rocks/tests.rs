@@ -31,7 +31,7 @@ pub(super) fn store() -> (Arc<dyn KvStore>, TempDir) {
 
 /// Writes the steps as one batch: `key=value` puts, `-key` deletes, and `from..to` deletes a range.
 /// The prefix `B:` selects the second column family.
-fn write(store: &dyn KvStore, steps: &str) {
+pub(super) fn write(store: &dyn KvStore, steps: &str) {
     let mut batch = WriteBatch::new();
     for step in steps.split_whitespace() {
         let (cf, step) = step.strip_prefix("B:").map_or((A, step), |step| (B, step));

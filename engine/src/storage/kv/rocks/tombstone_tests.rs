@@ -9,7 +9,7 @@ use rand::{RngExt, SeedableRng};
 
 use super::range_tracker::RangeTracker;
 use super::scan::ScanOrder::{self, Ascending, Descending};
-use super::tests::{A, B, store};
+use super::tests::{A, B, store, write};
 use crate::storage::kv::{KvScan, KvSnapshot, KvStore, WriteBatch};
 
 const ALL: Range<u32> = 0..u32::MAX;
@@ -229,4 +229,30 @@ fn compact_removes_deleted_keys_from_all_files() {
     store.take_skipped_keys();
     assert_eq!(scan(&*store.snapshot(), ALL, Ascending), [9]);
     assert_eq!(store.take_skipped_keys(), 0);
+}
+
+#[test]
+fn compact_removes_deleted_keys_from_the_manifest() {
+    const SECRET: &str = "ann@example.com";
+    let (store, dir) = store();
+    let is_in_manifest = || {
+        let name = std::fs::read_to_string(dir.path().join("CURRENT")).unwrap();
+        let manifest = std::fs::read(dir.path().join(name.trim())).unwrap();
+        String::from_utf8_lossy(&manifest).contains(SECRET)
+    };
+    write(&*store, &format!("{SECRET}=1"));
+    store.flush().unwrap();
+    assert!(is_in_manifest());
+    write(&*store, &format!("-{SECRET}"));
+    store.compact(A, b"a", b"b").unwrap();
+    assert!(!is_in_manifest());
+}
+
+#[test]
+fn estimate_of_unflushed_pairs_omits_deleted_ones() {
+    let (store, _dir) = store();
+    put(&*store, 0..2_000);
+    delete(&*store, 0..1_900);
+    let unflushed = store.snapshot().unflushed_between(A, &key(0), &key(2_000)).unwrap();
+    assert!((1..=100).contains(&unflushed.pairs), "{unflushed:?}");
 }

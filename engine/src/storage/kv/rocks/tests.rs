@@ -427,6 +427,8 @@ fn compaction_backlog_counts_flushed_tables_beyond_the_usual() {
         families: spec.families,
         logging: spec.logging,
         synced: None,
+        empty_ranges: None,
+        skipped_keys: None,
     };
     let set_paused = |paused| {
         let option = [("disable_auto_compactions", paused)];

@@ -139,11 +139,15 @@ pub(super) async fn read_changes(
     (since, position): (u64, u32),
     changes_max: usize,
 ) -> Result<ChangeBatch, Problem> {
+    if wanted.caller.is_bound_by_policies() {
+        // A lagging node catches up here, so that it does not wait while holding a permit.
+        feed.0.node.read(RECENT_STATE, RIGHTS_AGE_MAX).await?;
+    }
     // No timeout: on a busy node, a subscription slows down instead of failing.
     let place = feed.0.reads.clone().acquire_owned().await.map_err(Problem::internal)?;
     if wanted.caller.is_bound_by_policies() {
         // A partitioned node could apply outdated policies.
-        feed.0.node.read(RECENT_STATE, RIGHTS_AGE_MAX).await?;
+        feed.0.node.read(RECENT_STATE, std::time::Duration::ZERO).await?;
     }
     let view = match &wanted.view {
         Some(view) => view.clone(),

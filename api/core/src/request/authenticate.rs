@@ -147,7 +147,12 @@ pub async fn caller(
     // Record the caller even if authorization fails.
     record_caller(known.shared_id());
     let caller = Caller::authorized(known, access)?;
-    if access.is_without_leader() || state.check_age(&caller).await.is_ok() {
+    if access.is_without_leader() || caller.is_service() {
+        return Ok(caller);
+    }
+    if state.check_age(&caller).await.is_ok() {
+        // The node may have caught up only after the view was taken.
+        caller.confirm(&*state.local()?)?;
         return Ok(caller);
     }
     state.wait_until_recent().await?;

@@ -13,7 +13,8 @@ pub(super) const RESPONSE_TIME_MAX: Duration = Duration::from_secs(15);
 /// What a failure means for the app.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum UserFailureKind {
-    /// The node is down or starting, or has closed a WebSocket. Clients move to another node.
+    /// The node is down or starting, or has stopped with a WebSocket open.
+    /// Clients move to another node.
     NodeAway,
     /// The node took the request and failed it, or did not respond. A write may have taken effect.
     Unavailable,

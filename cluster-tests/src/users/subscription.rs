@@ -3,6 +3,7 @@
 use futures::{SinkExt, StreamExt};
 use serde_json::{Value, json};
 use tokio::net::TcpStream;
+use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
 use tokio_tungstenite::tungstenite::{Error, Message};
 use tokio_tungstenite::{WebSocketStream, client_async};
 
@@ -81,6 +82,9 @@ impl RowSubscription {
         loop {
             match self.socket.next().await.transpose().map_err(classify_error)? {
                 Some(Message::Text(text)) => return ChannelMessage::parse(text.as_str()),
+                Some(Message::Close(Some(frame))) if frame.code != CloseCode::Restart => {
+                    return Err(Unavailable.because(format!("the WebSocket was closed: {frame}")));
+                }
                 end @ (Some(Message::Close(_)) | None) => {
                     return Err(NodeAway.because(format!("the WebSocket was closed: {end:?}")));
                 }

@@ -7,6 +7,8 @@ use super::{PERIODS, SAMPLES_PER_PERIOD};
 
 /// The periods in which caches fill, and the history of the initial load expires.
 const WARM_UP_PERIODS: usize = 4;
+/// The growth that is allowed for a curve that rises in every period after the warm-up.
+const UNBROKEN_RISE_PERCENT_MAX: f64 = 2.0;
 const MIB: f64 = (1 << 20) as f64;
 
 #[derive(Clone, Copy, Debug, Serialize)]
@@ -38,7 +40,10 @@ impl UsageCurve {
                 let steady = self.values.get(WARM_UP_PERIODS..PERIODS as usize)?;
                 let thirds: Vec<f64> = steady.chunks(steady.len() / 3).map(average).collect();
                 let [first, second, last] = thirds[..] else { unreachable!("not three thirds") };
-                let is_growing = last > first * (1.0 + percent_max / 100.0) && last > second;
+                let percent = (last / first - 1.0) * 100.0;
+                let always_rises = steady.is_sorted_by(|before, after| before < after);
+                let is_growing = (percent > percent_max && last > second)
+                    || (percent > UNBROKEN_RISE_PERCENT_MAX && always_rises);
                 is_growing.then(|| format!("{name} keeps growing: {thirds:.1?}"))
             }
             GrowthRule::Capped { max } => {
@@ -112,6 +117,7 @@ mod tests {
     #[test]
     fn only_growth_after_the_warm_up_fails_the_soak() {
         assert!(is_growing([50, 52, 54, 56, 58, 60, 62, 64, 66, 68]), "a leak");
+        assert!(is_growing([90, 91, 92, 93, 94, 95, 96, 97, 98, 99]), "a slow leak");
         assert!(is_growing([50, 50, 50, 50, 50, 50, 49, 49, 55, 65]), "a late leak");
         assert!(!is_growing([10, 20, 30, 40, 50, 51, 50, 52, 51, 52]), "a cache");
         assert!(!is_growing([50, 60, 70, 80, 50, 60, 70, 80, 90, 50]), "compactions");

@@ -30,6 +30,7 @@ create table audit_log (
 create table jobs (id bigint generated always as identity primary key, user_id uuid not null);
 create table job_totals (
   user_id uuid primary key, enqueued int not null default 0, completed int not null default 0);
+create table workers (id int primary key, seen_at timestamptz not null default now());
 
 create unique index on profiles (lower(handle));
 create index on members (user_id);
@@ -44,6 +45,7 @@ create index on tasks using gin (title gin_trgm_ops);
 create index on comments (task_id, created_at);
 create index on notifications (user_id, created_at desc);
 create index on notifications (task_id);
+create index on workers (seen_at desc);
 create index on audit_log (created_at);
 
 create function belongs_to(org int) returns boolean language sql stable security definer as
@@ -58,6 +60,8 @@ alter table notifications enable row level security;
 alter table audit_log enable row level security;
 alter table jobs enable row level security;
 alter table job_totals enable row level security;
+alter table workers enable row level security;
+create policy everyone on workers for select to authenticated using (true);
 create policy everyone on profiles for select to authenticated using (true);
 create policy team on orgs for select to authenticated using (belongs_to(id));
 create policy team on members for select to authenticated using (belongs_to(org_id));
@@ -67,26 +71,33 @@ create policy assigned on tasks for select to authenticated using (assignee_id =
 create policy team on comments to authenticated
   using (exists (select 1 from tasks t where t.id = comments.task_id and belongs_to(t.org_id)));
 create policy own on notifications to authenticated using (user_id = (select auth.uid()));
-grant all on profiles, orgs, members, projects, tasks, comments, notifications to authenticated;
+grant all on profiles, orgs, members, projects, tasks, comments, notifications, workers
+to authenticated;
 
 create function summarize(project int) returns table (status stage, total bigint)
 language sql stable as 'select status, count(*) from tasks where project_id = project group by 1';
 
--- A retry has no effect. After a lost job, the user's total stays behind for good.
-create function enqueue_job(number int) returns setof job_totals
+-- Enqueues a batch. A retry has no effect. After a lost batch, the user's total stays behind for good.
+create function enqueue_jobs(number int) returns setof job_totals
 language plpgsql security definer as $$
 begin
   update job_totals set enqueued = number where user_id = auth.uid() and enqueued = number - 1;
-  if found then insert into jobs (user_id) values (auth.uid()); end if;
+  if found then insert into jobs (user_id) select auth.uid() from generate_series(1, 15); end if;
   return query select * from job_totals where user_id = auth.uid() and enqueued = number;
 end $$;
-create function run_job() returns boolean language plpgsql security definer as $$
-declare sender uuid;
+-- Runs the oldest batch. The same 15 workers report each time, which makes them hot rows.
+create function run_jobs() returns int language plpgsql security definer as $$
+declare
+  job record;
+  total int := 0;
 begin
-  delete from jobs where id = (select id from jobs order by id limit 1)
-  returning user_id into sender;
-  update job_totals set completed = completed + 1 where user_id = sender;
-  return found;
+  for job in select id, user_id from jobs order by id limit 15 loop
+    delete from jobs where id = job.id;
+    update job_totals set completed = completed + 1 where user_id = job.user_id;
+    total := total + 1;
+    update workers set seen_at = now() where id = total;
+  end loop;
+  return total;
 end $$;
 grant execute on all functions in schema public to authenticated;
 

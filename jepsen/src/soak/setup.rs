@@ -15,6 +15,8 @@ use super::{AppSoakArgs, RECOVERY_TIME_MAX};
 pub(super) const TEAM_TASKS: u64 = 150;
 const CONCURRENT_SEEDS_MAX: usize = 3;
 const BACKUP_SCHEDULE: &str = "/admin/backups/schedule";
+/// The last two, the latest verified one, and one that is in progress or about to be deleted.
+const KEPT_BACKUPS_MAX: usize = 4;
 /// How long a backup and its verification may take.
 const BACKUP_TIME_MAX: Duration = Duration::from_secs(900);
 
@@ -80,6 +82,9 @@ pub(super) async fn verify_final_state(args: &AppSoakArgs, cluster: &Cluster) ->
     let seeded = args.tasks / TEAM_TASKS * TEAM_TASKS;
     ensure!(count[0][0] == seeded, "expected {seeded} seeded tasks, found {count}");
     wait_for_backup(cluster).await?;
+    let status = admin.get(BACKUP_SCHEDULE).await?.ok()?.body;
+    let kept = status["backups"].as_array().map_or(0, Vec::len);
+    ensure!(kept <= KEPT_BACKUPS_MAX, "old backups are not deleted: {status}");
     // Digests are comparable only while nothing writes.
     admin.delete(BACKUP_SCHEDULE).await?.ok()?;
     admin.query_rows("select cron.unschedule('prune-audit-log')").await?;

@@ -19,6 +19,8 @@ const REQUESTS: &str = include_str!("requests.txt");
 pub(super) const NEW_TASK_NUMBERS: u64 = 1_000_000_000;
 /// A new task is deleted this many rounds later.
 const TASK_LIFETIME_ROUNDS: u64 = 10;
+/// The jobs that `enqueue_jobs` in schema.sql creates.
+const BATCH_JOBS: u64 = 15;
 /// The run is aborted after this many unexpected failures.
 const UNEXPECTED_FAILURES_MAX: usize = 200;
 
@@ -57,13 +59,19 @@ impl SoakTraffic {
         }
     }
 
-    /// Returns an error if the run cannot continue.
-    fn record_failure(&self, step: &SoakStep, sent: Instant, failure: &UserFailure) -> Result<()> {
-        let description = format!("after {:.1?}, {step:?}: {failure}", sent - self.begun);
+    /// A failure is expected only if a node was down after `exposed_since`. Returns an error if the
+    /// run cannot continue.
+    fn record_failure(
+        &self,
+        step: &SoakStep,
+        exposed_since: Instant,
+        failure: &UserFailure,
+    ) -> Result<()> {
+        let description = format!("after {:.1?}, {step:?}: {failure}", self.begun.elapsed());
         ensure!(failure.kind != UserFailureKind::Incorrect, description);
-        let was_healthy = self.healthy_since.get().is_some_and(|since| since <= sent);
+        let was_healthy = self.healthy_since.get().is_some_and(|since| since <= exposed_since);
         let mut tally = self.tally.borrow_mut();
-        if was_healthy && failure.kind == UserFailureKind::Unavailable {
+        if was_healthy {
             eprintln!("{description}");
             tally.unexpected_failures.push(description);
         } else {
@@ -100,6 +108,8 @@ pub(super) struct SoakUser<'a> {
     /// The current round, from 1.
     round: u64,
     pace: Interval,
+    /// When the user last began to read from its subscription.
+    received_at: Instant,
 }
 
 impl<'a> SoakUser<'a> {
@@ -110,7 +120,7 @@ impl<'a> SoakUser<'a> {
         let first = traffic.begun + offset.min(traffic.duration / super::PERIODS);
         let mut pace = interval_at(first, traffic.request_interval);
         pace.set_missed_tick_behavior(MissedTickBehavior::Skip);
-        Self { traffic, team: team.into(), account, round: 0, pace }
+        Self { traffic, team: team.into(), account, round: 0, pace, received_at: traffic.begun }
     }
 
     /// Runs whole rounds until the time is over.
@@ -158,8 +168,15 @@ impl<'a> SoakUser<'a> {
         for (attempt, node) in nodes.enumerate() {
             self.pace.tick().await;
             let sent = Instant::now();
+            let exposed_since = match step {
+                // A WebSocket may have broken at any time since its last use.
+                SoakStep::Service(UserAction::Receive) => {
+                    std::mem::replace(&mut self.received_at, sent)
+                }
+                _ => sent,
+            };
             let Err(failure) = self.attempt_step(step, node, attempt).await else { break };
-            traffic.record_failure(step, sent, &failure)?;
+            traffic.record_failure(step, exposed_since, &failure)?;
             ensure!(begun.elapsed() < RECOVERY_TIME_MAX, "{step:?} keeps failing: {failure}");
         }
         traffic.tally.borrow_mut().requests += 1;
@@ -211,7 +228,10 @@ impl<'a> SoakUser<'a> {
                 ),
                 TEAM_TASKS / 2 + new_tasks,
             ),
-            (format!("completed + {pending} from job_totals where user_id = '{user}'"), round),
+            (
+                format!("completed + {pending} from job_totals where user_id = '{user}'"),
+                round * BATCH_JOBS,
+            ),
         ];
         for (query, expected) in checks {
             for node in &self.traffic.nodes {

@@ -1,5 +1,7 @@
 -- Runs after the rows are loaded.
 
+insert into workers (id) select generate_series(1, 500);
+
 create function stamp_task() returns trigger language plpgsql as $$
 begin
   new.updated_at := now();

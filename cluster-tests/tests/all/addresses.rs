@@ -161,3 +161,21 @@ async fn single_node_moves_by_itself_and_can_then_grow() -> Result<()> {
     wait_ready(&cluster, 3).await?;
     insert_row(&cluster, 3, 1).await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn copy_from_before_the_cluster_grew_does_not_lead_alone() -> Result<()> {
+    let mut cluster = start_cluster(1, Options::unproxied()).await?;
+    cluster.add(2, &[])?;
+    copy_node(&mut cluster, 1, 3, &[])?;
+    cluster.node(1).start()?;
+    cluster.node(2).start()?;
+    wait_until(SOON, "a second voter", || async {
+        ensure!(cluster.status(2).await?["quorum"]["size"] == 2);
+        Ok(())
+    })
+    .await?;
+    insert_row(&cluster, 1, 1).await?;
+    cluster.node(3).start()?;
+    wait_ready(&cluster, 3).await?;
+    insert_row(&cluster, 3, 2).await
+}

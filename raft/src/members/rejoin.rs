@@ -63,8 +63,8 @@ impl RaftNode {
         {
             return Ok(RejoinResult::Refused(SUPERSEDED.to_owned()));
         }
-        if let Some(obstacle) = self.find_move_obstacle(&sender, request).await? {
-            return Ok(RejoinResult::Pending(obstacle));
+        if let Some(obstacle) = self.find_move_obstacle(&sender, request, &records).await? {
+            return Err(Status::unavailable(obstacle));
         }
         let moved = MemberRecord {
             http_addr: request.http_addr.clone(),
@@ -90,6 +90,7 @@ impl RaftNode {
         &self,
         sender: &proto::Target,
         request: &proto::RejoinRequest,
+        other_records: &MemberRecords,
     ) -> Result<Option<String>, Status> {
         let level = self.storage.engine.meta().level_in_force();
         if level < proto::FEATURE_LEVEL_10 || sender.feature_level < level {
@@ -103,6 +104,20 @@ impl RaftNode {
                 "another process responds at the new address as node {other}: set a unique address \
                  with --advertise-peer"
             )));
+        }
+        // Running voters leave one at a time, so that writes keep their redundancy.
+        let members = self.network.peers.all();
+        let voters = self.network.peers.voters();
+        let unfinished = other_records.iter().find(|(id, record)| {
+            let has_arrived = voters.contains(id)
+                && members.get(id).is_some_and(|listed| listed.generation >= record.generation);
+            record.wanted == DesiredRole::Voter && record.generation > 0 && !has_arrived
+        });
+        if let Some((other, _)) = unfinished
+            && voters.contains(&sender.from)
+            && self.serves(sender.from).is_some()
+        {
+            return Ok(Some(format!("node {other} must finish its move first")));
         }
         let obstacle = self.find_removal_obstacle(sender.from);
         Ok(obstacle.map(|why| format!("its former address cannot be removed yet: {why}")))

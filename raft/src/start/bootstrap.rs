@@ -56,8 +56,8 @@ pub const REMOVED: &str = "this node was removed from the cluster; to rejoin, mo
 
 /// The error that the former process of a moved node receives.
 pub const SUPERSEDED: &str = "this node has moved to another address, so this copy of its data is \
-    no longer a member; run `aerodb cluster status` to find the node, or start this one with an \
-    empty data directory and --join to add it as a new member";
+    no longer a member; `aerodb cluster status` shows the node; if its move was interrupted, start \
+    it at the new address again; to add another member, use an empty data directory and --join";
 
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// The number of rounds after which a waiting node logs its reason again.
@@ -210,7 +210,10 @@ impl BootstrapContext<'_> {
                 survey.voters.values().filter(|status| status.requester_generation < generation);
             let unaware = name_nodes(unaware.map(|status| status.node_id));
             if !unaware.is_empty() {
-                return Ok(Err(format!("also run `aerodb cluster readdress` on {unaware}")));
+                return Ok(Err(format!(
+                    "also run `aerodb cluster readdress` on {unaware}; if you did, its data is \
+                     older: repeat the command on all nodes with --generation {generation}"
+                )));
             }
         }
         let own_addr = &self.options.peer_addr;

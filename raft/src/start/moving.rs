@@ -36,7 +36,8 @@ pub(super) struct PendingMove {
 /// The outcome of asking all known members once.
 enum RejoinRound {
     Admitted(proto::RejoinAdmission),
-    Waiting(String),
+    Started(String),
+    NotAccepted(String),
 }
 
 impl StartingNode {
@@ -75,27 +76,33 @@ impl StartingNode {
         );
         self.options.starting.set_step(&what);
         let mut contacts = self.list_contacts(pending);
-        if self.is_only_voter(pending, &contacts).await {
-            tracing::info!(former_addr, new_addr, "the only voter has a new peer address");
-            let updated = StoredNodeIdentity::update(&*self.storage.log_db, |record| {
-                record.peer_addr = new_addr
-            });
-            self.own = updated.map_err(|e| self.storage.data_error(e))?;
-            return Ok(());
-        }
+        let mut has_started = false;
         let admission = loop {
-            let found = self.peers.probe_address(former_addr).await;
-            if found.is_some_and(|status| status.incarnation == pending.incarnation) {
-                tracing::warn!("{what}; both reach this process, so the cluster keeps the former");
+            if self.is_only_voter(pending, &contacts).await {
+                tracing::info!(former_addr, new_addr, "the only voter has a new peer address");
+                let updated = StoredNodeIdentity::update(&*self.storage.log_db, |record| {
+                    record.peer_addr = new_addr
+                });
+                self.own = updated.map_err(|e| self.storage.data_error(e))?;
                 return Ok(());
             }
-            match self.request_rejoin(pending, &mut contacts).await? {
+            let reason = match self.request_rejoin(pending, &mut contacts).await? {
                 RejoinRound::Admitted(admission) => break admission,
-                RejoinRound::Waiting(reason) => {
-                    if self.options.starting.set_step(&format!("{what}; {reason}")) {
-                        tracing::warn!("{what}; {reason}");
-                    }
+                RejoinRound::Started(progress) => {
+                    has_started = true;
+                    progress
                 }
+                RejoinRound::NotAccepted(reason) => reason,
+            };
+            if !has_started
+                && let Some(found) = self.peers.probe_address(former_addr).await
+                && found.incarnation == pending.incarnation
+            {
+                tracing::warn!(reason, "{what}; both reach it, so it keeps the former for now");
+                return Ok(());
+            }
+            if self.options.starting.set_step(&format!("{what}; {reason}")) {
+                tracing::warn!("{what}; {reason}");
             }
             sleep(RETRY_DELAY).await;
         };
@@ -104,16 +111,14 @@ impl StartingNode {
         Ok(())
     }
 
-    /// The addresses of the other members, from this node's data and from its configuration.
+    /// The addresses of all members, including this node's original, from its data and options.
     fn list_contacts(&self, pending: &PendingMove) -> BTreeSet<String> {
         let mut contacts: BTreeSet<String> =
             self.options.peers.values().chain(&self.options.join).cloned().collect();
         let members = pending.membership.iter().flat_map(|stored| &stored.membership);
         for (&id, node) in members.flat_map(|members| &members.nodes) {
-            if id != self.options.node_id {
-                let listed = convert::member_addresses(node);
-                contacts.insert(self.identity.locate_member(id, &listed).peer_addr);
-            }
+            let listed = convert::member_addresses(node);
+            contacts.insert(self.identity.locate_member(id, &listed).peer_addr);
         }
         contacts.remove(&self.options.peer_addr);
         contacts
@@ -130,12 +135,17 @@ impl StartingNode {
             return false;
         }
         let statuses = join_all(contacts.iter().map(|addr| self.peers.probe_address(addr))).await;
-        statuses
-            .iter()
-            .flatten()
-            .filter(|status| *status.cluster_id == *self.identity.cluster_id())
-            .flat_map(|status| &status.membership)
-            .all(lists_only_this_node)
+        contacts.iter().zip(statuses).all(|(addr, status)| match status {
+            Some(status) => {
+                *status.cluster_id != *self.identity.cluster_id()
+                    || status.membership.iter().all(lists_only_this_node)
+            }
+            // A configured member that is down may be a voter that this directory does not know.
+            None => {
+                let mut configured = self.options.peers.values().chain(&self.options.join);
+                *addr == pending.former_addr || !configured.any(|other| other == addr)
+            }
+        })
     }
 
     /// Sends the request to all contacts, and adds the leaders that they name to the contacts.
@@ -164,13 +174,14 @@ impl StartingNode {
                 Err(why) => failures.push(format!("{addr}: {why}")),
             }
         }
-        Ok(RejoinRound::Waiting(progress.unwrap_or_else(|| {
-            format!(
-                "no leader has accepted the move ({}); if the unmoved voters are not a majority, \
-                 stop all nodes and run `aerodb cluster readdress` on each",
-                failures.join("; ")
-            )
-        })))
+        if let Some(progress) = progress {
+            return Ok(RejoinRound::Started(progress));
+        }
+        Ok(RejoinRound::NotAccepted(format!(
+            "no leader has accepted the move ({}); if the unmoved voters are not a majority, stop \
+             all nodes and run `aerodb cluster readdress` on each",
+            failures.join("; ")
+        )))
     }
 
     async fn send_rejoin(&self, pending: &PendingMove, addr: &str) -> Result<RejoinResult, String> {

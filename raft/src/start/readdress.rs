@@ -33,12 +33,16 @@ pub struct AddressChange {
 
 /// Stores the members' peer `addresses` in `data_dir`, replacing those of an earlier call. Blocks.
 ///
+/// Directories that disagree about earlier moves derive different generations. An explicit
+/// `generation` applies to all listed members instead.
+///
 /// # Errors
 /// If the directory cannot be opened, or the addresses do not match its members.
 pub fn readdress(
     env: &Arc<dyn StoreEnv>,
     data_dir: &Path,
     addresses: &BTreeMap<u64, String>,
+    generation: Option<u32>,
 ) -> io::Result<Vec<AddressChange>> {
     let engine = Engine::open(env.clone(), &data_dir.join("state"), Limits::default())?;
     if engine.lacks_members()? {
@@ -57,11 +61,16 @@ pub fn readdress(
     record.address_overrides.clear();
     for (&node, addr) in addresses {
         let listed = &members.nodes[&node];
-        if listed.peer_addr != *addr {
+        let next_generation = generation.map_or(listed.generation + 1, u64::from);
+        if next_generation <= listed.generation {
+            let why = format!("--generation must be greater than {}", listed.generation);
+            return Err(io::Error::other(why));
+        }
+        if listed.peer_addr != *addr || generation.is_some() {
             let moved = proto::NodeInfo {
                 http_addr: String::new(),
                 peer_addr: addr.clone(),
-                generation: listed.generation + 1,
+                generation: next_generation,
             };
             record.address_overrides.insert(node, moved);
             changes.push(AddressChange { node, from: listed.peer_addr.clone(), to: addr.clone() });

@@ -27,6 +27,10 @@ pub(crate) struct ReaddressCommand {
     /// (1=host:port,2=host:port,3=host:port). Use the same list on every node
     #[arg(long, value_name = "LIST")]
     peers: InitialPeers,
+    /// Number of this move, the same on every node. Needed only if some directories were copied
+    /// before an earlier move; must exceed the number of times that any node has moved
+    #[arg(long, value_name = "N")]
+    generation: Option<u32>,
 }
 
 pub(super) fn run(command: &ReaddressCommand, output: CommandOutput) -> anyhow::Result<()> {
@@ -47,7 +51,7 @@ pub(super) fn run(command: &ReaddressCommand, output: CommandOutput) -> anyhow::
     }
     let _lock = data_folder::lock(dir)?;
     let env: Arc<dyn StoreEnv> = Arc::new(RocksEnv::new(CACHE_BYTES));
-    let changes = aerodb_raft::readdress(&env, dir, &command.peers.0);
+    let changes = aerodb_raft::readdress(&env, dir, &command.peers.0, command.generation);
     // Opening the stores creates files, even if the command then fails.
     owner::give_to_owner_of(dir, dir)?;
     let changes = changes.map_err(|error| {

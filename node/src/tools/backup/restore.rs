@@ -37,7 +37,7 @@ pub(super) fn run(
     let begun = Instant::now();
     refuse_local_backup(unpack::open(file)?.0.header())?;
     let dir = command.data_dir()?;
-    let vault_key = command.vault_key.read(Some(dir))?;
+    let vault_key = command.vault_key.read_or_warn(dir, output);
     let (header, restored) = restore_file(file, &command.key, vault_key.as_ref(), dir, output, Ok)?;
     let (source, restored) =
         (file.display().to_string(), RestoredState { time_ms: header.time_ms, ..restored });

@@ -21,6 +21,14 @@ pub(super) struct VaultKeyArgs {
 }
 
 impl VaultKeyArgs {
+    /// Reads the key for a restore, which an unreadable key must not prevent.
+    pub(super) fn read_or_warn(&self, data_dir: &Path, output: CommandOutput) -> Option<VaultKey> {
+        self.read(Some(data_dir)).unwrap_or_else(|error| {
+            output.note(format!("warning: {}", error.format_line()));
+            None
+        })
+    }
+
     /// Reads the key as a node on `data_dir` would.
     pub(super) fn read(&self, data_dir: Option<&Path>) -> Result<Option<VaultKey>, UserError> {
         read_vault_key(self.vault_key_file.as_deref(), || find_key_file(data_dir?))

@@ -76,7 +76,7 @@ pub(in crate::tools::backup) async fn restore(
             (command.data_dir()?, backup.manifest.header.clone().unwrap_or_default());
         refuse_local_backup(&header)?;
         let source = command.target.from.clone().unwrap_or_default();
-        let vault_key = command.vault_key.read(Some(dir))?;
+        let vault_key = command.vault_key.read_or_warn(dir, output);
         let bar = create::bar(output);
         let restored = into_data_dir(dir, &source, vault_key.as_ref(), |state| {
             unpack::check_room(dir, header.content_bytes)?;

@@ -136,6 +136,11 @@ impl Handle {
         self.node.consensus.is_leader()
     }
 
+    /// Whether this node's settings let it do the leader's work, such as sending queued requests.
+    pub fn has_leader_settings(&self) -> bool {
+        self.node.has_leader_settings()
+    }
+
     /// The fence, which reports when this node can no longer trust its data.
     pub fn fence(&self) -> Fence {
         self.node.storage.fence.clone()

@@ -30,6 +30,11 @@ pub(super) enum LeaderFitness {
 }
 
 impl RaftNode {
+    /// Whether none of the settings that a leader needs is known to be wrong on this node.
+    pub(crate) fn has_leader_settings(&self) -> bool {
+        self.compare_settings().rate_fitness(self.options.node_id) == LeaderFitness::Fit
+    }
+
     /// The available voters that are fitter than member `id`, best first.
     fn list_fitter_voters(&self, settings: &SettingsComparison, id: u64) -> Vec<u64> {
         let fitness = settings.rate_fitness(id);

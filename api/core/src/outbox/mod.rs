@@ -327,6 +327,10 @@ impl OutboxWorker {
             // A copy of another cluster must not send that cluster's emails again.
             return Ok(IDLE);
         }
+        if !self.state.handle().is_leader() && !self.state.handle().has_leader_settings() {
+            // Without the Vault key or `private_networks`, it would fail jobs that others can run.
+            return Ok(Duration::from_millis(LEFT_TO_LEADER_MS));
+        }
         let view = self.state.local()?;
         let now_ms = self.state.now_ms();
         let patience = if self.state.handle().is_leader() { 0 } else { LEFT_TO_LEADER_MS };

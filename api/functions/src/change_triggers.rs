@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use aerodb_engine::prepare::SystemWrite;
 use aerodb_engine::view::{FeedEvent, TRIGGER_POSITIONS, UnreadChanges};
-use aerodb_proto::FEATURE_LEVEL_10;
 use aerodb_proto::precondition::Kind as Condition;
+use aerodb_proto::{Collection, FEATURE_LEVEL_10};
 use aerodb_raft::ReadConsistency;
 use serde_json::{Value, json};
 use tokio::sync::Semaphore;
@@ -84,7 +84,8 @@ async fn follow(
         place.collection = Some(trigger.source().to_owned());
         write(state, &place).await?;
     }
-    let since = place.revision.unwrap_or_default();
+    let copied_until = trigger.collection_in(&*state.local()?).and_then(|it| find_end_of_copy(&it));
+    let since = place.revision.max(copied_until).unwrap_or_default();
     let mut changes = ChangeSource::open(state, trigger, since).await?;
     let mut queue = ChangeQueue::new(since, place.delivered.clone());
     let mut calls = JoinSet::new();
@@ -172,6 +173,14 @@ async fn follow(
         save_position(state, &mut place, &queue, receiver).await?;
     }
     Ok(())
+}
+
+/// If a restore brought a dropped table back by copying its rows, the last revision of that copy.
+/// The rows are not new to the table's triggers.
+fn find_end_of_copy(collection: &Collection) -> Option<u64> {
+    let restore = collection.past.as_ref()?.unsettled.first()?;
+    let is_copy = collection.sql_table.is_some() && restore.first == collection.created_revision;
+    is_copy.then_some(restore.last)
 }
 
 /// Stores the progress of `queue`, if it has changed.

@@ -33,6 +33,7 @@ impl Engine {
     /// # Errors
     /// When the storage fails.
     pub fn collect_step(&self) -> Result<bool, Error> {
+        let _collecting = self.collecting.lock();
         let current = self.current();
         let view = StateView::new(&current, self.limits().clone())?;
         let (snapshot, catalog) = view.storage();

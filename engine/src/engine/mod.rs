@@ -46,6 +46,8 @@ pub struct Engine {
     current: ArcSwap<EngineState>,
     /// Held while apply or install changes the state.
     writing: Mutex<()>,
+    /// Held during a step of garbage collection, which resumes where the previous one ended.
+    collecting: Mutex<()>,
     /// The voters that lack this node's Vault key. While there are any, no secret is stored.
     pub(crate) voters_without_vault_key: Mutex<Vec<u64>>,
     /// Index usage statistics. They are shared with every state, so they survive a snapshot
@@ -81,6 +83,7 @@ impl Engine {
             uses: current.uses.clone(),
             current: ArcSwap::from_pointee(current),
             writing: Mutex::new(()),
+            collecting: Mutex::new(()),
             voters_without_vault_key: Mutex::default(),
         })
     }

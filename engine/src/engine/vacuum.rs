@@ -1,12 +1,13 @@
 //! The phase of a [vacuum](crate::vacuum) that each node runs on its own files.
 
+use std::ops::Range;
 use std::sync::{Arc, Weak};
 
 use super::Engine;
 use super::state_pairs::KEYS_END;
 use crate::catalog::vacuum::VacuumScope;
 use crate::storage::error::Error;
-use crate::storage::kv::{KvStore, WriteBatch};
+use crate::storage::kv::{Cf, KvStore, WriteBatch};
 use crate::storage::state::{CHANGE, DOC, HISTORY, INDEX, INDEX_HISTORY, META, keys, record};
 
 /// The views that were open when a vacuum had deleted its garbage. Compaction keeps what they see.
@@ -51,25 +52,28 @@ impl Engine {
     /// # Errors
     /// When the storage fails.
     pub fn compact(&self, scope: &VacuumScope) -> Result<(), Error> {
-        let ranges = match scope {
-            VacuumScope::Database => vec![(Vec::new(), KEYS_END.to_vec())],
-            VacuumScope::Collections(ids) => ids
-                .iter()
-                .map(|&id| (keys::collection_prefix(id), keys::collection_end(id)))
-                .collect(),
-        };
         // Holding the whole state would keep its shared view open.
         let current = self.current();
         let _generation = current.generation.clone();
         let store = current.store.clone();
         drop(current);
-        for (from, to) in &ranges {
-            for family in [DOC, HISTORY, CHANGE, INDEX, INDEX_HISTORY] {
-                store.compact(family, from, to)?;
-            }
+        for (family, keys) in list_ranges(scope) {
+            store.compact(family, &keys.start, &keys.end)?;
         }
-        // The stored outcomes of commands can contain rows.
-        Ok(store.compact(META, &[], &KEYS_END)?)
+        Ok(())
+    }
+
+    /// The approximate size of the files that [`Engine::compact`] rewrites.
+    ///
+    /// # Errors
+    /// When the storage fails.
+    pub fn estimate_compaction_bytes(&self, scope: &VacuumScope) -> Result<u64, Error> {
+        let snapshot = self.current().store.snapshot();
+        let mut bytes = 0;
+        for (family, keys) in list_ranges(scope) {
+            bytes += snapshot.bytes_between(family, &keys.start, &keys.end)?;
+        }
+        Ok(bytes)
     }
 
     /// Records that this node has completed `request`, unless its store was replaced since
@@ -87,4 +91,21 @@ impl Engine {
         current.store.write(batch, false)?;
         Ok(current.store.flush()?)
     }
+}
+
+/// The key ranges that can have data of `scope`.
+fn list_ranges(scope: &VacuumScope) -> Vec<(Cf, Range<Vec<u8>>)> {
+    let all_keys = Vec::new()..KEYS_END.to_vec();
+    let collections = match scope {
+        VacuumScope::Database => vec![all_keys.clone()],
+        VacuumScope::Collections(ids) => {
+            ids.iter().map(|&id| keys::collection_prefix(id)..keys::collection_end(id)).collect()
+        }
+    };
+    // The stored outcomes of commands can contain rows.
+    let mut ranges = vec![(META, all_keys)];
+    for keys in collections {
+        ranges.extend([DOC, HISTORY, CHANGE, INDEX, INDEX_HISTORY].map(|it| (it, keys.clone())));
+    }
+    ranges
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aerodb_engine::Engine;
-use aerodb_engine::vacuum::{VACUUM, VacuumRecord};
+use aerodb_engine::vacuum::{VACUUM, VacuumRecord, VacuumScope};
 use aerodb_engine::view::QueryError;
 use aerodb_proto as proto;
 use openraft::async_runtime::watch::WatchReceiver;
@@ -23,6 +23,10 @@ use crate::time::clock::Clock;
 pub(crate) const PROGRESS_TOPIC: &str = "raft/vacuum";
 /// How often a vacuum checks the readers or the Raft snapshot that it waits for.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The disk space that a compaction must leave for other writes.
+const DISK_RESERVE_BYTES: u64 = 512 << 20;
+/// How often a node that lacks disk space checks again.
+const DISK_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Why a vacuum has stopped. It is retried.
 #[derive(Debug, thiserror::Error)]
@@ -129,15 +133,32 @@ async fn compact_files(
     while !views.are_closed() {
         sleep(POLL_INTERVAL).await;
     }
+    let scope = record.find_scope_after(completed);
+    let missing_bytes = count_missing_disk_bytes(node, scope.clone()).await?;
+    if missing_bytes > 0 {
+        tracing::warn!(request, missing_bytes, "vacuum: postponed until more disk space is free");
+        sleep(DISK_CHECK_INTERVAL).await;
+        return Ok(());
+    }
     tracing::info!(request, "vacuum: compacting");
     let engine = node.storage.engine.clone();
-    let scope = record.find_scope_after(completed);
     run_in_background(spawner, "vacuum", move || engine.compact(&scope)).await?;
     replace_raft_snapshot(node).await?;
     let engine = node.storage.engine.clone();
     run_blocking(spawner, move || engine.finish_vacuum(request, &views)).await?;
     tracing::info!(request, "vacuum: finished");
     Ok(())
+}
+
+/// The disk space that this node lacks to compact `scope`. The Raft snapshot keeps the old files
+/// until the end, and all nodes compact at once, so a full disk would stop the cluster.
+pub(crate) async fn count_missing_disk_bytes(
+    node: &RaftNode,
+    scope: VacuumScope,
+) -> Result<u64, QueryError> {
+    let bytes =
+        read_state(node, move |engine| Ok(engine.estimate_compaction_bytes(&scope)?)).await?;
+    Ok((bytes + DISK_RESERVE_BYTES).saturating_sub(node.upkeep.process.disk_free_bytes()))
 }
 
 /// Takes a new Raft snapshot, because the current one links to the files from before the
@@ -152,7 +173,11 @@ async fn replace_raft_snapshot(node: &RaftNode) -> Result<(), VacuumError> {
     let read_snapshot_index =
         || raft.metrics().borrow_watched().snapshot.map_or(0, |it| it.index());
     while read_snapshot_index() <= compacted_at {
-        raft.trigger().snapshot().await.map_err(|fatal| crate::Error::Fenced(fatal.to_string()))?;
+        // A new snapshot purges the log entries that the receiver of the current one needs next.
+        if node.network.transfers.running().is_empty() {
+            let triggered = raft.trigger().snapshot().await;
+            triggered.map_err(|fatal| crate::Error::Fenced(fatal.to_string()))?;
+        }
         sleep(POLL_INTERVAL).await;
     }
     Ok(())

@@ -86,7 +86,7 @@ function Create() {
 function showRestoreWarnings(warnings: string[]): void {
   if (warnings.length === 0) return;
   modals.open({
-    title: 'Some columns differ from the snapshot',
+    title: 'Check the restored tables',
     children: (
       <List size="sm">
         {warnings.map((warning) => (

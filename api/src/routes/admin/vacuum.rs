@@ -92,8 +92,8 @@ impl VacuumProgress {
 /// Starts erasing deleted data from the files of every node, like `VACUUM FULL`.
 ///
 /// Removes dropped columns, and deleted or overwritten values whose history has expired. Named
-/// snapshots are kept. Automatic snapshots are deleted if they are older than the history
-/// retention.
+/// snapshots are kept. Automatic snapshots are deleted only if the history retention of their
+/// collections is below one hour and has passed.
 #[utoipa::path(
     post, path = "/admin/vacuum", tag = "admin", operation_id = "startVacuum", request_body = VacuumRequest,
     responses((status = 202, body = StartedVacuum), ProblemResponses)
@@ -171,6 +171,15 @@ async fn write_request(
     // Reverting an unfinished migration brings its dropped columns back.
     migrations::check_idle(&view)?;
     let scope = resolve_scope(&view, collections)?;
+    let missing_bytes =
+        of_cluster(state.handle().count_missing_vacuum_bytes(scope.clone())).await?;
+    if missing_bytes > 0 {
+        let detail = format!(
+            "the vacuum needs {missing_bytes} more bytes of free disk space: add capacity, or \
+             vacuum fewer collections at a time"
+        );
+        return Err(Problem::new(Code::TooLarge, detail));
+    }
     let mut record = view.read_vacuum_record()?;
     record.add_request(&scope, view.revision());
     let now_ms = state.now_ms();

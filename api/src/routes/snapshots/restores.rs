@@ -60,7 +60,7 @@ pub struct RestoreDescription {
     pub problems: Vec<RestoreProblem>,
     /// The total number of items that cannot be restored.
     pub problem_count: u64,
-    /// The columns that do not return as the snapshot has them, such as dropped ones.
+    /// What to check afterwards, such as dropped columns, whose values are not restored.
     pub warnings: Vec<String>,
 }
 
@@ -184,13 +184,23 @@ async fn answer(
     Ok(ReadRevision::revision(view.revision()).add_to(answer))
 }
 
-/// Describes how the columns of the tables that `job` restores in place differ from the snapshot's.
+/// Describes how the columns of the tables that `job` restores differ from the snapshot's.
 fn list_warnings(view: &StateView, job: &RestoreJob) -> Result<Vec<String>, Problem> {
     let mut warnings = Vec::new();
     let Some(snapshot) = view.snapshot(&job.snapshot)? else { return Ok(warnings) };
-    for target in job.collections.iter().filter(|target| !target.is_new) {
+    for target in &job.collections {
         let saved = snapshot.collection(&target.name).and_then(|it| it.settings());
         let Some((saved, table)) = saved.zip(view.collection_by_id(target.id)) else { continue };
+        if target.is_new {
+            if table.sql_table.is_some() {
+                warnings.push(format!(
+                    "table {:?} was altered before it was dropped, and returns with the columns, \
+                     policies and grants of the snapshot; check its access rules",
+                    target.name
+                ));
+            }
+            continue;
+        }
         for ColumnDifference { column, kind } in compare_columns(&saved, snapshot.revision, &table)
         {
             let consequence = match kind {

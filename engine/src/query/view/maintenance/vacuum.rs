@@ -17,12 +17,15 @@ use crate::storage::state::{DOC, keys};
 /// The rows that one step examines, and their approximate size.
 const STEP_ROWS_MAX: usize = 1_000;
 const STEP_BYTES_MAX: usize = 1 << 20;
+/// From this history retention on, which is the default, a vacuum keeps automatic snapshots. A
+/// shorter one shows that the owner prefers erasure to undo.
+const UNDO_RETENTION_SECONDS_MIN: u64 = 3_600;
 
 /// The snapshots and the history that hold earlier data of a vacuum's collections.
 #[derive(Debug, Default)]
 pub struct VacuumRetention {
-    /// The automatic snapshots that cover only these collections, and are older than the history
-    /// retention of each. The deletion that is to be erased has usually created one.
+    /// The automatic snapshots that cover only these collections, and are older than the shortened
+    /// history retention of each. The deletion that is to be erased has usually created one.
     pub expired_snapshots: Vec<String>,
     /// The other snapshots.
     pub kept_snapshots: Vec<String>,
@@ -64,7 +67,10 @@ impl StateView {
             let mut covered =
                 snapshot.collections.iter().filter_map(|it| self.catalog.by_id(it.id));
             covered.all(|it| {
-                scope.covers(it.id) && age_ms / 1_000 >= it.history_retention_seconds.max(1)
+                let retention_seconds = it.history_retention_seconds.max(1);
+                let is_shortened = retention_seconds < UNDO_RETENTION_SECONDS_MIN
+                    && !is_system(read_last_name(it));
+                scope.covers(it.id) && is_shortened && age_ms / 1_000 >= retention_seconds
             })
         };
         let mut snapshots = self.snapshot_summaries()?.to_vec();

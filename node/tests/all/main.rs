@@ -7,6 +7,7 @@ mod cli;
 mod deployment;
 mod manual;
 mod modules;
+mod profiles;
 mod quickstart;
 // Its function is public because `cluster-tests` exports it.
 #[allow(unreachable_pub)]

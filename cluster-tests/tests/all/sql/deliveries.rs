@@ -16,7 +16,7 @@ use crate::mock_http::{read_request, start_server};
 const RESPONSE_DELAY: Duration = Duration::from_millis(100);
 const ROWS: usize = 400;
 
-/// A cluster, and a mock that records the `record.id` of each request.
+/// A cluster, and a mock that records the `record.number` of each request.
 struct DeliveryTest {
     cluster: Cluster,
     url: String,
@@ -34,7 +34,7 @@ impl DeliveryTest {
             let log = log.clone();
             async move {
                 let body: Value = serde_json::from_slice(&read_request(&mut connection).await?.1)?;
-                log.lock().unwrap().push(body["record"]["id"].as_u64().context("no ID")?);
+                log.lock().unwrap().push(body["record"]["number"].as_u64().context("no number")?);
                 tokio::time::sleep(RESPONSE_DELAY).await;
                 Ok(connection.write_all(b"HTTP/1.1 204 OK\r\nconnection: close\r\n\r\n").await?)
             }
@@ -42,7 +42,7 @@ impl DeliveryTest {
         Ok(Self { cluster, url: url.await, received })
     }
 
-    /// Waits for `count` different IDs, and returns the number of requests.
+    /// Waits for `count` different rows, and returns the number of requests.
     async fn wait_for_rows(&self, count: usize) -> Result<usize> {
         let have_arrived = || async {
             let received = self.received.lock().unwrap();
@@ -65,13 +65,15 @@ impl DeliveryTest {
 async fn a_webhook_continues_within_a_transaction_on_the_next_leader() -> Result<()> {
     let test = DeliveryTest::start(3).await?;
     let client = test.cluster.client(1);
-    client.query_rows("create table orders (id int primary key)").await?;
+    client.query_rows("create table orders (number int, id serial primary key)").await?;
     let triggers = json!([{ "kind": "database", "collection": "orders" }]);
     client
         .put("/admin/webhooks/orders", &json!({ "url": test.url, "triggers": triggers }))
         .await?
         .ok()?;
-    client.query_rows(&format!("insert into orders select generate_series(1, {ROWS})")).await?;
+    client
+        .query_rows(&format!("insert into orders (number) select generate_series(1, {ROWS})"))
+        .await?;
     test.wait_for_rows(ROWS / 10).await?;
     let follower = test.cluster.wait_leader(SOON).await?.id % 3 + 1;
     let path = format!("/cluster/nodes/{follower}/promote");
@@ -87,7 +89,7 @@ async fn a_webhook_continues_within_a_transaction_on_the_next_leader() -> Result
 async fn a_stopping_node_finishes_the_requests_that_it_has_claimed() -> Result<()> {
     let test = DeliveryTest::start(1).await?;
     let send = format!(
-        "select net.http_post('{}', jsonb_build_object('record', jsonb_build_object('id', n)))
+        "select net.http_post('{}', jsonb_build_object('record', jsonb_build_object('number', n)))
          from generate_series(1, {ROWS}) n",
         test.url
     );

@@ -1855,6 +1855,29 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/admin/vacuum": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** Lists the nodes that have not finished the requested vacuums. */
+        get: operations["readVacuumProgress"];
+        put?: never;
+        /**
+         * Starts erasing deleted data from the files of every node, like `VACUUM FULL`.
+         * @description Removes dropped columns, and deleted or overwritten values whose history has expired. Named
+         *     snapshots are kept. Automatic snapshots are deleted only if the history retention of their
+         *     collections is below one hour and has passed.
+         */
+        post: operations["startVacuum"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/admin/webhooks": {
         parameters: {
             query?: never;
@@ -4707,6 +4730,15 @@ export interface components {
              */
             progress: number;
         };
+        /** @description A change to a column of a SQL table. */
+        ChangedColumn: {
+            /** @description `added`, `dropped`, `renamed` or `retyped`. */
+            change: string;
+            /** @description The column's name in the snapshot, or that of an added column. */
+            name: string;
+            /** @description The new name or type. */
+            to?: string | null;
+        };
         /** @description A document that was added, modified or deleted. */
         ChangedDocument: {
             /** @description `added`, `changed` or `deleted`. */
@@ -4807,6 +4839,8 @@ export interface components {
              * @description The number of documents modified.
              */
             changed: number;
+            /** @description The changes to the columns of a SQL table. They do not count as modified documents. */
+            columns: components["schemas"]["ChangedColumn"][];
             /**
              * Format: int64
              * @description The number of documents deleted.
@@ -7281,6 +7315,8 @@ export interface components {
             state: string;
             /** @description The name of the snapshot to restore in order to undo this restore. */
             undo: string;
+            /** @description What to check afterwards, such as dropped columns, whose values are not restored. */
+            warnings: string[];
             /**
              * Format: int64
              * @description The number of documents restored, including those in recovered collections that had been
@@ -8043,6 +8079,23 @@ export interface components {
             query: string;
             schema: string;
         };
+        /** @description A vacuum that was requested. */
+        StartedVacuum: {
+            /**
+             * @description The automatic snapshots that were deleted, because they were older than the history
+             *     retention of their collections.
+             */
+            deleted_snapshots: string[];
+            /** @description The collections that have unexpired history, which is not erased. */
+            kept_history: string[];
+            /** @description The snapshots whose data is not erased. */
+            kept_snapshots: string[];
+            /**
+             * Format: int64
+             * @description The revision of the request.
+             */
+            revision: number;
+        };
         /**
          * @description A digest of this node's state. Two nodes have the same digest if and only if they have the same
          *     state at the same log entry.
@@ -8331,6 +8384,18 @@ export interface components {
             objects: number;
             /** Format: int64 */
             quota_bytes?: number | null;
+        };
+        /** @description The progress of the vacuums so far. They are complete when both lists are empty. */
+        VacuumProgress: {
+            /** @description The nodes that have not finished. */
+            running_nodes: number[];
+            /** @description The nodes that do not respond. They catch up when they return. */
+            unreachable_nodes: number[];
+        };
+        /** @description What to vacuum. */
+        VacuumRequest: {
+            /** @description The collection names. Defaults to everything, including users and dropped collections. */
+            collections?: string[];
         };
         /**
          * @description How documents that violate the schema are handled.
@@ -18634,6 +18699,154 @@ export interface operations {
                     [name: string]: unknown;
                 };
                 content?: never;
+            };
+            /** @description The API key or access token is missing or invalid */
+            401: {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The request was rejected; see `code` for the reason */
+            "4XX": {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The node cannot serve the request; retry after `Retry-After` seconds, if present */
+            "5XX": {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description Seconds to wait before retrying. Sent with every 503 response */
+                    "Retry-After"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    readVacuumProgress: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            200: {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["VacuumProgress"];
+                };
+            };
+            /** @description The API key or access token is missing or invalid */
+            401: {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The request was rejected; see `code` for the reason */
+            "4XX": {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The node cannot serve the request; retry after `Retry-After` seconds, if present */
+            "5XX": {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description Seconds to wait before retrying. Sent with every 503 response */
+                    "Retry-After"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    startVacuum: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["VacuumRequest"];
+            };
+        };
+        responses: {
+            202: {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["StartedVacuum"];
+                };
             };
             /** @description The API key or access token is missing or invalid */
             401: {

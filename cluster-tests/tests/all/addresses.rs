@@ -18,15 +18,17 @@ const SOON: Duration = Duration::from_secs(40);
 
 async fn start_cluster(nodes: usize, options: Options) -> Result<Cluster> {
     let cluster = Cluster::start(nodes, options).await?;
-    cluster.define_sql("create table notes (id serial primary key)").await?;
+    cluster.define_sql("create table notes (id int primary key)").await?;
     Ok(cluster)
 }
 
 /// Inserts a row through `host`, and expects `rows` in total.
 async fn insert_row(cluster: &Cluster, host: NodeId, rows: u64) -> Result<()> {
     let client = cluster.client(host);
-    client.post("/rest/v1/notes", &json!({})).await?.ok()?;
-    let found = client.query_rows("select count(*) from notes").await?;
+    let insert = format!("insert into notes values ({rows}) on conflict do nothing");
+    wait_until(SOON, "a write", || client.query_rows(&insert)).await?;
+    let found =
+        wait_until(SOON, "a read", || client.query_rows("select count(*) from notes")).await?;
     ensure!(found == json!([[rows]]), "{found}");
     Ok(())
 }

@@ -21,6 +21,8 @@ use crate::metrics::Metrics;
 const TARGET_DELAY: Duration = Duration::from_millis(100);
 /// How long the delay can exceed the target before commands are rejected.
 const OVERLOAD_INTERVAL: Duration = Duration::from_millis(500);
+/// How long a new leader may take to work off the commands that waited for it.
+const TERM_GRACE_PERIOD: Duration = Duration::from_secs(3);
 
 /// The sending end of the intake. Cheap to clone.
 #[derive(Clone)]
@@ -40,6 +42,8 @@ pub(super) struct IntakeQueue {
     metrics: Arc<Metrics>,
     /// Since when every command has waited in the queue for `TARGET_DELAY` or longer.
     standing_since: Option<Instant>,
+    /// The end of this term's grace period.
+    grace_until: Option<Instant>,
 }
 
 /// An intake of at most `tasks_max` tasks with commands of `bytes_max` bytes in all.
@@ -52,7 +56,14 @@ pub(super) fn intake(
     let bytes = Arc::new(AtomicUsize::new(0));
     (
         IntakeSender { tasks: sender, bytes: bytes.clone(), bytes_max, metrics: metrics.clone() },
-        IntakeQueue { tasks, bulk: BulkQueue::default(), bytes, metrics, standing_since: None },
+        IntakeQueue {
+            tasks,
+            bulk: BulkQueue::default(),
+            bytes,
+            metrics,
+            standing_since: None,
+            grace_until: None,
+        },
     )
 }
 
@@ -108,6 +119,12 @@ impl IntakeQueue {
     /// delay does not indicate load.
     pub(super) fn reset_queue_age(&mut self) {
         self.standing_since = None;
+    }
+
+    /// Tolerates delays for a while. A new leader gets the backlog of the handover all at once,
+    /// which does not indicate overload.
+    pub(super) fn begin_grace_period(&mut self) {
+        self.grace_until = Some(Instant::now() + TERM_GRACE_PERIOD);
     }
 
     /// The next task, however long it has waited.
@@ -173,7 +190,8 @@ impl IntakeQueue {
     /// Records a command's delay, and returns whether all delays have exceeded the target for an
     /// interval.
     fn is_standing(&mut self, arrived: Instant, now: Instant) -> bool {
-        if now.duration_since(arrived) < TARGET_DELAY {
+        let is_tolerated = self.grace_until.is_some_and(|until| now < until);
+        if is_tolerated || now.duration_since(arrived) < TARGET_DELAY {
             self.standing_since = None;
             return false;
         }
@@ -257,6 +275,18 @@ mod tests {
         let (task, _answer) = task(40, 1);
         entrance.submit(task);
         assert!(intake.try_recv(0).is_some());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_new_leader_sheds_no_commands_during_its_grace_period() {
+        let (entrance, mut intake) = intake(1_000, 1_000, metrics());
+        intake.begin_grace_period();
+        (0..20).for_each(|number| entrance.submit(task(number, 1).0));
+        let begun = Instant::now();
+        while intake.try_recv(0).is_some() {
+            advance(OVERLOAD_INTERVAL).await;
+        }
+        assert_eq!(begun.elapsed(), TERM_GRACE_PERIOD + OVERLOAD_INTERVAL);
     }
 
     /// The bytes of an import's batch, and a time that an entry takes.

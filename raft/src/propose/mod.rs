@@ -183,6 +183,7 @@ impl ProposerLoop {
             self.context.entries_in_flight_max,
         );
         self.tasks.bulk.forget_round_trips();
+        self.tasks.begin_grace_period();
         loop {
             let mut decider = Decider::begin(self.context.engine.clone(), term)?;
             let random = self.context.random.clone();

@@ -1,5 +1,5 @@
 //! A small app whose signed-in users call every service under policies, and verify the responses.
-//! The service key bypasses sessions, policies and staleness checks, so it cannot stand in for them.
+//! The service key bypasses sessions, policies and staleness checks, so it cannot replace them.
 
 mod failure;
 mod load;

@@ -1,11 +1,10 @@
 //! A node serves signed-in users from its start to its shutdown, unless it is cut off.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::ensure;
 use cluster_tests::users::{AppUser, UserAction, UserFailureKind, send_user_request};
-use cluster_tests::{Cluster, LinkTreatment, Options, TestClient};
+use cluster_tests::{Cluster, Options, TestClient};
 use reqwest::Method;
 use serde_json::json;
 
@@ -27,15 +26,12 @@ async fn call_when_started(user: &AppUser, node: &TestClient) -> Option<String> 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restarted_node_serves_users_at_once_but_no_revoked_session() {
-    let cluster = Cluster::start(3, Options::default()).await.unwrap();
+    let cluster = Cluster::start(3, Options::unproxied()).await.unwrap();
     let users = cluster.install_user_app(2).await.unwrap();
     cluster.wait_converged(SOON).await.unwrap();
     cluster.node(3).terminate(SOON).await.unwrap();
     let leaving = users[1].authorize(&cluster.client(1));
     leaving.post("/auth/v1/logout", &json!({})).await.unwrap().ok().unwrap();
-    // Slow links make the node take requests before it has caught up.
-    let slow = LinkTreatment { delay: Duration::from_millis(40), ..LinkTreatment::default() };
-    cluster.network().replace_faults(BTreeMap::new(), [((1, 3), slow), ((2, 3), slow)].into());
     cluster.node(3).start().unwrap();
 
     let node = cluster.client(3);

@@ -8,7 +8,7 @@ use super::mail::MAIL;
 use crate::model::account::UserAccount;
 use crate::model::error::AuthFailure;
 use crate::model::mail_templates::{MailTemplate, welcome};
-use crate::model::settings::AuthSettings;
+use crate::model::settings::{AuthSettings, has_smtp_server};
 use aerodb_api_core::outbox::enqueue;
 
 /// What a user is told of.
@@ -89,9 +89,10 @@ pub(crate) fn with_notice(
     email: Option<&str>,
     (view, settings, now_ms): (&StateView, &AuthSettings, u64),
 ) -> Result<SystemWrite, AuthFailure> {
-    let Some(email) = email.filter(|_| settings.can_send_mail(view).unwrap_or(false)) else {
+    let Some(email) = email else { return Ok(write) };
+    if !has_smtp_server(view)? {
         return Ok(write);
-    };
+    }
     let new_email = match notice {
         AccountNotice::EmailChanged { new_email } => new_email,
         _ => email,
@@ -112,8 +113,8 @@ pub(crate) fn with_welcome(
 ) -> Result<SystemWrite, AuthFailure> {
     let email = account.email.as_deref().filter(|_| account.email_confirmed_ms.is_some());
     let mail = email.and_then(|email| welcome(email, settings));
-    match mail.filter(|_| settings.can_send_mail(view).unwrap_or(false)) {
-        Some(mail) => Ok(enqueue(write, MAIL, mail, now_ms)?),
-        None => Ok(write),
+    match mail {
+        Some(mail) if has_smtp_server(view)? => Ok(enqueue(write, MAIL, mail, now_ms)?),
+        _ => Ok(write),
     }
 }

@@ -67,13 +67,8 @@ impl AuthService {
         let new_email = purpose.changes_email().then(|| link.parse_new_email()).transpose()?;
         let view = self.fresh().await?;
         let settings = AuthSettings::of(&view)?;
-        if is_mailed && !settings.can_send_links(&view)? {
-            return Err(AuthError::new(
-                422,
-                "email_provider_disabled",
-                "No SMTP server is configured",
-            )
-            .into());
+        if is_mailed {
+            settings.check_link_delivery(&view)?;
         }
         let now_ms = self.state.now_ms();
         let known = find_by_email(&view, &email)?;

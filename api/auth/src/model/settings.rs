@@ -180,9 +180,11 @@ impl AuthSettings {
         host.unwrap_or_default().to_owned()
     }
 
-    /// Whether addresses are confirmed by mail.
+    /// Whether email addresses must be confirmed. An SMTP server counts even while `public_url` is
+    /// missing, so that an incomplete configuration fails sign-ups instead of confirming them.
     pub(crate) fn confirms(&self, view: &StateView) -> Result<bool, Problem> {
-        Ok(self.require_email_confirmation || (!self.autoconfirm && self.can_send_links(view)?))
+        let has_transport = self.hooks.has(HookKind::SendEmail) || has_smtp_server(view)?;
+        Ok(self.require_email_confirmation || (!self.autoconfirm && has_transport))
     }
 
     /// Refuses a request that must send a link or code if nothing can deliver it.
@@ -190,8 +192,11 @@ impl AuthSettings {
         if self.can_send_links(view)? {
             return Ok(());
         }
-        let message =
-            "Email is not configured for this cluster: ask an operator to set an SMTP server";
+        let message = format!(
+            "Email is not configured for this cluster: ask an operator to set {} in the auth \
+             settings",
+            self.list_missing_smtp_settings(view)?.join(", ")
+        );
         Err(AuthError::new(422, "email_provider_disabled", message).into())
     }
 
@@ -221,11 +226,22 @@ impl AuthSettings {
         Ok(self.hooks.has(HookKind::SendEmail) || self.can_send_mail(view)?)
     }
 
-    /// Whether there is everything that a mail needs.
+    /// Whether emails with links can be sent by SMTP.
     pub(crate) fn can_send_mail(&self, view: &StateView) -> Result<bool, Problem> {
-        Ok(!self.public_url.is_empty()
-            && !self.mail_sender.is_empty()
-            && AuthSecrets::of(view)?.smtp_url.is_some())
+        Ok(self.list_missing_smtp_settings(view)?.is_empty())
+    }
+
+    /// The settings that must be set before emails with links can be sent by SMTP.
+    pub(crate) fn list_missing_smtp_settings(
+        &self,
+        view: &StateView,
+    ) -> Result<Vec<&'static str>, Problem> {
+        let required = [
+            ("smtp_url", has_smtp_server(view)?),
+            ("mail_sender", !self.mail_sender.is_empty()),
+            ("public_url", !self.public_url.is_empty()),
+        ];
+        Ok(required.into_iter().filter(|(_, is_set)| !is_set).map(|(name, _)| name).collect())
     }
 
     /// Where a sign-in ends: at `wanted` if that is allowed, else at the app's own address. It
@@ -334,6 +350,11 @@ impl AuthSecrets {
     pub(crate) fn of(view: &StateView) -> Result<Self, Problem> {
         Ok(SECRETS.get(view, SECRETS_ID)?.unwrap_or_default())
     }
+}
+
+/// Whether `smtp_url` is set. That suffices for emails without links, because it requires a sender.
+pub(crate) fn has_smtp_server(view: &StateView) -> Result<bool, Problem> {
+    Ok(AuthSecrets::of(view)?.smtp_url.is_some())
 }
 
 /// Whether every node can read settings that came with this version.

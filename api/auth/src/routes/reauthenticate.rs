@@ -46,11 +46,7 @@ pub(crate) async fn reauthenticate(service: AuthService) -> Result<Response, Aut
             AuthError::new(422, "email_not_confirmed", "Please verify your email first.").into()
         );
     }
-    if !settings.can_send_links(&view)? {
-        return Err(
-            AuthError::new(422, "email_provider_disabled", "No SMTP server is configured").into()
-        );
-    }
+    settings.check_link_delivery(&view)?;
     let email = account.email.as_deref().unwrap_or_default();
     service.limit_mails(&view, email, &settings.limits)?;
     let (purpose, password) = ((TokenPurpose::Reauthentication, None), PendingPassword::Former);

@@ -12,6 +12,7 @@ mod flows;
 pub mod fuzzing;
 mod model;
 mod project;
+mod readiness;
 mod routes;
 
 use axum::extract::State;
@@ -47,6 +48,7 @@ use model::hooks::HookKind;
 use model::password;
 use model::settings::{self, AuthSettings};
 pub use project::AuthProject;
+pub use readiness::{has_https_public_url, list_readiness_issues};
 
 pub use crate::routes::api_keys::add_service_key;
 pub use crate::routes::user::get_at_once as user_at_once;

@@ -25,6 +25,7 @@ mod plan;
 mod project;
 mod proof;
 mod protection;
+mod readiness;
 mod retention;
 #[allow(missing_docs, reason = "field comments are published in the OpenAPI document")]
 mod routes;
@@ -53,6 +54,7 @@ use plan::EVERY_NIGHT;
 pub use plan::{BackupPlan, BackupRetention};
 pub use project::{BACKUPS_FILE, backups_file, describe_backups_file, plan_backups};
 use proof::ProofFailure;
+pub use readiness::find_readiness_issue;
 pub use routes::{ScheduledBackups, admin_routes};
 
 /// Stored logs and log filters refer to this name.

@@ -31,6 +31,7 @@ pub mod outbox;
 pub mod postgrest_query;
 pub mod project;
 pub mod rate_limits;
+pub mod readiness;
 pub mod redaction;
 pub mod request;
 pub mod slow_queries;

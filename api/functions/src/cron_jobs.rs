@@ -4,6 +4,7 @@
 //! the job has not changed. So each due time takes effect once, even if the leader changes. SQL
 //! that fails changes nothing, and a second command records the failure on the same condition.
 
+use aerodb_engine::StateView;
 use aerodb_engine::prepare::SystemWrite;
 use aerodb_engine::sql::interpreter::split_script;
 use aerodb_engine::sql::{CRON_JOBS, CRON_JOBS_MAX, CRON_RUNS, CronJob, JobSchedule};
@@ -11,6 +12,7 @@ use aerodb_engine::view::ListQuery;
 use aerodb_proto as proto;
 use futures::future::join_all;
 use proto::precondition::Kind as Condition;
+use serde::Deserialize;
 use serde_json::json;
 
 use aerodb_api_core::access::TypedCollection;
@@ -77,5 +79,30 @@ fn record_run(job: &CronJob, now_ms: u64, error: Option<&str>) -> Result<SystemW
     });
     let write = SystemWrite::new().put(&CRON_JOBS, &job.id, &next)?;
     let write = write.when(Condition::IfRevision(job.revision));
-    Ok(write.put(&CRON_RUNS, &format!("{}-{}", job.id, job.runs % KEPT_RUNS_MAX), &run)?)
+    Ok(write.put(&CRON_RUNS, &format_run_id(job, job.runs), &run)?)
+}
+
+/// The document ID of a job's run, counted from 0. Later runs overwrite the oldest ones.
+fn format_run_id(job: &CronJob, number: u64) -> String {
+    format!("{}-{}", job.id, number % KEPT_RUNS_MAX)
+}
+
+#[derive(Deserialize)]
+struct RecordedRun {
+    command: String,
+    /// The error, if the run failed.
+    message: Option<String>,
+}
+
+/// The active jobs whose last run failed, unless their command has changed since.
+pub(super) fn list_failing_jobs(view: &StateView) -> Result<Vec<CronJob>, Problem> {
+    let jobs: Vec<CronJob> = CRON_JOBS.list(view, &ListQuery::of(CRON_JOBS_MAX))?;
+    let mut failing = Vec::new();
+    for job in jobs.into_iter().filter(|job| job.active && job.runs > 0) {
+        let last: Option<RecordedRun> = CRON_RUNS.get(view, &format_run_id(&job, job.runs - 1))?;
+        if last.is_some_and(|run| run.message.is_some() && run.command == job.command) {
+            failing.push(job);
+        }
+    }
+    Ok(failing)
 }

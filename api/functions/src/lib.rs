@@ -50,6 +50,7 @@ mod parsed_functions;
 mod project;
 mod queue;
 mod rate_limits;
+mod readiness;
 mod receiver;
 mod record;
 mod redaction;
@@ -79,6 +80,7 @@ pub use drafts::remove_leftovers;
 pub use invoke::is_preflight;
 pub use node::{LocalApi, start};
 pub use project::FunctionsProject;
+pub use readiness::list_readiness_issues;
 
 /// The routes of `/admin`.
 pub fn admin_routes() -> OpenApiRouter<ApiState> {

@@ -13,4 +13,5 @@ pub(crate) mod mcp;
 pub(crate) mod migration;
 mod postgres_rules;
 mod progress_bar;
+mod readiness;
 mod supabase_config;

@@ -240,7 +240,7 @@ fn checks(checks: Vec<raft::EligibilityCheck>) -> Vec<PromotionCondition> {
         .collect()
 }
 
-async fn topology(state: &ApiState) -> Topology {
+pub(super) async fn topology(state: &ApiState) -> Topology {
     shapes::topology(state.handle().node_id(), of_cluster(state.handle().topology()).await)
 }
 

@@ -1,9 +1,11 @@
-//! `/admin/advisors`: security and performance problems, each with the SQL that fixes it.
+//! `/admin/advisors`: security and performance problems, each with the SQL that fixes it, and
+//! the production readiness list.
 //!
 //! Foreign keys need no advisor, because each one gets an index when it is created.
 
 mod policies;
 mod queries;
+mod readiness;
 pub(super) mod unused_indexes;
 
 use aerodb_ddl::{SchemaAdvisor, SchemaFix};
@@ -17,7 +19,9 @@ use utoipa::ToSchema;
 
 use super::slow_queries::collect_statistics;
 use crate::routes::admin::read_catalog;
+use crate::routes::cluster::topology;
 use aerodb_api_core::caller::Caller;
+use aerodb_api_core::readiness::ReadinessIssue;
 use aerodb_api_core::request::params::QueryParams;
 use aerodb_api_core::slow_queries::QueryStatistics;
 use aerodb_api_core::state::ApiState;
@@ -35,6 +39,8 @@ const UNUSED_HOURS_MAX: u64 = 365 * 24;
 pub(crate) struct AdvisorReport {
     /// The problems, most severe first.
     items: Vec<AdvisorFinding>,
+    /// What the cluster still lacks for production, most important first.
+    readiness: Vec<ReadinessIssue>,
     /// Nodes that did not respond. Their queries are not included, and no index counts as unused.
     unanswered: Vec<u64>,
 }
@@ -74,7 +80,7 @@ enum AdvisorSeverity {
     Info,
 }
 
-/// Lists security and performance problems, each with the SQL that fixes it.
+/// Lists security and performance problems, and what the cluster lacks for production.
 ///
 /// Findings about queries and index usage cover all nodes since they started.
 #[utoipa::path(
@@ -98,13 +104,17 @@ pub(crate) async fn list(
     unanswered.extend(silent);
     unanswered.sort_unstable();
     unanswered.dedup();
+    let nodes = topology(&state).await.nodes;
     let permit = state.query_permit(Some(&caller)).await?;
-    let found = state.fetching(move || {
+    let task_state = state.clone();
+    let build_report = move || -> Result<AdvisorReport, Problem> {
         let _permit = permit;
-        Ok(list_findings(&view, &queries, &unused))
-    });
-    let items = found.await??;
-    serialized(StatusCode::OK, &AdvisorReport { items, unanswered })
+        let items = list_findings(&view, &queries, &unused)?;
+        let readiness = readiness::list_issues(&task_state, &view, &nodes)?;
+        Ok(AdvisorReport { items, readiness, unanswered })
+    };
+    let report = state.fetching(move || Ok(build_report())).await??;
+    serialized(StatusCode::OK, &report)
 }
 
 fn list_findings(

@@ -8,6 +8,7 @@ use crate::shared::client::{ApiRequest, ConnectArgs, decode};
 use crate::shared::exit::UserError;
 use crate::shared::output::CommandOutput;
 use crate::shared::units;
+use crate::tools::readiness::{ReadinessReport, join_lines};
 
 /// The flags of `aerodb db advisors`.
 #[derive(Debug, Args)]
@@ -65,7 +66,11 @@ pub(super) async fn list_findings(
     let hours = command.unused_hours.map(|hours| hours.to_string());
     let request = ApiRequest::get("/admin/advisors").maybe_query("unused_hours", hours);
     let report: Value = command.connect.client()?.send(&request).await?.json()?;
-    output.try_result(&report, || render_report(&report, render_finding, "no problems found"))
+    output.try_result(&report, || {
+        let findings = render_report(&report, render_finding, "no problems found")?;
+        let readiness: ReadinessReport = decode(&report)?;
+        Ok(format!("{findings}\n\n{}", readiness.render()))
+    })
 }
 
 pub(super) async fn list_slow_queries(
@@ -91,11 +96,6 @@ fn render_report<T: serde::de::DeserializeOwned>(
         sections.push(format!("node {node} did not respond, so this report is incomplete"));
     }
     Ok(sections.join("\n\n"))
-}
-
-/// Callers choose the names in a query. With line breaks, these could pass for a recommended fix.
-fn join_lines(text: &str) -> String {
-    text.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
 fn render_finding(finding: ListedFinding) -> String {

@@ -18,7 +18,7 @@ pub(crate) enum DbCommand {
     Dump(dump::DumpCommand),
     /// Write the changes that no migration file contains as a migration
     Diff(DiffCommand),
-    /// List security and performance problems, with the SQL that fixes them
+    /// List security and performance problems with their fixes, and what production still lacks
     Advisors(inspect::AdvisorsCommand),
     /// List the queries that took the most time, with plans and suggested indexes
     SlowQueries(inspect::SlowQueriesCommand),

@@ -1,0 +1,89 @@
+//! The production readiness list: the checks of each service, and those of the nodes.
+
+use aerodb_engine::StateView;
+use aerodb_engine::sql::{MIGRATION_LEDGER_ID, MIGRATIONS, TableKind};
+use serde::de::IgnoredAny;
+
+use crate::routes::cluster::ClusterNode;
+use aerodb_api_core::access::TypedCollection;
+use aerodb_api_core::readiness::{ReadinessIssue, ReadinessKind};
+use aerodb_api_core::state::ApiState;
+use aerodb_api_http::error::Problem;
+
+/// Lists what the cluster lacks for production, most important first.
+pub(super) fn list_issues(
+    state: &ApiState,
+    view: &StateView,
+    nodes: &[ClusterNode],
+) -> Result<Vec<ReadinessIssue>, Problem> {
+    let mut issues = aerodb_api_functions::list_readiness_issues(view, state.now_ms())?;
+    issues.extend(check_postgres_rules(view)?);
+    // A local node or a fork never becomes a production cluster.
+    if state.options().local_mode.is_none() && !state.options().is_fork {
+        issues.extend(aerodb_api_auth::list_readiness_issues(view)?);
+        issues.extend(aerodb_api_backups::find_readiness_issue(state, view)?);
+        issues.extend(check_tls(state, view, nodes)?);
+        issues.extend(check_builds(nodes));
+    }
+    issues.sort_by_key(|issue| issue.kind);
+    Ok(issues)
+}
+
+fn check_postgres_rules(view: &StateView) -> Result<Option<ReadinessIssue>, Problem> {
+    if view.has_postgres_rules() {
+        return Ok(None);
+    }
+    let has_tables = (view.sql_schema().tables())
+        .any(|it| it.kind == TableKind::Collection && !it.table.definition.is_schemaless);
+    let has_migrations = MIGRATIONS.get::<IgnoredAny>(view, MIGRATION_LEDGER_ID)?.is_some();
+    Ok((has_tables || has_migrations).then(|| {
+        ReadinessIssue::new(
+            ReadinessKind::PostgresRules,
+            "SQL is deployed with postgres_rules off",
+            "Clients can read earlier versions of rows, and deployments do not apply all \
+             restrictions of the project's configuration. Unless an app relies on that, run \
+             `alter database postgres set aerodb.postgres_rules = on` and deploy again.",
+        )
+    }))
+}
+
+fn check_tls(
+    state: &ApiState,
+    view: &StateView,
+    nodes: &[ClusterNode],
+) -> Result<Option<ReadinessIssue>, Problem> {
+    // Nothing is known about the certificate of a node that has not reported its uptime.
+    let lacks_certificate = |node: &ClusterNode| {
+        node.uptime_ms.is_some() && node.https_certificate_expires_ms.is_none()
+    };
+    let Some(names) = name_nodes(nodes, lacks_certificate) else { return Ok(None) };
+    let has_proxy = !state.options().trusted_proxies.is_empty();
+    if has_proxy && aerodb_api_auth::has_https_public_url(view)? {
+        return Ok(None);
+    }
+    Ok(Some(ReadinessIssue::new(
+        ReadinessKind::Tls,
+        format!("No HTTPS certificate on {names}"),
+        "Set https_domain, or https_cert and https_key, to protect passwords and keys in transit. \
+         If a proxy terminates TLS, set trusted_proxies and an HTTPS public_url instead.",
+    )))
+}
+
+fn check_builds(nodes: &[ClusterNode]) -> Option<ReadinessIssue> {
+    let names = name_nodes(nodes, |node| node.optimized == Some(false))?;
+    Some(ReadinessIssue::new(
+        ReadinessKind::DevelopmentBuild,
+        format!("Development build on {names}"),
+        "It is slower than a release. Install a package, or build with `deploy/build`.",
+    ))
+}
+
+/// Names the nodes that pass `test`, as in `nodes 1, 3`. `None` if there are none.
+fn name_nodes(nodes: &[ClusterNode], test: impl Fn(&ClusterNode) -> bool) -> Option<String> {
+    let ids: Vec<_> = nodes.iter().filter(|node| test(node)).map(|it| it.id.to_string()).collect();
+    match &ids[..] {
+        [] => None,
+        [id] => Some(format!("node {id}")),
+        _ => Some(format!("nodes {}", ids.join(", "))),
+    }
+}

@@ -1,0 +1,79 @@
+//! Fetches and prints the production readiness list of `/admin/advisors`.
+
+use serde::{Deserialize, Serialize};
+
+use crate::shared::client::{ApiRequest, ClusterClient, Error};
+use crate::shared::output::CommandOutput;
+use crate::shared::units;
+
+/// Something that a production cluster still lacks.
+#[derive(Debug, Deserialize, Serialize)]
+pub(crate) struct ReadinessIssue {
+    kind: String,
+    title: String,
+    detail: String,
+}
+
+/// The parts of the advisors' response that tell whether a cluster is ready.
+#[derive(Default, Deserialize)]
+pub(crate) struct ReadinessReport {
+    /// Older nodes omit it.
+    readiness: Option<Vec<ReadinessIssue>>,
+    items: Vec<FindingSummary>,
+}
+
+#[derive(Deserialize)]
+struct FindingSummary {
+    severity: String,
+}
+
+impl ReadinessReport {
+    /// Formats the readiness list.
+    pub(crate) fn render(&self) -> String {
+        let Some(issues) = &self.readiness else {
+            return "Production readiness: unknown, because the node runs an older version".into();
+        };
+        if issues.is_empty() {
+            return "Production readiness: nothing is missing".to_owned();
+        }
+        let mut text = "Still missing for production:".to_owned();
+        for issue in issues {
+            text += &format!("\n- {}\n  {}", join_lines(&issue.title), join_lines(&issue.detail));
+        }
+        text
+    }
+}
+
+/// Callers choose the names in a report. With line breaks, these could pass for a recommended fix.
+pub(crate) fn join_lines(text: &str) -> String {
+    text.split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+async fn fetch_report(client: &ClusterClient) -> Result<ReadinessReport, Error> {
+    match client.send(&ApiRequest::get("/admin/advisors")).await {
+        Err(Error::Problem(problem)) if problem.status == 404 => Ok(ReadinessReport::default()),
+        response => response?.json(),
+    }
+}
+
+/// Prints the list to standard error, and returns it for JSON output. A failure is only printed,
+/// because the calling command has already done its work.
+pub(crate) async fn print_readiness(
+    client: &ClusterClient,
+    output: CommandOutput,
+) -> Option<Vec<ReadinessIssue>> {
+    let report = match fetch_report(client).await {
+        Ok(report) => report,
+        Err(error) => {
+            output.note(format!("cannot check readiness; run `aerodb db advisors`: {error}"));
+            return None;
+        }
+    };
+    output.note(format!("\n{}", report.render()));
+    let problems = report.items.iter().filter(|finding| finding.severity != "info").count();
+    if problems > 0 {
+        let problems = units::plural(problems as u64, "security or performance problem");
+        output.note(format!("The advisors found {problems}; run `aerodb db advisors`."));
+    }
+    report.readiness
+}

@@ -160,6 +160,9 @@ enum AerodbCommand {
     /// Create, deploy, invoke and monitor functions
     #[command(subcommand)]
     Function(function::FunctionCommand),
+    /// Set, list and remove the secrets of all functions
+    #[command(subcommand)]
+    Secrets(function::secrets::SecretsCommand),
     /// Schedule, list and cancel delayed jobs
     #[command(subcommand)]
     Job(job::JobCommand),
@@ -340,6 +343,7 @@ fn client(command: AerodbCommand, output: CommandOutput) -> anyhow::Result<()> {
         AerodbCommand::Snapshot(command) => on_one_core(snapshot::run(command, output)),
         AerodbCommand::Vacuum(command) => on_one_core(vacuum::run(command, output)),
         AerodbCommand::Function(command) => on_one_core(function::run(command, output)),
+        AerodbCommand::Secrets(command) => on_one_core(function::secrets::run(command, output)),
         AerodbCommand::Job(command) => on_one_core(job::run(command, output)),
         AerodbCommand::CompileFunction(command) => function::compile(&command, output),
         AerodbCommand::Logs(command) => on_one_core(node_logs::run(command, output)),

@@ -1,11 +1,11 @@
 //! Carries the requests of auth hooks to a function or a URL. The auth service builds and signs
 //! them, and limits their time and the size of the response.
 
-use axum::body::Body;
 use axum::extract::Request;
 use axum::response::Response;
 
 use super::node::FunctionHost;
+use super::own_url::OwnUrl;
 use super::record::find;
 use super::run::run;
 use aerodb_api_core::state::ApiState;
@@ -30,9 +30,8 @@ pub async fn invoke_function(
 
 /// Sends a request, unless its URL is in a network that functions and webhooks cannot reach.
 pub async fn send_request(state: &ApiState, request: Request) -> Result<Response, Problem> {
-    let outgoing = FunctionHost::of(state).serving()?.outgoing;
-    match outgoing.send(request).await {
-        Ok(response) => Ok(response.map(Body::new)),
-        Err(error) => Err(Problem::new(Code::FunctionFailed, error.to_string())),
-    }
+    let serving = FunctionHost::of(state).serving()?;
+    let own_url = OwnUrl::read(&*state.local()?)?;
+    let sent = serving.send(&own_url, request).await;
+    sent.map_err(|error| Problem::new(Code::FunctionFailed, error.to_string()))
 }

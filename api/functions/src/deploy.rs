@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use aerodb_engine::prepare::SystemWrite;
+use aerodb_proto::FEATURE_LEVEL_10;
 use aerodb_raft::ReadConsistency;
 use aerodb_wasm::{FunctionCall, Limits, SendError};
 use axum::body::Body;
@@ -23,6 +24,7 @@ use super::outbound::read_whole_body;
 use super::record::{
     FUNCTIONS_MAX, FunctionDocument, FunctionKind, FunctionVersion, all, check_name, function_in,
 };
+use super::required_variables::find_required_variables;
 use aerodb_api_core::audit::with_audit_entry;
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::request::body::{body_interrupted, body_timeout};
@@ -100,6 +102,13 @@ pub(super) async fn receive(
         }
         FunctionKind::Javascript => check_source(state, name, &bytes).await?,
     }
+    let mut required_variables = Vec::new();
+    if kind == FunctionKind::Javascript && state.feature_level() >= FEATURE_LEVEL_10 {
+        let code = bytes.clone();
+        let search = move || find_required_variables(&String::from_utf8_lossy(&code));
+        required_variables =
+            panics::spawn_blocking(search).await.map_err(Problem::from_join_error)?;
+    }
     let (content, parts) = content::store(state, bytes).await?;
     let version = FunctionVersion {
         version: 0,
@@ -110,6 +119,7 @@ pub(super) async fn receive(
         content,
         parts,
         by_developer: !caller.is_owner(),
+        required_variables,
     };
     load_everywhere(state, name, &version).await?;
     Ok(version)

@@ -187,6 +187,7 @@ mod tests {
             content: String::new(),
             parts: 1,
             by_developer: false,
+            required_variables: Vec::new(),
         };
         let versions = (1..=VERSIONS_MAX as u64 + 2).map(version).collect();
         let mut function = FunctionDocument { version: 1, versions, ..Default::default() };

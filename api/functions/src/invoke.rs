@@ -10,6 +10,7 @@ use futures::StreamExt as _;
 use http::{Extensions, HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
 use serde_json::{Map, Value, json};
 
+use super::call_keys::restore_taken_keys;
 use super::events::{self, CallEvent};
 use super::node::FunctionHost;
 use super::operator_credentials::may_be_operator_credential;
@@ -75,6 +76,8 @@ async fn answer(
     request.headers_mut().remove(aerodb_api_core::caller::SKIP_TRIGGERS);
     let function = find(state, name).await?;
     record_function(&function.name);
+    let wall_ms_max = function.settings.limits.of_call().wall_ms_max;
+    let _tokens = restore_taken_keys(state, &mut request, wall_ms_max)?;
     let is_preflight = is_preflight(&request);
     if !is_preflight {
         admit(state, &function, request.headers(), request.extensions()).await?;

@@ -8,6 +8,8 @@
 //! - `javascript`: the component that runs JavaScript source; `images`: its memory with a
 //!   function's source already loaded
 //! - `invoke`: `/functions/v1`; `run`: a single invocation; `outbound`: its outgoing requests
+//! - `call_keys`: the API keys of an invocation; `own_url`: requests to the cluster itself
+//! - `secrets`: variables of all functions; `required_variables`: those that code needs
 //! - `activity`: recent invocations and logs on each node; `metrics`: series for `/metrics`
 //! - `triggers`: definitions and positions; `watch`: schedules that are due
 //! - `change_triggers`: invocations for changes, read from `changes` into a `queue`; `receiver`:
@@ -28,6 +30,7 @@
 mod activity;
 mod async_limit;
 pub mod auth_hooks;
+mod call_keys;
 mod change_triggers;
 mod changes;
 mod content;
@@ -46,6 +49,7 @@ mod metrics;
 mod node;
 mod operator_credentials;
 mod outbound;
+mod own_url;
 mod parsed_functions;
 mod project;
 mod queue;
@@ -54,7 +58,9 @@ mod readiness;
 mod receiver;
 mod record;
 mod redaction;
+mod required_variables;
 mod run;
+mod secrets;
 mod source_map;
 mod sql_requests;
 mod trigger_filter;
@@ -81,6 +87,7 @@ pub use invoke::is_preflight;
 pub use node::{LocalApi, start};
 pub use project::FunctionsProject;
 pub use readiness::list_readiness_issues;
+pub use secrets::{MissingSecret, list_missing_secrets};
 
 /// The routes of `/admin`.
 pub fn admin_routes() -> OpenApiRouter<ApiState> {
@@ -90,6 +97,7 @@ pub fn admin_routes() -> OpenApiRouter<ApiState> {
         .routes(routes!(drafts::put))
         .routes(routes!(manage::roll_back))
         .routes(routes!(manage::source))
+        .routes(routes!(secrets::list, secrets::change))
         .routes(routes!(logs::lines))
         .routes(routes!(logs::invocations))
         .routes(routes!(events::list))

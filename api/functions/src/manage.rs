@@ -33,7 +33,7 @@ use aerodb_api_http::response::{ReadRevision, serialized, typed, untrusted};
 
 /// Bytes of a change.
 const BODY_BYTES_MAX: usize = 256 << 10;
-const VARIABLES_MAX: usize = 200;
+pub(super) const VARIABLES_MAX: usize = 200;
 const VARIABLE_BYTES_MAX: usize = 32 << 10;
 /// Variables that every function has.
 const RESERVED: [&str; 2] = ["SUPABASE_", "AERODB_FUNCTION_"];
@@ -302,37 +302,40 @@ pub(super) fn change_variables(
     env: &mut BTreeMap<String, String>,
     change: BTreeMap<String, Option<String>>,
 ) -> Result<(), Problem> {
-    let refused = |name: &str, message: &str| {
-        let name: String = name.chars().take(100).collect();
-        Err(Problem::new(Code::InvalidParameter, format!("env/{name}: {message}"))
-            .with_mistake(format!("/env/{name}"), message))
-    };
     for (name, value) in change {
-        let fits = name.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_')
-            && name.len() <= 128
-            && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
-        if !fits {
-            return refused(
-                &name,
-                "a variable name can contain only letters, digits and `_`, and cannot \
-                 start with a digit",
-            );
-        }
-        if RESERVED.iter().any(|reserved| name.starts_with(reserved)) {
-            return refused(&name, "this variable name is reserved: choose another name");
-        }
+        check_variable("env", &name, value.as_deref())?;
         match value {
-            Some(value) if value.len() > VARIABLE_BYTES_MAX => {
-                return refused(&name, "the value cannot exceed 32 KiB");
-            }
             Some(value) => drop(env.insert(name, value)),
             None => drop(env.remove(&name)),
         }
     }
-    match env.len() > VARIABLES_MAX {
-        true => refused("", "a function can have at most 200 variables"),
-        false => Ok(()),
+    if env.len() > VARIABLES_MAX {
+        return Err(refuse_variable("env", "", "a function can have at most 200 variables"));
     }
+    Ok(())
+}
+
+/// Validates a variable in the member `field` of a request.
+pub(super) fn check_variable(field: &str, name: &str, value: Option<&str>) -> Result<(), Problem> {
+    let is_valid_name = name.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_')
+        && name.len() <= 128
+        && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
+    let message = if !is_valid_name {
+        "a variable name can contain only letters, digits and `_`, and cannot start with a digit"
+    } else if RESERVED.iter().any(|reserved| name.starts_with(reserved)) {
+        "this variable name is reserved: choose another name"
+    } else if value.is_some_and(|value| value.len() > VARIABLE_BYTES_MAX) {
+        "the value cannot exceed 32 KiB"
+    } else {
+        return Ok(());
+    };
+    Err(refuse_variable(field, name, message))
+}
+
+fn refuse_variable(field: &str, name: &str, message: &str) -> Problem {
+    let name: String = name.chars().take(100).collect();
+    Problem::new(Code::InvalidParameter, format!("{field}/{name}: {message}"))
+        .with_mistake(format!("/{field}/{name}"), message)
 }
 
 /// Rolls a function back to an earlier version.

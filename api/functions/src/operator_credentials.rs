@@ -6,8 +6,9 @@
 //! unchanged.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
-use aerodb_api_core::caller::{InvocationToken, NODE_CLAIM, opaque_token_issuer};
+use aerodb_api_core::caller::{self, Caller, InvocationToken, NODE_CLAIM, opaque_token_issuer};
 use aerodb_api_core::request::{authenticate, params};
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
@@ -16,7 +17,7 @@ use aerodb_engine::credential::{ADMIN, Principal};
 use aerodb_engine::view::api_key_id;
 use aerodb_proto as proto;
 use http::request::Parts;
-use http::{HeaderValue, Uri};
+use http::{HeaderMap, HeaderValue, Uri};
 
 use super::credentials::{Delegation, issue_token, unverified_claims};
 use super::redaction::{REDACTED, SERVICE_KEY_PREFIX, is_token_char};
@@ -31,7 +32,16 @@ const CREDENTIALS_MAX: usize = 16;
 #[derive(Default)]
 pub(super) struct ReplacedCredentials {
     /// By credential. That of a banned admin has no replacement.
-    tokens: BTreeMap<String, Option<InvocationToken>>,
+    tokens: BTreeMap<String, Option<Arc<InvocationToken>>>,
+    /// The tokens for service keys that have all the rights of the function itself.
+    service_tokens: Vec<ServiceToken>,
+}
+
+/// The replacement of a service key.
+pub(super) struct ServiceToken {
+    /// Identifies the key.
+    pub(super) caller: proto::Caller,
+    pub(super) token: Arc<InvocationToken>,
 }
 
 impl ReplacedCredentials {
@@ -63,11 +73,7 @@ impl ReplacedCredentials {
         for secret in suspects {
             let token = match authenticate::credential_holder(state, secret).await {
                 Ok(holder) if holder.is_operator_account() || holder.has_invocation_token() => {
-                    let is_limited = holder.is_limited_to_developer()
-                        || (by_developer && holder.is_operator_account());
-                    let issuer = unverified_claims(secret).unwrap_or_default()["iss"].clone();
-                    let delegation = Delegation { caller: holder.identity(), is_limited, issuer };
-                    Some(issue_token(state, &*state.local()?, delegation, wall_ms_max).await?)
+                    Some(replaced.issue(state, &holder, secret, by_developer, wall_ms_max).await?)
                 }
                 // The ban may be lifted before the token expires.
                 Err(problem) if problem.code() == Code::UserBanned => None,
@@ -78,6 +84,46 @@ impl ReplacedCredentials {
             replaced.tokens.insert(secret.to_owned(), token);
         }
         Ok(replaced)
+    }
+
+    /// Issues the token for the credential `secret` of `holder`. A service key gets one token, even
+    /// if it arrives as several tokens of other invocations.
+    async fn issue(
+        &mut self,
+        state: &ApiState,
+        holder: &Caller,
+        secret: &str,
+        by_developer: bool,
+        wall_ms_max: u64,
+    ) -> Result<Arc<InvocationToken>, Problem> {
+        let caller = holder.identity();
+        // A developer's function must not pass for the service key in an owner's function.
+        let is_full_service_key = holder.is_service() && (by_developer || holder.is_owner());
+        if is_full_service_key
+            && let Some(known) = self.service_tokens.iter().find(|it| it.caller == caller)
+        {
+            return Ok(known.token.clone());
+        }
+        let is_limited =
+            holder.is_limited_to_developer() || (by_developer && holder.is_operator_account());
+        let issuer = unverified_claims(secret).unwrap_or_default()["iss"].clone();
+        let delegation = Delegation { caller: caller.clone(), is_limited, issuer };
+        let token = Arc::new(issue_token(state, &*state.local()?, delegation, wall_ms_max).await?);
+        if is_full_service_key {
+            self.service_tokens.push(ServiceToken { caller, token: token.clone() });
+        }
+        Ok(token)
+    }
+
+    /// The full service key in headers whose credentials were replaced. The key that authenticates
+    /// the request takes precedence.
+    pub(super) fn find_service_token(&self, headers: &HeaderMap) -> Option<&ServiceToken> {
+        let credential = caller::secret(headers).ok().flatten();
+        let others = headers.values().filter_map(|value| value.to_str().ok());
+        let mut values = credential.into_iter().chain(others);
+        values.find_map(|value| {
+            self.service_tokens.iter().find(|it| value.contains(it.token.as_str()))
+        })
     }
 
     /// The credentials that were found.
@@ -111,7 +157,7 @@ impl ReplacedCredentials {
     /// `text` with each credential replaced.
     pub(super) fn replace_in(&self, text: &str) -> String {
         self.tokens.iter().fold(text.to_owned(), |text, (secret, token)| {
-            text.replace(secret, token.as_ref().map_or(REDACTED, InvocationToken::as_str))
+            text.replace(secret, token.as_ref().map_or(REDACTED, |token| token.as_str()))
         })
     }
 

@@ -213,6 +213,7 @@ fn plan_function(
                 content: String::new(),
                 parts: 0,
                 by_developer: false,
+                required_variables: Vec::new(),
             });
             Some(draft)
         }
@@ -304,6 +305,7 @@ mod tests {
             content: "c".to_owned(),
             parts: 1,
             by_developer: false,
+            required_variables: Vec::new(),
         });
         let expected = json!({
             "access": "key", "allowed_hosts": null, "limits": {}, "triggers": [],

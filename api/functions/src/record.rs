@@ -68,6 +68,9 @@ pub(super) struct FunctionVersion {
     /// runs without the rights that only owners have.
     #[serde(default, skip_serializing_if = "is_false")]
     pub(super) by_developer: bool,
+    /// The environment variables that its code reads without a fallback. From feature level 10 on.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) required_variables: Vec<String>,
 }
 
 fn is_false(value: &bool) -> bool {

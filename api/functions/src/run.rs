@@ -8,18 +8,19 @@ use aerodb_wasm::{CallFailure, CallReport, FunctionCall, ImageStage, Limit};
 use axum::body::Body;
 use axum::extract::Request;
 use axum::response::Response;
-use base64::Engine as _;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use http::{HeaderValue, StatusCode, Uri, header};
 use tokio::sync::oneshot;
 use uuid::Uuid;
 
 use super::activity::{CallJournal, Invocation};
+use super::call_keys::CallKeys;
 use super::node::FunctionHost;
 use super::operator_credentials::ReplacedCredentials;
-use super::outbound::{CallKeys, OutboundGateway};
+use super::outbound::OutboundGateway;
+use super::own_url::OwnUrl;
 use super::record::FunctionDocument;
 use super::redaction::header_secrets;
+use super::secrets::merge_variables;
 use super::source_map::FrameMapper;
 use super::variables::variables;
 use aerodb_api_core::state::ApiState;
@@ -65,12 +66,13 @@ pub(super) async fn run(
     let runtime = node.runtime(state)?;
     let image = node.images.image_for_call(&runtime, &function.name, &version.digest, &ready);
     let image = image.filter(|image| image.fits(&limits));
+    let configured = merge_variables(&*state.local()?, settings)?;
     let replaced =
-        ReplacedCredentials::find(state, &parts, &settings.env, by_developer, limits.wall_ms_max)
+        ReplacedCredentials::find(state, &parts, &configured, by_developer, limits.wall_ms_max)
             .await?;
     replaced.replace_in_request(&mut parts)?;
     let request = Request::from_parts(parts, body);
-    let secrets = settings.env.values().chain(replaced.secrets()).cloned();
+    let secrets = configured.values().chain(replaced.secrets()).cloned();
     let request_id = panics::contained_panic().and_then(|contained| contained.request_id);
     let request_id = request_id.unwrap_or_else(|| Uuid::now_v7().to_string());
     let journal = Arc::new(CallJournal {
@@ -96,8 +98,10 @@ pub(super) async fn run(
         printed_bytes: AtomicU64::new(0),
         frames: FrameMapper::new(&function.name, ready.source.clone()),
     });
-    let keys = CallKeys { anonymous: call_key("anon"), service: call_key("service"), by_developer };
-    let mut env = variables(state, function, &keys, request.headers(), &replaced);
+    let keys = CallKeys::new(replaced.find_service_token(request.headers()), by_developer);
+    let own_url = OwnUrl::read(&*state.local()?)?;
+    let mut env = variables(state, function, &keys, request.headers(), &own_url);
+    env.extend(configured.into_iter().map(|(name, value)| (name, replaced.replace_in(&value))));
     if let (Some(source), None) = (&ready.source, &image) {
         env.push(("AERODB_FUNCTION_SOURCE".to_owned(), source.to_string()));
         env.push(("AERODB_FUNCTION_FILE".to_owned(), format!("{}.js", function.name)));
@@ -110,14 +114,15 @@ pub(super) async fn run(
         env,
         limits,
         printed: Arc::new(move |stream, text| printer.print(stream, text)),
-        outgoing: Arc::new(OutboundGateway::new(
-            state,
-            node.serving()?,
-            keys,
+        outgoing: Arc::new(OutboundGateway {
+            state: state.clone(),
+            serving: node.serving()?,
+            keys: Arc::new(keys),
+            own_url,
             depth,
-            settings,
-            journal.clone(),
-        )),
+            allowed_hosts: settings.allowed_hosts.clone(),
+            journal: journal.clone(),
+        }),
         spawner: Arc::new(panics::task_spawner(threads.clone(), id.clone())),
     };
     let (sender, answer) = oneshot::channel();
@@ -171,12 +176,6 @@ fn failed(name: &str, report: &CallReport) -> Problem {
         }
         None => Problem::new(Code::FunctionFailed, format!("{name} returned no response")),
     }
-}
-
-/// A key that is good for one call, within this process.
-fn call_key(role: &str) -> String {
-    let random: [u8; 24] = rand::random();
-    format!("aerodb_call_{role}_{}", URL_SAFE_NO_PAD.encode(random))
 }
 
 /// The answer of a function as it leaves this node. It shares its origin with the dashboard, where

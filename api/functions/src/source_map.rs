@@ -81,7 +81,7 @@ struct MapSegment {
     original: Option<[i64; 3]>,
 }
 
-struct SourceMap {
+pub(super) struct SourceMap {
     sources: Vec<String>,
     /// Sorted by generated position.
     segments: Vec<MapSegment>,
@@ -89,7 +89,7 @@ struct SourceMap {
 
 impl SourceMap {
     /// `None` if `code` has no valid inline map.
-    fn parse(code: &str) -> Option<Self> {
+    pub(super) fn parse(code: &str) -> Option<Self> {
         let encoded = code.rsplit_once(COMMENT)?.1.lines().next()?;
         if encoded.len() > ENCODED_BYTES_MAX {
             return None;
@@ -120,7 +120,7 @@ impl SourceMap {
     }
 
     /// The original `FILE:LINE:COLUMN` of a position that counts from 1.
-    fn find_original(&self, line: i64, column: i64) -> Option<String> {
+    pub(super) fn find_original(&self, line: i64, column: i64) -> Option<String> {
         // The engine wraps the code, which shifts the columns of the first line.
         if line < 2 {
             return None;

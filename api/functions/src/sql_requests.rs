@@ -12,22 +12,23 @@ use aerodb_raft::ReadConsistency;
 use axum::body::Body;
 use axum::extract::{Path, Request, State};
 use axum::response::{IntoResponse, Response};
-use futures::future::BoxFuture;
-use futures::{FutureExt, TryFutureExt};
+use futures::future::{BoxFuture, ready};
+use futures::{FutureExt, TryFutureExt, TryStreamExt};
 use http::{HeaderName, HeaderValue, StatusCode, header};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout_at};
 use utoipa::ToSchema;
 
-use super::node::FunctionHost;
+use super::node::{FunctionHost, HostServices};
+use super::own_url::OwnUrl;
 use aerodb_api_core::audit::{redact_url, with_audit_entry};
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::outbox::{self, JobOutcome, OutboxJob};
 use aerodb_api_core::request::params::NoQuery;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
-use aerodb_api_http::outgoing::{OutgoingClient, OutgoingError};
+use aerodb_api_http::outgoing::OutgoingError;
 use aerodb_api_http::response::serialized;
 use aerodb_api_http::response::shapes::ProblemResponses;
 
@@ -116,28 +117,34 @@ pub(super) fn send(state: ApiState, job: OutboxJob) -> BoxFuture<'static, JobOut
             let error = "the attempt was interrupted, and the request may have been sent";
             return JobOutcome::Hopeless(error.to_owned());
         }
-        match FunctionHost::of(&state).serving() {
-            Ok(serving) => {
-                send_with(
-                    &serving.outgoing,
-                    &job.id,
-                    job.data,
-                    (is_sent_once, job.sealed_data.is_some()),
-                )
-                .await
-            }
+        let prepare = || {
+            Ok::<_, Problem>(Delivery {
+                serving: FunctionHost::of(&state).serving()?,
+                own_url: OwnUrl::read(&*state.local()?)?,
+                is_sent_once,
+                is_sealed: job.sealed_data.is_some(),
+            })
+        };
+        match prepare() {
+            Ok(delivery) => send_with(delivery, &job.id, job.data).await,
             Err(problem) => JobOutcome::Failed(problem.detail().to_owned()),
         }
     }
     .boxed()
 }
 
-async fn send_with(
-    outgoing: &OutgoingClient,
-    id: &str,
-    data: Value,
-    (is_sent_once, is_sealed): (bool, bool),
-) -> JobOutcome {
+/// How a request is sent.
+struct Delivery {
+    serving: HostServices,
+    own_url: OwnUrl,
+    /// It is not retried if the receiver may have got it.
+    is_sent_once: bool,
+    /// It can contain Vault secrets.
+    is_sealed: bool,
+}
+
+async fn send_with(delivery: Delivery, id: &str, data: Value) -> JobOutcome {
+    let Delivery { serving, own_url, is_sent_once, is_sealed } = delivery;
     let fail_after_sending = if is_sent_once { JobOutcome::Hopeless } else { JobOutcome::Failed };
     let Ok(queued) = serde_json::from_value::<QueuedRequest>(data) else {
         return JobOutcome::Hopeless("the parameters and headers must be JSON objects".to_owned());
@@ -146,9 +153,20 @@ async fn send_with(
         Ok(request) => request,
         Err(error) => return JobOutcome::Hopeless(error.to_owned()),
     };
-    let sending = outgoing.send(request).map_err(|it| if is_sealed { hide_host(it) } else { it });
-    match timeout(Duration::from_millis(queued.timeout_ms), sending).await {
-        Ok(Ok(response)) => judge_status(response.status(), fail_after_sending),
+    let is_own = own_url.find_target(request.uri()).is_some();
+    let deadline = Instant::now() + Duration::from_millis(queued.timeout_ms);
+    let sending =
+        serving.send(&own_url, request).map_err(|it| if is_sealed { hide_host(it) } else { it });
+    match timeout_at(deadline, sending).await {
+        Ok(Ok(response)) => {
+            let status = response.status();
+            if is_own {
+                // No socket buffers the body, and a function fails if it cannot write it.
+                let body = response.into_body().into_data_stream();
+                drop(timeout_at(deadline, body.try_for_each(|_| ready(Ok(())))).await);
+            }
+            judge_status(status, fail_after_sending)
+        }
         Ok(Err(error @ (OutgoingError::Url | OutgoingError::Private(_)))) => {
             JobOutcome::Hopeless(error.to_string())
         }
@@ -286,6 +304,16 @@ mod tests {
     use tokio::net::TcpListener;
 
     use super::*;
+    use aerodb_api_http::outgoing::OutgoingClient;
+
+    fn deliver_with(outgoing: OutgoingClient) -> Delivery {
+        let serving = HostServices {
+            api: std::sync::Arc::new(|_| std::future::pending().boxed()),
+            threads: tokio::runtime::Handle::current(),
+            outgoing,
+        };
+        Delivery { serving, own_url: OwnUrl::default(), is_sent_once: false, is_sealed: false }
+    }
 
     fn queue(url: &str) -> Value {
         json!({
@@ -311,7 +339,7 @@ mod tests {
     async fn private_addresses_and_redirects_fail_permanently_without_secrets() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}/sesame", listener.local_addr().unwrap());
-        let refused = send_with(&OutgoingClient::new(&[]), "1", queue(&url), (false, false)).await;
+        let refused = send_with(deliver_with(OutgoingClient::new(&[])), "1", queue(&url)).await;
         assert!(matches!(&refused, JobOutcome::Hopeless(why) if why.contains("private_networks")));
         assert!(listener.accept().now_or_never().is_none());
 
@@ -326,7 +354,7 @@ mod tests {
         let opened = OutgoingClient::new(&["127.0.0.0/8".parse().unwrap()]);
         let error = "the receiver returned 307 Temporary Redirect; redirects are not followed";
         assert_eq!(
-            send_with(&opened, "1", queue(&url), (false, false)).await,
+            send_with(deliver_with(opened), "1", queue(&url)).await,
             JobOutcome::Hopeless(error.into())
         );
         receiver.abort();

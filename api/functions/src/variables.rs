@@ -5,10 +5,9 @@ use aerodb_api_core::state::ApiState;
 use http::HeaderMap;
 use serde_json::json;
 
-use super::operator_credentials::ReplacedCredentials;
-use super::outbound::{API_KEY, CallKeys};
+use super::call_keys::{API_KEY, CallKeys};
+use super::own_url::OwnUrl;
 use super::record::FunctionDocument;
-use super::run::INSIDE;
 
 /// The keys by which a function tells its callers apart. Those of the call serve its requests;
 /// where the caller has brought a key of the same kind, it is what the `apikey` header has.
@@ -23,7 +22,7 @@ pub(super) fn variables(
     function: &FunctionDocument,
     keys: &CallKeys,
     headers: &HeaderMap,
-    replaced: &ReplacedCredentials,
+    own_url: &OwnUrl,
 ) -> Vec<(String, String)> {
     let known = known_keys(state, keys, headers);
     // A call does not wait for the leader: without signing keys there are no tokens to verify.
@@ -31,7 +30,7 @@ pub(super) fn variables(
     let published = signing
         .map_or_else(|| r#"{"keys":[]}"#.to_owned(), |keys| keys.published_text().to_owned());
     let ours = [
-        ("SUPABASE_URL", format!("http://{INSIDE}")),
+        ("SUPABASE_URL", own_url.base()),
         ("SUPABASE_ANON_KEY", keys.anonymous.clone()),
         ("SUPABASE_SERVICE_ROLE_KEY", keys.service.clone()),
         ("SUPABASE_PUBLISHABLE_KEYS", json!({ "default": known.publishable }).to_string()),
@@ -40,12 +39,7 @@ pub(super) fn variables(
         ("AERODB_FUNCTION_NAME", function.name.clone()),
         ("AERODB_FUNCTION_VERSION", function.version.to_string()),
     ];
-    let own = function
-        .settings
-        .env
-        .iter()
-        .map(|(name, value)| (name.clone(), replaced.replace_in(value)));
-    ours.into_iter().map(|(name, value)| (name.to_owned(), value)).chain(own).collect()
+    ours.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()
 }
 
 fn known_keys(state: &ApiState, keys: &CallKeys, headers: &HeaderMap) -> KnownKeys {

@@ -37,6 +37,8 @@ const ROUTES: &[(&str, &[OperatorRole], &[OperatorRole])] = &[
     ("/admin/functions/{name}", &[Developer], &[Developer]),
     ("/admin/functions/{name}/logs", &[Developer, Viewer], &[]),
     ("/admin/functions/{name}/invocations", &[Developer, Viewer], &[]),
+    // Secrets steer the functions of owners too.
+    ("/admin/secrets", &[Developer], &[]),
     ("/admin/webhooks", &[Developer], &[Developer]),
     ("/admin/jobs", &[Developer], &[Developer]),
     ("/admin/sql/failures", &[Developer], &[Developer]),

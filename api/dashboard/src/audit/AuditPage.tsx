@@ -71,6 +71,7 @@ const ACTIONS = [
   'function_changed',
   'function_rolled_back',
   'function_deleted',
+  'secrets_changed',
   'invocation_discarded',
   'job_scheduled',
   'job_cancelled',

@@ -8,6 +8,7 @@ mod invoke;
 mod local;
 mod logs;
 mod new;
+pub(crate) mod secrets;
 pub(super) mod source;
 
 use std::path::Path;

@@ -12,10 +12,11 @@ use super::rows::{OTHER_USERS, RowFindings};
 use aerodb_api_http::error::Problem;
 
 /// System collections, with what their documents are.
-const SERVICE_DATA: [(&str, &str); 8] = [
+const SERVICE_DATA: [(&str, &str); 9] = [
     (OBJECTS, "the contents of files"),
     (aerodb_engine::sql::VAULT_SECRETS.name, "Vault secrets"),
     ("_functions", "deployed functions"),
+    ("_function_secrets", "the secrets of functions"),
     ("_webhooks", "webhooks that SQL did not define"),
     ("_stored_queries", "stored queries"),
     ("_rate_limits", "rate limit rules"),

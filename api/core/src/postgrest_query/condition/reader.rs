@@ -35,7 +35,26 @@ impl RowCondition {
 
     /// Parses a conjunction such as `id=gt.5,status=eq.open`. Quoted values can contain commas.
     pub fn list(text: &str) -> Result<Self, QuerySyntaxError> {
-        ConditionReader::read(text, ConditionReader::list)
+        let mut condition = ConditionReader::read(text, ConditionReader::list)?;
+        condition.trim_in_lists();
+        Ok(condition)
+    }
+
+    /// Supabase Realtime reads `in.(a, b)` as an array literal, which ignores whitespace around
+    /// elements. PostgREST keeps it.
+    fn trim_in_lists(&mut self) {
+        match self {
+            Self::All(items) | Self::Any(items) => items.iter_mut().for_each(Self::trim_in_lists),
+            Self::Not(condition) => condition.trim_in_lists(),
+            Self::Compare(ColumnCondition { operator: ColumnOperator::In, operand, .. }) => {
+                if let Ok(list) = scan::within(operand, '(', ')') {
+                    let elements: Vec<_> =
+                        scan::elements(list).into_iter().map(str::trim).collect();
+                    *operand = format!("({})", elements.join(","));
+                }
+            }
+            Self::Compare(_) | Self::Selected(_) | Self::Unknown => {}
+        }
     }
 
     /// Parses `gte.21` or `not.eq.5`. In a list, quoted values can contain commas and parentheses.
@@ -339,6 +358,8 @@ mod tests {
             ("n=gte.5,s=eq.Oslo", Ok(&[0])),
             (r#"s=eq."50% (a,b)",n=eq.7"#, Ok(&[2])),
             ("n=in.(5,7),s=not.in.(Oslo,oslo)", Ok(&[2])),
+            ("s=in.( Oslo ,x)", Ok(&[0])),
+            (r#"s=in.(" Oslo", "50% (a,b)" )"#, Ok(&[2])),
             ("s=eq.a,b", Err(())),
             ("n.eq.5", Err(())),
         ] {

@@ -84,7 +84,7 @@ impl AuthService {
         let now_ms = self.state.now_ms();
         let id = match &wanted.id {
             Some(id) => id_from_elsewhere(id)?,
-            None => Uuid::now_v7().to_string(),
+            None => UserAccount::generate_id(),
         };
         let mut account = UserAccount::new(id, None, now_ms);
         account.is_anonymous = false;
@@ -148,8 +148,7 @@ impl AuthService {
                 (!conditions.is_empty()).then(|| Filter::parse(&json::Value::Object(conditions)));
             let query = ListQuery {
                 filter: filter.transpose().map_err(Problem::internal)?,
-                // Ids begin with the time at which they were made.
-                order: SortOrder::parse("id.desc").map_err(Problem::internal)?,
+                order: SortOrder::parse("_created_at.desc,id.desc").map_err(Problem::internal)?,
                 offset: usize::try_from((page - 1) * size).unwrap_or(usize::MAX),
                 count: CountMode::Exact,
                 ..ListQuery::of(usize::try_from(size).unwrap_or(1))

@@ -9,7 +9,6 @@ use axum::response::Response;
 use http::StatusCode;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
-use uuid::Uuid;
 
 use super::mail::MAIL;
 use super::phone_sign_in::SmsReason;
@@ -180,7 +179,7 @@ impl AuthService {
                 && purpose == TokenPurpose::Magiclink =>
             {
                 let mut account =
-                    UserAccount::new(Uuid::now_v7().to_string(), Some(email.clone()), now_ms);
+                    UserAccount::new(UserAccount::generate_id(), Some(email.clone()), now_ms);
                 account.merge_user_metadata(&asked.data.unwrap_or_default())?;
                 self.admit_new_user(&account, &settings).await?;
                 let letter = self

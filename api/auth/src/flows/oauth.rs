@@ -14,7 +14,6 @@ use http::{HeaderValue, StatusCode, header};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
-use uuid::Uuid;
 
 use super::auth_codes::{FLOWS, find_flow};
 use super::factors::check_level;
@@ -312,7 +311,7 @@ impl AuthService {
                 Some(account) => account,
                 None if settings.signup => {
                     check_email_verified(view, provider, &profile, settings)?;
-                    let mut account = UserAccount::new(Uuid::now_v7().to_string(), None, now_ms);
+                    let mut account = UserAccount::new(UserAccount::generate_id(), None, now_ms);
                     account.is_anonymous = false;
                     account.link(provider, profile.subject.clone(), profile.data.clone(), now_ms);
                     account.merge_user_metadata(&profile.data)?;

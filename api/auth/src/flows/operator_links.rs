@@ -5,7 +5,6 @@ use aerodb_engine::prepare::SystemWrite;
 use aerodb_proto::precondition::Kind as Condition;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
-use uuid::Uuid;
 
 use super::mail_sign_in::NewToken;
 use super::profiles::insert_user;
@@ -89,7 +88,7 @@ impl AuthService {
                 .into());
             }
             None if !takes_mails(&email) => return Err(invalid_email(&email).into()),
-            None => UserAccount::new(Uuid::now_v7().to_string(), Some(email.clone()), now_ms),
+            None => UserAccount::new(UserAccount::generate_id(), Some(email.clone()), now_ms),
         };
         self.check_may_manage(&account)?;
         account.merge_user_metadata(&link.data.unwrap_or_default())?;

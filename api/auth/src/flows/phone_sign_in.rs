@@ -6,7 +6,6 @@ use aerodb_engine::prepare::{SystemCollection, SystemWrite};
 use aerodb_proto::precondition::Kind as Condition;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
-use uuid::Uuid;
 
 use super::factors::check_level;
 use super::hook_calls::HOOK_REFUSAL_CODE;
@@ -148,7 +147,7 @@ impl AuthService {
         data: Option<Map<String, Value>>,
     ) -> Result<UserAccount, AuthError> {
         let now_ms = self.state.now_ms();
-        let mut account = UserAccount::new(Uuid::now_v7().to_string(), None, now_ms);
+        let mut account = UserAccount::new(UserAccount::generate_id(), None, now_ms);
         account.set_phone(phone, now_ms);
         account.merge_user_metadata(&data.unwrap_or_default())?;
         Ok(account)

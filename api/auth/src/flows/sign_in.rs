@@ -5,7 +5,6 @@ use aerodb_engine::prepare::SystemWrite;
 use aerodb_proto::precondition::Kind as Condition;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
-use uuid::Uuid;
 
 use super::mail::MAIL;
 use super::mail_sign_in::PendingPassword;
@@ -113,7 +112,7 @@ impl AuthService {
             }
             None => None,
         };
-        let mut account = UserAccount::new(Uuid::now_v7().to_string(), email.clone(), now_ms);
+        let mut account = UserAccount::new(UserAccount::generate_id(), email.clone(), now_ms);
         account.merge_user_metadata(&wanted.data.unwrap_or_default())?;
         let mut secrets = UserSecrets::default();
         if let Some(email) = &email {

@@ -153,6 +153,11 @@ impl UserSecrets {
 }
 
 impl UserAccount {
+    /// A random (version 4) UUID, because apps derive unique handles from its first characters.
+    pub(crate) fn generate_id() -> String {
+        uuid::Builder::from_random_bytes(rand::random()).into_uuid().to_string()
+    }
+
     /// A new one, with an address if there is one.
     pub(crate) fn new(id: String, email: Option<String>, now_ms: u64) -> Self {
         let mut account = Self {

@@ -40,6 +40,7 @@ pub const USERS: SystemCollection = SystemCollection {
         r#"{"name":"email","fields":["email"],"unique":true}"#,
         r#"{"name":"identity","fields":["identity_keys"],"unique":true}"#,
         r#"{"name":"new_email","fields":["new_email"]}"#,
+        r#"{"name":"created","fields":["_created_at"]}"#,
     ],
     // Sign-up triggers resume from this history after a leader change.
     history_seconds: 3_600,

@@ -42,7 +42,9 @@ pub use server::{
     TableOutline, TableRelationship, TestAction, TestLibrary, TestStatement, diff_catalogs,
     list_relationships, outline_tables, plan_dump, read_test_script, render_attempt,
 };
-pub use server::{FullVacuum, SchemaAdvisor, SchemaFix, read_full_vacuum};
+pub use server::{
+    FullVacuum, NativePredicate, SchemaAdvisor, SchemaFinding, ViewExposure, read_full_vacuum,
+};
 pub use tables::{
     AccessRestriction, DatabaseSchema, DomainType, ForeignKey, PolicyStatement, ROW_OPERATIONS,
     Routine, SchemaGrant, SqlStatement, TableCheck, TableColumn, TableGrant, TableIndex,

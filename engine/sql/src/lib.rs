@@ -35,6 +35,7 @@ pub mod testing;
 mod value;
 mod view;
 
+pub use bind::{PlanFacts, ScanFacts};
 pub use builtins::STORAGE_OPERATION_SETTING;
 pub use builtins::{HIDDEN_PASSWORD_HASH, is_identity_setting, translate_regex};
 pub use catalog::{SqlCatalog, SqlFunction, SqlTrigger};

@@ -29,6 +29,15 @@ fn remove_schema(condition: &str) -> String {
     apply_edits(condition, edits.collect())
 }
 
+/// A query that selects the condition of a policy on `realtime.messages`, which is not a table.
+pub(super) fn render_channel_query(condition: &str) -> String {
+    format!(
+        "select ({}\n) from (select ''::text as topic, ''::text as extension, {OTHER_COLUMNS}) \
+         messages",
+        remove_schema(condition)
+    )
+}
+
 /// The condition under which the policies allow `operation`.
 fn combine_policies(policies: &[PolicyStatement], operation: &str) -> String {
     // Only these roles have privileges on the table.

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use super::{QueryBinder, bind_and_optimize};
 use crate::catalog::SearchPath;
 use crate::limits::with_stack;
+use crate::plan::BoundQuery;
 use crate::syntax::definitions::TopLevelSyntax;
 use crate::syntax::program::{
     AssignTarget, LoopSource, ProgramStatement, ProgramSyntax, QueryId, RowCommand, StatementKind,
@@ -36,6 +37,8 @@ struct BodyWalker<'a> {
     /// The position of the current statement.
     position: SourcePosition,
     errors: BodyErrors,
+    /// Collects the plans, if the caller needs them.
+    queries: Option<Vec<BoundQuery>>,
 }
 
 impl SqlCatalog {
@@ -64,6 +67,16 @@ impl SqlCatalog {
         let errors =
             contain_panics(|| Ok(BodyWalker::new(self, program, &[], None)?.collect_errors()));
         errors.map_or_else(|error| vec![error], |it| it.into_values().collect())
+    }
+
+    /// The plans of those statements of `function` that bind without a call.
+    pub(super) fn bind_body_queries(&self, function: &SqlFunction) -> SqlResult<Vec<BoundQuery>> {
+        let program = &function.syntax.program;
+        let path = function.syntax.options.search_path.as_deref();
+        let mut walker = BodyWalker::new(self, program, &function.parameter_types, path)?;
+        walker.queries = Some(Vec::new());
+        walker.visit_all(&program.body);
+        Ok(walker.queries.unwrap_or_default())
     }
 
     /// Checks a body. A trigger function is checked for each trigger's row type, and only the
@@ -119,6 +132,7 @@ impl<'a> BodyWalker<'a> {
             cursors: BTreeMap::new(),
             position: SourcePosition::default(),
             errors: BodyErrors::new(),
+            queries: None,
         })
     }
 
@@ -140,7 +154,13 @@ impl<'a> BodyWalker<'a> {
             let mut binder = QueryBinder::new(self.catalog, self.path, self.program, &self.types);
             binder.variable_scope = *scope;
             match bind_and_optimize(&mut binder, syntax) {
-                Ok(query) => return Some(query.row_type),
+                Ok(query) => {
+                    let row_type = query.row_type.clone();
+                    if let Some(queries) = &mut self.queries {
+                        queries.push(query);
+                    }
+                    return Some(row_type);
+                }
                 Err(error) => {
                     (error, !binder.assumptions.iter().any(|it| takes_assigned_type(&it.1)))
                 }

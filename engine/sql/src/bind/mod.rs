@@ -13,6 +13,7 @@ mod call;
 mod expr;
 mod field_uses;
 mod from;
+mod inspection;
 mod joins;
 mod modify;
 mod narrow;
@@ -26,12 +27,14 @@ mod select;
 mod semi_join;
 mod stable;
 mod system_columns;
+mod unordered_limits;
 mod view;
 mod view_writes;
 mod walk;
 
 use std::sync::Arc;
 
+pub use inspection::{PlanFacts, ScanFacts};
 pub(crate) use pinning::pin_names;
 pub(crate) use view::describe_view;
 

@@ -11,7 +11,7 @@ fn list_operands(calls: &[AggregateCall]) -> impl Iterator<Item = &BoundExpr> {
 
 impl PlanNode {
     /// The child nodes. A child that reads the slots of another child comes first.
-    fn list_inputs(&self) -> Vec<&Self> {
+    pub(super) fn list_inputs(&self) -> Vec<&Self> {
         match self {
             Self::Unit | Self::Scan(_) | Self::Values(..) | Self::Buffered { .. } => Vec::new(),
             Self::Filter(input, _)
@@ -35,7 +35,7 @@ impl PlanNode {
 
     /// The expressions of this node, without those of its children. A scan lists none, because its
     /// conditions are copies from the nodes above it.
-    fn list_exprs(&self) -> Vec<&BoundExpr> {
+    pub(super) fn list_exprs(&self) -> Vec<&BoundExpr> {
         match self {
             Self::Unit
             | Self::Scan(_)

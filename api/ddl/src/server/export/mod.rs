@@ -20,7 +20,7 @@ mod routines;
 
 use aerodb_sql::{MATERIALIZED_SCHEMA, SqlResult};
 
-pub use advice::{SchemaAdvisor, SchemaFix};
+pub use advice::{NativePredicate, SchemaAdvisor, SchemaFinding, ViewExposure};
 pub use diff::{SchemaDiff, diff_catalogs};
 pub use dump::{DumpPlan, DumpedSequence, DumpedTable, NativeRestriction, plan_dump};
 pub use outlines::{IndexOutline, TableOutline, outline_tables};

@@ -3,12 +3,12 @@
 //!
 //! Foreign keys need no advisor, because each one gets an index when it is created.
 
+mod definitions;
 mod policies;
 mod queries;
 mod readiness;
 pub(super) mod unused_indexes;
 
-use aerodb_ddl::{SchemaAdvisor, SchemaFix};
 use aerodb_engine::StateView;
 use aerodb_raft::ReadConsistency;
 use axum::extract::State;
@@ -18,7 +18,6 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::slow_queries::collect_statistics;
-use crate::routes::admin::read_catalog;
 use crate::routes::cluster::topology;
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::readiness::ReadinessIssue;
@@ -65,7 +64,12 @@ struct AdvisorFinding {
 enum AdvisorKind {
     QueryNearLimit,
     RlsDisabled,
+    AuthUsersExposed,
+    SecurityDefinerView,
+    MaterializedViewInApi,
+    RecursivePolicy,
     AnonymousDefiner,
+    UnorderedPolicyLimit,
     MissingIndex,
     UnindexedPolicy,
     UnusedIndex,
@@ -124,38 +128,7 @@ fn list_findings(
 ) -> Result<Vec<AdvisorFinding>, Problem> {
     let mut findings = queries::find_near_limits(view, statistics);
     findings.extend(queries::find_missing_indexes(view, statistics)?);
-    let mut add = |kind, severity, fixes: Vec<SchemaFix>, detail: &str| {
-        findings.extend(fixes.into_iter().map(|fix| AdvisorFinding {
-            kind,
-            severity,
-            object: fix.object,
-            collection: fix.collection,
-            detail: detail.to_owned(),
-            sql: Some(fix.sql),
-        }));
-    };
-    let schema = SchemaAdvisor::load(&read_catalog(view)).map_err(Problem::internal)?;
-    add(
-        AdvisorKind::RlsDisabled,
-        AdvisorSeverity::Critical,
-        schema.list_unprotected_tables(),
-        "The API exposes this table without row-level security, so the privileges of anonymous \
-         callers or users apply to every row. Once it is enabled, they need policies to access rows.",
-    );
-    add(
-        AdvisorKind::AnonymousDefiner,
-        AdvisorSeverity::Warning,
-        schema.list_anonymous_definers(view.sql_schema()).map_err(Problem::internal)?,
-        "Anonymous callers can call this SECURITY DEFINER function, which bypasses row-level \
-         security. Revoke the privilege unless they need it, directly or through a policy.",
-    );
-    add(
-        AdvisorKind::UnusedIndex,
-        AdvisorSeverity::Info,
-        schema.list_unused_indexes(unused),
-        "No query has used this index since the nodes started. It slows down writes and takes disk \
-         space. Drop it unless a rare query needs it.",
-    );
+    findings.extend(definitions::list_findings(view, unused)?);
     findings.sort_by_key(|finding| (finding.severity, finding.kind));
     Ok(findings)
 }

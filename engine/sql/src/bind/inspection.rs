@@ -1,0 +1,320 @@
+//! Describes how bound plans read tables, for the security advisors: with whose rights, under which
+//! filters, and through which views and functions. Nothing is executed.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::bind_query;
+use super::unordered_limits::picks_arbitrary_row;
+use crate::builtins::{self, BuiltInFunction};
+use crate::catalog::{SearchPath, TriggerAction};
+use crate::limits::with_stack;
+use crate::plan::*;
+use crate::syntax::program::ProgramSyntax;
+use crate::syntax::tree::SubqueryKind;
+use crate::view::find_program;
+use crate::{
+    SqlCatalog, SqlFunction, SqlResult, SqlStatement, SqlTable, SqlType, SqlView, contain_panics,
+};
+
+/// The built-in functions whose result depends on the caller.
+const IDENTITY_FUNCTIONS: [&str; 6] =
+    ["auth.uid", "auth.jwt", "auth.email", "auth.role", "current_user", "current_setting"];
+
+/// What a query or function body reads and calls. Views are expanded, but function calls are not.
+#[derive(Debug, Default)]
+pub struct PlanFacts {
+    /// The tables that it reads. Those of subqueries come before those of the enclosing `FROM`.
+    pub scans: Vec<ScanFacts>,
+    /// The views that it reads, including nested ones.
+    pub views: Vec<Arc<SqlView>>,
+    /// The user-defined functions that it calls.
+    pub functions: Vec<Arc<SqlFunction>>,
+    /// Whether a `LIMIT 1` without `ORDER BY` chooses among rows that can differ.
+    pub has_unordered_limit: bool,
+    /// For `SELECT condition FROM table`, the condition and the table's first slot.
+    condition: Option<(BoundExpr, usize)>,
+}
+
+/// One read of a table.
+#[derive(Debug)]
+pub struct ScanFacts {
+    /// The table.
+    pub table: Arc<SqlTable>,
+    /// Whether a definer view reads it, so that its policies do not apply.
+    pub as_owner: bool,
+    /// Whether its rows only decide a filter, and are not part of the result.
+    pub is_in_filter: bool,
+    /// Whether its query has a filter that depends on the caller.
+    pub is_filtered_by_caller: bool,
+    base: usize,
+    /// The conditions that each of its rows must meet.
+    filters: Vec<BoundExpr>,
+}
+
+impl PlanFacts {
+    /// For `SELECT condition FROM table`, whether the condition can skip some of its operands.
+    pub fn has_alternatives(&self) -> bool {
+        self.condition.as_ref().is_some_and(|(condition, _)| {
+            condition.any(&mut |kind| matches!(kind, ExprKind::Or | ExprKind::Case))
+        })
+    }
+}
+
+impl ScanFacts {
+    /// Whether every row of the scan provably meets `condition` if all of `assumed` hold. Each of
+    /// these describes a query of the form `SELECT condition FROM table`.
+    pub fn implies(&self, condition: &PlanFacts, assumed: &[PlanFacts]) -> bool {
+        let Some((condition, base)) = &condition.condition else { return false };
+        let own = self.filters.iter().map(|filter| (filter, self.base));
+        let assumed = assumed.iter().flat_map(|it| &it.condition).map(|(expr, base)| (expr, *base));
+        follows_from(condition, *base, &own.chain(assumed).collect::<Vec<_>>())
+    }
+}
+
+fn follows_from(condition: &BoundExpr, base: usize, known: &[(&BoundExpr, usize)]) -> bool {
+    let condition = unwrap_expr(condition);
+    if known.iter().any(|(other, other_base)| is_same(condition, base, other, *other_base)) {
+        return true;
+    }
+    let follows = |operand: &BoundExpr| with_stack(|| follows_from(operand, base, known));
+    match &condition.kind {
+        ExprKind::Constant(value) => value.is_true(),
+        ExprKind::And => condition.operands.iter().all(follows),
+        ExprKind::Or => condition.operands.iter().any(follows),
+        _ => false,
+    }
+}
+
+/// Whether two expressions are equal, for rows that start at different slots.
+fn is_same(left: &BoundExpr, left_base: usize, right: &BoundExpr, right_base: usize) -> bool {
+    let left = unwrap_expr(left);
+    let right = unwrap_expr(right);
+    if let (Some(left), Some(right)) = (left.as_slot(), right.as_slot()) {
+        return left + right_base == right + left_base;
+    }
+    let mut pairs = left.operands.iter().zip(&right.operands);
+    left.kind == right.kind
+        && left.operands.len() == right.operands.len()
+        && with_stack(|| pairs.all(|(left, right)| is_same(left, left_base, right, right_base)))
+}
+
+/// Removes what leaves a value unchanged: caching, `= true`, and `(SELECT value)`.
+fn unwrap_expr(mut expr: &BoundExpr) -> &BoundExpr {
+    loop {
+        expr = match (&expr.kind, &expr.operands[..]) {
+            (ExprKind::Once(_), [operand]) => operand,
+            (ExprKind::Compare(ValueComparison::EQUAL), [operand, other]) => match &other.kind {
+                ExprKind::Constant(value) if value.is_true() => operand,
+                _ => return expr,
+            },
+            (ExprKind::Subquery(it), _) if it.0.kind == SubqueryKind::Scalar => match &it.0.plan {
+                PlanNode::Project(input, outputs, _) if matches!(**input, PlanNode::Unit) => {
+                    let [output] = &outputs[..] else { return expr };
+                    output
+                }
+                _ => return expr,
+            },
+            _ => return expr,
+        };
+    }
+}
+
+impl SqlCatalog {
+    /// Describes a query that only reads.
+    pub fn inspect_query(&self, source: &str) -> SqlResult<PlanFacts> {
+        let statement = SqlStatement::parse(source)?;
+        contain_panics(|| {
+            let program = find_program(&statement)?;
+            let types = vec![SqlType::Void; program.variables.len()];
+            let query = bind_query(self, None, program, 0, &types).0?;
+            let mut facts = PlanFacts::default();
+            self.add_facts(&query, &mut facts);
+            if let PlanNode::Project(input, outputs, _) = &query.plan
+                && let (PlanNode::Scan(scan), [output]) = (&**input, &outputs[..])
+            {
+                facts.condition = Some((output.clone(), scan.base));
+            }
+            Ok(facts)
+        })
+    }
+
+    /// Describes the statements of a function. Dynamic SQL is not included.
+    pub fn inspect_function(&self, function: &SqlFunction) -> PlanFacts {
+        let mut facts = PlanFacts::default();
+        let queries = contain_panics(|| self.bind_body_queries(function)).unwrap_or_default();
+        for query in &queries {
+            self.add_facts(query, &mut facts);
+        }
+        // A statement whose types are known only at run time can call any overload.
+        if queries.len() < function.syntax.program.queries.len() {
+            let path = function.syntax.options.search_path.as_deref();
+            let named = self.list_named_functions(&function.syntax.program, path);
+            facts.functions.extend(named.into_iter().cloned());
+        }
+        facts
+    }
+
+    /// Lists the functions that the defaults, checks and triggers of `table` can call.
+    pub fn inspect_writes(&self, table: &SqlTable) -> PlanFacts {
+        let checks = table.checks.iter().map(|(_, check)| check);
+        let programs = table.sources.iter().flatten().chain(checks);
+        let called = programs.flat_map(|program| self.list_named_functions(program, None));
+        let triggered = self.triggers(table).iter().filter_map(|trigger| match &trigger.action {
+            TriggerAction::Function(key) => self.find_trigger_function(key),
+            _ => None,
+        });
+        PlanFacts { functions: called.chain(triggered).cloned().collect(), ..PlanFacts::default() }
+    }
+
+    /// Whether `function`, or one that it names, reads the caller's identity.
+    pub fn depends_on_caller(&self, function: &SqlFunction) -> bool {
+        let mut seen = BTreeSet::new();
+        let mut pending = vec![function];
+        while let Some(function) = pending.pop() {
+            let program = &function.syntax.program;
+            if program.summary.calls.iter().flat_map(builtins::find_function).any(reads_identity) {
+                return true;
+            }
+            let path = function.syntax.options.search_path.as_deref();
+            for named in self.list_named_functions(program, path) {
+                if seen.insert(named.source()) {
+                    pending.push(named);
+                }
+            }
+        }
+        false
+    }
+
+    fn list_named_functions(
+        &self,
+        program: &ProgramSyntax,
+        path: SearchPath<'_>,
+    ) -> Vec<&Arc<SqlFunction>> {
+        program.summary.calls.iter().flat_map(|name| self.find_functions(name, path)).collect()
+    }
+
+    fn add_facts(&self, query: &BoundQuery, facts: &mut PlanFacts) {
+        facts.views.extend(query.views.iter().map(|used| used.view.clone()));
+        let mut inspector = PlanInspector {
+            catalog: self,
+            facts,
+            subqueries: BTreeSet::new(),
+            has_caller_filter: false,
+        };
+        inspector.visit_result(&query.plan);
+        for output in &query.outputs {
+            inspector.visit_expr(output, ValueUse::Result);
+        }
+    }
+}
+
+fn reads_identity(function: &BuiltInFunction) -> bool {
+    IDENTITY_FUNCTIONS.iter().any(|name| builtins::find_overloads(name).contains(function))
+}
+
+/// What a value is computed for.
+#[derive(Clone, Copy, PartialEq)]
+enum ValueUse {
+    Result,
+    Filter,
+}
+
+struct PlanInspector<'a> {
+    catalog: &'a SqlCatalog,
+    facts: &'a mut PlanFacts,
+    /// The buffers of the subqueries that have been visited.
+    subqueries: BTreeSet<usize>,
+    /// Whether a filter of the current query depends on the caller.
+    has_caller_filter: bool,
+}
+
+impl PlanInspector<'_> {
+    /// Visits a query whose rows are returned. Its filters do not restrict an enclosing query.
+    fn visit_result(&mut self, plan: &PlanNode) {
+        let outer_filter = std::mem::take(&mut self.has_caller_filter);
+        let first_scan = self.facts.scans.len();
+        self.visit_plan(plan, ValueUse::Result, &[]);
+        for scan in &mut self.facts.scans[first_scan..] {
+            scan.is_filtered_by_caller |= self.has_caller_filter;
+        }
+        self.has_caller_filter = outer_filter;
+    }
+
+    /// `filters` are the conditions directly above `plan`.
+    fn visit_plan(&mut self, plan: &PlanNode, usage: ValueUse, filters: &[BoundExpr]) {
+        let mut input_filters: &[BoundExpr] = &[];
+        let mut expr_usage = usage;
+        let mut inputs = plan.list_inputs();
+        match plan {
+            PlanNode::Scan(scan) => self.facts.scans.push(ScanFacts {
+                table: scan.table.clone(),
+                as_owner: scan.as_owner,
+                is_in_filter: usage == ValueUse::Filter,
+                is_filtered_by_caller: false,
+                base: scan.base,
+                filters: filters.to_vec(),
+            }),
+            PlanNode::Filter(_, conditions) => {
+                input_filters = conditions;
+                expr_usage = ValueUse::Filter;
+            }
+            // A lookup and the other join orders repeat the same scans.
+            PlanNode::Join(join) => {
+                inputs = join.sides.iter().collect();
+                expr_usage = ValueUse::Filter;
+            }
+            PlanNode::Choice(_) => inputs.truncate(1),
+            // Computed rows restrict the tables that they are joined to.
+            PlanNode::Barrier(_) | PlanNode::Expand { .. } => expr_usage = ValueUse::Filter,
+            PlanNode::Project(input, outputs, _) if matches!(**input, PlanNode::Unit) => {
+                let mut is_identity = |kind: &ExprKind| self.is_identity(kind);
+                let has_identity = outputs.iter().any(|output| output.any(&mut is_identity));
+                self.has_caller_filter |= has_identity;
+            }
+            _ => self.facts.has_unordered_limit |= picks_arbitrary_row(plan),
+        }
+        with_stack(|| {
+            plan.list_exprs().into_iter().for_each(|expr| self.visit_expr(expr, expr_usage));
+            inputs.into_iter().for_each(|input| self.visit_plan(input, usage, input_filters));
+        });
+    }
+
+    fn is_identity(&self, kind: &ExprKind) -> bool {
+        match kind {
+            ExprKind::BuiltIn(function) => reads_identity(function),
+            ExprKind::Call(function, _) => self.catalog.depends_on_caller(&function.0),
+            _ => false,
+        }
+    }
+
+    fn visit_expr(&mut self, expr: &BoundExpr, usage: ValueUse) {
+        expr.any(&mut |kind| {
+            if usage == ValueUse::Filter && self.is_identity(kind) {
+                self.has_caller_filter = true;
+            }
+            match kind {
+                ExprKind::Call(function, _) => self.facts.functions.push(function.0.clone()),
+                ExprKind::Subquery(it) | ExprKind::Exists(it) => self.visit_subquery(&it.0, usage),
+                _ => {}
+            }
+            false
+        });
+    }
+
+    fn visit_subquery(&mut self, subquery: &BoundSubquery, usage: ValueUse) {
+        if !self.subqueries.insert(subquery.buffer) {
+            return;
+        }
+        let plan = match &subquery.plan {
+            // `EXISTS` does not depend on which row a limit keeps.
+            PlanNode::Limit { input, .. } if subquery.kind == SubqueryKind::Exists => &**input,
+            plan => plan,
+        };
+        match usage {
+            ValueUse::Result => self.visit_result(plan),
+            ValueUse::Filter => self.visit_plan(plan, usage, &[]),
+        }
+        self.visit_expr(&subquery.output, usage);
+    }
+}

@@ -175,9 +175,9 @@ const MODULES = {
   },
   http: () => {
     const METHODS = ["DELETE", "GET", "HEAD", "OPTIONS", "PATCH", "POST", "PUT"];
-    return missing("http", NO_SOCKETS, { METHODS, STATUS_CODES });
+    return missing("http", NO_SOCKETS, { METHODS, STATUS_CODES, ...createHttpClient("http:") });
   },
-  https: () => missing("https", NO_SOCKETS),
+  https: () => missing("https", NO_SOCKETS, createHttpClient("https:")),
   module: () => ({ builtinModules: Object.keys(MODULES), createRequire: () => process.getBuiltinModule }),
   net: () => missing("net", NO_SOCKETS),
   os: () => ({

@@ -284,6 +284,49 @@ class Cipher extends DataParts {
   }
 }
 
+/** `createECDH`. */
+class Ecdh {
+  #curveName;
+  #curve;
+  #secret;
+  /** The public key, once it was needed: computing it is slow. */
+  #point;
+  constructor(name) {
+    this.#curveName = Object.keys(CURVES_OF_NODE).find((known) => CURVES_OF_NODE[known] === name);
+    if (!this.#curveName) throw new TypeError(`the curve ${name} is not supported: use ${Object.values(CURVES_OF_NODE).join(", ")}`);
+    this.#curve = curves[this.#curveName];
+  }
+  #requireSecret() {
+    if (!this.#secret) throw new Error("the ECDH has no key: call generateKeys or setPrivateKey first");
+    return this.#secret;
+  }
+  generateKeys(encoding, format) {
+    return this.setPrivateKey(this.#curve.utils.randomSecretKey()).getPublicKey(encoding, format);
+  }
+  setPrivateKey(key, encoding) {
+    const bytes = bytesOf(key, encoding);
+    const number = bigIntOf(bytes);
+    if (number === 0n || number >= this.#curve.Point.Fn.ORDER) throw new RangeError("Private key is not valid for specified curve.");
+    this.#secret = fixedBytes(bytes, COORDINATE_BYTES[this.#curveName]);
+    this.#point = undefined;
+    return this;
+  }
+  getPrivateKey(encoding) {
+    const secret = this.#requireSecret();
+    // Node.js omits leading zeros.
+    return encoded(secret.subarray(secret.findIndex(Boolean)), encoding);
+  }
+  getPublicKey(encoding, format) {
+    checkOption("format", format, ["uncompressed", "compressed"]);
+    this.#point ??= this.#curve.getPublicKey(this.#requireSecret(), false);
+    return encoded(format === "compressed" ? this.#curve.Point.fromBytes(this.#point).toBytes(true) : this.#point, encoding);
+  }
+  computeSecret(otherKey, inputEncoding, outputEncoding) {
+    const point = this.#curve.getSharedSecret(this.#requireSecret(), bytesOf(otherKey, inputEncoding));
+    return encoded(point.subarray(1), outputEncoding);
+  }
+}
+
 function randomBytes(size, callback) {
   const bytes = new Uint8Array(size);
   // A single request has at most 64 KiB.
@@ -359,6 +402,7 @@ const ofCrypto = () => ({
   },
   createCipheriv: (algorithm, key, iv, options) => new Cipher(algorithm, key, iv, options, true),
   createDecipheriv: (algorithm, key, iv, options) => new Cipher(algorithm, key, iv, options, false),
+  createECDH: (curve) => new Ecdh(curve),
   createHash: (algorithm, options) => new Digest(algorithm, undefined, options),
   createHmac: (algorithm, key, options) => new Digest(algorithm, bytesOf(key, options?.encoding)),
   createPrivateKey: asymmetricKey,
@@ -367,6 +411,7 @@ const ofCrypto = () => ({
   createSign: (algorithm) => new Signature(algorithm),
   createVerify: (algorithm) => new Signature(algorithm),
   getCiphers: () => ["128", "192", "256"].flatMap((bits) => ["cbc", "ctr", "gcm"].map((mode) => `aes-${bits}-${mode}`)),
+  getCurves: () => Object.values(CURVES_OF_NODE),
   getHashes: () => [...DIGESTS],
   getRandomValues: (into) => crypto.getRandomValues(into),
   hash: (algorithm, data, encoding = "hex") => new Digest(algorithm).update(data).digest(encoding),

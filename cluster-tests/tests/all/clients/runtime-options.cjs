@@ -53,6 +53,11 @@ async function probeCrypto(load, pems) {
   const hex = (bytes) => Buffer.from(bytes).toString("hex")
   const [key, iv] = [Buffer.alloc(32, 1), Buffer.alloc(12, 2)]
   const found = {}
+  const [alice, bob] = [key, iv].map((secret) => node.createECDH("prime256v1").setPrivateKey(secret))
+  found.ecdh = [
+    alice.computeSecret(bob.getPublicKey("hex", "compressed"), "hex", "hex"), bob.getPrivateKey("hex"), bob.generateKeys().length,
+    await outcome(() => alice.computeSecret(Buffer.alloc(65, 4))), await outcome(() => alice.setPrivateKey(Buffer.alloc(32))),
+  ]
   for (const authTagLength of [4, 12, 16]) {
     const cipher = node.createCipheriv("aes-256-gcm", key, iv, { authTagLength }).setAAD("ff", { encoding: "hex" })
     const sealed = cipher.update("hello", "utf8", "hex") + cipher.final("hex")
@@ -160,6 +165,7 @@ const UNSUPPORTED = [
   `load("crypto").createPrivateKey(pems.rsa).export({ format: "pem", type: "pkcs8", cipher: "aes-256-cbc", passphrase: "a" })`,
   `load("querystring").parse("a=b", null, null, { decodeURIComponent: String })`,
   `load("zlib").gzipSync("a", { info: true })`,
+  `load("https").request({ agent: new (load("https").Agent)({ ca: "a" }) })`,
   `await fetch("data:,a", { integrity: "sha256-a" })`,
 ]
 

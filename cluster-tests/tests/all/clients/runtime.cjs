@@ -66,6 +66,37 @@ async function followsRedirects() {
   assert.match(found.refused, /answered with a redirect/)
 }
 
+/** Runs in the runtime and in Node.js. */
+async function probeHttpClient(http, url) {
+  const send = (path, options, body) => new Promise((resolve) => {
+    const request = http.request(url + path, options, (response) => {
+      let text = ""
+      response.on("data", (chunk) => (text += chunk))
+      response.on("end", () => resolve([response.statusCode, response.headers["set-cookie"], text]))
+    })
+    request.on("timeout", () => request.destroy(new Error("timed out")))
+    request.on("error", (error) => resolve(error.message)).end(body)
+  })
+  return [
+    await send("/201?a=b", { method: "POST", auth: "a:b", headers: { "Content-Length": 5 }, timeout: 60_000 }, "hello"),
+    await send("/302", {}),
+    await send("/204", { method: "POST", headers: { "Content-Length": 0 } }),
+    await send("/never", { timeout: 20 }),
+  ]
+}
+
+async function sendsRequestsAsNodeDoes() {
+  const url = await listening(async (request, response) => {
+    if (request.url === "/never") return
+    let body = ""
+    for await (const part of request) body += part
+    response.writeHead(Number.parseInt(request.url.slice(1)), { location: "/200", "set-cookie": ["a=1", "b=2"] })
+    response.end([request.method, request.url, request.headers.authorization, body].join())
+  })
+  const found = await returned(`return (${probeHttpClient})(process.getBuiltinModule("http"), "${url}")`)
+  assert.deepEqual(found, await probeHttpClient(http, url))
+}
+
 async function hasModulesOfNode() {
   const found = await returned(`
     const { createHash, createHmac, pbkdf2Sync, timingSafeEqual } = process.getBuiltinModule("node:crypto")
@@ -183,6 +214,7 @@ async function bundlesModulesOfNode() {
 
 exports.check = async () => {
   await followsRedirects()
+  await sendsRequestsAsNodeDoes()
   await hasModulesOfNode()
   await refusesSaltsThatItCannotMake()
   await namesPlacesInTheSource()

@@ -73,6 +73,19 @@ async function main() {
     ["configured", "pinned", { "map.json": { imports } }],
   ]) assert.deepEqual(await run(name, [specifier], files), ["1.0.0"], name)
 
+  for (const name of ["live", "mock"]) write(`app/supabase/functions/_shared/${name}.ts`, `export default "${name}"`)
+  write("app/supabase/functions/import_map.json", { imports: { payments: "./_shared/live.ts" } })
+  write("app/supabase/functions/deno.json", { imports: { payments: "./_shared/mock.ts" } })
+  assert.deepEqual(await run("fallback", ["payments"]), ["live"])
+  const remapped = {
+    imports: { "../_shared/mock.ts": "../_shared/live.ts", blocked: null },
+    // A scope without a final slash is no prefix of index.ts.
+    scopes: { "./index": { "../_shared/live.ts": "../_shared/mock.ts" } },
+  }
+  const paths = ["../../functions/_shared/mock.ts", "../_shared/live.ts"]
+  assert.deepEqual(await run("relative", paths, { "deno.json": remapped }), ["live", "live"])
+  await assert.rejects(run("relative", ["blocked"]), /no valid target for "blocked"/)
+
   await assert.rejects(run("missing", ["npm:pinned@9"]), /cannot install pinned@9/)
   await assert.rejects(run("foreign", ["npm:pinned@file:.."]), /invalid import/)
   assert.ok(!existsSync(scriptTrace), "an install script ran")

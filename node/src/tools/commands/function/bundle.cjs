@@ -1,4 +1,5 @@
-// Bundles a function with esbuild: `node - FILE [IMPORT_MAP]` prints {"code": .., "files": [..]}.
+// Bundles a function with esbuild: `node - FILE IMPORT_MAP FALLBACK_MAP` prints
+// {"code": .., "files": [..]}. The paths of the import maps can be empty.
 // The other scripts of this directory precede this one in the same file.
 const { createRequire } = require("node:module");
 
@@ -49,7 +50,8 @@ function loadEsbuild() {
 
 /** Builds again after each installation, because a build is what finds the imported packages. */
 async function buildWithPackages(esbuild, packages) {
-  const plugins = [forDeno(absWorkingDir, process.argv[3] && resolve(process.argv[3]), packages), fromNode];
+  const [configured, fallback] = process.argv.slice(3).map((file) => file && resolve(file));
+  const plugins = [forDeno(absWorkingDir, readImportMap(absWorkingDir, configured, fallback), packages), fromNode];
   for (;;) {
     const result = await esbuild.build({ ...options, plugins }).catch(async (failure) => {
       if (!failure.errors) throw failure;

@@ -1,4 +1,4 @@
-// Resolves imports that are written for Deno: import maps, `npm:`, `jsr:`, `https:` and text files.
+// Resolves imports that are written for Deno: `npm:`, `jsr:`, `https:` and text files.
 // An import gets the version that it names, or the bundle fails.
 const REGISTRY_SPECIFIER = /^(npm:|jsr:|https:\/\/esm\.sh\/(?:v\d+\/)?)\/?((?:@[\w.-]+\/)?\w[\w.-]*)(?:@([^/?]+))?(\/[^?]*)?(\?.*)?$/;
 /** What only esm.sh can serve: other registries, its own build files, and replaced dependencies. */
@@ -13,31 +13,6 @@ const SERVE = /^https:\/\/deno\.land\/.*\/http\/server\.ts$/;
 const DOWNLOAD_MS_MAX = 30_000;
 /** Marks the lookup of an installed package, which no plugin may redirect. */
 const IS_PACKAGE = {};
-
-/** The import map in `file`, or else the nearest one in `directory` or above. */
-function readImportMap(directory, file) {
-  const hasMap = (found) => ["imports", "scopes", "importMap"].some((key) => readJson(found)[key]);
-  file ||= findUpwards(directory, ["deno.json", "deno.jsonc", "import_map.json"], hasMap);
-  const { imports, scopes, importMap } = file ? readJson(file) : {};
-  const source = importMap && !imports && !scopes ? resolve(dirname(file), importMap) : file;
-  const map = source ? readJson(source) : {};
-  const toAbsolute = (path) => (/^\.{0,2}\//.test(path) ? resolve(dirname(source), path) + (path.endsWith("/") ? "/" : "") : path);
-  const readEntries = (entries) => Object.entries(entries ?? {}).flatMap(([name, target]) => {
-    if (typeof target !== "string") throw new Error(`cannot read ${source}: the target of "${name}" is not a string`);
-    // The entry of a package also covers its subpaths.
-    const subpaths = /^(npm|jsr):/.test(target) && !name.endsWith("/") && !entries[`${name}/`] ? [[`${name}/`, `${target}/`]] : [];
-    return [[name, toAbsolute(target)], ...subpaths];
-  }).sort(([one], [other]) => other.length - one.length);
-  const all = Object.entries({ ...map.scopes, "": map.imports }).map(([scope, entries]) => [toAbsolute(scope), readEntries(entries)]);
-  return all.sort(([one], [other]) => other.length - one.length);
-}
-
-/** The target of `path` in the most specific scope of `importer` that has one. */
-function applyImportMap(scopes, path, importer) {
-  const entries = scopes.filter(([scope]) => importer.startsWith(scope)).flatMap(([, entries]) => entries);
-  const [name, target] = entries.find(([name]) => name === path || (name.endsWith("/") && path.startsWith(name))) ?? [];
-  return target && target + path.slice(name.length);
-}
 
 /** The `npm:` specifier for a bare one whose version the nearest `package.json` declares. */
 function applyManifest(path, directory) {
@@ -76,9 +51,10 @@ async function download({ path }) {
   return downloads.get(path).module;
 }
 
-/** The esbuild plugin for the function in `directory`. `mapFile` replaces the nearest import map. */
-function forDeno(directory, mapFile, packages) {
-  const [scopes, locked, isMapped] = [readImportMap(directory, mapFile), readLockedVersions(directory), {}];
+/** The esbuild plugin for the function in `directory`. `scopes` is its import map. */
+function forDeno(directory, scopes, packages) {
+  const locked = readLockedVersions(directory);
+  const isMapped = {};
 
   async function resolvePackage(build, { path, kind, resolveDir }) {
     const [, registry, listed, written = "*", subpath = ""] = REGISTRY_SPECIFIER.exec(path) ?? [];
@@ -100,9 +76,10 @@ function forDeno(directory, mapFile, packages) {
   }
 
   const setup = (build) => {
-    build.onResolve({ filter: /^[^.]/ }, ({ path, ...from }) => {
+    build.onResolve({ filter: /./ }, ({ path, ...from }) => {
       if (from.pluginData || from.kind === "entry-point" || /node_modules/.test(from.importer)) return undefined;
-      const target = applyImportMap(scopes, path, from.importer) ?? applyManifest(path, from.resolveDir || directory);
+      const importer = from.namespace === "web" ? downloads.get(from.importer).url : pathToFileURL(from.importer).href;
+      const target = applyImportMap(scopes, path, importer) ?? applyManifest(path, from.resolveDir || directory);
       if (!target || target === path) return undefined;
       return build.resolve(target, { kind: from.kind, resolveDir: from.resolveDir || directory, pluginData: isMapped });
     });

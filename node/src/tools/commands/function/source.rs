@@ -14,6 +14,7 @@ use crate::tools::supabase_config::{FunctionPaths, read_function_paths};
 /// The bundler, which runs in Node.js.
 const BUNDLE: &str = concat!(
     include_str!("packages.cjs"),
+    include_str!("import-map.cjs"),
     include_str!("imports.cjs"),
     include_str!("builtins.cjs"),
     include_str!("unicode.cjs"),
@@ -116,7 +117,7 @@ impl SourceFile {
         if is_whole {
             return Ok(FunctionArtifact { content_type, body, files: vec![self.path.clone()] });
         }
-        let Bundle { code, files } = bundle(&self.path, self.import_map.as_deref()).await?;
+        let Bundle { code, files } = bundle(self).await?;
         Ok(FunctionArtifact { content_type, body: code.into_bytes(), files })
     }
 }
@@ -149,7 +150,10 @@ fn has_imports(source: &str) -> bool {
     source.lines().any(is_import)
 }
 
-async fn bundle(file: &Path, import_map: Option<&Path>) -> anyhow::Result<Bundle> {
+async fn bundle(source: &SourceFile) -> anyhow::Result<Bundle> {
+    let file = &source.path;
+    let functions = source.origin.ancestors().find(|it| it.ends_with("supabase/functions"));
+    let fallback_map = functions.map(|directory| directory.join("import_map.json"));
     let mut command = Command::new("node");
     // npm expands variables in a project's `.npmrc`, which could send a key to a registry.
     for (name, _) in std::env::vars_os() {
@@ -160,7 +164,8 @@ async fn bundle(file: &Path, import_map: Option<&Path>) -> anyhow::Result<Bundle
     let node = command
         .arg("-")
         .arg(file)
-        .args(import_map)
+        .arg(source.import_map.clone().unwrap_or_default())
+        .arg(fallback_map.unwrap_or_default())
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())

@@ -64,7 +64,16 @@ impl AcmeConfig {
         let set = |value: &Option<String>| {
             value.as_deref().map(str::trim).filter(|value| !value.is_empty()).map(str::to_owned)
         };
-        let Some(domains) = set(&layer.https_domain) else { return Ok(None) };
+        let Some(domains) = set(&layer.https_domain) else {
+            let expects_acme = set(&layer.https_email).or(set(&layer.acme_directory)).is_some();
+            if expects_acme && layer.https_cert.is_none() && !clients.ip().is_loopback() {
+                let what = "https_email or acme_directory is set, but https_domain is missing";
+                return Err(UserError::usage(what)
+                    .why("the node would serve other machines without TLS")
+                    .remedy("set https_domain, or remove these settings"));
+            }
+            return Ok(None);
+        };
         let domains: Vec<_> = domains.split(',').map(domain).collect::<Result<_, _>>()?;
         if domains.len() > DOMAINS_MAX {
             return Err(UserError::usage(format!(

@@ -412,6 +412,7 @@ mod tests {
         let both = format!("{toml}\ninsecure = true");
         refused(&["--node-id=2"], &both, &["insecure", "certificates"]);
         refused(&["--https-cert=a.crt"], "", &["https_key"]);
+        refused(&["--https-email=a@example.com"], toml, &["https_domain is missing"]);
         let domain = "https_domain = 'db.example.com'\nhttps_cert = 'a.crt'\nhttps_key = 'a.key'";
         refused(&[], domain, &["https_domain", "https_cert", "remove either"]);
         refused(&["--https-domain=db.example.com", "--insecure"], "", &["insecure"]);

@@ -202,6 +202,8 @@ enum AerodbCommand {
 
 #[derive(Debug, Subcommand)]
 enum ClusterCommand {
+    /// Write the certificates, keys and configuration for the hosts of a new cluster
+    Init(server::ClusterInitCommand),
     /// Run a local multi-process cluster until Ctrl-C
     Up(supervisor::UpCommand),
     #[command(flatten)]
@@ -304,6 +306,9 @@ fn spawn_project_watcher(watched: DevProject, output: CommandOutput) -> std::io:
 /// talks to.
 fn client(command: AerodbCommand, output: CommandOutput) -> anyhow::Result<()> {
     match command {
+        AerodbCommand::Cluster(ClusterCommand::Init(command)) => {
+            server::init_cluster(&command, output)
+        }
         AerodbCommand::Cluster(ClusterCommand::Up(command)) => {
             on_one_core(supervisor::up(command, output))
         }

@@ -4,6 +4,7 @@
 mod acme;
 mod admin;
 mod certificates;
+mod cluster_init;
 mod config;
 mod disk_full;
 mod freed_memory;
@@ -34,6 +35,7 @@ use aerodb_api::telemetry::records::{RecordLimits, RecordLog};
 use clap::Args;
 use tokio_util::sync::CancellationToken;
 
+pub(crate) use cluster_init::{ClusterInitCommand, init_cluster};
 pub(crate) use config::{NodeMode, ServerConfig};
 pub(crate) use local::run_local_node;
 pub(crate) use settings::ServerArguments;

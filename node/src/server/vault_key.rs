@@ -33,11 +33,16 @@ pub(super) fn ensure_key_file(directory: &Path) -> Option<PathBuf> {
     Some(path)
 }
 
+/// A new key of 256 random bits.
+pub(super) fn generate_key() -> String {
+    format!("{:032x}{:032x}", rand::random::<u128>(), rand::random::<u128>())
+}
+
 fn write_key(directory: &Path, path: &Path) -> io::Result<()> {
     let partial = path.with_extension("partial");
     let mut file =
         OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&partial)?;
-    writeln!(file, "{:032x}{:032x}", rand::random::<u128>(), rand::random::<u128>())?;
+    writeln!(file, "{}", generate_key())?;
     file.sync_all()?;
     fs::rename(partial, path)?;
     File::open(directory)?.sync_all()

@@ -1,5 +1,6 @@
 //! A cluster's own CA: a folder with its certificate and key, and with a folder for each node.
 
+use std::collections::BTreeSet;
 use std::fs::{self, Permissions};
 use std::io::{self, Write};
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
@@ -17,6 +18,13 @@ use crate::shared::tls::{CA_FILE, CERTIFICATE_FILE, KEY_FILE, OWN_CA, WatchedFil
 
 /// The private key of the newest CA.
 pub(crate) const CA_KEY_FILE: &str = "ca.key";
+/// The default directory of a cluster's CA.
+pub(crate) const DIR_DEFAULT: &str = "./aerodb-certs";
+/// Where a node of the Debian package reads its certificates.
+pub(crate) const INSTALLED_DIR: &str = "/etc/aerodb/certs";
+/// The default validity periods.
+pub(crate) const CA_DAYS_DEFAULT: u32 = 3650;
+pub(crate) const NODE_DAYS_DEFAULT: u32 = 730;
 
 const DAY: Duration = Duration::from_secs(86_400);
 
@@ -27,6 +35,13 @@ pub(crate) struct CertificateSubject {
     pub(crate) name: String,
     /// All names and addresses at which others reach it, `name` first.
     hosts: Vec<String>,
+}
+
+impl CertificateSubject {
+    /// The host at which other nodes reach it: the first after `=`, or else its name.
+    pub(crate) fn address(&self) -> &str {
+        self.hosts.get(1).unwrap_or(&self.name)
+    }
 }
 
 impl FromStr for CertificateSubject {
@@ -193,6 +208,26 @@ impl Authority {
     }
 }
 
+/// Issues a certificate for each node, and returns their files. Creates the CA if `dir` has none.
+pub(crate) fn issue_all(
+    dir: &Path,
+    nodes: &[CertificateSubject],
+    days: u32,
+) -> Result<Vec<PathBuf>, UserError> {
+    let names: BTreeSet<_> = nodes.iter().map(|node| &node.name).collect();
+    if names.len() < nodes.len() {
+        return Err(UserError::usage("two nodes have the same name")
+            .why("nodes identify each other by the names in their certificates")
+            .remedy("give each node a unique name"));
+    }
+    let authority = if dir.join(CA_FILE).exists() {
+        Authority::open(dir)?
+    } else {
+        Authority::create(dir, CA_DAYS_DEFAULT)?
+    };
+    nodes.iter().map(|node| Ok(authority.issue(dir, node, days)?.join(CERTIFICATE_FILE))).collect()
+}
+
 fn failed(error: rcgen::Error) -> UserError {
     UserError::failed("cannot create the certificate").why(error.to_string())
 }
@@ -219,7 +254,7 @@ fn make_private(folder: &Path) -> Result<(), UserError> {
 }
 
 /// Writes a file whole or not at all, in a folder that is made if it is missing.
-fn write(path: &Path, text: &str, mode: u32) -> Result<(), UserError> {
+pub(crate) fn write(path: &Path, text: &str, mode: u32) -> Result<(), UserError> {
     let written = || -> io::Result<()> {
         let folder = path.parent().unwrap_or(Path::new("."));
         fs::create_dir_all(folder)?;

@@ -9,7 +9,10 @@ use serde::Serialize;
 
 use crate::shared::exit::UserError;
 use crate::shared::output::{Align, CommandOutput, TextTable};
-use crate::shared::tls::authority::{self, Authority, CertificateSubject};
+use crate::shared::tls::authority::{
+    self, Authority, CA_DAYS_DEFAULT, CertificateSubject, DIR_DEFAULT, INSTALLED_DIR,
+    NODE_DAYS_DEFAULT,
+};
 use crate::shared::tls::{
     CA_FILE, CERTIFICATE_FILE, CertificateDetails, WatchedFile, certificates,
 };
@@ -40,17 +43,13 @@ struct CertFolderArgs {
     dir: PathBuf,
 }
 
-const DIR_DEFAULT: &str = "./aerodb-certs";
-/// Where the package has a node look for its certificates.
-const INSTALLED_DIR: &str = "/etc/aerodb/certs";
-
 /// Makes or changes a CA.
 #[derive(Debug, Args)]
 pub(crate) struct CaCommand {
     #[command(flatten)]
     folder: CertFolderArgs,
     /// Validity period of the CA, in days
-    #[arg(long, value_name = "DAYS", default_value_t = 3650, value_parser = clap::value_parser!(u32).range(1..=36500))]
+    #[arg(long, value_name = "DAYS", default_value_t = CA_DAYS_DEFAULT, value_parser = clap::value_parser!(u32).range(1..=36500))]
     days: u32,
     /// Create a new CA alongside the current one. Nodes trust both until you run --retire
     #[arg(long, conflicts_with = "retire")]
@@ -70,7 +69,7 @@ pub(crate) struct CertNodeCommand {
     #[command(flatten)]
     folder: CertFolderArgs,
     /// Validity period of the certificates, in days
-    #[arg(long, value_name = "DAYS", default_value_t = 730, value_parser = clap::value_parser!(u32).range(1..=36500))]
+    #[arg(long, value_name = "DAYS", default_value_t = NODE_DAYS_DEFAULT, value_parser = clap::value_parser!(u32).range(1..=36500))]
     days: u32,
 }
 
@@ -179,21 +178,7 @@ fn details(file: &Path) -> Result<Vec<CertificateDetails>, UserError> {
 
 fn node(command: &CertNodeCommand, output: CommandOutput) -> anyhow::Result<()> {
     let dir = &command.folder.dir;
-    let names: BTreeSet<_> = command.nodes.iter().map(|node| &node.name).collect();
-    if names.len() < command.nodes.len() {
-        return Err(UserError::usage("two nodes have the same name")
-            .why("nodes identify each other by the names in their certificates")
-            .remedy("give each node a unique name")
-            .into());
-    }
-    let authority = match dir.join(CA_FILE).exists() {
-        true => Authority::open(dir)?,
-        false => Authority::create(dir, CA_DAYS)?,
-    };
-    let mut made = Vec::new();
-    for node in &command.nodes {
-        made.push(authority.issue(dir, node, command.days)?.join(CERTIFICATE_FILE));
-    }
+    let made = authority::issue_all(dir, &command.nodes, command.days)?;
     show(&made, output)?;
     output.hint(format!(
         "\nNext: copy the files to the nodes. Running nodes load renewed certificates within \
@@ -204,8 +189,6 @@ fn node(command: &CertNodeCommand, output: CommandOutput) -> anyhow::Result<()> 
     ));
     Ok(())
 }
-
-const CA_DAYS: u32 = 3650;
 
 /// Commands that copy the folders of these certificates to their nodes, however often. The mode of
 /// the key goes along (`-p`), and its group comes from the folder there.

@@ -87,7 +87,6 @@ pub use invoke::is_preflight;
 pub use node::{LocalApi, start};
 pub use project::FunctionsProject;
 pub use readiness::list_readiness_issues;
-pub use secrets::{MissingSecret, list_missing_secrets};
 
 /// The routes of `/admin`.
 pub fn admin_routes() -> OpenApiRouter<ApiState> {

@@ -4,6 +4,7 @@ use aerodb_engine::StateView;
 use aerodb_engine::decide::SQL_HTTP_JOB;
 
 use super::cron_jobs::list_failing_jobs;
+use super::secrets::{MissingSecret, list_missing_secrets};
 use aerodb_api_core::outbox;
 use aerodb_api_core::readiness::{ReadinessIssue, ReadinessKind};
 use aerodb_api_http::error::Problem;
@@ -17,6 +18,16 @@ pub fn list_readiness_issues(
     now_ms: u64,
 ) -> Result<Vec<ReadinessIssue>, Problem> {
     let mut issues = Vec::new();
+    for MissingSecret { name, functions } in list_missing_secrets(view)? {
+        issues.push(ReadinessIssue::new(
+            ReadinessKind::MissingSecrets,
+            format!("The secret {name} is not set"),
+            format!(
+                "It is read by {}. Run `aerodb secrets set {name}=VALUE`.",
+                functions.join(", ")
+            ),
+        ));
+    }
     for job in list_failing_jobs(view)? {
         let id = job.id.trim_start_matches('0');
         issues.push(ReadinessIssue::new(

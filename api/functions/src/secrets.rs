@@ -75,11 +75,11 @@ pub(crate) struct SecretsChange {
 
 /// A variable that deployed functions read, but that has no value for them.
 #[derive(Debug)]
-pub struct MissingSecret {
+pub(crate) struct MissingSecret {
     /// The name of the variable.
-    pub name: String,
+    pub(crate) name: String,
     /// The names of the functions that lack it.
-    pub functions: Vec<String>,
+    pub(crate) functions: Vec<String>,
 }
 
 impl SecretsDocument {
@@ -130,7 +130,7 @@ pub(super) fn merge_variables(
 }
 
 /// The variables that active function versions require and lack, sorted by name.
-pub fn list_missing_secrets(view: &StateView) -> Result<Vec<MissingSecret>, Problem> {
+pub(crate) fn list_missing_secrets(view: &StateView) -> Result<Vec<MissingSecret>, Problem> {
     let secrets = SecretsDocument::read(view)?.secrets;
     let mut missing: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for function in all(view)? {

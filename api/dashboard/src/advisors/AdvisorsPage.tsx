@@ -1,7 +1,7 @@
 import { Badge, Button, Group, Stack, Text, Title } from '@mantine/core';
-import { queryOptions, useQuery } from '@tanstack/react-query';
+import { useQuery } from '@tanstack/react-query';
 import { useAccess } from '../api/account';
-import { read, type Schemas } from '../api/request';
+import type { Schemas } from '../api/request';
 import { useEditable } from '../frame/settings';
 import { useSchemaChange } from '../tables/SchemaChange';
 import { ButtonLink } from '../ui/ButtonLink';
@@ -10,14 +10,11 @@ import { Empty } from '../ui/Empty';
 import { Failure } from '../ui/Failure';
 import { plural } from '../ui/format';
 import { PageHeader } from '../ui/PageHeader';
+import { advisors } from './advisors';
 
 type Finding = Schemas['AdvisorFinding'];
 
-const advisors = queryOptions({
-  queryKey: ['advisors'],
-  queryFn: ({ signal }) => read<Schemas['AdvisorReport']>('/admin/advisors', signal),
-  refetchInterval: 30_000,
-});
+const VIEW_DANGER = 'Apps lose access to the protected rows that this view shows.';
 
 /** The title of each kind, the tab of its table, and what its fix can break. */
 const KINDS: Record<Finding['kind'], { title: string; tab?: string; danger?: string }> = {
@@ -27,6 +24,14 @@ const KINDS: Record<Finding['kind'], { title: string; tab?: string; danger?: str
     tab: 'policies',
     danger: 'Apps lose access to every row that no policy allows.',
   },
+  auth_users_exposed: { title: 'View exposes user accounts', danger: VIEW_DANGER },
+  security_definer_view: { title: 'View bypasses row-level security', danger: VIEW_DANGER },
+  materialized_view_in_api: {
+    title: 'Materialized view exposes protected rows',
+    danger: 'Apps can no longer read this materialized view.',
+  },
+  recursive_policy: { title: 'Recursive policy', tab: 'policies' },
+  unordered_policy_limit: { title: 'Policy depends on an arbitrary row', tab: 'policies' },
   anonymous_definer: {
     title: 'Definer function is open to anonymous callers',
     danger: 'Apps can no longer call this function before a user signs in.',

@@ -1,9 +1,8 @@
 import { Group, Stack, Text, Title } from '@mantine/core';
 import { useQuery } from '@tanstack/react-query';
+import { advisors } from '../advisors/advisors';
 import { useAccess, useAccount } from '../api/account';
-import { useField } from '../api/description';
-import { backups } from '../backups/backups';
-import { useCollections } from '../frame/navigation';
+import { useField, useOperation } from '../api/description';
 import { settings } from '../sign-in/settings';
 import { PageLink } from '../ui/PageLink';
 import { admins } from '../users/users';
@@ -12,28 +11,30 @@ import { unprotected } from './unprotected';
 /** Changes made here are seen at once, those made elsewhere after this time. */
 const PAUSE_MS = 300_000;
 
-/** What is not protected yet; nothing while all is well. */
+/** Shows the parts between backticks as code. */
+const formatCode = (text: string) =>
+  text.split('`').map((part, index) => (index % 2 ? <code key={part}>{part}</code> : part));
+
+/** What the cluster still lacks for production. Hidden if nothing is missing. */
 export function ProtectionList() {
   const self = useAccount()?.id;
   const readsUsers = useAccess('users') !== 'none';
   const readsSettings = useAccess('settings') !== 'none';
   // Older nodes list all users in place of admins.
   const listsAdmins = useField('Attributes', 'operator_role');
-  const hasData = (useCollections()?.length ?? 0) > 0;
+  const hasAdvisors = useOperation('get', '/admin/advisors');
   const rarely = { staleTime: PAUSE_MS, refetchInterval: PAUSE_MS };
   const found = unprotected({
-    page: location,
-    now: Date.now(),
     self,
     admins: useQuery({ ...admins, ...rarely, enabled: readsUsers && listsAdmins }).data,
     settings: useQuery({ ...settings, ...rarely, enabled: readsSettings }).data,
-    backups: useQuery({ ...backups, ...rarely, enabled: readsSettings && hasData }).data,
+    report: useQuery({ ...advisors, refetchInterval: PAUSE_MS, enabled: hasAdvisors }).data,
   });
   if (found.length === 0) return null;
   return (
     <Stack className="card" p="sm" gap="xs" component="section" aria-labelledby="unprotected">
       <Title order={2} id="unprotected">
-        Security recommendations
+        Production readiness
       </Title>
       <Stack component="ul" gap="xs" m={0} p={0}>
         {found.map(({ title, text, action, link }) => (
@@ -49,7 +50,7 @@ export function ProtectionList() {
                 {title}
               </Text>
               <Text size="sm" c="dimmed">
-                {text}
+                {formatCode(text)}
               </Text>
             </div>
             <PageLink {...link} size="sm" style={{ flexShrink: 0 }}>

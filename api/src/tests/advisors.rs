@@ -137,3 +137,163 @@ async fn a_function_is_reported_before_it_reaches_a_limit() {
     assert!(metrics.contains("aerodb_query_limit_used_ratio 0.6"), "{metrics}");
     api.end().await;
 }
+
+/// The objects of the findings of `kind`, without the schema `public`.
+async fn list_objects(api: &TestApi, kind: &str) -> Vec<String> {
+    let findings = list_items(api, "/admin/advisors", kind).await;
+    findings.iter().map(|it| it["object"].as_str().unwrap().replace("public.", "")).collect()
+}
+
+async fn apply_all_fixes(api: &TestApi) {
+    let report = api.done("GET", "/admin/advisors", Some(KEY), &Value::Null).await;
+    for sql in report["items"].as_array().unwrap().iter().filter_map(|it| it["sql"].as_str()) {
+        api.run_sql(sql).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn advisor_fixes_keep_what_policies_open() {
+    let api = TestApi::start().await;
+    api.run_sql(
+        "alter database postgres set aerodb.postgres_rules = on;
+         create table topics (id int primary key);
+         create table features (id int primary key);
+         alter table features enable row level security;
+         create view featured as select id from features;
+         create function is_editor() returns boolean language sql stable security definer
+           as 'select auth.uid() is not null';
+         create function is_free(n int) returns boolean language sql stable security definer
+           as 'select n = 1';
+         create function is_free(n text) returns boolean language sql security definer
+           as 'select true';
+         create function can_see(n int) returns boolean language plpgsql stable
+           as 'begin return is_free(n); end';
+         create function next_id() returns int language sql security definer as 'select 9';
+         create table articles (id int primary key, rank int default next_id());
+         alter table articles enable row level security;
+         create policy drafts on articles for select using (is_editor() or can_see(id));
+         create policy by_topic on articles for select using (id in (select id from topics));
+         create policy by_view on articles for select using (id in (select id from featured));
+         create policy submit on articles for insert with check (true);
+         insert into topics values (2);
+         insert into features values (3);
+         insert into articles values (1), (2), (3), (4)",
+    )
+    .await;
+    apply_all_fixes(&api).await;
+    let rows = api.done("GET", "/rest/v1/articles?select=id&order=id", None, &Value::Null).await;
+    assert_eq!(rows, json!([{ "id": 1 }, { "id": 2 }, { "id": 3 }]));
+    assert_eq!(api.ask("POST", "/rest/v1/articles", None, r#"{"id":5}"#).await.status, 201);
+    assert_eq!(list_objects(&api, "anonymous_definer").await, ["is_free(n int)", "next_id()"]);
+    assert_eq!(list_objects(&api, "rls_disabled").await, ["topics"]);
+    assert_eq!(list_objects(&api, "security_definer_view").await, ["featured"]);
+    api.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_views_that_reveal_protected_rows_are_reported() {
+    let api = TestApi::start().await;
+    api.run_sql(
+        "alter database postgres set aerodb.postgres_rules = on;
+         create table posts (id int primary key, author uuid, is_public boolean);
+         alter table posts enable row level security;
+         create policy readers on posts for select using (is_public or author = auth.uid());
+         create table tags (id int primary key);
+         alter table tags enable row level security;
+         create policy users on tags for select using ((select auth.role()) = 'authenticated');
+         insert into posts values (1, null, true), (2, null, false);
+
+         create view leak as select id, author = (select auth.uid()) as is_mine from posts;
+         create view nested with (security_invoker) as select id from leak;
+         create view emails as select email from auth.users;
+
+         create view invoker with (security_invoker) as select * from posts;
+         create view over_invoker as select * from invoker;
+         create view published as select id from posts where is_public = true and id > 0;
+         create view own_email as select email from auth.users where id = (select auth.uid());
+         create view shadowed as with posts as (select 1 as id) select id from posts;
+         create view all_tags as select * from tags;
+         revoke all on all_tags from anon;
+         create schema private;
+         create view private.hidden as select * from posts",
+    )
+    .await;
+    assert_eq!(list_objects(&api, "security_definer_view").await, ["leak", "nested"]);
+    check_fix(
+        &api,
+        "auth_users_exposed",
+        "revoke select on public.emails from public, anon, authenticated;",
+    )
+    .await;
+    api.run_sql("create materialized view report as select id from invoker").await;
+    check_fix(
+        &api,
+        "materialized_view_in_api",
+        "revoke select on public.report from public, anon, authenticated;",
+    )
+    .await;
+    apply_all_fixes(&api).await;
+    assert!(list_objects(&api, "security_definer_view").await.is_empty());
+    assert_eq!(api.done("GET", "/rest/v1/nested", None, &Value::Null).await, json!([{ "id": 1 }]));
+    api.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn recursive_policies_are_reported_if_requests_fail() {
+    let api = TestApi::start().await;
+    for (table, security, condition, is_recursive) in [
+        ("direct", "invoker", "id in (select id from direct)", true),
+        ("called", "invoker", "in_called(id)", true),
+        ("bypassed", "definer", "in_bypassed(id)", false),
+        ("ended", "invoker", "id = 1 or in_ended(id - 1)", false),
+    ] {
+        api.run_sql(&format!(
+            "create table {table} (id int primary key);
+             alter table {table} enable row level security;
+             create function in_{table}(n int) returns boolean language sql stable
+               security {security} as 'select exists (select from {table} where id = n)';
+             create policy members on {table} for select using ({condition});
+             insert into {table} values (1), (2)"
+        ))
+        .await;
+        let response = api.ask("GET", &format!("/rest/v1/{table}"), None, "").await;
+        assert_eq!(response.status != 200, is_recursive, "{table}");
+    }
+    assert_eq!(list_objects(&api, "recursive_policy").await, ["called", "direct"]);
+    api.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_policy_helper_is_reported_if_its_limit_picks_any_row() {
+    let api = TestApi::start().await;
+    api.run_sql(
+        "create table members (person uuid, team int, level int, primary key (person, team));
+         create table teams (id int primary key, parent int);
+         alter table teams enable row level security;
+         create function my_team() returns int language sql stable security definer as 'select 1';
+         create policy own on teams using (id = my_team())",
+    )
+    .await;
+    let own = "from members where person = auth.uid()";
+    let joined = "from teams join members on team = id where person = auth.uid()";
+    for (query, is_arbitrary) in [
+        (format!("select team {own} limit 1"), true),
+        (format!("select coalesce((select team {own} limit 1), 0)"), true),
+        (format!("select parent {joined} limit 1"), true),
+        (format!("select parent {joined} and team = 1 limit 1"), false),
+        (format!("select team {own} order by team limit 1"), false),
+        (format!("select level {own} and team = 1 limit 1"), false),
+        (format!("select max(team) {own} limit 1"), false),
+        (format!("select 1 {own} limit 1"), false),
+        (format!("select 1 where exists (select team {own} limit 1)"), false),
+    ] {
+        api.run_sql(&format!(
+            "create or replace function my_team() returns int language sql stable
+               security definer as '{query}'"
+        ))
+        .await;
+        let reported = list_objects(&api, "unordered_policy_limit").await;
+        assert_eq!(reported == ["my_team()"], is_arbitrary, "{query}");
+    }
+    api.end().await;
+}

@@ -49,6 +49,7 @@ mod quotas;
 mod random_policies;
 mod rate_limits;
 mod read_only_keys;
+mod readiness;
 mod relations;
 mod request_causes;
 mod resumable;

@@ -52,6 +52,7 @@ mod object_stores;
 mod offline;
 mod partition;
 mod policies;
+mod production;
 mod projects;
 mod prometheus;
 mod promotion;

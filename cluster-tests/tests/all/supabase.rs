@@ -12,7 +12,7 @@ use tokio::net::TcpStream;
 use tokio::process::Command;
 
 /// Where the packages are; `deploy/test` fetches them.
-fn packages() -> Option<PathBuf> {
+pub(crate) fn packages() -> Option<PathBuf> {
     let folder = PathBuf::from(std::env::var_os("AERODB_NPM")?).join("node_modules");
     folder.join("@supabase/supabase-js").is_dir().then_some(folder)
 }

@@ -39,8 +39,9 @@ pub use server::{
 };
 pub use server::{
     DumpPlan, DumpedSequence, DumpedTable, IndexOutline, NativeRestriction, SchemaDiff,
-    TableOutline, TableRelationship, TestAction, TestLibrary, TestStatement, diff_catalogs,
-    list_relationships, outline_tables, plan_dump, read_test_script, render_attempt,
+    TableOutline, TableRelationship, TestAction, TestInclude, TestLibrary, TestStatement,
+    diff_catalogs, find_test_includes, list_relationships, outline_tables, plan_dump,
+    read_test_script, render_attempt,
 };
 pub use server::{
     FullVacuum, NativePredicate, SchemaAdvisor, SchemaFinding, ViewExposure, read_full_vacuum,

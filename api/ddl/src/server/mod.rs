@@ -95,7 +95,9 @@ pub use render::{render_definitions_file, render_table_file};
 pub use restrictions::{AccessSnapshot, EarlyRestrictions, list_early_restrictions};
 pub use script::{ScriptStatement, StatementKind, classify_script, split_mixed_statement};
 pub use table_changes::CollectionOrigins;
-pub use test_script::{TestAction, TestLibrary, TestStatement, read_test_script};
+pub use test_script::{
+    TestAction, TestInclude, TestLibrary, TestStatement, find_test_includes, read_test_script,
+};
 pub use vacuum::{FullVacuum, read_full_vacuum};
 
 use crate::CollectionPlan;

@@ -19,14 +19,32 @@ const DECLARING_WORDS: [&str; 7] =
 const INSTALLERS: [&str; 5] = ["pgtap", "pgtle", "pg_tle", "dbdev", "supabase-dbdev"];
 /// The assertions whose second argument can be an array of the expected values.
 const SET_ASSERTIONS: [&str; 4] = ["results_eq", "results_ne", "set_eq", "bag_eq"];
+/// The SQL before and after such an array that turns it into a query of the same type.
+const ARRAY_AS_QUERY: (&str, &str) = (
+    "(select format('select unnest(%L::%s)', items, pg_typeof(items)) from (select ",
+    ") given(items))",
+);
 
 /// The names of the functions in the schema `tap`.
 #[derive(Clone, Debug, Default)]
 pub struct TestLibrary {
     /// Those that do not read the catalog.
     pub functions: Vec<String>,
-    /// Those that do. They take all arguments as `text`.
+    /// Those that do. They take the kinds of the arguments, and then each argument as `text`.
     pub catalog_functions: Vec<String>,
+    /// The test has added schemas to the search path, which these functions would not search.
+    pub has_search_path: bool,
+}
+
+/// A line of a test file with psql's `\i` or `\ir`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TestInclude {
+    /// Counts from 1.
+    pub line: u64,
+    /// The file to include.
+    pub path: String,
+    /// The path is relative to the including file.
+    pub is_relative: bool,
 }
 
 /// One statement of a test file.
@@ -68,16 +86,54 @@ pub enum TestAction {
     Inspect(String),
 }
 
+/// The includes of `script`, except for those in strings and comments.
+pub fn find_test_includes(script: &str) -> Vec<TestInclude> {
+    let read = |backslash: &SqlToken| {
+        let line = script[..backslash.offset].matches('\n').count();
+        let (command, path) = script.lines().nth(line)?.trim().split_once([' ', '\t'])?;
+        let is_relative = match command {
+            "\\i" | "\\include" => false,
+            "\\ir" | "\\include_relative" => true,
+            _ => return None,
+        };
+        let path = path.trim().trim_end_matches(';').trim_matches('\'').to_owned();
+        Some(TestInclude { line: line as u64 + 1, path, is_relative })
+    };
+    tokenize(script).iter().filter(|token| token.is("\\")).filter_map(read).collect()
+}
+
 /// The statements of `script`, with the calls of `library` qualified.
 pub fn read_test_script(script: &str, library: &TestLibrary) -> SqlResult<Vec<TestStatement>> {
     let mut statements = Vec::new();
+    let mut library = library.clone();
     for statement in classify_script(script)? {
-        let action = read_action(&statement, library).map_err(|it| statement.locate_error(it))?;
+        library.has_search_path |= extends_search_path(statement.text);
+        let action = read_action(&statement, &library).map_err(|it| statement.locate_error(it))?;
         let line = statement.position.line;
         let actions = action.into_iter().flat_map(split_table_copy);
         statements.extend(actions.map(|action| TestStatement { line, action }));
     }
     Ok(statements)
+}
+
+fn extends_search_path(sql: &str) -> bool {
+    let tokens = tokenize(sql);
+    let mut cursor = TokenCursor(&tokens);
+    let usual =
+        ["to", "=", ",", ";", "default", "$user", "public", "extensions", "pg_catalog", "pg_temp"];
+    cursor.eat_any(&["set search_path", "set local search_path", "set session search_path"])
+        && cursor.0.iter().any(|token| !usual.iter().any(|it| token.text.eq_ignore_ascii_case(it)))
+}
+
+/// The letter by which `tap.complete_arguments` knows the type of an argument.
+fn classify_argument(sql: &str) -> char {
+    match &tokenize(sql)[..] {
+        [.., cast, name] if cast.text.ends_with(':') && name.is("name") => 'n',
+        [.., cast, name, _] if cast.is("as") && name.is("name") => 'n',
+        [column] if column.name().is_some() && !column.is("null") => 'c',
+        [_, dot, _] if dot.is(".") => 'c',
+        _ => 't',
+    }
 }
 
 /// The query of `CREATE TABLE AS` has to run as the current role, which can then read the table.
@@ -258,13 +314,20 @@ fn rewrite_calls(sql: &str, library: &TestLibrary) -> String {
                 let (start, is_array) = (cursor.offset(), cursor.is_at("array"));
                 Ok((start, start + cursor.take_until(&[","]).len(), is_array))
             });
-            for (position, (start, end, is_array)) in (0..).zip(arguments.unwrap_or_default()) {
+            let arguments = arguments.unwrap_or_default();
+            if reads_catalog {
+                let written = arguments.iter().map(|(start, end, _)| &sql[*start..*end]);
+                let mut kinds: String = written.map(classify_argument).collect();
+                kinds.extend(library.has_search_path.then_some('!'));
+                let inside = tokens[at + 1].end;
+                insertions.push((inside..inside, format!("'{kinds}', ")));
+            }
+            for (position, (start, end, is_array)) in (0..).zip(arguments) {
+                let is_array = is_array || sql[start..end].ends_with("[]");
                 let (open, close) = match (name, position) {
                     _ if start == end => continue,
                     ("row_eq" | "throws_ok", 1) => ("(", ")::text"),
-                    (_, 1) if is_array && SET_ASSERTIONS.contains(&name) => {
-                        ("array(select row(item)::text from unnest(", ") item)")
-                    }
+                    (_, 1) if is_array && SET_ASSERTIONS.contains(&name) => ARRAY_AS_QUERY,
                     _ if reads_catalog => ("(", ")::text"),
                     _ => continue,
                 };
@@ -292,6 +355,7 @@ mod tests {
         let library = TestLibrary {
             functions: names("is matches row_eq"),
             catalog_functions: names("has_pk"),
+            has_search_path: false,
         };
         let run = |sql: &str| TestAction::Run(sql.to_owned());
         for (source, expected) in [
@@ -302,7 +366,7 @@ mod tests {
             ("set \"a.b\" to 'it''s'", run("select tap.set_config('a.b', 'it''s', true)")),
             (
                 "select extensions.has_pk('t')",
-                TestAction::Inspect("select tap.\"has_pk\"(('t')::text)".to_owned()),
+                TestAction::Inspect("select tap.\"has_pk\"('t', ('t')::text)".to_owned()),
             ),
             (
                 "do $x$ begin reset role; end $x$",

@@ -72,11 +72,13 @@ async fn tests_run_on_a_fork_with_their_roles() -> Result<()> {
     let node = ProjectNode::start().await?;
     node.run("migration up", 0).await?;
     let setup = "create extension pgtap; create extension supabase_test_helpers;
-        select plan(1); select pass();";
+        select plan(1);\n\\ir shared/outer.inc";
     let switch = "begin; select plan(1);
         select set_config('role', 'anon', true), is_empty('select 1 where false');";
     let files = [
         ("0_setup.sql", setup),
+        ("shared/outer.inc", "/*\n\\ir missing.inc\n*/\n\\ir 'inner.inc'"),
+        ("shared/inner.inc", "select pass()"),
         ("1_passing.sql", include_str!("passing.sql")),
         ("2_failing.sql", include_str!("failing.sql")),
         ("3_switch.sql", switch),
@@ -91,7 +93,7 @@ async fn tests_run_on_a_fork_with_their_roles() -> Result<()> {
         assertions.filter(|it| it["passed"] == has_passed && it["directive"].is_null()).count()
     };
     let counts = [0, 1, 2, 3].map(|file| (count(file, true), count(file, false)));
-    assert_eq!(counts, [(1, 0), (36, 0), (1, 12), (0, 0)], "{output}");
+    assert_eq!(counts, [(1, 0), (36, 0), (1, 22), (0, 0)], "{output}");
     assert_eq!(report["files"][1]["error"], Value::Null);
     assert_eq!(report["files"][2]["assertions"][1]["diagnostic"], "have: 1\nwant: 2");
     assert_contains(&report["files"][3]["error"].to_string(), &["line 2", "follows a new role"]);

@@ -1,5 +1,5 @@
 begin;
-select plan(13);
+select plan(23);
 select is((select count(*) from teams), 2::bigint, 'the previous file was rolled back');
 select is(1, 2, 'wrong value');
 select ok(null);
@@ -13,4 +13,15 @@ select throws_ok('select 1 / 0', '23505');
 select lives_ok('select 1 / 0');
 select results_eq('select name from teams order by id', array['blue', 'red']);
 select is_empty('select 1');
+-- Two untyped arguments are a table and a description.
+select has_table('public', 'players');
+select hasnt_table('public'::name, 'players'::name);
+select hasnt_table('auth', 'refresh_tokens', 'Supabase has it');
+select hasnt_type('players');
+select table_privs_are('storage', 'objects', 'anon', array[]::text[]);
+select throws_ok('select 1 from auth.refresh_tokens');
+select throws_ok($$ insert into storage.objects (name) values ('a') $$);
+select set_hasnt('select 5.00', 'select 5::numeric');
+select results_ne('select 5.00', '{5}'::numeric[]);
+select results_eq('select count(*) from teams', array[2]);
 rollback;

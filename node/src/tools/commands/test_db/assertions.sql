@@ -62,10 +62,11 @@ create function tap.throws_ok(statement text, code text, message text, descripti
 returns text language plpgsql as $$
 declare
   error text[] := tap.find_error(statement);
-  want text := coalesce(nullif(concat_ws(': ', code, message), ''), 'an error');
+  want text := nullif(concat_ws(': ', code, message), '');
 begin
-  return tap.report(error[1] = coalesce(code, error[1]) and error[2] = coalesce(message, error[2]),
-    coalesce(description, 'throws ' || want), tap.contrast(tap.describe_error(error), want));
+  return tap.report_error(error,
+    error[1] = coalesce(code, error[1]) and error[2] = coalesce(message, error[2]), want,
+    coalesce(description, 'throws ' || coalesce(want, 'an error')));
 end $$;
 
 -- The first of these arguments is a SQLSTATE if it has five characters, and otherwise a message.
@@ -80,7 +81,7 @@ returns text language plpgsql as $$
 declare
   error text[] := tap.find_error(statement);
 begin
-  return tap.report(error[2] like pattern, description, tap.contrast(error[2], pattern));
+  return tap.report_error(error, error[2] like pattern, pattern, description);
 end $$;
 
 create function tap.throws_matching(statement text, pattern text, description text default null)
@@ -88,11 +89,11 @@ returns text language plpgsql as $$
 declare
   error text[] := tap.find_error(statement);
 begin
-  return tap.report(error[2] ~ pattern, description, tap.contrast(error[2], pattern));
+  return tap.report_error(error, error[2] ~ pattern, pattern, description);
 end $$;
 
 create function tap.is_empty(query text, description text default null) returns text
-  language sql as $$ select tap.compare_rows(tap.list_rows(query), '{}', true, description) $$;
+  language sql as $$ select tap.compare_rows(tap.list_rows(query), '{}', description) $$;
 create function tap.isnt_empty(query text, description text default null) returns text
   language sql as $$ select tap.report(tap.list_rows(query) <> '{}', description, 'no rows') $$;
 
@@ -106,34 +107,41 @@ begin
     description, tap.contrast(have, want));
 end $$;
 
-create function tap.results_eq(query text, want text[], description text default null) returns text
-  language sql as $$ select tap.compare_rows(tap.list_rows(query), want, true, description) $$;
 create function tap.results_eq(query text, want text, description text default null) returns text
-language sql as
-  $$ select tap.compare_rows(tap.list_rows(query), tap.list_rows(want), true, description) $$;
-create function tap.results_ne(query text, want text[], description text default null) returns text
-  language sql as $$ select tap.compare_rows(tap.list_rows(query), want, false, description) $$;
-create function tap.results_ne(query text, want text, description text default null) returns text
-language sql as
-  $$ select tap.compare_rows(tap.list_rows(query), tap.list_rows(want), false, description) $$;
-
-create function tap.set_eq(query text, want text[], description text default null) returns text
 language sql as $$
-  select tap.compare_rows(tap.sort_rows(tap.list_rows(query), false), tap.sort_rows(want, false),
-    true, description)
+  select tap.compare_rows(tap.list_rows(query, true), tap.list_rows(want, true), description)
 $$;
+
+create function tap.results_ne(query text, want text, description text default null) returns text
+language plpgsql as $$
+declare
+  have_rows text[] := tap.list_rows(query, true);
+  want_rows text[] := tap.list_rows(want, true);
+  numbered text := 'select row_number() over (), * from ';
+begin
+  if have_rows = want_rows or have_rows[1] <> want_rows[1] then
+    return tap.report(false, description, 'the rows are equal, or their types differ');
+  elsif cardinality(have_rows) <> cardinality(want_rows) then
+    return tap.report(true, description, null);
+  end if;
+  return tap.report(
+    tap.combine(numbered || tap.enclose(query), 'except', numbered || tap.enclose(want)) <> '{}',
+    description, 'the rows are equal');
+end $$;
+
 create function tap.set_eq(query text, want text, description text default null) returns text
-  language sql as $$ select tap.set_eq(query, tap.list_rows(want), description) $$;
-create function tap.bag_eq(query text, want text[], description text default null) returns text
 language sql as $$
-  select tap.compare_rows(tap.sort_rows(tap.list_rows(query), true), tap.sort_rows(want, true),
-    true, description)
+  select tap.report_difference(tap.combine(query, 'except', want),
+    tap.combine(want, 'except', query), description)
 $$;
 create function tap.bag_eq(query text, want text, description text default null) returns text
-  language sql as $$ select tap.bag_eq(query, tap.list_rows(want), description) $$;
+language sql as $$
+  select tap.report_difference(tap.combine(query, 'except all', want),
+    tap.combine(want, 'except all', query), description)
+$$;
 create function tap.set_has(query text, want text, description text default null) returns text
 language sql as
-  $$ select tap.report(tap.list_rows(query) @> tap.list_rows(want), description, null) $$;
+  $$ select tap.report_difference('{}', tap.combine(want, 'except', query), description) $$;
 create function tap.set_hasnt(query text, want text, description text default null) returns text
 language sql as
-  $$ select tap.report(not tap.list_rows(query) && tap.list_rows(want), description, null) $$;
+  $$ select tap.report_difference(tap.combine(query, 'intersect', want), '{}', description) $$;

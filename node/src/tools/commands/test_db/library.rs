@@ -7,7 +7,7 @@ use serde_json::Value;
 /// The functions of the extension `supabase_test_helpers`.
 pub(super) const HELPERS: &str = include_str!("helpers.sql");
 /// The functions that tests do not call.
-const RUNTIME: &str = include_str!("runtime.sql");
+const RUNTIME: &str = concat!(include_str!("runtime.sql"), include_str!("arguments.sql"));
 const ASSERTIONS: &str = include_str!("assertions.sql");
 /// The assertions that pgTAP defines for any type. They are repeated for each `$type`.
 const COMPARISONS: &str = include_str!("comparisons.sql");
@@ -40,10 +40,15 @@ impl CatalogAssertion {
         let (condition, count) = (self.condition, self.parameters.len());
         self.names.iter().zip(["", "not "]).map(move |(name, negation)| {
             format!(
-                "create function tap.{name}(variadic given text[]) returns text language plpgsql \
-                 as $$\ndeclare a text[] := tap.complete_arguments({parameters}, given);\nbegin\n  \
-                 return tap.report({negation}coalesce(({condition}), false),\n    coalesce(a[{}], \
-                 '{name} ' || array_to_string(a[1:{count}], ' ')), null);\nend $$;\n",
+                "create function tap.{name}(kinds text, variadic given text[]) returns text
+                 language plpgsql as $$
+                 declare
+                   a text[] := tap.complete_arguments('{name}', {parameters}, kinds, given);
+                   doubt text := tap.find_doubt('{name}', a);
+                 begin
+                   return tap.report(doubt is null and {negation}coalesce(({condition}), false),
+                     coalesce(a[{}], '{name} ' || array_to_string(a[1:{count}], ' ')), doubt);
+                 end $$;\n",
                 count + 1
             )
         })
@@ -55,7 +60,11 @@ pub(super) fn list_names() -> TestLibrary {
     let heads = heads.flat_map(|script| script.split("create function tap.").skip(1));
     let functions = heads.filter_map(|head| Some(head.split_once('(')?.0.replace('"', "")));
     let catalog_functions = list_catalog_assertions().flat_map(|it| it.names).map(str::to_owned);
-    TestLibrary { functions: functions.collect(), catalog_functions: catalog_functions.collect() }
+    TestLibrary {
+        functions: functions.collect(),
+        catalog_functions: catalog_functions.collect(),
+        has_search_path: false,
+    }
 }
 
 /// The script that creates the schema. `definitions` lists the enums that tests can compare.

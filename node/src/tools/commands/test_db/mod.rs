@@ -3,6 +3,7 @@
 //! AeroDB has no transactions that span requests. So each file runs on a temporary fork of the
 //! cluster, which `ROLLBACK` discards.
 
+mod includes;
 mod library;
 mod report;
 mod session;
@@ -14,11 +15,11 @@ use anyhow::Context;
 use clap::{Args, Subcommand};
 use serde_json::json;
 
-use super::sql::read_script;
 use crate::shared::client::{ClusterClient, ConnectArgs};
 use crate::shared::exit::UserError;
 use crate::shared::output::CommandOutput;
 use crate::tools::fork::until_stopped;
+use includes::ExpandedScript;
 use report::FileReport;
 use session::TestSession;
 
@@ -109,20 +110,25 @@ struct TestSuite<'a> {
 impl TestSuite<'_> {
     /// Fails only if no fork can be prepared. Any other error is part of the report.
     async fn run_file(&mut self, path: &Path) -> anyhow::Result<FileReport> {
-        let (mut report, script) = (FileReport::new(path), read_script(path)?);
-        let statements = match read_test_script(&script, &library::list_names()) {
+        let mut report = FileReport::new(path);
+        let script = match ExpandedScript::read(path) {
+            Ok(script) => script,
+            Err(error) => return Ok(report.abort(1, format!("{error:#}"))),
+        };
+        let statements = match read_test_script(&script.text, &library::list_names()) {
             Ok(statements) => statements,
             Err(error) => {
                 let hint =
                     error.hint.as_ref().map(|hint| format!("\nHINT:  {hint}")).unwrap_or_default();
                 return Ok(report.abort(
-                    error.position.map_or(1, |it| it.line),
+                    error.position.map_or(1, |it| script.find_origin(it.line)),
                     format!("{}{hint}", error.message),
                 ));
             }
         };
         let (mut running, mut transaction) = (None, None::<Vec<TestAction>>);
         for statement in statements {
+            let line = script.find_origin(statement.line);
             match statement.action {
                 TestAction::Begin => drop(transaction.get_or_insert_with(Vec::new)),
                 TestAction::RollbackTo(name) => {
@@ -131,7 +137,7 @@ impl TestSuite<'_> {
                         .iter()
                         .find_map(|all| all.iter().rposition(|it| *it == savepoint));
                     let Some((actions, last)) = transaction.as_mut().zip(kept) else {
-                        return Ok(report.abort(statement.line, "no such savepoint".to_owned()));
+                        return Ok(report.abort(line, "no such savepoint".to_owned()));
                     };
                     actions.truncate(last + 1);
                     running = None;
@@ -147,8 +153,8 @@ impl TestSuite<'_> {
                         }
                     };
                     match session.run(&action).await {
-                        Ok(results) => report.add_results(statement.line, &results),
-                        Err(error) => return Ok(report.abort(statement.line, format!("{error:#}"))),
+                        Ok(results) => report.add_results(line, &results),
+                        Err(error) => return Ok(report.abort(line, format!("{error:#}"))),
                     }
                     if !matches!(action, TestAction::Inspect(_)) {
                         transaction.as_mut().unwrap_or(&mut self.committed).push(action);

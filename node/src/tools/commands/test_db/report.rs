@@ -59,6 +59,9 @@ impl FileReport {
             response.split("tap:").skip(1).filter_map(parse_result)
         {
             match kind {
+                "plan" | "no_plan" if self.plan.is_some() => {
+                    self.error = Some(format!("line {line}: the file already has a plan"));
+                }
                 "plan" => self.plan = Some(Some(count)),
                 "no_plan" => self.plan = Some(None),
                 "diag" => self.diagnostics.push(text),
@@ -104,7 +107,7 @@ impl FileReport {
             }
             Some(_) => None,
         };
-        Self { error, ..self }
+        Self { error: self.error.or(error), ..self }
     }
 
     pub(super) fn has_passed(&self) -> bool {

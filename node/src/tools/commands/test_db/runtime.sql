@@ -44,22 +44,53 @@ end $$;
 create function tap.contrast(have text, want text) returns text language sql as
   $$ select format(e'have: %s\nwant: %s', coalesce(have, 'NULL'), coalesce(want, 'NULL')) $$;
 
--- The rows of a statement, or of the prepared statement that it names, as text.
-create function tap.list_rows(statement text) returns text[] language plpgsql as $$
+-- The statement itself, or the prepared statement that it names.
+create function tap.resolve(statement text) returns text language plpgsql as $$
 declare
   prepared text := substring(statement from '(?i)^\s*(?:execute\s+)?"?(\w{1,63})"?\s*$');
+begin
+  if prepared is null then
+    return statement;
+  end if;
+  return coalesce(tap.recall('prepared ' || prepared), tap.recall('prepared ' || lower(prepared)),
+    statement);
+end $$;
+
+-- The rows of a statement as text. With `has_header`, the types of their columns precede them.
+create function tap.list_rows(statement text, has_header boolean default false) returns text[]
+language plpgsql as $$
+declare
   one record;
   all_rows text[] := '{}';
+  names text;
 begin
-  if prepared is not null then
-    statement := coalesce(tap.recall('prepared ' || prepared),
-      tap.recall('prepared ' || lower(prepared)), statement);
-  end if;
-  for one in execute statement loop
+  for one in execute tap.resolve(statement) loop
+    if has_header and names is null then
+      select string_agg('c' || place, ', ') into names from generate_series(0,
+        length(regexp_replace(one::text, '"[^"]*"|[^,"]', '', 'g'))) place;
+      execute format('select array[row(%s)::text] from (select ($1).*) tap_row(%s)',
+        regexp_replace(names, '(c\d+)', 'pg_typeof(\1)', 'g'), names) into all_rows using one;
+    end if;
     all_rows := all_rows || one::text;
   end loop;
   return all_rows;
 end $$;
+
+create function tap.enclose(statement text) returns text language sql as
+  $$ select format(e'(%s\n) tap_rows', rtrim(tap.resolve(statement), e'; \n\r\t')) $$;
+
+-- The rows of a set operation, which compares values rather than their text.
+create function tap.combine(first text, operation text, second text) returns text[]
+language sql as $$
+  select tap.list_rows(format('select * from %s %s select * from %s', tap.enclose(first),
+    operation, tap.enclose(second)))
+$$;
+
+create function tap.report_difference(extra text[], missing text[], description text) returns text
+language sql as $$
+  select tap.report(extra || missing = '{}', description,
+    format(e'extra: %s\nmissing: %s', array_to_string(extra, ' '), array_to_string(missing, ' ')))
+$$;
 
 create function tap.run(statement text) returns text[] language plpgsql as $$
 declare
@@ -80,15 +111,9 @@ end $$;
 create function tap.run_as_owner(statement text) returns text[] language sql security definer as
   $$ select tap.run(statement) $$;
 
-create function tap.sort_rows(items text[], keeps_duplicates boolean) returns text[]
-language sql as $$
-  select array(select item from unnest(items) with ordinality as listed(item, place)
-    group by item, case when keeps_duplicates then place end order by item)
-$$;
-
-create function tap.compare_rows(have text[], want text[], is_equal boolean, description text)
+create function tap.compare_rows(have text[], want text[], description text)
 returns text language sql as $$
-  select tap.report((have = want) = is_equal, description,
+  select tap.report(have = want, description,
     tap.contrast(array_to_string(have, ' '), array_to_string(want, ' ')))
 $$;
 
@@ -107,33 +132,26 @@ end $$;
 create function tap.describe_error(error text[]) returns text language sql as
   $$ select coalesce(error[1] || ': ' || error[2], 'no error') $$;
 
--- One argument for each of `parameters`, and then the description. A test can omit a parameter
--- `schema`, which is then `public`, and a parameter in brackets, which is then null.
-create function tap.complete_arguments(parameters text, given text[]) returns text[]
-language plpgsql as $$
-declare
-  names text[] := string_to_array(parameters, ' ');
-  completed text[] := '{}';
-  next integer := 1;
-  is_omitted boolean;
+-- A pattern for the schemas that Supabase and PostgreSQL provide.
+create function tap.platform_schemas() returns text language sql as $$
+  select '(auth|cron|extensions|graphql|graphql_public|information_schema|net|pg_catalog|pgmq|'
+    || 'pgsodium|realtime|storage|supabase_functions|supabase_migrations|vault)'
+$$;
+
+-- Reports whether `error` is the expected one. It does not count if PostgreSQL may have run the
+-- statement: AeroDB lacks a feature or an object, or has reached a limit.
+create function tap.report_error(error text[], is_match boolean, want text, description text)
+returns text language plpgsql as $$
 begin
-  for place in 1 .. cardinality(names) loop
-    is_omitted := case names[place]
-      when '[types]' then coalesce(given[next], '') not like '{%}'
-      when '[columns]' then coalesce(given[next], '') not like '{%}'
-        and not exists (select 1 from pg_attribute where attname = given[next])
-      when 'schema' then not exists (select 1 from pg_namespace where nspname = given[next])
-        and (place > 1 or cardinality(given) <= cardinality(names))
-      else false end;
-    completed := completed || case when not is_omitted then given[next]
-      when names[place] = 'schema' then 'public' end;
-    next := next + (not is_omitted)::integer;
-  end loop;
-  if cardinality(given) > next then
-    raise feature_not_supported using message = 'this form of the assertion is not supported',
-      hint = format('Pass %s, and a description.', replace(parameters, ' ', ', '));
+  if error[1] ~ '^(0A|5[348]|XX)' or error[1] ~ '^(3F000|42(601|703|704|883|P01))'
+    and (want is null or want ~ '^[%.*+]*$'
+      or error[2] ~ ('\y' || tap.platform_schemas() || '[."]'))
+  then
+    return tap.report(false, description,
+      'PostgreSQL may not raise this error: ' || tap.describe_error(error));
   end if;
-  return completed || given[next];
+  return tap.report(is_match, description,
+    tap.contrast(tap.describe_error(error), coalesce(want, 'an error')));
 end $$;
 
 -- The names in an array, or a single name.
@@ -142,7 +160,11 @@ create function tap.list_names(given text) returns text[] language sql as $$
 $$;
 
 create function tap.is_same_set(have text[], want text) returns boolean language sql as
-  $$ select tap.sort_rows(have, false) = tap.sort_rows(tap.list_names(want), false) $$;
+  $$ select have @> tap.list_names(want) and have <@ tap.list_names(want) $$;
+
+-- Without a `wanted` schema, those on Supabase's search path count.
+create function tap.is_in_schema(space text, wanted text) returns boolean language sql as
+  $$ select coalesce(space = wanted, space in ('public', 'extensions', 'pg_catalog')) $$;
 
 create function tap.find_relation(space text, relation text) returns text language plpgsql as $$
 begin
@@ -168,7 +190,8 @@ $$;
 create function tap.list_functions(space text, routine text, types text) returns setof text
 language plpgsql as $$
 begin
-  return query select oid from pg_proc where pronamespace = space and proname = routine
+  return query select oid from pg_proc
+    where proname = routine and tap.is_in_schema(pronamespace, space)
     and (types is null or aerodb_spell('(' || proargtypes || ')')
       = aerodb_spell('(' || array_to_string(tap.list_names(types), ',') || ')'));
 end $$;

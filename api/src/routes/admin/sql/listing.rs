@@ -176,6 +176,8 @@ struct SqlFunctionDescription {
     result_columns: Vec<SqlTypedName>,
     /// The collection, if the function returns the rows of a table.
     result_collection: Option<String>,
+    /// The table or view in its schema for which it is a computed column or relationship.
+    computed_for: Option<String>,
     is_trigger: bool,
     /// Whether it is `SECURITY DEFINER`.
     is_definer: bool,
@@ -252,6 +254,7 @@ fn list_definitions(view: &StateView, show: SourceFormatter) -> SqlDefinitionLis
         start: found.start,
         increment: found.increment,
     });
+    let relations = list_relations(&definitions.views, schema);
     let row_types = list_row_types(&definitions.composite_types, schema);
     let composite_types = definitions.composite_types.into_iter().map(|found| {
         let convert = |it: proto::SqlColumn| SqlTypedName { name: it.name, sql_type: it.sql_type };
@@ -286,7 +289,9 @@ fn list_definitions(view: &StateView, show: SourceFormatter) -> SqlDefinitionLis
         enums: enums.collect(),
         composite_types: composite_types.collect(),
         sequences: sequences.collect(),
-        functions: functions.map(|it| describe_function(it, schema, &row_types, show)).collect(),
+        functions: functions
+            .map(|it| describe_function(it, schema, &row_types, &relations, show))
+            .collect(),
         triggers: triggers.collect(),
         revision: view.revision(),
     }
@@ -315,6 +320,36 @@ fn list_row_types(types: &[proto::SqlCompositeType], schema: &SqlSchema) -> Vec<
         Some((row, format!("{}.{}", found.schema, found.name)))
     };
     types.iter().filter_map(resolve).collect()
+}
+
+/// A table or a view.
+struct RelationRowType {
+    schema: String,
+    name: String,
+    row: Arc<RowType>,
+}
+
+fn list_relations(views: &[proto::SqlViewSource], schema: &SqlSchema) -> Vec<RelationRowType> {
+    let tables = schema.tables().map(|found| RelationRowType {
+        schema: found.table.definition.schema.clone(),
+        name: found.table.definition.name.clone(),
+        row: found.table.row_type.clone(),
+    });
+    let views = views.iter().filter_map(|view| {
+        let row = schema.catalog().view(&view.schema, &view.name)?.row_type.clone();
+        Some(RelationRowType { schema: view.schema.clone(), name: view.name.clone(), row })
+    });
+    tables.chain(views).collect()
+}
+
+/// The relation whose row is the only required argument of `function`.
+fn find_computed_relation(function: &SqlFunction, relations: &[RelationRowType]) -> Option<String> {
+    let mut inputs = function.inputs();
+    let (_, SqlType::Row(row), _) = inputs.next()? else { return None };
+    let relation = relations.iter().find(|relation| Arc::ptr_eq(&relation.row, row))?;
+    let is_computed =
+        relation.schema == function.name().0 && inputs.all(|(_, _, has_default)| has_default);
+    is_computed.then(|| relation.name.clone())
 }
 
 fn name_type(sql_type: &SqlType, row_types: &[NamedRowType]) -> String {
@@ -400,6 +435,7 @@ fn describe_function(
     function: &SqlFunction,
     schema: &SqlSchema,
     row_types: &[NamedRowType],
+    relations: &[RelationRowType],
     show: SourceFormatter,
 ) -> SqlFunctionDescription {
     let arguments = function.inputs().map(|(name, sql_type, has_default)| SqlArgumentDescription {
@@ -426,6 +462,7 @@ fn describe_function(
         returns_set: function.returns_set(),
         result_columns: columns.collect(),
         result_collection: table.map(|table| table.collection.clone()),
+        computed_for: find_computed_relation(function, relations),
         is_trigger: function.is_trigger(),
         is_definer: function.is_definer(),
         source: show(function.source()),

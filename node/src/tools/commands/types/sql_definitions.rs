@@ -91,8 +91,9 @@ impl SqlDefinitions {
         let composite = self.find_type("composite_types", read_string(&function["result"]));
         let Some((_, name)) = table.or(composite.map(read_key)) else { return String::new() };
         let (name, is_set) = (Value::from(name), function["returns_set"] == true);
+        let from = Value::from(function["computed_for"].as_str().unwrap_or("*"));
         format!(
-            r#"; SetofOptions: {{ from: "*"; to: {name}; isOneToOne: {}; isSetofReturn: {is_set} }}"#,
+            r#"; SetofOptions: {{ from: {from}; to: {name}; isOneToOne: {}; isSetofReturn: {is_set} }}"#,
             !is_set
         )
     }
@@ -102,7 +103,9 @@ impl SqlDefinitions {
         let table =
             list(&self.listing["tables"]).find(|table| table["collection"] == collection)?;
         list(&table["columns"]).next()?;
-        Some(render_object(list(&table["columns"]).map(|column| {
+        let computed =
+            if kind == RowTypeKind::Row { self.list_computed(table) } else { Vec::new() };
+        let columns = list(&table["columns"]).map(|column| {
             let (name, source) =
                 (key(read_string(&column["name"])), read_string(&column["source"]));
             let is_key = list(&table["primary_key"]).any(|key| *key == column["name"]);
@@ -117,7 +120,26 @@ impl SqlDefinitions {
             };
             let null = if is_required { "" } else { " | null" };
             format!("{name}{optional}: {}{null}", self.render_type(read_string(&column["type"])))
-        })))
+        });
+        Some(render_object(columns.chain(computed)))
+    }
+
+    /// The computed columns of a table or view, as members of its row type.
+    fn list_computed(&self, relation: &Value) -> Vec<String> {
+        let (schema, name) = read_key(relation);
+        let functions = self.list_members("functions", schema).filter(|function| {
+            function["computed_for"] == name
+                && function["result_collection"].is_null()
+                && list(&relation["columns"]).all(|column| column["name"] != function["name"])
+        });
+        let render = |function: &Value| {
+            format!(
+                "{}: {} | null",
+                key(read_string(&function["name"])),
+                self.render_result(function)
+            )
+        };
+        functions.map(render).collect()
     }
 
     /// Every column of a view can be null, as in Supabase's types. `others` are stored queries.
@@ -130,7 +152,9 @@ impl SqlDefinitions {
         others.retain(|name, _| self.list_members("views", schema).all(|it| it["name"] != *name));
         let others = others.iter().map(|(name, shape)| format!("{}: {shape}", key(name)));
         let views = self.list_members("views", schema).map(|view| {
-            let (name, row) = (read_string(&view["name"]), self.render_nullable(&view["columns"]));
+            let name = read_string(&view["name"]);
+            let row =
+                render_object(self.list_nullable(&view["columns"]).chain(self.list_computed(view)));
             let relationships = relationships.render(schema, name);
             format!("{}: {{ Row: {row}; Relationships: {relationships} }}", key(name))
         });
@@ -139,18 +163,19 @@ impl SqlDefinitions {
 
     pub(super) fn render_composite_types(&self, schema: &str) -> String {
         render_section(self.list_members("composite_types", schema).map(|it| {
-            format!("{}: {}", key(read_string(&it["name"])), self.render_nullable(&it["fields"]))
+            let fields = render_object(self.list_nullable(&it["fields"]));
+            format!("{}: {fields}", key(read_string(&it["name"])))
         }))
     }
 
-    fn render_nullable(&self, members: &Value) -> String {
-        render_object(list(members).map(|member| {
+    fn list_nullable(&self, members: &Value) -> impl Iterator<Item = String> {
+        list(members).map(|member| {
             let shape = self.render_type(read_string(&member["type"]));
             match read_string(&member["name"]) {
                 "*" => "[column: string]: any".to_owned(),
                 name => format!("{}: {shape} | null", key(name)),
             }
-        }))
+        })
     }
 
     pub(super) fn render_enums(&self, schema: &str) -> String {
@@ -179,8 +204,10 @@ impl SqlDefinitions {
             let is_callable = list(arguments).count() == 1
                 || list(arguments).all(|it| !read_string(&it["name"]).is_empty());
             if function["is_trigger"] != true && is_callable {
-                let (arguments, result) =
-                    (self.render_arguments(arguments), self.render_result(function));
+                let arguments = self
+                    .render_row_argument(function)
+                    .unwrap_or_else(|| self.render_arguments(arguments));
+                let result = self.render_result(function);
                 let source = self.render_row_source(function);
                 let signature = format!("{{ Args: {arguments}; Returns: {result}{source} }}");
                 overloads.entry(read_string(&function["name"])).or_default().push(signature);
@@ -192,6 +219,16 @@ impl SqlDefinitions {
         render_section(
             overloads.iter().map(|(name, all)| format!("{}: {}", key(name), all.join(" | "))),
         )
+    }
+
+    /// supabase-js recognizes a computed column by this argument, and omits it from `select("*")`.
+    fn render_row_argument(&self, function: &Value) -> Option<String> {
+        let schema = read_string(&function["schema"]);
+        let relation = function["computed_for"].as_str()?;
+        let is_view = self.list_members("views", schema).any(|view| view["name"] == relation);
+        let parent = self.refer_to(if is_view { "Views" } else { "Tables" }, (schema, relation))?;
+        let is_unnamed = function["arguments"][0]["name"] == "";
+        is_unnamed.then(|| format!(r#"{{ "": {parent}["Row"] }}"#))
     }
 
     fn render_arguments(&self, arguments: &Value) -> String {
@@ -310,6 +347,21 @@ mod tests {
         );
         assert_eq!(define().render_columns("other", RowTypeKind::Row), None);
         assert_eq!(define().render_enums(PUBLIC), "{\n      mood: \"sad\" | \"ok\"\n    }");
+    }
+
+    #[test]
+    fn computed_columns_can_be_read_but_not_written() {
+        let listing = json!({
+            "tables": [{"collection": "a", "schema": "public", "name": "a", "columns": [{}]}],
+            "functions": [{"schema": "public", "name": "shout", "result": "text",
+                "computed_for": "a", "arguments": [{"name": "", "type": "record"}]}],
+        });
+        let definitions = SqlDefinitions::new(listing, &[]);
+        let render = |kind| definitions.render_columns("a", kind).unwrap();
+        assert!(render(RowTypeKind::Row).contains("shout: string | null"));
+        assert!(!render(RowTypeKind::Insert).contains("shout"));
+        let functions = definitions.render_functions(PUBLIC, BTreeMap::new());
+        assert!(functions.contains(r#"{ "": Database["public"]["Tables"]["a"]["Row"] }"#));
     }
 
     #[test]

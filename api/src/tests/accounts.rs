@@ -234,3 +234,18 @@ async fn user_documents_are_created_and_deleted_with_the_user() {
     }
     api.end().await;
 }
+
+#[tokio::test]
+async fn users_have_random_ids_and_are_listed_newest_first() {
+    let api = TestApi::with(ApiOptions::default(), Limits::default(), Router::new()).await;
+    for number in 0..8 {
+        let new = json!({ "email": format!("u{number}@x.example") });
+        let user = api.done("POST", "/auth/v1/admin/users", Some(KEY), &new).await;
+        assert_eq!(&user["id"].as_str().unwrap()[13..15], "-4", "{user}");
+    }
+    let listed = api.get("/auth/v1/admin/users").await.json();
+    let users = listed["users"].as_array().unwrap();
+    assert_eq!(users.len(), 8);
+    assert!(users.iter().rev().is_sorted_by_key(|user| user["created_at"].as_str()), "{listed}");
+    api.end().await;
+}

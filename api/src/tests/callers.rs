@@ -159,6 +159,8 @@ const ROUTES: &[(&str, &str, [u16; 5])] = &[
     ("GET", "/admin/functions/{name}/failures", [401, 403, 403, IN, IN]),
     ("POST", "/admin/functions/{name}/failures/{id}/resend", [401, 403, 403, IN, IN]),
     ("DELETE", "/admin/functions/{name}/failures/{id}", [401, 403, 403, IN, IN]),
+    ("GET", "/admin/secrets", [401, 403, 403, IN, IN]),
+    ("PATCH", "/admin/secrets", [401, 403, 403, IN, IN]),
     ("GET", "/admin/jobs", [401, 403, 403, IN, IN]),
     ("POST", "/admin/jobs", [401, 403, 403, IN, IN]),
     ("GET", "/admin/jobs/{target}/{key}", [401, 403, 403, IN, IN]),

@@ -8,14 +8,17 @@ use super::functions::with_functions;
 use super::*;
 use crate::router::in_process;
 
-/// Logs and returns all that it receives. With `x-path` it calls the API as its caller instead.
+/// Logs and returns all that it receives. With `x-path` it calls the API instead, as its caller or
+/// with the key in `x-variable`.
 const PROBE: &str = r#"Deno.serve(async (request) => {
   const { headers } = request;
   const body = await request.text();
   if (headers.has("x-path")) {
+    const variable = headers.get("x-variable");
+    const authorization = variable ? `Bearer ${Deno.env.get(variable)}` : headers.get("authorization");
     const response = await fetch(Deno.env.get("SUPABASE_URL") + headers.get("x-path"), {
       method: headers.get("x-method"),
-      headers: { ...JSON.parse(headers.get("x-headers") ?? "{}"), authorization: headers.get("authorization") },
+      headers: { ...JSON.parse(headers.get("x-headers") ?? "{}"), authorization },
       body: body || undefined,
     });
     return new Response(await response.text(), { status: response.status });
@@ -241,5 +244,115 @@ async fn anonymous_asynchronous_invocations_are_limited() {
     assert!(statuses[..600].iter().all(|status| *status == 202), "{statuses:?}");
     assert!(statuses.contains(&429), "{statuses:?}");
     assert_eq!(call(KEY).await, 202);
+    api.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_full_service_keys_equal_the_service_role_key() {
+    let dir = TempDir::new().unwrap();
+    let api = TestApi::with_probes(&dir).await;
+    let owner = api.sign_up_operator("owner").await;
+    let user = api.sign_up("ann@x.example", "authenticated").await;
+    let is_equal = |seen: &Value| {
+        assert!(!seen.to_string().contains(KEY), "{seen}");
+        let key = seen["env"]["SUPABASE_SERVICE_ROLE_KEY"].as_str().expect("the probe has run");
+        seen["headers"]["authorization"] == format!("Bearer {key}")
+    };
+    let bearer = format!("Bearer {user}");
+    for path in ["/functions/v1/by-owner", "/functions/v1/by-developer"] {
+        for (caller, expected) in [(KEY, true), (&*owner, false), (&*user, false)] {
+            assert_eq!(is_equal(&api.done("POST", path, Some(caller), &json!({})).await), expected);
+        }
+    }
+    for (outer, variable, inner, expected) in [
+        ("by-owner", "SUPABASE_SERVICE_ROLE_KEY", "/functions/v1/by-owner", true),
+        ("by-owner", "SUPABASE_SERVICE_ROLE_KEY", "/rest/v1/rpc/by-developer", true),
+        ("by-owner", "SUPABASE_ANON_KEY", "/functions/v1/by-owner", false),
+        ("by-developer", "SUPABASE_SERVICE_ROLE_KEY", "/functions/v1/by-developer", true),
+        ("by-developer", "SUPABASE_SERVICE_ROLE_KEY", "/functions/v1/by-owner", false),
+    ] {
+        let headers = [
+            ("authorization", &*bearer),
+            ("x-method", "POST"),
+            ("x-path", inner),
+            ("x-variable", variable),
+        ];
+        let seen = api.send(Method::POST, &format!("/functions/v1/{outer}"), &headers, "").await;
+        assert_eq!(is_equal(&seen.json()), expected, "{outer} {variable} {inner}");
+    }
+    api.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn secrets_reach_all_functions_and_only_owners_change_them() {
+    const SECRETS: &str = "/admin/secrets";
+    let dir = TempDir::new().unwrap();
+    let api = TestApi::with_probes(&dir).await;
+    let none = json!({});
+    let script = [("content-type", "text/javascript")];
+    let code = r#"Deno.serve(() => new Response(Deno.env.get("SHARED")))"#;
+    assert_eq!(api.send(Method::PUT, "/admin/functions/pay", &script, code).await.status, 200);
+    let list_missing = || functions::list_missing_secrets(&api.state.local().unwrap()).unwrap();
+    assert_eq!(list_missing()[0].name, "SHARED");
+
+    let change = json!({ "secrets": { "SHARED": "open sesame", "OWN": "shared", "STORED": KEY } });
+    let body = change.to_string();
+    let by_developer = api.relay(("by-developer", KEY), ("PATCH", SECRETS), &none, &body).await;
+    assert_eq!(by_developer.status, 403);
+    let reserved = r#"{"secrets":{"A":"1","SUPABASE_URL":"a"}}"#;
+    assert_eq!(api.ask("PATCH", SECRETS, Some(KEY), reserved).await.status, 400);
+    let listed = api.done("PATCH", SECRETS, Some(KEY), &change).await;
+    assert_eq!(listed["items"].as_array().unwrap().len(), 3);
+    let own = json!({ "env": { "OWN": "own" } });
+    api.done("PATCH", "/admin/functions/by-owner", Some(KEY), &own).await;
+    assert!(list_missing().is_empty());
+
+    let invoke = async || api.done("POST", "/functions/v1/by-owner", Some(KEY), &none).await;
+    let env = invoke().await["env"].clone();
+    assert_eq!(json!([env["SHARED"], env["OWN"]]), json!(["open sesame", "own"]));
+    assert!(env["STORED"].as_str().unwrap().starts_with("aerodb_call_caller_"));
+    for path in [SECRETS, "/admin/audit", "/admin/project", "/admin/functions/by-owner/logs"] {
+        assert!(!api.get(path).await.json().to_string().contains("sesame"), "{path}");
+    }
+    api.done("PATCH", SECRETS, Some(KEY), &json!({ "secrets": { "SHARED": null } })).await;
+    assert!(invoke().await["env"]["SHARED"].is_null());
+    api.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn requests_to_the_public_url_have_only_their_own_rights() {
+    // Nothing listens there, and loopback addresses are blocked.
+    const URL: &str = "https://127.0.0.1:1/db";
+    let dir = TempDir::new().unwrap();
+    let api = TestApi::with_probes(&dir).await;
+    let user = api.sign_up("ann@x.example", "authenticated").await;
+    let none = json!({});
+    api.done("PATCH", "/admin/settings/auth", Some(KEY), &json!({ "public_url": URL })).await;
+    let seen = api.done("POST", "/functions/v1/by-owner", Some(KEY), &none).await;
+    assert_eq!(seen["env"]["SUPABASE_URL"], URL);
+    for (caller, status) in [(KEY, 200), (&*user, 403)] {
+        let response = api.relay(("by-owner", caller), ("GET", "/admin/api-keys"), &none, "").await;
+        assert_eq!(response.status, status);
+    }
+
+    aerodb_api_core::outbox::start(api.state.clone(), functions::outbox_jobs().into());
+    let target = format!("{URL}/functions/v1/by-developer");
+    let sql = format!(
+        r#"select net.http_post('{target}', timeout_milliseconds := 30000);
+           select net.http_post('{target}', headers := '{{"apikey":"{KEY}"}}',
+             timeout_milliseconds := 30000)"#
+    );
+    api.done("POST", "/admin/sql", Some(KEY), &json!({ "sql": sql })).await;
+    let wait_for_item = async |path: &str| loop {
+        if let Some(item) = api.get(path).await.json()["items"].get(0) {
+            return item.clone();
+        }
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    };
+    let failure = timeout(PATIENCE, wait_for_item("/admin/sql/failures")).await.unwrap();
+    assert_eq!(failure["error"], "the receiver returned 401 Unauthorized");
+    let calls = "/admin/functions/by-developer/invocations";
+    let call = timeout(PATIENCE, wait_for_item(calls)).await.unwrap();
+    assert_eq!(json!([call["status"], call["error"]]), json!([200, null]));
     api.end().await;
 }

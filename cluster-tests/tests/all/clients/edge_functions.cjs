@@ -122,6 +122,7 @@ async function main() {
   const wrong = await each(all, ([name]) => name, async ([name, given, expected]) => compare(await call(name, given), expected))
   assert.deepEqual(wrong, {})
   await runtimeOptions.check(runInEngine)
+  await runtimeOptions.checkCurves(runInEngine)
 }
 
 main().then(() => process.exit(0), (error) => {

@@ -53,11 +53,6 @@ async function probeCrypto(load, pems) {
   const hex = (bytes) => Buffer.from(bytes).toString("hex")
   const [key, iv] = [Buffer.alloc(32, 1), Buffer.alloc(12, 2)]
   const found = {}
-  const [alice, bob] = [key, iv].map((secret) => node.createECDH("prime256v1").setPrivateKey(secret))
-  found.ecdh = [
-    alice.computeSecret(bob.getPublicKey("hex", "compressed"), "hex", "hex"), bob.getPrivateKey("hex"), bob.generateKeys().length,
-    await outcome(() => alice.computeSecret(Buffer.alloc(65, 4))), await outcome(() => alice.setPrivateKey(Buffer.alloc(32))),
-  ]
   for (const authTagLength of [4, 12, 16]) {
     const cipher = node.createCipheriv("aes-256-gcm", key, iv, { authTagLength }).setAAD("ff", { encoding: "hex" })
     const sealed = cipher.update("hello", "utf8", "hex") + cipher.final("hex")
@@ -183,3 +178,16 @@ exports.check = async (returned) => {
     .map((call) => call().then(() => "no error", (error) => error.message)))`)
   UNSUPPORTED.forEach((call, at) => assert.match(errors[at], /unsupported|supported only|not supported/, call))
 }
+
+async function probeEcdh(crypto) {
+  const [alice, bob] = [32, 12].map((bytes) => crypto.createECDH("prime256v1").setPrivateKey(Buffer.alloc(bytes, 1)))
+  const invalid = [async () => alice.computeSecret(Buffer.alloc(65, 4)), async () => alice.setPrivateKey(Buffer.alloc(32))]
+  return [
+    alice.computeSecret(bob.getPublicKey("hex", "compressed"), "hex", "hex"), bob.getPrivateKey("hex"), bob.generateKeys().length,
+    await Promise.all(invalid.map((call) => call().catch(() => "throws"))),
+  ]
+}
+
+/** Only the real engine has elliptic curves. */
+exports.checkCurves = async (returned) =>
+  assert.deepEqual(await returned(`return (${probeEcdh})(process.getBuiltinModule("crypto"))`), await probeEcdh(require("node:crypto")))

@@ -29,6 +29,7 @@ mod plan;
 mod profile;
 mod run;
 mod session;
+pub mod sqlstate;
 mod syntax;
 mod table;
 pub mod testing;

@@ -7,6 +7,7 @@
 mod call_analysis;
 mod define;
 mod function;
+mod identity;
 mod lookup;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,7 +32,7 @@ const DEFAULT_GRANTEES: [&str; 4] = ["public", "anon", "authenticated", "service
 pub(crate) type SearchPath<'a> = Option<&'a [String]>;
 
 /// A schema and a name.
-type ObjectKey = (String, String);
+pub(crate) type ObjectKey = (String, String);
 
 /// Tables, types, functions and triggers. Clones are cheap and can be shared between threads. A
 /// change starts with an empty plan cache.
@@ -251,6 +252,17 @@ impl SqlCatalog {
         })
     }
 
+    /// The triggers of all tables and views.
+    pub fn all_triggers(&self) -> impl Iterator<Item = &SqlTrigger> {
+        self.triggers.values().flatten()
+    }
+
+    /// Whether a built-in function, or a function in any schema, has this name.
+    pub fn is_function_name(&self, name: &str) -> bool {
+        !crate::builtins::find_overloads(name).is_empty()
+            || self.functions().any(|function| function.name().1 == name)
+    }
+
     /// The triggers of a table.
     pub fn triggers(&self, table: &SqlTable) -> &[SqlTrigger] {
         self.triggers.get(&table.definition.id).map_or(&[], Vec::as_slice)
@@ -296,7 +308,7 @@ impl SqlCatalog {
         for (slot, variable) in program.variables.iter().enumerate() {
             types.push(match &variable.declared {
                 None => parameters.get(slot).cloned().unwrap_or(SqlType::Unknown),
-                Some(TypeSyntax::TypeOf(name))
+                Some(TypeSyntax::TypeOf(name, _))
                     if let Some((other, [])) = program.resolve_path(variable.previous, name) =>
                 {
                     types[other].clone()

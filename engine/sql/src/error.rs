@@ -62,7 +62,7 @@ pub enum ErrorKind {
 }
 
 /// A position in SQL source, counted from 1.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SourcePosition {
     /// The line.
     pub line: u64,

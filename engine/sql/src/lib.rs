@@ -24,6 +24,7 @@ pub mod fuzzing;
 mod host;
 mod limits;
 mod memory_pool;
+pub mod names;
 mod nfa_search;
 mod plan;
 mod profile;
@@ -36,7 +37,7 @@ pub mod testing;
 mod value;
 mod view;
 
-pub use bind::{PlanFacts, ScanFacts};
+pub use bind::{ExpressionContext, PlanFacts, ScanFacts};
 pub use builtins::STORAGE_OPERATION_SETTING;
 pub use builtins::{HIDDEN_PASSWORD_HASH, is_identity_setting, translate_regex};
 pub use catalog::{SqlCatalog, SqlFunction, SqlTrigger};

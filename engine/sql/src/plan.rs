@@ -39,6 +39,8 @@ pub(crate) struct BoundExpr {
     pub(crate) kind: ExprKind,
     pub(crate) operands: Vec<BoundExpr>,
     pub(crate) result: SqlType,
+    /// Receives the type to which a string literal is converted, while names are recorded.
+    pub(crate) inferred_type: Option<Arc<std::sync::OnceLock<SqlType>>>,
 }
 
 /// Equality ignores `result`, because a cast that leaves the value unchanged only changes that
@@ -174,7 +176,7 @@ impl ValueComparison {
 
 impl BoundExpr {
     pub(crate) fn new(kind: ExprKind, operands: Vec<Self>, result: SqlType) -> Self {
-        Self { kind, operands, result }
+        Self { kind, operands, result, inferred_type: None }
     }
 
     pub(crate) fn constant(value: SqlValue, result: SqlType) -> Self {

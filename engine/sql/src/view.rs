@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::bind::{describe_view, pin_names};
+use crate::bind::describe_view;
 use crate::session::contain_panics;
 use crate::syntax::definitions::TopLevelSyntax;
 use crate::syntax::program::ProgramSyntax;
@@ -107,12 +107,5 @@ impl SqlCatalog {
     /// The view with this name.
     pub fn view(&self, schema: &str, name: &str) -> Option<&Arc<SqlView>> {
         self.views.get(&(schema.to_owned(), name.to_owned()))
-    }
-
-    /// Rewrites the query of a new view so that columns which are added to its tables later do not
-    /// change its meaning: each `*` is expanded, and columns of joins are qualified.
-    pub fn pin_view_query(&self, query: &str) -> SqlResult<String> {
-        let statement = SqlStatement::parse(query)?;
-        contain_panics(|| pin_names(self, find_program(&statement)?, query))
     }
 }

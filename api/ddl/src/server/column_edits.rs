@@ -6,9 +6,10 @@ use std::collections::BTreeMap;
 use aerodb_engine::sql::SqlSchema;
 use aerodb_proto::{ChangeColumns, ColumnChange, SqlColumn, SqlColumnSource, SqlTableSchema};
 use aerodb_sql::SqlValue;
+use aerodb_sql::names::{apply_edits, list_row_references};
 
 use super::model::{DefinitionModel, ModelTable, ObjectKey, name_collection};
-use super::renames::replace_column;
+use super::render::quote_name;
 use super::validate::evaluate_constant;
 use super::{CollectionChange, DefinitionPlan};
 use crate::definitions::names::name_field;
@@ -26,6 +27,11 @@ pub(super) enum ColumnEdit {
         to: String,
     },
     Drop(String),
+    /// An expression over the columns gets another source with the same meaning.
+    Reword {
+        from: String,
+        to: String,
+    },
 }
 
 /// What the existing rows have in an added column.
@@ -73,20 +79,42 @@ pub(super) fn follow_edits(
     for edit in own.iter().flat_map(|table| &table.column_edits) {
         match edit {
             ColumnEdit::Rename { from, to } => {
-                let checks = record.checks.iter_mut().map(|check| &mut check.expression);
-                let generated = record.columns.iter_mut();
-                let generated = generated.filter(|it| it.source() == SqlColumnSource::Generated);
-                for source in checks.chain(generated.map(|column| &mut column.expression)) {
-                    *source = replace_column(source, key, from, to);
+                for source in list_constraint_sources(&mut record) {
+                    *source = replace_column(source, from, to);
+                }
+            }
+            ColumnEdit::Reword { from, to } => {
+                for source in list_constraint_sources(&mut record).filter(|source| *source == from)
+                {
+                    source.clone_from(to);
                 }
             }
             ColumnEdit::Drop(name) => {
-                record.checks.retain(|check| !super::model::mentions(&check.expression, name));
+                record.checks.retain(|check| !reads_column(&check.expression, name));
             }
             ColumnEdit::Add(_) => {}
         }
     }
     record
+}
+
+/// The checks and generation expressions, which existing rows are known to satisfy.
+fn list_constraint_sources(record: &mut SqlTableSchema) -> impl Iterator<Item = &mut String> {
+    let checks = record.checks.iter_mut().map(|check| &mut check.expression);
+    let generated =
+        record.columns.iter_mut().filter(|it| it.source() == SqlColumnSource::Generated);
+    checks.chain(generated.map(|column| &mut column.expression))
+}
+
+/// Whether an expression over one row reads the column `name`. One that does not parse may do so.
+pub(super) fn reads_column(expression: &str, name: &str) -> bool {
+    list_row_references(expression).map_or(true, |all| all.iter().any(|it| it.name == name))
+}
+
+fn replace_column(expression: &str, from: &str, to: &str) -> String {
+    let references = list_row_references(expression).into_iter().flatten();
+    let edits = references.filter(|it| it.name == from).map(|it| (it.bytes, quote_name(to)));
+    apply_edits(expression, edits.collect())
 }
 
 /// A table whose columns the statements change.
@@ -112,6 +140,7 @@ impl EditedTable<'_> {
             };
             let (from, to, value) = match edit {
                 ColumnEdit::Rename { from, .. } | ColumnEdit::Drop(from) if is_id(from) => continue,
+                ColumnEdit::Reword { .. } => continue,
                 ColumnEdit::Rename { from, to } => (from.as_str(), to.as_str(), Vec::new()),
                 ColumnEdit::Drop(from) => (from.as_str(), "", Vec::new()),
                 ColumnEdit::Add(added) => {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use aerodb_sql::names::{CatalogObject, ObjectRename};
 use aerodb_sql::{SqlError, SqlResult};
 
 use super::cursor::{StatementCursor, refuse};
@@ -128,44 +129,58 @@ impl DefinitionReader {
         cursor: &mut StatementCursor<'_>,
         key: ObjectKey,
     ) -> SqlResult<()> {
-        let mut fields = self.model.composite_types.get(&key).cloned().unwrap_or_default();
         let is_stored = self.model.is_stored_in_composite(&key);
         cursor.read_list(|cursor| {
             if is_stored && !cursor.is_at("add attribute") {
                 let what = "changing an attribute of a type that a column uses";
                 return Err(refuse(what, "Add a column of a new type, and copy the values."));
             }
-            self.change_field(cursor, &mut fields)
+            self.change_field(cursor, &key)
         })?;
         self.revalidates_all = true;
-        self.store_composite_type(key, fields)
+        Ok(())
     }
 
-    fn change_field(
-        &mut self,
-        cursor: &mut StatementCursor<'_>,
-        fields: &mut Vec<CompositeField>,
-    ) -> SqlResult<()> {
+    fn change_field(&mut self, cursor: &mut StatementCursor<'_>, key: &ObjectKey) -> SqlResult<()> {
+        let mut fields = self.model.composite_types.get(key).cloned().unwrap_or_default();
         let actions = ["add attribute", "drop attribute", "alter attribute", "rename attribute"];
         match cursor.eat_any(&actions) {
-            Some("add attribute") => fields.push(self.read_field(cursor)?),
+            Some("add attribute") => {
+                let field = self.read_field(cursor)?;
+                let added = [CatalogObject::column(key, &field.0)];
+                fields.push(field);
+                self.add_objects(&added, |reader| {
+                    reader.store_composite_type(key.clone(), fields)
+                })?;
+            }
             Some("drop attribute") => {
-                let (is_optional, name) = (cursor.eat("if exists"), cursor.read_name()?);
-                match find_field(fields, &name) {
+                let is_optional = cursor.eat("if exists");
+                let field = CatalogObject::column(key, &cursor.read_name()?);
+                let cascades = cursor.read_cascade();
+                match find_field(&fields, field.name()) {
                     Ok(at) => drop(fields.remove(at)),
-                    Err(error) => self.fail_unless(is_optional, error)?,
+                    Err(error) => return self.fail_unless(is_optional, error),
                 }
+                self.drop_with_dependents(vec![field.clone()], &field.to_string(), cascades)?;
+                self.store_composite_type(key.clone(), fields)?;
             }
             Some("alter attribute") => {
-                let at = find_field(fields, &cursor.read_name()?)?;
+                let at = find_field(&fields, &cursor.read_name()?)?;
                 cursor.eat("set data");
                 cursor.expect("type")?;
+                self.check_retype(key, &fields[at].0)?;
                 fields[at].1 = self.read_any_type(cursor, true)?;
+                self.store_composite_type(key.clone(), fields)?;
             }
             Some(_) => {
-                let at = find_field(fields, &cursor.read_name()?)?;
+                let at = find_field(&fields, &cursor.read_name()?)?;
                 cursor.expect("to")?;
+                let from = CatalogObject::column(key, &fields[at].0);
                 fields[at].0 = cursor.read_name()?;
+                let rename = ObjectRename { from, to: CatalogObject::column(key, &fields[at].0) };
+                self.rename_object(&rename, |reader| {
+                    reader.store_composite_type(key.clone(), fields)
+                })?;
             }
             None => return Err(cursor.reject("ADD, DROP, ALTER or RENAME ATTRIBUTE")),
         }

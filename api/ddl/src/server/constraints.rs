@@ -1,5 +1,6 @@
 //! Constraints and indexes.
 
+use aerodb_sql::names::list_row_references;
 use aerodb_sql::{SqlError, SqlResult};
 
 use super::cursor::{StatementCursor, exceed};
@@ -163,9 +164,8 @@ impl DefinitionReader {
         cursor.eat("no inherit");
         let table = self.edit_table(key, USE_COLLECTION_API)?;
         let name = name.unwrap_or_else(|| {
-            let tokens = tokenize(&expression);
-            let names: std::collections::BTreeSet<_> =
-                tokens.iter().filter_map(|token| token.name()).collect();
+            let references = list_row_references(&expression).into_iter().flatten();
+            let names: std::collections::BTreeSet<_> = references.map(|it| it.name).collect();
             let mut used = table.columns.iter().filter(|it| names.contains(it.name.as_str()));
             let column = match (used.next(), used.next()) {
                 (Some(only), None) => only.name.as_str(),

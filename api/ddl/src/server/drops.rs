@@ -1,16 +1,16 @@
-//! `DROP`, and the objects that depend on a dropped one.
+//! `DROP`. The objects that depend on a dropped one are found in `dependencies`.
 
+use aerodb_sql::names::CatalogObject;
 use aerodb_sql::{SqlError, SqlResult};
 
 use super::cursor::{StatementCursor, advise};
-use super::model::{ObjectKey, ValueSource, describe_key, mentions, name_collection};
-use super::query_names::QueryNames;
+use super::model::{ObjectKey, describe_key, name_collection};
 use super::reader::{DefinitionReader, refuse_object, report_missing_relation};
 use super::routines::find_signature;
 use super::tables::USE_COLLECTION_API;
 use super::types::report_missing_type;
-use crate::definitions::tokens::{TokenCursor, tokenize};
-use crate::{ForeignKey, PolicyStatement};
+use crate::ForeignKey;
+use crate::definitions::tokens::TokenCursor;
 
 impl DefinitionReader {
     pub(super) fn drop_objects(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
@@ -100,29 +100,6 @@ impl DefinitionReader {
         Ok(())
     }
 
-    /// Removes the policies with a dependent condition, and describes them.
-    pub(super) fn remove_policies(
-        &mut self,
-        is_dependent: impl Fn(&ObjectKey, TokenCursor<'_>) -> bool,
-    ) -> SqlResult<Vec<String>> {
-        let (objects, mut removed) = (("storage".to_owned(), "objects".to_owned()), Vec::new());
-        let mut bytes = 0;
-        let tables = self.model.tables.iter_mut().map(|(key, table)| (key, &mut table.policies));
-        let tables = tables.chain(&mut self.model.service_policies);
-        for (key, policies) in tables.chain([(&objects, &mut self.model.file_policies)]) {
-            let depends = |policy: &mut PolicyStatement| {
-                policy.using.iter().chain(&policy.check).any(|condition| {
-                    bytes += condition.len();
-                    is_dependent(key, TokenCursor(&tokenize(condition)))
-                })
-            };
-            let table = describe_key(key);
-            let dependents = policies.extract_if(.., depends);
-            removed.extend(dependents.map(|it| format!("policy \"{}\" on table {table}", it.name)));
-        }
-        self.spend(bytes / 128).map(|()| removed)
-    }
-
     /// Removes the dependent ones of the foreign keys that reference a table, and describes them.
     fn remove_references(
         &mut self,
@@ -159,23 +136,69 @@ impl DefinitionReader {
                 continue;
             }
             self.edit_table(key, "Use `aerodb collection`, or DELETE /admin/collections/NAME.")?;
-            if let Some(view) = self.model.find_query_view(key) {
-                self.model.views.remove(&view);
-            }
-            self.model.tables.remove(key);
-            self.model.triggers.remove(&name_collection(key));
-            self.drop_owned_sequences(key, None);
-            self.is_stale = true;
             dropped.push(key);
         }
-        for key in dropped {
-            let mut dependents = self.remove_references(key, |_| true);
-            dependents.extend(self.remove_policies(|_, condition| reads_table(condition, key))?);
-            dependents.extend(self.remove_typed_fields(key));
-            dependents.extend(self.remove_broken_views(&key.1)?);
-            dependents.extend(self.remove_broken_functions(&key.1)?);
-            self.report_dependents(&format!("table {}", describe_key(key)), dependents, cascades)?;
+        self.drop_relations("table", &dropped, cascades)
+    }
+
+    /// Drops existing tables or views, which errors call `kind`.
+    pub(super) fn drop_relations(
+        &mut self,
+        kind: &str,
+        keys: &[&ObjectKey],
+        cascades: bool,
+    ) -> SqlResult<()> {
+        let names: Vec<_> = keys.iter().map(|key| describe_key(key)).collect();
+        let objects = keys.iter().map(|key| CatalogObject::Relation((*key).clone())).collect();
+        self.drop_with_dependents(objects, &format!("{kind} {}", names.join(", ")), cascades)
+    }
+
+    /// Removes relations, types and columns from the model, with the foreign keys and fields that
+    /// need them, and describes those.
+    pub(super) fn remove_objects(
+        &mut self,
+        objects: &[CatalogObject],
+        cascades: bool,
+    ) -> SqlResult<Vec<String>> {
+        let mut dependents = Vec::new();
+        for object in objects {
+            match object {
+                CatalogObject::Relation(key) => self.remove_relation(key)?,
+                CatalogObject::Type(key) => {
+                    self.model.enums.remove(key);
+                    self.model.domains.remove(key);
+                    self.model.composite_types.remove(key);
+                    self.revalidates_all = true;
+                }
+                CatalogObject::Column { relation, name }
+                    if self.model.tables.contains_key(relation) =>
+                {
+                    dependents.extend(self.remove_column(relation, name, cascades)?)
+                }
+                _ => continue,
+            }
+            self.is_stale = true;
         }
+        // Tables that are dropped together can reference each other.
+        for object in objects {
+            if let CatalogObject::Relation(key) | CatalogObject::Type(key) = object {
+                dependents.extend(self.remove_references(key, |_| true));
+                dependents.extend(self.remove_typed_fields(key));
+            }
+        }
+        Ok(dependents)
+    }
+
+    fn remove_relation(&mut self, key: &ObjectKey) -> SqlResult<()> {
+        if self.model.views.remove(key).is_some() {
+            return self.remove_view_triggers(key);
+        }
+        if let Some(view) = self.model.find_query_view(key) {
+            self.model.views.remove(&view);
+        }
+        self.model.tables.remove(key);
+        self.model.triggers.remove(&name_collection(key));
+        self.drop_owned_sequences(key, None);
         Ok(())
     }
 
@@ -213,85 +236,49 @@ impl DefinitionReader {
         let (is_optional, name) = (cursor.eat("if exists"), cursor.read_name()?);
         let cascades = cursor.read_cascade();
         match self.edit_table(key, USE_COLLECTION_API)?.require_column(&name).map(drop) {
-            Ok(()) => self.remove_column(key, &name, cascades),
+            Ok(()) => {
+                let subject = format!("column {name} of table {}", describe_key(key));
+                self.drop_with_dependents(
+                    vec![CatalogObject::column(key, &name)],
+                    &subject,
+                    cascades,
+                )
+            }
             Err(error) => self.fail_unless(is_optional, error),
         }
     }
 
-    fn remove_column(&mut self, key: &ObjectKey, name: &str, cascades: bool) -> SqlResult<()> {
-        self.spend(self.measure_model())?;
-        let object = format!("column {name} of table {}", describe_key(key));
-        let holders = self.list_column_holders(name);
-        let mut dependents = self.remove_column_triggers(key, name)?;
-        dependents
-            .extend(self.remove_references(key, |it| it.referred.iter().any(|it| it == name)));
+    /// Describes the foreign keys that referenced the column.
+    fn remove_column(
+        &mut self,
+        key: &ObjectKey,
+        name: &str,
+        cascades: bool,
+    ) -> SqlResult<Vec<String>> {
+        self.spend_search()?;
+        let dependents = self.remove_references(key, |it| it.referred.iter().any(|it| it == name));
         let table = self.edit_table(key, USE_COLLECTION_API)?;
         table.columns.retain(|column| column.name != name);
         table.column_grants.rename_column(name, None);
         table.inexact_columns.remove(name);
         table.column_edits.push(super::column_edits::ColumnEdit::Drop(name.to_owned()));
-        table.checks.retain(|check| !mentions(&check.expression, name));
         table.foreign_keys.retain(|key| key.columns.iter().all(|column| column != name));
         table.indexes.retain(|index| {
-            let is_used = index.keys.iter().any(|key| {
-                if key.is_expression { mentions(&key.source, name) } else { key.source == name }
-            });
-            !is_used
-                && index.included.iter().all(|it| it != name)
-                && !index.condition.as_ref().is_some_and(|it| mentions(it, name))
+            index.list_columns().all(|it| it != name) && index.included.iter().all(|it| it != name)
         });
-        let generated = table.columns.iter().filter(|column| {
-            matches!(&column.source, ValueSource::Generated(source) if mentions(source, name))
-        });
-        let generated: Vec<_> = generated.map(|column| column.name.clone()).collect();
         if table.primary_key.iter().any(|column| column == name) {
             self.drop_primary_key(key, cascades)?;
         }
         self.drop_owned_sequences(key, Some(name));
-        self.is_stale = true;
-        let reads_column = |table: &ObjectKey, condition: TokenCursor<'_>, is_certain: bool| {
-            let names = QueryNames::read(condition.0, Some(table));
-            let uses = names.find_columns(name, |table| holders.get(table).copied());
-            uses.iter()
-                .any(|it| it.relation.key.as_ref() == Some(key) && it.is_certain == is_certain)
-        };
-        dependents.extend(generated.iter().map(|name| format!("column {name}")));
-        dependents.extend(self.remove_policies(|table, it| reads_column(table, it, true))?);
-        dependents.extend(self.remove_broken_views(name)?);
-        self.report_dependents(&object, dependents, cascades)?;
-        generated.iter().try_for_each(|name| self.remove_column(key, name, true))?;
-        // The name may be another relation's column, so `CASCADE` must not guess.
-        let blockers = self.remove_policies(|table, it| reads_column(table, it, false))?;
-        self.report_dependents(&object, blockers, false)
+        Ok(dependents)
     }
 
     fn drop_type(&mut self, key: &ObjectKey, is_optional: bool, cascades: bool) -> SqlResult<()> {
         if !self.model.has_type(key) {
             return self.fail_unless(is_optional, report_missing_type(key));
         }
-        let object = format!("type {}", describe_key(key));
-        let domains = self.model.domains.iter().filter(|(_, it)| it.base.named() == Some(key));
-        let domains = domains.map(|(name, _)| format!("domain {}", name.1)).collect();
-        self.report_dependents(&object, domains, false)?;
-        let mut columns = Vec::new();
-        for (name, table) in &self.model.tables {
-            let typed = table.columns.iter().filter(|it| it.column_type.named() == Some(key));
-            columns.extend(typed.map(|column| (name.clone(), column.name.clone())));
-        }
-        for (table, column) in columns {
-            let dependent = format!("column {column} of table {}", describe_key(&table));
-            self.report_dependents(&object, vec![dependent], cascades)?;
-            self.remove_column(&table, &column, true)?;
-        }
-        self.model.enums.remove(key);
-        self.model.domains.remove(key);
-        self.model.composite_types.remove(key);
-        let fields = self.remove_typed_fields(key);
-        self.report_dependents(&object, fields, cascades)?;
-        (self.is_stale, self.revalidates_all) = (true, true);
-        let mut dependents = self.remove_broken_views(&key.1)?;
-        dependents.extend(self.remove_broken_functions(&key.1)?);
-        self.report_dependents(&object, dependents, cascades)
+        let subject = format!("type {}", describe_key(key));
+        self.drop_with_dependents(vec![CatalogObject::Type(key.clone())], &subject, cascades)
     }
 
     fn drop_schema(&mut self, name: &str, is_optional: bool, cascades: bool) -> SqlResult<()> {
@@ -327,14 +314,10 @@ impl DefinitionReader {
                 self.drop_sequence(key, false, true)?;
             }
         }
-        types.iter().try_for_each(|key| self.drop_type(key, false, true))?;
+        types.iter().try_for_each(|key| self.drop_type(key, true, true))?;
         self.model.schema_usage.retain(|(schema, _)| schema != name);
         self.model.default_privileges.retain(|(schema, ..)| schema != name);
         self.model.sequence_defaults.retain(|(schema, ..)| schema != name);
         Ok(())
     }
-}
-
-fn reads_table(condition: TokenCursor<'_>, key: &ObjectKey) -> bool {
-    QueryNames::read(condition.0, None).relations.iter().any(|it| it.key.as_ref() == Some(key))
 }

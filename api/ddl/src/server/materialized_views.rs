@@ -36,6 +36,14 @@ pub(super) fn split_creation(text: &str) -> Option<[String; 2]> {
 }
 
 impl DefinitionModel {
+    /// The materialized view whose query is in `view`.
+    pub(super) fn find_materialized_view(&self, view: &ObjectKey) -> Option<&ObjectKey> {
+        if view.0 != MATERIALIZED_SCHEMA {
+            return None;
+        }
+        self.tables.keys().find(|key| self.find_query_view(key).as_ref() == Some(view))
+    }
+
     /// The view with the query of the table `key`, if that is a materialized view. The model must
     /// have the current triggers.
     pub(super) fn find_query_view(&self, key: &ObjectKey) -> Option<ObjectKey> {
@@ -110,21 +118,5 @@ impl DefinitionReader {
             }
         }
         self.drop_tables(keys, is_optional, cascades)
-    }
-
-    /// Drops the materialized view whose query was in the dropped `view`, and describes it.
-    pub(super) fn remove_materialized_view(
-        &mut self,
-        view: &ObjectKey,
-    ) -> SqlResult<Option<String>> {
-        if view.0 != MATERIALIZED_SCHEMA {
-            return Ok(None);
-        }
-        self.collect_routines();
-        let model = &self.model;
-        let owner = model.tables.keys().find(|it| model.find_query_view(it).as_ref() == Some(view));
-        let Some(key) = owner.cloned() else { return Ok(None) };
-        self.drop_tables(std::slice::from_ref(&key), false, true)?;
-        Ok(Some(format!("materialized view {}", describe_key(&key))))
     }
 }

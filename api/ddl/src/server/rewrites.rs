@@ -4,8 +4,8 @@ use aerodb_engine::sql::SqlSchema;
 use aerodb_proto::{SqlCheck, SqlColumn, SqlColumnSource, SqlForeignKey, SqlTableSchema};
 use aerodb_sql::SqlValue;
 
-use super::column_edits::{ColumnEdit, InitialValue, InitialValues, follow_column};
-use super::model::{DefinitionModel, ModelTable, ObjectKey, describe_key, mentions};
+use super::column_edits::{ColumnEdit, InitialValue, InitialValues, follow_column, reads_column};
+use super::model::{DefinitionModel, ModelTable, ObjectKey, describe_key};
 use super::render::{quote_always, quote_name};
 use super::validate::evaluate_constant;
 use crate::definitions::tokens::tokenize;
@@ -156,7 +156,7 @@ fn find_changed_column(
         let stored = stored.find(|it| follow_column(edits, it) == Some(name.as_str()));
         let is_replaced = |edit: &ColumnEdit| match edit {
             ColumnEdit::Rename { from: gone, .. } | ColumnEdit::Drop(gone) => gone == name,
-            ColumnEdit::Add(_) => false,
+            ColumnEdit::Add(_) | ColumnEdit::Reword { .. } => false,
         };
         let labels: std::collections::BTreeSet<_> = new.find_labels(name).iter().collect();
         let is_generated = |column: &SqlColumn| column.source() == SqlColumnSource::Generated;
@@ -223,7 +223,7 @@ fn holds_for_new_columns(
         _ => format!("null::{} as {}", column.sql_type, quote_always(&column.name)),
     };
     let values: Vec<_> =
-        added.filter(|column| mentions(&check.expression, &column.name)).map(select).collect();
+        added.filter(|column| reads_column(&check.expression, &column.name)).map(select).collect();
     // The query fails if the check also reads an old column.
     let (expression, table) = (&check.expression, quote_name(&key.1));
     let query =

@@ -1,19 +1,17 @@
 //! Functions, triggers and their privileges, which the interpreter's catalog keeps.
 
-use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use aerodb_engine::sql::SqlSchema;
-use aerodb_sql::{ErrorKind, SqlError, SqlResult};
+use aerodb_sql::names::{CatalogObject, ObjectRename};
+use aerodb_sql::{ErrorKind, SqlError, SqlFunction, SqlResult, SqlStatement, sqlstate};
 
-use super::cursor::{StatementCursor, advise, refuse};
-use super::dependents::replace_key;
-use super::model::{ObjectKey, describe_key, mentions, name_collection};
-use super::query_names::apply_edits;
+use super::cursor::{StatementCursor, advise};
+use super::model::{DefinitionModel, ObjectKey, describe_key, name_collection};
 use super::reader::{DefinitionReader, read_owner};
 use super::records::{describe_definitions, list_collections};
-use super::render::quote_key;
 use super::type_changes::read_new_key;
-use crate::definitions::tokens::{SqlToken, TokenCursor, tokenize};
+use crate::definitions::tokens::{TokenCursor, tokenize};
 
 /// The kind of the options that need not replace an earlier one.
 const ADDED_OPTION: &str = "other";
@@ -59,6 +57,11 @@ impl DefinitionReader {
 
     /// The interpreter's catalog for the current definitions.
     pub(super) fn compile(&mut self) -> SqlResult<&mut SqlSchema> {
+        self.compile_model().map(|(_, compiled)| compiled)
+    }
+
+    /// The current definitions, and their catalog.
+    pub(super) fn compile_model(&mut self) -> SqlResult<(&DefinitionModel, &mut SqlSchema)> {
         if self.is_stale || self.compiled.is_none() {
             self.collect_routines();
             self.spend(self.measure_model())?;
@@ -72,7 +75,7 @@ impl DefinitionReader {
                 previous.as_ref(),
             ),
         };
-        Ok(self.compiled.insert(compiled))
+        Ok((&self.model, self.compiled.insert(compiled)))
     }
 
     pub(super) fn define(&mut self, source: &str) -> SqlResult<()> {
@@ -90,7 +93,7 @@ impl DefinitionReader {
     }
 
     pub(super) fn create_function(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
-        let (schema, _) = cursor.read_key()?;
+        let (schema, name) = cursor.read_key()?;
         if matches!(schema.as_str(), "auth" | "storage") && !returns_trigger(*cursor) {
             // Older projects keep the helpers of their policies there. The API never exposes them.
         } else if schema != TEMPORARY_SCHEMA {
@@ -103,53 +106,55 @@ impl DefinitionReader {
         }
         let defaults = self.model.list_defaults(&schema).into_iter();
         let roles = defaults.filter(|(_, privilege)| *privilege == "execute").map(|(role, _)| role);
-        self.compile()?.set_default_grantees(roles.collect());
-        self.define_routine(cursor)
+        let grantees = roles.collect();
+        let overload = self.find_new_overload(&name, cursor.text)?;
+        self.revalidates_all |= overload.is_some();
+        self.add_objects(overload.as_slice(), |reader| {
+            reader.compile()?.set_default_grantees(grantees);
+            reader.define_routine(cursor)
+        })
     }
 
-    /// Applies `DROP FUNCTION`, and finds the policies that call a name that no longer exists.
-    pub(super) fn drop_functions(&mut self, statement: &str, cascades: bool) -> SqlResult<()> {
-        let before = self.list_function_names()?;
-        self.define(statement)?;
-        self.revalidates_all = true;
-        for key in before.difference(&self.list_function_names()?) {
-            let is_dependent = |_: &ObjectKey, condition: TokenCursor<'_>| {
-                condition.calls().any(|called| called.resolve() == *key)
-            };
-            let mut dependents = self.remove_policies(is_dependent)?;
-            dependents.extend(self.remove_broken_views(&key.1)?);
-            self.report_dependents(&format!("function {}", key.1), dependents, cascades)?;
+    /// The function that `source` creates, if it is new and competes with another one for `name`.
+    fn find_new_overload(&mut self, name: &str, source: &str) -> SqlResult<Option<CatalogObject>> {
+        let catalog = self.compile()?.catalog();
+        if !catalog.is_function_name(name) {
+            return Ok(None);
         }
-        Ok(())
+        // Defining it reports the error.
+        let Ok(extended) = catalog.with_routine(source) else { return Ok(None) };
+        if extended.functions().count() == catalog.functions().count() {
+            return Ok(None);
+        }
+        let created = extended.functions().find(|function| function.source() == source);
+        Ok(created.map(|function| extended.identify_function(function)))
     }
 
-    fn list_function_names(&mut self) -> SqlResult<BTreeSet<ObjectKey>> {
-        let names = self.compile()?.catalog().functions().map(|function| function.name());
-        Ok(names.map(|(schema, name)| (schema.to_owned(), name.to_owned())).collect())
-    }
-
-    /// Removes the functions whose signatures need a type or table that was dropped.
-    pub(super) fn remove_broken_functions(&mut self, name: &str) -> SqlResult<Vec<String>> {
-        let functions = self.compile()?.catalog().functions();
-        let valid: BTreeSet<_> = functions.map(|function| function.source().to_owned()).collect();
-        let broken = self.model.functions.extract_if(.., |function| {
-            !valid.contains(&function.source) && mentions(&function.source, name)
-        });
-        let broken: Vec<_> =
-            broken.map(|it| format!("function {}", find_signature(&it.source))).collect();
-        self.is_stale |= !broken.is_empty();
-        Ok(broken)
+    /// Applies `DROP FUNCTION`.
+    pub(super) fn drop_functions(&mut self, statement: &str, cascades: bool) -> SqlResult<()> {
+        let catalog = self.compile()?.catalog();
+        // Defining it reports the error, unless it drops a function whose signature is invalid.
+        let functions =
+            catalog.list_dropped_functions(&SqlStatement::parse(statement)?).unwrap_or_default();
+        let objects: Vec<_> =
+            functions.iter().map(|function| catalog.identify_function(function)).collect();
+        let subjects: Vec<_> = objects.iter().map(CatalogObject::to_string).collect();
+        self.drop_with_dependents(objects, &subjects.join(", "), cascades)?;
+        self.revalidates_all = true;
+        self.define(statement)
     }
 
     /// Changes a function's name or options, by rewriting its source.
     pub(super) fn alter_function(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
         let mut name = *cursor;
-        let (key, mut source) = (name.read_key()?, self.select_function(read_signature(cursor)?)?);
+        let key = name.read_key()?;
+        let function = self.select_function(read_signature(cursor)?)?;
+        let mut source = function.source().to_owned();
         if cursor.is_at("owner to") {
             return read_owner(cursor);
         }
         if let Some(to) = read_new_key(cursor, &key)? {
-            return self.rename_function(&source, &key, &to);
+            return self.rename_function(&function, &to);
         }
         while !cursor.is_done() {
             let Some((kind, option)) = read_option(cursor) else {
@@ -161,49 +166,33 @@ impl DefinitionReader {
         self.define(&source).map_err(|error| cursor.locate(error))
     }
 
-    fn rename_function(&mut self, source: &str, from: &ObjectKey, to: &ObjectKey) -> SqlResult<()> {
-        self.require_own_schema(&to.0)?;
-        let functions = self.compile()?.catalog().functions();
-        let overloads = functions.filter(|it| it.name() == (&*from.0, &*from.1)).count();
-        let tokens = tokenize(source);
-        let mut cursor = StatementCursor::new(source, &tokens);
-        cursor.eat_any(&CREATE_VERBS);
-        let start = cursor.offset();
-        cursor.read_key()?;
-        let renamed = apply_edits(source, vec![(start..cursor.offset(), quote_key(to))]);
-        if self.select_function(&find_signature(&renamed)).is_ok() {
-            let message = format!("function {} already exists", describe_key(to));
-            return Err(SqlError::new("42723", message));
+    fn rename_function(&mut self, function: &SqlFunction, new_key: &ObjectKey) -> SqlResult<()> {
+        self.require_own_schema(&new_key.0)?;
+        let catalog = self.compile()?.catalog();
+        let from = catalog.identify_function(function);
+        let mut to = from.clone();
+        if let CatalogObject::Function { key, .. } = &mut to {
+            key.clone_from(new_key);
         }
-        self.begin_source_edits()?;
-        let functions = self.model.functions.iter_mut();
-        functions.filter(|it| it.source == source).for_each(|it| it.source.clone_from(&renamed));
-        let is_call = |_: &[SqlToken], after: &[SqlToken]| TokenCursor(after).starts_with("(");
-        let mut is_called = false;
-        self.model.edit_sources(|source| {
-            let edited = replace_key(source, from, to, is_call);
-            is_called |= edited != *source;
-            *source = edited;
-        });
-        if is_called && overloads > 1 {
-            let what = format!("renaming the overloaded function {}, which is in use,", from.1);
-            return Err(refuse(&what, "Create the new function, and change its callers."));
+        let overloads = catalog.list_overloads(&new_key.0, &new_key.1);
+        if overloads.iter().any(|overload| catalog.identify_function(overload) == to) {
+            let message = format!("function {} already exists", describe_key(new_key));
+            return Err(SqlError::new(sqlstate::DUPLICATE_FUNCTION, message));
         }
-        Ok(())
+        // The function's own source names it, and is rewritten like those of its callers.
+        self.rename_object(&ObjectRename { from, to }, |_| Ok(()))
     }
 
-    /// The source of the function that a signature selects. Only `DROP` resolves signatures, so
-    /// this drops it from a copy of the catalog.
-    fn select_function(&mut self, signature: &str) -> SqlResult<String> {
-        let count = self.compile()?.catalog().functions().count();
-        self.spend(count)?;
-        let compiled = self.compile()?;
-        let mut copy = compiled.clone();
-        copy.define(&format!("drop function {signature} cascade"))?;
-        let kept: BTreeSet<_> = copy.catalog().functions().map(|it| it.source()).collect();
-        let mut sources = compiled.catalog().functions().map(|function| function.source());
-        let source = sources.find(|source| !kept.contains(source)).map(str::to_owned);
-        source.ok_or_else(|| SqlError::new("42883", format!("function {signature} does not exist")))
+    /// The function that a signature selects, as it would for `DROP`.
+    fn select_function(&mut self, signature: &str) -> SqlResult<Arc<SqlFunction>> {
+        let statement = SqlStatement::parse(&format!("drop function {signature}"))?;
+        let selected = self.compile()?.catalog().list_dropped_functions(&statement)?.pop();
+        selected.ok_or_else(|| {
+            SqlError::new(
+                sqlstate::UNDEFINED_FUNCTION,
+                format!("function {signature} does not exist"),
+            )
+        })
     }
 }
 

@@ -5,10 +5,10 @@
 //! stored records, never in the model or in project files.
 
 use aerodb_proto::SqlFunctionSource;
+use aerodb_sql::names::{apply_edits, list_row_references};
 use serde_json::{Value, json};
 
 use super::model::{DefinitionModel, ModelIndex, ModelTable, ObjectKey, name_collection};
-use super::query_names::{QueryNames, apply_edits};
 use super::render::{quote_always, quote_key, quote_string, render_type};
 use crate::definitions::names::{free_name, name_field};
 use crate::definitions::tokens::tokenize;
@@ -143,18 +143,15 @@ pub(super) fn list_triggered<'m>(
 impl RowConstraint<'_> {
     /// An expression with its columns taken from `row`.
     fn qualify(&self, expression: &str, row: &str) -> String {
-        let (tokens, mut edits) = (tokenize(expression), Vec::new());
-        let names = QueryNames::read(&tokens, Some(self.key));
-        edits.extend(names.list_own_qualifiers().into_iter().map(|it| (it, row.to_owned())));
-        for column in &self.table.columns {
-            for used in names.find_columns(&column.name, |_| Some(true)) {
-                let (start, end) = (used.token.offset, used.token.end);
-                if !expression[..start].trim_end().ends_with('.') {
-                    edits.push((start..end, format!("{row}.{}", quote_always(&column.name))));
-                }
+        let mut edits = Vec::new();
+        // The expression was parsed when it was defined.
+        for reference in list_row_references(expression).into_iter().flatten() {
+            if let Some(qualifier) = reference.qualifier {
+                edits.push((qualifier, row.to_owned()));
+            } else if self.table.find_column(&reference.name).is_some() {
+                edits.push((reference.bytes, format!("{row}.{}", quote_always(&reference.name))));
             }
         }
-        edits.sort_by_key(|(range, _)| range.start);
         format!("({})", apply_edits(expression, edits))
     }
 

@@ -4,9 +4,9 @@
 use aerodb_engine::sql::{BUCKET_POLICY_FUNCTION, CHANNEL_POLICY_FUNCTION, SqlSchema};
 use aerodb_proto::SqlFunctionSource;
 use aerodb_sql::SqlStatement;
+use aerodb_sql::names::apply_edits;
 
 use super::model::DefinitionModel;
-use super::query_names::apply_edits;
 use super::validate::run_probe;
 use crate::PolicyStatement;
 use crate::definitions::tokens::{TokenCursor, tokenize};

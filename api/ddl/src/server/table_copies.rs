@@ -3,13 +3,13 @@
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
+use aerodb_sql::names::apply_edits;
 use aerodb_sql::{SqlResult, SqlType};
 
 use super::cursor::{StatementCursor, refuse};
 use super::materialized_views::split_creation;
 use super::model::{ModelColumn, ObjectKey, ValueSource, is_key};
 use super::partitions::BOUNDS_CHECK;
-use super::query_names::apply_edits;
 use super::reader::{DefinitionReader, report_missing_relation};
 use super::render::{quote_key, quote_name, quote_string};
 use super::routines::{CREATE_VERBS, TEMPORARY_SCHEMA};

@@ -3,6 +3,7 @@
 //! Below feature level 9, a renamed table's collection is dropped and a new one is created, so the
 //! table must be empty.
 
+use aerodb_sql::names::{CatalogObject, ObjectRename};
 use aerodb_sql::{SqlError, SqlResult};
 
 use super::cursor::{StatementCursor, refuse};
@@ -53,8 +54,15 @@ impl DefinitionReader {
         if self.model.has_relation(to) {
             return Err(report_duplicate_relation(to));
         }
-        self.begin_source_edits()?;
-        self.follow_relation(from, to)?;
+        let rename = ObjectRename {
+            from: CatalogObject::Relation(from.clone()),
+            to: CatalogObject::Relation(to.clone()),
+        };
+        self.rename_object(&rename, |reader| reader.move_table(from, to))
+    }
+
+    fn move_table(&mut self, from: &ObjectKey, to: &ObjectKey) -> SqlResult<()> {
+        self.model.follow_type(from, to);
         let Some(mut table) = self.model.tables.remove(from) else { return Ok(()) };
         self.check_table_name(to)?;
         if !std::mem::replace(&mut table.is_new, true) {
@@ -74,7 +82,8 @@ impl DefinitionReader {
         for key in owned.into_iter().filter(|key| key.0 != to.0) {
             self.rename_sequence(&key, (to.0.clone(), key.1.clone()))?;
         }
-        self.move_triggers(from, to)?;
+        let triggers = self.model.triggers.remove(&name_collection(from)).unwrap_or_default();
+        self.model.triggers.insert(name_collection(to), triggers);
         self.renamed_collections.push(name_collection(from));
         Ok(())
     }

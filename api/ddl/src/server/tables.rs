@@ -1,9 +1,11 @@
 //! `CREATE TABLE` and `ALTER TABLE`.
 
-use aerodb_sql::{SqlError, SqlResult};
+use aerodb_sql::names::CatalogObject;
+use aerodb_sql::{SqlError, SqlResult, sqlstate};
 
 use super::column_edits::ColumnEdit;
 use super::cursor::{StatementCursor, advise, exceed, refuse};
+use super::dependencies::DefinitionKind;
 use super::model::{
     ColumnType, ElementType, ModelColumn, ModelTable, ObjectKey, ValueSource, describe_key,
     name_collection,
@@ -338,8 +340,8 @@ impl DefinitionReader {
                 let mut ahead = *cursor;
                 let name = ahead.read_name()?;
                 if table.find_column(&name).is_none() {
-                    self.qualify_captured(key, &name)?;
-                    self.add_column(cursor, key)?;
+                    let added = [CatalogObject::column(key, &name)];
+                    self.add_objects(&added, |reader| reader.add_column(cursor, key))?;
                     return self.record_added_column(key);
                 }
                 cursor.take_until(&[","]);
@@ -363,6 +365,23 @@ impl DefinitionReader {
                 None => Err(cursor.refuse_next("Remove this action.")),
             },
         }
+    }
+
+    /// Fails if a definition was bound to the column's current type. As in PostgreSQL, only checks
+    /// and indexes are bound again for the new one.
+    pub(super) fn check_retype(&mut self, key: &ObjectKey, name: &str) -> SqlResult<()> {
+        let column = CatalogObject::column(key, name);
+        for dependent in self.list_dependents(&column, &[])? {
+            if !matches!(dependent.kind, DefinitionKind::Check | DefinitionKind::Index) {
+                let message = format!(
+                    "cannot alter the type of {column} because {} uses it",
+                    dependent.describe()
+                );
+                let error = SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, message);
+                return Err(advise(error, "Drop that first, and create it again afterwards."));
+            }
+        }
+        Ok(())
     }
 
     fn alter_column(&mut self, cursor: &mut StatementCursor<'_>, key: &ObjectKey) -> SqlResult<()> {
@@ -435,6 +454,7 @@ impl DefinitionReader {
             }
             Some(_) => {
                 let column_type = self.read_type(cursor)?;
+                self.check_retype(key, &name)?;
                 self.edit_column(key, &name)?.column_type = column_type;
                 self.edit_table(key, USE_COLLECTION_API)?.inexact_columns.remove(&name);
                 (self.is_stale, self.revalidates_all) = (true, true);

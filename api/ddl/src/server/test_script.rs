@@ -4,10 +4,10 @@
 //! table there, because each statement is a request of its own.
 
 use aerodb_sql::SqlResult;
+use aerodb_sql::names::apply_edits;
 
 use super::catalog_views::{replace_catalog_names, uses_catalog};
 use super::cursor::{StatementCursor, refuse};
-use super::query_names::apply_edits;
 use super::render::{quote_key, quote_string};
 use super::script::{ScriptStatement, StatementKind, classify_script, find_block_body};
 use crate::definitions::tokens::{SqlToken, TokenCursor, TokenKind, tokenize};

@@ -2,13 +2,13 @@
 
 use std::ops::Range;
 
+use aerodb_sql::names::apply_edits;
 use aerodb_sql::{SqlError, SqlResult};
 
 use super::cursor::StatementCursor;
 use super::model::{ObjectKey, is_key, name_collection};
-use super::query_names::apply_edits;
 use super::reader::{DefinitionReader, report_missing_relation};
-use super::render::{quote_key, quote_name};
+use super::render::quote_name;
 use super::rules::RULE_PREFIX;
 use crate::definitions::tokens::tokenize;
 
@@ -20,7 +20,6 @@ struct TriggerParts {
     name: String,
     name_bytes: Range<usize>,
     table: ObjectKey,
-    table_bytes: Range<usize>,
     /// The `WHEN` clause, which can be empty, up to `EXECUTE`.
     condition_bytes: Range<usize>,
 }
@@ -35,8 +34,7 @@ impl TriggerParts {
         let name_bytes = start..cursor.offset();
         cursor.take_until(&["on"]);
         cursor.expect("on")?;
-        let (start, table) = (cursor.offset(), cursor.read_key()?);
-        let table_bytes = start..cursor.offset();
+        let table = cursor.read_key()?;
         if !cursor.is_at("when") && !cursor.is_at("execute") {
             cursor.take_until(&["when", "execute"]);
         }
@@ -44,28 +42,8 @@ impl TriggerParts {
         if cursor.is_at("when") {
             cursor.take_until(&["execute"]);
         }
-        Ok(Self { name, name_bytes, table, table_bytes, condition_bytes: start..cursor.offset() })
+        Ok(Self { name, name_bytes, table, condition_bytes: start..cursor.offset() })
     }
-
-    /// The bytes of the uses of a column in `UPDATE OF` and `WHEN`.
-    fn find_column(&self, source: &str, column: &str) -> Vec<Range<usize>> {
-        let tokens = tokenize(source);
-        let uses = tokens.windows(2).filter(|pair| {
-            let at = pair[1].offset;
-            let is_listed = at < self.table_bytes.start && (pair[0].is("of") || pair[0].is(","));
-            let is_tested = self.condition_bytes.contains(&at) && pair[0].is(".");
-            pair[1].name() == Some(column) && (is_listed || is_tested)
-        });
-        uses.map(|pair| pair[1].offset..pair[1].end).collect()
-    }
-}
-
-/// A query that binds the condition of a `CREATE TRIGGER` statement.
-pub(super) fn render_condition_probe(source: &str) -> String {
-    let Ok(parts) = TriggerParts::read(source) else { return source.to_owned() };
-    let condition = source[parts.condition_bytes].get("when".len()..).unwrap_or("true");
-    let table = quote_key(&parts.table);
-    format!("select {condition} from {table} \"new\", {table} \"old\" where false")
 }
 
 /// Whether a `CREATE TRIGGER` statement is that of a disabled trigger.
@@ -208,62 +186,12 @@ impl DefinitionReader {
         if is_found { Ok(()) } else { Err(report_missing_trigger(&from, &key)) }
     }
 
-    /// Moves the triggers of a renamed table.
-    pub(super) fn move_triggers(&mut self, from: &ObjectKey, to: &ObjectKey) -> SqlResult<()> {
-        self.edit_triggers(from, |source, parts| {
-            Ok(Some(apply_edits(source, vec![(parts.table_bytes.clone(), quote_key(to) + " ")])))
-        })?;
-        let triggers = self.model.triggers.remove(&name_collection(from)).unwrap_or_default();
-        self.model.triggers.insert(name_collection(to), triggers);
-        Ok(())
-    }
-
-    /// Moves the triggers of a renamed view, or without a new name drops them.
-    pub(super) fn move_view_triggers(
-        &mut self,
-        from: &ObjectKey,
-        to: Option<&ObjectKey>,
-    ) -> SqlResult<()> {
-        self.collect_routines();
-        let mut edited = Vec::new();
-        for source in &self.model.service_triggers {
-            let parts = TriggerParts::read(source)?;
-            if parts.table != *from {
-                edited.push(source.clone());
-            } else if let Some(to) = to {
-                edited.push(apply_edits(source, vec![(parts.table_bytes, quote_key(to) + " ")]));
+    pub(super) fn remove_view_triggers(&mut self, view: &ObjectKey) -> SqlResult<()> {
+        for source in std::mem::take(&mut self.model.service_triggers) {
+            if TriggerParts::read(&source)?.table != *view {
+                self.model.service_triggers.push(source);
             }
         }
-        self.is_stale |= edited != self.model.service_triggers;
-        self.model.service_triggers = edited;
         Ok(())
-    }
-
-    /// Makes the triggers of a table follow a renamed column.
-    pub(super) fn rename_trigger_column(
-        &mut self,
-        key: &ObjectKey,
-        from: &str,
-        to: &str,
-    ) -> SqlResult<()> {
-        self.edit_triggers(key, |source, parts| {
-            let edits = parts.find_column(source, from).into_iter().map(|it| (it, quote_name(to)));
-            Ok(Some(apply_edits(source, edits.collect())))
-        })
-    }
-
-    /// Removes the triggers that name a column, and describes them.
-    pub(super) fn remove_column_triggers(
-        &mut self,
-        key: &ObjectKey,
-        column: &str,
-    ) -> SqlResult<Vec<String>> {
-        let mut removed = Vec::new();
-        self.edit_triggers(key, |source, parts| {
-            let is_kept = parts.find_column(source, column).is_empty();
-            removed.extend((!is_kept).then(|| format!("trigger {}", parts.name)));
-            Ok(is_kept.then(|| source.to_owned()))
-        })?;
-        Ok(removed)
     }
 }

@@ -1,18 +1,12 @@
 //! The renaming of types and of enum labels.
 
+use aerodb_sql::names::{CatalogObject, ObjectRename};
 use aerodb_sql::{SqlError, SqlResult};
 
 use super::cursor::{StatementCursor, refuse};
-use super::model::{ElementType, ModelColumn, ObjectKey, ValueSource};
-use super::query_names::apply_edits;
+use super::model::{DefinitionModel, ElementType, ModelColumn, ObjectKey};
 use super::reader::{DefinitionReader, read_owner};
-use super::render::{quote_key, quote_string};
 use super::types::report_duplicate_label;
-use super::validate::run_probe;
-use crate::definitions::tokens::{TokenKind, tokenize};
-
-/// The steps for binding one expression.
-const PROBE_STEPS: usize = 100;
 
 /// Reads `RENAME TO` or `SET SCHEMA`, if one is next, and returns the new name of `key`.
 pub(super) fn read_new_key(
@@ -45,24 +39,21 @@ impl DefinitionReader {
 
     fn rename_type(&mut self, from: &ObjectKey, to: &ObjectKey) -> SqlResult<()> {
         self.require_free_type_name(to)?;
-        self.begin_source_edits()?;
-        let model = &mut self.model;
-        let labels = model.enums.remove(from);
-        model.enums.extend(labels.map(|it| (to.clone(), it)));
-        let domain = model.domains.remove(from);
-        model.domains.extend(domain.map(|it| (to.clone(), it)));
-        let fields = model.composite_types.remove(from);
-        model.composite_types.extend(fields.map(|it| (to.clone(), it)));
-        let columns = model.tables.values_mut().flat_map(|table| &mut table.columns);
-        let types = columns
-            .map(|column| &mut column.column_type)
-            .chain(model.domains.values_mut().flat_map(|it| [&mut it.base, &mut it.base_array]))
-            .chain(model.composite_types.values_mut().flatten().map(|field| &mut field.1));
-        for used in types.filter(|it| it.named() == Some(from)) {
-            used.element = ElementType::Named(to.clone());
-        }
-        self.follow_type(from, to);
-        Ok(())
+        let rename = ObjectRename {
+            from: CatalogObject::Type(from.clone()),
+            to: CatalogObject::Type(to.clone()),
+        };
+        self.rename_object(&rename, |reader| {
+            let model = &mut reader.model;
+            let labels = model.enums.remove(from);
+            model.enums.extend(labels.map(|it| (to.clone(), it)));
+            let domain = model.domains.remove(from);
+            model.domains.extend(domain.map(|it| (to.clone(), it)));
+            let fields = model.composite_types.remove(from);
+            model.composite_types.extend(fields.map(|it| (to.clone(), it)));
+            model.follow_type(from, to);
+            Ok(())
+        })
     }
 
     fn rename_label(&mut self, key: &ObjectKey, from: &str, to: &str) -> SqlResult<()> {
@@ -78,92 +69,43 @@ impl DefinitionReader {
             let what = "renaming a label that a column of a composite type can contain";
             return Err(refuse(what, "Add the new label, and update the rows."));
         }
-        let compiled = self.compile()?.clone();
-        self.model.enums.entry(key.clone()).or_default().push(to.to_owned());
-        self.is_stale = true;
-        let extended = self.compile()?.clone();
-        self.model.enums.entry(key.clone()).or_default().pop();
-        self.begin_source_edits()?;
-        let (model, mut probes) = (&mut self.model, 0);
-        // A string has this type if the new label is valid there only once the type has it.
-        let mut edit = |source: &mut String, wrap: &dyn Fn(&str) -> String| {
-            let (tokens, mut edits) = (tokenize(source), Vec::new());
-            for token in tokens.iter().filter(|it| it.kind == TokenKind::Literal) {
-                let replacement = if token.text == from {
-                    to.to_owned()
-                } else if token.text.starts_with('{') && token.text.contains(from) {
-                    replace_element(&token.text, from, to)
-                } else {
-                    continue;
-                };
-                let edit = (token.offset..token.end, quote_string(&replacement));
-                let query = wrap(&apply_edits(source, vec![edit.clone()]));
-                probes += 1;
-                let is_invalid = |error: SqlError| error.code == "22P02";
-                match run_probe(&compiled, &query) {
-                    Err(error)
-                        if error.code == "22P02"
-                            && !run_probe(&extended, &query).is_err_and(is_invalid) =>
-                    {
-                        edits.push(edit);
-                    }
-                    Err(error) if error.code != "22P02" => {
-                        let what = format!("renaming a label that may be used in {source}");
-                        return Err(refuse(&what, "Drop that definition, and create it again."));
-                    }
-                    _ => {}
-                }
+        let identify =
+            |label: &str| CatalogObject::Label { enum_type: key.clone(), label: label.to_owned() };
+        let rename = ObjectRename { from: identify(from), to: identify(to) };
+        self.rename_object(&rename, |reader| {
+            reader.model.mark_rewritten_columns(key);
+            if let Some(labels) = reader.model.enums.get_mut(key) {
+                to.clone_into(&mut labels[at]);
             }
-            *source = apply_edits(source, edits);
             Ok(())
-        };
-        let select = |expression: &str, table: Option<&ObjectKey>| {
-            let from = table.map(|key| format!("from {}", quote_key(key))).unwrap_or_default();
-            format!("select ({expression}) {from} where false")
-        };
-        for query in model.list_queries() {
-            let own = query.own.as_ref();
-            edit(query.source, &|it| own.map_or_else(|| it.to_owned(), |_| select(it, own)))?;
-        }
-        for (table, source) in model.list_row_expressions().into_iter().filter(|it| it.0.is_some())
-        {
-            edit(source, &|it| select(it, table.as_ref()))?;
-        }
-        for source in model.triggers.values_mut().flatten() {
-            edit(source, &super::triggers::render_condition_probe)?;
-        }
-        // A default without a cast has the type of its column.
-        let columns = model.tables.values_mut().flat_map(|table| &mut table.columns);
-        for column in columns.filter(|it| it.column_type.named() == Some(key)) {
-            let cast = super::render::render_type(&column.column_type);
-            if let ValueSource::Default(source) = &mut column.source
-                && tokenize(source).len() == 1
-            {
-                edit(source, &|it| select(&format!("{it}::{cast}"), None))?;
-            }
-        }
-        let is_typed =
-            |column: &&ModelColumn| model.resolve_type(&column.column_type).named() == Some(key);
-        let typed = model.tables.values().map(|table| {
-            table.columns.iter().filter(is_typed).map(|it| it.name.clone()).collect::<Vec<_>>()
-        });
-        // Rows store the label itself.
-        let typed: Vec<_> = typed.collect();
-        for (table, columns) in model.tables.values_mut().zip(typed) {
-            table.rewritten_columns.extend(columns);
-        }
-        if let Some(labels) = model.enums.get_mut(key) {
-            to.clone_into(&mut labels[at]);
-        }
-        self.spend(probes * PROBE_STEPS)
+        })
     }
 }
 
-/// An array literal with the element `from` replaced.
-fn replace_element(array: &str, from: &str, to: &str) -> String {
-    let quoted = format!("\"{}\"", to.replace('\\', "\\\\").replace('"', "\\\""));
-    let elements = array.trim_matches(['{', '}']).split(',');
-    let elements =
-        elements.map(|it| if it.trim().trim_matches('"') == from { &quoted } else { it });
-    format!("{{{}}}", elements.collect::<Vec<_>>().join(","))
+impl DefinitionModel {
+    /// Updates the columns, domains and fields that have a renamed type or row type.
+    pub(super) fn follow_type(&mut self, from: &ObjectKey, to: &ObjectKey) {
+        let columns = self.tables.values_mut().flat_map(|table| &mut table.columns);
+        let types = columns
+            .map(|column| &mut column.column_type)
+            .chain(self.domains.values_mut().flat_map(|it| [&mut it.base, &mut it.base_array]))
+            .chain(self.composite_types.values_mut().flatten().map(|field| &mut field.1));
+        for used in types.filter(|it| it.named() == Some(from)) {
+            used.element = ElementType::Named(to.clone());
+        }
+    }
+
+    /// Marks the columns of the enum `key` for a rewrite, because rows store the label itself.
+    fn mark_rewritten_columns(&mut self, key: &ObjectKey) {
+        let is_typed =
+            |column: &&ModelColumn| self.resolve_type(&column.column_type).named() == Some(key);
+        let typed: Vec<Vec<_>> = self
+            .tables
+            .values()
+            .map(|table| table.columns.iter().filter(is_typed).map(|it| it.name.clone()).collect())
+            .collect();
+        for (table, columns) in self.tables.values_mut().zip(typed) {
+            table.rewritten_columns.extend(columns);
+        }
+    }
 }

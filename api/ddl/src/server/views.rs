@@ -1,10 +1,11 @@
-//! `CREATE`, `ALTER` and `DROP VIEW`, the privileges on views, and what they depend on.
+//! `CREATE`, `ALTER` and `DROP VIEW`, and the privileges on views.
 
 use aerodb_proto::SqlViewSource;
-use aerodb_sql::{SqlError, SqlResult};
+use aerodb_sql::names::{CatalogObject, ObjectRename};
+use aerodb_sql::{SqlError, SqlResult, sqlstate};
 
 use super::cursor::{StatementCursor, advise, exceed, refuse};
-use super::model::{ObjectKey, describe_key, mentions};
+use super::model::{ObjectKey, describe_key};
 use super::reader::{
     DefinitionReader, read_owner, report_duplicate_relation, report_missing_relation,
 };
@@ -119,7 +120,8 @@ impl DefinitionReader {
         view.query = pinned.map_err(|error| shift_error(error, position))?;
         if let Some(existing) = existing {
             (view.grantees, view.write_grants) = (existing.grantees, existing.write_grants);
-            return self.replace_view(&key, view);
+            let added = self.list_added_columns(&key, &view)?;
+            return self.add_objects(&added, |reader| reader.replace_view(&key, view));
         }
         let mut defaults = self.model.list_defaults(&key.0);
         defaults.retain(|(role, privilege)| role != "service_role" && *privilege != "execute");
@@ -161,6 +163,19 @@ impl DefinitionReader {
             error.position = None;
             error
         })
+    }
+
+    /// The columns that the view `key` gains when `view` replaces it.
+    fn list_added_columns(
+        &mut self,
+        key: &ObjectKey,
+        view: &SqlViewSource,
+    ) -> SqlResult<Vec<CatalogObject>> {
+        let catalog = self.compile()?.catalog();
+        let known = catalog.view(&key.0, &key.1).map_or(0, |it| it.row_type.fields().len());
+        let query = catalog.bind_query_names(&view.query)?;
+        let names = view.columns.iter().chain(query.outputs().iter().skip(view.columns.len()));
+        Ok(names.skip(known).map(|name| CatalogObject::column(key, name)).collect())
     }
 
     /// As in PostgreSQL, a replacement can only add columns at the end.
@@ -209,6 +224,7 @@ impl DefinitionReader {
         key: &ObjectKey,
     ) -> SqlResult<()> {
         let mut view = self.model.views.get(key).ok_or_else(|| report_other_kind(key))?.clone();
+        let mut rename = None;
         if cursor.is_at("set (") || cursor.is_at("reset (") {
             let is_set = cursor.read_name()? == "set";
             read_options(cursor, &mut view, is_set)?;
@@ -217,9 +233,10 @@ impl DefinitionReader {
             if self.model.has_relation(&renamed) {
                 return Err(report_duplicate_relation(&renamed));
             }
-            self.begin_source_edits()?;
-            self.follow_relation(key, &renamed)?;
-            self.move_view_triggers(key, Some(&renamed))?;
+            rename = Some(ObjectRename {
+                from: CatalogObject::Relation(key.clone()),
+                to: CatalogObject::Relation(renamed.clone()),
+            });
             (view.schema, view.name) = renamed;
         } else if cursor.eat_any(&["rename column", "rename"]).is_some() {
             let from = cursor.read_name()?;
@@ -227,16 +244,31 @@ impl DefinitionReader {
             let compiled = self.compile()?.catalog().view(&key.0, &key.1);
             let fields = compiled.into_iter().flat_map(|it| it.row_type.fields());
             view.columns = fields.map(|(name, _)| name.clone()).collect();
+            let to = cursor.read_name()?;
+            if view.columns.contains(&to) {
+                let message = format!("column \"{to}\" already exists");
+                return Err(SqlError::new(sqlstate::DUPLICATE_COLUMN, message));
+            }
             let missing = || SqlError::new("42703", format!("column \"{from}\" does not exist"));
             let column = view.columns.iter_mut().find(|it| **it == from).ok_or_else(missing)?;
-            *column = cursor.read_name()?;
+            rename = Some(ObjectRename {
+                from: CatalogObject::column(key, &from),
+                to: CatalogObject::column(key, &to),
+            });
+            *column = to;
         } else {
             return read_owner(cursor);
         }
-        self.model.views.remove(key);
-        self.model.views.insert((view.schema.clone(), view.name.clone()), view);
-        self.is_stale = true;
-        Ok(())
+        let store = |reader: &mut Self| {
+            reader.model.views.remove(key);
+            reader.model.views.insert((view.schema.clone(), view.name.clone()), view);
+            reader.is_stale = true;
+            Ok(())
+        };
+        match rename {
+            Some(rename) => self.rename_object(&rename, store),
+            None => store(self),
+        }
     }
 
     pub(super) fn drop_views(
@@ -247,55 +279,13 @@ impl DefinitionReader {
     ) -> SqlResult<()> {
         let mut dropped = Vec::new();
         for key in keys {
-            if self.model.views.remove(key).is_some() {
+            if self.model.views.contains_key(key) {
                 dropped.push(key);
             } else {
                 self.skip_missing_view(key, is_optional)?;
             }
         }
-        for key in dropped {
-            self.is_stale = true;
-            let mut dependents = self.remove_broken_views(&key.1)?;
-            dependents.extend(self.remove_view_users(key)?);
-            self.report_dependents(&format!("view {}", describe_key(key)), dependents, cascades)?;
-        }
-        Ok(())
-    }
-
-    /// Removes the policies and functions that need a dropped view, and describes them.
-    fn remove_view_users(&mut self, key: &ObjectKey) -> SqlResult<Vec<String>> {
-        self.move_view_triggers(key, None)?;
-        let mut removed = self.remove_policies(|_, condition| {
-            condition.read_tables().any(|table| table.resolve() == *key)
-        })?;
-        removed.extend(self.remove_broken_functions(&key.1)?);
-        Ok(removed)
-    }
-
-    /// Removes the views that need the dropped object `name`, directly or through other views, and
-    /// describes them.
-    pub(super) fn remove_broken_views(&mut self, name: &str) -> SqlResult<Vec<String>> {
-        let (mut pending, mut removed) = (vec![name.to_owned()], Vec::new());
-        while let Some(name) = pending.pop() {
-            self.spend(self.model.views.values().map(|view| view.query.len() / 128).sum())?;
-            let users = self.model.views.iter().filter(|(_, view)| mentions(&view.query, &name));
-            let mut users: Vec<ObjectKey> = users.map(|(key, _)| key.clone()).collect();
-            if users.is_empty() {
-                continue;
-            }
-            self.is_stale = true;
-            let catalog = self.compile()?.catalog();
-            users.retain(|key| catalog.view(&key.0, &key.1).is_none());
-            for key in users {
-                self.model.views.remove(&key);
-                self.is_stale = true;
-                let materialized = self.remove_materialized_view(&key)?;
-                removed.push(materialized.unwrap_or(format!("view {}", describe_key(&key))));
-                removed.extend(self.remove_view_users(&key)?);
-                pending.push(key.1);
-            }
-        }
-        Ok(removed)
+        self.drop_relations("view", &dropped, cascades)
     }
 
     /// The views in the schemas of `ALL TABLES IN SCHEMA`.

@@ -8,7 +8,9 @@ use std::sync::Arc;
 
 use super::QueryBinder;
 use super::expr::{build_row, compare, convert, evaluate_once, make_array_type, read_field, unify};
+use super::recorder::RecordedSource;
 use crate::builtins::{self, BuiltInFunction, FunctionBody, TypePattern};
+use crate::names::{NameForm, NamePin, NameTarget};
 use crate::plan::*;
 use crate::syntax::rewrite::VARIADIC_ARGUMENT;
 use crate::syntax::tree::{CallSyntax, QualifiedName};
@@ -501,7 +503,9 @@ impl QueryBinder<'_> {
             && matches!(&types[..], [SqlType::Row(row)] if row.find(name).is_some());
         let candidate = match chosen {
             Err(error) if error.code == "42883" && names_field => {
-                return Ok((read_field(arguments.remove(0), name)?, false));
+                let field = read_field(arguments.remove(0), name)?;
+                self.note_field(&field, NameForm::Word, call.position);
+                return Ok((field, false));
             }
             // If no function matches, a call that names a type, such as `uuid(value)`, is a cast.
             Err(error)
@@ -519,8 +523,16 @@ impl QueryBinder<'_> {
             Err(error) if error.code == "42883" && builtins::is_timescale_function(&call.name) => {
                 bail!("0A000", "the function {name} of TimescaleDB is not supported")
             }
-            other => other?,
+            Err(error) => match self.find_inlined_overload(call, &types) {
+                Some(candidate) => candidate,
+                None => {
+                    self.note_other_call(&call.name);
+                    return Ok((self.skip_unresolved(name, error)?, false));
+                }
+            },
+            Ok(candidate) => candidate,
         };
+        self.note_call(call, &candidate, &types);
         if let CallTarget::Defined(function) = &candidate.target {
             self.writing_calls += usize::from(self.catalog.can_call_write(function));
         }
@@ -529,6 +541,61 @@ impl QueryBinder<'_> {
             CallTarget::Defined(function) => !function.syntax.options.is_stable,
         });
         candidate.apply(arguments)
+    }
+
+    /// The overload of a stored call that has become ambiguous because another one has additional
+    /// parameters with defaults. A policy keeps working if it inlines the overload that needs no
+    /// default. Any other ambiguous call is refused when its definition is validated.
+    fn find_inlined_overload(
+        &self,
+        call: &CallSyntax,
+        types: &[&SqlType],
+    ) -> Option<CallCandidate> {
+        if !self.is_recording(RecordedSource::Expression) {
+            return None;
+        }
+        let candidates = self
+            .catalog
+            .find_functions(&call.name, self.path)
+            .into_iter()
+            .filter(|function| function.inputs.len() == types.len())
+            .filter_map(|function| match_polymorphic(function, types, &call.argument_names));
+        choose_candidate(candidates.collect(), types, false, &call.name.name).ok()
+    }
+
+    /// Records the overload that was chosen for arguments of `types`.
+    fn note_call(&mut self, call: &CallSyntax, chosen: &CallCandidate, types: &[&SqlType]) {
+        if self.recorder.is_none() {
+            return;
+        }
+        let mut schema = None;
+        match &chosen.target {
+            CallTarget::Defined(function) => {
+                // A polymorphic function was copied with the types of its arguments.
+                let mut overloads = self.catalog.find_functions(&call.name, self.path).into_iter();
+                let declared = overloads.find(|it| Arc::ptr_eq(&it.syntax, &function.syntax));
+                let object = self.catalog.identify_function(declared.unwrap_or(function));
+                self.note_object(object, NameForm::Qualified, call.position);
+            }
+            CallTarget::BuiltIn(function) => {
+                self.note_target(NameTarget::BuiltIn(function));
+                self.note_other_call(&call.name);
+                // No user-defined function can capture a built-in one in any other schema.
+                if !matches!(call.name.schema.as_deref(), None | Some("public")) {
+                    return;
+                }
+                schema = Some(if function.is_extension { "extensions" } else { "pg_catalog" });
+            }
+        }
+        let casts = chosen.parameters.iter().zip(types).map(|((_, declared, _), given)| {
+            if schema.is_some() || given.base() == *declared {
+                None
+            } else {
+                self.write_type(declared)
+            }
+        });
+        let pin = NamePin::Call { schema, casts: casts.collect() };
+        self.add_pin(call.position, pin);
     }
 
     /// Binds a call in an expression. Aggregate, window and set-returning calls are computed by

@@ -4,6 +4,7 @@
 use super::{QueryBinder, describe_columns, read_member};
 use crate::catalog::expand_search_path;
 use crate::limits::with_stack;
+use crate::names::{NameForm, NameTarget};
 use crate::plan::*;
 use crate::syntax::rewrite::ALL_FIELDS;
 use crate::syntax::tree::{QuerySyntax, SubqueryKind, SyntaxExpr, TypeSyntax};
@@ -36,6 +37,9 @@ pub(super) fn read_field(row: BoundExpr, name: &str) -> SqlResult<BoundExpr> {
 
 /// Converts `expr` to `target`. The caller has checked that this is allowed.
 pub(super) fn convert(mut expr: BoundExpr, target: &SqlType) -> SqlResult<BoundExpr> {
+    if let Some(inferred_type) = expr.inferred_type.take() {
+        inferred_type.get_or_init(|| target.clone());
+    }
     let source = expr.result.clone();
     let is_widening = source.is_integer()
         && target.is_integer()
@@ -222,8 +226,9 @@ impl QueryBinder<'_> {
         let mut fields = Vec::new();
         for expr in exprs {
             match expr {
-                SyntaxExpr::Field(row, name) if name == ALL_FIELDS => {
+                SyntaxExpr::Field(row, name, _) if name == ALL_FIELDS => {
                     for (_, field) in self.spread_row(row)? {
+                        self.note_implied(&field);
                         fields.push(self.record_use(field)?);
                     }
                 }
@@ -246,8 +251,11 @@ impl QueryBinder<'_> {
 
     fn bind_node(&mut self, expr: &SyntaxExpr) -> SqlResult<BoundExpr> {
         let catalog = self.catalog;
+        if let SyntaxExpr::Cast(_, target) = expr {
+            self.note_type(target);
+        }
         match expr {
-            SyntaxExpr::Constant(value, result) => {
+            SyntaxExpr::Constant(value, result, position) => {
                 let mut constant = BoundExpr::constant(value.clone(), result.clone());
                 // A date literal in a view, check or default is read in UTC, the zone in which it
                 // was defined. Mark every string that could be a date with a dummy operand, which
@@ -259,15 +267,17 @@ impl QueryBinder<'_> {
                         .operands
                         .push(BoundExpr::constant(SqlValue::text("UTC"), SqlType::Text));
                 }
+                self.note_literal(&mut constant, *position);
                 Ok(constant)
             }
             SyntaxExpr::Name(path, position) => {
                 let bound = self.bind_name(path).map_err(|error| error.at(*position))?;
-                self.pin_name(path, &bound, *position);
+                self.note_name(path, &bound, *position);
                 Ok(bound)
             }
             SyntaxExpr::Parameter(number) => match self.program.positional.get(number - 1) {
                 Some(&slot) if self.variable_types[slot] != SqlType::Void => {
+                    self.note_target(NameTarget::Variable(slot));
                     Ok(self.bind_variable(slot))
                 }
                 _ => bail!("42P02", "there is no parameter ${number}"),
@@ -286,10 +296,11 @@ impl QueryBinder<'_> {
                     ];
                     operands.push(self.bind_operator("+", index)?);
                 }
-                self.bind_operator(symbol, operands).map_err(|error| error.at(*position))
+                self.bind_operator(symbol, operands)
+                    .or_else(|error| self.skip_unresolved(symbol, error.at(*position)))
             }
             // A cast to a domain casts to its base type, and then checks its constraints.
-            SyntaxExpr::Cast(operand, TypeSyntax::Named(name))
+            SyntaxExpr::Cast(operand, TypeSyntax::Named(name, _))
                 if let Some((key, domain)) = expand_search_path(name, self.path)
                     .find_map(|key| catalog.domains.get_key_value(&key)) =>
             {
@@ -301,7 +312,7 @@ impl QueryBinder<'_> {
                 )
             }
             SyntaxExpr::Cast(operand, TypeSyntax::Array(element))
-                if let TypeSyntax::Named(name) = &**element
+                if let TypeSyntax::Named(name, _) = &**element
                     && let Some((key, domain)) = expand_search_path(name, self.path)
                         .find_map(|key| catalog.domains.get_key_value(&key)) =>
             {
@@ -312,10 +323,14 @@ impl QueryBinder<'_> {
                     vec![array, text(&key.0), text(&key.1)],
                 )
             }
-            SyntaxExpr::Cast(operand, target) => {
-                let target = self.catalog.resolve_type(target, self.path)?;
-                self.bind_cast(operand, &target)
-            }
+            SyntaxExpr::Cast(operand, target) => match catalog.resolve_type(target, self.path) {
+                Ok(target) => self.bind_cast(operand, &target),
+                Err(error) => {
+                    let unresolved = self.skip_unresolved("::", error)?;
+                    self.bind_expr(operand)?;
+                    Ok(unresolved)
+                }
+            },
             SyntaxExpr::Case { operand, arms, otherwise } => match operand {
                 None => self.bind_case(None, arms, otherwise),
                 Some(operand) => {
@@ -336,7 +351,11 @@ impl QueryBinder<'_> {
                 Ok(BoundExpr::new(ExprKind::Array, items, result))
             }
             SyntaxExpr::Row(fields) => build_row(self.bind_row_fields(fields)?),
-            SyntaxExpr::Field(row, name) => read_field(self.bind_expr(row)?, name),
+            SyntaxExpr::Field(row, name, position) => {
+                let field = read_field(self.bind_expr(row)?, name)?;
+                self.note_field(&field, NameForm::Word, *position);
+                Ok(field)
+            }
             SyntaxExpr::Quantified { left, operator, is_all, right } => {
                 self.bind_quantified(left, operator, *is_all, right)
             }

@@ -10,6 +10,7 @@
 use std::sync::Arc;
 
 use super::expr::{compare, read_field, unify};
+use super::recorder::RecordedSource;
 use super::system_columns::SystemColumn;
 use super::{BoundRelation, NameScope, QueryBinder, describe_columns, find_column};
 use crate::builtins::{FunctionBody, text_query_type};
@@ -112,7 +113,7 @@ impl QueryBinder<'_> {
         if !self.view.as_owner {
             self.field_uses.tables.push((base, table.clone()));
         }
-        Ok(BoundRelation {
+        let relation = BoundRelation {
             name: name.to_owned(),
             row_type: table.row_type.clone(),
             base,
@@ -120,7 +121,9 @@ impl QueryBinder<'_> {
             table: Some(table.clone()),
             view_schema: None,
             is_scalar: false,
-        })
+        };
+        self.note_item(&relation, &table.row_type);
+        Ok(relation)
     }
 
     /// Binds one item. `self.scopes[clause_start..]` holds the earlier items of the same clause,
@@ -132,7 +135,10 @@ impl QueryBinder<'_> {
     ) -> SqlResult<BoundFrom> {
         with_stack(|| match from {
             FromSyntax::Table(name, alias, position) => {
-                self.bind_table(name, alias.as_ref()).map_err(|error| error.at(*position))
+                let bound =
+                    self.bind_table(name, alias.as_ref()).map_err(|error| error.at(*position))?;
+                self.note_relation(alias.as_ref().map(|alias| alias.columns.len()), *position);
+                Ok(bound)
             }
             FromSyntax::Subquery { query, alias, is_lateral } => {
                 // Hide the earlier items of the clause, unless the subquery is `LATERAL`.
@@ -179,18 +185,17 @@ impl QueryBinder<'_> {
             vec![BoundExpr::constant(SqlValue::Bool(true), SqlType::Bool)],
             marker,
         );
-        Ok((
-            plan,
-            NameScope::from_relation(BoundRelation {
-                name,
-                row_type: rename_fields(row_type, alias)?,
-                base,
-                marker,
-                table: None,
-                view_schema: None,
-                is_scalar: false,
-            }),
-        ))
+        let relation = BoundRelation {
+            name,
+            row_type: rename_fields(row_type.clone(), alias)?,
+            base,
+            marker,
+            table: None,
+            view_schema: None,
+            is_scalar: false,
+        };
+        self.note_item(&relation, &row_type);
+        Ok((plan, NameScope::from_relation(relation)))
     }
 
     /// Resolves `name` as a CTE, a temporary or transition table, a view or a table, in that order.
@@ -317,6 +322,9 @@ impl QueryBinder<'_> {
             // A `record` result takes its columns from the alias, as in `f() AS t(a int)`. That
             // consumes the alias's column list, so it does not rename columns afterwards.
             if bound.result == SqlType::Record {
+                for (_, declared) in names.iter().flat_map(|alias| &alias.columns) {
+                    declared.iter().for_each(|declared| self.note_type(declared));
+                }
                 let declared = names.take().into_iter().flat_map(|alias| &alias.columns);
                 let declared = declared.filter_map(|(name, it)| {
                     Some(
@@ -354,10 +362,15 @@ impl QueryBinder<'_> {
             .iter_mut()
             .for_each(|call| call.slots = base + call.slots.start..base + call.slots.end);
         let is_scalar = matches!(&calls[..], [only] if !only.is_spread) && !has_ordinality;
+        let row_type = match &calls[..] {
+            [only] if only.is_spread => only.call.result.clone(),
+            _ => SqlType::Record,
+        };
         fields.extend(has_ordinality.then(|| ("ordinality".to_owned(), SqlType::Int8)));
         let plan = PlanNode::Expand { input: Box::new(PlanNode::Unit), calls, ordinal_slot };
         let (plan, mut scope) =
             self.name_relation(plan, RowType::new(fields)?, base, name, names)?;
+        self.note_item_type(&row_type);
         scope.relations[0].is_scalar = is_scalar;
         Ok((plan, scope))
     }
@@ -386,9 +399,8 @@ impl QueryBinder<'_> {
             let names = left.1.columns.iter().map(|(name, _)| name);
             names.filter(|name| right.1.columns.iter().any(|it| it.0 == **name)).cloned().collect()
         };
-        if using.is_none() && self.edits.is_some() {
-            // `edits` is set while a view is being created. Views are stored as SQL, so a column
-            // that is added to a table later would change the join condition.
+        if using.is_none() && self.is_recording(RecordedSource::NewView) {
+            // Views are stored as SQL, so a later column would change the join condition.
             refuse!("NATURAL JOIN in a view", "Use USING (columns).");
         }
         let using: Vec<String> = using.map_or_else(list_common_columns, <[String]>::to_vec);
@@ -403,6 +415,7 @@ impl QueryBinder<'_> {
             };
             let (mut pair, result) =
                 unify(vec![take(&mut left.1)?, take(&mut right.1)?], "JOIN/USING")?;
+            pair.iter().for_each(|side| self.note_implied(side));
             conditions.push(compare("=", pair[0].clone(), pair[1].clone())?);
             merged.push((
                 name.clone(),

@@ -10,6 +10,7 @@
 mod barrier;
 mod bodies;
 mod call;
+mod definitions;
 mod expr;
 mod field_uses;
 mod from;
@@ -22,6 +23,7 @@ mod order;
 mod pinning;
 pub(crate) mod polymorphic;
 mod query;
+mod recorder;
 mod search;
 mod select;
 mod semi_join;
@@ -35,7 +37,7 @@ mod walk;
 use std::sync::Arc;
 
 pub use inspection::{PlanFacts, ScanFacts};
-pub(crate) use pinning::pin_names;
+pub use definitions::ExpressionContext;
 pub(crate) use view::describe_view;
 
 use crate::catalog::SearchPath;
@@ -130,9 +132,8 @@ struct QueryBinder<'a> {
     node_count: usize,
     view: view::ViewContext,
     views: Vec<ViewUse>,
-    /// Collects the edits that expand `*` and qualify column names. Set only while a view is
-    /// created.
-    edits: Option<pinning::SourceEdits>,
+    /// Set while a definition is bound only for its names.
+    recorder: Option<Box<recorder::NameRecorder>>,
 }
 
 /// Binds a query of `program`, whose variables currently have `variable_types`. Also returns the
@@ -285,7 +286,7 @@ impl<'a> QueryBinder<'a> {
             node_count: 0,
             view: view::ViewContext::default(),
             views: Vec::new(),
-            edits: None,
+            recorder: None,
         }
     }
 

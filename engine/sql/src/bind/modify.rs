@@ -81,6 +81,7 @@ impl QueryBinder<'_> {
         if self.find_row_array(&modify.table)?.is_some() {
             refuse!("a write to a temporary or transition table in a function", "Use a CTE.");
         }
+        self.note_write(modify);
         let catalog = self.catalog;
         if let Some(view) = catalog.find_view(&modify.table, self.path) {
             return self.bind_view_write(view, modify);
@@ -97,6 +98,7 @@ impl QueryBinder<'_> {
                 let rows = self.bind_insert_rows(&mut plan, source.as_ref())?;
                 let fields = if columns.is_empty() {
                     let width = rows.first().map_or(0, Vec::len);
+                    self.note_leading_columns(width, table);
                     (0..width.min(table.definition.columns.len())).map(TableField::Column).collect()
                 } else {
                     named

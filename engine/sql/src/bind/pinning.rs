@@ -1,78 +1,12 @@
-//! Rewrites the source of a view so that it names each column exactly. Views are stored as source,
-//! and a column that is added to a table later must neither appear in one nor capture a name.
-//!
-//! For example, `select * from t` becomes `select "t"."a", "t"."b" from t`. The binder records a
-//! [`SourceEdit`] for each such name, and [`pin_names`] applies the edits to the source.
-
-use std::collections::BTreeMap;
-
-use sqlparser::tokenizer::{Location, Token};
+//! Records how a name can be written so that no later column or overload captures it. For example,
+//! `select * from t` can become `select "t"."a", "t"."b" from t`.
 
 use super::QueryBinder;
-use crate::plan::BoundExpr;
-use crate::syntax::program::ProgramSyntax;
-use crate::syntax::tokens::tokenize;
+use super::recorder::RecordedSource;
+use crate::names::{NamePin, quote_always, quote_key, quote_name};
+use crate::plan::{BoundExpr, ExprKind};
 use crate::syntax::tree::SyntaxExpr;
-use crate::{SourcePosition, SqlCatalog, SqlResult};
-
-/// A change to the source.
-pub(super) enum SourceEdit {
-    /// Replaces the next `*` with this column list.
-    Expand(String),
-    /// Prefixes the column name with this relation name.
-    Qualify(String),
-}
-
-/// The edits, keyed by their line and column in the source.
-pub(super) type SourceEdits = BTreeMap<(u64, u64), SourceEdit>;
-
-fn quote_name(name: &str) -> String {
-    format!("\"{}\"", name.replace('"', "\"\""))
-}
-
-/// Returns `source` with each `*` expanded and its column names qualified. `program` is the parsed
-/// form of `source`.
-pub(crate) fn pin_names(
-    catalog: &SqlCatalog,
-    program: &ProgramSyntax,
-    source: &str,
-) -> SqlResult<String> {
-    let mut binder = QueryBinder::new(catalog, None, program, &[]);
-    binder.edits = Some(SourceEdits::new());
-    binder.bind_statement(&program.queries[0].0, false)?;
-    let (mut edits, mut pinned) = (binder.edits.unwrap_or_default(), String::new());
-    let (mut rest, mut at, mut columns) = (source.chars(), Location::new(1, 1), None);
-    // Copy the source up to each token, and apply the edit at that position. `columns` holds the
-    // list of an `Expand` edit until its `*` is reached.
-    for token in tokenize(source)? {
-        let start = token.span.start;
-        while (at.line, at.column) < (start.line, start.column) {
-            let Some(next) = rest.next() else { break };
-            pinned.push(next);
-            at = if next == '\n' {
-                Location::new(at.line + 1, 1)
-            } else {
-                Location::new(at.line, at.column + 1)
-            };
-        }
-        match edits.remove(&(start.line, start.column)) {
-            Some(SourceEdit::Qualify(relation)) => pinned.extend([relation.as_str(), "."]),
-            Some(SourceEdit::Expand(list)) => columns = Some(list),
-            None => {}
-        }
-        if token.token == Token::Mul
-            && let Some(list) = columns.take()
-        {
-            pinned.push_str(&list);
-            rest.next();
-            at.column += 1;
-        }
-    }
-    if !edits.is_empty() || columns.is_some() {
-        refuse!("this form of * in a view", "List the columns.");
-    }
-    Ok(pinned + rest.as_str())
-}
+use crate::{SourcePosition, SqlResult, SqlType};
 
 impl QueryBinder<'_> {
     /// Finds the relation for which `relation.name` resolves to `column`, and returns its quoted
@@ -83,45 +17,73 @@ impl QueryBinder<'_> {
             let found = self.find_in_scopes(&[relation.name.clone(), name.to_owned()]);
             !relation.name.is_empty() && found.is_ok_and(|found| found.as_ref() == Some(column))
         })?;
-        Some(quote_name(&relation.name))
+        Some(quote_always(&relation.name))
     }
 
-    fn add_edit(&mut self, position: SourcePosition, edit: SourceEdit) {
-        if let Some(edits) = &mut self.edits {
-            edits.insert((position.line, position.column), edit);
+    pub(super) fn add_pin(&mut self, position: SourcePosition, pin: NamePin) {
+        if let Some(recorder) = &mut self.recorder {
+            recorder.names.pins.push((position, pin));
         }
     }
 
-    /// Qualifies a column name if several relations are in scope, since another could gain that
-    /// column.
     pub(super) fn pin_name(&mut self, path: &[String], bound: &BoundExpr, at: SourcePosition) {
-        if self.edits.is_some()
-            && let [name] = path
-            && self.scopes.iter().map(|scope| scope.relations.len()).sum::<usize>() > 1
-            && let Some(relation) = self.find_qualifier(name, bound)
-        {
-            self.add_edit(at, SourceEdit::Qualify(relation));
+        if let Some(parameter) = self.write_parameter(bound) {
+            return self.add_pin(at, NamePin::Replace(parameter));
+        }
+        let [name] = path else { return };
+        if let Some(relation) = self.find_qualifier(name, bound) {
+            let count: usize = self.scopes.iter().map(|scope| scope.relations.len()).sum();
+            self.add_pin(at, NamePin::Qualify { relation, has_rivals: count > 1 });
         }
     }
 
-    /// Replaces `*` or `row.*` by `columns`.
+    /// A parameter, or a field of it, by its number.
+    fn write_parameter(&self, bound: &BoundExpr) -> Option<String> {
+        match (&bound.kind, &bound.operands[..]) {
+            (ExprKind::Variable(variable), _) => {
+                let index = self.program.positional.iter().position(|it| it == variable)?;
+                Some(format!("${}", index + 1))
+            }
+            (ExprKind::Field(index), [row]) => {
+                let SqlType::Row(row_type) = &row.result else { return None };
+                let field = quote_name(&row_type.fields[*index].0);
+                Some(format!("({}).{field}", self.write_parameter(row)?))
+            }
+            _ => None,
+        }
+    }
+
+    /// The name of `target` for a cast, if a cast to that name gives exactly this type.
+    pub(super) fn write_type(&self, target: &SqlType) -> Option<String> {
+        let written = match (target.element(), self.catalog.find_type_key(target)) {
+            (Some(element), _) => format!("{}[]", self.write_type(element)?),
+            (None, Some(key)) => quote_key(key),
+            (None, None) => target.to_string(),
+        };
+        (self.catalog.parse_type(&written).ok()? == *target).then_some(written)
+    }
+
+    /// Records that `*` or `row.*` stands for `columns`.
     pub(super) fn pin_star(
         &mut self,
         row: Option<&SyntaxExpr>,
         columns: &[(String, BoundExpr)],
         at: SourcePosition,
     ) -> SqlResult<()> {
-        if self.edits.is_none() {
+        if self.recorder.is_none() {
             return Ok(());
         }
-        let names = columns.iter().map(|(name, _)| quote_name(name));
+        let names = columns.iter().map(|(name, _)| quote_always(name));
         let list = match row {
             Some(SyntaxExpr::Name(path, _)) => {
-                let row: Vec<_> = path.iter().map(|part| quote_name(part)).collect();
+                let row: Vec<_> = path.iter().map(|part| quote_always(part)).collect();
                 // The source already has `row.` before the first name.
                 names.collect::<Vec<_>>().join(&format!(", {}.", row.join(".")))
             }
-            Some(_) => refuse!("* after an expression in a view", "List the fields."),
+            Some(_) if self.is_recording(RecordedSource::NewView) => {
+                refuse!("* after an expression in a view", "List the fields.")
+            }
+            Some(_) => return Ok(()),
             None => {
                 let qualified = names.zip(columns).map(|(quoted, (name, column))| {
                     let relation = self.find_qualifier(name, column);
@@ -130,7 +92,7 @@ impl QueryBinder<'_> {
                 qualified.collect::<Vec<_>>().join(", ")
             }
         };
-        self.add_edit(at, SourceEdit::Expand(list));
+        self.add_pin(at, NamePin::Expand(list));
         Ok(())
     }
 }

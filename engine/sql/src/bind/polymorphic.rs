@@ -6,7 +6,7 @@ use crate::{RowType, SqlFunction, SqlType};
 
 /// Returns the placeholder type if `syntax` is `anyelement` or `anyarray`.
 pub(crate) fn find_placeholder(syntax: &TypeSyntax) -> Option<SqlType> {
-    let TypeSyntax::Named(name) = syntax else { return None };
+    let TypeSyntax::Named(name, _) = syntax else { return None };
     match (name.schema.as_deref(), name.name.as_str()) {
         (None | Some("pg_catalog"), "anyelement") => Some(SqlType::Unknown),
         (None | Some("pg_catalog"), "anyarray") => Some(SqlType::Unknown.to_array()),

@@ -23,15 +23,15 @@ pub(super) fn find_output(
     outputs: &[(String, BoundExpr)],
 ) -> SqlResult<Option<usize>> {
     match key {
-        SyntaxExpr::Constant(SqlValue::Int(number), _)
+        SyntaxExpr::Constant(SqlValue::Int(number), _, _)
             if (1..=outputs.len() as i64).contains(number) =>
         {
             Ok(Some(*number as usize - 1))
         }
-        SyntaxExpr::Constant(SqlValue::Int(number), _) => {
+        SyntaxExpr::Constant(SqlValue::Int(number), _, _) => {
             bail!("42P10", "position {number} is not in select list")
         }
-        SyntaxExpr::Constant(SqlValue::Text(_) | SqlValue::Null, _) => {
+        SyntaxExpr::Constant(SqlValue::Text(_) | SqlValue::Null, _, _) => {
             bail!("42601", "non-integer constant in ORDER BY or GROUP BY")
         }
         SyntaxExpr::Name(path, _) if let [name] = &path[..] => {

@@ -9,6 +9,7 @@
 use super::query::{NamedExprs, find_output, name_slots, sort_rows};
 use super::{NameScope, QueryBinder, QueryOutput};
 use crate::limits::with_stack;
+use crate::names::{NamePin, NameTarget};
 use crate::plan::*;
 use crate::syntax::tree::*;
 use crate::{IndexKind, SqlResult, SqlType, TableField};
@@ -17,7 +18,7 @@ use crate::{IndexKind, SqlResult, SqlType, TableField};
 fn derive_column_name(expr: &SyntaxExpr) -> Option<String> {
     match expr {
         SyntaxExpr::Name(path, _) => path.last().cloned(),
-        SyntaxExpr::Field(_, name) => Some(name.clone()),
+        SyntaxExpr::Field(_, name, _) => Some(name.clone()),
         SyntaxExpr::Call(call) => Some(call.name.name.clone()),
         SyntaxExpr::Cast(operand, _) => derive_column_name(operand),
         SyntaxExpr::Operator(symbol, operands, _) if symbol.starts_with('[') => {
@@ -225,6 +226,9 @@ impl QueryBinder<'_> {
                         .clone()
                         .or_else(|| derive_column_name(expr))
                         .unwrap_or("?column?".to_owned());
+                    if alias.is_none() {
+                        self.note_implicit_alias(expr);
+                    }
                     outputs.push((name, self.bind_expr(expr)?));
                     continue;
                 }
@@ -240,6 +244,7 @@ impl QueryBinder<'_> {
                 self.pin_star(row.as_ref(), &columns, *position)?;
             }
             for (name, column) in columns {
+                self.note_implied(&column);
                 outputs.push((name, self.record_use(column)?));
             }
         }
@@ -280,10 +285,13 @@ impl QueryBinder<'_> {
         visible: usize,
     ) -> SqlResult<(QueryOutput, usize)> {
         let base = self.allocate_slots(outputs.len())?;
-        let columns = name_slots(
+        let mut columns = name_slots(
             outputs[..visible].iter().map(|(name, it)| (name.clone(), it.result.clone())),
             base,
         );
+        for ((_, column), (_, output)) in columns.iter_mut().zip(&outputs) {
+            column.inferred_type.clone_from(&output.inferred_type);
+        }
         let plan = PlanNode::Project(
             Box::new(input),
             outputs.into_iter().map(|(_, expr)| expr).collect(),
@@ -318,7 +326,13 @@ impl QueryBinder<'_> {
         let mut inputs = self.scopes.last().into_iter().flat_map(|scope| &scope.columns);
         let is_input = matches!(key, SyntaxExpr::Name(path, _) if inputs.any(|it| it.0 == path[0]));
         match if is_input { None } else { find_output(key, outputs)? } {
-            Some(at) => self.record_use(outputs[at].1.clone()),
+            Some(at) => {
+                self.note_target(NameTarget::Output(at));
+                if let SyntaxExpr::Name(_, position) = key {
+                    self.add_pin(*position, NamePin::Replace((at + 1).to_string()));
+                }
+                self.record_use(outputs[at].1.clone())
+            }
             None => self.bind_expr(key),
         }
     }

@@ -10,7 +10,7 @@ use crate::plan::*;
 use crate::syntax::program::ProgramSyntax;
 use crate::syntax::tree::AliasSyntax;
 use crate::view::find_program;
-use crate::{RowType, SqlCatalog, SqlResult, SqlView, ViewDefinition};
+use crate::{RowType, SqlCatalog, SqlResult, SqlType, SqlView, ViewDefinition};
 
 /// The view whose query is being bound.
 #[derive(Clone, Copy, Default)]
@@ -129,12 +129,15 @@ impl<'a> QueryBinder<'a> {
         let (program, first_slot) = (find_program(&view.query)?, self.slot_count);
         let names = (self.program, self.variable_scope, self.path);
         (self.program, self.variable_scope, self.path) = (program, None, None);
-        let hidden =
-            (std::mem::take(&mut self.scopes), std::mem::take(&mut self.ctes), self.edits.take());
+        let hidden = (
+            std::mem::take(&mut self.scopes),
+            std::mem::take(&mut self.ctes),
+            self.recorder.take(),
+        );
         self.view = ViewContext { depth: outer.depth + 1, as_owner: !definition.is_invoker };
         let output = self.bind_statement(&program.queries[0].0, false);
         (self.program, self.variable_scope, self.path) = names;
-        (self.scopes, self.ctes, self.edits) = hidden;
+        (self.scopes, self.ctes, self.recorder) = hidden;
         self.view = outer;
         // Drop the position, which refers to the view's source and not to the statement.
         let output = output.map_err(|mut error| {
@@ -157,6 +160,7 @@ impl<'a> QueryBinder<'a> {
         }
         let (plan, mut scope) =
             self.name_relation(plan, row_type, base, &definition.name, alias)?;
+        self.note_item_type(&SqlType::Row(view.row_type.clone()));
         scope.relations[0].view_schema = Some(definition.schema.clone());
         Ok((plan, scope))
     }

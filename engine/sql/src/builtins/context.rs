@@ -155,12 +155,19 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     // A cast to a constrained domain calls this with `(value, schema, domain name)`.
     r.add_non_strict("aerodb_guards.check_domain", "T, text, text -> T", |c, a| {
         let name = QualifiedName { schema: Some(a[1].to_string()), name: a[2].to_string() };
-        c.session.check_domain(&TypeSyntax::Named(name), &a[0]).map(|()| a[0].clone())
+        c.session
+            .check_domain(&TypeSyntax::Named(name, crate::SourcePosition::default()), &a[0])
+            .map(|()| a[0].clone())
     });
     r.add("aerodb_guards.check_elements", "T[], text, text -> T[]", |c, a| {
         let name = QualifiedName { schema: Some(a[1].to_string()), name: a[2].to_string() };
         c.session
-            .check_domain(&TypeSyntax::Array(TypeSyntax::Named(name).into()), &a[0])
+            .check_domain(
+                &TypeSyntax::Array(
+                    TypeSyntax::Named(name, crate::SourcePosition::default()).into(),
+                ),
+                &a[0],
+            )
             .map(|()| a[0].clone())
     });
     r.add("pg_trigger_depth", "-> int4", |c, _| Ok(Int(c.session.trigger_depth as i64)));

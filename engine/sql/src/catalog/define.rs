@@ -24,8 +24,8 @@ impl SqlCatalog {
             TopLevelSyntax::CreateTrigger { trigger, replaces } => {
                 self.create_trigger(trigger, *replaces)
             }
-            TopLevelSyntax::DropFunction { functions, is_optional, cascades } => {
-                self.drop_functions(functions, *is_optional, *cascades)
+            TopLevelSyntax::DropFunction { cascades, .. } => {
+                self.drop_functions(&self.list_dropped_functions(statement)?, *cascades)
             }
             TopLevelSyntax::DropTrigger { name, table, is_optional } => {
                 let view = self.find_view(table, None).map(|view| &view.table);
@@ -58,6 +58,19 @@ impl SqlCatalog {
         }
     }
 
+    /// A copy in which the function or trigger that `source` creates replaces any existing one.
+    pub fn with_routine(&self, source: &str) -> SqlResult<Self> {
+        let mut statement = SqlStatement::parse(source)?;
+        if let TopLevelSyntax::CreateFunction { replaces, .. }
+        | TopLevelSyntax::CreateTrigger { replaces, .. } = &mut statement.0
+        {
+            *replaces = true;
+        }
+        let mut catalog = self.clone();
+        catalog.define(&statement)?;
+        Ok(catalog)
+    }
+
     fn select_function(&self, (name, inputs): &FunctionSelector) -> SqlResult<Arc<SqlFunction>> {
         let mut overloads = self.find_functions(name, None);
         if let Some(inputs) = inputs {
@@ -74,17 +87,20 @@ impl SqlCatalog {
         }
     }
 
-    fn drop_functions(
-        &mut self,
-        selectors: &[FunctionSelector],
-        is_optional: bool,
-        cascades: bool,
-    ) -> SqlResult<()> {
-        let selected = selectors.iter().map(|selector| self.select_function(selector));
-        let selected = selected
-            // `IF EXISTS` ignores a failed lookup, unless the name is ambiguous (42725).
-            .filter(|it| !(is_optional && it.as_ref().is_err_and(|error| error.code != "42725")));
-        let selected = selected.collect::<SqlResult<Vec<_>>>()?;
+    /// The functions that `statement` drops.
+    pub fn list_dropped_functions(
+        &self,
+        statement: &SqlStatement,
+    ) -> SqlResult<Vec<Arc<SqlFunction>>> {
+        let TopLevelSyntax::DropFunction { functions, is_optional, .. } = &statement.0 else {
+            return Ok(Vec::new());
+        };
+        functions.iter().map(|selector| self.select_function(selector))
+ // `IF EXISTS` ignores a failed lookup, unless the name is ambiguous (42725).
+ .filter(|it| !(*is_optional && it.as_ref().is_err_and(|error| error.code != "42725"))).collect()
+    }
+
+    fn drop_functions(&mut self, selected: &[Arc<SqlFunction>], cascades: bool) -> SqlResult<()> {
         let is_dependent = |trigger: &SqlTrigger| {
             matches!(&trigger.action, TriggerAction::Function((schema, name))
                 if selected.iter().any(|it| it.inputs.is_empty() && it.name() == (schema, name)))

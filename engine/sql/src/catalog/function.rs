@@ -50,7 +50,7 @@ impl SqlFunction {
             while let TypeSyntax::Array(element) = declared {
                 (declared, is_array) = (&**element, true);
             }
-            let TypeSyntax::Named(name) = declared else { return None };
+            let TypeSyntax::Named(name, _) = declared else { return None };
             let schema = name.schema.as_deref().unwrap_or("public");
             Some(((schema.to_owned(), name.name.clone()), is_array))
         })

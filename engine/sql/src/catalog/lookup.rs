@@ -128,16 +128,16 @@ impl SqlCatalog {
                 array @ SqlType::Array(_) => Ok(array),
                 element => Ok(element.to_array()),
             },
-            TypeSyntax::Named(name) if self.find_domain(syntax, path).is_some() => {
+            TypeSyntax::Named(name, _) if self.find_domain(syntax, path).is_some() => {
                 let what = format!("the domain {name} in this position");
                 refuse!(what, "Use its base type.")
             }
-            TypeSyntax::Named(name) => {
+            TypeSyntax::Named(name, _) => {
                 let named = expand_search_path(name, path).find_map(|key| self.types.get(&key));
                 let named = named.or(builtins::http::find_type(name));
                 named.cloned().ok_or_else(|| error!("42704", "type \"{name}\" does not exist"))
             }
-            TypeSyntax::TypeOf(parts) => {
+            TypeSyntax::TypeOf(parts, _) => {
                 let Some((column, table @ [_, ..])) = parts.split_last() else {
                     bail!("42704", "variable \"{}\" does not exist", parts.join("."));
                 };

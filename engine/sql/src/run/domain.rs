@@ -51,7 +51,7 @@ impl SqlCatalog {
         if let TypeSyntax::Array(element) = syntax {
             return self.find_domain(element, path);
         }
-        let TypeSyntax::Named(name) = syntax else { return None };
+        let TypeSyntax::Named(name, _) = syntax else { return None };
         expand_search_path(name, path).find_map(|key| self.domains.get(&key))
     }
 
@@ -107,7 +107,10 @@ impl SqlSession<'_> {
         row: &[SqlValue],
     ) -> SqlResult<()> {
         let (schema, name) = column.domain.clone();
-        let named = TypeSyntax::Named(QualifiedName { schema: Some(schema), name });
+        let named = TypeSyntax::Named(
+            QualifiedName { schema: Some(schema), name },
+            crate::SourcePosition::default(),
+        );
         let declared = if column.is_array { TypeSyntax::Array(Box::new(named)) } else { named };
         self.check_domain(&declared, &row[column.position])
     }

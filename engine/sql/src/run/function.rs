@@ -72,7 +72,7 @@ impl SqlSession<'_> {
     pub(crate) fn authorize_argument(&self, declared: &TypeSyntax) -> SqlResult<()> {
         match declared {
             TypeSyntax::Array(element) => self.authorize_argument(element),
-            TypeSyntax::Named(name) if self.catalog.has_postgres_rules => {
+            TypeSyntax::Named(name, _) if self.catalog.has_postgres_rules => {
                 name.schema.as_ref().map_or(Ok(()), |schema| self.authorize_schema(schema))
             }
             _ => Ok(()),

@@ -8,7 +8,7 @@ use super::plpgsql::{ProgramParser, ReturnRules, separate_ranges};
 use super::program::{ProgramSyntax, StatementKind};
 use super::tokens::{TokenCursor, parse_expression, tokenize, tokenize_at, with_parser_stack};
 use super::tree::{QualifiedName, TypeSyntax};
-use crate::{RowOperation, SessionZone, SqlResult, SqlType};
+use crate::{RowOperation, SessionZone, SourcePosition, SqlResult, SqlType};
 
 /// Parameters that a top-level statement can refer to.
 const STATEMENT_PARAMETERS_MAX: usize = 100;
@@ -124,6 +124,8 @@ pub(crate) struct ParameterSyntax {
 pub(crate) struct FunctionSyntax {
     pub(crate) source: String,
     pub(crate) name: QualifiedName,
+    /// The position of the name.
+    pub(crate) position: SourcePosition,
     pub(crate) parameters: Vec<ParameterSyntax>,
     /// `None` if the output parameters give the result.
     pub(crate) returns: Option<TypeSyntax>,
@@ -165,6 +167,15 @@ pub(crate) struct TriggerSyntax {
     pub(crate) condition: Option<ProgramSyntax>,
     pub(crate) function: QualifiedName,
     pub(crate) arguments: Vec<String>,
+    pub(crate) positions: TriggerPositions,
+}
+
+/// Where a trigger's source names other objects.
+#[derive(Debug, Default)]
+pub(crate) struct TriggerPositions {
+    pub(crate) table: SourcePosition,
+    pub(crate) columns: Vec<SourcePosition>,
+    pub(crate) function: SourcePosition,
 }
 
 /// Parses an expression outside any statement, such as a default or a check, that can read
@@ -379,6 +390,7 @@ fn read_function(
     source: &str,
     is_procedure: bool,
 ) -> SqlResult<FunctionSyntax> {
+    let position = cursor.position();
     let (name, mut parameters) = (cursor.read_qualified()?, cursor.read_group(read_parameter)?);
     let (mut options, mut returns, mut language, mut body) =
         (FunctionOptions::default(), None, None, None);
@@ -397,7 +409,9 @@ fn read_function(
         } else if cursor.eat("returns") {
             (options.returns_set, options.is_trigger) = (cursor.eat("setof"), false);
             returns = Some(match cursor.read_type()? {
-                TypeSyntax::Named(named) if matches!(&*named.name, "trigger" | "event_trigger") => {
+                TypeSyntax::Named(named, _)
+                    if matches!(&*named.name, "trigger" | "event_trigger") =>
+                {
                     (options.is_trigger, is_event_trigger) = (true, named.name != "trigger");
                     TypeSyntax::BuiltIn(SqlType::Record)
                 }
@@ -493,7 +507,15 @@ fn read_function(
     options.search_path = program.search_path.take().or(options.search_path);
     program.is_resolved_early |= is_atomic;
     program.positional.retain(|&slot| is_visible(&parameters[slot]));
-    Ok(FunctionSyntax { source: source.to_owned(), name, parameters, returns, options, program })
+    Ok(FunctionSyntax {
+        source: source.to_owned(),
+        name,
+        position,
+        parameters,
+        returns,
+        options,
+        program,
+    })
 }
 
 /// Reads `CREATE TRIGGER` from the name on.
@@ -503,6 +525,7 @@ fn read_trigger(cursor: &mut TokenCursor<'_>, source: &str) -> SqlResult<Trigger
         return Err(cursor.reject("BEFORE, AFTER or INSTEAD OF"));
     };
     let mut columns = Vec::new();
+    let mut positions = TriggerPositions::default();
     let events = ["insert", "update", "delete", "truncate"];
     let operations: Vec<_> = cursor
         .read_list("or", |cursor| match cursor.eat_any(&events) {
@@ -512,7 +535,10 @@ fn read_trigger(cursor: &mut TokenCursor<'_>, source: &str) -> SqlResult<Trigger
             Some("truncate") => Ok(None),
             Some(_) => {
                 if cursor.eat("of") {
-                    columns = cursor.read_list(",", TokenCursor::read_name)?;
+                    columns = cursor.read_list(",", |cursor| {
+                        positions.columns.push(cursor.position());
+                        cursor.read_name()
+                    })?;
                 }
                 Ok(Some(RowOperation::Update))
             }
@@ -522,6 +548,7 @@ fn read_trigger(cursor: &mut TokenCursor<'_>, source: &str) -> SqlResult<Trigger
         .flatten()
         .collect();
     cursor.expect("on")?;
+    positions.table = cursor.position();
     let table = cursor.read_qualified()?;
     let firing = super::firing::read_firing(cursor, timing != "after")?;
     let condition = cursor
@@ -531,6 +558,7 @@ fn read_trigger(cursor: &mut TokenCursor<'_>, source: &str) -> SqlResult<Trigger
     cursor
         .eat_any(&["execute function", "execute procedure"])
         .ok_or_else(|| cursor.reject("EXECUTE FUNCTION"))?;
+    positions.function = cursor.position();
     let (function, arguments) = (cursor.read_qualified()?, cursor.read_group(read_word_or_string)?);
     let (source, is_before) = (source.to_owned(), timing != "after");
     let is_instead = timing == "instead of";
@@ -549,5 +577,6 @@ fn read_trigger(cursor: &mut TokenCursor<'_>, source: &str) -> SqlResult<Trigger
         condition,
         function,
         arguments,
+        positions,
     })
 }

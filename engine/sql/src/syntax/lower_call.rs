@@ -168,7 +168,7 @@ impl TreeLowering<'_> {
                 Preceding(None) | Following(None) => Ok(None),
                 Preceding(Some(offset)) | Following(Some(offset)) => {
                     match self.lower_expr(offset)? {
-                        SyntaxExpr::Constant(SqlValue::Int(rows @ 0..), SqlType::Int4)
+                        SyntaxExpr::Constant(SqlValue::Int(rows @ 0..), SqlType::Int4, _)
                             if !frame.includes_peers =>
                         {
                             Ok(Some(if matches!(bound, Preceding(_)) { -rows } else { rows }))

@@ -42,17 +42,17 @@ pub(super) fn refuse_clauses(clauses: &[(bool, &str)], alternative: &str) -> Sql
 }
 
 pub(super) fn make_literal(text: &str) -> SyntaxExpr {
-    SyntaxExpr::Constant(SqlValue::text(text), SqlType::Unknown)
+    SyntaxExpr::constant(SqlValue::text(text), SqlType::Unknown)
 }
 
 /// Builds the node for `row.*` in a row constructor.
 pub(super) fn spread_fields(row: SyntaxExpr) -> SyntaxExpr {
-    SyntaxExpr::Field(Box::new(row), ALL_FIELDS.to_owned())
+    SyntaxExpr::Field(Box::new(row), ALL_FIELDS.to_owned(), SourcePosition::default())
 }
 
 fn make_integer(number: i64) -> SyntaxExpr {
     let is_small = i32::try_from(number).is_ok();
-    SyntaxExpr::Constant(
+    SyntaxExpr::constant(
         SqlValue::Int(number),
         if is_small { SqlType::Int4 } else { SqlType::Int8 },
     )
@@ -61,7 +61,7 @@ fn make_integer(number: i64) -> SyntaxExpr {
 fn lower_number(digits: &str) -> SqlResult<SyntaxExpr> {
     match digits.parse() {
         Ok(number) => Ok(make_integer(number)),
-        Err(_) => Ok(SyntaxExpr::Constant(
+        Err(_) => Ok(SyntaxExpr::constant(
             SqlValue::Numeric(ExactDecimal::parse(digits)?),
             SqlType::NUMERIC,
         )),
@@ -78,12 +78,30 @@ pub(super) fn lower_type(data_type: &ast::DataType) -> SqlResult<TypeSyntax> {
             &[(!cursor.is_done(), &format!("the type {data_type}"))],
             "Omit its qualifiers.",
         )?;
-        Ok(lowered)
+        Ok(place_type(lowered, data_type))
     });
     lowered.map_err(|mut error| {
         error.position = None;
         error
     })
+}
+
+/// Gives a user-defined type its position in the source. `sqlparser` records none for the names
+/// that are types in other dialects.
+fn place_type(lowered: TypeSyntax, data_type: &ast::DataType) -> TypeSyntax {
+    match (lowered, data_type) {
+        (TypeSyntax::Array(element), _) => {
+            TypeSyntax::Array(Box::new(place_type(*element, data_type)))
+        }
+        (lowered, ast::DataType::Array(ast::ArrayElemTypeDef::SquareBracket(element, _))) => {
+            place_type(lowered, element)
+        }
+        (TypeSyntax::Named(name, _), ast::DataType::Custom(written, _)) => {
+            TypeSyntax::Named(name, locate(written.span()))
+        }
+        (TypeSyntax::Named(name, _), _) => TypeSyntax::Named(name, SourcePosition::default()),
+        (other, _) => other,
+    }
 }
 
 /// Removes a cast to `jsonpath` from `expr`, if it has one. Paths are represented as `text`, so the
@@ -297,14 +315,17 @@ impl<'a> TreeLowering<'a> {
         use ast::Value::*;
         let ast::ValueWithSpan { value, span } = value;
         self.position = locate(*span);
+        let make_string = |text: &str| {
+            SyntaxExpr::Constant(SqlValue::text(text), SqlType::Unknown, self.position)
+        };
         Ok(match value {
             Number(digits, false) => lower_number(digits)?,
             SingleQuotedString(text) | EscapedStringLiteral(text) | UnicodeStringLiteral(text) => {
-                make_literal(text)
+                make_string(text)
             }
-            DollarQuotedString(quoted) => make_literal(&quoted.value),
-            Boolean(value) => SyntaxExpr::Constant(SqlValue::Bool(*value), SqlType::Bool),
-            Null => SyntaxExpr::Constant(SqlValue::Null, SqlType::Unknown),
+            DollarQuotedString(quoted) => make_string(&quoted.value),
+            Boolean(value) => SyntaxExpr::constant(SqlValue::Bool(*value), SqlType::Bool),
+            Null => SyntaxExpr::constant(SqlValue::Null, SqlType::Unknown),
             Placeholder(name) => match name.strip_prefix('$').and_then(|it| it.parse().ok()) {
                 Some(number @ 1..) => SyntaxExpr::Parameter(number),
                 _ => bail!("42601", "syntax error at or near \"{name}\""),
@@ -332,7 +353,7 @@ impl<'a> TreeLowering<'a> {
                 SyntaxExpr::Name(path, at)
             }
             (Dot(Expr::Identifier(field)), base) => {
-                SyntaxExpr::Field(Box::new(base), self.lower_ident(field)?)
+                SyntaxExpr::Field(Box::new(base), self.lower_ident(field)?, self.position)
             }
             (Subscript(Index { index }), mut base) => {
                 // In `a[1][2]`, each subscript but the last selects a subarray, with the internal
@@ -504,7 +525,7 @@ impl<'a> TreeLowering<'a> {
                 format: None,
             } => {
                 match (self.lower_expr(expr)?, data_type) {
-                    (SyntaxExpr::Constant(SqlValue::Text(words), SqlType::Unknown), _)
+                    (SyntaxExpr::Constant(SqlValue::Text(words), SqlType::Unknown, _), _)
                         if data_type.to_string().eq_ignore_ascii_case("tsvector") =>
                     {
                         // Normalize the literal now, because without `aerodb.postgres_rules` the
@@ -512,7 +533,7 @@ impl<'a> TreeLowering<'a> {
                         let parsed = aerodb_search::text::TextVector::parse(&words);
                         let text = parsed.map(|it| SqlValue::text(it.to_string()));
                         let text = text.unwrap_or(SqlValue::Text(words));
-                        let literal = SyntaxExpr::Constant(text, SqlType::Unknown);
+                        let literal = SyntaxExpr::constant(text, SqlType::Unknown);
                         SyntaxExpr::Cast(Box::new(literal), lower_type(data_type)?)
                     }
                     (operand, _) => SyntaxExpr::Cast(Box::new(operand), lower_type(data_type)?),
@@ -537,8 +558,8 @@ impl<'a> TreeLowering<'a> {
                 fractional_seconds_precision: None,
             }) => {
                 let text = match (self.lower_expr(value)?, leading_field) {
-                    (SyntaxExpr::Constant(SqlValue::Text(text), _), None) => text.to_string(),
-                    (SyntaxExpr::Constant(SqlValue::Text(text), _), Some(unit))
+                    (SyntaxExpr::Constant(SqlValue::Text(text), _, _), None) => text.to_string(),
+                    (SyntaxExpr::Constant(SqlValue::Text(text), _, _), Some(unit))
                         if text.parse::<i32>().is_ok() =>
                     {
                         format!("{text} {unit}")
@@ -605,7 +626,7 @@ impl<'a> TreeLowering<'a> {
                     )?,
                     otherwise: Box::new(
                         self.lower_optional(else_result.as_deref())?
-                            .unwrap_or(SyntaxExpr::Constant(SqlValue::Null, SqlType::Unknown)),
+                            .unwrap_or(SyntaxExpr::constant(SqlValue::Null, SqlType::Unknown)),
                     ),
                 }
             }

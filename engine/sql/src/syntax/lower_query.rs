@@ -99,7 +99,7 @@ impl TreeLowering<'_> {
             Some(ast::Fetch { with_ties: false, percent: false, quantity })
                 if lowered.limit.is_none() =>
             {
-                let one = SyntaxExpr::Constant(SqlValue::Int(1), SqlType::Int4);
+                let one = SyntaxExpr::constant(SqlValue::Int(1), SqlType::Int4);
                 lowered.limit = Some(self.lower_optional(quantity.as_ref())?.unwrap_or(one));
             }
             Some(_) => refuse!("this form of FETCH", "Use LIMIT, or filter on rank()."),
@@ -238,7 +238,7 @@ impl TreeLowering<'_> {
             key => std::slice::from_ref(key),
         });
         let one_group = (!group.is_empty() && keys.clone().next().is_none())
-            .then_some(SyntaxExpr::Constant(SqlValue::Bool(true), SqlType::Bool));
+            .then_some(SyntaxExpr::constant(SqlValue::Bool(true), SqlType::Bool));
         Ok(SelectSyntax {
             distinct: match distinct {
                 None | Some(ast::Distinct::All) => None,
@@ -255,7 +255,7 @@ impl TreeLowering<'_> {
 
     fn lower_unnamed(&mut self, expr: &ast::Expr) -> SqlResult<SelectItem> {
         Ok(match self.lower_expr(expr)? {
-            SyntaxExpr::Field(row, name) if name == ALL_FIELDS => {
+            SyntaxExpr::Field(row, name, _) if name == ALL_FIELDS => {
                 SelectItem::Star(Some(*row), self.position)
             }
             row if is_spread(expr) => SelectItem::Star(Some(row), self.position),

@@ -31,7 +31,7 @@ pub(crate) fn with_parser_stack<T>(run: impl FnOnce() -> T) -> T {
     stacker::maybe_grow(PARSER_STACK_BYTES, 2 * PARSER_STACK_BYTES, run)
 }
 
-pub(super) fn locate(span: Span) -> SourcePosition {
+pub(crate) fn locate(span: Span) -> SourcePosition {
     SourcePosition { line: span.start.line, column: span.start.column }
 }
 
@@ -121,7 +121,7 @@ pub fn split_script(source: &str) -> SqlResult<Vec<&str>> {
 }
 
 /// Whether `token` is the unquoted word or the symbol `text`.
-pub(super) fn is_token(token: &Token, text: &str) -> bool {
+pub(crate) fn is_token(token: &Token, text: &str) -> bool {
     match token {
         Token::Word(word) => word.quote_style.is_none() && word.value.eq_ignore_ascii_case(text),
         _ => !text.starts_with(char::is_alphabetic) && token.to_string() == text,
@@ -422,16 +422,17 @@ impl<'a> TokenCursor<'a> {
     }
 
     fn read_element_type(&mut self) -> SqlResult<TypeSyntax> {
+        let position = self.position();
         let is_quoted = matches!(self.peek(), Token::Word(word) if word.quote_style.is_some());
         let mut parts = match self.eat_any(&["double precision", "character varying"]) {
             Some(name) => vec![name.to_owned()],
             None => self.read_list(".", Self::read_name)?,
         };
         if self.eat("% type") {
-            return Ok(TypeSyntax::TypeOf(parts));
+            return Ok(TypeSyntax::TypeOf(parts, position));
         }
         if self.eat("% rowtype") {
-            return QualifiedName::from_parts(parts).map(TypeSyntax::Named);
+            return Ok(TypeSyntax::Named(QualifiedName::from_parts(parts)?, position));
         }
         if parts.last().is_some_and(|name| matches!(name.as_str(), "geometry" | "geography"))
             && self.is_at("(")
@@ -488,7 +489,7 @@ impl<'a> TokenCursor<'a> {
                     "jsonpath" => "Use text, and cast it in the call of a jsonb_path function.",
                     "anycompatible" | "anycompatiblearray" | "anyenum" | "anynonarray"
                     | "anyrange" => "Use anyelement or anyarray.",
-                    _ if modifiers.is_empty() => return Ok(TypeSyntax::Named(name)),
+                    _ if modifiers.is_empty() => return Ok(TypeSyntax::Named(name, position)),
                     _ => "Use a built-in type.",
                 };
                 refuse!(format!("the type {name}"), alternative)

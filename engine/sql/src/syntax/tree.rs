@@ -22,10 +22,10 @@ impl fmt::Display for QualifiedName {
 #[derive(Clone, Debug)]
 pub(crate) enum TypeSyntax {
     BuiltIn(SqlType),
-    Named(QualifiedName),
+    Named(QualifiedName, SourcePosition),
     Array(Box<TypeSyntax>),
     /// `name%TYPE`, of a variable or column.
-    TypeOf(Vec<String>),
+    TypeOf(Vec<String>, SourcePosition),
 }
 
 /// The references found by parsing, before name resolution.
@@ -45,7 +45,8 @@ pub(crate) struct SyntaxSummary {
 
 #[derive(Debug)]
 pub(crate) enum SyntaxExpr {
-    Constant(SqlValue, SqlType),
+    /// Only a string literal that is written in the source has a position.
+    Constant(SqlValue, SqlType, SourcePosition),
     Name(Vec<String>, SourcePosition),
     Parameter(usize),
     /// `DEFAULT` in `VALUES` or `SET`.
@@ -61,7 +62,7 @@ pub(crate) enum SyntaxExpr {
     },
     Array(Vec<SyntaxExpr>),
     Row(Vec<SyntaxExpr>),
-    Field(Box<SyntaxExpr>, String),
+    Field(Box<SyntaxExpr>, String, SourcePosition),
     /// `left operator ANY (right)`, where `right` is an array or a [`SubqueryKind::Rows`].
     Quantified {
         left: Box<SyntaxExpr>,
@@ -70,6 +71,12 @@ pub(crate) enum SyntaxExpr {
         right: Box<SyntaxExpr>,
     },
     Subquery(SubqueryKind, Box<QuerySyntax>),
+}
+
+impl SyntaxExpr {
+    pub(crate) fn constant(value: SqlValue, result: SqlType) -> Self {
+        Self::Constant(value, result, SourcePosition::default())
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -196,6 +203,12 @@ pub(crate) enum SelectItem {
     Expr(SyntaxExpr, Option<String>),
     /// `*`, or `row.*`.
     Star(Option<SyntaxExpr>, SourcePosition),
+}
+
+impl SelectItem {
+    pub(crate) fn as_expr(&self) -> Option<&SyntaxExpr> {
+        if let Self::Expr(expr, _) = self { Some(expr) } else { None }
+    }
 }
 
 #[derive(Debug)]

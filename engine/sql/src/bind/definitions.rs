@@ -1,0 +1,195 @@
+//! Binds a definition only to learn what its names refer to.
+
+use super::expr::convert;
+use super::recorder::{NameRecorder, RecordedSource};
+use super::{NameScope, QueryBinder};
+use crate::catalog::{ObjectKey, TriggerAction};
+use crate::names::{BoundNames, CatalogObject, NameForm};
+use crate::plan::PlanNode;
+use crate::syntax::definitions::parse_standalone;
+use crate::syntax::program::ProgramSyntax;
+use crate::syntax::tokens::{TokenCursor, tokenize, with_parser_stack};
+use crate::syntax::tree::{QueryBody, SelectItem};
+use crate::view::find_program;
+use crate::{
+    RowType, SqlCatalog, SqlFunction, SqlResult, SqlStatement, SqlTrigger, SqlType,
+    UNDECLARED_FIELDS, contain_panics, sqlstate,
+};
+
+/// Where an expression is evaluated. Types are given as SQL writes them.
+#[derive(Clone, Debug, Default)]
+pub struct ExpressionContext {
+    /// The table whose row it reads.
+    pub table: Option<ObjectKey>,
+    /// The type of `VALUE`, in the check of a domain.
+    pub value_type: Option<String>,
+    /// The type to which its result is assigned.
+    pub result_type: Option<String>,
+}
+
+impl SqlCatalog {
+    /// Rewrites the query of a new view so that columns which are added to its tables later do not
+    /// change its meaning: each `*` is expanded, and columns of joins are qualified.
+    pub fn pin_view_query(&self, query: &str) -> SqlResult<String> {
+        contain_panics(|| self.record_query(query, RecordedSource::NewView)?.pin_view(query))
+    }
+
+    /// Resolves the names in the query of a view.
+    pub fn bind_query_names(&self, query: &str) -> SqlResult<BoundNames> {
+        contain_panics(|| self.record_query(query, RecordedSource::Expression))
+    }
+
+    fn record_query(&self, query: &str, source: RecordedSource) -> SqlResult<BoundNames> {
+        let statement = SqlStatement::parse(query)?;
+        let program = find_program(&statement)?;
+        let mut binder = QueryBinder::new(self, None, program, &[]);
+        binder.recorder = Some(NameRecorder::new(source));
+        let output = binder.bind_statement(&program.queries[0].0, false)?;
+        let mut names = binder.finish_recording();
+        names.outputs = output.columns.into_iter().map(|(name, _)| name).collect();
+        Ok(names)
+    }
+
+    /// Resolves the names in an expression, or in a list of them.
+    pub fn bind_expression_names(
+        &self,
+        source: &str,
+        context: &ExpressionContext,
+    ) -> SqlResult<BoundNames> {
+        contain_panics(|| {
+            let value_type = self.parse_declared_type(context.value_type.as_deref())?;
+            let result_type = self.parse_declared_type(context.result_type.as_deref())?;
+            let variables: &[&str] = if value_type.is_some() { &["value"] } else { &[] };
+            let program = with_parser_stack(|| parse_standalone(&tokenize(source)?, variables))?;
+            let mut binder = QueryBinder::new(self, None, &program, value_type.as_slice());
+            binder.recorder = Some(NameRecorder::new(RecordedSource::Expression));
+            if let Some(table) = &context.table {
+                binder.enter_own_table(table)?;
+            }
+            binder.bind_standalone(&program, result_type.as_ref())?;
+            Ok(binder.finish_recording())
+        })
+    }
+
+    fn parse_declared_type(&self, source: Option<&str>) -> SqlResult<Option<SqlType>> {
+        let Some(source) = source else { return Ok(None) };
+        let syntax = TokenCursor::new(&tokenize(source)?).read_type()?;
+        self.resolve_signature_type(&syntax).map(Some)
+    }
+
+    /// Resolves the names in the source of a function: its own, its signature, and an SQL-standard
+    /// body. As in PostgreSQL, a body in a string has no dependencies.
+    pub fn bind_function_names(&self, function: &SqlFunction) -> SqlResult<BoundNames> {
+        let syntax = &function.syntax;
+        let program = &syntax.program;
+        let mut binder = QueryBinder::new(self, None, program, &function.parameter_types);
+        binder.recorder = Some(NameRecorder::new(RecordedSource::Routine));
+        binder.note_object(self.identify_function(function), NameForm::Qualified, syntax.position);
+        contain_panics(|| {
+            for (parameter, declared) in syntax.parameters.iter().zip(&function.parameter_types) {
+                binder.note_type(&parameter.declared);
+                if let Some(default) = &parameter.default {
+                    binder.bind_standalone(default, Some(declared))?;
+                }
+            }
+            if let Some(returns) = &syntax.returns {
+                binder.note_type(returns);
+            }
+            if program.is_resolved_early {
+                binder.bind_standard_body(function)?;
+            }
+            Ok(binder.finish_recording())
+        })
+    }
+
+    /// Resolves the names in the source of a trigger.
+    pub fn bind_trigger_names(&self, trigger: &SqlTrigger) -> SqlResult<BoundNames> {
+        let syntax = &trigger.syntax;
+        let table = match self.find_view(&syntax.table, None) {
+            Some(view) => &view.table,
+            None => self.find_table(&syntax.table, None)?,
+        };
+        let key = (table.definition.schema.clone(), table.definition.name.clone());
+        let new_and_old = vec![SqlType::Row(table.row_type.clone()); 2];
+        let no_program = ProgramSyntax::default();
+        let mut binder = QueryBinder::new(self, None, &no_program, &new_and_old);
+        binder.recorder = Some(NameRecorder::new(RecordedSource::Routine));
+        let positions = &syntax.positions;
+        for (column, position) in syntax.columns.iter().zip(&positions.columns) {
+            binder.note_object(CatalogObject::column(&key, column), NameForm::Word, *position);
+        }
+        binder.note_object(CatalogObject::Relation(key), NameForm::Qualified, positions.table);
+        if let TriggerAction::Function(key) = &trigger.action {
+            let function = CatalogObject::Function { key: key.clone(), inputs: Vec::new() };
+            binder.note_object(function, NameForm::Qualified, positions.function);
+        } else {
+            binder.note_other_call(&syntax.function);
+        }
+        if let Some(condition) = &syntax.condition {
+            contain_panics(|| binder.bind_standalone(condition, None))?;
+        }
+        Ok(binder.finish_recording())
+    }
+}
+
+impl<'a> QueryBinder<'a> {
+    /// Brings the row of the table `key` into scope. Some tables of services have policies although
+    /// queries cannot read them, so an unknown table has any column.
+    fn enter_own_table(&mut self, key: &ObjectKey) -> SqlResult<()> {
+        let catalog = self.catalog;
+        let scope = if let Some(table) = catalog.table(&key.0, &key.1) {
+            NameScope::from_relation(self.allocate_table(table, &key.1)?)
+        } else {
+            let row_type = RowType::new(vec![(UNDECLARED_FIELDS.to_owned(), SqlType::Jsonb)])?;
+            let base = self.allocate_slots(1)?;
+            let (_, mut scope) =
+                self.name_relation(PlanNode::Unit, row_type, base, &key.1, None)?;
+            scope.relations[0].view_schema = Some(key.0.clone());
+            scope
+        };
+        self.note_own_table(key);
+        self.scopes.push(scope);
+        Ok(())
+    }
+
+    /// Binds the result of [`parse_standalone`].
+    fn bind_standalone(
+        &mut self,
+        program: &'a ProgramSyntax,
+        result_type: Option<&SqlType>,
+    ) -> SqlResult<()> {
+        let (query, scope) = &program.queries[0];
+        let QueryBody::Select(select) = &query.body else {
+            bail!(sqlstate::SYNTAX_ERROR, "syntax error: expected an expression");
+        };
+        self.program = program;
+        self.variable_scope = *scope;
+        for expr in select.items.iter().filter_map(SelectItem::as_expr) {
+            let bound = self.bind_expr(expr)?;
+            if let Some(result_type) = result_type {
+                convert(bound, result_type)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn bind_standard_body(&mut self, function: &'a SqlFunction) -> SqlResult<()> {
+        self.program = &function.syntax.program;
+        self.path = function.syntax.options.search_path.as_deref();
+        let mut results = Vec::new();
+        for (query, scope) in &function.syntax.program.queries {
+            self.variable_scope = *scope;
+            self.written_tables.clear();
+            results = self.bind_statement(query, true)?.columns;
+        }
+        // The conversions give literals their types.
+        let result_types = match &function.result {
+            SqlType::Row(row) => row.fields.iter().map(|(_, field)| field).collect(),
+            scalar => vec![scalar],
+        };
+        for ((_, result), result_type) in results.into_iter().zip(result_types) {
+            convert(result, result_type)?;
+        }
+        Ok(())
+    }
+}

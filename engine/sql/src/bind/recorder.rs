@@ -1,0 +1,349 @@
+//! Records what each name resolves to while a definition is bound. Statements that run have no
+//! recorder, and the `note_` methods then do nothing.
+
+use std::sync::{Arc, OnceLock};
+
+use super::{BoundRelation, QueryBinder};
+use crate::catalog::ObjectKey;
+use crate::names::{BoundNames, CatalogObject, NameForm, NameTarget, NameUse};
+use crate::plan::{BoundExpr, ExprKind};
+use crate::syntax::tree::{ModifyAction, ModifySyntax, QualifiedName, SyntaxExpr, TypeSyntax};
+use crate::{RowType, SourcePosition, SqlError, SqlResult, SqlTable, SqlType, SqlValue};
+
+/// What is being bound.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum RecordedSource {
+    /// The query of `CREATE VIEW`, in which everything must resolve.
+    NewView,
+    /// A stored query or expression.
+    Expression,
+    /// A stored function or trigger.
+    Routine,
+}
+
+/// An item of a `FROM` clause, or the table of a policy.
+struct RecordedItem {
+    base: usize,
+    marker: usize,
+    /// Its columns before an alias renames them.
+    row_type: Arc<RowType>,
+    /// The table, view or composite type that declares those columns.
+    key: Option<ObjectKey>,
+    is_own_table: bool,
+}
+
+struct RecordedLiteral {
+    text: String,
+    position: SourcePosition,
+    inferred_type: Arc<OnceLock<SqlType>>,
+}
+
+pub(super) struct NameRecorder {
+    pub(super) source: RecordedSource,
+    pub(super) names: BoundNames,
+    items: Vec<RecordedItem>,
+    literals: Vec<RecordedLiteral>,
+}
+
+impl NameRecorder {
+    pub(super) fn new(source: RecordedSource) -> Box<Self> {
+        let names = BoundNames::default();
+        Box::new(Self { source, names, items: Vec::new(), literals: Vec::new() })
+    }
+
+    /// The number of the item whose row or column `bound` reads.
+    fn find_item(&self, bound: &BoundExpr) -> Option<usize> {
+        let mut innermost = bound;
+        while let Some(operand) = innermost.operands.first() {
+            innermost = operand;
+        }
+        let slot = innermost.as_slot()?;
+        self.items.iter().position(|item| {
+            item.marker == slot
+                || (item.base..item.base + item.row_type.fields.len()).contains(&slot)
+        })
+    }
+
+    /// Records the read of a column, an undeclared field or a whole row.
+    fn add_item_read(&mut self, bound: &BoundExpr, form: NameForm, position: SourcePosition) {
+        let Some(number) = self.find_item(bound) else { return };
+        let item = &self.items[number];
+        let mut used = NameUse { object: None, target: NameTarget::Item(number), form, position };
+        match (&bound.kind, &item.key) {
+            (ExprKind::Slot(slot), _) if *slot == item.marker => {}
+            (ExprKind::Slot(slot), Some(key)) => {
+                let (name, _) = &item.row_type.fields[slot - item.base];
+                used.object = Some(CatalogObject::column(key, name));
+            }
+            (ExprKind::Slot(slot), None) => {
+                used.target = NameTarget::DerivedColumn { item: number, column: slot - item.base };
+            }
+            (ExprKind::Member(name), Some(key)) => {
+                used.object = Some(CatalogObject::column(key, name));
+            }
+            _ => {}
+        }
+        self.names.uses.push(used);
+    }
+}
+
+impl QueryBinder<'_> {
+    pub(super) fn is_recording(&self, source: RecordedSource) -> bool {
+        self.recorder.as_ref().is_some_and(|recorder| recorder.source == source)
+    }
+
+    pub(super) fn note_object(
+        &mut self,
+        object: CatalogObject,
+        form: NameForm,
+        position: SourcePosition,
+    ) {
+        let Some(recorder) = &mut self.recorder else { return };
+        let target = NameTarget::Catalog;
+        recorder.names.uses.push(NameUse { object: Some(object), target, form, position });
+    }
+
+    pub(super) fn note_target(&mut self, target: NameTarget) {
+        let Some(recorder) = &mut self.recorder else { return };
+        let position = SourcePosition::default();
+        recorder.names.uses.push(NameUse {
+            object: None,
+            target,
+            form: NameForm::Implied,
+            position,
+        });
+    }
+
+    /// Returns `error`, unless a stored definition is being bound. That can name what the catalog
+    /// lacks, as an index that is not built does, and its other names must still be found.
+    pub(super) fn skip_unresolved(&mut self, name: &str, error: SqlError) -> SqlResult<BoundExpr> {
+        if self.recorder.is_none() || self.is_recording(RecordedSource::NewView) {
+            return Err(error);
+        }
+        self.note_target(NameTarget::Unresolved(name.to_owned()));
+        Ok(BoundExpr::constant(SqlValue::Null, SqlType::Dynamic))
+    }
+
+    pub(super) fn note_other_call(&mut self, name: &QualifiedName) {
+        let Some(recorder) = &mut self.recorder else { return };
+        let schema = name.schema.clone().unwrap_or_default();
+        recorder.names.other_calls.insert((schema, name.name.clone()));
+    }
+
+    /// Numbers a new item. `row_type` has its columns as they were declared.
+    pub(super) fn note_item(&mut self, relation: &BoundRelation, row_type: &Arc<RowType>) {
+        let Some(recorder) = &mut self.recorder else { return };
+        recorder.items.push(RecordedItem {
+            base: relation.base,
+            marker: relation.marker,
+            row_type: row_type.clone(),
+            key: self.catalog.find_type_key(&SqlType::Row(row_type.clone())).cloned(),
+            is_own_table: false,
+        });
+    }
+
+    /// Records that the columns of the latest item are those of `row_type`.
+    pub(super) fn note_item_type(&mut self, row_type: &SqlType) {
+        if let Some(item) = self.recorder.as_mut().and_then(|recorder| recorder.items.last_mut()) {
+            item.key = self.catalog.find_type_key(row_type).cloned();
+        }
+    }
+
+    pub(super) fn note_own_table(&mut self, key: &ObjectKey) {
+        if let Some(item) = self.recorder.as_mut().and_then(|recorder| recorder.items.last_mut()) {
+            item.key = Some(key.clone());
+            item.is_own_table = true;
+        }
+    }
+
+    /// Records the table or view that the latest item reads. `aliased_columns` is `None` if it has
+    /// no alias.
+    pub(super) fn note_relation(&mut self, aliased_columns: Option<usize>, at: SourcePosition) {
+        let Some(item) = self.recorder.as_ref().and_then(|it| it.items.last()) else { return };
+        let Some(key) = item.key.clone() else { return };
+        // An alias names columns by position, so none of them can be dropped.
+        let row_type = item.row_type.clone();
+        for (name, _) in row_type.fields.iter().take(aliased_columns.unwrap_or(0)) {
+            self.note_object(CatalogObject::column(&key, name), NameForm::Implied, at);
+        }
+        let form =
+            if aliased_columns.is_some() { NameForm::Qualified } else { NameForm::Unaliased };
+        self.note_object(CatalogObject::Relation(key), form, at);
+    }
+
+    /// Records the target of a write, and the columns that it lists.
+    pub(super) fn note_write(&mut self, modify: &ModifySyntax) {
+        if self.recorder.is_none() {
+            return;
+        }
+        let Some(relation) = self.catalog.identify_type(&modify.table, self.path) else { return };
+        let mut columns = Vec::new();
+        let change = match &modify.action {
+            ModifyAction::Change { change, .. } => Some(change),
+            ModifyAction::Insert { columns: listed, conflict, .. } => {
+                columns.extend(listed);
+                columns.extend(conflict.iter().flat_map(|conflict| &conflict.columns));
+                conflict.as_ref().and_then(|conflict| conflict.update.as_ref())
+            }
+        };
+        columns.extend(change.iter().flat_map(|it| &it.assignments).map(|(name, _)| name));
+        for name in columns {
+            let column = CatalogObject::column(relation.key(), name);
+            self.note_object(column, NameForm::Implied, modify.position);
+        }
+        let form = if modify.alias.is_some() { NameForm::Qualified } else { NameForm::Unaliased };
+        self.note_object(relation, form, modify.position);
+    }
+
+    /// Records the columns that an `INSERT` without a column list assigns.
+    pub(super) fn note_leading_columns(&mut self, count: usize, table: &SqlTable) {
+        if self.recorder.is_none() {
+            return;
+        }
+        let key = (table.definition.schema.clone(), table.definition.name.clone());
+        for column in table.definition.columns.iter().take(count) {
+            let column = CatalogObject::column(&key, &column.name);
+            self.note_object(column, NameForm::Implied, SourcePosition::default());
+        }
+    }
+
+    /// Records the dotted name `path`, which resolved to `bound`.
+    pub(super) fn note_name(&mut self, path: &[String], bound: &BoundExpr, at: SourcePosition) {
+        let Some(recorder) = &self.recorder else { return };
+        // `BoundRelation::build_row` returns a `CASE`.
+        let parts_after = usize::from(bound.kind != ExprKind::Case);
+        if let Some(item) = recorder.find_item(bound).map(|number| &recorder.items[number])
+            && let Some(key) = &item.key
+            && path.len() > parts_after
+        {
+            let form = NameForm::Qualifier { parts_after, is_own_table: item.is_own_table };
+            self.note_object(CatalogObject::Relation(key.clone()), form, at);
+        }
+        self.note_read(bound, 0, at);
+        self.pin_name(path, bound, at);
+    }
+
+    /// Records a column that is read without being named, as by `*`.
+    pub(super) fn note_implied(&mut self, column: &BoundExpr) {
+        self.note_read(column, 0, SourcePosition::default());
+    }
+
+    fn note_read(&mut self, bound: &BoundExpr, parts_after: usize, position: SourcePosition) {
+        let Some(recorder) = &mut self.recorder else { return };
+        let form = NameForm::PathPart { parts_after };
+        match bound.kind {
+            ExprKind::Variable(index) => self.note_target(NameTarget::Variable(index)),
+            ExprKind::Field(_) => {
+                self.note_read(&bound.operands[0], parts_after + 1, position);
+                self.note_field(bound, form, position);
+            }
+            // A column that `USING` merges.
+            ExprKind::Cast(..) | ExprKind::Coalesce => {
+                bound.operands.iter().for_each(|side| self.note_implied(side));
+            }
+            _ => recorder.add_item_read(bound, form, position),
+        }
+    }
+
+    /// Records the field that `bound` reads from a row value.
+    pub(super) fn note_field(&mut self, bound: &BoundExpr, form: NameForm, at: SourcePosition) {
+        if self.recorder.is_some()
+            && let ExprKind::Field(index) = bound.kind
+            && let SqlType::Row(row_type) = &bound.operands[0].result
+        {
+            match self.catalog.find_type_key(&bound.operands[0].result) {
+                Some(key) => {
+                    let column = CatalogObject::column(key, &row_type.fields[index].0);
+                    self.note_object(column, form, at);
+                }
+                None => self.note_target(NameTarget::Output(index)),
+            }
+        }
+    }
+
+    pub(super) fn note_type(&mut self, syntax: &TypeSyntax) {
+        if self.recorder.is_none() {
+            return;
+        }
+        match syntax {
+            TypeSyntax::Array(element) => self.note_type(element),
+            TypeSyntax::Named(name, position) => {
+                if let Some(object) = self.catalog.identify_type(name, self.path) {
+                    self.note_object(object, NameForm::TypeName, *position);
+                }
+            }
+            // PostgreSQL resolves `%TYPE` once. The stored source needs the column for good.
+            TypeSyntax::TypeOf(parts, position) => {
+                if let Some((column, table)) = parts.split_last()
+                    && let Ok(table) = QualifiedName::from_parts(table.to_vec())
+                    && let Some(relation) = self.catalog.identify_type(&table, self.path)
+                {
+                    let column = CatalogObject::column(relation.key(), column);
+                    self.note_object(column, NameForm::PathPart { parts_after: 0 }, *position);
+                }
+            }
+            TypeSyntax::BuiltIn(_) => {}
+        }
+    }
+
+    /// Records the name from which an item of a select list without an alias takes its own.
+    pub(super) fn note_implicit_alias(&mut self, item: &SyntaxExpr) {
+        let Some(recorder) = &mut self.recorder else { return };
+        let position = match item {
+            SyntaxExpr::Name(_, position) | SyntaxExpr::Field(_, _, position) => *position,
+            SyntaxExpr::Call(call) => call.position,
+            SyntaxExpr::Cast(operand, _) => return self.note_implicit_alias(operand),
+            SyntaxExpr::Operator(symbol, operands, _) if symbol.starts_with('[') => {
+                return self.note_implicit_alias(&operands[0]);
+            }
+            _ => return,
+        };
+        recorder.names.implicit_aliases.insert(position);
+    }
+
+    /// Watches a string literal, whose type is inferred later from its context.
+    pub(super) fn note_literal(&mut self, literal: &mut BoundExpr, position: SourcePosition) {
+        if let Some(recorder) = &mut self.recorder
+            && let ExprKind::Constant(SqlValue::Text(text)) = &literal.kind
+        {
+            let text = text.to_string();
+            let inferred_type = literal.inferred_type.insert(Arc::default()).clone();
+            recorder.literals.push(RecordedLiteral { text, position, inferred_type });
+        }
+    }
+
+    /// Records the relation or the labels that a literal names.
+    fn resolve_literal(&mut self, literal: &RecordedLiteral) -> Option<()> {
+        let inferred_type = literal.inferred_type.get()?;
+        if *inferred_type == SqlType::RELATION {
+            let name = QualifiedName::parse(&literal.text).ok()?;
+            let relation = self.catalog.identify_type(&name, self.path)?;
+            self.note_object(relation, NameForm::RelationLiteral, literal.position);
+            return Some(());
+        }
+        let element = inferred_type.element().unwrap_or(inferred_type);
+        if !matches!(element, SqlType::Enum(_)) {
+            return None;
+        }
+        let key = self.catalog.find_type_key(element)?;
+        let value = SqlValue::parse(&literal.text, inferred_type).ok()?;
+        let mut pending = vec![&value];
+        while let Some(part) = pending.pop() {
+            pending.extend(part.items());
+            if matches!(part, SqlValue::Enum(..)) {
+                let label =
+                    CatalogObject::Label { enum_type: key.clone(), label: part.to_string() };
+                self.note_object(label, NameForm::ValueLiteral(value.clone()), literal.position);
+            }
+        }
+        Some(())
+    }
+
+    pub(super) fn finish_recording(&mut self) -> BoundNames {
+        let literals = self.recorder.as_mut().map(|it| std::mem::take(&mut it.literals));
+        for literal in literals.iter().flatten() {
+            self.resolve_literal(literal);
+        }
+        self.recorder.take().map(|recorder| recorder.names).unwrap_or_default()
+    }
+}

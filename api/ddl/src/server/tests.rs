@@ -5,6 +5,7 @@ use serde_json::json;
 use super::*;
 
 mod alterations;
+mod dependencies;
 mod indexes;
 mod settings;
 mod views;

@@ -22,6 +22,7 @@ mod privileges;
 mod queries;
 mod reshaping;
 mod restores;
+mod schema_changes;
 mod seats;
 mod seeds;
 mod services;

@@ -272,14 +272,13 @@ impl QueryBinder<'_> {
                     self.note_object(object, NameForm::TypeName, *position);
                 }
             }
-            // PostgreSQL resolves `%TYPE` once. The stored source needs the column for good.
             TypeSyntax::TypeOf(parts, position) => {
                 if let Some((column, table)) = parts.split_last()
                     && let Ok(table) = QualifiedName::from_parts(table.to_vec())
                     && let Some(relation) = self.catalog.identify_type(&table, self.path)
                 {
                     let column = CatalogObject::column(relation.key(), column);
-                    self.note_object(column, NameForm::PathPart { parts_after: 0 }, *position);
+                    self.note_object(column, NameForm::TypeOf, *position);
                 }
             }
             TypeSyntax::BuiltIn(_) => {}

@@ -80,6 +80,8 @@ pub(crate) enum NameForm {
     Qualified,
     /// A type in a cast or a signature.
     TypeName,
+    /// The column before `%TYPE`.
+    TypeOf,
     /// A relation in a query that has no alias.
     Unaliased,
     /// A string with the name of a relation.
@@ -107,9 +109,14 @@ impl BoundNames {
         self.uses.iter().filter_map(|used| used.object.as_ref())
     }
 
-    /// Whether the definition needs `object`, or one of its columns or labels.
+    /// Whether the definition needs `object`, or one of its columns or labels. As in PostgreSQL,
+    /// `%TYPE` does not count.
     pub fn depends_on(&self, object: &CatalogObject) -> bool {
-        self.dependencies().any(|used| object.contains(used))
+        self.uses
+            .iter()
+            .filter(|used| !matches!(used.form, NameForm::TypeOf))
+            .filter_map(|used| used.object.as_ref())
+            .any(|used| object.contains(used))
     }
 
     /// The names of the result columns, if the definition is a query.

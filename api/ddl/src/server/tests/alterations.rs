@@ -25,7 +25,7 @@ fn define_shop() -> StoredCatalog {
 }
 
 /// All project files, after `script`.
-fn render_after(stored: &mut StoredCatalog, script: &str) -> String {
+pub(super) fn render_after(stored: &mut StoredCatalog, script: &str) -> String {
     apply(stored, script);
     let tables = stored.collections.iter().filter_map(|it| it.table.as_ref());
     tables.map(render_table_file).collect::<String>()
@@ -35,13 +35,13 @@ fn render_after(stored: &mut StoredCatalog, script: &str) -> String {
 #[test]
 fn dependents_follow_what_is_renamed() {
     for (script, expected) in [
-        ("alter table shops rename to stores", "from public.stores shops where shops.id"),
+        ("alter table shops rename to stores", "from public.stores as shops where shops.id"),
         ("alter table sales rename to deals", "shops.id = deals.shop"),
-        ("alter table sales rename to deals", "from public.deals sales group by"),
-        ("alter table shops rename owner to boss", "and shops.boss = auth.uid()"),
+        ("alter table sales rename to deals", "from public.deals as sales group by"),
+        ("alter table shops rename owner to boss", "and boss = auth.uid()"),
         ("alter table shops rename owner to boss", "using (owner = auth.uid() and"),
         ("alter table sales rename owner to buyer", "sales.shop and owner = auth.uid()"),
-        ("alter table sales rename owner to buyer", "select sales.buyer as owner,"),
+        ("alter table sales rename owner to buyer", "select buyer as owner,"),
         ("alter table sales rename note to memo", "of memo on sales for each row when (new.memo"),
         ("alter type state rename to phase", "is_open('new'::public.phase)"),
         ("alter type state rename to phase", "is_open(wanted public.phase)"),

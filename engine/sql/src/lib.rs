@@ -39,6 +39,7 @@ mod view;
 
 pub use bind::{ExpressionContext, PlanFacts, ScanFacts};
 pub use builtins::STORAGE_OPERATION_SETTING;
+pub use builtins::{BuiltInSignature, list_built_in_signatures};
 pub use builtins::{HIDDEN_PASSWORD_HASH, is_identity_setting, translate_regex};
 pub use catalog::{SqlCatalog, SqlFunction, SqlTrigger};
 pub use error::{ErrorCause, ErrorKind, ErrorReport, SourcePosition, SqlError, SqlResult};

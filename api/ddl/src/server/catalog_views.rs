@@ -26,7 +26,7 @@ const VIEWS: [(&str, &str); 39] = [
     ("pg_roles", "oid rolname"),
     ("pg_extension", "oid extname extnamespace"),
     ("pg_available_extensions", "name"),
-    // Only for owned sequences, and the members of extensions, of which the other views list none.
+    // Only for owned sequences and the functions of extensions.
     ("pg_depend", "classid objid objsubid:int refclassid refobjid refobjsubid:int deptype"),
     ("pg_publication", "oid pubname puballtables:bool"),
     ("pg_publication_tables", "pubname schemaname tablename"),
@@ -96,7 +96,7 @@ const GRANT_COLUMNS: &str = "table_schema table_name grantee privilege_type";
 
 /// The tables of [`PLANNER_SCHEMA`].
 const PLANNER_TABLES: [(&str, &str); 3] = [
-    ("objects", "kind spelling oid definition arguments"),
+    ("objects", "kind spelling oid definition arguments is_outside_public:bool"),
     ("grants", "kind oid grantee privilege column_name"),
     (
         BUCKETS,

@@ -34,7 +34,7 @@ const ABSENT_EXTENSIONS: &str = "autoinc cube dblink earthdistance fuzzystrmatch
     index_advisor insert_username intarray ltree pg_buffercache pg_prewarm pg_repack \
     pg_stat_monitor pg_tle pgaudit pgmq pgroonga pgtap plpgsql_check postgis postgres_fdw rum \
     tablefunc timescaledb tsm_system_rows wrappers";
-const BUILT_IN_EXTENSIONS: &[&str] = &[
+pub(super) const BUILT_IN_EXTENSIONS: &[&str] = &[
     "citext",
     "fuzzystrmatch",
     "moddatetime",

@@ -35,6 +35,7 @@ mod pgp;
 mod realtime;
 mod relations;
 mod settings;
+mod signatures;
 mod sizes;
 mod statistics;
 mod strings;
@@ -55,6 +56,7 @@ pub(crate) use patterns::RegexCache;
 pub use patterns::translate_regex;
 pub use settings::STORAGE_OPERATION_SETTING;
 pub(crate) use settings::SessionSettings;
+pub use signatures::{BuiltInSignature, list_built_in_signatures};
 pub(crate) use text_search::{read_text_query, text_query_type};
 
 use crate::catalog::SearchPath;

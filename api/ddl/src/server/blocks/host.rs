@@ -36,6 +36,8 @@ const BLOCK_LIMITS: SqlLimits =
 const STEPS_PER_PLANNER_STEP: u64 = 64;
 /// The planner's steps for parsing one query.
 const QUERY_STEPS: usize = 16;
+/// The rows of a view that a scan filters in one step of the interpreter.
+const VIEW_ROWS_PER_STEP: usize = 8;
 /// The nesting of blocks that execute blocks.
 const EXECUTE_DEPTH_MAX: usize = 8;
 /// The size of the statements that one block produces.
@@ -424,7 +426,7 @@ impl SqlHost for BlockHost<'_> {
             self.view_rows.insert(name.clone(), rows);
         }
         let all = &self.view_rows[name];
-        meter.spend(all.len())?;
+        meter.spend(all.len().div_ceil(VIEW_ROWS_PER_STEP))?;
         let can_match = |row: &&Vec<SqlValue>| {
             request.conditions.iter().all(|it| match it {
                 ScanCondition::Test(ScanTest {

@@ -46,6 +46,11 @@ impl TestCluster {
         plan_migration(&mut self.0, &mut self.1, script, &mut review)
     }
 
+    fn assert_true(&mut self, condition: &str) {
+        let script = format!("do $$ begin if {condition} then raise 'true'; end if; end $$");
+        assert_eq!(self.migrate(&script).expect_err(condition).message, "true", "{condition}");
+    }
+
     fn list_statements(&mut self, script: &str) -> Vec<String> {
         let steps = self.migrate(script).unwrap_or_else(|error| panic!("{script}: {error}")).steps;
         let list = steps.into_iter().flat_map(|step| match step.action {
@@ -113,13 +118,13 @@ fn the_catalog_describes_the_definitions() {
           where column_name = 'tags')",
         "(select format_type(atttypid, atttypmod) = 'numeric(8,2)' from pg_attribute
           where attname = 'cost')",
-        "(select pg_get_function_identity_arguments(oid) = 'a integer, b text' from pg_proc)",
+        "(select pg_get_function_identity_arguments(oid) = 'a integer, b text' from pg_proc
+          where pronamespace = 'public'::regnamespace)",
         "(select count(*) = 2 from pg_enum e join pg_type t on t.oid = e.enumtypid)",
         "exists (select 1 from pg_roles where rolname = 'anon')",
         "not exists (select 1 from pg_extension where extname = 'pg_cron')",
     ] {
-        let script = format!("do $$ begin if {condition} then raise 'true'; end if; end $$");
-        assert_eq!(cluster.migrate(&script).expect_err(condition).message, "true", "{condition}");
+        cluster.assert_true(condition);
     }
     assert!(cluster.list_statements("select * from pg_policies").is_empty());
 }
@@ -260,7 +265,9 @@ fn pg_depend_serves_only_to_leave_out_the_members_of_extensions() {
     let build = |condition: &str| {
         format!(
             "do $$ declare f text; begin
-               for f in select p.oid::regprocedure::text from pg_proc p where not exists (
+               for f in select p.oid::regprocedure::text from pg_proc p
+               where pronamespace in ('public'::regnamespace, 'extensions'::regnamespace)
+               and not exists (
                  select 1 from pg_depend d where d.objid = p.oid and {condition})
                loop execute format('revoke all on function %s from authenticated', f); end loop;
              end $$"
@@ -305,4 +312,32 @@ fn migrations_create_queues_and_materialized_views_also_in_blocks() {
         .unwrap();
     let has = |name: &str| cluster.0.collections.iter().any(|it| it.name == name);
     assert!(has("pgmq_q_mail") && has("backlog") && has("history") && !has("pgmq_q_reports"));
+}
+
+#[test]
+fn the_catalog_lists_the_objects_of_the_platform() {
+    let mut cluster = TestCluster::create();
+    cluster.assert_true("to_regnamespace('cron') is null and to_regclass('cron.job') is null");
+    let script = "create extension pg_cron;
+        create view titles as select title from teams;
+        create policy listens on realtime.messages for select using (true)";
+    cluster.migrate(script).unwrap();
+    for condition in [
+        "to_regprocedure('auth.uid()') is not null",
+        "to_regprocedure('cron.unschedule(text)') is not null",
+        "to_regprocedure('digest(text, text)') = 'extensions.digest(text,text)'::regprocedure",
+        "to_regproc('gen_random_uuid') is not null and to_regproc('public.lower') is null",
+        "exists (select 1 from pg_proc p join pg_namespace n on n.oid = p.pronamespace
+          where nspname = 'realtime' and proname = 'send')",
+        "has_function_privilege('anon', 'auth.jwt()', 'execute')",
+        "has_schema_privilege('anon', 'storage', 'usage')",
+        "to_regclass('cron.job') is not null and to_regclass('vault.secrets') is not null",
+        "exists (select 1 from pg_attribute
+          where attrelid = 'auth.identities'::regclass and attname = 'provider_id')",
+        "exists (select 1 from pg_attribute where attrelid = 'titles'::regclass)",
+        "exists (select 1 from pg_policies where schemaname = 'realtime')",
+        "to_regtype('teams') is not null",
+    ] {
+        cluster.assert_true(condition);
+    }
 }

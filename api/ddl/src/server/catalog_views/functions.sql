@@ -22,10 +22,17 @@ end $$;
 
 create function aerodb_find(wanted text, written text) returns text language plpgsql stable as $$
 declare
-  spelled text := aerodb_spell(written);
+  spelled text;
 begin
+  -- A query can pass every OID of `pg_proc`, and spelling them all would be slow.
+  if wanted = 'function'
+    and exists (select 1 from aerodb_planner.objects where oid = written and kind = wanted) then
+    return written;
+  end if;
+  spelled := aerodb_spell(written);
   return (select oid from aerodb_planner.objects
-    where kind = wanted and spelling = spelled limit 1);
+    where kind = wanted and spelling = spelled
+      and (is_outside_public is null or replace(written, '"', '') not ilike 'public.%') limit 1);
 end $$;
 
 create function aerodb_require(wanted text, written text) returns text
@@ -84,7 +91,7 @@ create function pg_get_triggerdef(id text, pretty boolean default false) returns
 create function pg_get_functiondef(id text) returns text
   language sql stable as $$ select aerodb_describe('function', id) $$;
 create function pg_get_function_identity_arguments(id text) returns text language sql stable as
-  $$ select arguments from aerodb_planner.objects where kind = 'function' and oid = id $$;
+  $$ select arguments from aerodb_planner.objects where kind = 'function' and oid = id limit 1 $$;
 create function pg_get_expr(expression text, id text, pretty boolean default false) returns text
   language sql immutable as $$ select expression $$;
 create function oidvectortypes(listed text) returns text

@@ -1,15 +1,18 @@
 //! The rows of the catalog views, from the current definitions.
 
+mod platform;
+
 use std::collections::BTreeSet;
 
-use aerodb_sql::{RowOperation, SqlCatalog, SqlFunction, SqlResult, SqlTable, SqlValue};
+use aerodb_sql::{RowOperation, SqlCatalog, SqlFunction, SqlResult, SqlTable, SqlType, SqlValue};
 
 use super::super::cursor::StatementCursor;
 use super::super::model::{
-    API_ROLES, DefinitionModel, ModelColumn, ModelTable, ObjectKey, ValueSource,
+    API_ROLES, ColumnType, DefinitionModel, ElementType, ModelColumn, ModelTable, ObjectKey,
+    ValueSource,
 };
 use super::super::queues::QUEUE_EXTENSION;
-use super::super::reader::DefinitionReader;
+use super::super::reader::{BUILT_IN_EXTENSIONS, DefinitionReader};
 use super::super::render::{quote_key, quote_name, render_next_value, render_type};
 use super::super::routines::list_search_path;
 use super::expressions::normalize_expression;
@@ -19,14 +22,13 @@ use crate::server::publications::PUBLICATION;
 
 /// Stands for SQL's null among the values of a row. No name or expression can contain it.
 const NULL: &str = "\0";
-const SERVICE_SCHEMAS: [&str; 4] = ["public", "auth", "storage", "extensions"];
 const SERVICE_ROLES: &str = "anon authenticated service_role postgres authenticator \
-                             supabase_admin supabase_auth_admin supabase_storage_admin";
+                             supabase_admin supabase_auth_admin supabase_storage_admin \
+                             supabase_realtime_admin supabase_read_only_user dashboard_user";
 /// The extensions of a new Supabase project.
-const DEFAULT_EXTENSIONS: &str = "plpgsql pgcrypto uuid-ossp pg_stat_statements";
-const OPTIONAL_EXTENSIONS: &str = "citext moddatetime pg_cron pg_net pg_trgm unaccent vector";
+const DEFAULT_EXTENSIONS: &str = "plpgsql pgcrypto uuid-ossp pg_stat_statements supabase_vault";
 /// The printed and the internal names of built-in types.
-const TYPE_NAMES: [(&str, &str); 18] = [
+const TYPE_NAMES: [(&str, &str); 29] = [
     ("smallint", "int2"),
     ("integer", "int4"),
     ("bigint", "int8"),
@@ -45,6 +47,17 @@ const TYPE_NAMES: [(&str, &str); 18] = [
     ("date", "date"),
     ("numeric", "numeric"),
     ("trigger", "trigger"),
+    ("time with time zone", "timetz"),
+    ("bytea", "bytea"),
+    ("interval", "interval"),
+    ("inet", "inet"),
+    ("cidr", "cidr"),
+    ("point", "point"),
+    ("tsvector", "tsvector"),
+    ("int4range", "int4range"),
+    ("daterange", "daterange"),
+    ("tsrange", "tsrange"),
+    ("tstzrange", "tstzrange"),
 ];
 /// The views that need functions or triggers, for which the definitions have to be compiled.
 const ROUTINE_VIEWS: [&str; 6] =
@@ -110,6 +123,11 @@ impl DefinitionReader {
             let catalog = compiled.catalog();
             catalog.views().for_each(|it| rows.add_triggers(catalog, &it.table));
         }
+        let lists_columns = ["columns", "pg_attribute"].contains(&view.definition.name.as_str());
+        let lists_view_columns = lists_columns && !self.model.views.is_empty();
+        if lists_view_columns || self.compiled.is_none() {
+            self.compile()?;
+        }
         rows.add_shared_objects(&self.model);
         for (key, table) in &self.model.tables {
             rows.add_table(&self.model, key, table.has_row_security);
@@ -121,15 +139,13 @@ impl DefinitionReader {
             table.policies.iter().for_each(|policy| rows.add_policy(key, policy));
             rows.add_table_grants(key, table);
         }
-        if view.definition.name == "columns" {
-            let has_views = !self.model.views.is_empty();
-            let compiled = if has_views { Some(&*self.compile()?) } else { self.compiled.as_ref() };
-            for catalog in compiled.iter().map(|compiled| compiled.catalog()) {
-                for (schema, name) in [("auth", "users"), ("storage", "objects")] {
-                    catalog.table(schema, name).inspect(|it| rows.add_service_columns(it));
+        if let Some(compiled) = &self.compiled {
+            if lists_view_columns {
+                for it in compiled.catalog().views() {
+                    rows.add_compiled_columns(&self.model, &it.table);
                 }
-                catalog.views().for_each(|it| rows.add_service_columns(&it.table));
             }
+            rows.add_platform(&self.model, compiled);
         }
         rows.rows.into_iter().collect()
     }
@@ -157,6 +173,9 @@ impl ViewRows<'_> {
         let oid = format_oid(key);
         self.add("pg_class", &[&oid, &key.1, &key.0, kind, rest[0], rest[1]]);
         self.add_object("relation", &oid, definition);
+        if !["i", "S"].contains(&kind) {
+            self.add_type(key, "c");
+        }
     }
 
     fn add_type(&mut self, key: &ObjectKey, kind: &str) {
@@ -165,7 +184,10 @@ impl ViewRows<'_> {
     }
 
     fn add_shared_objects(&mut self, model: &DefinitionModel) {
-        for schema in model.schemas.iter().map(String::as_str).chain(SERVICE_SCHEMAS) {
+        let mut schemas: BTreeSet<&str> = platform::list_platform_schemas(model);
+        schemas.insert("public");
+        schemas.extend(model.schemas.iter().map(String::as_str));
+        for schema in schemas {
             self.add("pg_namespace", &[schema, schema]);
             self.add("schemata", &[schema]);
             self.add_object("schema", schema, NULL);
@@ -184,14 +206,20 @@ impl ViewRows<'_> {
         let created = created.chain(model.has_queues().then_some(QUEUE_EXTENSION));
         for name in DEFAULT_EXTENSIONS.split(' ').chain(created).collect::<BTreeSet<_>>() {
             self.add("pg_extension", &[name, name, "extensions"]);
+            if ["citext", "vector"].contains(&name) {
+                self.add("pg_type", &[name, name, "extensions", "b"]);
+                self.add("objects", &["type", &format!("extensions.{name}"), name]);
+                self.add_object("type", name, NULL);
+            }
         }
-        for name in DEFAULT_EXTENSIONS.split(' ').chain(OPTIONAL_EXTENSIONS.split(' ')) {
+        let available = DEFAULT_EXTENSIONS.split(' ').chain(BUILT_IN_EXTENSIONS.iter().copied());
+        for name in available.chain([QUEUE_EXTENSION]).collect::<BTreeSet<_>>() {
             self.add("pg_available_extensions", &[name]);
         }
         self.add("pg_publication", &[PUBLICATION, PUBLICATION, "false"]);
-        // Queries of `pg_depend` look these up.
-        for name in ["pg_class", "pg_extension", "pg_proc", "pg_type"] {
-            self.add_object("relation", name, NULL);
+        for (name, _) in super::VIEWS {
+            let prefix = if name.starts_with("pg_") { "" } else { "information_schema." };
+            self.add_object("relation", &format!("{prefix}{name}"), NULL);
         }
         for (printed, internal) in TYPE_NAMES {
             self.add("pg_type", &[printed, internal, "pg_catalog", "b"]);
@@ -221,13 +249,9 @@ impl ViewRows<'_> {
                 self.add_grant(key, &role, operation);
             }
         }
-        let native = model.native_collections.keys().map(|name| ("public", name.as_str()));
-        let services = [("auth", "users"), ("storage", "objects"), ("storage", "buckets")];
-        for (schema, name) in native.chain(services) {
-            self.add_table(model, &(schema.to_owned(), name.to_owned()), true);
+        for name in model.native_collections.keys() {
+            self.add_table(model, &("public".to_owned(), name.clone()), true);
         }
-        let objects = ("storage".to_owned(), "objects".to_owned());
-        model.file_policies.iter().for_each(|policy| self.add_policy(&objects, policy));
     }
 
     fn add_table(&mut self, model: &DefinitionModel, key: &ObjectKey, has_row_security: bool) {
@@ -241,6 +265,7 @@ impl ViewRows<'_> {
         for partition in partitioning.iter().flat_map(|it| it.bounds.keys()) {
             self.add_relation(partition, "r", NULL, [is_protected, NULL]);
             self.add("pg_tables", &[&partition.0, &partition.1, "postgres", is_protected]);
+            self.add("tables", &[&partition.0, &partition.1, "BASE TABLE"]);
         }
         let kind = if partitioning.is_some() { "p" } else { "r" };
         self.add_relation(key, kind, NULL, [is_protected, NULL]);
@@ -253,13 +278,32 @@ impl ViewRows<'_> {
         }
     }
 
-    fn add_service_columns(&mut self, table: &SqlTable) {
-        let table = &table.definition;
-        for (column, number) in table.columns.iter().zip(1_u32..) {
-            let (number, printed) = (number.to_string(), column.column_type.to_string());
-            let values =
-                [&*table.schema, &table.name, &column.name, &number, "YES", NULL, &printed];
-            self.add("columns", &values);
+    /// Adds the columns of a view, or of a service's table, which only the interpreter knows.
+    fn add_compiled_columns(&mut self, model: &DefinitionModel, table: &SqlTable) {
+        let key = (table.definition.schema.clone(), table.definition.name.clone());
+        for (column, number) in table.definition.columns.iter().zip(1_u32..) {
+            let (element, is_array) = match &column.column_type {
+                SqlType::Array(element) => (&**element, true),
+                other => (other, false),
+            };
+            let element = match element {
+                SqlType::Varchar(length) => {
+                    ElementType::BuiltIn(format!("character varying({length})"))
+                }
+                SqlType::Enum(own)
+                    if let Some(named) = model.enums.keys().find(|it| it.1 == own.name) =>
+                {
+                    ElementType::Named(named.clone())
+                }
+                other => ElementType::BuiltIn(other.to_string()),
+            };
+            let described = ModelColumn {
+                name: column.name.clone(),
+                column_type: ColumnType { element, is_array },
+                is_not_null: column.is_not_null,
+                source: ValueSource::Plain,
+            };
+            self.add_column(model, &key, &described, number);
         }
     }
 

@@ -1,0 +1,70 @@
+//! The signatures of the built-in functions, as PostgreSQL's catalog lists them.
+
+use super::{FunctionBody, TypePattern, list_overloads};
+
+/// One overload of a built-in function.
+#[derive(Debug)]
+pub struct BuiltInSignature {
+    /// The schema that has it in a Supabase project.
+    pub schema: &'static str,
+    /// The name, without the schema.
+    pub name: &'static str,
+    /// The name, which can be empty, and the type of each parameter.
+    pub parameters: Vec<(&'static str, String)>,
+    /// The type of the result.
+    pub result: String,
+    /// Whether it returns a set.
+    pub returns_set: bool,
+    /// The value of `pg_proc.prokind`.
+    pub kind: &'static str,
+}
+
+fn name_type(pattern: &TypePattern) -> String {
+    match pattern {
+        TypePattern::Exact(exact) => exact.to_string(),
+        TypePattern::Element => "anyelement".to_owned(),
+        TypePattern::Array => "anyarray".to_owned(),
+        TypePattern::Any => "\"any\"".to_owned(),
+    }
+}
+
+/// Lists the built-in functions, without operators.
+pub fn list_built_in_signatures() -> Vec<BuiltInSignature> {
+    let mut signatures = Vec::new();
+    for (registered, function) in list_overloads() {
+        if !registered.starts_with(char::is_alphabetic) || registered.contains(' ') {
+            continue;
+        }
+        // For these two, `is_extension` only says whether an app can override them.
+        let is_extension = match registered {
+            "uuid_generate_v4" => true,
+            "to_regclass" => false,
+            _ => function.is_extension,
+        };
+        let default_schema = if is_extension { "extensions" } else { "pg_catalog" };
+        let (schema, name) = registered.split_once('.').unwrap_or((default_schema, registered));
+        let all = &function.parameters;
+        // Supabase's functions have defaults. In the others, a default stands for an overload.
+        let count_min = if registered.contains('.') {
+            all.len()
+        } else {
+            all.iter().take_while(|it| it.default.is_none()).count()
+        };
+        for count in count_min..=all.len() {
+            let parameters = all[..count].iter().map(|it| (it.name, name_type(&it.pattern)));
+            signatures.push(BuiltInSignature {
+                schema,
+                name,
+                parameters: parameters.collect(),
+                result: name_type(&function.result),
+                returns_set: function.returns_set,
+                kind: match function.body {
+                    FunctionBody::Scalar(_) => "f",
+                    FunctionBody::Aggregate(_) => "a",
+                    FunctionBody::Window(_) => "w",
+                },
+            });
+        }
+    }
+    signatures
+}

@@ -26,7 +26,7 @@ use super::super::render::quote_key;
 use super::super::script::{StatementKind, classify_script, find_definition_block};
 use super::BlockContext;
 use super::deferral::{DividedBlock, MARKER};
-use super::statements::{insert_parameters, quote_text, render_statements};
+use super::statements::{insert_parameters, quote_text, render_scan, render_statements};
 use crate::definitions::tokens::{TokenCursor, tokenize};
 
 /// The work of a block's control flow, and of each of its queries.
@@ -38,6 +38,8 @@ const STEPS_PER_PLANNER_STEP: u64 = 64;
 const QUERY_STEPS: usize = 16;
 /// The rows of a view that a scan filters in one step of the interpreter.
 const VIEW_ROWS_PER_STEP: usize = 8;
+/// The scans of one query that are verified separately. Further ones verify their whole table.
+const NARROWED_SCANS_MAX: usize = 16;
 /// The nesting of blocks that execute blocks.
 const EXECUTE_DEPTH_MAX: usize = 8;
 /// The size of the statements that one block produces.
@@ -69,10 +71,10 @@ pub(super) struct BlockHost<'h> {
     /// The current definitions with the views, and rows by table, until the next definition.
     catalog: Option<Rc<SqlCatalog>>,
     view_rows: BTreeMap<String, Vec<Vec<SqlValue>>>,
-    /// Whether the leader can repeat the running query. Otherwise it sees empty tables.
+    /// Whether the leader can repeat the running query.
     is_repeatable: bool,
-    /// The tables that the running query has read.
-    assumed_tables: BTreeSet<String>,
+    /// The scans of tables that the running query has made, each as a query.
+    assumed_scans: BTreeSet<String>,
     /// Whether the running query has read the clock or drawn random bytes.
     is_volatile: Cell<bool>,
     caller: SqlCaller,
@@ -131,7 +133,7 @@ impl<'h> BlockHost<'h> {
             catalog: None,
             view_rows: BTreeMap::new(),
             is_repeatable: false,
-            assumed_tables: BTreeSet::new(),
+            assumed_scans: BTreeSet::new(),
             is_volatile: Cell::new(false),
             caller: SqlCaller { role: "postgres".to_owned(), claims: None, is_owner: true },
         }
@@ -249,33 +251,51 @@ impl<'h> BlockHost<'h> {
         self.run_in(&catalog, query, source)
     }
 
-    /// Adds a statement that fails unless the query has the result that it has now.
+    /// Adds a statement that fails unless the query has the result that it has now. If the leader
+    /// cannot repeat the query, the statement verifies the rows that the query has read.
     fn verify_assumption(&mut self, query: &BlockQuery<'_>, is_repeatable: bool) -> SqlResult<()> {
-        let (tables, variables) = (std::mem::take(&mut self.assumed_tables), query.variables());
-        let condition = if is_repeatable {
+        let scans = std::mem::take(&mut self.assumed_scans);
+        let variables = query.variables();
+        let mut conditions = Vec::new();
+        if is_repeatable {
             let source = insert_parameters(query.source(), &variables);
             let digest = format!(
                 "select coalesce(string_agg(aerodb_row::text, ','), '') from ({source}) aerodb_row"
             );
-            let expected = self.run_query(query, &digest)?.rows.concat();
-            let expected = expected.first().map(ToString::to_string).unwrap_or_default();
-            self.assumed_tables.clear();
-            format!("({digest}) <> {}", quote_text(&expected))
+            conditions.push(self.render_change_test(query, &digest)?);
         } else {
-            let tests = tables.iter().map(|table| format!("exists (select 1 from {table})"));
-            tests.collect::<Vec<_>>().join(" or ")
-        };
-        let statement = format!("if {condition} then {WRONG_ASSUMPTION} end if;");
+            self.is_repeatable = false;
+            for scan in scans {
+                let digest = format!(
+                    "select md5(coalesce(string_agg(aerodb_row::text, ',' \
+                     order by aerodb_row::text), '')) from ({scan}) aerodb_row"
+                );
+                conditions.push(self.render_change_test(query, &digest)?);
+            }
+        }
+        let statement = format!("if {} then {WRONG_ASSUMPTION} end if;", conditions.join(" or "));
         self.defer(render_statements(&[statement], &variables))
+    }
+
+    /// A condition that holds if the query `digest` returns another string than it does now.
+    fn render_change_test(&mut self, query: &BlockQuery<'_>, digest: &str) -> SqlResult<String> {
+        let expected = self.run_query(query, digest)?.rows.concat();
+        let expected = expected.first().map(ToString::to_string).unwrap_or_default();
+        self.assumed_scans.clear();
+        Ok(format!("({digest}) <> {}", quote_text(&expected)))
     }
 
     fn sample_rows(&mut self, table: &SqlTable) -> Vec<StoredRow> {
         // A name with a placeholder of `format` can be that of any table.
         let is_own =
             |name: &String| name.contains('%') || name.eq_ignore_ascii_case(&table.definition.name);
+        // A sample lacks undeclared fields, which the verification of a scan would not notice.
+        if table.definition.is_schemaless && !self.is_repeatable {
+            return Vec::new();
+        }
         let context = self.context.as_ref().filter(|it| !it.written_tables.iter().any(is_own));
         let sampler = context.and_then(|context| context.sampler.as_ref());
-        let Some(sampler) = sampler.filter(|_| self.is_repeatable) else { return Vec::new() };
+        let Some(sampler) = sampler else { return Vec::new() };
         let (definition, fields) = (&table.definition, table.row_type.fields());
         let parse_row = |row: Vec<Option<String>>| {
             let texts = row.into_iter().chain(std::iter::repeat(None));
@@ -325,7 +345,7 @@ impl SqlHost for BlockHost<'_> {
         if self.is_volatile.take() && self.context.is_none() {
             return Err(require_migration());
         }
-        if !self.assumed_tables.is_empty() {
+        if !self.assumed_scans.is_empty() {
             let is_pure = was_repeatable && self.effects.len() == effect_count && result.is_ok();
             self.verify_assumption(query, is_pure)?;
         }
@@ -413,7 +433,9 @@ impl SqlHost for BlockHost<'_> {
     fn scan(&mut self, request: &ScanRequest<'_>, meter: &mut SqlMeter) -> SqlResult<ScanPage> {
         let (table, name) = (request.table, &request.table.definition.name);
         if !is_catalog_table(table) {
-            self.assumed_tables.insert(quote_key(&(table.definition.schema.clone(), name.clone())));
+            let is_narrowed = self.assumed_scans.len() < NARROWED_SCANS_MAX;
+            let conditions = if is_narrowed { request.conditions } else { &[] };
+            self.assumed_scans.insert(render_scan(request, conditions));
             let rows = self.sample_rows(table);
             rows.iter().try_for_each(|row| meter.count_read(SqlValue::count_bytes(&row.values)))?;
             return Ok(ScanPage { rows, ..ScanPage::default() });

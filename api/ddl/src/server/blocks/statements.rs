@@ -1,6 +1,8 @@
 //! Writes the statements that a block leaves to the leader, with the values of its variables.
 
-use aerodb_sql::{SqlType, SqlValue};
+use aerodb_sql::{
+    ScanCondition, ScanOperator, ScanRequest, ScanTest, SqlType, SqlValue, TableField,
+};
 
 use super::super::render::quote_always;
 use crate::definitions::tokens::{SqlToken, TokenCursor, tokenize};
@@ -33,6 +35,35 @@ pub(super) fn insert_parameters(source: &str, variables: &BlockVariables<'_>) ->
         }
     }
     replaced + &source[copied..]
+}
+
+/// A query for the columns that a scan reads, of at least the rows that meet `conditions`.
+pub(super) fn render_scan(request: &ScanRequest<'_>, conditions: &[ScanCondition<'_>]) -> String {
+    let table = &request.table.definition;
+    let name_column = |at: usize| format!("aerodb_scan.{}", quote_always(&table.columns[at].name));
+    let mut columns = vec!["1 as aerodb_present".to_owned()];
+    let is_read = |at: &usize| request.columns.is_none_or(|read| read[*at]);
+    columns.extend((0..table.columns.len()).filter(is_read).map(name_column));
+    let mut tests = vec!["true".to_owned()];
+    for condition in conditions {
+        if let ScanCondition::Test(ScanTest {
+            field: TableField::Column(at),
+            functions: [],
+            operator: ScanOperator::Equal,
+            value: SqlValue::Text(value),
+        }) = condition
+            && *at < table.columns.len()
+        {
+            tests.push(format!("{} = {}", name_column(*at), quote_text(value)));
+        }
+    }
+    format!(
+        "select {} from {}.{} aerodb_scan where {}",
+        columns.join(", "),
+        quote_always(&table.schema),
+        quote_always(&table.name),
+        tests.join(" and ")
+    )
 }
 
 /// A `DO` block with this body.

@@ -341,3 +341,19 @@ fn the_catalog_lists_the_objects_of_the_platform() {
         cluster.assert_true(condition);
     }
 }
+
+#[test]
+fn a_condition_can_read_both_the_catalog_and_rows() {
+    let mut cluster = TestCluster::create();
+    let sample =
+        |_: &aerodb_sql::TableDefinition| vec![vec![Some("1".to_owned()), Some("core".to_owned())]];
+    cluster.1.blocks.sampler = Some(std::sync::Arc::new(sample));
+    let statements = cluster.list_statements(
+        "do $$ begin
+           if to_regclass('teams') is not null and exists (select 1 from teams where title = 'core')
+           then create schema core; end if;
+         end $$",
+    );
+    assert!(super::assumes_rows(&statements[0]), "{statements:?}");
+    assert_eq!(statements[1..], ["create schema core"]);
+}

@@ -21,7 +21,7 @@ const PLANNER_SCHEMA: &str = "aerodb_planner";
 const FIRST_VIEW_ID: u32 = 1 << 31;
 
 /// Each view with its columns. A column without a type is `text`.
-const VIEWS: [(&str, &str); 39] = [
+const VIEWS: [(&str, &str); 43] = [
     ("pg_namespace", "oid nspname"),
     ("pg_roles", "oid rolname"),
     ("pg_extension", "oid extname extnamespace"),
@@ -63,6 +63,11 @@ const VIEWS: [(&str, &str); 39] = [
          proargtypes proargnames:array proconfig:array prosrc",
     ),
     ("pg_trigger", "oid tgname tgrelid tgfoid tgisinternal:bool tgenabled"),
+    // These have no rows, because foreign servers and their wrappers are not stored.
+    ("pg_foreign_data_wrapper", "oid fdwname"),
+    ("pg_foreign_server", "oid srvname srvfdw"),
+    ("foreign_data_wrappers", "foreign_data_wrapper_name"),
+    ("foreign_servers", "foreign_server_name foreign_data_wrapper_name"),
     ("schemata", "schema_name"),
     ("tables", "table_schema table_name table_type"),
     ("views", "table_schema table_name view_definition"),

@@ -357,3 +357,12 @@ fn a_condition_can_read_both_the_catalog_and_rows() {
     assert!(super::assumes_rows(&statements[0]), "{statements:?}");
     assert_eq!(statements[1..], ["create schema core"]);
 }
+
+#[test]
+fn a_block_can_test_for_a_foreign_server() {
+    let statements = TestCluster::default().list_statements(
+        "do $$ begin if not exists (select 1 from pg_foreign_server where srvname = 'remote') then
+           create server remote foreign data wrapper files; end if; end $$",
+    );
+    assert_eq!(statements, ["create server remote foreign data wrapper files"]);
+}

@@ -47,8 +47,8 @@ pub use server::{
     FullVacuum, NativePredicate, SchemaAdvisor, SchemaFinding, ViewExposure, read_full_vacuum,
 };
 pub use tables::{
-    AccessRestriction, DatabaseSchema, DomainType, ForeignKey, PolicyStatement, ROW_OPERATIONS,
-    Routine, SchemaGrant, SqlStatement, TableCheck, TableColumn, TableGrant, TableIndex,
-    TableSchema, TableTrigger, TriggerAction,
+    AccessRestriction, DatabaseSchema, DomainType, ForeignKey, IntegerForm, PolicyStatement,
+    ROW_OPERATIONS, Routine, SchemaGrant, SqlStatement, TableCheck, TableColumn, TableGrant,
+    TableIndex, TableSchema, TableTrigger, TriggerAction,
 };
 pub use targets::{InsertStart, RowTarget, attached_partition, copy_target, insert_start};

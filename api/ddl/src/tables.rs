@@ -256,6 +256,17 @@ pub struct TableColumn {
     pub counts_up: bool,
     /// It is a stored column that rounds its numbers to 64 bits.
     pub is_inexact: bool,
+    /// How its integers are stored, if that does not follow from its foreign keys.
+    pub stored_form: Option<IntegerForm>,
+}
+
+/// How documents store the values of an integer column.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum IntegerForm {
+    /// As JSON numbers.
+    Number,
+    /// As document IDs, which a native reference requires.
+    Id,
 }
 
 /// A foreign key.

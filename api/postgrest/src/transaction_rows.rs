@@ -12,13 +12,18 @@ use aerodb_api_core::state::ApiState;
 /// The types of a collection whose documents have ids in another form than its rows.
 pub(super) fn types_of_ids(catalog: &Catalog, collection: &str) -> Option<TableSchema> {
     let collection = catalog.get(collection)?;
+    has_converted_ids(collection).then(|| TableSchema::of_ids(collection))
+}
+
+fn has_converted_ids(collection: &proto::Collection) -> bool {
+    let mut columns = collection.sql_table.iter().flat_map(|table| &table.columns);
     let refers = |index: &proto::Index| {
         index.reference.as_ref().is_some_and(|reference| reference.integer_ids)
     };
-    let differs = collection.integer_ids
+    collection.integer_ids
         || !collection.id_name.is_empty()
-        || collection.indexes.iter().any(refers);
-    differs.then(|| TableSchema::of_ids(collection))
+        || collection.indexes.iter().any(refers)
+        || columns.any(|column| column.stores_integer_id)
 }
 
 /// The body of a transaction with ids as documents have them. One that cannot be read stays as it
@@ -26,7 +31,7 @@ pub(super) fn types_of_ids(catalog: &Catalog, collection: &str) -> Option<TableS
 pub(super) fn with_stored_ids(state: &ApiState, body: &Bytes) -> Bytes {
     let catalog = state.catalog();
     let mut collections = catalog.iter();
-    if !collections.any(|collection| collection.integer_ids || !collection.id_name.is_empty()) {
+    if !collections.any(|collection| has_converted_ids(collection)) {
         return body.clone();
     }
     match prepare::body(body, &state.limits().with_any_nested_names()) {

@@ -397,3 +397,34 @@ async fn a_dropped_table_survives_an_atomic_file_and_returns_with_a_revert() {
     assert_eq!(rows, json!([[1, 1, "new"], [2, 2, "old"], [3, 3, "new"]]));
     assert_eq!(client.query_rows("select nextval('tickets')").await.unwrap(), json!([[2]]));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn integer_foreign_keys_change_on_a_table_with_rows() {
+    let cluster = Cluster::start(1, Options::unproxied()).await.unwrap();
+    let project = TestProject::create(&cluster, 2).await;
+    let client = cluster.client(1);
+    let script = "
+        create table parts (id int primary key, item int, spare int references items);
+        alter table parts enable row level security;
+        create policy listed on parts using (spare = 2 and item in (select id from items));
+        insert into parts values (1, 1, 2), (2, 2, 1)";
+    cluster.define_sql(script).await.unwrap();
+    project.write(
+        "20_keys.sql",
+        "alter table parts add foreign key (item) references items on delete cascade;
+         alter table parts drop constraint parts_spare_fkey;",
+    );
+    project.run(&cluster, &["up"], 0, &["applied 20"]).await;
+
+    assert_eq!(count_visible_rows(&client, "parts").await, 1);
+    for (select, expected) in [
+        ("item,spare", json!([{ "item": 1, "spare": 2 }])),
+        ("items(id)", json!([{ "items": { "id": 1 } }])),
+    ] {
+        let path = format!("/rest/v1/parts?spare=eq.2&select={select}");
+        assert_eq!(client.get(&path).await.unwrap().ok().unwrap().body, expected);
+    }
+    assert!(client.query_rows("insert into parts values (3, 9, 1)").await.is_err());
+    client.query_rows("delete from items where id = 1").await.unwrap();
+    assert_eq!(client.query_rows("select * from parts").await.unwrap(), json!([[2, 2, 1]]));
+}

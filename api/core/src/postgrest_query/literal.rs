@@ -109,7 +109,14 @@ impl TableSchema {
         let references = collection.indexes.iter().filter(|index| refers(index));
         let references = references.filter_map(|index| Some(index.fields.first()?.path.clone()));
         let own = collection.integer_ids.then(|| "id".to_owned());
-        let integer_ids = own.into_iter().chain(references).collect();
+        let mut integer_ids: Vec<String> = own.into_iter().chain(references).collect();
+        // A column keeps its stored form when its foreign key is dropped.
+        for column in list_sql_columns(collection).iter().filter(|it| it.stores_integer_id) {
+            let field = if column.field.is_empty() { &column.name } else { &column.field };
+            if !integer_ids.contains(field) {
+                integer_ids.push(field.clone());
+            }
+        }
         let id_name = Some(collection.id_name.clone()).filter(|name| !name.is_empty());
         let texts =
             || collection.indexes.iter().filter_map(|index| Some((index, index.text.as_ref()?)));

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::names::{base_type, fields};
 use super::references::{ReferencePlan, references};
-use crate::{DatabaseSchema, TableSchema};
+use crate::{DatabaseSchema, IntegerForm, TableSchema};
 
 /// Stands for any composite type, or an array of one. Only the interpreter can compare its values.
 pub(crate) const COMPOSITE_TYPE: &str = "record";
@@ -82,6 +82,7 @@ pub(super) fn columns_with(
         let reference = own.iter().find(|reference| reference.column == column.name);
         let kind = match (reference, kind_of(&column.sql_type, schema)) {
             _ if name == "id" => id_kind(kind_of(&column.sql_type, schema)),
+            _ if column.stored_form == Some(IntegerForm::Id) => ColumnKind::IntegerId,
             (Some(reference), _) if reference.integer_ids => ColumnKind::IntegerId,
             (Some(_), _) => ColumnKind::Text,
             (None, kind) => kind,

@@ -8,7 +8,7 @@ use sqlparser::ast::{
 use super::columns::{CollectionColumn, ColumnKind};
 use super::names::{RowKey, base_type, free_name};
 use super::policies::{CallerClass, DatabaseFacts, RuleScope};
-use super::references::is_sql_key;
+use super::references::lacks_reference;
 use super::sql::{bare, name_of, parse_expression, readable, text_of, uncast};
 use crate::plan::{NoteKind, PlanNote};
 use crate::{ForeignKey, TableIndex, TableSchema};
@@ -104,7 +104,7 @@ fn list_key_indexes(facts: &DatabaseFacts<'_>, table: &TableSchema) -> Vec<Table
         table.primary_key.starts_with(columns)
             || whole.any(|index| index.columns.starts_with(columns))
     };
-    let keys = table.foreign_keys.iter().filter(|key| is_sql_key(facts.schema, key));
+    let keys = table.foreign_keys.iter().filter(|key| lacks_reference(facts.schema, table, key));
     let index = |key: &ForeignKey| TableIndex {
         name: format!("{}_rows", key.name),
         columns: key.columns.clone(),

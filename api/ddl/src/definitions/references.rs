@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::names::{RowKey, collection_of, collections, field_of, is_app_schema};
 use crate::plan::{NoteKind, PlanNote};
-use crate::{DatabaseSchema, ForeignKey, TableSchema};
+use crate::{DatabaseSchema, ForeignKey, IntegerForm, TableSchema};
 
 /// The references of one collection.
 const REFERENCES_MAX: usize = 32;
@@ -35,6 +35,16 @@ pub(crate) fn is_sql_key(schema: &DatabaseSchema, key: &ForeignKey) -> bool {
     })
 }
 
+/// Whether the server enforces a key of `table` without a native reference.
+pub(super) fn lacks_reference(
+    schema: &DatabaseSchema,
+    table: &TableSchema,
+    key: &ForeignKey,
+) -> bool {
+    let mut columns = table.columns.iter().filter(|column| key.columns.contains(&column.name));
+    is_sql_key(schema, key) || columns.any(|column| column.stored_form == Some(IntegerForm::Number))
+}
+
 impl ForeignKey {
     /// Whether it references the document ID of a table with this primary key.
     pub(crate) fn references_id(&self, primary_key: &[String]) -> bool {
@@ -62,7 +72,7 @@ pub(super) fn references(schema: &DatabaseSchema) -> (Vec<ReferencePlan<'_>>, Ve
             if table.foreign_keys[..at].iter().any(is_equal) {
                 continue;
             }
-            if schema.runs_in_server && is_sql_key(schema, key) {
+            if schema.runs_in_server && lacks_reference(schema, table, key) {
                 continue;
             }
             match reference(table, key, (schema, &named), &plans) {

@@ -23,7 +23,9 @@ use super::table_changes::{
     CollectionOrigins, TableComparison, WantedTable, list_renamed, remove_notes,
 };
 use super::translate::translate_model;
-use super::validate::{bind_expressions, check_storage, refuse_level_9_forms, run_probe};
+use super::validate::{
+    bind_expressions, check_storage, refuse_level_9_forms, refuse_level_10_forms, run_probe,
+};
 use super::{CollectionChange, DefinitionError, DefinitionPlan, SqlFile, StoredCatalog};
 use crate::tables::ConstraintTiming;
 use crate::{NoteKind, PlanNote, ProjectPlan};
@@ -205,6 +207,9 @@ fn describe_wanted(
         |revalidates_all: bool, table: &ModelTable| revalidates_all || table.origin.is_some();
     for table in reader.model.tables.values().filter(|it| is_affected(reader.revalidates_all, it)) {
         check_storage(&reader.model, table).map_err(attribute(table.origin))?;
+    }
+    if old.stored.is_below_level_10 {
+        refuse_level_10_forms(&reader.model)?;
     }
     if old.stored.is_below_level_9 {
         reader.collect_routines();

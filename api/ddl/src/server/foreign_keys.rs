@@ -1,5 +1,6 @@
-//! The foreign keys that SQL enforces: those of several columns, to unique columns or to the tables
-//! of services, and the `ON UPDATE` and `SET DEFAULT` actions of all others.
+//! The foreign keys that SQL enforces: those of several columns or of a column that stores numbers,
+//! those to unique columns or to the tables of services, and the `ON UPDATE` and `SET DEFAULT`
+//! actions of all others.
 
 use aerodb_proto::{SqlForeignKey, SqlKeyAction};
 use aerodb_sql::{SqlError, SqlResult};
@@ -10,7 +11,7 @@ use super::model::{
     is_key, name_collection,
 };
 use super::render::{quote_always, quote_key};
-use crate::ForeignKey;
+use crate::{ForeignKey, IntegerForm};
 
 /// The tables of services that a key can reference, besides `auth.users`: the schema, the name, the
 /// collection and the type of `id`.
@@ -31,7 +32,17 @@ pub(super) fn is_service_key(key: &ForeignKey) -> bool {
 }
 
 /// Whether a native reference checks the key.
-pub(super) fn has_reference(model: &DefinitionModel, key: &ForeignKey) -> bool {
+pub(super) fn has_reference(model: &DefinitionModel, table: &ModelTable, key: &ForeignKey) -> bool {
+    is_key_to_id(model, key) && !stores_numbers(model, table, key)
+}
+
+fn stores_numbers(model: &DefinitionModel, table: &ModelTable, key: &ForeignKey) -> bool {
+    let mut columns = key.columns.iter().filter_map(|name| table.find_column(name));
+    columns.any(|column| model.find_stored_form(table, column) == Some(IntegerForm::Number))
+}
+
+/// Whether the key references the document ID of a table, a native collection or a user.
+pub(super) fn is_key_to_id(model: &DefinitionModel, key: &ForeignKey) -> bool {
     !is_service_key(key)
         && model.tables.get(&key.table).is_none_or(|target| key.references_id(&target.primary_key))
 }
@@ -53,6 +64,7 @@ fn read_action(action: &str) -> SqlKeyAction {
 /// tables can change their IDs.
 pub(super) fn describe_foreign_key(
     model: &DefinitionModel,
+    table: &ModelTable,
     key: &ForeignKey,
 ) -> Option<SqlForeignKey> {
     let (collection, referenced) = match find_service_target(key) {
@@ -62,7 +74,8 @@ pub(super) fn describe_foreign_key(
             list_referenced(key, model.tables.get(&key.table)?).to_vec(),
         ),
     };
-    let (has_reference, on_update) = (has_reference(model, key), read_action(&key.on_update));
+    let has_reference = has_reference(model, table, key);
+    let on_update = read_action(&key.on_update);
     let has_action = on_update != SqlKeyAction::Restrict || key.on_delete == "set default";
     (!has_reference || has_action).then(|| SqlForeignKey {
         name: key.name.clone(),
@@ -78,9 +91,11 @@ pub(super) fn describe_foreign_key(
 
 /// The collections that have such a record for `target`.
 pub(super) fn list_referrers(model: &DefinitionModel, target: &ObjectKey) -> Vec<String> {
-    let is_recorded =
-        |key: &ForeignKey| key.table == *target && describe_foreign_key(model, key).is_some();
-    let tables = model.tables.iter().filter(|(_, it)| it.foreign_keys.iter().any(is_recorded));
+    let is_recorded = |table: &ModelTable| {
+        let mut keys = table.foreign_keys.iter().filter(|key| key.table == *target);
+        keys.any(|key| describe_foreign_key(model, table, key).is_some())
+    };
+    let tables = model.tables.iter().filter(|(_, table)| is_recorded(table));
     tables.map(|(key, _)| name_collection(key)).collect()
 }
 
@@ -136,6 +151,10 @@ fn check_key_target(
         return Ok(());
     }
     let Some(target) = model.tables.get(&key.table) else {
+        if stores_numbers(model, table, key) {
+            let what = "a key from stored numbers to a collection that SQL did not create";
+            return Err(refuse(what, "Add a column with the key, and copy the values."));
+        }
         if key.on_delete == "set default" {
             return Err(refuse(
                 "SET DEFAULT for a table that SQL did not create",
@@ -148,7 +167,7 @@ fn check_key_target(
         }
         return Ok(());
     };
-    if describe_foreign_key(model, key).is_none() {
+    if describe_foreign_key(model, table, key).is_none() {
         return Ok(());
     }
     let referenced = list_referenced(key, target);

@@ -51,6 +51,7 @@ mod search_indexes;
 mod sequence_grants;
 mod sequences;
 mod service_policies;
+mod stored_forms;
 mod table_changes;
 mod table_copies;
 mod table_renames;
@@ -117,6 +118,8 @@ pub struct StoredCatalog {
     /// Whether new indexes must have forms that nodes at feature level 8 can maintain, and column
     /// changes must rewrite the rows.
     pub is_below_level_9: bool,
+    /// Whether definitions must have forms that nodes at feature level 9 can read back.
+    pub is_below_level_10: bool,
     /// The time that existing rows get in an added column with the default `now()`, in microseconds
     /// since 1970.
     pub now_micros: i64,

@@ -8,7 +8,7 @@ use aerodb_sql::{SqlError, SqlResult};
 use crate::definitions::names::free_name;
 use crate::definitions::tokens::tokenize;
 use crate::tables::ConstraintTiming;
-use crate::{ForeignKey, PolicyStatement, ROW_OPERATIONS};
+use crate::{ForeignKey, IntegerForm, PolicyStatement, ROW_OPERATIONS};
 
 /// PostgreSQL truncates longer names.
 const NAME_BYTES_MAX: usize = 63;
@@ -148,6 +148,8 @@ pub(super) struct ModelColumn {
     pub(super) column_type: ColumnType,
     pub(super) is_not_null: bool,
     pub(super) source: ValueSource,
+    /// The option `aerodb.stored_as`. Read it with [`DefinitionModel::find_stored_form`].
+    pub(super) stored_form: Option<IntegerForm>,
 }
 
 /// What fills a column.

@@ -58,6 +58,7 @@ fn is_same_catalog(left: &StoredCatalog, right: &StoredCatalog) -> bool {
     left_tables == right_tables
         && left.definitions == right.definitions
         && left.is_below_level_9 == right.is_below_level_9
+        && left.is_below_level_10 == right.is_below_level_10
 }
 
 /// Reads, compiles and translates the stored definitions.

@@ -13,6 +13,7 @@ use super::model::{
     DefinitionModel, ModelColumn, ModelTable, ObjectKey, ValueSource, name_collection,
 };
 use super::render::{quote_always, render_next_value, render_type};
+use crate::IntegerForm;
 use crate::definitions::names::{free_name, name_field};
 use crate::definitions::tokens::tokenize;
 use crate::tables::ConstraintTiming;
@@ -168,7 +169,10 @@ pub(super) fn describe_table(
     let indexes = table.indexes.iter().map(|it| (free_name(&it.name, |_| false), &it.name));
     let (mut targets, mut stems) = (BTreeMap::new(), BTreeMap::<_, usize>::new());
     let references = table.foreign_keys.iter().filter_map(|foreign_key| {
-        let column = foreign_key.columns.first().filter(|_| has_reference(model, foreign_key))?;
+        if !has_reference(model, table, foreign_key) {
+            return None;
+        }
+        let column = foreign_key.columns.first()?;
         // A repeated key shares the reference, but PostgREST takes it for another relationship.
         if let Some(native) = targets.get(&(column, &foreign_key.table)) {
             let name = &foreign_key.name;
@@ -205,7 +209,7 @@ pub(super) fn describe_table(
         foreign_keys: table
             .foreign_keys
             .iter()
-            .filter_map(|it| describe_foreign_key(model, it))
+            .filter_map(|it| describe_foreign_key(model, table, it))
             .collect(),
         standalone_unique_indexes: standalone.map(|it| it.name.clone()).collect(),
         referenced_by: list_referrers(model, key),
@@ -322,7 +326,7 @@ pub(super) fn describe_column(
     let mut targets = table
         .foreign_keys
         .iter()
-        .filter(|key| key.columns == [column.name.as_str()] && has_reference(model, key));
+        .filter(|key| key.columns == [column.name.as_str()] && has_reference(model, table, key));
     let labels = base.named().and_then(|key| model.enums.get(key));
     SqlColumn {
         name: column.name.clone(),
@@ -335,7 +339,9 @@ pub(super) fn describe_column(
         is_exact: (holds_decimals(&render_type(base)) || model.is_composite(base))
             && !table.inexact_columns.contains(&column.name),
         stores_integer_id: base.is_integer()
-            && (is_id || targets.any(|key| has_integer_ids(model, &key.table))),
+            && (is_id
+                || model.find_stored_form(table, column) == Some(IntegerForm::Id)
+                || targets.any(|key| has_integer_ids(model, &key.table))),
     }
 }
 

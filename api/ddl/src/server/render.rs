@@ -14,6 +14,7 @@ use super::postgres_rules::{CLIENT_HISTORY, POSTGRES_RULES_ON};
 use super::publications::PUBLICATION;
 use super::routines::find_signature;
 use super::row_constraints::is_generated;
+use super::stored_forms::render_stored_form;
 use crate::{ForeignKey, PolicyStatement, ROW_OPERATIONS};
 
 pub(super) fn list_names<'n>(names: impl IntoIterator<Item = &'n String>) -> String {
@@ -110,6 +111,11 @@ pub(super) fn render_table(model: &DefinitionModel, key: &ObjectKey, table: &Mod
     statements.push(format!("{}\n  {}\n){clause}", render_table_head(key), elements.join(",\n  ")));
     statements.extend(table.partitioning.iter().flat_map(|it| it.render_partitions(&name)));
     statements.extend(ownerships);
+    for column in &table.columns {
+        if let Some(form) = model.find_stored_form(table, column) {
+            statements.push(render_stored_form(key, &column.name, form));
+        }
+    }
     let indexes = table.indexes.iter().filter(|index| !index.is_constraint);
     statements.extend(indexes.map(|index| render_index(index, &name)));
     statements.push(format!("revoke all on table {name} from public, anon, authenticated"));

@@ -56,6 +56,7 @@ impl DefinitionReader {
         self.spend(source.columns.len() + source.indexes.len())?;
         for mut column in source.columns {
             self.require_new_column(key, &column.name)?;
+            column.stored_form = None;
             column.source = match column.source {
                 ValueSource::Identity { is_always, .. } if included.contains("identity") => {
                     let sequence = self.add_owned_sequence(key, &column.name)?;
@@ -106,7 +107,7 @@ impl DefinitionReader {
             let column_type = self.read_type(&mut StatementCursor::new(&written, &tokens));
             let column_type = column_type.map_err(|error| start.locate(error))?;
             let (name, source) = (name.clone(), ValueSource::Plain);
-            Ok(ModelColumn { name, column_type, is_not_null: false, source })
+            Ok(ModelColumn { name, column_type, is_not_null: false, source, stored_form: None })
         };
         result.row_type.fields().iter().map(describe).collect()
     }

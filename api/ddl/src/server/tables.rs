@@ -169,7 +169,8 @@ impl DefinitionReader {
             None => (self.read_type(cursor)?, ValueSource::Plain),
         };
         let is_not_null = source != ValueSource::Plain;
-        let column = ModelColumn { name: name.clone(), column_type, is_not_null, source };
+        let column =
+            ModelColumn { name: name.clone(), column_type, is_not_null, source, stored_form: None };
         self.edit_table(key, USE_COLLECTION_API)?.columns.push(column);
         self.is_stale = true;
         while !cursor.is_done() && !cursor.is_at(",") && !cursor.is_at(")") {
@@ -387,6 +388,9 @@ impl DefinitionReader {
     fn alter_column(&mut self, cursor: &mut StatementCursor<'_>, key: &ObjectKey) -> SqlResult<()> {
         cursor.eat("column");
         let name = cursor.read_name()?;
+        if self.apply_stored_form(cursor, key, &name)? {
+            return Ok(());
+        }
         let is_in_key = self.edit_table(key, USE_COLLECTION_API)?.primary_key.contains(&name);
         let column = self.edit_column(key, &name)?;
         let is_identity = matches!(column.source, ValueSource::Identity { .. });

@@ -7,6 +7,7 @@ use super::*;
 mod alterations;
 mod dependencies;
 mod indexes;
+mod populated;
 mod settings;
 mod views;
 

@@ -179,6 +179,7 @@ fn describe_table(model: &DefinitionModel, key: &ObjectKey, table: &ModelTable) 
         },
         not_null: column.is_not_null,
         is_inexact: table.inexact_columns.contains(&column.name),
+        stored_form: model.find_stored_form(table, column),
         ..TableColumn::default()
     });
     let indexes = table.indexes.iter().filter(|index| !lacks_native_form(model, table, index));

@@ -128,6 +128,17 @@ pub(super) fn refuse_level_9_forms(model: &DefinitionModel) -> SqlResult<()> {
     Err(refuse(&format!("{what} below feature level 9"), "Finish the upgrade of all nodes."))
 }
 
+/// Refuses the definitions that nodes below feature level 10 cannot read back.
+pub(super) fn refuse_level_10_forms(model: &DefinitionModel) -> SqlResult<()> {
+    let mut columns = model.tables.values().flat_map(|table| &table.columns);
+    let what = if columns.any(|column| column.stored_form.is_some()) {
+        "adding or dropping an integer foreign key on a table with rows (aerodb.stored_as)"
+    } else {
+        return Ok(());
+    };
+    Err(refuse(&format!("{what} below feature level 10"), "Finish the upgrade of all nodes."))
+}
+
 /// Earlier versions know the type only as a cast of a literal.
 fn declares_regclass(source: &str) -> bool {
     let tokens = super::lenient::flatten_tokens(source);
@@ -149,7 +160,7 @@ fn check_foreign_keys(model: &DefinitionModel, table: &ModelTable) -> SqlResult<
             return Err(SqlError::new("42830", message));
         }
         // `check_key_targets` checks the keys that do not reference an ID.
-        let is_to_id = super::foreign_keys::has_reference(model, key);
+        let is_to_id = super::foreign_keys::is_key_to_id(model, key);
         let ([name], true) = (&key.columns[..], is_to_id) else { continue };
         let Some(column) = table.find_column(name) else { continue };
         let column_type = model.resolve_type(&column.column_type);

@@ -48,8 +48,7 @@ struct TableKey {
     field: Option<String>,
 }
 
-/// The foreign keys of `collection` that have several columns, or refer to another unique key than
-/// the primary one.
+/// The foreign keys of `collection` that have no native reference.
 fn list_sql_keys(collection: &Collection) -> impl Iterator<Item = &SqlForeignKey> {
     let keys = collection.sql_table.iter().flat_map(|table| &table.foreign_keys);
     keys.filter(|key| !key.has_reference)

@@ -216,6 +216,7 @@ impl SourceDatabase {
             generated: matches!(column.source, ValueSource::Generated(_)),
             counts_up: column.source.sequence().is_some(),
             is_inexact: false,
+            stored_form: None,
         }
     }
 

@@ -209,8 +209,10 @@ pub(super) fn list_postponed_keys(
         for foreign in &table.foreign_keys {
             let is_early = inserts.get(&foreign.table).is_some_and(|(_, last)| last >= first);
             let mut columns = record.columns.iter().filter(|it| foreign.columns.contains(&it.name));
-            // Integers are stored differently without their key, so it cannot be added again.
-            if is_early && has_reference(model, foreign) && !columns.any(|it| it.stores_integer_id)
+            // Without their key, integers are stored as numbers, and lose the native reference.
+            if is_early
+                && has_reference(model, table, foreign)
+                && !columns.any(|it| it.stores_integer_id)
             {
                 let (table, name) = (quote_key(key), quote_always(&foreign.name));
                 let definition = render_foreign_key(foreign);

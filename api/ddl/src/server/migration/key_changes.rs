@@ -9,7 +9,7 @@ use aerodb_sql::SqlResult;
 
 use super::super::column_edits::{ColumnEdit, follow_column};
 use super::super::cursor::StatementCursor;
-use super::super::foreign_keys::has_reference;
+use super::super::foreign_keys::is_key_to_id;
 use super::super::model::{DefinitionModel, name_collection};
 use super::super::records::is_id_counter;
 use super::super::render::{quote_always, quote_key, quote_string};
@@ -41,7 +41,7 @@ impl KeyChange<'_> {
         // References would fail while the rows that they point to are missing.
         let keys = model.tables.values().flat_map(|table| &table.foreign_keys);
         let own = old.table.foreign_keys.iter().chain(&new.table.foreign_keys);
-        let mut needing_rows = keys.filter(|key| has_reference(model, key)).chain(own);
+        let mut needing_rows = keys.filter(|key| is_key_to_id(model, key)).chain(own);
         let edits = &new.table.column_edits;
         let has_lost_default = edits.iter().any(|edit| {
             matches!(edit, ColumnEdit::Add(added)

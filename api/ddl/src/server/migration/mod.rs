@@ -6,6 +6,7 @@ mod data;
 mod dumps;
 mod expansion;
 mod identity;
+mod integer_keys;
 mod key_changes;
 mod rewrite;
 mod truncation;

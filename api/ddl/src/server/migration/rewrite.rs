@@ -167,8 +167,7 @@ fn can_rewrite(old: &TableState, new: &TableState, moved: Option<&ColumnMove>) -
         if moved == Some(&before.name) {
             let is_reference =
                 old.table.foreign_keys.iter().any(|it| it.columns.contains(&before.name));
-            return is_stored_alike
-                && matches!(before.source(), SqlColumnSource::Plain | SqlColumnSource::Default)
+            return matches!(before.source(), SqlColumnSource::Plain | SqlColumnSource::Default)
                 && !old.record.primary_key.contains(&before.name)
                 && before.field.is_empty()
                 && !(is_reference && after.is_some());
@@ -189,7 +188,18 @@ fn can_rewrite(old: &TableState, new: &TableState, moved: Option<&ColumnMove>) -
 impl MigrationPlanner<'_, '_> {
     /// Plans one statement that changes the rows of a populated table.
     pub(super) fn plan_rewrite(&mut self, statement: PlacedStatement) -> SqlResult<()> {
-        let plan = self.plan(std::slice::from_ref(&statement))?;
+        let mut plan = self.plan(std::slice::from_ref(&statement))?;
+        let forms = self.list_form_statements(&plan, statement.1)?;
+        if !forms.is_empty() {
+            let mut combined = forms.clone();
+            combined.push(statement.clone());
+            plan = self.plan(&combined)?;
+            if self.list_rewrites(&plan).is_empty() {
+                return self.push_plan(combined, &plan);
+            }
+            self.flush(forms)?;
+            plan = self.plan(std::slice::from_ref(&statement))?;
+        }
         let mut rewrites = self.list_rewrites(&plan);
         let Some((collection, _)) = rewrites.pop() else {
             return self.push_plan(vec![statement], &plan);

@@ -1,0 +1,73 @@
+//! Migrations of tables that have rows.
+
+use aerodb_sql::sqlstate;
+
+use super::*;
+
+const LIBRARY: &str = "
+    create table authors (id bigint primary key);
+    create table books (id bigint primary key, author bigint, editor bigint references authors)";
+const SWAP_KEYS: &str = "alter table books add foreign key (author) references authors,
+    drop constraint books_editor_fkey";
+
+fn define(script: &str) -> StoredCatalog {
+    let mut stored = StoredCatalog::default();
+    apply(&mut stored, script);
+    stored
+}
+
+/// Plans `script` as if every table had rows.
+fn migrate(stored: &mut StoredCatalog, script: &str) -> SqlResult<Vec<StepAction>> {
+    let populated = stored.collections.iter().map(|it| it.name.clone()).collect();
+    let mut inputs = MigrationInputs { populated, ..MigrationInputs::default() };
+    let mut review =
+        |before: &StoredCatalog, plan: &DefinitionPlan| SqlResult::Ok(apply_plan(before, plan));
+    let planned = plan_migration(stored, &mut inputs, script, &mut review)?;
+    Ok(planned.steps.into_iter().map(|step| step.action).collect())
+}
+
+/// The table of each step that verifies rows and fails with `code`.
+fn list_verified<'a>(actions: &'a [StepAction], code: &str) -> Vec<&'a str> {
+    let tables = actions.iter().filter_map(|action| match action {
+        StepAction::Verify { rows, sqlstate, .. } if sqlstate == code => Some(rows.table.as_str()),
+        _ => None,
+    });
+    tables.collect()
+}
+
+fn find_record<'s>(stored: &'s StoredCatalog, name: &str) -> &'s SqlTableSchema {
+    stored.collections.iter().find(|it| it.name == name).unwrap().table.as_ref().unwrap()
+}
+
+#[test]
+fn integer_columns_keep_their_stored_form_when_keys_change() {
+    let mut stored = define(LIBRARY);
+    let actions = migrate(&mut stored, SWAP_KEYS).unwrap();
+    assert_eq!(list_verified(&actions, sqlstate::FOREIGN_KEY_VIOLATION), ["public.books"; 2]);
+    apply(&mut stored, "alter table books rename editor to reviewer");
+    let books = find_record(&stored, "books");
+    assert!(!books.columns[1].stores_integer_id && books.columns[2].stores_integer_id);
+    assert!(!books.foreign_keys[0].has_reference);
+    assert_eq!(find_record(&stored, "authors").referenced_by, ["books"]);
+    let translated = translate_stored(&stored).unwrap();
+    assert!(translated["books"].references.is_empty());
+    assert_eq!(translated["books"].indexes[0]["name"], "books_author_fkey_rows");
+
+    // A restore creates the tables from their sources.
+    let files = ["authors", "books"]
+        .map(|name| SqlFile { name, content: &find_record(&stored, name).source });
+    let restored = plan_files(&StoredCatalog::default(), &files).unwrap();
+    assert_eq!(find_change(&restored, "books").table.as_ref(), Some(books));
+
+    let reset = "alter table books alter reviewer reset (aerodb.stored_as)";
+    assert_eq!(
+        migrate(&mut stored, reset).unwrap_err().code,
+        sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE
+    );
+}
+
+#[test]
+fn stored_forms_need_feature_level_10() {
+    let mut stored = StoredCatalog { is_below_level_10: true, ..define(LIBRARY) };
+    assert_eq!(migrate(&mut stored, SWAP_KEYS).unwrap_err().code, sqlstate::FEATURE_NOT_SUPPORTED);
+}

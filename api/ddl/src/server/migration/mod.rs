@@ -1,5 +1,6 @@
 //! Divides a migration into steps that each fit into one transaction or a series of batches.
 
+mod actions;
 pub(super) mod buckets;
 mod check;
 mod data;
@@ -24,6 +25,7 @@ pub use data::list_write_targets;
 
 use super::changes::StoredState;
 use super::cursor::{StatementCursor, refuse};
+use super::model::ObjectKey;
 use super::script::{START, classify_constraint_modes, classify_statement};
 use super::{
     BlockContext, DefinitionError, DefinitionPlan, ScriptStatement, StatementKind, StoredCatalog,
@@ -386,7 +388,7 @@ impl MigrationPlanner<'_, '_> {
                     }
                     command => command.starts_with("DROP") || command.starts_with("ALTER"),
                 } && !["POLICY", "TRIGGER"].iter().any(|it| statement.command.ends_with(it));
-            for text in split_actions(joined.as_deref().unwrap_or(statement.text)) {
+            for text in actions::split_actions(joined.as_deref().unwrap_or(statement.text)) {
                 pending.push((text, statement.position));
                 // Statements that are invalid on their own may be completed by later ones.
                 if can_rewrite
@@ -404,23 +406,14 @@ impl MigrationPlanner<'_, '_> {
 
 /// Reads `ALTER TABLE name`, up to the first action.
 fn eat_table_head(cursor: &mut StatementCursor<'_>) -> bool {
+    read_table_head(cursor).is_some()
+}
+
+fn read_table_head(cursor: &mut StatementCursor<'_>) -> Option<ObjectKey> {
     if !cursor.eat("alter table") {
-        return false;
+        return None;
     }
     cursor.eat("if exists");
     cursor.eat("only");
-    cursor.read_key().is_ok()
-}
-
-/// One statement for each action of an `ALTER TABLE`, or any other statement itself.
-fn split_actions(text: &str) -> Vec<String> {
-    let tokens = tokenize(text);
-    let mut cursor = StatementCursor::new(text, &tokens);
-    // The primary key can be missing only within one statement.
-    if !eat_table_head(&mut cursor) || TokenCursor(&tokens).contains("primary key") {
-        return vec![text.to_owned()];
-    }
-    let head = &text[..cursor.offset()];
-    let actions = cursor.read_list(|cursor| Ok(format!("{head}{}", cursor.take_until(&[","]))));
-    actions.unwrap_or_else(|_| vec![text.to_owned()])
+    cursor.read_key().ok()
 }

@@ -134,7 +134,7 @@ pub(super) fn refuse_rewrite(reason: String, position: SourcePosition) -> SqlErr
     error
 }
 
-fn read_move(text: &str) -> Option<ColumnMove> {
+pub(super) fn read_move(text: &str) -> Option<ColumnMove> {
     let tokens = tokenize(text);
     let mut cursor = StatementCursor::new(text, &tokens);
     eat_table_head(&mut cursor).then_some(())?;

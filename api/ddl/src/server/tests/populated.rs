@@ -71,3 +71,23 @@ fn stored_forms_need_feature_level_10() {
     let mut stored = StoredCatalog { is_below_level_10: true, ..define(LIBRARY) };
     assert_eq!(migrate(&mut stored, SWAP_KEYS).unwrap_err().code, sqlstate::FEATURE_NOT_SUPPORTED);
 }
+
+#[test]
+fn a_column_is_converted_after_those_that_read_it() {
+    let mut stored = define("create table bills (id int primary key, net int, tax int)");
+    let net = "alter net type numeric using net / 100.0";
+    let tax = "alter tax type numeric using net * tax";
+    let mut defined = Vec::new();
+    for action in migrate(&mut stored, &format!("alter table bills {net}, {tax}")).unwrap() {
+        if let StepAction::Define { statements, .. } = action {
+            defined.extend(statements);
+        }
+    }
+    assert_eq!(defined, [tax, net].map(|action| format!("alter table bills {action}")));
+
+    let swap = "alter table bills alter net type int using tax, alter tax type int using net";
+    assert_eq!(
+        migrate(&mut stored, swap).unwrap_err().code,
+        sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE
+    );
+}

@@ -208,6 +208,12 @@ fn describe_wanted(
     for table in reader.model.tables.values().filter(|it| is_affected(reader.revalidates_all, it)) {
         check_storage(&reader.model, table).map_err(attribute(table.origin))?;
     }
+    let has_older_nodes = old.stored.is_below_level_9 || old.stored.is_below_level_10;
+    if has_older_nodes && super::sequences::remove_type_bounds(&mut reader.model) {
+        let message = "a sequence maximum of 32767 or 2147483647 is not enforced below feature \
+                       level 10; declare it again after the upgrade";
+        reader.notify("warning", message.to_owned());
+    }
     if old.stored.is_below_level_10 {
         refuse_level_10_forms(&reader.model)?;
     }

@@ -4,7 +4,7 @@ use aerodb_proto::SqlSequenceBounds;
 use aerodb_sql::{SqlError, SqlResult};
 
 use super::cursor::{StatementCursor, exceed, refuse};
-use super::model::{ModelSequence, ObjectKey, ValueSource};
+use super::model::{DefinitionModel, ElementType, ModelSequence, ObjectKey, ValueSource};
 use super::reader::{DefinitionReader, report_duplicate_relation, report_missing_relation};
 use super::tables::USE_COLLECTION_API;
 
@@ -12,6 +12,22 @@ use super::tables::USE_COLLECTION_API;
 const SEQUENCES_MAX: usize = 2_000;
 const DEFAULT_SEQUENCE: ModelSequence =
     ModelSequence { start: 1, increment: 1, bounds: None, owner: None, grants: None };
+
+/// Whether `maximum` is that of `smallint` or `integer`.
+fn is_type_maximum(maximum: i64) -> bool {
+    maximum == i64::from(i16::MAX) || maximum == i64::from(i32::MAX)
+}
+
+/// Removes the bounds that nodes below feature level 10 discard when they read a definition.
+/// Returns whether there were any.
+pub(super) fn remove_type_bounds(model: &mut DefinitionModel) -> bool {
+    let mut has_removed = false;
+    for sequence in model.sequences.values_mut() {
+        let removed = sequence.bounds.take_if(|it| !it.cycles && is_type_maximum(it.maximum));
+        has_removed |= removed.is_some();
+    }
+    has_removed
+}
 
 impl DefinitionReader {
     pub(super) fn create_sequence(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
@@ -46,6 +62,7 @@ impl DefinitionReader {
         if let Some((table, _)) = &sequence.owner {
             self.edit_table(table, USE_COLLECTION_API)?;
         }
+        self.remove_implied_bounds(&mut sequence);
         self.model.sequences.insert(key, sequence);
         Ok(())
     }
@@ -100,9 +117,29 @@ impl DefinitionReader {
             let defaults = self.model.list_sequence_defaults(&key.0);
             sequence.change_grants(|grants| *grants = defaults);
         }
+        self.remove_implied_bounds(&mut sequence);
         self.model.sequences.insert(key.clone(), sequence);
         self.is_stale = true;
         Ok(key)
+    }
+
+    /// Dumps state the maximum of every `serial` and identity column. The column's type enforces
+    /// it, and only a sequence without bounds can use the collection's counter of IDs.
+    fn remove_implied_bounds(&self, sequence: &mut ModelSequence) {
+        if self.is_loading() {
+            return;
+        }
+        let Some((table, name)) = &sequence.owner else { return };
+        let column = self.model.tables.get(table).and_then(|table| table.find_column(name));
+        let Some(column) = column else { return };
+        let column_maximum = match &self.model.resolve_type(&column.column_type).element {
+            ElementType::BuiltIn(name) if name == "smallint" => i64::from(i16::MAX),
+            ElementType::BuiltIn(name) if name == "integer" => i64::from(i32::MAX),
+            _ => return,
+        };
+        sequence.bounds.take_if(|it| {
+            !it.cycles && is_type_maximum(it.maximum) && it.maximum >= column_maximum
+        });
     }
 
     fn read_sequence_options(
@@ -117,6 +154,7 @@ impl DefinitionReader {
             cycles: false,
         });
         let mut type_maximum = i64::MAX;
+        let mut maximum = None;
         while !cursor.is_done() && !cursor.is_at(")") {
             let option = *cursor;
             if cursor.eat_any(&["start with", "start"]).is_some() {
@@ -129,7 +167,7 @@ impl DefinitionReader {
             } else if cursor.eat("minvalue") {
                 minimum = Some(cursor.read_integer()?);
             } else if cursor.eat("maxvalue") {
-                bounds.maximum = cursor.read_integer()?;
+                maximum = Some(cursor.read_integer()?);
             } else if cursor.eat("no maxvalue") {
                 bounds.maximum = type_maximum;
             } else if let Some(option) = cursor.eat_any(&["cycle", "no cycle"]) {
@@ -137,6 +175,10 @@ impl DefinitionReader {
             } else if cursor.eat("cache") {
                 cursor.read_integer()?;
             } else if cursor.eat("as") {
+                // The maximum of the former type gives way to that of the new one.
+                if is_type_maximum(bounds.maximum) {
+                    bounds.maximum = i64::MAX;
+                }
                 type_maximum = match cursor.read_name()?.as_str() {
                     "smallint" | "int2" => i16::MAX.into(),
                     "integer" | "int" | "int4" => i32::MAX.into(),
@@ -154,10 +196,12 @@ impl DefinitionReader {
             if sequence.start == 1 { minimum } else { sequence.start }
         }));
         bounds.minimum = minimum.unwrap_or(bounds.minimum);
-        bounds.maximum = bounds.maximum.min(type_maximum);
-        // A column's type enforces its own maximum.
-        let is_of_type = [i16::MAX.into(), i32::MAX.into(), i64::MAX].contains(&bounds.maximum);
-        sequence.bounds = (bounds.cycles || !is_of_type).then_some(bounds);
+        bounds.maximum = maximum.unwrap_or(bounds.maximum).min(type_maximum);
+        // `aerodb move` states the start and the maximum of a sequence, but not its minimum.
+        if minimum.is_none() && !bounds.cycles && is_type_maximum(bounds.maximum) {
+            bounds.minimum = bounds.minimum.min(sequence.start);
+        }
+        sequence.bounds = (bounds.cycles || bounds.maximum < i64::MAX).then_some(bounds);
         if sequence.bounds.is_some() && !(bounds.minimum..=bounds.maximum).contains(&sequence.start)
         {
             return Err(SqlError::new("22023", "START must be between MINVALUE and MAXVALUE"));

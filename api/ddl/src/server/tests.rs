@@ -8,6 +8,7 @@ mod alterations;
 mod dependencies;
 mod indexes;
 mod populated;
+mod sequences;
 mod settings;
 mod views;
 

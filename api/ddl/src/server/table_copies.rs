@@ -99,7 +99,7 @@ impl DefinitionReader {
             let alternative = "Add WITH NO DATA and an INSERT, or run it with `aerodb migration`.";
             return Err(start.locate(refuse("CREATE TABLE AS with data here", alternative)));
         }
-        let probe = format!("select * from ({}) copied where false", spell_query(query));
+        let probe = format!("select * from ({}) copied limit 0", spell_query(query));
         let result = run_probe(self.compile()?, &probe).map_err(|error| start.locate(error))?;
         let describe = |(name, column_type): &(String, SqlType)| {
             let written = spell_type(column_type);

@@ -91,3 +91,9 @@ fn a_column_is_converted_after_those_that_read_it() {
         sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE
     );
 }
+
+#[test]
+fn the_columns_of_a_query_are_found_without_running_it() {
+    let stored = define("create table t as select n from generate_series(1, 99999) n with no data");
+    assert_eq!(find_record(&stored, "t").columns[0].name, "n");
+}

@@ -17,6 +17,7 @@ mod constraints;
 mod cursor;
 pub(crate) mod database_settings;
 mod dependencies;
+mod domains;
 mod drops;
 mod export;
 mod foreign_keys;

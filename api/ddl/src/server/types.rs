@@ -6,13 +6,10 @@ use aerodb_sql::{SqlCatalog, SqlError, SqlResult, SqlStatement, SqlType};
 use sqlparser::dialect::PostgreSqlDialect;
 use sqlparser::parser::Parser;
 
-use super::constraints::CONSTRAINTS_MAX;
 use super::cursor::{StatementCursor, exceed, refuse};
-use super::model::{
-    ColumnType, ElementType, ModelCheck, ModelDomain, ObjectKey, choose_name, describe_key,
-};
+use super::model::{ColumnType, ElementType, ModelDomain, ObjectKey, describe_key};
 use super::reader::DefinitionReader;
-use super::tables::{COLUMN_OPTIONS, read_row_expression};
+use super::tables::COLUMN_OPTIONS;
 use crate::definitions::sql::type_text;
 
 /// The labels of one enum.
@@ -184,15 +181,7 @@ impl DefinitionReader {
             let name = cursor.eat("constraint").then(|| cursor.read_name()).transpose()?;
             match cursor.eat_any(&["not null", "null", "default", "check"]) {
                 Some("default") => domain.default = Some(cursor.read_expression(&COLUMN_OPTIONS)?),
-                Some("check") if domain.checks.len() >= CONSTRAINTS_MAX => {
-                    return Err(exceed("constraints_max", CONSTRAINTS_MAX));
-                }
-                Some("check") => {
-                    let is_taken = |name: &str| domain.checks.iter().any(|it| it.name == name);
-                    let name = name.unwrap_or_else(|| choose_name(&key.1, "", "check", is_taken));
-                    let expression = read_row_expression(cursor)?;
-                    domain.checks.push(ModelCheck { name, expression, is_unvalidated: false });
-                }
+                Some("check") => domain.add_check(cursor, &key, name)?,
                 Some(option) => domain.is_not_null = option == "not null",
                 None => return Err(cursor.refuse_next("Remove this clause.")),
             }

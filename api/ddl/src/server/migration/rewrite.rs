@@ -210,6 +210,13 @@ impl MigrationPlanner<'_, '_> {
         let mut reader = DefinitionReader::new(model.clone());
         (reader.compiled, reader.origin) = (Some(compiled), Some(0));
         reader.apply(&text)?;
+        if StatementCursor::new(&text, &tokenize(&text)).is_at("alter domain") {
+            let collections = rewrites.iter().map(|(name, _)| name).chain([&collection]);
+            for action in list_domain_actions(text, collections, &model, &reader.model) {
+                self.push(position, action);
+            }
+            return self.commit(&plan);
+        }
         let states =
             TableState::find(&model, &collection).zip(TableState::find(&reader.model, &collection));
         let moved = read_move(&text);
@@ -241,6 +248,27 @@ impl MigrationPlanner<'_, '_> {
 
 fn define(text: Option<String>, temporary: Option<TemporaryColumn>) -> StepAction {
     StepAction::Define { statements: text.into_iter().collect(), is_rewrite: true, temporary }
+}
+
+/// The steps for a new constraint of a domain, which any number of tables can use. As in
+/// [`list_fill_actions`], the rows are verified before and after the definition.
+fn list_domain_actions<'c>(
+    text: String,
+    collections: impl Iterator<Item = &'c String>,
+    before: &DefinitionModel,
+    after: &DefinitionModel,
+) -> Vec<StepAction> {
+    let mut verifications = Vec::new();
+    for collection in collections {
+        let old = TableState::find(before, collection);
+        if let Some(new) = TableState::find(after, collection) {
+            verifications.extend(new.verify_constraints(old.as_ref()));
+        }
+    }
+    let mut actions = verifications.clone();
+    actions.push(define(Some(text), None));
+    actions.extend(verifications);
+    actions
 }
 
 /// The steps for added and dropped columns, and for new constraints.

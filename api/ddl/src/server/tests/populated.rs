@@ -97,3 +97,31 @@ fn the_columns_of_a_query_are_found_without_running_it() {
     let stored = define("create table t as select n from generate_series(1, 99999) n with no data");
     assert_eq!(find_record(&stored, "t").columns[0].name, "n");
 }
+
+#[test]
+fn a_changed_domain_applies_to_every_table_that_uses_it() {
+    let mut stored =
+        define("create domain score as int; create table a (x score); create table b (x score)");
+    for (action, code) in [
+        ("add check (value <= 100)", sqlstate::CHECK_VIOLATION),
+        ("set not null", sqlstate::NOT_NULL_VIOLATION),
+    ] {
+        let actions = migrate(&mut stored, &format!("alter domain score {action}")).unwrap();
+        let verified = list_verified(&actions, code);
+        assert!(verified.contains(&"public.a") && verified.contains(&"public.b"), "{action}");
+    }
+    for action in [
+        "rename constraint score_check to capped",
+        "validate constraint capped",
+        "drop constraint capped",
+        "drop constraint if exists capped",
+        "drop not null",
+        "set default 5",
+    ] {
+        let actions = migrate(&mut stored, &format!("alter domain score {action}")).unwrap();
+        assert_eq!(actions.len(), 1, "{action}");
+    }
+    let record = find_record(&stored, "a");
+    assert!(record.checks.is_empty() && !record.columns[0].not_null);
+    assert_eq!(record.columns[0].expression, "5");
+}

@@ -6,7 +6,7 @@ use aerodb_engine::sql::AUTH_SERVICE_ROLE;
 use aerodb_sql::{SqlError, SqlResult};
 
 use super::cursor::{StatementCursor, exceed, refuse};
-use super::model::{API_ROLES, ModelTable, ObjectKey, is_key};
+use super::model::{API_ROLES, CHANNEL_OPERATIONS, ModelTable, ObjectKey, is_key};
 use super::reader::{DefinitionReader, report_missing_relation};
 use super::roles::is_internal_role;
 use super::sequence_grants::SEQUENCE_PRIVILEGES;
@@ -284,8 +284,9 @@ impl DefinitionReader {
         self.spend(changed / 8)
     }
 
-    /// Removes Supabase's own schemas or their tables from `objects`. Their privileges are fixed:
-    /// callers have all of them on files, subject to policies, and none on other tables.
+    /// Removes Supabase's own schemas or their tables from `objects`. Except on
+    /// `realtime.messages`, their privileges are fixed: callers have all of them on files, subject
+    /// to policies, and none on other tables.
     fn skip_service_objects(
         &mut self,
         objects: &mut Vec<ObjectKey>,
@@ -298,6 +299,10 @@ impl DefinitionReader {
         let skipped =
             objects.extract_if(.., |it| !is_app_schema(if are_schemas { &it.1 } else { &it.0 }));
         for key in skipped.collect::<Vec<_>>().iter().filter(|_| names_callers) {
+            if is_key(key, "realtime", "messages") || (are_schemas && key.1 == "realtime") {
+                self.change_channel_privileges(kind, change);
+                continue;
+            }
             let is_files = is_key(key, "storage", "objects") || are_schemas && key.1 == "storage";
             if is_files && kind.contains("table") {
                 let mut grants = change.list_table_grants();
@@ -323,6 +328,28 @@ impl DefinitionReader {
             }
         }
         self.spend(objects.len() / 8)
+    }
+
+    /// Applies a statement about `realtime.messages` or its schema.
+    fn change_channel_privileges(&mut self, kind: &str, change: &PrivilegeChange) {
+        if matches!(kind, "table" | "all tables in schema") {
+            let mut grants = change.list_table_grants();
+            grants.retain(|(role, operation)| {
+                API_ROLES.contains(&role.as_str()) && CHANNEL_OPERATIONS.contains(operation)
+            });
+            change.apply(&mut self.model.channel_grants, grants);
+        }
+        let is_ignored = if change.is_granted {
+            let is_custom = |role: &String| !API_ROLES.contains(&role.as_str());
+            kind == "table" && (!change.columns.is_empty() || change.roles.iter().any(is_custom))
+        } else {
+            kind == "schema" && change.includes("usage")
+        };
+        if is_ignored {
+            let message = "private channels follow only the privileges of anon, authenticated and \
+                           public on the whole table realtime.messages; grant or revoke those";
+            self.notify("warning", message.to_owned());
+        }
     }
 
     fn warn_of_service_role(&mut self) {

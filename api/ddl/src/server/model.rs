@@ -14,6 +14,8 @@ use crate::{ForeignKey, IntegerForm, PolicyStatement, ROW_OPERATIONS};
 const NAME_BYTES_MAX: usize = 63;
 /// The roles that default privileges can name.
 pub(super) const API_ROLES: [&str; 4] = ["public", "anon", "authenticated", "service_role"];
+/// The operations on `realtime.messages` that stand for receiving and sending.
+pub(super) const CHANNEL_OPERATIONS: [&str; 2] = ["select", "insert"];
 
 /// A schema and a name.
 pub(super) type ObjectKey = (String, String);
@@ -48,6 +50,8 @@ pub(super) struct DefinitionModel {
     pub(super) revoked_roles: BTreeSet<String>,
     /// Pairs of a custom role and an operation on `storage.objects`.
     pub(super) file_grants: BTreeSet<(String, &'static str)>,
+    /// Pairs of a role and an operation on `realtime.messages`.
+    pub(super) channel_grants: BTreeSet<(String, &'static str)>,
     pub(super) publication: super::publications::RealtimePublication,
     /// Pairs of a schema and a role with `USAGE` on it.
     pub(super) schema_usage: BTreeSet<(String, String)>,
@@ -223,6 +227,9 @@ impl DefinitionModel {
         }
         let usage = ["public", "anon", "authenticated"].map(|role| ("public".into(), role.into()));
         model.schema_usage.extend(usage);
+        for role in ["anon", "authenticated"] {
+            model.channel_grants.extend(CHANNEL_OPERATIONS.map(|it| (role.to_owned(), it)));
+        }
         let grants = super::sequence_grants::list_default_grants().into_iter();
         model.sequence_defaults.extend(grants.map(|(role, it)| ("public".to_owned(), role, it)));
         model

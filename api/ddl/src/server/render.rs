@@ -349,6 +349,10 @@ fn render_privileges(model: &DefinitionModel) -> Vec<String> {
             let (schema, role) = (quote_name(schema), quote_name(role));
             statements.push(format!("{verb} usage on schema {schema} {preposition} {role}"));
         }
+        for (role, operation) in first.channel_grants.difference(&second.channel_grants) {
+            statements
+                .push(format!("{verb} {operation} on realtime.messages {preposition} {role}"));
+        }
         let defaults = first.default_privileges.difference(&second.default_privileges);
         let defaults =
             defaults.map(|it| (it, if it.2 == "execute" { "functions" } else { "tables" }));

@@ -6,7 +6,7 @@ use aerodb_proto::SqlFunctionSource;
 use aerodb_sql::SqlStatement;
 use aerodb_sql::names::apply_edits;
 
-use super::model::DefinitionModel;
+use super::model::{CHANNEL_OPERATIONS, DefinitionModel};
 use super::validate::run_probe;
 use crate::PolicyStatement;
 use crate::definitions::tokens::{TokenCursor, tokenize};
@@ -64,6 +64,20 @@ fn combine_policies(policies: &[PolicyStatement], operation: &str) -> String {
     format!("{} and ({})", restrictive.join(" and "), permissive.join(" or "))
 }
 
+/// Pairs of a client role and an operation on `realtime.messages` that it has no privilege for.
+pub(super) fn list_channel_denials(model: &DefinitionModel) -> Vec<(&'static str, &'static str)> {
+    let mut denials = Vec::new();
+    for role in ["anon", "authenticated"] {
+        for operation in CHANNEL_OPERATIONS {
+            let is_held = |role: &str| model.channel_grants.contains(&(role.to_owned(), operation));
+            if !is_held(role) && !is_held("public") {
+                denials.push((role, operation));
+            }
+        }
+    }
+    denials
+}
+
 /// The function, if policies apply to channels. It comes with a warning if they cannot be
 /// evaluated, in which case it allows nothing.
 pub(super) fn render_channel_function(
@@ -72,7 +86,16 @@ pub(super) fn render_channel_function(
 ) -> Option<(SqlFunctionSource, Option<String>)> {
     let policies = model.service_policies.get(&("realtime".to_owned(), "messages".to_owned()));
     let policies = policies.filter(|all| model.postgres_rules && !all.is_empty())?;
-    let [receives, sends] = ["select", "insert"].map(|it| combine_policies(policies, it));
+    let [receives, sends] = CHANNEL_OPERATIONS.map(|operation| {
+        let mut conditions = Vec::new();
+        for (role, denied) in list_channel_denials(model) {
+            if denied == operation {
+                conditions.push(format!("current_user <> '{role}'"));
+            }
+        }
+        conditions.push(combine_policies(policies, operation));
+        conditions.join(" and ")
+    });
     let (schema, name) = CHANNEL_POLICY_FUNCTION;
     let head = format!("create function {schema}.{name}(text, text, text) returns boolean return");
     let mut source = format!(

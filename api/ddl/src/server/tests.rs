@@ -6,6 +6,7 @@ use super::*;
 
 mod alterations;
 mod dependencies;
+mod channels;
 mod indexes;
 mod populated;
 mod sequences;

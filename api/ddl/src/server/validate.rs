@@ -133,6 +133,8 @@ pub(super) fn refuse_level_10_forms(model: &DefinitionModel) -> SqlResult<()> {
     let mut columns = model.tables.values().flat_map(|table| &table.columns);
     let what = if columns.any(|column| column.stored_form.is_some()) {
         "adding or dropping an integer foreign key on a table with rows (aerodb.stored_as)"
+    } else if !super::service_policies::list_channel_denials(model).is_empty() {
+        "REVOKE on realtime.messages"
     } else {
         return Ok(());
     };

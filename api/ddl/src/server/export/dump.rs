@@ -98,8 +98,9 @@ pub fn plan_dump(
         if is_optional(&model, &object) {
             let attempt = render_attempt(&object.describe(), &join_statements(&object.create));
             statements.push(attempt);
-        } else if object.kind == ObjectKind::Policy
-            && model.service_policies.contains_key(&object.key)
+        } else if object.key.0 == "realtime"
+            || (object.kind == ObjectKind::Policy
+                && model.service_policies.contains_key(&object.key))
         {
             statements.push(platform::render_for_service_table(&object));
         } else if object.kind == ObjectKind::ForeignKey {

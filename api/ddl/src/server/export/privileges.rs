@@ -108,6 +108,14 @@ pub(super) fn add_privileges(model: &DefinitionModel, objects: &mut Vec<SchemaOb
         grants.extend(sequence.grants.clone().unwrap_or_else(list_default_grants));
         objects.push(describe_privileges(key, &format!("sequence {}", quote_key(key)), grants));
     }
+    let messages = ("realtime".to_owned(), "messages".to_owned());
+    for (role, operation) in super::super::service_policies::list_channel_denials(model) {
+        objects.push(SchemaObject::new(
+            (ObjectKind::Privileges, &messages, &format!("{operation} {role}")),
+            format!("revoke {operation} on realtime.messages from {role}"),
+            format!("grant {operation} on realtime.messages to {role}"),
+        ));
+    }
     let files = ("storage".to_owned(), "objects".to_owned());
     for (role, operation) in &model.file_grants {
         let name = quote_name(role);

@@ -62,6 +62,7 @@ mod test_script;
 mod tests;
 mod timeouts;
 mod translate;
+mod trigger_events;
 mod triggers;
 mod type_changes;
 mod types;

@@ -18,6 +18,7 @@ use super::model::{
 use super::reader::report_missing_relation;
 use super::records::has_integer_ids;
 use super::render::quote_key;
+use super::trigger_events::TriggerEvents;
 use crate::definitions::names::name_field;
 
 /// The work of one query on a database without rows.
@@ -120,7 +121,11 @@ pub(super) fn refuse_level_9_forms(model: &DefinitionModel) -> SqlResult<()> {
         "a partitioned table"
     } else if model.views.keys().any(|key| key.0 == aerodb_sql::MATERIALIZED_SCHEMA) {
         "a materialized view"
-    } else if model.service_triggers.iter().any(|it| super::model::mentions(it, "instead")) {
+    } else if model
+        .service_triggers
+        .iter()
+        .any(|source| TriggerEvents::read(source).is_ok_and(|it| it.is_instead))
+    {
         "an INSTEAD OF trigger"
     } else {
         return Ok(());

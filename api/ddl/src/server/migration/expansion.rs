@@ -5,7 +5,7 @@ use aerodb_sql::{SqlError, SqlResult};
 use super::super::blocks::is_defining;
 use super::super::catalog_views::uses_catalog;
 use super::super::changes::StoredState;
-use super::super::model::mentions;
+use super::super::cursor::StatementCursor;
 use super::super::queues::QUEUE_EXTENSION;
 use super::super::reader::DefinitionReader;
 use super::super::{ScriptStatement, StatementKind};
@@ -15,6 +15,13 @@ use crate::definitions::tokens::{TokenCursor, tokenize};
 /// The statements that all blocks of one file produce.
 const EXPANDED_BYTES_MAX: usize = 32 << 20;
 
+fn installs_queues(text: &str) -> bool {
+    let tokens = tokenize(text);
+    let mut cursor = StatementCursor::new(text, &tokens);
+    cursor.eat_any(&["create extension if not exists", "create extension"]).is_some()
+        && cursor.read_name().is_ok_and(|name| name == QUEUE_EXTENSION)
+}
+
 impl MigrationPlanner<'_, '_> {
     fn needs_expansion(&self, statements: &[ScriptStatement<'_>]) -> bool {
         let stored = self.catalog.definitions.functions.iter().map(|it| it.source.as_str());
@@ -22,8 +29,7 @@ impl MigrationPlanner<'_, '_> {
         let can_call = |it: &ScriptStatement<'_>| ["SELECT", "CALL", "DO"].contains(&&*it.command);
         statements.iter().any(|it| match it.kind {
             StatementKind::Definition => {
-                it.command == "DO"
-                    || (it.command == "CREATE EXTENSION" && mentions(it.text, QUEUE_EXTENSION))
+                it.command == "DO" || (it.command == "CREATE EXTENSION" && installs_queues(it.text))
             }
             _ => uses_catalog(TokenCursor(&tokenize(it.text))),
         }) || (statements.iter().any(can_call)

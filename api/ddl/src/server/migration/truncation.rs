@@ -4,9 +4,10 @@ use aerodb_sql::{SourcePosition, SqlResult};
 
 use super::super::ScriptStatement;
 use super::super::cursor::{StatementCursor, refuse};
-use super::super::model::{DefinitionModel, ObjectKey, describe_key, mentions, name_collection};
+use super::super::model::{DefinitionModel, ObjectKey, describe_key, name_collection};
 use super::super::records::{describe_table, is_id_counter};
 use super::super::render::{quote_always, quote_key, quote_string};
+use super::super::trigger_events::TriggerEvents;
 use super::rewrite::has_text_key;
 use super::{MigrationPlanner, RowSelection, StepAction};
 use crate::definitions::tokens::tokenize;
@@ -53,10 +54,13 @@ impl MigrationPlanner<'_, '_> {
             let next = pending.iter().position(is_free).unwrap_or(0);
             let key = pending.remove(next);
             let collection = name_collection(&key);
-            let mut triggers = model.triggers.get(&collection).into_iter().flatten();
-            let table =
-                model.tables.get(&key).filter(|_| !triggers.any(|it| mentions(it, "truncate")));
-            let Some(table) = table else {
+            for source in model.triggers.get(&collection).into_iter().flatten() {
+                if TriggerEvents::read(source)?.has_truncate {
+                    let what = format!("TRUNCATE of {} with a trigger", describe_key(&key));
+                    return Err(refuse(&what, ALTERNATIVE));
+                }
+            }
+            let Some(table) = model.tables.get(&key) else {
                 return Err(refuse(&format!("TRUNCATE of {}", describe_key(&key)), ALTERNATIVE));
             };
             if self.inputs.populated.contains(&collection) {

@@ -125,3 +125,15 @@ fn a_changed_domain_applies_to_every_table_that_uses_it() {
     assert!(record.checks.is_empty() && !record.columns[0].not_null);
     assert_eq!(record.columns[0].expression, "5");
 }
+
+#[test]
+fn only_a_trigger_on_truncate_prevents_it() {
+    for (events, is_refused) in [("update of truncate", false), ("insert or truncate", true)] {
+        let mut stored = define(&format!(
+            "create table t (truncate int);
+             create function f() returns trigger language plpgsql as 'begin return null; end';
+             create trigger audit after {events} on t execute function f()"
+        ));
+        assert_eq!(migrate(&mut stored, "truncate t").is_err(), is_refused, "{events}");
+    }
+}

@@ -366,3 +366,15 @@ fn a_block_can_test_for_a_foreign_server() {
     );
     assert_eq!(statements, ["create server remote foreign data wrapper files"]);
 }
+
+#[test]
+fn the_catalog_shows_disabled_triggers_and_the_order_of_keys() {
+    let mut cluster = TestCluster::create();
+    let script = "create index newest on teams (edited_at desc);
+        create function pass() returns trigger language plpgsql as 'begin return new; end';
+        create trigger passes before insert on teams for each row execute function pass();
+        alter table teams disable trigger passes";
+    cluster.migrate(script).unwrap();
+    cluster.assert_true("(select tgenabled = 'D' from pg_trigger where tgname = 'passes')");
+    cluster.assert_true("pg_get_indexdef('newest'::regclass) like '%(edited_at DESC)'");
+}

@@ -8,13 +8,14 @@ use aerodb_sql::{RowOperation, SqlCatalog, SqlFunction, SqlResult, SqlTable, Sql
 
 use super::super::cursor::StatementCursor;
 use super::super::model::{
-    API_ROLES, ColumnType, DefinitionModel, ElementType, ModelColumn, ModelTable, ObjectKey,
-    ValueSource,
+    API_ROLES, ColumnType, DefinitionModel, ElementType, IndexKey, ModelColumn, ModelTable,
+    ObjectKey, ValueSource,
 };
 use super::super::queues::QUEUE_EXTENSION;
 use super::super::reader::{BUILT_IN_EXTENSIONS, DefinitionReader};
 use super::super::render::{quote_key, quote_name, render_next_value, render_type};
 use super::super::routines::list_search_path;
+use super::super::triggers::read_plain_trigger;
 use super::expressions::normalize_expression;
 use crate::PolicyStatement;
 use crate::definitions::tokens::{TokenCursor, tokenize};
@@ -90,6 +91,11 @@ fn format_array(items: impl IntoIterator<Item = impl ToString>) -> String {
 
 fn join_names(names: &[String]) -> String {
     names.iter().map(|name| quote_name(name)).collect::<Vec<_>>().join(", ")
+}
+
+fn print_key(key: &IndexKey) -> String {
+    let printed = if key.is_expression { key.source.clone() } else { quote_name(&key.source) };
+    if key.is_descending { printed + " DESC" } else { printed }
 }
 
 fn list_positions(table: &ModelTable, names: &[String]) -> String {
@@ -387,24 +393,32 @@ impl ViewRows<'_> {
         });
         let all = others.chain(Some(primary).filter(|_| !table.primary_key.is_empty()));
         for (name, keys, is_unique, method, condition) in all {
-            let covering =
-                table.indexes.iter().find(|it| it.name == *name && !it.included.is_empty());
+            let declared = table.indexes.iter().find(|it| it.name == *name);
+            let covering = declared.filter(|it| !it.included.is_empty());
+            let printed_keys = match declared {
+                Some(index) => index.keys.iter().map(print_key).collect::<Vec<_>>().join(", "),
+                None => join_names(&keys),
+            };
             let definition = format!(
-                "CREATE {}INDEX {} ON {} USING {method} ({}){}{}",
+                "CREATE {}INDEX {} ON {} USING {method} ({printed_keys}){}{}{}",
                 if is_unique { "UNIQUE " } else { "" },
                 quote_name(name),
                 quote_key(key),
-                keys.join(", "),
                 covering
                     .map(|it| format!(" INCLUDE ({})", join_names(&it.included)))
                     .unwrap_or_default(),
+                if declared.is_some_and(|it| it.has_equal_nulls) {
+                    " NULLS NOT DISTINCT"
+                } else {
+                    ""
+                },
                 condition.map(|it| format!(" WHERE ({it})")).unwrap_or_default()
             );
             let index = (key.0.clone(), name.clone());
             self.add_relation(&index, "i", &definition, ["false", NULL]);
             self.add("pg_indexes", &[&key.0, &key.1, name, &definition]);
             let (index, oid) = (format_oid(&index), format_oid(key));
-            let flags = [is_unique, *name == table.primary_key_name].map(format_flag);
+            let flags = [is_unique, declared.is_none_or(|it| it.is_primary)].map(format_flag);
             let (positions, condition) = (list_positions(table, &keys), condition.unwrap_or(NULL));
             self.add(
                 "pg_index",
@@ -416,10 +430,13 @@ impl ViewRows<'_> {
     /// `rest` has the values of `pg_constraint` from `convalidated` on.
     fn add_constraint(&mut self, key: &ObjectKey, name: &str, definition: &str, rest: &[&str]) {
         let kind = definition.split(" (").next().unwrap_or_default();
-        let (table, letter) = (format_oid(key), kind[..1].to_lowercase());
+        let table = format_oid(key);
+        let letter = if kind == "EXCLUDE" { "x".to_owned() } else { kind[..1].to_lowercase() };
         let oid = format!("{name} on {table}");
         self.add("pg_constraint", &[&[&*oid, name, &table, &key.0, &letter][..], rest].concat());
-        self.add("table_constraints", &[&key.0, &key.0, &key.1, name, kind]);
+        if kind != "EXCLUDE" {
+            self.add("table_constraints", &[&key.0, &key.0, &key.1, name, kind]);
+        }
         self.add_object("constraint", &oid, definition);
     }
 
@@ -431,7 +448,14 @@ impl ViewRows<'_> {
 
     fn add_constraints(&mut self, model: &DefinitionModel, key: &ObjectKey, table: &ModelTable) {
         let unique = table.indexes.iter().filter(|it| it.is_constraint).map(|it| {
-            (&it.name, "UNIQUE", it.keys.iter().map(|key| key.source.clone()).collect::<Vec<_>>())
+            let kind = if it.is_primary {
+                "PRIMARY KEY"
+            } else if it.operators.is_empty() {
+                "UNIQUE"
+            } else {
+                "EXCLUDE"
+            };
+            (&it.name, kind, it.keys.iter().map(|key| key.source.clone()).collect::<Vec<_>>())
         });
         let primary = (&table.primary_key_name, "PRIMARY KEY", table.primary_key.clone());
         for (name, kind, columns) in unique.chain(Some(primary).filter(|it| !it.2.is_empty())) {
@@ -475,7 +499,9 @@ impl ViewRows<'_> {
             let is_text = types.all(|column| render_type(&column.column_type) == "text");
             let clause = format!("(({}))", normalize_expression(&check.expression, is_text));
             let rest = [format_flag(!check.is_unvalidated), &list_positions(table, &columns)];
-            self.add_constraint(key, &check.name, &format!("CHECK {clause}"), &rest);
+            let validity = if check.is_unvalidated { " NOT VALID" } else { "" };
+            let definition = format!("CHECK {clause}{validity}");
+            self.add_constraint(key, &check.name, &definition, &rest);
             self.add_usage("constraint_column_usage", key, &check.name, &columns);
             self.add("check_constraints", &[&key.0, &check.name, &clause]);
         }
@@ -598,7 +624,10 @@ impl ViewRows<'_> {
             cursor.take_until(&["execute"]);
             cursor.eat_any(&["execute function", "execute procedure"]);
             let function = cursor.read_key().map(|it| format_oid(&it) + "()").unwrap_or_default();
-            self.add("pg_trigger", &[&oid, name, &relation, &function, "false", "O"]);
+            let plain = read_plain_trigger(source).ok();
+            let state = if plain.as_ref().is_some_and(|it| it.is_disabled) { "D" } else { "O" };
+            let source = plain.as_ref().map_or(source, |it| it.source.as_str());
+            self.add("pg_trigger", &[&oid, name, &relation, &function, "false", state]);
             self.add_object("trigger", &oid, source);
             let events = [RowOperation::Insert, RowOperation::Update, RowOperation::Delete];
             for (event, word) in events.into_iter().zip(["INSERT", "UPDATE", "DELETE"]) {

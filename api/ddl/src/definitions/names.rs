@@ -45,10 +45,19 @@ pub fn is_app_schema(schema: &str) -> bool {
     !FOREIGN_SCHEMAS.contains(&schema) && !schema.starts_with("pg_")
 }
 
+/// The one schema of Supabase in which migrations can create tables and sequences.
+pub(crate) const EXTENSIONS_SCHEMA: &str = "extensions";
+
+/// Whether a table is the app's. In a source database, the tables in [`EXTENSIONS_SCHEMA`] are
+/// taken for those of extensions.
+pub(crate) fn is_app_table(schema: &DatabaseSchema, table: &TableSchema) -> bool {
+    is_app_schema(&table.schema) || (schema.runs_in_server && table.schema == EXTENSIONS_SCHEMA)
+}
+
 /// The tables that become collections, with the names of these.
 pub(crate) fn collections(schema: &DatabaseSchema) -> Vec<(&TableSchema, String)> {
     let (mut named, mut taken) = (Vec::new(), HashSet::new());
-    for table in schema.tables.iter().filter(|table| is_app_schema(&table.schema)) {
+    for table in schema.tables.iter().filter(|table| is_app_table(schema, table)) {
         let name = match table.schema.as_str() {
             "public" => table.name.clone(),
             other => format!("{other}_{}", table.name),

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::names::{RowKey, collection_of, collections, field_of, is_app_schema};
+use super::names::{RowKey, collection_of, collections, field_of, is_app_table};
 use crate::plan::{NoteKind, PlanNote};
 use crate::{DatabaseSchema, ForeignKey, IntegerForm, TableSchema};
 
@@ -31,7 +31,7 @@ type LostKey<'s> = (&'s TableSchema, PlanNote);
 pub(crate) fn is_sql_key(schema: &DatabaseSchema, key: &ForeignKey) -> bool {
     let target = schema.tables.iter().find(|it| it.schema == key.table.0 && it.name == key.table.1);
     target.is_some_and(|target| {
-        is_app_schema(&target.schema) && !key.references_id(&target.primary_key)
+        is_app_table(schema, target) && !key.references_id(&target.primary_key)
     })
 }
 

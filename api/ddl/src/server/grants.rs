@@ -11,7 +11,7 @@ use super::reader::{DefinitionReader, report_missing_relation};
 use super::roles::is_internal_role;
 use super::sequence_grants::SEQUENCE_PRIVILEGES;
 use crate::ROW_OPERATIONS;
-use crate::definitions::names::is_app_schema;
+use crate::definitions::names::{EXTENSIONS_SCHEMA, is_app_schema};
 use crate::tables::COLUMN_OPERATIONS;
 
 /// The roles in one statement.
@@ -296,9 +296,13 @@ impl DefinitionReader {
         let are_schemas = kind.ends_with("schema");
         let names_callers =
             change.roles.iter().any(|role| role != "service_role" && role != AUTH_SERVICE_ROLE);
-        let skipped =
-            objects.extract_if(.., |it| !is_app_schema(if are_schemas { &it.1 } else { &it.0 }));
-        for key in skipped.collect::<Vec<_>>().iter().filter(|_| names_callers) {
+        let is_skipped = |key: &mut ObjectKey| match kind {
+            "schema" => !is_app_schema(&key.1),
+            _ if are_schemas => !is_app_schema(&key.1) && key.1 != EXTENSIONS_SCHEMA,
+            _ => self.model.is_service_relation(key),
+        };
+        let skipped: Vec<_> = objects.extract_if(.., is_skipped).collect();
+        for key in skipped.iter().filter(|_| names_callers) {
             if is_key(key, "realtime", "messages") || (are_schemas && key.1 == "realtime") {
                 self.change_channel_privileges(kind, change);
                 continue;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use aerodb_proto::{SqlApiSettings, SqlFunctionSource, SqlSequenceBounds, SqlViewSource};
 use aerodb_sql::{SqlError, SqlResult};
 
-use crate::definitions::names::free_name;
+use crate::definitions::names::{EXTENSIONS_SCHEMA, free_name, is_app_schema};
 use crate::definitions::tokens::tokenize;
 use crate::tables::ConstraintTiming;
 use crate::{ForeignKey, IntegerForm, PolicyStatement, ROW_OPERATIONS};
@@ -236,11 +236,11 @@ impl DefinitionModel {
     }
 
     /// Whether `service_role` has `USAGE` on `schema`. It needs a grant only under PostgreSQL's
-    /// rules, and never for `public` or the queries of materialized views.
+    /// rules, and never for `public`, `extensions` or the queries of materialized views.
     pub(super) fn can_service_use(&self, schema: &str) -> bool {
         let is_held = |role: &str| self.schema_usage.contains(&(schema.into(), role.into()));
         !self.postgres_rules
-            || ["public", aerodb_sql::MATERIALIZED_SCHEMA].contains(&schema)
+            || ["public", EXTENSIONS_SCHEMA, aerodb_sql::MATERIALIZED_SCHEMA].contains(&schema)
             || is_held("service_role")
             || is_held("public")
     }
@@ -254,6 +254,13 @@ impl DefinitionModel {
     pub(super) fn is_exposed(&self, schema: &str) -> bool {
         (schema == "public" && !self.api_settings.hides_public)
             || self.exposed_schemas.contains(schema)
+    }
+
+    /// Whether a name is in one of Supabase's schemas, and is not a table or sequence of the app.
+    pub(super) fn is_service_relation(&self, key: &ObjectKey) -> bool {
+        !(is_app_schema(&key.0)
+            || self.tables.contains_key(key)
+            || self.sequences.contains_key(key))
     }
 
     pub(super) fn is_native(&self, key: &ObjectKey) -> bool {

@@ -20,7 +20,7 @@ impl DefinitionReader {
         }
         // Earlier versions stored policies for queues, which did not exist.
         let is_orphan = self.is_loading() && key.0 == QUEUE_EXTENSION && !self.has_table(key);
-        if !is_app_schema(&key.0) || is_orphan {
+        if self.model.is_service_relation(key) || is_orphan {
             return Ok(self.model.service_policies.entry(key.clone()).or_default());
         }
         let alternative = "Use `aerodb policy`, or /admin/collections/NAME/policies.";

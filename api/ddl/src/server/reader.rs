@@ -10,7 +10,7 @@ use super::model::{DefinitionModel, ModelTable, ObjectKey, StatementOrigin, desc
 use super::script::{
     START, advance_position, clears_search_path, find_definition_block, shift_error,
 };
-use crate::definitions::names::is_app_schema;
+use crate::definitions::names::{EXTENSIONS_SCHEMA, is_app_schema};
 use crate::definitions::tokens::tokenize;
 
 /// The size of one statement.
@@ -332,6 +332,11 @@ impl DefinitionReader {
         if self.is_loading() { Ok(()) } else { self.require_known_schema(name) }
     }
 
+    /// Fails unless tables and sequences can be created in the schema.
+    pub(super) fn require_table_schema(&self, name: &str) -> SqlResult<()> {
+        if name == EXTENSIONS_SCHEMA { Ok(()) } else { self.require_own_schema(name) }
+    }
+
     /// Whether SQL can name this table, whoever created it.
     pub(super) fn has_table(&self, key: &ObjectKey) -> bool {
         self.model.tables.contains_key(key)
@@ -352,7 +357,7 @@ impl DefinitionReader {
             let what = format!("this statement on \"{name}\", which SQL did not create,");
             return Err(refuse(&what, alternative));
         }
-        if !is_app_schema(&key.0) {
+        if self.model.is_service_relation(key) {
             let alternative = "Only triggers on auth.users and storage.objects, and policies on \
                                storage.objects, can be defined in Supabase's schemas.";
             return Err(refuse(&format!("this statement on {name}"), alternative));

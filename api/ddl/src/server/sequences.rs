@@ -106,7 +106,7 @@ impl DefinitionReader {
         key: ObjectKey,
         mut sequence: ModelSequence,
     ) -> SqlResult<ObjectKey> {
-        self.require_own_schema(&key.0)?;
+        self.require_table_schema(&key.0)?;
         if self.model.has_relation(&key) {
             return Err(report_duplicate_relation(&key));
         }

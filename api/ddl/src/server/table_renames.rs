@@ -50,7 +50,7 @@ impl DefinitionReader {
     }
 
     pub(super) fn rename_table(&mut self, from: &ObjectKey, to: &ObjectKey) -> SqlResult<()> {
-        self.require_own_schema(&to.0)?;
+        self.require_table_schema(&to.0)?;
         if self.model.has_relation(to) {
             return Err(report_duplicate_relation(to));
         }

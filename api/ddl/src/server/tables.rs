@@ -47,7 +47,7 @@ pub(super) const USE_COLLECTION_API: &str =
 impl DefinitionReader {
     pub(super) fn create_table(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
         let (is_optional, key) = (cursor.eat("if not exists"), cursor.read_key()?);
-        self.require_own_schema(&key.0)?;
+        self.require_table_schema(&key.0)?;
         if self.model.has_relation(&key) {
             cursor.take_until(&[]);
             return self.fail_unless(is_optional, report_duplicate_relation(&key));
@@ -277,7 +277,7 @@ impl DefinitionReader {
             "set unlogged",
             "set without cluster",
         ];
-        let is_always_secured = self.model.is_native(key) || !is_app_schema(&key.0);
+        let is_always_secured = self.model.is_native(key) || self.model.is_service_relation(key);
         if cursor.eat_any(&inert).is_some()
             || (is_always_secured && cursor.eat("enable row level security"))
         {

@@ -7,6 +7,7 @@ use super::*;
 mod alterations;
 mod dependencies;
 mod channels;
+mod extension_tables;
 mod indexes;
 mod populated;
 mod sequences;

@@ -18,6 +18,7 @@ use super::roles::is_server_role;
 use super::routines::list_search_path;
 use super::row_constraints::{adapt_constraints, lacks_native_form};
 use crate::definitions::columns::COMPOSITE_TYPE;
+use crate::definitions::names::EXTENSIONS_SCHEMA;
 use crate::definitions::tokens::{TokenCursor, tokenize};
 use crate::{
     DatabaseSchema, ProjectPlan, Routine, SchemaGrant, SqlStatement, TableColumn, TableGrant,
@@ -108,6 +109,12 @@ fn describe_database(model: &DefinitionModel, compiled: &SqlSchema) -> DatabaseS
         role: role.clone(),
         revoked: false,
     }));
+    // As in Supabase, every role can use this schema.
+    schema.schema_grants.push(SchemaGrant {
+        schema: EXTENSIONS_SCHEMA.to_owned(),
+        role: public(),
+        revoked: false,
+    });
     let functions = compiled.catalog().functions();
     let names: BTreeSet<_> = functions
         .map(|function| function.name())

@@ -19,7 +19,7 @@ use super::reader::report_missing_relation;
 use super::records::has_integer_ids;
 use super::render::quote_key;
 use super::trigger_events::TriggerEvents;
-use crate::definitions::names::name_field;
+use crate::definitions::names::{EXTENSIONS_SCHEMA, name_field};
 
 /// The work of one query on a database without rows.
 const PROBE_LIMITS: SqlLimits = SqlLimits { steps_max: 20_000, ..SqlLimits::READING };
@@ -140,6 +140,9 @@ pub(super) fn refuse_level_10_forms(model: &DefinitionModel) -> SqlResult<()> {
         "adding or dropping an integer foreign key on a table with rows (aerodb.stored_as)"
     } else if !super::service_policies::list_channel_denials(model).is_empty() {
         "REVOKE on realtime.messages"
+    } else if model.tables.keys().chain(model.sequences.keys()).any(|it| it.0 == EXTENSIONS_SCHEMA)
+    {
+        "a table or sequence in the schema extensions"
     } else {
         return Ok(());
     };

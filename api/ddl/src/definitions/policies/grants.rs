@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::denials::PolicyFailure;
 use super::{DatabaseFacts, PolicyRule};
-use crate::definitions::names::is_app_schema;
+use crate::definitions::names::is_app_table;
 use crate::plan::{NoteKind, PlanNote};
 use crate::{AccessRestriction, DatabaseSchema, ROW_OPERATIONS, TableGrant, TableSchema};
 
@@ -53,7 +53,7 @@ impl TableAccess {
             restrictions: Vec::new(),
             failures: Vec::new(),
             is_unexposed: false,
-            is_known: is_whole && is_app_schema(&table.schema),
+            is_known: is_whole && is_app_table(schema, table),
             assumes_membership: !schema.has_postgres_rules,
         };
         for grant in grants {

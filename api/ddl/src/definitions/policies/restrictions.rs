@@ -5,7 +5,7 @@ use super::denials::{PolicyFailure, list_policy_failures};
 use super::grants::{CALLERS, TableAccess};
 use super::guards::{guard_checks, guard_triggers};
 use super::{DatabaseFacts, describe_callers};
-use crate::definitions::names::is_app_schema;
+use crate::definitions::names::{is_app_schema, is_app_table};
 use crate::definitions::routines::{find_routines, may_use_schema, raises_error};
 use crate::definitions::tokens::{TokenCursor, tokenize};
 use crate::plan::{NoteKind, PlanNote};
@@ -102,7 +102,7 @@ fn of_schema(table: &TableSchema, reason: String, advice: &str) -> AccessRestric
 fn unexposed_schema(table: &TableSchema, schema: &DatabaseSchema) -> Option<AccessRestriction> {
     let name = &table.schema;
     let is_served = schema.served_schemas.as_ref().is_none_or(|served| served.contains(name));
-    if !is_app_schema(name) || schema.is_exposed(name) {
+    if !is_app_table(schema, table) || schema.is_exposed(name) {
         return None;
     }
     let reason = if is_served {

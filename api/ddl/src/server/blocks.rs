@@ -9,6 +9,7 @@ mod host;
 mod statements;
 #[cfg(test)]
 mod tests;
+mod text_uses;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;

@@ -1,6 +1,8 @@
 //! The parts of PostgreSQL's catalog that migrations read, as tables and functions that exist only
 //! while a block is planned. An OID is the object's name, as a cast to `regclass` prints it.
 
+mod approximate_text;
+mod exact_text;
 mod expressions;
 mod rows;
 
@@ -10,6 +12,8 @@ use aerodb_sql::{
     ColumnDefinition, ColumnSource, IndexDefinition, IndexKind, SqlCatalog, SqlResult,
     SqlStatement, SqlTable, SqlType, TableDefinition, TableField, split_script,
 };
+
+pub(super) use approximate_text::{ApproximateText, ApproximateTexts, TextPattern};
 
 use crate::definitions::tokens::{SqlToken, TokenCursor, tokenize};
 
@@ -212,6 +216,13 @@ pub(super) fn add_catalog_objects(mut catalog: SqlCatalog) -> SqlResult<SqlCatal
 /// Whether the planner has the rows of this table.
 pub(super) fn is_catalog_table(table: &SqlTable) -> bool {
     load_objects().is_ok_and(|all| all.tables.iter().any(|it| std::ptr::eq(&**it, table)))
+}
+
+/// Whether a column of a view has the text of a definition or an expression.
+pub(super) fn is_definition_column(name: &str) -> bool {
+    const NAMES: &str = "adbin check_clause column_default definition indexdef indpred polqual \
+                         polwithcheck qual view_definition with_check";
+    NAMES.split(' ').any(|it| it == name)
 }
 
 fn is_catalog_call(at: TokenCursor<'_>) -> bool {

@@ -14,8 +14,8 @@ use aerodb_sql::{
 use sha2::{Digest, Sha256};
 
 use super::super::catalog_views::{
-    BUCKETS, add_catalog_objects, check_dependency_query, is_catalog_table, load_bare_catalog,
-    replace_catalog_names, uses_catalog,
+    ApproximateTexts, BUCKETS, add_catalog_objects, check_dependency_query, is_catalog_table,
+    is_definition_column, load_bare_catalog, replace_catalog_names, uses_catalog,
 };
 use super::super::cursor::{advise, exceed, refuse};
 use super::super::materialized_views::split_creation;
@@ -27,6 +27,7 @@ use super::super::script::{StatementKind, classify_script, find_definition_block
 use super::BlockContext;
 use super::deferral::{DividedBlock, MARKER};
 use super::statements::{insert_parameters, quote_text, render_scan, render_statements};
+use super::text_uses::{ScannedTexts, check_text_uses};
 use crate::definitions::tokens::{TokenCursor, tokenize};
 
 /// The work of a block's control flow, and of each of its queries.
@@ -71,6 +72,10 @@ pub(super) struct BlockHost<'h> {
     /// The current definitions with the views, and rows by table, until the next definition.
     catalog: Option<Rc<SqlCatalog>>,
     view_rows: BTreeMap<String, Vec<Vec<SqlValue>>>,
+    /// The strings so far that PostgreSQL would print differently.
+    approximations: ApproximateTexts,
+    /// Those that the running query has read.
+    scanned_texts: ScannedTexts,
     /// Whether the leader can repeat the running query.
     is_repeatable: bool,
     /// The scans of tables that the running query has made, each as a query.
@@ -132,6 +137,8 @@ impl<'h> BlockHost<'h> {
             savepoints: Vec::new(),
             catalog: None,
             view_rows: BTreeMap::new(),
+            approximations: ApproximateTexts::new(),
+            scanned_texts: ScannedTexts::new(),
             is_repeatable: false,
             assumed_scans: BTreeSet::new(),
             is_volatile: Cell::new(false),
@@ -342,6 +349,10 @@ impl SqlHost for BlockHost<'_> {
         self.is_repeatable = !is_write && !uses_catalog(tokens);
         let was_repeatable = self.is_repeatable;
         let result = self.run_query(query, &replace_catalog_names(source));
+        let scanned = std::mem::take(&mut self.scanned_texts);
+        if let Ok(result) = &result {
+            check_text_uses(query, result, scanned, &mut self.approximations)?;
+        }
         if self.is_volatile.take() && self.context.is_none() {
             return Err(require_migration());
         }
@@ -444,11 +455,13 @@ impl SqlHost for BlockHost<'_> {
             return Ok(ScanPage { rows: self.list_buckets()?, ..ScanPage::default() });
         }
         if !self.view_rows.contains_key(name) {
-            let rows = self.reader.list_view_rows(table)?;
+            let rows = self.reader.list_view_rows(table, &mut self.approximations)?;
             self.view_rows.insert(name.clone(), rows);
         }
         let all = &self.view_rows[name];
         meter.spend(all.len().div_ceil(VIEW_ROWS_PER_STEP))?;
+        let columns = &table.definition.columns;
+        let has_text: Vec<_> = columns.iter().map(|it| is_definition_column(&it.name)).collect();
         let can_match = |row: &&Vec<SqlValue>| {
             request.conditions.iter().all(|it| match it {
                 ScanCondition::Test(ScanTest {
@@ -456,12 +469,26 @@ impl SqlHost for BlockHost<'_> {
                     functions: [],
                     operator: ScanOperator::Equal,
                     value: value @ SqlValue::Text(_),
-                }) => row[*at] == *value,
+                }) => has_text[*at] || row[*at] == *value,
                 _ => true,
             })
         };
-        let rows = all.iter().filter(can_match);
-        let rows = rows.map(|row| StoredRow { key: "".into(), values: row.clone() }).collect();
+        let rows: Vec<_> = all.iter().filter(can_match).collect();
+        for (at, column) in columns.iter().enumerate() {
+            if !has_text[at] || request.columns.is_some_and(|read| !read[at]) {
+                continue;
+            }
+            for row in &rows {
+                if let SqlValue::Text(text) = &row[at]
+                    && let Some(approximate) = self.approximations.get(&**text)
+                {
+                    let texts = self.scanned_texts.entry(column.name.clone()).or_default();
+                    texts.insert(text.to_string(), approximate.clone());
+                }
+            }
+        }
+        let rows =
+            rows.into_iter().map(|row| StoredRow { key: "".into(), values: row.clone() }).collect();
         Ok(ScanPage { rows, ..ScanPage::default() })
     }
 

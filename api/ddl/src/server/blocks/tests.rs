@@ -378,3 +378,46 @@ fn the_catalog_shows_disabled_triggers_and_the_order_of_keys() {
     cluster.assert_true("(select tgenabled = 'D' from pg_trigger where tgname = 'passes')");
     cluster.assert_true("pg_get_indexdef('newest'::regclass) like '%(edited_at DESC)'");
 }
+
+#[test]
+fn simple_conditions_are_printed_as_in_postgres() {
+    let mut cluster = TestCluster::create();
+    let script = "create policy staff on teams
+        using (auth.role() in ('a', 'b') and id != 0 and not edited_at is null)";
+    cluster.migrate(script).unwrap();
+    cluster.assert_true(
+        "exists (select 1 from pg_policies where qual = '((auth.role() = ANY \
+         (ARRAY[''a''::text, ''b''::text])) AND (id <> 0) AND (NOT (edited_at IS NULL)))')",
+    );
+}
+
+#[test]
+fn a_block_cannot_depend_on_the_spelling_of_approximate_text() {
+    let mut cluster = TestCluster::create();
+    cluster.migrate("create policy named on teams using (title = 'core')").unwrap();
+    for test in ["is not null", "like '%title%'", "not like '%owner%'", "<> 'true'", "~ 'core'"] {
+        let query = format!("(select qual {test} from pg_policies where policyname = 'named')");
+        cluster.assert_true(&query);
+    }
+    for body in [
+        "perform 1 from pg_policies where qual = '((title)::text = ''core''::text)'",
+        "perform 1 from pg_policies where qual like '%title = %'",
+        "perform length(q) from (select pg_get_expr(polqual, polrelid) as q from pg_policy) p",
+        "for r in select * from pg_policies loop
+           t := lower(r.qual); if t like '%::text%' then create schema hit; end if; end loop",
+    ] {
+        let script = format!(
+            "do $$ declare r record; t text; begin {body}; exception when others then null; end $$"
+        );
+        let error = cluster.migrate(&script).expect_err(body);
+        assert!(error.message.contains("prints differently"), "{body}: {error}");
+    }
+    let statements = cluster.list_statements(
+        "do $$ declare r record; begin
+           for r in select * from pg_policies where tablename = 'teams' loop
+             execute format('create policy again on teams using (%s)', r.qual);
+           end loop;
+         end $$",
+    );
+    assert_eq!(statements.len(), 1, "{statements:?}");
+}

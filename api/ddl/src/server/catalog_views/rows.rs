@@ -1,6 +1,7 @@
 //! The rows of the catalog views, from the current definitions.
 
 mod platform;
+mod texts;
 
 use std::collections::BTreeSet;
 
@@ -13,9 +14,11 @@ use super::super::model::{
 };
 use super::super::queues::QUEUE_EXTENSION;
 use super::super::reader::{BUILT_IN_EXTENSIONS, DefinitionReader};
-use super::super::render::{quote_key, quote_name, render_next_value, render_type};
+use super::super::render::{quote_key, quote_name, quote_string, render_type};
 use super::super::routines::list_search_path;
 use super::super::triggers::read_plain_trigger;
+use super::approximate_text::ApproximateTexts;
+use super::exact_text::print_default;
 use super::expressions::normalize_expression;
 use crate::PolicyStatement;
 use crate::definitions::tokens::{TokenCursor, tokenize};
@@ -68,6 +71,7 @@ const ROUTINE_VIEWS: [&str; 6] =
 struct ViewRows<'v> {
     view: &'v SqlTable,
     rows: Vec<SqlResult<Vec<SqlValue>>>,
+    approximations: &'v mut ApproximateTexts,
 }
 
 fn format_oid((schema, name): &ObjectKey) -> String {
@@ -114,14 +118,15 @@ fn abbreviate_action(action: &str) -> &'static str {
 }
 
 impl DefinitionReader {
-    /// The rows of a view for the current definitions.
+    /// The rows of a view for the current definitions. Adds their inexact text to `approximations`.
     pub(in crate::server) fn list_view_rows(
         &mut self,
         view: &SqlTable,
+        approximations: &mut ApproximateTexts,
     ) -> SqlResult<Vec<Vec<SqlValue>>> {
         self.collect_routines();
         self.spend(self.measure_model())?;
-        let mut rows = ViewRows { view, rows: Vec::new() };
+        let mut rows = ViewRows { view, rows: Vec::new(), approximations };
         if ROUTINE_VIEWS.contains(&view.definition.name.as_str()) {
             let compiled = self.compile()?;
             compiled.catalog().functions().for_each(|function| rows.add_function(function));
@@ -140,9 +145,9 @@ impl DefinitionReader {
             for (column, number) in table.columns.iter().zip(1..) {
                 rows.add_column(&self.model, key, column, number);
             }
-            rows.add_indexes(key, table);
+            rows.add_indexes(&self.model, key, table);
             rows.add_constraints(&self.model, key, table);
-            table.policies.iter().for_each(|policy| rows.add_policy(key, policy));
+            table.policies.iter().for_each(|policy| rows.add_policy(&self.model, key, policy));
             rows.add_table_grants(key, table);
         }
         if let Some(compiled) = &self.compiled {
@@ -247,6 +252,7 @@ impl ViewRows<'_> {
         }
         for (key, view) in &model.views {
             let options = format_array(view.is_invoker.then_some("security_invoker=true"));
+            self.mark_approximate(model, key, &view.query);
             self.add_relation(key, "v", &view.query, ["false", &options]);
             self.add("pg_views", &[&key.0, &key.1, &view.query]);
             self.add("views", &[&key.0, &key.1, &view.query]);
@@ -355,8 +361,16 @@ impl ViewRows<'_> {
             _ => (null(), null(), null(), -1),
         };
         let (default, identity, generated) = match &column.source {
-            ValueSource::Default(expression) => (expression.clone(), "", ""),
-            ValueSource::Sequence(sequence) => (render_next_value(sequence), "", ""),
+            ValueSource::Default(expression) => {
+                let exact = print_default(expression, column);
+                if exact.is_none() {
+                    self.add_approximation(expression, &format!("{rendered} {printed}"));
+                }
+                (exact.unwrap_or_else(|| expression.clone()), "", "")
+            }
+            ValueSource::Sequence(sequence) => {
+                (format!("nextval({}::regclass)", quote_string(&format_oid(sequence))), "", "")
+            }
             ValueSource::Identity { is_always, .. } => {
                 (null(), if *is_always { "a" } else { "d" }, "")
             }
@@ -385,7 +399,7 @@ impl ViewRows<'_> {
         }
     }
 
-    fn add_indexes(&mut self, key: &ObjectKey, table: &ModelTable) {
+    fn add_indexes(&mut self, model: &DefinitionModel, key: &ObjectKey, table: &ModelTable) {
         let primary = (&table.primary_key_name, table.primary_key.clone(), true, "btree", None);
         let others = table.indexes.iter().map(|it| {
             let keys = it.keys.iter().map(|key| key.source.clone()).collect();
@@ -394,6 +408,9 @@ impl ViewRows<'_> {
         let all = others.chain(Some(primary).filter(|_| !table.primary_key.is_empty()));
         for (name, keys, is_unique, method, condition) in all {
             let declared = table.indexes.iter().find(|it| it.name == *name);
+            let condition = condition.map(|it| self.describe_condition(model, key, it));
+            let is_exact = condition.as_ref().is_none_or(|it| it.is_exact);
+            let condition = condition.as_ref().map(|it| it.text.as_str());
             let covering = declared.filter(|it| !it.included.is_empty());
             let printed_keys = match declared {
                 Some(index) => index.keys.iter().map(print_key).collect::<Vec<_>>().join(", "),
@@ -412,8 +429,17 @@ impl ViewRows<'_> {
                 } else {
                     ""
                 },
-                condition.map(|it| format!(" WHERE ({it})")).unwrap_or_default()
+                condition.map(|it| format!(" WHERE {it}")).unwrap_or_default()
             );
+            if !is_exact {
+                self.mark_approximate(model, key, &definition);
+            }
+            for it in declared.iter().flat_map(|index| &index.keys) {
+                if it.is_expression || it.is_collated || !it.operator_class.is_empty() {
+                    self.mark_approximate(model, key, &definition);
+                    self.add_approximation(&definition, &format!("collate {}", it.operator_class));
+                }
+            }
             let index = (key.0.clone(), name.clone());
             self.add_relation(&index, "i", &definition, ["false", NULL]);
             self.add("pg_indexes", &[&key.0, &key.1, name, &definition]);
@@ -460,6 +486,9 @@ impl ViewRows<'_> {
         let primary = (&table.primary_key_name, "PRIMARY KEY", table.primary_key.clone());
         for (name, kind, columns) in unique.chain(Some(primary).filter(|it| !it.2.is_empty())) {
             let definition = format!("{kind} ({})", join_names(&columns));
+            if kind == "EXCLUDE" {
+                self.add_approximation(&definition, "using btree gist with where");
+            }
             self.add_constraint(
                 key,
                 name,
@@ -497,29 +526,36 @@ impl ViewRows<'_> {
                 columns.filter(|it| tokens.iter().any(|t| t.name() == Some(it.as_str()))).collect();
             let mut types = columns.iter().filter_map(|name| table.find_column(name));
             let is_text = types.all(|column| render_type(&column.column_type) == "text");
-            let clause = format!("(({}))", normalize_expression(&check.expression, is_text));
+            let condition = self.describe_condition(model, key, &check.expression);
+            let clause = if condition.is_exact {
+                format!("({})", condition.text)
+            } else {
+                format!("(({}))", normalize_expression(&check.expression, is_text))
+            };
             let rest = [format_flag(!check.is_unvalidated), &list_positions(table, &columns)];
             let validity = if check.is_unvalidated { " NOT VALID" } else { "" };
             let definition = format!("CHECK {clause}{validity}");
+            if !condition.is_exact {
+                self.mark_approximate(model, key, &clause);
+                self.mark_approximate(model, key, &definition);
+            }
             self.add_constraint(key, &check.name, &definition, &rest);
             self.add_usage("constraint_column_usage", key, &check.name, &columns);
             self.add("check_constraints", &[&key.0, &check.name, &clause]);
         }
     }
 
-    fn add_policy(&mut self, key: &ObjectKey, policy: &PolicyStatement) {
+    fn add_policy(&mut self, model: &DefinitionModel, key: &ObjectKey, policy: &PolicyStatement) {
+        if !["pg_policies", "pg_policy"].contains(&self.view.definition.name.as_str()) {
+            return;
+        }
         let roles = if policy.roles.is_empty() {
             format_array(["public"])
         } else {
             format_array(&policy.roles)
         };
-        let print = |it: &String| format!("({})", normalize_expression(it, false));
-        // PostgreSQL puts no parentheses around a constant.
-        let conditions = [&policy.using, &policy.check].map(|it| {
-            it.as_ref()
-                .map(print)
-                .map(|it| if it.eq_ignore_ascii_case("(true)") { "true".to_owned() } else { it })
-        });
+        let conditions = [&policy.using, &policy.check]
+            .map(|it| it.as_ref().map(|source| self.describe_condition(model, key, source).text));
         let [using, check] = conditions.each_ref().map(|it| it.as_deref().unwrap_or(NULL));
         let kind = if policy.restrictive { "RESTRICTIVE" } else { "PERMISSIVE" };
         let (name, command) = (policy.name.as_str(), policy.operation.to_uppercase());
@@ -628,6 +664,7 @@ impl ViewRows<'_> {
             let state = if plain.as_ref().is_some_and(|it| it.is_disabled) { "D" } else { "O" };
             let source = plain.as_ref().map_or(source, |it| it.source.as_str());
             self.add("pg_trigger", &[&oid, name, &relation, &function, "false", state]);
+            self.add_approximation(source, &format!("{} for each statement function", key.0));
             self.add_object("trigger", &oid, source);
             let events = [RowOperation::Insert, RowOperation::Update, RowOperation::Delete];
             for (event, word) in events.into_iter().zip(["INSERT", "UPDATE", "DELETE"]) {

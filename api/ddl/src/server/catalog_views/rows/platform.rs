@@ -48,10 +48,10 @@ impl ViewRows<'_> {
         self.add_table(model, &("realtime".to_owned(), "messages".to_owned()), true);
         let objects = ("storage".to_owned(), "objects".to_owned());
         for policy in &model.file_policies {
-            self.add_policy(&objects, policy);
+            self.add_policy(model, &objects, policy);
         }
         for (key, policies) in &model.service_policies {
-            policies.iter().for_each(|policy| self.add_policy(key, policy));
+            policies.iter().for_each(|policy| self.add_policy(model, key, policy));
         }
         for role in CLIENT_ROLES {
             for schema in OPEN_SCHEMAS {

@@ -1,0 +1,120 @@
+//! Prints simple conditions and defaults exactly as PostgreSQL does. Other expressions give `None`.
+
+use sqlparser::ast::{BinaryOperator, Expr, InTarget, UnaryOperator, Value};
+
+use crate::definitions::sql::{bare, name_of, parse_expression, type_text};
+use crate::server::model::ModelColumn;
+use crate::server::render::{quote_name, render_type};
+
+/// The nesting of operators that is printed.
+const DEPTH_MAX: usize = 32;
+/// Calls without arguments, with their types.
+const CALLS: [(&str, &str); 5] = [
+    ("auth.email()", "text"),
+    ("auth.role()", "text"),
+    ("auth.uid()", "uuid"),
+    ("gen_random_uuid()", "uuid"),
+    ("now()", "timestamp with time zone"),
+];
+/// The types whose values PostgreSQL compares without a cast.
+const COMPARED_TYPES: [&str; 6] =
+    ["boolean", "date", "integer", "text", "timestamp with time zone", "uuid"];
+
+struct TypedText {
+    text: String,
+    type_name: String,
+}
+
+impl TypedText {
+    fn new(text: String, type_name: &str) -> Self {
+        Self { text, type_name: type_name.to_owned() }
+    }
+}
+
+/// Integers of different sizes need no casts, so they count as one type.
+fn name_type(column: &ModelColumn) -> String {
+    let column_type = &column.column_type;
+    if column_type.is_integer() { "integer".to_owned() } else { render_type(column_type) }
+}
+
+pub(super) fn print_condition(source: &str, columns: &[ModelColumn]) -> Option<String> {
+    print_as(&parse_expression(source).ok()?, "boolean", columns, 0)
+}
+
+pub(super) fn print_default(source: &str, column: &ModelColumn) -> Option<String> {
+    print_as(&parse_expression(source).ok()?, &name_type(column), &[], 0)
+}
+
+fn print_as(expr: &Expr, wanted: &str, columns: &[ModelColumn], depth: usize) -> Option<String> {
+    let printed = print_typed(expr, columns, depth + 1)?;
+    (printed.type_name == wanted).then_some(printed.text)
+}
+
+fn print_typed(expr: &Expr, columns: &[ModelColumn], depth: usize) -> Option<TypedText> {
+    if depth > DEPTH_MAX {
+        return None;
+    }
+    let print_column = |name: String| {
+        let column = columns.iter().find(|it| it.name == name)?;
+        Some(TypedText::new(quote_name(&name), &name_type(column)))
+    };
+    match bare(expr) {
+        Expr::Identifier(name) => print_column(name_of(name)),
+        Expr::CompoundIdentifier(parts) => print_column(name_of(parts.last()?)),
+        Expr::Value(literal) => match &literal.value {
+            Value::Boolean(value) => Some(TypedText::new(value.to_string(), "boolean")),
+            Value::Number(digits, _) => {
+                Some(TypedText::new(digits.parse::<i32>().ok()?.to_string(), "integer"))
+            }
+            Value::SingleQuotedString(text) => {
+                Some(TypedText::new(format!("'{}'::text", text.replace('\'', "''")), "text"))
+            }
+            _ => None,
+        },
+        Expr::Cast { expr, data_type, .. } if type_text(data_type) == "text" => {
+            Some(TypedText::new(print_as(expr, "text", columns, depth)?, "text"))
+        }
+        Expr::Function(function) => {
+            let call = function.to_string().to_lowercase().replace('"', "");
+            let (_, type_name) = CALLS.into_iter().find(|it| it.0 == call)?;
+            Some(TypedText::new(call, type_name))
+        }
+        other => {
+            let test = print_test(other, columns, depth + 1)?;
+            Some(TypedText::new(format!("({test})"), "boolean"))
+        }
+    }
+}
+
+/// Prints a boolean operator with its operands, without the parentheses around them all.
+fn print_test(expr: &Expr, columns: &[ModelColumn], depth: usize) -> Option<String> {
+    use BinaryOperator::{And, Eq, Gt, GtEq, Lt, LtEq, NotEq, Or};
+    let print = |operand: &Expr| print_typed(operand, columns, depth);
+    let expect = |operand: &Expr, wanted: &str| print_as(operand, wanted, columns, depth);
+    Some(match expr {
+        Expr::IsNull(operand) => format!("{} IS NULL", print(operand)?.text),
+        Expr::IsNotNull(operand) => format!("{} IS NOT NULL", print(operand)?.text),
+        Expr::UnaryOp { op: UnaryOperator::Not, expr } => {
+            format!("NOT {}", expect(expr, "boolean")?)
+        }
+        Expr::BinaryOp { left, op: op @ (And | Or), right } => {
+            let first = expect(left, "boolean")?;
+            // PostgreSQL flattens a chain of one operator.
+            let is_chain = matches!(bare(left), Expr::BinaryOp { op: inner, .. } if inner == op);
+            let first = if is_chain { &first[1..first.len() - 1] } else { first.as_str() };
+            format!("{first} {op} {}", expect(right, "boolean")?)
+        }
+        Expr::BinaryOp { left, op: op @ (Eq | NotEq | Lt | LtEq | Gt | GtEq), right } => {
+            let first = print(left).filter(|it| COMPARED_TYPES.contains(&it.type_name.as_str()))?;
+            format!("{} {op} {}", first.text, expect(right, &first.type_name)?)
+        }
+        Expr::In { expr, target: InTarget::List(list), negated, .. }
+            if list.len() > 1 && list.iter().all(|it| matches!(it, Expr::Value(_))) =>
+        {
+            let items = list.iter().map(|it| expect(it, "text")).collect::<Option<Vec<_>>>()?;
+            let operator = if *negated { "<> ALL" } else { "= ANY" };
+            format!("{} {operator} (ARRAY[{}])", expect(expr, "text")?, items.join(", "))
+        }
+        _ => return None,
+    })
+}

@@ -193,7 +193,7 @@ fn find_changed_column(
 }
 
 /// Whether every value of one type is stored in the same way as a value of the other.
-fn is_widened(from: &str, to: &str) -> bool {
+pub(super) fn is_widened(from: &str, to: &str) -> bool {
     let length = |name: &str| match name.strip_prefix("character varying") {
         Some("") => Some(u64::MAX),
         Some(modifier) => modifier.strip_prefix('(')?.strip_suffix(')')?.parse().ok(),

@@ -8,6 +8,7 @@ mod alterations;
 mod dependencies;
 mod channels;
 mod extension_tables;
+mod exports;
 mod indexes;
 mod populated;
 mod sequences;

@@ -1,10 +1,16 @@
 //! The statements that change the columns and the primary key of a table and keep its rows.
 
-use super::super::model::{DefinitionModel, ModelColumn, ModelTable, ObjectKey, ValueSource};
+use super::super::model::{
+    DefinitionModel, ElementType, ModelColumn, ModelTable, ObjectKey, ValueSource,
+};
 use super::super::render::{
     quote_key, quote_name, render_column, render_next_value, render_steps, render_type,
 };
+use super::super::rewrites::is_widened;
 use super::objects::render_primary_key;
+
+/// A cast to one of these types truncates a value that is too long, while an assignment fails.
+const TRUNCATING_TYPES: [&str; 4] = ["bit", "bit varying", "character", "character varying"];
 
 #[derive(Default)]
 pub(super) struct ColumnDiff {
@@ -13,6 +19,8 @@ pub(super) struct ColumnDiff {
     pub(super) changes: Vec<String>,
     /// The columns whose values are lost.
     pub(super) dropped: Vec<String>,
+    /// The columns whose values can change, because they are cast or become generated.
+    pub(super) converted: Vec<String>,
     /// The columns that are dropped, added again or retyped. Nothing can depend on them meanwhile.
     pub(super) replaced: Vec<String>,
     pub(super) changes_key: bool,
@@ -37,7 +45,11 @@ pub(super) fn diff_columns(
         if !kept.is_some_and(|kept| can_alter(column, kept)) {
             diff.removals.push(format!("drop column {}", quote_name(&column.name)));
             diff.replaced.push(column.name.clone());
-            diff.dropped.extend(kept.is_none().then(|| column.name.clone()));
+            if kept.is_none() {
+                diff.dropped.push(column.name.clone());
+            } else if !matches!(column.source, ValueSource::Generated(_)) {
+                diff.converted.push(column.name.clone());
+            }
         }
     }
     for column in &new.columns {
@@ -56,6 +68,29 @@ pub(super) fn diff_columns(
 /// A column cannot get a generation expression later.
 fn can_alter(old: &ModelColumn, new: &ModelColumn) -> bool {
     old.source == new.source || !matches!(new.source, ValueSource::Generated(_))
+}
+
+/// The `USING` clause of a type change, unless an assignment has to convert the values.
+fn render_conversion(
+    model: &DefinitionModel,
+    old: &ModelColumn,
+    new: &ModelColumn,
+) -> Option<String> {
+    let name = quote_name(&new.name);
+    let sql_type = render_type(&new.column_type);
+    match &model.resolve_type(&new.column_type).element {
+        ElementType::BuiltIn(base) if is_truncating(base) => None,
+        // There are no casts between enums, or between composite types.
+        ElementType::Named(_) if old.column_type.named().is_some() => {
+            Some(format!(" using {name}::text::{sql_type}"))
+        }
+        _ => Some(format!(" using {name}::{sql_type}")),
+    }
+}
+
+fn is_truncating(sql_type: &str) -> bool {
+    let name = sql_type.split_once('(').map_or(sql_type, |(name, _)| name);
+    TRUNCATING_TYPES.contains(&name)
 }
 
 impl ColumnDiff {
@@ -79,7 +114,12 @@ impl ColumnDiff {
         }
         if is_retyped {
             let sql_type = render_type(&new.column_type);
-            self.changes.push(alter(&format!("type {sql_type} using {name}::{sql_type}")));
+            let mut action = format!("type {sql_type}");
+            if !is_widened(&render_type(&old.column_type), &sql_type) {
+                action.extend(render_conversion(model, old, new));
+                self.converted.push(new.name.clone());
+            }
+            self.changes.push(alter(&action));
             self.replaced.push(new.name.clone());
         }
         if old.is_not_null != new.is_not_null {

@@ -103,7 +103,32 @@ impl CatalogPair<'_> {
         self.warnings.extend(lost.map(|what| {
             format!("{what} is dropped with its data; if it was renamed, use RENAME instead")
         }));
+        self.warn_about_values();
         statements
+    }
+
+    /// A catalog does not record the statements that led to it, such as a `USING` clause.
+    fn warn_about_values(&mut self) {
+        for (key, table) in &self.tables {
+            for name in &table.converted {
+                self.warnings.push(format!(
+                    "column {name} of {} gets a new type or generation expression, which can \
+                     change or reject its values; check the statement and its USING clause",
+                    describe_key(key)
+                ));
+            }
+        }
+        for (key, sequence) in &self.old.sequences {
+            let loses_owner = sequence.owner.as_ref().is_some_and(|(table, column)| {
+                self.new.tables.get(table).is_none_or(|it| it.find_column(column).is_none())
+            });
+            if !loses_owner && !self.new.sequences.contains_key(key) {
+                self.warnings.push(format!(
+                    "sequence {} no longer exists; if it was renamed, use RENAME to keep its value",
+                    describe_key(key)
+                ));
+            }
+        }
     }
 
     fn compare(&mut self, old: &SchemaObject, new: &SchemaObject) -> ObjectChange {

@@ -1,13 +1,13 @@
 //! The migration that turns one catalog into another. Objects are matched by name, so a rename
-//! becomes a drop and a creation.
+//! becomes a drop and a creation, except for that of an enum.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use aerodb_sql::SqlResult;
 
-use super::super::StoredCatalog;
 use super::super::model::{DefinitionModel, ObjectKey, describe_key, mentions};
 use super::super::render::{quote_key, quote_name, quote_string};
+use super::super::{StoredCatalog, apply_plan, classify_script, plan_statements};
 use super::column_diff::{ColumnDiff, diff_columns};
 use super::objects::{ObjectKind, SchemaObject, list_objects};
 use super::order::ObjectNeeds;
@@ -43,21 +43,54 @@ struct CatalogPair<'m> {
 /// The statements that change the definitions of `from` to those of `to`. Settings and default
 /// privileges are not compared.
 pub fn diff_catalogs(from: &StoredCatalog, to: &StoredCatalog) -> SqlResult<SchemaDiff> {
-    let (old, new) = (&load_model(from)?, &load_model(to)?);
+    let new = &load_model(to)?;
+    let mut statements = list_enum_renames(&load_model(from)?, new);
+    let from = &apply_renames(from, &statements)?;
+    let old = &load_model(from)?;
     let tables = old.tables.iter().filter(|(key, _)| !old.views.contains_key(*key));
     let tables = tables.filter_map(|(key, table)| {
         Some((key, diff_columns(new, key, table, new.tables.get(key)?)))
     });
     let mut pair = CatalogPair { old, new, tables: tables.collect(), warnings: Vec::new() };
     let extensions = new.extensions.difference(&old.extensions);
-    let mut statements: Vec<_> = extensions
-        .map(|name| format!("create extension if not exists {}", quote_name(name)))
-        .collect();
+    statements.extend(
+        extensions.map(|name| format!("create extension if not exists {}", quote_name(name))),
+    );
     statements.extend(pair.list_statements(&list_objects(old)?, &list_objects(new)?));
     if statements.iter().any(|statement| statement.starts_with("create or replace")) {
         statements.insert(0, "set check_function_bodies = off".to_owned());
     }
     Ok(SchemaDiff { script: join_statements(&statements), warnings: pair.warnings })
+}
+
+/// An enum counts as renamed if a new one in its schema has the same labels. A wrong guess is
+/// harmless, because the rest of the diff starts from its result.
+fn list_enum_renames(old: &DefinitionModel, new: &DefinitionModel) -> Vec<String> {
+    let mut added: Vec<_> =
+        new.enums.iter().filter(|(key, _)| !old.has_type(key) && !old.has_relation(key)).collect();
+    let mut statements = Vec::new();
+    for (key, labels) in old.enums.iter().filter(|(key, _)| !new.has_type(key)) {
+        let position = added.iter().position(|(to, same)| to.0 == key.0 && *same == labels);
+        if let Some(position) = position {
+            let ((_, name), _) = added.remove(position);
+            statements.push(format!(
+                "alter type {} rename to {}",
+                quote_key(key),
+                quote_name(name)
+            ));
+        }
+    }
+    statements
+}
+
+fn apply_renames(stored: &StoredCatalog, renames: &[String]) -> SqlResult<StoredCatalog> {
+    if renames.is_empty() {
+        return Ok(stored.clone());
+    }
+    let script = join_statements(renames);
+    let plan =
+        plan_statements(stored, &classify_script(&script)?).map_err(|failure| failure.error)?;
+    Ok(apply_plan(stored, &plan))
 }
 
 impl CatalogPair<'_> {

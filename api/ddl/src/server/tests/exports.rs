@@ -35,3 +35,11 @@ fn a_diff_never_truncates_and_warns_about_conversions() {
         assert_eq!(diff.warnings.len(), warnings, "{diff:?}");
     }
 }
+
+#[test]
+fn a_diff_renames_an_enum() {
+    let base = "create type mood as enum ('calm', 'busy');
+        create table days (id int primary key, mood mood default 'calm')";
+    let diff = diff_change(base, "alter type mood rename to day_mood");
+    assert_eq!(diff.script, "alter type public.mood rename to day_mood;\n");
+}

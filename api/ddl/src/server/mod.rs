@@ -86,7 +86,7 @@ pub use export::{
     TableOutline, TableRelationship, diff_catalogs, list_relationships, outline_tables, plan_dump,
     render_attempt,
 };
-pub use export::{NativePredicate, SchemaAdvisor, SchemaFinding, ViewExposure};
+pub use export::{NativePredicate, SchemaAdvisor, SchemaFinding, ViewExposure, describe_remainder};
 pub use migration::{
     CheckReport, MigrationBucket, MigrationInputs, MigrationStep, MigrationSteps, PlanReviewer,
     RowSelection, SqlDiagnostic, StepAction, TemporaryColumn, check_migrations, list_write_targets,

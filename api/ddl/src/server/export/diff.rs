@@ -40,8 +40,8 @@ struct CatalogPair<'m> {
     warnings: Vec<String>,
 }
 
-/// The statements that change the definitions of `from` to those of `to`. Settings and default
-/// privileges are not compared.
+/// The statements that change the definitions of `from` to those of `to`. What they leave out,
+/// such as settings, is found by [`describe_remainder`](super::describe_remainder).
 pub fn diff_catalogs(from: &StoredCatalog, to: &StoredCatalog) -> SqlResult<SchemaDiff> {
     let new = &load_model(to)?;
     let mut statements = list_enum_renames(&load_model(from)?, new);

@@ -16,6 +16,7 @@ mod outlines;
 mod platform;
 mod privileges;
 mod relationships;
+mod remainder;
 mod routines;
 
 use aerodb_sql::{MATERIALIZED_SCHEMA, SqlResult};
@@ -26,6 +27,7 @@ pub use dump::{DumpPlan, DumpedSequence, DumpedTable, NativeRestriction, plan_du
 pub use outlines::{IndexOutline, TableOutline, outline_tables};
 pub use platform::render_attempt;
 pub use relationships::{TableRelationship, list_relationships};
+pub use remainder::describe_remainder;
 
 use super::model::{DefinitionModel, name_collection};
 use super::{StoredCatalog, load, run_guarded};

@@ -272,7 +272,7 @@ fn add_constraints(key: &ObjectKey, table: &ModelTable, objects: &mut Vec<Schema
 }
 
 /// These operator classes only mark a native form.
-fn remove_form_marks(index: &ModelIndex) -> ModelIndex {
+pub(super) fn remove_form_marks(index: &ModelIndex) -> ModelIndex {
     let mut index = index.clone();
     for key in &mut index.keys {
         if matches!(key.operator_class.as_str(), "text_ops" | "citext_ops") {

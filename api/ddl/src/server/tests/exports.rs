@@ -16,7 +16,8 @@ fn diff_change(base: &str, change: &str) -> SchemaDiff {
     let (mut old, new) = build_catalogs(base, change);
     let diff = diff_catalogs(&old, &new).unwrap();
     apply(&mut old, &diff.script);
-    assert_eq!(diff_catalogs(&old, &new).unwrap().script, "", "after {}", diff.script);
+    let remainder = describe_remainder(&old, &new).unwrap();
+    assert!(remainder.is_empty(), "{remainder:?} after {}", diff.script);
     diff
 }
 
@@ -42,4 +43,21 @@ fn a_diff_renames_an_enum() {
         create table days (id int primary key, mood mood default 'calm')";
     let diff = diff_change(base, "alter type mood rename to day_mood");
     assert_eq!(diff.script, "alter type public.mood rename to day_mood;\n");
+}
+
+#[test]
+fn what_a_diff_cannot_express_is_reported() {
+    let base = "alter database postgres set aerodb.postgres_rules = on;
+        create table tickets (id uuid primary key, number bigint generated always as identity)";
+    for (change, expected) in [
+        ("alter publication supabase_realtime set (publish = 'insert')", "publish = 'insert'"),
+        ("alter sequence tickets_number_seq increment by 10", "increment by 10"),
+        ("alter table tickets set (aerodb.client_history = on)", "client_history"),
+        ("alter role anon set statement_timeout = '2s'", "statement_timeout"),
+        ("alter default privileges in schema public revoke all on tables from anon", "from anon"),
+    ] {
+        let (old, new) = build_catalogs(base, change);
+        let warnings = describe_remainder(&old, &new).unwrap().concat();
+        assert!(warnings.contains(expected), "{change}: {warnings}");
+    }
 }

@@ -114,7 +114,11 @@ pub(crate) async fn diff_database(
     let file = path.as_ref().map(|path| path.to_string_lossy());
     if diff.script.is_empty() && !output.is_json() {
         // Standard output stays empty, so that a script can test it.
-        output.note("no changes");
+        output.note(if diff.notices.is_empty() {
+            "no changes"
+        } else {
+            "no statements were generated"
+        });
         return Ok(());
     }
     let result = json!({ "sql": diff.script, "file": file, "warnings": diff.notices });

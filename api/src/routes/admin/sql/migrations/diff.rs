@@ -2,8 +2,8 @@
 //! planned, on an empty catalog.
 
 use aerodb_ddl::{
-    DefinitionPlan, MigrationInputs, POSTGRES_RULES_ON, SchemaDiff, StoredCatalog, diff_catalogs,
-    plan_migration,
+    DefinitionPlan, MigrationInputs, POSTGRES_RULES_ON, SchemaDiff, StoredCatalog,
+    describe_remainder, diff_catalogs, plan_migration,
 };
 use aerodb_engine::StateView;
 use aerodb_engine::sql::interpreter::SqlResult;
@@ -13,9 +13,6 @@ use super::super::errors::convert_error;
 use super::super::stored::{apply_plan, read_catalog};
 use super::{SqlMigrationFile, SqlMigrationStatus};
 use aerodb_api_http::error::Problem;
-
-/// The lines of a remaining difference that a warning shows.
-const SHOWN_LINES_MAX: usize = 10;
 
 /// Returns the fields of the status that describe a diff.
 pub(super) fn diff_files(
@@ -48,15 +45,11 @@ pub(super) fn diff_files(
     }
     inputs.populated.clear();
     let remaining = simulate(&mut planned, &mut inputs, &script)
-        .and_then(|()| diff_catalogs(&planned, &current));
-    warnings.extend(match remaining {
-        Ok(remaining) if remaining.script.is_empty() => None,
-        Ok(remaining) => {
-            let lines: Vec<_> = remaining.script.lines().take(SHOWN_LINES_MAX).collect();
-            Some(format!("the migration is incomplete; these still differ:\n{}", lines.join("\n")))
-        }
-        Err(error) => Some(format!("the migration needs an edit: {}", error.message)),
-    });
+        .and_then(|()| describe_remainder(&planned, &current));
+    match remaining {
+        Ok(remaining) => warnings.extend(remaining),
+        Err(error) => warnings.push(format!("the migration needs an edit: {}", error.message)),
+    }
     Ok(SqlMigrationStatus { script, notices: warnings, ..SqlMigrationStatus::default() })
 }
 

@@ -31,6 +31,13 @@ async fn a_diff_reproduces_the_changes() -> Result<()> {
     let mut names = names.collect::<Result<Vec<_>>>()?;
     names.sort();
     assert!(names.len() == 3 && names[2].to_string_lossy().ends_with("_later.sql"), "{names:?}");
+
+    let policy = json!({
+        "name": "own photos", "operation": "select", "roles": ["authenticated"],
+        "using": { "owner": "$auth.uid" },
+    });
+    node.cluster.client(1).post("/admin/collections/_objects/policies", &policy).await?.ok()?;
+    assert_contains(&node.run("db diff", 0).await?, &["native policy own photos"]);
     Ok(())
 }
 

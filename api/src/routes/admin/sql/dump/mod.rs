@@ -5,7 +5,7 @@
 //! at a time.
 
 mod copy_text;
-mod omissions;
+pub(super) mod omissions;
 mod rows;
 mod script;
 

@@ -35,11 +35,8 @@ pub(super) struct NativeDefinitions {
 
 impl NativeDefinitions {
     pub(super) fn find(view: &StateView, catalog: &StoredCatalog) -> Result<Self, Problem> {
-        let (mut found, translated) = (Self::default(), translate_catalog(catalog)?);
-        let services = [OBJECTS, "_messages"].map(|name| view.system_collection(name));
-        for collection in view.collections().into_iter().chain(services.into_iter().flatten()) {
-            found.add_collection(&collection, translated.get(&collection.name));
-        }
+        let mut found =
+            Self::find_in_collections(view, catalog, "; its operations are closed to clients")?;
         for (name, what) in SERVICE_DATA {
             if let Some(collection) = view.system_collection(name) {
                 let count = view.stats(&collection)?.documents;
@@ -50,8 +47,28 @@ impl NativeDefinitions {
         Ok(found)
     }
 
+    /// `remark` follows the name of each restrictive policy.
+    fn find_in_collections(
+        view: &StateView,
+        catalog: &StoredCatalog,
+        remark: &str,
+    ) -> Result<Self, Problem> {
+        let mut found = Self::default();
+        let translated = translate_catalog(catalog)?;
+        let services = [OBJECTS, "_messages"].map(|name| view.system_collection(name));
+        for collection in view.collections().into_iter().chain(services.into_iter().flatten()) {
+            found.add_collection(&collection, translated.get(&collection.name), remark);
+        }
+        Ok(found)
+    }
+
     /// `plan` is what SQL defines in `collection`.
-    fn add_collection(&mut self, collection: &Collection, plan: Option<&CollectionPlan>) {
+    fn add_collection(
+        &mut self,
+        collection: &Collection,
+        plan: Option<&CollectionPlan>,
+        remark: &str,
+    ) {
         let name = &collection.name;
         let lists = |entries: Option<&Vec<Value>>, key: &str, value: &str| {
             entries.is_some_and(|entries| entries.iter().any(|entry| entry[key] == value))
@@ -60,8 +77,7 @@ impl NativeDefinitions {
             if lists(plan.map(|plan| &plan.policies), "name", &policy.name) {
                 continue;
             }
-            let effect =
-                if policy.restrictive { "; its operations are closed to clients" } else { "" };
+            let effect = if policy.restrictive { remark } else { "" };
             self.omissions.push(format!("native policy {} on {name}{effect}", policy.name));
             self.restrictions.extend(policy.restrictive.then(|| NativeRestriction {
                 collection: name.clone(),
@@ -90,6 +106,14 @@ impl NativeDefinitions {
             self.omissions.extend(present.map(|(what, _)| format!("the {what} of {name}")));
         }
     }
+}
+
+/// Names the policies, indexes and other parts of collections that SQL did not define.
+pub(in crate::routes::admin::sql) fn list_native_parts(
+    view: &StateView,
+    catalog: &StoredCatalog,
+) -> Result<Vec<String>, Problem> {
+    Ok(NativeDefinitions::find_in_collections(view, catalog, "")?.omissions)
 }
 
 fn name_operation(policy: &Policy) -> &'static str {

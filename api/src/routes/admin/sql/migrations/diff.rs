@@ -9,6 +9,7 @@ use aerodb_engine::StateView;
 use aerodb_engine::sql::interpreter::SqlResult;
 use aerodb_proto::SqlDefinitions;
 
+use super::super::dump::omissions::list_native_parts;
 use super::super::errors::convert_error;
 use super::super::stored::{apply_plan, read_catalog};
 use super::{SqlMigrationFile, SqlMigrationStatus};
@@ -42,6 +43,9 @@ pub(super) fn diff_files(
             "SQL does not define the collections {}; `aerodb project pull` saves them",
             names.join(", ")
         ));
+    }
+    for part in list_native_parts(view, &current)? {
+        warnings.push(format!("SQL does not define {part}; `aerodb project pull` saves that"));
     }
     inputs.populated.clear();
     let remaining = simulate(&mut planned, &mut inputs, &script)

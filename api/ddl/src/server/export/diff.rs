@@ -168,7 +168,7 @@ impl CatalogPair<'_> {
         let key = &new.key;
         let statements = match new.kind {
             ObjectKind::Table => self.tables.get(key).map(|table| table.changes.clone()),
-            _ if old.create == new.create => Some(Vec::new()),
+            _ if list_lines(old).eq(list_lines(new)) => Some(Vec::new()),
             ObjectKind::Function => {
                 let is_alike = list_fixed_parts(&old.create[0]) == list_fixed_parts(&new.create[0]);
                 is_alike.then(|| new.create.clone())
@@ -232,6 +232,11 @@ impl CatalogPair<'_> {
         };
         dropped.iter().any(needs_dropped) || self.tables.iter().any(needs_columns)
     }
+}
+
+/// Line endings are not compared, because a migration file cannot keep them.
+fn list_lines(object: &SchemaObject) -> impl Iterator<Item = &str> {
+    object.create.iter().flat_map(|statement| statement.lines())
 }
 
 /// Foreign keys and policies go first, because they can depend on another table that is dropped.

@@ -61,3 +61,10 @@ fn what_a_diff_cannot_express_is_reported() {
         assert!(warnings.contains(expected), "{change}: {warnings}");
     }
 }
+
+#[test]
+fn a_diff_ignores_line_endings() {
+    let base = "create or replace function one() returns int language sql as $$\nselect 1\n$$";
+    let (old, new) = build_catalogs(base, &base.replace('\n', "\r\n"));
+    assert_eq!(diff_catalogs(&old, &new).unwrap().script, "");
+}

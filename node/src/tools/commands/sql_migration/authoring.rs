@@ -13,7 +13,7 @@ use super::session::MigrationSession;
 use super::{CHECK_TIME, DirectoryArgs, list_pending};
 use crate::shared::exit::UserError;
 use crate::shared::output::CommandOutput;
-use crate::tools::commands::sql::has_statements;
+use crate::tools::commands::sql::{has_statements, read_script};
 
 /// The length of a migration's name. With the version, it fits into a file name.
 const NAME_BYTES_MAX: usize = 200;
@@ -107,6 +107,11 @@ pub(crate) async fn diff_database(
     let files = project.list_replayed_files(output)?;
     let diff = session.send(&json!({ "action": "diff", "files": files }), &files).await?;
     diff.notices.iter().for_each(|warning| output.note(format!("warning: {warning}")));
+    if diff.script.contains("\r\n") {
+        output.note(
+            "warning: CRLF becomes LF in a migration file; write E'\\r\\n' where a string needs it",
+        );
+    }
     let path = match name.filter(|_| !diff.script.is_empty()) {
         Some(name) => Some(save_applied(&session, &source.dir, name, &diff.script).await?),
         None => None,
@@ -142,7 +147,9 @@ async fn save_applied(
     let mut hidden =
         tempfile::Builder::new().make_in(directory, create).with_context(unwritable)?;
     hidden.write_all(sql.as_bytes()).with_context(unwritable)?;
-    let files = [MigrationFile { version, name, sql: sql.to_owned(), ..Default::default() }];
+    // The checksum must be that of the file as later commands read it.
+    let sql = read_script(hidden.path())?;
+    let files = [MigrationFile { version, name, sql, ..Default::default() }];
     session.send(&json!({ "action": "mark", "files": files }), &files).await?;
     hidden.persist_noclobber(&path).with_context(unwritable)?;
     Ok(path)

@@ -7870,6 +7870,12 @@ export interface components {
             files: components["schemas"]["SqlMigrationFile"][];
         } | {
             /** @enum {string} */
+            action: "diff_schemas";
+            files: components["schemas"]["SqlMigrationFile"][];
+            postgres_rules: boolean;
+            schemas: components["schemas"]["SqlMigrationFile"][];
+        } | {
+            /** @enum {string} */
             action: "mark";
             files: components["schemas"]["SqlMigrationFile"][];
         } | {

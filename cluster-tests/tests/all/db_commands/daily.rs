@@ -42,6 +42,23 @@ async fn a_diff_reproduces_the_changes() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_diff_follows_the_schema_files() -> Result<()> {
+    let node = ProjectNode::start().await?;
+    let table = "create table notes (id int primary key);";
+    node.write("supabase/migrations/20260101000000_project.sql", table)?;
+    node.write("supabase/schemas/a.sql", table)?;
+    node.write("supabase/schemas/b.sql", "alter table missing enable row level security;")?;
+    assert_contains(&node.run("db diff", 1).await?, &["schemas/b.sql", "missing"]);
+    node.write("supabase/schemas/b.sql", "alter table notes enable row level security;")?;
+    assert_contains(&node.run("db diff", 0).await?, &["enable row level security"]);
+    node.run("db diff --file secure", 0).await?;
+    assert!(!node.run("db diff", 0).await?.contains("row level security"));
+    node.run("migration up", 0).await?;
+    assert_eq!(node.run("db diff --live", 0).await?, "no changes\n");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn types_have_the_relationships_and_composite_types() -> Result<()> {
     let node = ProjectNode::start().await?;
     node.run("migration up", 0).await?;

@@ -61,7 +61,7 @@ const KEYS: &[(&str, KeyClass, &str)] = &[
     ("auth.web3.*", Reported, "enabled=false"),
     ("auth.webauthn", Reported, "rp_display_name rp_id rp_origins"),
     ("db", Irrelevant, "port shadow_port health_timeout major_version root_key"),
-    ("db", Irrelevant, "migrations.schema_paths"),
+    ("db", Applied, "migrations.schema_paths"),
     ("db", Applied, "seed.enabled seed.sql_paths"),
     ("db", Reported, "migrations.enabled=true ssl_enforcement.enabled=false vault.*"),
     ("db.network_restrictions", Reported, "enabled=false allowed_cidrs allowed_cidrs_v6"),

@@ -77,6 +77,30 @@ impl SupabaseConfig {
         Ok(found)
     }
 
+    /// The declarative schema files, in the order in which they run. A pattern without a match is
+    /// an error, because a diff would drop the objects of the files that it was meant to find.
+    pub(crate) fn find_schema_files(&self) -> Result<Vec<PathBuf>, UserError> {
+        const KEY: &str = "db.migrations.schema_paths";
+        let invalid = |why| self.describe_invalid(why);
+        let patterns = self.values.read_list(KEY).map_err(invalid)?.unwrap_or_default();
+        if patterns.is_empty() {
+            return find_files(&self.directory, "schemas/**/*.sql").map_err(invalid);
+        }
+        let mut found: Vec<PathBuf> = Vec::new();
+        for pattern in patterns {
+            let mut paths = find_files(&self.directory, pattern.trim_start_matches("./"))
+                .map_err(|why| invalid(format!("invalid {KEY} {pattern:?}: {why}")))?;
+            if paths.is_empty() {
+                return Err(invalid(format!(
+                    "no file matches {pattern:?} in {KEY}; correct it, or use --live"
+                )));
+            }
+            paths.retain(|path| !found.contains(path));
+            found.extend(paths);
+        }
+        Ok(found)
+    }
+
     /// The directory with the initial files of a bucket, and those files.
     pub(super) fn find_objects(&self, bucket: &str) -> Option<(PathBuf, Vec<PathBuf>)> {
         let path = self.values.get(&format!("storage.buckets.{bucket}.objects_path"))?;

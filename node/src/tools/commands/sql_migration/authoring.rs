@@ -7,7 +7,7 @@ use anyhow::Context;
 use clap::Args;
 use serde_json::json;
 
-use super::files::{FileState, MigrationFile, SEPARATORS, TIMESTAMP_DIGITS};
+use super::files::{FileState, MigrationFile, MigrationStatus, SEPARATORS, TIMESTAMP_DIGITS};
 use super::project::{ConfigScope, MigrationProject};
 use super::session::MigrationSession;
 use super::{CHECK_TIME, DirectoryArgs, list_pending};
@@ -24,11 +24,14 @@ const VERSION_FORMAT: &str = "%Y%m%d%H%M%S";
 #[command(after_help = "Example:
   aerodb db diff --file add_tags
 
-Compares the SQL definitions with those that the migration files produce. Review the result: a
-renamed table or column appears as dropped and created.")]
+Compares the result of the migration files with the files in supabase/schemas, or with the cluster
+if there are none. Review the result: a renamed table or column appears as dropped and created.")]
 pub(crate) struct DiffCommand {
-    /// Save the changes as a migration with this name, and record it as applied [default: print
-    /// them]
+    /// Compare with the cluster even if the project has schema files
+    #[arg(long)]
+    live: bool,
+    /// Save the changes as a migration with this name. Those of the cluster are recorded as applied
+    /// [default: print them]
     #[arg(long, short, value_name = "NAME")]
     file: Option<String>,
     #[command(flatten)]
@@ -85,27 +88,21 @@ pub(crate) async fn diff_database(
     command: DiffCommand,
     output: CommandOutput,
 ) -> anyhow::Result<()> {
-    let DiffCommand { file: name, source, .. } = command;
+    let DiffCommand { file: name, live, source } = command;
     name.as_deref().map_or(Ok(()), check_name)?;
     let client = source.connect.query_client(Some(CHECK_TIME))?;
     let session = MigrationSession { client: &client, output };
     let root = source.dir.parent().filter(|it| it.is_dir());
-    let mut project = match root.filter(|_| source.dir.ends_with("supabase/migrations")) {
+    let project = match root.filter(|_| source.dir.ends_with("supabase/migrations")) {
         Some(root) => MigrationProject::read_supabase(&session, root, ConfigScope::Local).await?,
         None => MigrationProject::read(&session, &source.dir).await?,
     };
-    let status = session.read().await?;
-    project
-        .files
-        .retain(|it| has_statements(&it.sql) || status.find_state(it) == FileState::Applied);
-    if let Some(file) = list_pending(&session, &project.files, true).await?.first() {
-        return Err(UserError::failed(format!("{} has not been applied", file.label()))
-            .why("the difference would undo it")
-            .remedy("run `aerodb migration up` first")
-            .into());
-    }
-    let files = project.list_replayed_files(output)?;
-    let diff = session.send(&json!({ "action": "diff", "files": files }), &files).await?;
+    let schemas = if live { Vec::new() } else { project.read_schema_files(output)? };
+    let (diff, state) = if schemas.is_empty() {
+        (compare_with_cluster(&session, project).await?, FileState::Applied)
+    } else {
+        (compare_with_schemas(&session, project, schemas).await?, FileState::Pending)
+    };
     diff.notices.iter().for_each(|warning| output.note(format!("warning: {warning}")));
     if diff.script.contains("\r\n") {
         output.note(
@@ -113,7 +110,7 @@ pub(crate) async fn diff_database(
         );
     }
     let path = match name.filter(|_| !diff.script.is_empty()) {
-        Some(name) => Some(save_applied(&session, &source.dir, name, &diff.script).await?),
+        Some(name) => Some(save_migration(&session, &source.dir, name, &diff.script, state).await?),
         None => None,
     };
     let file = path.as_ref().map(|path| path.to_string_lossy());
@@ -128,16 +125,55 @@ pub(crate) async fn diff_database(
     }
     let result = json!({ "sql": diff.script, "file": file, "warnings": diff.notices });
     Ok(output.result(&result, || match &file {
+        Some(file) if state == FileState::Pending => {
+            format!("created {file}; `aerodb migration up` applies it")
+        }
         Some(file) => format!("created {file}, and recorded it as applied"),
         None => diff.script.trim_end().to_owned(),
     })?)
 }
 
-async fn save_applied(
+async fn compare_with_cluster(
+    session: &MigrationSession<'_>,
+    mut project: MigrationProject,
+) -> anyhow::Result<MigrationStatus> {
+    let status = session.read().await?;
+    project
+        .files
+        .retain(|it| has_statements(&it.sql) || status.find_state(it) == FileState::Applied);
+    if let Some(file) = list_pending(session, &project.files, true).await?.first() {
+        return Err(UserError::failed(format!("{} has not been applied", file.label()))
+            .why("the difference would undo it")
+            .remedy("run `aerodb migration up` first")
+            .into());
+    }
+    let files = project.list_replayed_files(session.output)?;
+    session.send(&json!({ "action": "diff", "files": files }), &files).await
+}
+
+async fn compare_with_schemas(
+    session: &MigrationSession<'_>,
+    project: MigrationProject,
+    schemas: Vec<MigrationFile>,
+) -> anyhow::Result<MigrationStatus> {
+    session.output.note("comparing with the schema files; --live compares with the cluster");
+    let postgres_rules = project.has_postgres_rules();
+    let files = project.list_replayed_files(session.output)?;
+    let request = json!({
+        "action": "diff_schemas",
+        "files": files,
+        "postgres_rules": postgres_rules,
+        "schemas": schemas,
+    });
+    session.send(&request, &[files, schemas].concat()).await
+}
+
+async fn save_migration(
     session: &MigrationSession<'_>,
     directory: &Path,
     name: String,
     sql: &str,
+    state: FileState,
 ) -> anyhow::Result<PathBuf> {
     let version = choose_version(directory)?;
     let path = directory.join(format!("{version}_{name}.sql"));
@@ -147,10 +183,12 @@ async fn save_applied(
     let mut hidden =
         tempfile::Builder::new().make_in(directory, create).with_context(unwritable)?;
     hidden.write_all(sql.as_bytes()).with_context(unwritable)?;
-    // The checksum must be that of the file as later commands read it.
-    let sql = read_script(hidden.path())?;
-    let files = [MigrationFile { version, name, sql, ..Default::default() }];
-    session.send(&json!({ "action": "mark", "files": files }), &files).await?;
+    if state == FileState::Applied {
+        // The checksum must be that of the file as later commands read it.
+        let sql = read_script(hidden.path())?;
+        let files = [MigrationFile { version, name, sql, ..Default::default() }];
+        session.send(&json!({ "action": "mark", "files": files }), &files).await?;
+    }
     hidden.persist_noclobber(&path).with_context(unwritable)?;
     Ok(path)
 }

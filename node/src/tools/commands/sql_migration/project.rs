@@ -10,6 +10,7 @@ use super::session::MigrationSession;
 use super::{apply_pending, list_pending};
 use crate::shared::output::CommandOutput;
 use crate::tools::commands::project::wants_postgres_rules;
+use crate::tools::commands::sql::read_script;
 use crate::tools::postgres_rules::{PostgresRules, read_json};
 use crate::tools::supabase_config::{
     AUTH_SETTINGS, CONFIG_FILE, ConfigChanges, REVOKE_DEFAULT_GRANTS, SupabaseConfig,
@@ -155,6 +156,32 @@ impl MigrationProject {
             return Ok(Some(SupabaseConfig::read_or_default(&self.root, output)?));
         }
         Ok(SupabaseConfig::read_for(self.rules, &self.root, output)?)
+    }
+
+    pub(super) fn has_postgres_rules(&self) -> bool {
+        self.rules != PostgresRules::Off
+    }
+
+    /// The declarative schema files, if any, after the statements that `config.toml` adds.
+    pub(super) fn read_schema_files(
+        &self,
+        output: CommandOutput,
+    ) -> anyhow::Result<Vec<MigrationFile>> {
+        let mut files = Vec::new();
+        let Some(config) = self.read_config(output)? else { return Ok(files) };
+        for path in config.find_schema_files()? {
+            let file_name = path.strip_prefix(&self.root).unwrap_or(&path).display().to_string();
+            let version = file_name.clone();
+            let sql = read_script(&path)?;
+            files.push(MigrationFile { version, sql, file_name, ..Default::default() });
+        }
+        if !files.is_empty()
+            && self.has_postgres_rules()
+            && config.exposes_new_tables == Some(false)
+        {
+            files.insert(0, MigrationFile::of_script(REVOKE_DEFAULT_GRANTS));
+        }
+        Ok(files)
     }
 
     /// The files as they run in a new project, each with the statements that `config.toml` adds.

@@ -66,6 +66,13 @@ pub(crate) enum SqlMigrationRequest {
     Check { files: Vec<SqlMigrationFile> },
     /// Returns the statements that turn the result of the files into the current definitions.
     Diff { files: Vec<SqlMigrationFile> },
+    /// Like `diff`, but the target is the result of `schemas`. With `postgres_rules`, both are
+    /// planned under PostgreSQL's rules even if the cluster does not have them yet.
+    DiffSchemas {
+        files: Vec<SqlMigrationFile>,
+        postgres_rules: bool,
+        schemas: Vec<SqlMigrationFile>,
+    },
     /// Records the files as applied without running them.
     Mark { files: Vec<SqlMigrationFile> },
     /// Applies an atomic file, or makes another one the current migration. `snapshot` has the rows
@@ -186,6 +193,10 @@ pub(in crate::routes::admin) async fn change(
         SqlMigrationRequest::Diff { files } => {
             check_idle(&view)?;
             status = run_planner(&state, &caller, move || diff::diff_files(&view, &files)).await?;
+        }
+        SqlMigrationRequest::DiffSchemas { files, postgres_rules, schemas } => {
+            let compare = move || diff::diff_schemas(&view, &files, &schemas, postgres_rules);
+            status = run_planner(&state, &caller, compare).await?;
         }
         SqlMigrationRequest::Mark { files } => {
             check_idle(&view)?;

@@ -15,7 +15,7 @@ use super::super::render::{quote_key, quote_name, quote_string};
 use super::objects::{ObjectKind, SchemaObject, describe_policy, list_objects, list_policies};
 use super::order::ObjectNeeds;
 use super::platform::{self, render_attempt};
-use super::{extensions, join_statements, load_model, privileges};
+use super::{extensions, join_statements, load_model, privileges, queues};
 use crate::PolicyStatement;
 use crate::definitions::tokens::{TokenCursor, tokenize};
 
@@ -84,6 +84,7 @@ pub fn plan_dump(
     }
     let mut has_publication = false;
     for mut object in select_objects(&model, &mut plan.omissions)? {
+        queues::add_row_locks(&mut object);
         if object.detail == PUBLICATION && !std::mem::replace(&mut has_publication, true) {
             after.push(format!(
                 "do $$ begin\n  if not exists (select from pg_publication where pubname = \

@@ -15,6 +15,7 @@ mod order;
 mod outlines;
 mod platform;
 mod privileges;
+mod queues;
 mod relationships;
 mod remainder;
 mod routines;

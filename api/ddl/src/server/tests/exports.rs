@@ -68,3 +68,11 @@ fn a_diff_ignores_line_endings() {
     let (old, new) = build_catalogs(base, &base.replace('\n', "\r\n"));
     assert_eq!(diff_catalogs(&old, &new).unwrap().script, "");
 }
+
+#[test]
+fn dumped_queues_lock_the_messages_that_they_take() {
+    let mut stored = StoredCatalog::default();
+    apply(&mut stored, "create extension pgmq");
+    let script = plan_dump(&stored, &[]).unwrap().before_rows;
+    assert_eq!(script.matches("for update skip locked").count(), 2, "{script}");
+}

@@ -15,7 +15,7 @@ use super::super::render::{quote_key, quote_name, quote_string};
 use super::objects::{ObjectKind, SchemaObject, describe_policy, list_objects, list_policies};
 use super::order::ObjectNeeds;
 use super::platform::{self, render_attempt};
-use super::{extensions, join_statements, load_model, privileges, queues};
+use super::{extensions, join_statements, load_model, privileges, queues, stand_ins};
 use crate::PolicyStatement;
 use crate::definitions::tokens::{TokenCursor, tokenize};
 
@@ -83,7 +83,9 @@ pub fn plan_dump(
         after.push(format!("alter table public.{} enable row level security", quote_name(name)));
     }
     let mut has_publication = false;
+    let mut used_schemas = BTreeSet::new();
     for mut object in select_objects(&model, &mut plan.omissions)? {
+        used_schemas.extend(ObjectNeeds::of(&object).relations.into_iter().map(|key| key.0));
         queues::add_row_locks(&mut object);
         if object.detail == PUBLICATION && !std::mem::replace(&mut has_publication, true) {
             after.push(format!(
@@ -123,6 +125,7 @@ pub fn plan_dump(
     let mut setup = platform::render_roles(&model, &privileges::list_named_roles(&model));
     let script = format!("{before}{after}");
     setup.extend(extensions::render_extensions(&model.extensions, &script));
+    setup.extend(stand_ins::render_stand_ins(&used_schemas));
     let guard = if script.contains("aerodb_guards.") { platform::GUARD_FUNCTIONS } else { "" };
     plan.before_rows =
         format!("{}\n{}{guard}\n{before}", platform::PLATFORM, join_statements(&setup));

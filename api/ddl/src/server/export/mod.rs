@@ -19,6 +19,7 @@ mod queues;
 mod relationships;
 mod remainder;
 mod routines;
+mod stand_ins;
 
 use aerodb_sql::{MATERIALIZED_SCHEMA, SqlResult};
 

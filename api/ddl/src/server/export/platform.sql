@@ -86,6 +86,22 @@ begin
       last_sign_in_at timestamptz,
       unique (provider_id, provider)
     );
+    create table auth.mfa_factors (
+      id uuid primary key,
+      user_id uuid not null references auth.users on delete cascade,
+      friendly_name text,
+      factor_type text not null,
+      status text not null,
+      created_at timestamptz,
+      updated_at timestamptz
+    );
+  end if;
+
+  if to_regnamespace('realtime') is null then
+    create schema realtime;
+    grant usage on schema realtime to public;
+    create function realtime.topic() returns text language sql stable
+      return nullif(current_setting('realtime.topic', true), '');
   end if;
 
   if to_regnamespace('storage') is null then
@@ -97,6 +113,16 @@ begin
       return split_part(name, '/', -1);
     create function storage.extension(name text) returns text language sql immutable
       return split_part(storage.filename(name), '.', -1);
+    create function storage.operation() returns text language sql stable
+      return current_setting('storage.operation', true);
+    create function storage.allow_only_operation(expected_operation text) returns boolean
+      language sql stable
+      return (nullif(regexp_replace(storage.operation(), '^storage[.]', ''), '')
+        = regexp_replace(expected_operation, '^storage[.]', '')) is true;
+    create function storage.allow_any_operation(expected_operations text[]) returns boolean
+      language sql stable
+      return exists (select from unnest(expected_operations) expected
+        where storage.allow_only_operation(expected));
     create table storage.buckets (
       id text primary key,
       name text not null unique,

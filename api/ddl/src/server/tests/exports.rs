@@ -76,3 +76,12 @@ fn dumped_queues_lock_the_messages_that_they_take() {
     let script = plan_dump(&stored, &[]).unwrap().before_rows;
     assert_eq!(script.matches("for update skip locked").count(), 2, "{script}");
 }
+
+#[test]
+fn a_dump_has_stand_ins_only_for_the_extensions_in_use() {
+    let mut stored = StoredCatalog::default();
+    apply(&mut stored, "create view secret_names as select name from vault.decrypted_secrets");
+    let script = plan_dump(&stored, &[]).unwrap().before_rows;
+    assert!(script.contains("create view vault.decrypted_secrets"), "{script}");
+    assert!(!script.contains("cron.job"), "{script}");
+}

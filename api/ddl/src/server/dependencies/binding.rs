@@ -21,7 +21,10 @@ pub(super) struct BoundDefinition {
 }
 
 impl Definition {
-    pub(super) fn find_function<'c>(&self, catalog: &'c SqlCatalog) -> Option<&'c SqlFunction> {
+    pub(in crate::server) fn find_function<'c>(
+        &self,
+        catalog: &'c SqlCatalog,
+    ) -> Option<&'c SqlFunction> {
         catalog.functions().find(|function| function.source() == self.source).map(|it| &**it)
     }
 

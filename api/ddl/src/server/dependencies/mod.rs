@@ -9,4 +9,4 @@ mod cascade;
 mod definitions;
 mod preservation;
 
-pub(super) use definitions::DefinitionKind;
+pub(super) use definitions::{Definition, DefinitionKind};

@@ -5,14 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use aerodb_sql::SqlResult;
 
-use super::super::model::{DefinitionModel, ObjectKey, describe_key, mentions};
+use super::super::model::{DefinitionModel, ObjectKey, describe_key};
 use super::super::render::{quote_key, quote_name, quote_string};
 use super::super::{StoredCatalog, apply_plan, classify_script, plan_statements};
 use super::column_diff::{ColumnDiff, diff_columns};
 use super::objects::{ObjectKind, SchemaObject, list_objects};
-use super::order::ObjectNeeds;
 use super::routines::list_fixed_parts;
-use super::{join_statements, load_model};
+use super::{compile_schema, join_statements, load_model};
+use crate::ForeignKey;
 
 /// A migration, and what its author has to check.
 #[derive(Debug, Default)]
@@ -56,7 +56,9 @@ pub fn diff_catalogs(from: &StoredCatalog, to: &StoredCatalog) -> SqlResult<Sche
     statements.extend(
         extensions.map(|name| format!("create extension if not exists {}", quote_name(name))),
     );
-    statements.extend(pair.list_statements(&list_objects(old)?, &list_objects(new)?));
+    let old_objects = list_objects(old, compile_schema(from)?.catalog())?;
+    let new_objects = list_objects(new, compile_schema(to)?.catalog())?;
+    statements.extend(pair.list_statements(&old_objects, &new_objects));
     if statements.iter().any(|statement| statement.starts_with("create or replace")) {
         statements.insert(0, "set check_function_bodies = off".to_owned());
     }
@@ -213,24 +215,42 @@ impl CatalogPair<'_> {
         if object.kind <= ObjectKind::Table {
             return false;
         }
-        let needs = ObjectNeeds::of(object);
-        let needs_dropped = |other: &&SchemaObject| match (object.kind, other.kind) {
-            (ObjectKind::Privileges, kind) => kind <= ObjectKind::View && other.key == object.key,
-            (ObjectKind::Index, ObjectKind::View) => other.key == object.key,
-            // A key with a list of referenced columns may rely on that unique constraint.
-            (ObjectKind::ForeignKey, ObjectKind::Constraint | ObjectKind::Index) => {
-                needs.calls.contains(&other.key) && mentions(&other.create[0], "unique")
+        if object.kind == ObjectKind::ForeignKey
+            && let Some(table) = self.old.tables.get(&object.key)
+            && let Some(foreign_key) = table.foreign_keys.iter().find(|it| it.name == object.detail)
+            && self.loses_referenced_key(foreign_key, dropped)
+        {
+            return true;
+        }
+        let needs_dropped = dropped.iter().any(|other| {
+            if object.kind == ObjectKind::Privileges {
+                other.kind <= ObjectKind::View && other.key == object.key
+            } else {
+                object.needs.contains(other)
             }
-            _ => needs.contains(object.kind, other),
-        };
-        let needs_columns = |(key, table): (&&ObjectKey, &ColumnDiff)| {
-            let is_referenced =
-                object.kind == ObjectKind::ForeignKey && needs.mentions.contains(*key);
-            let is_used = is_referenced || object.key == **key || needs.relations.contains(*key);
-            let is_named = |name: &String| object.create.iter().any(|sql| mentions(sql, name));
-            is_referenced && table.changes_key || is_used && table.replaced.iter().any(is_named)
-        };
-        dropped.iter().any(needs_dropped) || self.tables.iter().any(needs_columns)
+        });
+        needs_dropped
+            || object.needs.columns.iter().any(|(key, name)| {
+                self.tables.get(key).is_some_and(|table| table.replaced.contains(name))
+            })
+    }
+
+    /// Whether a primary key or a unique index on which `foreign_key` can rely is dropped.
+    fn loses_referenced_key(&self, foreign_key: &ForeignKey, dropped: &[&SchemaObject]) -> bool {
+        let target = &foreign_key.table;
+        if self.tables.get(target).is_some_and(|table| table.changes_key) {
+            return true;
+        }
+        let Some(table) = self.old.tables.get(target) else { return false };
+        let referred: BTreeSet<_> = foreign_key.referred.iter().map(String::as_str).collect();
+        table.indexes.iter().any(|index| {
+            let is_referenced = if referred.is_empty() {
+                index.is_primary
+            } else {
+                index.is_unique && index.list_columns().collect::<BTreeSet<_>>() == referred
+            };
+            is_referenced && dropped.iter().any(|it| it.key == *target && it.detail == index.name)
+        })
     }
 }
 

@@ -5,17 +5,21 @@
 
 use std::collections::BTreeSet;
 
-use aerodb_sql::SqlResult;
+use aerodb_sql::names::CatalogObject;
+use aerodb_sql::{SqlCatalog, SqlResult};
 
 use super::super::StoredCatalog;
+use super::super::dependencies::DefinitionKind;
 use super::super::model::{DefinitionModel, ObjectKey, ValueSource, describe_key, name_collection};
 use super::super::publications::PUBLICATION;
 use super::super::records::is_id_counter;
 use super::super::render::{quote_key, quote_name, quote_string};
+use super::needs::bind_definitions;
 use super::objects::{ObjectKind, SchemaObject, describe_policy, list_objects, list_policies};
-use super::order::ObjectNeeds;
 use super::platform::{self, render_attempt};
-use super::{extensions, join_statements, load_model, privileges, queues, stand_ins};
+use super::{
+    compile_schema, extensions, join_statements, load_model, privileges, queues, stand_ins,
+};
 use crate::PolicyStatement;
 use crate::definitions::tokens::{TokenCursor, tokenize};
 
@@ -77,15 +81,17 @@ pub fn plan_dump(
     let mut model = load_model(stored)?;
     let mut plan = DumpPlan::default();
     add_data_sources(&model, &mut plan);
-    let (mut before, mut after) = (Vec::new(), detach_calling_defaults(&mut model));
+    let compiled = compile_schema(stored)?;
+    let mut before = Vec::new();
+    let mut after = detach_calling_defaults(&mut model, compiled.catalog())?;
     for (name, has_integer_ids) in &model.native_collections {
         before.extend(platform::render_document_table(name, *has_integer_ids));
         after.push(format!("alter table public.{} enable row level security", quote_name(name)));
     }
     let mut has_publication = false;
     let mut used_schemas = BTreeSet::new();
-    for mut object in select_objects(&model, &mut plan.omissions)? {
-        used_schemas.extend(ObjectNeeds::of(&object).relations.into_iter().map(|key| key.0));
+    for mut object in select_objects(&model, compiled.catalog(), &mut plan.omissions)? {
+        used_schemas.extend(object.needs.relations.iter().map(|key| key.0.clone()));
         queues::add_row_locks(&mut object);
         if object.detail == PUBLICATION && !std::mem::replace(&mut has_publication, true) {
             after.push(format!(
@@ -164,35 +170,46 @@ fn add_data_sources(model: &DefinitionModel, plan: &mut DumpPlan) {
 
 /// Removes the defaults that call functions, which can in turn need the table. Returns the
 /// statements that set them.
-fn detach_calling_defaults(model: &mut DefinitionModel) -> Vec<String> {
-    let sources = model.functions.iter().map(|function| tokenize(&function.source));
-    let names = sources.filter_map(|tokens| Some(TokenCursor(&tokens).calls().next()?.resolve()));
-    let (functions, mut statements) = (names.collect::<BTreeSet<_>>(), Vec::new());
-    for (key, table) in &mut model.tables {
-        for column in &mut table.columns {
-            if let ValueSource::Default(expression) = &column.source
-                && !ObjectNeeds::read(expression).calls.is_disjoint(&functions)
-            {
-                let (table, name) = (quote_key(key), quote_name(&column.name));
-                statements
-                    .push(format!("alter table {table} alter {name} set default {expression}"));
-                column.source = ValueSource::Plain;
-            }
+fn detach_calling_defaults(
+    model: &mut DefinitionModel,
+    catalog: &SqlCatalog,
+) -> SqlResult<Vec<String>> {
+    let mut statements = Vec::new();
+    let defaults = bind_definitions(model, catalog, |kind| kind == DefinitionKind::Default)?;
+    for (default, names) in defaults {
+        let can_stay = names.is_ok_and(|names| {
+            !names.dependencies().any(|it| matches!(it, CatalogObject::Function { .. }))
+        });
+        if !can_stay && let Some(table) = model.tables.get_mut(&default.parent) {
+            table.require_column(&default.name)?.source = ValueSource::Plain;
+            statements.push(format!(
+                "alter table {} alter {} set default {}",
+                quote_key(&default.parent),
+                quote_name(&default.name),
+                default.source
+            ));
         }
     }
-    statements
+    Ok(statements)
 }
 
 /// The objects without those that use a schemaless collection, whose fields are not columns in the
 /// dump. A restrictive policy among these is replaced by one that admits nothing.
 fn select_objects(
     model: &DefinitionModel,
+    catalog: &SqlCatalog,
     omissions: &mut Vec<String>,
 ) -> SqlResult<Vec<SchemaObject>> {
-    let is_native = |needs: &ObjectNeeds| needs.relations.iter().any(|key| model.is_native(key));
     let (mut selected, mut lost) = (Vec::new(), Vec::<SchemaObject>::new());
-    for object in list_objects(model)? {
-        let (needs, what) = (ObjectNeeds::of(&object), object.describe());
+    for object in list_objects(model, catalog)? {
+        let what = object.describe();
+        // A foreign key uses only the ID, which is a column.
+        let is_native = object.kind != ObjectKind::ForeignKey
+            && object
+                .needs
+                .relations
+                .iter()
+                .any(|key| model.is_native(key) && !model.has_type(key));
         if object.kind == ObjectKind::Privileges {
             let is_target = |it: &SchemaObject| {
                 it.kind <= ObjectKind::View
@@ -201,9 +218,7 @@ fn select_objects(
             };
             selected.extend((!lost.iter().any(is_target)).then_some(object));
         } else if object.kind >= ObjectKind::Function
-            && (is_native(&needs)
-                || object.kind == ObjectKind::Trigger && model.is_native(&object.key)
-                || lost.iter().any(|other| needs.contains(object.kind, other)))
+            && (is_native || lost.iter().any(|other| object.needs.contains(other)))
         {
             let closed = close_policy(model, &object);
             let effect = if closed.is_some() { ", and now admits no row" } else { "" };
@@ -211,22 +226,30 @@ fn select_objects(
             selected.extend(closed);
             lost.push(object);
         } else {
-            let tokens = tokenize(&object.create[0]);
-            let bodies = TokenCursor(&tokens).literals();
-            for needs in
-                bodies.filter(|_| object.kind == ObjectKind::Function).map(ObjectNeeds::read)
+            if object.kind <= ObjectKind::View
+                && let Some(cause) = &object.needs.failure
             {
-                if is_native(&needs) {
-                    omissions
-                        .push(format!("{what} needs changes: it reads a schemaless collection"));
-                } else if needs.calls.iter().any(|(schema, _)| schema == "jobs") {
-                    omissions.push(format!("{what} needs changes: it uses delayed jobs"));
-                }
+                omissions.push(format!("the dependencies of {what}, which may not load: {cause}"));
+            }
+            if object.kind == ObjectKind::Function {
+                let problem = find_body_problem(model, &object.create[0]);
+                omissions.extend(problem.map(|problem| format!("{what} needs changes: {problem}")));
             }
             selected.push(object);
         }
     }
     Ok(selected)
+}
+
+/// A body in a string is bound only when it runs, so this is a guess. It only adds a remark.
+fn find_body_problem(model: &DefinitionModel, source: &str) -> Option<&'static str> {
+    let tokens = tokenize(source);
+    let body: Vec<_> = TokenCursor(&tokens).literals().flat_map(tokenize).collect();
+    if TokenCursor(&body).read_tables().any(|name| model.is_native(&name.resolve())) {
+        return Some("it reads a schemaless collection");
+    }
+    let uses_jobs = TokenCursor(&body).calls().any(|name| name.resolve().0 == "jobs");
+    uses_jobs.then_some("it uses delayed jobs")
 }
 
 fn close_policy(model: &DefinitionModel, object: &SchemaObject) -> Option<SchemaObject> {
@@ -272,7 +295,7 @@ fn is_optional(model: &DefinitionModel, object: &SchemaObject) -> bool {
         ObjectKind::ForeignKey => (table.into_iter().flat_map(|table| &table.foreign_keys))
             .any(|key| key.name == object.detail && model.is_native(&key.table)),
         ObjectKind::Trigger => {
-            ObjectNeeds::of(object).calls.iter().any(|it| it.0 == "supabase_functions")
+            object.needs.other_calls.iter().any(|it| it.0 == "supabase_functions")
         }
         ObjectKind::Replication => object.detail == PUBLICATION,
         _ => false,

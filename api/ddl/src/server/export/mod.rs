@@ -10,6 +10,7 @@ mod column_diff;
 mod diff;
 mod dump;
 mod extensions;
+mod needs;
 mod objects;
 mod order;
 mod outlines;
@@ -21,6 +22,7 @@ mod remainder;
 mod routines;
 mod stand_ins;
 
+use aerodb_engine::sql::SqlSchema;
 use aerodb_sql::{MATERIALIZED_SCHEMA, SqlResult};
 
 pub use advice::{NativePredicate, SchemaAdvisor, SchemaFinding, ViewExposure};
@@ -32,12 +34,22 @@ pub use relationships::{TableRelationship, list_relationships};
 pub use remainder::describe_remainder;
 
 use super::model::{DefinitionModel, name_collection};
+use super::reader::DefinitionReader;
 use super::{StoredCatalog, load, run_guarded};
 
 fn load_model(stored: &StoredCatalog) -> SqlResult<DefinitionModel> {
     let mut model = run_guarded(|| load::load_stored(stored)).map_err(|failure| failure.error)?;
     join_materialized_views(&mut model);
     Ok(model)
+}
+
+/// The schema in which the names of the stored definitions are bound.
+fn compile_schema(stored: &StoredCatalog) -> SqlResult<SqlSchema> {
+    run_guarded(|| {
+        let mut reader = DefinitionReader::new(load::load_stored(stored)?);
+        Ok(reader.compile()?.clone())
+    })
+    .map_err(|failure| failure.error)
 }
 
 /// Gives the query of each materialized view the name of its table, and removes its guard. So a key

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use aerodb_proto::SqlViewSource;
-use aerodb_sql::SqlResult;
+use aerodb_sql::{SqlCatalog, SqlResult};
 
 use super::super::model::{
     ColumnType, DefinitionModel, ModelIndex, ModelTable, ObjectKey, ValueSource, describe_key,
@@ -13,6 +13,7 @@ use super::super::render::{
     list_names, quote_key, quote_name, quote_string, render_check, render_column,
     render_constraints, render_index, render_policy, render_steps, render_table_head, render_type,
 };
+use super::needs::{ObjectNeeds, add_needs};
 use super::{order, privileges, routines};
 use crate::PolicyStatement;
 
@@ -47,6 +48,7 @@ pub(super) struct SchemaObject {
     pub(super) detail: String,
     pub(super) create: Vec<String>,
     pub(super) drop: Vec<String>,
+    pub(super) needs: ObjectNeeds,
 }
 
 impl SchemaObject {
@@ -56,7 +58,14 @@ impl SchemaObject {
         drop: String,
     ) -> Self {
         let (key, detail) = (key.clone(), detail.to_owned());
-        Self { kind, key, detail, create: vec![create], drop: vec![drop] }
+        Self {
+            kind,
+            key,
+            detail,
+            create: vec![create],
+            drop: vec![drop],
+            needs: ObjectNeeds::default(),
+        }
     }
 
     pub(super) fn identity(&self) -> (ObjectKind, &ObjectKey, &str) {
@@ -88,7 +97,10 @@ pub(super) fn name_global(name: &str) -> ObjectKey {
 }
 
 /// All objects, each after those that it needs.
-pub(super) fn list_objects(model: &DefinitionModel) -> SqlResult<Vec<SchemaObject>> {
+pub(super) fn list_objects(
+    model: &DefinitionModel,
+    catalog: &SqlCatalog,
+) -> SqlResult<Vec<SchemaObject>> {
     let mut objects = Vec::new();
     add_roles_and_schemas(model, &mut objects);
     add_types(model, &mut objects);
@@ -103,6 +115,7 @@ pub(super) fn list_objects(model: &DefinitionModel) -> SqlResult<Vec<SchemaObjec
     objects.extend(list_policies(model).map(|(key, policy)| describe_policy(&key, policy)));
     routines::add_routines(model, &mut objects)?;
     privileges::add_privileges(model, &mut objects);
+    add_needs(model, catalog, &mut objects)?;
     Ok(order::sort_objects(objects))
 }
 

@@ -1,64 +1,10 @@
-//! Finds what each object needs by the names in its statements, and sorts objects accordingly. A
-//! function body in a string is not examined: PostgreSQL does not record its dependencies either.
+//! Sorts objects so that each follows those that it needs.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use super::super::model::ObjectKey;
-use super::super::query_names::QueryNames;
+use aerodb_sql::names::CatalogObject;
+
 use super::objects::{ObjectKind, SchemaObject};
-use crate::definitions::tokens::{SqlToken, TokenCursor, WrittenName, tokenize};
-
-/// The names in the statements of an object.
-#[derive(Default)]
-pub(super) struct ObjectNeeds {
-    /// The relations in `FROM` clauses.
-    pub(super) relations: BTreeSet<ObjectKey>,
-    pub(super) calls: BTreeSet<ObjectKey>,
-    /// Every name that could be a type.
-    pub(super) mentions: BTreeSet<ObjectKey>,
-}
-
-impl ObjectNeeds {
-    pub(super) fn read(sql: &str) -> Self {
-        let tokens = tokenize(sql);
-        let relations = QueryNames::read(&tokens, None).relations.into_iter();
-        Self {
-            relations: relations.filter_map(|relation| relation.key).collect(),
-            calls: TokenCursor(&tokens).calls().map(WrittenName::resolve).collect(),
-            mentions: (1..tokens.len()).filter_map(|at| read_mention(&tokens, at)).collect(),
-        }
-    }
-
-    pub(super) fn of(object: &SchemaObject) -> Self {
-        let mut needs = object.create.first().map(|sql| Self::read(sql)).unwrap_or_default();
-        // Its own name can precede a parenthesis.
-        needs.calls.remove(&object.key);
-        needs
-    }
-
-    /// Whether an object of the kind `own` with these names needs `other`.
-    pub(super) fn contains(&self, own: ObjectKind, other: &SchemaObject) -> bool {
-        match other.kind {
-            ObjectKind::Function => self.calls.contains(&other.key),
-            ObjectKind::Type => self.mentions.contains(&other.key),
-            ObjectKind::Table | ObjectKind::View => {
-                self.relations.contains(&other.key)
-                    || matches!(own, ObjectKind::Function | ObjectKind::Type)
-                        && self.mentions.contains(&other.key)
-            }
-            _ => false,
-        }
-    }
-}
-
-/// The name that starts at `tokens[at]`, unless it declares a parameter or a column.
-fn read_mention(tokens: &[SqlToken], at: usize) -> Option<ObjectKey> {
-    let (before, mut cursor) = (&tokens[at - 1], TokenCursor(&tokens[at..]));
-    let name = cursor.qualified_name().filter(|_| !before.is("."))?;
-    let starts_item = ["(", ",", "in", "out", "inout"].iter().any(|word| before.is(word));
-    let is_declared = name.schema.is_none() && starts_item && cursor.name().is_some();
-    (!is_declared).then(|| name.resolve())
-}
 
 /// Sorts by kind, except that an object comes early if one of an earlier kind needs it.
 pub(super) fn sort_objects(mut objects: Vec<SchemaObject>) -> Vec<SchemaObject> {
@@ -69,10 +15,10 @@ pub(super) fn sort_objects(mut objects: Vec<SchemaObject>) -> Vec<SchemaObject> 
         by_key.entry(&object.key).or_default().push(index);
     }
     let list_needed = |index: usize| {
-        let (needs, kind) = (ObjectNeeds::of(&objects[index]), objects[index].kind);
-        let names = needs.relations.iter().chain(&needs.calls).chain(&needs.mentions);
+        let needs = &objects[index].needs;
+        let names = needs.relations.iter().chain(needs.functions.iter().map(CatalogObject::key));
         let found = names.filter_map(|key| by_key.get(key)).flatten().copied();
-        found.filter(|other| needs.contains(kind, &objects[*other])).collect::<Vec<_>>()
+        found.filter(|other| needs.contains(&objects[*other])).collect::<Vec<_>>()
     };
     let (mut ranks, mut is_visited) = (vec![usize::MAX; objects.len()], vec![false; count]);
     // Each entry is an object, and whether those that it needs have their ranks.

@@ -8,6 +8,7 @@ use super::super::render::{list_names, quote_key, quote_name};
 use super::super::sequence_grants::{SEQUENCE_PRIVILEGES, list_default_grants};
 use super::super::triggers::read_plain_trigger;
 use super::super::views::list_view_grants;
+use super::needs::ObjectNeeds;
 use super::objects::{ObjectKind, SchemaObject, list_policies, name_global};
 use crate::ROW_OPERATIONS;
 use crate::definitions::tokens::{TokenCursor, tokenize};
@@ -46,6 +47,7 @@ pub(super) fn describe_privileges(key: &ObjectKey, target: &str, grants: GrantSe
         detail: target.to_owned(),
         create,
         drop: Vec::new(),
+        needs: ObjectNeeds::default(),
     };
     revoke_from_custom_roles(&mut object, grants.iter().map(|(role, _)| role));
     object

@@ -85,3 +85,27 @@ fn a_dump_has_stand_ins_only_for_the_extensions_in_use() {
     assert!(script.contains("create view vault.decrypted_secrets"), "{script}");
     assert!(!script.contains("cron.job"), "{script}");
 }
+
+#[test]
+fn a_diff_recreates_exactly_the_dependent_objects() {
+    let base = "create table notes (id int primary key, length int, body text,
+          constraint short check (length(body) < 9));
+        create view live with (security_invoker) as select id from notes;
+        create function hide() returns trigger language plpgsql as $$ begin return old; end $$;
+        create trigger hide instead of delete on live for each row execute function hide()";
+    let diff = diff_change(base, "alter table notes drop column length");
+    assert_eq!(diff.script, "alter table public.notes drop column length;\n");
+    let view = "create or replace view live with (security_invoker) as select id, body from notes";
+    let diff = diff_change(base, view);
+    assert!(diff.script.contains("instead of delete"), "{diff:?}");
+}
+
+#[test]
+fn a_dump_orders_overloads_by_their_calls() {
+    let mut stored = StoredCatalog::default();
+    let functions = "create function weigh(b text) returns int language sql return length(b);
+        create function weigh(a int) returns int language sql return weigh(a::text)";
+    apply(&mut stored, functions);
+    let script = plan_dump(&stored, &[]).unwrap().before_rows;
+    assert!(script.find("(b text)").unwrap() < script.find("(a int)").unwrap(), "{script}");
+}

@@ -5,10 +5,10 @@ use serde_json::json;
 use super::*;
 
 mod alterations;
-mod dependencies;
 mod channels;
-mod extension_tables;
+mod dependencies;
 mod exports;
+mod extension_tables;
 mod indexes;
 mod populated;
 mod sequences;

@@ -15,6 +15,7 @@ use tokio_postgres::{Client, NoTls, SimpleQueryMessage};
 
 use super::oracle::{read_seed, start_postgres};
 use super::*;
+use crate::backups::aerodb;
 use generator::{
     CHANGES, CREATIONS, INITIAL_ROWS, INITIAL_SCHEMA, StatementGenerator, name_object,
 };
@@ -141,7 +142,7 @@ impl Comparison {
         if response.body["sqlstate"] != SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE.code() {
             return Ok(Some(response.body["detail"].to_string()));
         }
-        let output = self.cluster.cli(1, &["sql", "--batched", statement]).await?;
+        let output = aerodb(&self.cluster, &["sql", "--batched", statement]).output().await?;
         Ok((!output.status.success()).then(|| String::from_utf8_lossy(&output.stderr).into_owned()))
     }
 

@@ -33,9 +33,10 @@ pub use server::{
     plan_statements, render_definitions_file, render_table_file, translate_stored,
 };
 pub use server::{
-    BlockContext, CheckReport, MigrationBucket, MigrationInputs, MigrationStep, MigrationSteps,
-    PlanReviewer, RowSampler, RowSelection, SqlDiagnostic, StepAction, TemporaryColumn, apply_plan,
-    check_migrations, list_write_targets, plan_migration, split_mixed_statement,
+    BlockContext, CatalogExposure, CheckReport, MigrationBucket, MigrationInputs, MigrationStep,
+    MigrationSteps, PlanReviewer, RowSampler, RowSelection, SqlDiagnostic, StepAction,
+    TemporaryColumn, apply_plan, check_migrations, list_write_targets, plan_migration,
+    split_mixed_statement,
 };
 pub use server::{
     DumpPlan, DumpedSequence, DumpedTable, IndexOutline, NativeRestriction, SchemaDiff,

@@ -7923,6 +7923,8 @@ export interface components {
             dangers: string[];
             /** @description For a list, the directory in which the caller can `save` migrations. */
             directory?: string | null;
+            /** @description For `check`, whether clients get privileges on new objects in `public` after the files. */
+            has_default_grants: boolean;
             /** @description For `check`, whether a file rewrites a table, changes buckets or has a planned block. */
             needs_migration: boolean;
             /**
@@ -7936,6 +7938,8 @@ export interface components {
             runs: components["schemas"]["MigrationRun"][];
             /** @description For `diff`, the statements. For a list with `version`, the SQL of that run. */
             script: string;
+            /** @description For `check`, the privileges of clients in `public` that no policy limits after the files. */
+            unprotected: string[];
         };
         /** @description A row-level security policy. */
         SqlPolicyDescription: {

@@ -367,7 +367,7 @@ fn review_notes(
 
 /// What is newly true of a table, and may surprise its author. Each version of the table comes
 /// with whether its schema is exposed.
-fn list_table_notices(
+pub(super) fn list_table_notices(
     key: &ObjectKey,
     old: Option<(&ModelTable, bool)>,
     new: (&ModelTable, bool),

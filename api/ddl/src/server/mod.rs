@@ -20,6 +20,7 @@ mod dependencies;
 mod domains;
 mod drops;
 mod export;
+mod exposure;
 mod foreign_keys;
 mod foreign_tables;
 mod grants;
@@ -87,6 +88,7 @@ pub use export::{
     render_attempt,
 };
 pub use export::{NativePredicate, SchemaAdvisor, SchemaFinding, ViewExposure, describe_remainder};
+pub use exposure::CatalogExposure;
 pub use migration::{
     CheckReport, MigrationBucket, MigrationInputs, MigrationStep, MigrationSteps, PlanReviewer,
     RowSelection, SqlDiagnostic, StepAction, TemporaryColumn, check_migrations, list_write_targets,

@@ -283,8 +283,7 @@ impl ViewRows<'_> {
         self.add_relation(key, kind, NULL, [is_protected, NULL]);
         self.add("pg_tables", &[&key.0, &key.1, "postgres", is_protected]);
         self.add("tables", &[&key.0, &key.1, "BASE TABLE"]);
-        // Without PostgreSQL's rules, realtime serves every table.
-        if model.is_published(key) || (key.0 == "public" && !model.postgres_rules) {
+        if model.is_published(key) {
             self.add("pg_publication_tables", &[PUBLICATION, &key.0, &key.1]);
             self.add("pg_publication_rel", &[PUBLICATION, &format_oid(key)]);
         }

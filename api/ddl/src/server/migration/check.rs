@@ -63,6 +63,8 @@ pub struct CheckReport {
     pub function_count: usize,
     /// The file that could not be read. Later files and the functions are not examined.
     pub stopped_at: Option<String>,
+    /// The schema and name of each table that the files add to `supabase_realtime`.
+    pub published_tables: Vec<(String, String)>,
 }
 
 /// A statement of a file.
@@ -116,6 +118,9 @@ pub fn check_migrations(
             }
         }
         checker.bind_functions()?;
+        let tables = checker.lenient.reader.model.tables.iter();
+        let published = tables.filter(|(_, table)| table.is_published);
+        checker.report.published_tables = published.map(|(key, _)| key.clone()).collect();
         Ok(checker.report)
     })
     .map_err(|failure| failure.error)

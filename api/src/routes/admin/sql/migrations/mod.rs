@@ -106,6 +106,10 @@ pub(crate) struct SqlMigrationStatus {
     /// For `check`, the statements that can destroy existing data: dropped tables and columns, and
     /// deletions.
     dangers: Vec<String>,
+    /// For `check`, whether clients get privileges on new objects in `public` after the files.
+    has_default_grants: bool,
+    /// For `check`, the privileges of clients in `public` that no policy limits after the files.
+    unprotected: Vec<String>,
     /// For `check`, whether each file is atomic.
     atomicity: Vec<MigrationAtomicity>,
     /// For `advance`, the buckets that a `ready` migration still needs.

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use aerodb_ddl::{
-    BlockContext, CollectionChange, DefinitionPlan, MigrationInputs, MigrationStep, StepAction,
-    StoredCatalog, StoredCollection, list_write_targets, plan_migration,
+    BlockContext, CatalogExposure, CollectionChange, DefinitionPlan, MigrationInputs,
+    MigrationStep, StepAction, StoredCatalog, StoredCollection, list_write_targets, plan_migration,
 };
 use aerodb_engine::StateView;
 use aerodb_engine::credential::USERS;
@@ -83,13 +83,21 @@ pub(super) fn check_files(
     cluster.notices.extend(builds::list_unenforced(view).into_iter().map(|it| it.message));
     // Later files usually settle what the first notices are about.
     let skipped = cluster.notices.len().saturating_sub(NOTICES_MAX);
+    let exposure = CatalogExposure::load(&cluster.catalog).map_err(|it| convert_error(&it))?;
+    let schema = stored::compile_catalog(&cluster.catalog, view);
     Ok(SqlMigrationStatus {
+        unprotected: exposure.list_unprotected(&schema),
+        has_default_grants: exposure.has_default_grants(),
         notices: cluster.notices.split_off(skipped),
         needs_migration,
         atomicity,
         dangers: cluster.dangers.into_iter().take(NOTICES_MAX).collect(),
         ..SqlMigrationStatus::default()
     })
+}
+
+fn list_table_warnings(catalog: &StoredCatalog) -> SqlResult<BTreeSet<String>> {
+    Ok(CatalogExposure::load(catalog)?.list_table_warnings())
 }
 
 /// Whether a step has a `DELETE`. The planner has turned each `TRUNCATE` into one.
@@ -207,6 +215,9 @@ impl<'a> SimulatedCluster<'a> {
         let drops_before_validation = &mut self.drops_before_validation;
         let (scripts, mut planned) = (stored::render_scripts(catalog), MigrationPlan::default());
         let mut file_policies = None;
+        // Tables are closed until the file finishes, so their warnings describe its result. This
+        // has those that were true before the first step that caused one.
+        let mut known_warnings = None;
         let mut review = |before: &StoredCatalog,
                           plan: &DefinitionPlan|
          -> SqlResult<StoredCatalog> {
@@ -250,13 +261,27 @@ impl<'a> SimulatedCluster<'a> {
                 }
             }
             *drops_before_validation |= DefinitionUndo::check_dropped_columns(view, plan).is_err();
-            let warnings = plan.notices.iter().filter(|notice| notice.level == "warning");
-            notices.extend(warnings.map(|it| format!("{}: {}", file.version, it.message)));
-            Ok(stored::apply_plan(before, plan))
+            let after = stored::apply_plan(before, plan);
+            let mut warnings: Vec<_> =
+                plan.notices.iter().filter(|notice| notice.level == "warning").collect();
+            if !warnings.is_empty() && !plan.collections.is_empty() {
+                let deferred = list_table_warnings(&after)?;
+                warnings.retain(|notice| !deferred.contains(&notice.message));
+                if known_warnings.is_none() && !deferred.is_empty() {
+                    known_warnings = Some(list_table_warnings(before)?);
+                }
+            }
+            notices.extend(warnings.iter().map(|it| format!("{}: {}", file.version, it.message)));
+            Ok(after)
         };
         let sql = file.sql.strip_prefix('\u{feff}').unwrap_or(&file.sql);
         let script = plan_migration(catalog, inputs, sql, &mut review)
             .map_err(|error| convert_error(&error).with("version", file.version.as_str()))?;
+        if let Some(known) = known_warnings {
+            let remaining = list_table_warnings(catalog).map_err(|it| convert_error(&it))?;
+            notices
+                .extend(remaining.difference(&known).map(|it| format!("{}: {it}", file.version)));
+        }
         if script.steps.iter().any(|step| matches!(step.action, StepAction::Load(_)))
             && view.feature_level() < aerodb_proto::FEATURE_LEVEL_9
         {

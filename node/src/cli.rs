@@ -18,7 +18,9 @@ use crate::tools::commands::{
     index, job, logs as node_logs, policy, project, query, rate_limit, snapshot, sql,
     sql_migration, test_db, transaction, types, vacuum,
 };
-use crate::tools::{backup, bench, export, fork, import, local, mcp, migration};
+use crate::tools::{
+    backup, bench, export, fork, help, import, local, mcp, migration, supabase_names,
+};
 
 /// AeroDB: a replicated document database with auth, REST, storage, functions and realtime
 #[derive(Debug, Parser)]
@@ -75,13 +77,13 @@ struct GlobalArgs {
 
 #[derive(Debug, Subcommand)]
 enum AerodbCommand {
-    /// Run the Supabase project in this repository, with Supabase's local URL and keys
+    /// Run the project on this machine, and apply its files whenever you save
     Start(local::StartCommand),
     /// Stop the project that `aerodb start` runs
     Stop(local::StopCommand),
     /// Show the URLs and keys of the project that `aerodb start` runs
     Status(local::StatusCommand),
-    /// Preview and apply a Supabase project's migrations, configuration and functions to a cluster
+    /// Preview and apply the project's SQL, settings and functions to a cluster
     Deploy(project::DeployCommand),
     /// Report all SQL of a Supabase project that would not run, without a cluster
     Check(sql_migration::CheckCommand),
@@ -92,7 +94,7 @@ enum AerodbCommand {
     Quickstart(quickstart::QuickstartCommand),
     /// Create a project directory
     Init(project::InitCommand),
-    /// Run a single node for development, and apply a project directory to it
+    /// Run a single node for experiments, tests or a fork of a cluster
     Dev(server::DevCommand),
     /// Run one node of a cluster
     Server(Box<server::ServerCommand>),
@@ -212,9 +214,16 @@ enum ClusterCommand {
 
 /// Reads the command line, does what it says, and tells how that went.
 pub(crate) fn main() -> ExitCode {
-    let matches = AerodbCli::command()
-        .try_get_matches()
-        .unwrap_or_else(|error| output::exit_with_usage(&error));
+    let matches = match help::group_commands(AerodbCli::command()).try_get_matches() {
+        Ok(matches) => matches,
+        Err(error) => {
+            let Some(equivalent) = supabase_names::find_equivalent(&error) else {
+                output::exit_with_usage(&error)
+            };
+            report(&equivalent.into(), CommandOutput::new(OutputFormat::Table));
+            return (Exit::Usage as u8).into();
+        }
+    };
     let cli = AerodbCli::from_arg_matches(&matches)
         .unwrap_or_else(|error| output::exit_with_usage(&error));
     let output = CommandOutput::new(cli.global.output);
@@ -411,6 +420,15 @@ mod tests {
     #[test]
     fn the_command_line_is_consistent() {
         AerodbCli::command().debug_assert();
+    }
+
+    #[test]
+    fn every_command_is_in_one_group_of_the_help() {
+        let text = help::group_commands(AerodbCli::command()).render_help().to_string();
+        for command in AerodbCli::command().get_subcommands().filter(|it| !it.is_hide_set()) {
+            let name = command.get_name();
+            assert_eq!(text.matches(&format!("\n  {name} ")).count(), 1, "{name}");
+        }
     }
 
     #[test]

@@ -50,6 +50,15 @@ const NODE: [&str; 5] = [
 ];
 
 #[test]
+fn commands_of_the_supabase_cli_work_or_name_their_equivalent() {
+    check(&[], &["db", "push", "--linked"], 2, &["aerodb deploy"], &[]);
+    check(&[], &["functions", "serve"], 2, &["aerodb start"], &[]);
+    check(&[], &["link", "--project-ref", "abc"], 2, &["AERODB_URL"], &[]);
+    check(&[], &["migration", "list", "--help"], 0, &["Compare the migration files"], &[]);
+    check(&[], &["migration", "list", "--linked"], 2, &["AERODB_URL"], &[]);
+}
+
+#[test]
 fn cli_exit_codes() {
     check(&[], &["version"], 0, &["aerodb ", env!("CARGO_PKG_VERSION"), " profile)"], &[]);
     let fields = ["\"version\":", "\"profile\":", "\"optimized\":"];

@@ -11,9 +11,9 @@ fn manual_lists_every_command() {
 
     let output = Command::new(env!("CARGO_BIN_EXE_aerodb")).env_clear().arg("--help").output();
     let help = String::from_utf8(output.unwrap().stdout).unwrap();
-    let lines = help.lines().skip_while(|line| *line != "Commands:").skip(1);
+    let lines = help.lines().take_while(|line| *line != "Options:");
     // Wrapped descriptions are indented further, so their first word is empty.
-    let names = lines.map_while(|line| line.strip_prefix("  ")?.split(' ').next());
+    let names = lines.filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
     let commands: BTreeSet<&str> = names.filter(|name| !matches!(*name, "" | "help")).collect();
     assert_eq!(listed, commands, "update docs/reference/cli.md");
 }

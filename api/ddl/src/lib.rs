@@ -45,7 +45,8 @@ pub use server::{
     read_test_script, render_attempt,
 };
 pub use server::{
-    FullVacuum, NativePredicate, SchemaAdvisor, SchemaFinding, ViewExposure, describe_remainder, read_full_vacuum,
+    FullVacuum, NativePredicate, SchemaAdvisor, SchemaFinding, ViewExposure, describe_remainder,
+    read_full_vacuum,
 };
 pub use tables::{
     AccessRestriction, DatabaseSchema, DomainType, ForeignKey, IntegerForm, PolicyStatement,

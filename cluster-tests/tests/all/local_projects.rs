@@ -336,3 +336,21 @@ async fn ephemeral_nodes_share_a_cached_state_and_leave_nothing() {
     let scratch = fs::read_dir(app.locate("supabase/.temp/aerodb/scratch"));
     assert_eq!(scratch.context("scratch directory").unwrap().count(), 0);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_project_of_either_format_starts() {
+    for (format, directory) in [("native", "aerodb"), ("supabase", "supabase")] {
+        let root = tempfile::tempdir().unwrap();
+        let app = SupabaseRepository { root, port: PortLease::take().unwrap() };
+        app.run(&["init", "--format", format], 0);
+        let port = app.port.port().to_string();
+        let start = ["start", "--http-port", &port];
+        let (_session, output) = app.spawn(&start, "Watching for changes.").await;
+        assert!(output.contains("The project is applied."), "{output}");
+        assert!(app.run(&["status", "-o", "env"], 0).contains(&port));
+        app.run(&["sql", "--local", "select 1"], 0);
+        let created = app.run(&["migration", "new", "first"], 0);
+        assert!(created.contains(&format!("{directory}/migrations/")), "{created}");
+        app.run(&["stop"], 0);
+    }
+}

@@ -15,6 +15,8 @@ use crate::shared::secret::Secret;
 
 /// The file that identifies a project directory.
 pub(crate) const PROJECT_MARKER: &str = "project.json";
+/// The names of the Supabase CLI's configuration file, in the order of their precedence.
+pub(crate) const CONFIG_FILES: [&str; 3] = ["config.json", "config.jsonc", "config.toml"];
 /// The default data directory, within the project directory.
 pub(crate) const PROJECT_DATA_DIR: &str = ".data";
 /// The file in the data directory that holds a generated service key.
@@ -40,7 +42,7 @@ pub(crate) struct DevProject {
 }
 
 /// How the files of a project directory are arranged.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum ProjectLayout {
     /// As `aerodb init` and `aerodb project pull` write them.
     Native,
@@ -55,11 +57,12 @@ impl ProjectLayout {
             return Ok(Self::Native);
         }
         let is_named = directory.canonicalize().is_ok_and(|it| it.ends_with(SUPABASE_DIRECTORY));
-        if (is_named && directory.is_dir()) || directory.join("config.toml").is_file() {
+        let has_config = find_config_file(directory).is_some();
+        if (is_named && directory.is_dir()) || has_config {
             return Ok(Self::Supabase);
         }
         Err(UserError::usage(format!("{} is not a project directory", directory.display()))
-            .why(format!("it has no {PROJECT_MARKER} and no config.toml"))
+            .why(format!("it has no {PROJECT_MARKER}, config.jsonc or config.toml"))
             .remedy("specify another directory, or create a project with `aerodb init`"))
     }
 
@@ -72,6 +75,21 @@ impl ProjectLayout {
         (self == Self::Supabase || has_scripts("migrations") || !has_scripts("sql"))
             .then(|| project.join("migrations"))
     }
+}
+
+/// The name of the Supabase CLI's configuration file in `directory`. A broken link counts, so that
+/// reading it fails.
+pub(crate) fn find_config_file(directory: &Path) -> Option<&'static str> {
+    let is_named = directory.canonicalize().is_ok_and(|it| it.ends_with(SUPABASE_DIRECTORY));
+    CONFIG_FILES.into_iter().find(|name| {
+        let path = directory.join(name);
+        // Many other tools have a `config.json`.
+        let is_foreign = *name == "config.json"
+            && !is_named
+            && !directory.join(PROJECT_MARKER).exists()
+            && !fs::read_to_string(&path).is_ok_and(|text| text.contains("\"project_id\""));
+        path.symlink_metadata().is_ok() && !is_foreign
+    })
 }
 
 /// Returns the service key of `data_dir`, and the file that holds it. A `given` key is never

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
+use crate::shared::dev_project::{CONFIG_FILES, PROJECT_MARKER};
 use crate::shared::local_keys::LocalKeys;
 use crate::shared::node_config::LogFormat;
 
@@ -16,6 +17,8 @@ pub(crate) const SPEC_VARIABLE: &str = "AERODB_LOCAL_NODE";
 pub(crate) const LOCAL_MARKER: &str = "local-development-only";
 /// The project directory of the Supabase CLI.
 pub(crate) const SUPABASE_DIRECTORY: &str = "supabase";
+/// The default directory of a native project.
+pub(crate) const NATIVE_DIRECTORY: &str = "aerodb";
 
 /// The settings of a local node.
 #[derive(Clone, Serialize, Deserialize)]
@@ -79,14 +82,31 @@ impl StateDirectory {
     }
 }
 
-/// The `supabase` directory in the working directory or in the nearest parent that has one.
+/// The project of either format in the working directory or in the nearest parent that has one.
+pub(crate) fn find_project_directory() -> Option<PathBuf> {
+    search_upward(find_project_in)
+}
+
+/// As [`find_project_directory`], but only a `supabase` directory.
 pub(crate) fn find_supabase_directory() -> Option<PathBuf> {
-    let current = std::env::current_dir().ok()?;
+    search_upward(find_supabase_in)
+}
+
+/// The `supabase` directory of `repository`, or else its native project.
+pub(crate) fn find_project_in(repository: &Path) -> Option<PathBuf> {
+    let native = repository.join(NATIVE_DIRECTORY);
+    find_supabase_in(repository).or(native.join(PROJECT_MARKER).is_file().then_some(native))
+}
+
+fn find_supabase_in(repository: &Path) -> Option<PathBuf> {
+    let directory = repository.join(SUPABASE_DIRECTORY);
     // Source trees often have a module of that name, such as `src/lib/supabase`.
-    let is_project = |it: &PathBuf| {
-        ["config.toml", "migrations", "functions"].iter().any(|name| it.join(name).exists())
-    };
-    let mut candidates = current.ancestors().map(|it| it.join(SUPABASE_DIRECTORY));
-    let found = candidates.find(is_project)?;
+    let mut entries = CONFIG_FILES.into_iter().chain(["migrations", "functions"]);
+    entries.any(|name| directory.join(name).exists()).then_some(directory)
+}
+
+fn search_upward(find: fn(&Path) -> Option<PathBuf>) -> Option<PathBuf> {
+    let current = std::env::current_dir().ok()?;
+    let found = current.ancestors().find_map(find)?;
     Some(found.strip_prefix(&current).unwrap_or(&found).to_owned())
 }

@@ -9,7 +9,7 @@ const CONNECT: &str =
 /// The words of the Supabase CLI, and what to do instead. The first match counts.
 const EQUIVALENTS: &[(&str, &str)] = &[
     ("db push", "run `aerodb deploy`, or `aerodb migration up` for the migrations alone"),
-    ("db pull", "run `aerodb db diff --file NAME` with the URL of the cluster"),
+    ("db pull", "run `aerodb db diff --live --file NAME` with the URL of the cluster"),
     ("db lint", "run `aerodb check`"),
     ("db query", "run `aerodb sql`"),
     ("db start", "run `aerodb start`"),

@@ -6,6 +6,7 @@ mod alterations;
 mod api_writes;
 mod column_grants;
 mod deliveries;
+mod deployments;
 mod execution;
 mod exposed_schemas;
 mod extensions;

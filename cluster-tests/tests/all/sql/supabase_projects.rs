@@ -19,15 +19,15 @@ INSERT INTO public.books (id, stock) VALUES (1, 5), (2, 5);
 const GRANT: &str = "GRANT ALL ON TABLE public.books TO anon;\n";
 
 /// A repository and an empty node.
-struct ProjectFixture {
-    cluster: Cluster,
+pub(super) struct ProjectFixture {
+    pub(super) cluster: Cluster,
     root: tempfile::TempDir,
-    service: TestClient,
-    anonymous: TestClient,
+    pub(super) service: TestClient,
+    pub(super) anonymous: TestClient,
 }
 
 impl ProjectFixture {
-    async fn start(files: &[(&str, &str)]) -> Result<Self> {
+    pub(super) async fn start(files: &[(&str, &str)]) -> Result<Self> {
         let cluster = Cluster::start(1, Options::unproxied()).await?;
         cluster.define_sql("select 1").await?;
         let (service, anonymous) = (cluster.client(1), cluster.client(1).with_token(None));
@@ -40,13 +40,13 @@ impl ProjectFixture {
         Self::start(&[("dump.sql", &format!("{DUMP}{GRANT}{statements}"))]).await
     }
 
-    fn write(&self, path: &str, content: &str) -> Result<()> {
+    pub(super) fn write(&self, path: &str, content: &str) -> Result<()> {
         let path = self.root.path().join(path);
         std::fs::create_dir_all(path.parent().context("no parent")?)?;
         Ok(std::fs::write(path, content)?)
     }
 
-    async fn run(&self, line: &str, exit_code: i32) -> Result<String> {
+    pub(super) async fn run(&self, line: &str, exit_code: i32) -> Result<String> {
         let args: Vec<&str> = line.split(' ').collect();
         let output = aerodb(&self.cluster, &args).current_dir(self.root.path()).output().await?;
         let text = String::from_utf8([output.stdout, output.stderr].concat())?;
@@ -55,16 +55,16 @@ impl ProjectFixture {
     }
 
     /// The number of rows that an anonymous caller gets.
-    async fn count(&self, path: &str) -> Result<usize> {
+    pub(super) async fn count(&self, path: &str) -> Result<usize> {
         let body = self.anonymous.get(path).await?.body;
         Ok(body.as_array().or(body["items"].as_array()).map_or(0, Vec::len))
     }
 
-    async fn read_definitions(&self) -> Result<Value> {
+    pub(super) async fn read_definitions(&self) -> Result<Value> {
         Ok(self.service.get("/admin/sql/definitions").await?.ok()?.body)
     }
 
-    async fn can_sign_up(&self) -> bool {
+    pub(super) async fn can_sign_up(&self) -> bool {
         TestAccount::sign_up(&self.service, "ann").await.is_ok()
     }
 }
@@ -101,13 +101,12 @@ async fn migrations_follow_the_config() -> Result<()> {
         (CONFIG, "api.schemas = ['public', 'shop']\nauth.email.enable_confirmations = true"),
         ("supabase/migrations/20250101000000_a.sql", &create("early")),
         ("supabase/migrations/20250102000000-undo.sql", "delete from early"),
-        ("supabase/migrations/20261030000000_b.sql", &create("late")),
     ])
     .await?;
     project.run("migration up --dry-run", 0).await?;
     assert_ne!(project.read_definitions().await?["postgres_rules"], true);
     project.run(UP, 0).await?;
-    assert_eq!((project.count("/api/early").await?, project.count("/api/late").await?), (1, 0));
+    assert_eq!(project.count("/api/early").await?, 1);
     assert!(!project.can_sign_up().await);
     for (config, schemas) in [
         ("", json!(["public"])),

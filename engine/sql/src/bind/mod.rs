@@ -36,8 +36,8 @@ mod walk;
 
 use std::sync::Arc;
 
-pub use inspection::{PlanFacts, ScanFacts};
 pub use definitions::ExpressionContext;
+pub use inspection::{PlanFacts, ScanFacts};
 pub(crate) use view::describe_view;
 
 use crate::catalog::SearchPath;

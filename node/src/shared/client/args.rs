@@ -7,7 +7,7 @@ use clap::Args;
 
 use super::{ClusterClient, LocalSettings, Options, REFUSED_PATIENCE, TrustedCas};
 use crate::shared::exit::UserError;
-use crate::shared::local_node::{RunningProject, StateDirectory, find_supabase_directory};
+use crate::shared::local_node::{RunningProject, StateDirectory, find_project_directory};
 use crate::shared::secret::Secret;
 use crate::shared::units;
 
@@ -165,13 +165,13 @@ impl ConnectArgs {
         if self.names_cluster() {
             return None;
         }
-        StateDirectory::of(&find_supabase_directory()?).read_running()
+        StateDirectory::of(&find_project_directory()?).read_running()
     }
 
     /// A token in the environment is probably a cluster's, so it is ignored with the URL.
     fn of_started_project(&self) -> Result<Options, UserError> {
         let running =
-            find_supabase_directory().and_then(|it| StateDirectory::of(&it).read_running());
+            find_project_directory().and_then(|it| StateDirectory::of(&it).read_running());
         let RunningProject { url, service_key, .. } = running.ok_or_else(|| {
             UserError::unavailable("--local needs a running project").remedy("run `aerodb start`")
         })?;

@@ -2,6 +2,7 @@
 
 mod authoring;
 mod check;
+mod default_grants;
 mod deployment;
 mod development;
 mod directory;
@@ -18,18 +19,21 @@ use serde_json::{Value, json};
 
 pub(super) use self::authoring::{DiffCommand, diff_database};
 pub(crate) use self::check::{CheckCommand, check_project};
-pub(super) use self::deployment::{deploy_migrations, preview_migrations};
+pub(super) use self::deployment::SqlDeployment;
 pub(super) use self::development::DevMigrator;
-use self::files::{FileState, MigrationFile, MigrationStatus, UNKNOWN_HISTORY, compare_files};
+use self::files::{
+    CONFIGURATION_VERSION, FileState, MigrationFile, MigrationStatus, UNKNOWN_HISTORY,
+    compare_files,
+};
 use self::project::MigrationProject;
 use self::session::MigrationSession;
 pub(crate) use self::single::CheckedMigration;
 pub(super) use self::single::apply_script;
 use crate::shared::client::{ClusterClient, ConnectArgs};
 use crate::shared::exit::UserError;
+use crate::shared::local_node::{SUPABASE_DIRECTORY, find_project_directory};
 use crate::shared::output::{Align, CommandOutput, TextTable};
-use crate::tools::postgres_rules::run_sql;
-use crate::tools::supabase_config::REVOKE_DEFAULT_GRANTS;
+use crate::tools::supabase_config::RemoteArgs;
 
 /// How long a request may take. One request checks all pending files, which can be hundreds.
 const CHECK_TIME: std::time::Duration = std::time::Duration::from_secs(600);
@@ -42,12 +46,12 @@ pub(crate) enum MigrationCommand {
         /// Name of the migration, such as add_tags
         name: String,
         /// Directory of the migration files
-        #[arg(long, value_name = "DIRECTORY", default_value = "supabase/migrations")]
+        #[arg(long, value_name = "DIRECTORY", default_value_os_t = find_default_directory())]
         dir: PathBuf,
     },
     /// Check all pending migration files, take a snapshot, and apply them in order
     Up {
-        /// Also apply the seed files that have not run, and create the buckets of config.toml
+        /// Also apply the seed files that have not run, and create the configured buckets
         #[arg(long)]
         include_seed: bool,
         /// Also apply files that are older than an applied one, or that the source of `aerodb move`
@@ -62,9 +66,12 @@ pub(crate) enum MigrationCommand {
         #[arg(long, conflicts_with = "dry_run")]
         rehearse: bool,
         #[command(flatten)]
+        remote: RemoteArgs,
+        #[command(flatten)]
         source: DirectoryArgs,
     },
     /// Compare the migration files with those that the cluster has applied
+    #[command(visible_alias = "list")]
     Status(DirectoryArgs),
     /// Continue the unfinished migration
     Resume {
@@ -93,10 +100,27 @@ pub(crate) enum MigrationCommand {
 #[derive(Debug, Args)]
 pub(crate) struct DirectoryArgs {
     /// Directory of files named VERSION_NAME.sql
-    #[arg(long, value_name = "DIRECTORY", default_value = "supabase/migrations")]
+    #[arg(long, value_name = "DIRECTORY", default_value_os_t = find_default_directory())]
     dir: PathBuf,
     #[command(flatten)]
     connect: ConnectArgs,
+}
+
+/// How the pending files are applied.
+#[derive(Default)]
+struct RunOptions {
+    include_all: bool,
+    is_dry_run: bool,
+    /// The statements that a dry run has skipped. The files are checked as if those had run.
+    assumed: Vec<String>,
+    /// Whether the files must not depend on the omitted `api.auto_expose_new_tables`.
+    guards_default_grants: bool,
+}
+
+/// The migrations of the project in the working directory.
+fn find_default_directory() -> PathBuf {
+    let project = find_project_directory().filter(|it| it.is_relative());
+    project.unwrap_or_else(|| SUPABASE_DIRECTORY.into()).join("migrations")
 }
 
 /// Runs the command.
@@ -115,15 +139,17 @@ pub(crate) async fn run(command: MigrationCommand, output: CommandOutput) -> any
     match command {
         // It needs no cluster, and has returned above.
         MigrationCommand::New { .. } => Ok(()),
-        MigrationCommand::Up { include_seed, include_all, dry_run, rehearse, source } => {
+        MigrationCommand::Up { include_seed, include_all, dry_run, rehearse, remote, source } => {
             let mut project = MigrationProject::read(&session, &source.dir).await?;
+            project.select_remote(&session, &remote).await?;
             if include_seed {
-                project.include_seeds(output)?;
+                project.include_seeds(&session).await?;
             }
             if rehearse {
                 return rehearsal::rehearse(project, &session, include_all).await;
             }
-            let versions = project.apply(&session, include_all, dry_run).await?;
+            let options = RunOptions { include_all, is_dry_run: dry_run, ..RunOptions::default() };
+            let versions = project.apply(&session, options).await?;
             report(output, if dry_run { "checked" } else { "applied" }, &versions)
         }
         MigrationCommand::Status(source) => {
@@ -247,9 +273,9 @@ async fn list_pending(
 async fn apply_pending(
     session: &MigrationSession<'_>,
     files: &[MigrationFile],
-    include_all: bool,
-    is_dry_run: bool,
+    options: &RunOptions,
 ) -> anyhow::Result<Vec<String>> {
+    let RunOptions { include_all, is_dry_run, .. } = *options;
     let mut applied = Vec::new();
     let pending = loop {
         let pending = list_pending(session, files, include_all).await?;
@@ -261,7 +287,11 @@ async fn apply_pending(
             applied.push(version);
             continue;
         }
-        let checked = session.send(&json!({ "action": "check", "files": pending }), &pending).await;
+        let mut planned = pending.clone();
+        if !options.assumed.is_empty() {
+            planned.insert(0, MigrationFile::of_configuration(options.assumed.join(";\n")));
+        }
+        let checked = session.send(&json!({ "action": "check", "files": planned }), &planned).await;
         // A concurrent run that has started one of the files invalidates the check.
         if checked.is_err() && !is_dry_run {
             let status = session.read().await?;
@@ -276,11 +306,19 @@ async fn apply_pending(
             check::print_all_refusals(session, files, &pending).await;
         }
         let checked = checked?;
+        if options.guards_default_grants {
+            default_grants::refuse_new_exposure(session, planned, &checked).await?;
+        }
         for notice in checked.notices {
             session.output.note(format!("WARNING:  {notice}"));
         }
-        for file in checked.atomicity.iter().filter(|_| is_dry_run) {
-            session.output.note(file.describe());
+        if is_dry_run {
+            for file in checked.atomicity.iter().filter(|it| it.version != CONFIGURATION_VERSION) {
+                session.output.note(file.describe());
+            }
+            for danger in checked.dangers {
+                session.output.note(format!("! migration {danger}"));
+            }
         }
         break pending;
     };
@@ -292,13 +330,6 @@ async fn apply_pending(
         session.output.note(format!("took the snapshot {snapshot}"));
     }
     for file in &pending {
-        if file.ends_default_grants {
-            session.output.note(
-                "new tables now need a GRANT, as on Supabase since 30 October 2026, because \
-                 config.toml does not set api.auto_expose_new_tables",
-            );
-            run_sql(session.client, REVOKE_DEFAULT_GRANTS).await?;
-        }
         session.output.note(format!("applying {}", file.label()));
         session.apply(file).await?;
     }

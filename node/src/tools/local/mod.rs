@@ -16,7 +16,9 @@ use clap::Args;
 
 use crate::shared::dev_project::ProjectLayout;
 use crate::shared::exit::UserError;
-use crate::shared::local_node::{SUPABASE_DIRECTORY, find_supabase_directory};
+use crate::shared::local_node::{
+    SUPABASE_DIRECTORY, find_project_directory, find_project_in, find_supabase_directory,
+};
 use crate::shared::node_config::LogFormat;
 use crate::shared::output::CommandOutput;
 pub(crate) use control::{ResetCommand, StopCommand, reset, stop};
@@ -26,22 +28,23 @@ pub(crate) use status::{StatusCommand, status};
 /// Selects the project.
 #[derive(Debug, Args)]
 pub(crate) struct ProjectLocationArgs {
-    /// Project directory [default: supabase, in the working directory or a parent]
+    /// Project directory [default: supabase or aerodb, in the working directory or a parent]
     #[arg(long, value_name = "DIR")]
     project: Option<PathBuf>,
-    /// Directory that contains the supabase directory
+    /// Directory that contains the project directory
     #[arg(long, value_name = "DIR", conflicts_with = "project")]
     workdir: Option<PathBuf>,
 }
 
 impl ProjectLocationArgs {
     pub(crate) fn find(&self) -> Result<PathBuf, UserError> {
-        let in_workdir = || self.workdir.as_ref().map(|it| it.join(SUPABASE_DIRECTORY));
-        let found = self.project.clone().or_else(in_workdir).or_else(find_supabase_directory);
+        let find_in = |it: &PathBuf| find_project_in(it).unwrap_or(it.join(SUPABASE_DIRECTORY));
+        let in_workdir = self.workdir.as_ref().map(find_in);
+        let found = self.project.clone().or(in_workdir).or_else(find_project_directory);
         let directory = found.ok_or_else(|| {
-            UserError::usage("no supabase directory was found")
-                .why("neither this directory nor a parent has one with a config.toml or migrations")
-                .remedy("pass --project, or create one with `mkdir -p supabase/migrations`")
+            UserError::usage("no project was found")
+                .why("neither this directory nor a parent has a supabase or aerodb directory")
+                .remedy("pass --project, or create one with `aerodb init`")
         })?;
         ProjectLayout::detect(&directory).map(|_| directory)
     }
@@ -64,7 +67,7 @@ pub(crate) struct StartCommand {
     /// Also apply destructive migrations and changed seed files when they are saved
     #[arg(long, short)]
     yes: bool,
-    /// HTTP port on the loopback interface [default: api.port in config.toml, or 54321]
+    /// HTTP port on the loopback interface [default: api.port of the project, or 54321]
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
     http_port: Option<u16>,
     /// Origins to allow besides those on this machine. Their pages get full access

@@ -11,7 +11,7 @@ use crate::shared::client::{ApiRequest, ClusterClient};
 use crate::shared::exit::UserError;
 use crate::shared::output::CommandOutput;
 use crate::tools::postgres_rules::PostgresRules;
-use crate::tools::supabase_config::{AUTH_SETTINGS, CONFIG_FILE, ConfigChanges, SupabaseConfig};
+use crate::tools::supabase_config::{AUTH_SETTINGS, ConfigChanges, SupabaseConfig};
 
 /// Where the ledger records that sign-up was disabled.
 const SIGN_UP: &str = "_sign_up";
@@ -30,15 +30,15 @@ pub(super) fn find_config(
     let named = named_functions.map(|named| named.join(".."));
     for directory in named.into_iter().chain(near) {
         if let Some(config) = SupabaseConfig::read(&directory, output)? {
-            output.hint(format!("using {}", directory.join(CONFIG_FILE).display()));
+            output.hint(format!("using {}", directory.join(config.file_name).display()));
             return Ok(Some(config));
         }
     }
     Ok(None)
 }
 
-fn describe_key(key: &str, reason: &str) -> PlanNote {
-    PlanNote::new(NoteKind::Missing, format!("{CONFIG_FILE}, {key}"), reason)
+fn describe_key(config: &SupabaseConfig, key: &str, reason: &str) -> PlanNote {
+    PlanNote::new(NoteKind::Missing, format!("{}, {key}", config.file_name), reason)
 }
 
 /// The note about settings that appear in neither the source nor `config.toml`.
@@ -57,11 +57,12 @@ pub(super) async fn describe_config(
     plan: &ProjectPlan,
 ) -> anyhow::Result<Vec<PlanNote>> {
     let significant = config.unapplied.significant.iter();
-    let mut notes: Vec<_> = significant.map(|(key, reason)| describe_key(key, reason)).collect();
+    let mut notes: Vec<_> =
+        significant.map(|(key, reason)| describe_key(config, key, reason)).collect();
     if !config.unapplied.minor.is_empty() {
         let text =
             format!("the cluster's own settings replace {}", config.unapplied.minor.join(", "));
-        notes.push(PlanNote::new(NoteKind::Differs, CONFIG_FILE, text));
+        notes.push(PlanNote::new(NoteKind::Differs, config.file_name, text));
     }
     if let Some(client) = client {
         let mut changes = ConfigChanges::new(config, client, rules);
@@ -70,7 +71,9 @@ pub(super) async fn describe_config(
         changes
             .restrict_buckets(plan.buckets.iter().map(|it| json!(it.definition)).collect())
             .await?;
-        notes.extend(changes.take_warnings().iter().map(|(key, why)| describe_key(key, why)));
+        notes.extend(
+            changes.take_warnings().iter().map(|(key, why)| describe_key(config, key, why)),
+        );
     }
     Ok(notes)
 }

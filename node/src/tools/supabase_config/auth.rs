@@ -1,5 +1,5 @@
 //! Maps `[auth]` to the cluster's auth settings. The file usually describes local development, so
-//! it only ever makes those of a cluster stricter.
+//! only a key in a `[remotes.*]` section relaxes those of a cluster.
 
 use serde_json::{Value, json};
 
@@ -11,12 +11,21 @@ const SWITCHES: [(&str, bool, &str, bool); 7] = [
     ("auth.enable_anonymous_sign_ins", false, "/anonymous_users", false),
     ("auth.enable_manual_linking", false, "/disable_manual_linking", true),
     ("auth.email.enable_signup", false, "/disable_email_sign_in", true),
-    ("auth.email.enable_confirmations", true, "/require_email_confirmation", true),
+    (CONFIRMATIONS_KEY, true, "/require_email_confirmation", true),
     ("auth.email.double_confirm_changes", true, "/secure_email_change", true),
     ("auth.email.secure_password_change", true, "/reauthentication", true),
 ];
 /// The interval between messages in a cluster whose settings omit it.
 const DEFAULT_PAUSE_SECONDS: u64 = 60;
+pub(super) const CONFIRMATIONS_KEY: &str = "auth.email.enable_confirmations";
+/// What omitted keys allow on a development node.
+const LOCAL_DEFAULTS: &str = "
+    [auth]
+    enable_signup = true
+    jwt_expiry = 3600
+    minimum_password_length = 6
+    password_requirements = ''
+    email = { enabled = true, enable_confirmations = false, secure_password_change = false }";
 const LOWERCASE: &str = "abcdefghijklmnopqrstuvwxyz";
 const DIGITS: &str = "0123456789";
 
@@ -27,6 +36,7 @@ enum AuthBound {
     /// The key allows what this value of the setting forbids.
     Unwanted(bool),
     AtMost(u64),
+    Unlimited,
     AtLeast(u64),
     Includes(Vec<String>),
 }
@@ -40,6 +50,11 @@ pub(super) struct AuthRule {
 }
 
 impl AuthRule {
+    /// Whether the key is a switch with its permissive value.
+    pub(super) fn is_permissive(&self) -> bool {
+        matches!(self.bound, AuthBound::Unwanted(_))
+    }
+
     /// Whether `settings` forbid something that the key allows.
     pub(super) fn is_overruled(&self, settings: &Value) -> bool {
         let current = settings.pointer(self.setting).and_then(Value::as_bool).unwrap_or_default();
@@ -67,15 +82,32 @@ impl AuthRule {
             }
             _ => return None,
         };
-        Some(self.setting[1..].rsplit('/').fold(value, |inner, name| json!({ name: inner })))
+        Some(self.nest(value))
     }
 
-    /// The value of the setting that equals the key, for a development node.
+    /// The merge patch that gives `settings` the value of the key, if they are stricter.
+    pub(super) fn build_relaxing_patch(&self, settings: &Value) -> Option<Value> {
+        let wanted = self.exact_value();
+        let is_equal = match settings.pointer(self.setting) {
+            Some(current) => *current == wanted,
+            None => wanted.is_null() || wanted == false || wanted == json!([]),
+        };
+        let patch = self.nest(wanted);
+        let is_looser = self.build_patch(settings).as_ref() == Some(&patch);
+        (!is_equal && !is_looser).then_some(patch)
+    }
+
+    fn nest(&self, value: Value) -> Value {
+        self.setting[1..].rsplit('/').fold(value, |inner, name| json!({ name: inner }))
+    }
+
+    /// The value of the setting that equals the key.
     pub(super) fn exact_value(&self) -> Value {
         match &self.bound {
             AuthBound::Equal(value) => json!(value),
             AuthBound::Unwanted(value) => json!(!value),
             AuthBound::AtMost(limit) | AuthBound::AtLeast(limit) => json!(limit),
+            AuthBound::Unlimited => Value::Null,
             AuthBound::Includes(wanted) => json!(wanted),
         }
     }
@@ -87,6 +119,7 @@ pub(super) fn read_rules(values: &ConfigValues) -> Result<Vec<AuthRule>, String>
         rules.extend(bound.map(|bound| AuthRule { key, setting, bound }));
     };
     for (key, restrictive, setting, value) in SWITCHES {
+        let key = values.choose_name(key);
         let choose = |it| {
             if it == restrictive { AuthBound::Equal(value) } else { AuthBound::Unwanted(value) }
         };
@@ -96,20 +129,27 @@ pub(super) fn read_rules(values: &ConfigValues) -> Result<Vec<AuthRule>, String>
         ("auth.sessions.timebox", "/session_max_seconds"),
         ("auth.sessions.inactivity_timeout", "/session_idle_seconds"),
     ] {
-        add(key, setting, values.read_seconds(key)?.filter(|it| *it > 0).map(AuthBound::AtMost));
+        let seconds = values.read_seconds(key)?.filter(|it| *it > 0);
+        add(key, setting, Some(seconds.map_or(AuthBound::Unlimited, AuthBound::AtMost)));
     }
     for (key, setting) in [
         ("auth.email.max_frequency", "/limits/mail_pause_seconds"),
         ("auth.sms.max_frequency", "/limits/sms/pause_seconds"),
     ] {
-        let seconds = values.read_seconds(key)?.filter(|it| *it > DEFAULT_PAUSE_SECONDS);
+        let seconds = values
+            .read_seconds(key)?
+            .filter(|it| *it > DEFAULT_PAUSE_SECONDS || values.is_remote(key));
         add(key, setting, seconds.map(AuthBound::AtLeast));
     }
     // The CLI's template disables TOTP altogether, although hosted projects have it.
     let key = "auth.mfa.totp.enroll_enabled";
-    let is_closed = values.read_bool("auth.mfa.totp.verify_enabled")? == Some(true)
-        && values.read_bool(key)? != Some(true);
-    add(key, "/disable_mfa_enrollment", is_closed.then_some(AuthBound::Equal(true)));
+    let can_enroll = values.read_bool(key)? == Some(true);
+    let can_verify = values.read_bool("auth.mfa.totp.verify_enabled")? == Some(true);
+    if can_enroll {
+        add(key, "/disable_mfa_enrollment", Some(AuthBound::Unwanted(true)));
+    } else if can_verify || values.is_remote(key) {
+        add(key, "/disable_mfa_enrollment", Some(AuthBound::Equal(true)));
+    }
     let key = "auth.jwt_expiry";
     let seconds = values.read_integer(key)?.filter(|it| *it > 0);
     add(key, "/access_token_seconds", seconds.map(AuthBound::AtMost));
@@ -119,6 +159,14 @@ pub(super) fn read_rules(values: &ConfigValues) -> Result<Vec<AuthRule>, String>
     let sets = values.read(key, "a value such as \"letters_digits\"", list_character_sets)?;
     add(key, "/password/required_characters", sets.map(AuthBound::Includes));
     Ok(rules)
+}
+
+/// The rules of a development node for the settings that `rules` omit.
+pub(super) fn list_default_rules(rules: &[AuthRule]) -> Result<Vec<AuthRule>, String> {
+    let values = ConfigValues::parse(super::TOML_FILE, LOCAL_DEFAULTS, Default::default())?;
+    let mut defaults = read_rules(&values)?;
+    defaults.retain(|default| rules.iter().all(|rule| rule.setting != default.setting));
+    Ok(defaults)
 }
 
 fn list_character_sets(requirement: &str) -> Option<Vec<String>> {

@@ -1,9 +1,11 @@
 //! The requests that give a cluster the restrictions of `config.toml`.
 
+use std::collections::BTreeSet;
+
 use anyhow::Context;
 use serde_json::{Map, Value, json};
 
-use super::{BucketConfig, CONFIG_FILE, SupabaseConfig};
+use super::{BucketConfig, SupabaseConfig};
 use crate::shared::client::{ApiRequest, ClusterClient, segment};
 use crate::shared::output::CommandOutput;
 use crate::tools::postgres_rules::{DEFINITIONS, PostgresRules, read_json};
@@ -25,14 +27,44 @@ struct ConfigChange {
     /// The new value, for the output.
     effect: String,
     request: ApiRequest,
+    /// The statements in `request`, if it runs SQL.
+    sql: Option<String>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum LimitChange {
+    Lower,
+    Raise,
+    /// Raises a limit only for a key in the cluster's section.
+    RaiseRemote,
+}
+
+/// What top-level keys can open of the API.
+pub(crate) enum ApiOpening {
+    /// Everything, on a development node.
+    Exact,
+    /// Only schemas other than these, which existed before the command.
+    NewSchemas(BTreeSet<String>),
+}
+
+impl ApiOpening {
+    pub(crate) async fn read(client: &ClusterClient, rules: PostgresRules) -> anyhow::Result<Self> {
+        if rules != PostgresRules::On {
+            return Ok(Self::NewSchemas(BTreeSet::new()));
+        }
+        let definitions = read_json(client, DEFINITIONS).await?;
+        let lists = ["tables", "views", "functions"].map(|kind| definitions[kind].as_array());
+        let schemas = lists.into_iter().flatten().flatten().filter_map(|it| it["schema"].as_str());
+        Ok(Self::NewSchemas(schemas.map(str::to_owned).collect()))
+    }
 }
 
 /// Collects the differences between a file and a cluster.
 pub(crate) struct ConfigChanges<'a> {
-    config: &'a SupabaseConfig,
-    client: &'a ClusterClient,
-    /// As it was before the command. Only an empty cluster gets the defaults of omitted keys.
-    rules: PostgresRules,
+    pub(super) config: &'a SupabaseConfig,
+    pub(super) client: &'a ClusterClient,
+    /// As it was before the command. Only a first deployment sets the defaults of omitted keys.
+    pub(super) rules: PostgresRules,
     changes: Vec<ConfigChange>,
     /// The keys that need the user's attention, each with the reason.
     warnings: Vec<(String, String)>,
@@ -47,21 +79,45 @@ impl<'a> ConfigChanges<'a> {
         Self { config, client, rules, changes: Vec::new(), warnings: Vec::new() }
     }
 
-    fn add(&mut self, key: &str, effect: String, request: ApiRequest) {
+    fn push(&mut self, change: ConfigChange) {
         if self.rules == PostgresRules::Off {
-            self.warn(key, NEEDS_RULES);
+            self.warn(&change.key, NEEDS_RULES);
         } else {
-            self.changes.push(ConfigChange { key: key.to_owned(), effect, request });
+            self.changes.push(change);
         }
     }
 
-    fn add_sql(&mut self, key: &str, effect: String, sql: &str) {
-        self.add(key, effect, build_sql_request(sql));
+    fn add(&mut self, key: &str, effect: String, request: ApiRequest) {
+        self.push(ConfigChange { key: key.to_owned(), effect, request, sql: None });
     }
 
-    fn add_auth(&mut self, key: &str, patch: &Value) {
-        let request = ApiRequest::patch(AUTH_SETTINGS).raw_json(patch.to_string());
-        self.add(key, format!("setting {patch}"), request);
+    fn add_sql(&mut self, key: &str, effect: String, sql: &str) {
+        self.push(build_sql_change(key, effect, sql));
+    }
+
+    pub(super) fn add_auth(&mut self, key: &str, patch: &Value) {
+        self.add_hidden_auth(key, format!("setting {patch}"), patch);
+    }
+
+    /// Prints only `effect`, because `patch` is secret or long.
+    pub(super) fn add_hidden_auth(&mut self, key: &str, effect: String, patch: &Value) {
+        self.add(key, effect, ApiRequest::patch(AUTH_SETTINGS).raw_json(patch.to_string()));
+    }
+
+    pub(super) fn add_bucket_update(&mut self, key: &str, id: &str, update: &Value) {
+        let request = ApiRequest::put(format!("{BUCKETS}/{}", segment(id)));
+        self.add(key, format!("setting {update}"), request.raw_json(update.to_string()));
+    }
+
+    /// The SQL that [`Self::apply`] runs.
+    pub(crate) fn list_statements(&self) -> impl Iterator<Item = String> {
+        self.changes.iter().filter_map(|change| change.sql.clone())
+    }
+
+    /// Reports a `setting` that a top-level key would relax.
+    pub(super) fn warn_of_stricter(&mut self, key: &str, setting: &str) {
+        let remedy = "to relax it, set the key in [remotes.NAME]";
+        self.warn(key, format!("{setting} stays stricter than locally; {remedy}"));
     }
 
     pub(crate) fn warn(&mut self, key: &str, reason: impl Into<String>) {
@@ -70,12 +126,13 @@ impl<'a> ConfigChanges<'a> {
 
     /// Without the setting, the result only leads to warnings, so an older cluster or a caller with
     /// fewer permissions must not fail.
-    async fn read(&self, path: &str) -> anyhow::Result<Value> {
+    pub(super) async fn read(&self, path: &str) -> anyhow::Result<Value> {
         match read_json(self.client, path).await {
             Err(error) if self.rules == PostgresRules::Off && error.problem().is_some() => {
                 Ok(Value::Null)
             }
-            result => result.with_context(|| format!("cannot compare {CONFIG_FILE} with {path}")),
+            result => result
+                .with_context(|| format!("cannot compare {} with {path}", self.config.file_name)),
         }
     }
 
@@ -90,6 +147,7 @@ impl<'a> ConfigChanges<'a> {
         }
         let sends_email = settings["sends_mail"] == true
             || settings["hooks"]["send_email"].is_object()
+            || config.has_remote_smtp()
             || config.hooks.iter().any(|hook| hook.name == "send_email");
         for rule in &config.auth {
             if let Some(patch) = rule.build_patch(&settings) {
@@ -103,26 +161,8 @@ impl<'a> ConfigChanges<'a> {
                         "email sign-ups fail until the auth settings have smtp_url",
                     );
                 }
-            } else if rule.is_overruled(&settings) {
-                let name = &rule.setting[1..];
-                self.warn(
-                    rule.key,
-                    format!("the stricter auth setting {name} stays; change it yourself"),
-                );
-            }
-        }
-        Ok(())
-    }
-
-    /// Sets the missing hooks that are SQL functions. Other hooks have URLs for local development.
-    pub(crate) async fn add_sql_hooks(&mut self) -> anyhow::Result<()> {
-        let (config, settings) = (self.config, self.read(AUTH_SETTINGS).await?);
-        for hook in config.hooks.iter().filter(|hook| settings["hooks"][&hook.name].is_null()) {
-            let key = format!("auth.hook.{}", hook.name);
-            if hook.uri.starts_with("pg-functions://") {
-                self.add_auth(&key, &json!({ "hooks": { (&hook.name): { "uri": hook.uri } } }));
-            } else {
-                self.warn(&key, "the hook is not applied; add it to the auth settings");
+            } else if rule.is_overruled(&settings) && !config.values.is_remote(rule.key) {
+                self.warn_of_stricter(rule.key, &rule.setting[1..]);
             }
         }
         Ok(())
@@ -163,15 +203,14 @@ impl<'a> ConfigChanges<'a> {
             let types = &current["allowed_mime_types"];
             if !wanted.mime_types.is_empty()
                 && !types.is_null()
+                && !config.values.is_remote(&format!("{key}.allowed_mime_types"))
                 && *types != json!(wanted.mime_types)
             {
                 self.warn(&key, "the bucket keeps its own allowed_mime_types");
             }
             let update = tighten_bucket(wanted, current);
             if !update.is_empty() {
-                let request =
-                    ApiRequest::put(format!("{BUCKETS}/{}", segment(id))).json(&update)?;
-                self.add(&key, format!("setting {}", Value::Object(update)), request);
+                self.add_bucket_update(&key, id, &update.into());
             }
         }
         Ok(())
@@ -184,13 +223,12 @@ impl<'a> ConfigChanges<'a> {
         let mut kept = exposed.clone();
         kept.retain(|name| config.schemas.as_ref().is_none_or(|listed| listed.contains(name)));
         if kept != exposed {
-            let ConfigChange { key, effect, request } = build_exposure(&kept);
-            self.add(&key, effect, request);
+            self.push(build_exposure(&kept));
         }
         if config.max_rows > Some(RESPONSE_ROWS_MAX) {
             self.warn("api.max_rows", format!("a response has at most {RESPONSE_ROWS_MAX} rows"));
         }
-        self.change_limits(&current, |known, wanted| known.is_none_or(|it| it > wanted));
+        self.change_limits(&current, LimitChange::Lower);
         if config.exposes_new_tables == Some(false) {
             let effect = "revoking the default grants".to_owned();
             self.add_sql("api.auto_expose_new_tables", effect, REVOKE_DEFAULT_GRANTS);
@@ -199,7 +237,7 @@ impl<'a> ConfigChanges<'a> {
     }
 
     /// Exposes the listed schemas and raises limits.
-    pub(crate) async fn open_api(&mut self) -> anyhow::Result<()> {
+    pub(crate) async fn open_api(&mut self, opening: &ApiOpening) -> anyhow::Result<()> {
         let current = self.read(DEFINITIONS).await?;
         let (exposed, public) = (list_exposed(&current), "public".to_owned());
         let mut wanted = self.config.schemas.clone().unwrap_or_else(|| exposed.clone());
@@ -209,11 +247,23 @@ impl<'a> ConfigChanges<'a> {
                 return Ok(());
             }
             wanted.insert(0, public.clone());
+        } else if matches!(opening, ApiOpening::Exact) {
+            self.change_limits(&current, LimitChange::Raise);
         } else {
-            self.change_limits(&current, |known, wanted| known.is_some_and(|it| it < wanted));
+            self.change_limits(&current, LimitChange::RaiseRemote);
+        }
+        let is_remote = self.rules != PostgresRules::Off
+            && ["api.schemas", "api.enabled"].iter().any(|key| self.config.values.is_remote(key));
+        if !is_remote && let ApiOpening::NewSchemas(existing) = opening {
+            for name in existing.iter().filter(|it| **it != public && !exposed.contains(it)) {
+                if wanted.contains(name) {
+                    wanted.retain(|other| other != name);
+                    self.warn_of_stricter("api.schemas", &format!("the hidden schema {name}"));
+                }
+            }
         }
         // Nearly every file lists `public`, also if the project hides it by other means.
-        if wanted.contains(&public) && !exposed.contains(&public) {
+        if !is_remote && wanted.contains(&public) && !exposed.contains(&public) {
             wanted.retain(|name| *name != public);
             self.warn("api.schemas", "public stays hidden until you add it to pgrst.db_schemas");
         }
@@ -227,16 +277,37 @@ impl<'a> ConfigChanges<'a> {
         Ok(())
     }
 
-    fn change_limits(&mut self, current: &Value, is_due: impl Fn(Option<u64>, u64) -> bool) {
+    /// The new value of a limit, if it changes. One that stays lower is reported.
+    fn settle_limit(
+        &mut self,
+        key: &str,
+        known: Option<u64>,
+        wanted: Option<u64>,
+        change: LimitChange,
+    ) -> Option<u64> {
+        let wanted = wanted?;
+        if change == LimitChange::Lower {
+            return known.is_none_or(|it| it > wanted).then_some(wanted);
+        }
+        let lower = known.filter(|it| *it < wanted)?;
+        if change == LimitChange::RaiseRemote && !self.config.values.is_remote(key) {
+            self.warn_of_stricter(key, &format!("the limit of {lower}"));
+            return None;
+        }
+        Some(wanted)
+    }
+
+    fn change_limits(&mut self, current: &Value, change: LimitChange) {
         let config = self.config;
-        if let Some(rows) = config.max_rows.filter(|it| is_due(current["max_rows"].as_u64(), *it)) {
+        let known = current["max_rows"].as_u64();
+        if let Some(rows) = self.settle_limit("api.max_rows", known, config.max_rows, change) {
             let sql = format!("alter role authenticator set pgrst.db_max_rows = '{rows}'");
             self.add_sql("api.max_rows", format!("limiting lists to {rows} rows"), &sql);
         }
         let known = current["file_size_limit"].as_u64();
         let is_new = self.rules == PostgresRules::Pending && known.is_none();
         let wanted = config.file_bytes_max.or(is_new.then_some(DEFAULT_FILE_BYTES_MAX));
-        if let Some(bytes) = wanted.filter(|it| is_due(known, *it)) {
+        if let Some(bytes) = self.settle_limit("storage.file_size_limit", known, wanted, change) {
             let sql = format!("alter database postgres set aerodb.file_size_limit = '{bytes}'");
             self.add_sql(
                 "storage.file_size_limit",
@@ -252,18 +323,19 @@ impl<'a> ConfigChanges<'a> {
 
     /// Prints the warnings and changes, and makes the changes unless this is a dry run.
     pub(crate) async fn apply(self, is_dry_run: bool, output: CommandOutput) -> anyhow::Result<()> {
+        let file = self.config.file_name;
         for (key, reason) in self.warnings {
-            output.note(format!("warning: {CONFIG_FILE}: {key}: {reason}"));
+            output.note(format!("warning: {file}: {key}: {reason}"));
         }
-        for ConfigChange { key, effect, request } in self.changes {
+        for ConfigChange { key, effect, request, .. } in self.changes {
             if is_dry_run {
-                output.note(format!("{CONFIG_FILE}: {key}: {effect} (dry run)"));
+                output.note(format!("{file}: {key}: {effect} (dry run)"));
                 continue;
             }
-            output.note(format!("{CONFIG_FILE}: {key}: {effect}"));
+            output.note(format!("{file}: {key}: {effect}"));
             let sent = self.client.send(&request).await;
             let response: Value =
-                sent.with_context(|| format!("cannot apply {key} of {CONFIG_FILE}"))?.json()?;
+                sent.with_context(|| format!("cannot apply {key} of {file}"))?.json()?;
             let notices = response["notices"].as_array().into_iter().flatten();
             for message in notices.filter_map(|notice| notice["message"].as_str()) {
                 output.note(format!("WARNING:  {message}"));
@@ -274,8 +346,10 @@ impl<'a> ConfigChanges<'a> {
 }
 
 /// The statements can be repeated.
-fn build_sql_request(sql: &str) -> ApiRequest {
-    ApiRequest::read_with_body("/admin/sql").raw_json(json!({ "sql": sql }).to_string())
+fn build_sql_change(key: &str, effect: String, sql: &str) -> ConfigChange {
+    let request =
+        ApiRequest::read_with_body("/admin/sql").raw_json(json!({ "sql": sql }).to_string());
+    ConfigChange { key: key.to_owned(), effect, request, sql: Some(sql.to_owned()) }
 }
 
 fn build_exposure(schemas: &[String]) -> ConfigChange {
@@ -287,7 +361,7 @@ fn build_exposure(schemas: &[String]) -> ConfigChange {
     } else {
         format!("exposing the schemas {list}")
     };
-    ConfigChange { key: "api.schemas".to_owned(), effect, request: build_sql_request(&sql) }
+    build_sql_change("api.schemas", effect, &sql)
 }
 
 fn list_exposed(definitions: &Value) -> Vec<String> {
@@ -301,7 +375,7 @@ pub(super) fn find_bucket<'a>(buckets: &'a Value, name: &str) -> Option<&'a str>
     ids.find(|id| id.to_lowercase() == name)
 }
 
-fn tighten_bucket(wanted: &BucketConfig, current: &Value) -> Map<String, Value> {
+pub(super) fn tighten_bucket(wanted: &BucketConfig, current: &Value) -> Map<String, Value> {
     let mut update = Map::new();
     if wanted.is_public == Some(false) && current["public"] == true {
         update.insert("public".to_owned(), false.into());

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use super::CONFIG_FILE;
 use super::values::ConfigValues;
+use crate::shared::dev_project::find_config_file;
 use crate::tools::commands::sql::read_script;
 
 #[derive(Default)]
@@ -18,8 +18,9 @@ pub(crate) struct FunctionPaths {
 pub(crate) fn read_function_paths(directory: &Path) -> BTreeMap<String, FunctionPaths> {
     let root = directory.parent().filter(|_| directory.ends_with("functions"));
     let read = |root: &Path| {
-        let text = read_script(&root.join(CONFIG_FILE)).ok()?;
-        let values = ConfigValues::parse(&text, BTreeMap::new()).ok()?;
+        let file_name = find_config_file(root)?;
+        let text = read_script(&root.join(file_name)).ok()?;
+        let values = ConfigValues::parse(file_name, &text, BTreeMap::new()).ok()?;
         let functions = values.list_tables("functions").into_iter().map(|name| {
             let get = |key: &str| {
                 let path = values.get(&format!("functions.{name}.{key}"));

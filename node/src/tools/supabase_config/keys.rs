@@ -17,11 +17,11 @@ enum KeyClass {
 /// A table, a class, and keys of that table. `*` stands for any name, `**` for anything below the
 /// table, and `=` precedes the CLI's default. The first match counts.
 const KEYS: &[(&str, KeyClass, &str)] = &[
-    ("", Irrelevant, "project_id"),
+    ("", Irrelevant, "project_id $schema"),
     ("analytics", Irrelevant, "enabled port backend vector_port"),
     ("analytics", Irrelevant, "gcp_project_id gcp_project_number gcp_jwt_path"),
     ("api", Applied, "enabled schemas max_rows auto_expose_new_tables"),
-    ("api", Irrelevant, "port external_url tls.enabled tls.cert_path tls.key_path"),
+    ("api", Irrelevant, "port db_pool external_url tls.enabled tls.cert_path tls.key_path"),
     ("api", Reported, "extra_search_path=public,extensions"),
     ("auth", Applied, "enable_signup enable_anonymous_sign_ins enable_manual_linking"),
     ("auth", Applied, "jwt_expiry minimum_password_length password_requirements"),
@@ -31,9 +31,9 @@ const KEYS: &[(&str, KeyClass, &str)] = &[
     ("auth", Reported, "enabled=true passkey.enabled"),
     ("auth", Reported, "enable_refresh_token_rotation=true refresh_token_reuse_interval=10"),
     ("auth.captcha", Reported, "enabled=false provider secret"),
-    ("auth.email", Applied, "enable_signup enable_confirmations double_confirm_changes"),
+    ("auth.email", Applied, "enabled enable_signup enable_confirmations double_confirm_changes"),
     ("auth.email", Applied, "secure_password_change max_frequency"),
-    ("auth.email", Reported, "otp_length=6 otp_expiry=3600"),
+    ("auth.email", Reported, "otp_length=6 otp_expiry=3600 require_current_password=false"),
     ("auth.email.notification.*", Deployment, "enabled subject content content_path"),
     ("auth.email.smtp", Deployment, "enabled host port user pass admin_email sender_name"),
     ("auth.email.template.*", Deployment, "subject content content_path"),
@@ -52,7 +52,7 @@ const KEYS: &[(&str, KeyClass, &str)] = &[
     ("auth.rate_limit", Reported, "token_verifications=30 email_sent=2 sms_sent=30 web3=30"),
     ("auth.sessions", Applied, "timebox inactivity_timeout"),
     ("auth.sms", Applied, "max_frequency"),
-    ("auth.sms", Deployment, "enable_signup template test_otp.*"),
+    ("auth.sms", Deployment, "enabled=false enable_signup template test_otp.*"),
     ("auth.sms", Reported, "enable_confirmations=false"),
     ("auth.sms.*", Reported, "enabled=false account_sid message_service_sid auth_token"),
     ("auth.sms.*", Reported, "originator access_key sender api_key from api_secret"),
@@ -61,6 +61,7 @@ const KEYS: &[(&str, KeyClass, &str)] = &[
     ("auth.web3.*", Reported, "enabled=false"),
     ("auth.webauthn", Reported, "rp_display_name rp_id rp_origins"),
     ("db", Irrelevant, "port shadow_port health_timeout major_version root_key"),
+    ("db", Irrelevant, "orioledb_version"),
     ("db", Applied, "migrations.schema_paths"),
     ("db", Applied, "seed.enabled seed.sql_paths"),
     ("db", Reported, "migrations.enabled=true ssl_enforcement.enabled=false vault.*"),
@@ -78,7 +79,7 @@ const KEYS: &[(&str, KeyClass, &str)] = &[
     ("edge_runtime", Irrelevant, "policy inspector_port deno_version"),
     ("edge_runtime", Reported, "enabled=true secrets.*"),
     ("experimental", Irrelevant, "orioledb_version s3_host s3_region s3_access_key s3_secret_key"),
-    ("experimental", Irrelevant, "webhooks.enabled pgdelta.** inspect.**"),
+    ("experimental", Irrelevant, "stack webhooks.enabled pgdelta.** inspect.**"),
     ("functions.*", Applied, "enabled verify_jwt import_map entrypoint"),
     ("functions.*", Reported, "static_files="),
     ("inbucket", Irrelevant, "enabled port smtp_port pop3_port admin_email sender_name"),
@@ -101,12 +102,23 @@ const KEYS: &[(&str, KeyClass, &str)] = &[
 /// Tables and their keys for [`is_settled_locally`].
 const LOCAL_KEYS: &[(&str, &str)] = &[
     ("auth", "site_url additional_redirect_urls"),
-    ("auth.email.template.*", "subject content_path"),
-    ("auth.email.notification.*", "enabled subject content_path"),
     ("auth.external.*", "enabled client_id secret url"),
     ("remotes.*", "**"),
     ("storage.buckets.*", "objects_path"),
 ];
+
+/// The keys that a cluster gets only from its `[remotes.*]` section.
+const REMOTE_KEYS: &[(&str, &str)] = &[
+    ("auth", "site_url additional_redirect_urls external_url"),
+    ("auth.email.smtp", "enabled host port user pass admin_email sender_name"),
+    ("auth.external.*", "enabled client_id secret url"),
+];
+const TEMPLATE_KEYS: &[(&str, &str)] = &[
+    ("auth.email.template.*", "subject content_path"),
+    ("auth.email.notification.*", "enabled subject content_path"),
+];
+/// The bundler reads these only at the top level.
+const BUNDLER_KEYS: &[(&str, &str)] = &[("functions.*", "entrypoint import_map")];
 
 /// The keys of a file that no command applies.
 #[derive(Debug, Default)]
@@ -138,12 +150,25 @@ fn matches_key(key: &str, table: &str, name: &str) -> bool {
 
 /// Whether a development node applies a key that a cluster does not, or has no use for it.
 pub(super) fn is_settled_locally(key: &str) -> bool {
-    LOCAL_KEYS.iter().any(|(table, names)| names.split(' ').any(|it| matches_key(key, table, it)))
+    is_listed(LOCAL_KEYS, key) || is_template(key)
+}
+
+pub(super) fn is_template(key: &str) -> bool {
+    is_listed(TEMPLATE_KEYS, key)
+}
+
+/// Whether a value of `key` can limit the access to a cluster.
+pub(super) fn can_restrict(key: &str) -> bool {
+    classify(key).is_some_and(|(class, _)| class == Applied) && !key.starts_with("db.")
+}
+
+fn is_listed(list: &[(&str, &str)], key: &str) -> bool {
+    list.iter().any(|(table, names)| names.split(' ').any(|it| matches_key(key, table, it)))
 }
 
 /// Whether the file has the hook that enables phone sign-ups in AeroDB, but closes them.
 pub(super) fn withholds_sms_hook(values: &ConfigValues) -> bool {
-    values.read_bool("auth.sms.enable_signup") != Ok(Some(true))
+    values.read_bool(values.choose_name("auth.sms.enable_signup")) != Ok(Some(true))
         && values.read_bool("auth.hook.send_sms.enabled").unwrap_or(Some(true)) == Some(true)
 }
 
@@ -161,11 +186,20 @@ pub(super) fn list_unapplied(values: &ConfigValues) -> UnappliedKeys {
         } else {
             values.read_bool(&format!("{table}.enabled")) == Ok(Some(false))
         };
-        if matches!(class, Applied | Irrelevant) || is_inert {
+        if values.is_remote(key) && is_listed(BUNDLER_KEYS, key) {
+            unapplied.significant.push((key.to_owned(), "the key applies only at the top level"));
+        }
+        let needs_remote = is_listed(REMOTE_KEYS, key);
+        let is_deployed =
+            needs_remote && values.is_remote(if table == "auth" { key } else { table });
+        if matches!(class, Applied | Irrelevant) || is_inert || is_deployed {
             continue;
         }
         if class == Deployment || Some(value) == default {
             unapplied.minor.push(key.to_owned());
+        } else if needs_remote {
+            let reason = "the key is not applied; `aerodb deploy` reads it from [remotes.NAME]";
+            unapplied.significant.push((key.to_owned(), reason));
         } else {
             unapplied.significant.push((key.to_owned(), "the key is not applied"));
         }

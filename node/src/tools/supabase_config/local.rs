@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
 
-use super::{SupabaseConfig, describe_invalid};
+use super::SupabaseConfig;
 use crate::shared::dev_project::build_dev_auth_settings;
 use crate::shared::exit::UserError;
 use crate::shared::local_keys::{LocalKeys, PublicJwk};
@@ -25,10 +25,6 @@ pub(crate) struct SeedFiles {
 }
 
 impl SupabaseConfig {
-    fn describe_invalid(&self, why: String) -> UserError {
-        describe_invalid(&self.directory, why)
-    }
-
     pub(crate) fn read_port(&self) -> Result<u16, UserError> {
         let parse = |text: &str| text.parse().ok().filter(|port| *port > 0);
         let port = self.values.read("api.port", "a port from 1 to 65535", parse);

@@ -9,7 +9,7 @@ use serde_json::{Map, Value, json};
 
 use super::changes::{AUTH_SETTINGS, BUCKETS, find_bucket};
 use super::templates::{TEMPLATES, find_unsupported_action};
-use super::{CONFIG_FILE, SupabaseConfig, find_variable_name, keys};
+use super::{SupabaseConfig, TOML_FILE, find_variable_name, keys};
 use crate::shared::client::{ApiRequest, ClusterClient, Error, segment};
 use crate::shared::output::CommandOutput;
 use crate::tools::postgres_rules::read_json;
@@ -20,12 +20,14 @@ const ACCESS_TOKEN_SECONDS: RangeInclusive<u64> = 60..=86_400;
 /// Applies the file after each save, and reports each problem once.
 pub(crate) struct LocalConfigurator {
     reported: BTreeSet<String>,
+    /// The file that was last read.
+    file_name: &'static str,
     output: CommandOutput,
 }
 
 impl LocalConfigurator {
     pub(crate) fn new(output: CommandOutput) -> Self {
-        Self { reported: BTreeSet::new(), output }
+        Self { reported: BTreeSet::new(), file_name: TOML_FILE, output }
     }
 
     /// Prints a line unless it was printed before.
@@ -36,11 +38,15 @@ impl LocalConfigurator {
     }
 
     pub(crate) fn warn(&mut self, key: &str, reason: &str) {
-        self.report(format!("warning: {CONFIG_FILE}: {key}: {reason}"));
+        self.report(format!("warning: {}: {key}: {reason}", self.file_name));
     }
 
     /// Reports the keys that have no effect on a development node.
     pub(crate) fn report_unapplied(&mut self, config: &SupabaseConfig) {
+        self.file_name = config.file_name;
+        if let Some(warning) = config.describe_ignored_file() {
+            self.report(warning);
+        }
         for (key, reason) in &config.unapplied.significant {
             if !keys::is_settled_locally(key) {
                 self.warn(key, reason);
@@ -53,7 +59,8 @@ impl LocalConfigurator {
         let minor: Vec<&str> = minor.map(String::as_str).collect();
         if !minor.is_empty() {
             self.report(format!(
-                "{CONFIG_FILE}: AeroDB's own settings replace {}",
+                "{}: AeroDB's own settings replace {}",
+                config.file_name,
                 minor.join(", ")
             ));
         }
@@ -96,7 +103,7 @@ impl LocalConfigurator {
         }
         settings["templates"] = self.read_templates(config).into();
         let patched = patch_auth(client, &settings).await;
-        patched.with_context(|| format!("cannot apply [auth] of {CONFIG_FILE}"))?;
+        patched.with_context(|| format!("cannot apply [auth] of {}", config.file_name))?;
         for name in config.values.list_tables("auth.external") {
             let key = format!("auth.external.{name}");
             let provider = self.read_optional(&key, read_provider(config, &key));
@@ -148,7 +155,7 @@ impl LocalConfigurator {
             return Ok(());
         }
         let patched = patch_auth(client, &json!({ "hooks": hooks })).await;
-        patched.with_context(|| format!("cannot apply [auth.hook] of {CONFIG_FILE}"))
+        patched.with_context(|| format!("cannot apply [auth.hook] of {}", config.file_name))
     }
 
     /// Creates or updates the buckets.
@@ -177,7 +184,8 @@ impl LocalConfigurator {
                 client.send(&request.json(&definition)?).await?;
                 upload_objects(config, client, name, existing.unwrap_or(name)).await
             };
-            let context = || format!("cannot apply [storage.buckets.{name}] of {CONFIG_FILE}");
+            let context =
+                || format!("cannot apply [storage.buckets.{name}] of {}", config.file_name);
             applied.await.with_context(context)?;
         }
         Ok(())

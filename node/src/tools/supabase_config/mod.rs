@@ -1,15 +1,20 @@
-//! The only reader of the Supabase CLI's `config.toml`.
+//! The only reader of the Supabase CLI's `config.jsonc`, `config.json` or `config.toml`.
 //!
 //! `values` parses the file, `keys` classifies its keys, and `changes` compares the applied ones
 //! with a cluster. All values are validated before a command writes anything. A development node
-//! also gets the keys that `local` reads, through `local_changes`.
+//! also gets the keys that `local` reads, through `local_changes`. `remotes` selects the section
+//! for a cluster, whose keys `relaxations` and `remote_changes` apply.
 
 mod auth;
 mod changes;
 mod function_paths;
+mod hook_changes;
 mod keys;
 mod local;
 mod local_changes;
+mod relaxations;
+mod remote_changes;
+mod remotes;
 mod templates;
 #[cfg(test)]
 mod tests;
@@ -20,18 +25,22 @@ use std::path::{Path, PathBuf};
 
 use aerodb_migration::is_app_schema;
 
+use crate::shared::dev_project::find_config_file;
 use crate::shared::exit::UserError;
 use crate::shared::output::CommandOutput;
 use crate::tools::commands::sql::read_script;
 use crate::tools::env_file::EnvFile;
 use crate::tools::postgres_rules::PostgresRules;
-pub(crate) use changes::{AUTH_SETTINGS, ConfigChanges, NEEDS_RULES, REVOKE_DEFAULT_GRANTS};
+pub(crate) use changes::{
+    AUTH_SETTINGS, ApiOpening, ConfigChanges, NEEDS_RULES, REVOKE_DEFAULT_GRANTS,
+};
 pub(crate) use function_paths::{FunctionPaths, read_function_paths};
 pub(crate) use local_changes::LocalConfigurator;
+pub(crate) use remotes::RemoteArgs;
 use values::ConfigValues;
 pub(crate) use values::find_variable_name;
 
-pub(crate) const CONFIG_FILE: &str = "config.toml";
+const TOML_FILE: &str = "config.toml";
 /// The hosts at which a local Supabase project reaches its own Edge Functions.
 const LOCAL_HOSTS: [&str; 4] = ["host.docker.internal", "localhost", "127.0.0.1", "kong"];
 
@@ -49,6 +58,7 @@ pub(crate) struct SupabaseConfig {
     functions: BTreeMap<String, FunctionConfig>,
     buckets: Vec<BucketConfig>,
     pub(crate) unapplied: keys::UnappliedKeys,
+    pub(crate) file_name: &'static str,
     /// The directory of the file.
     directory: PathBuf,
     /// Keys that only some commands apply are validated when they are read.
@@ -114,11 +124,13 @@ impl FunctionConfig {
 impl SupabaseConfig {
     /// Reads the file in `directory`, if there is one.
     pub(crate) fn read(directory: &Path, output: CommandOutput) -> Result<Option<Self>, UserError> {
-        let path = directory.join(CONFIG_FILE);
-        if path.symlink_metadata().is_err() {
-            return Ok(None);
+        let Some(file_name) = find_config_file(directory) else { return Ok(None) };
+        let path = directory.join(file_name);
+        if file_name == "config.json" && directory.join("config.jsonc").exists() {
+            let why = "config.jsonc also exists, which the Supabase CLI does not allow";
+            return Err(describe_invalid(&path, why.to_owned()).remedy("delete one of them"));
         }
-        Self::parse_file(&read_script(&path)?, directory, output).map(Some)
+        Self::parse_file(file_name, &read_script(&path)?, directory, output).map(Some)
     }
 
     /// As [`Self::read`], but a missing file counts as an empty one.
@@ -126,13 +138,31 @@ impl SupabaseConfig {
         directory: &Path,
         output: CommandOutput,
     ) -> Result<Self, UserError> {
-        Self::read(directory, output)?.map_or_else(|| Self::parse_file("", directory, output), Ok)
+        Self::read(directory, output)?
+            .map_or_else(|| Self::parse_file(TOML_FILE, "", directory, output), Ok)
     }
 
-    fn parse_file(text: &str, directory: &Path, output: CommandOutput) -> Result<Self, UserError> {
-        let config = Self::parse(text, read_variables(directory, output))
-            .map_err(|why| describe_invalid(directory, why))?;
-        Ok(Self { directory: directory.to_owned(), ..config })
+    fn parse_file(
+        file_name: &'static str,
+        text: &str,
+        directory: &Path,
+        output: CommandOutput,
+    ) -> Result<Self, UserError> {
+        let config = ConfigValues::parse(file_name, text, read_variables(directory, output))
+            .and_then(Self::from_values)
+            .map_err(|why| describe_invalid(&directory.join(file_name), why))?;
+        Ok(Self { file_name, directory: directory.to_owned(), ..config })
+    }
+
+    fn describe_invalid(&self, why: String) -> UserError {
+        describe_invalid(&self.directory.join(self.file_name), why)
+    }
+
+    /// The warning about a file with lower precedence.
+    fn describe_ignored_file(&self) -> Option<String> {
+        (self.file_name != TOML_FILE && self.directory.join(TOML_FILE).exists()).then(|| {
+            format!("warning: {TOML_FILE} is ignored, because {} takes precedence", self.file_name)
+        })
     }
 
     /// As [`Self::read`], but an invalid file is only a warning if the setting is off.
@@ -150,8 +180,12 @@ impl SupabaseConfig {
         }
     }
 
+    /// Parses TOML.
     pub(crate) fn parse(text: &str, variables: BTreeMap<String, String>) -> Result<Self, String> {
-        let values = ConfigValues::parse(text, variables)?;
+        Self::from_values(ConfigValues::parse(TOML_FILE, text, variables)?)
+    }
+
+    fn from_values(values: ConfigValues) -> Result<Self, String> {
         let mut schemas = values.read_list("api.schemas")?;
         if values.read_bool("api.enabled")? == Some(false) {
             schemas = Some(Vec::new());
@@ -166,6 +200,7 @@ impl SupabaseConfig {
             functions: read_functions(&values)?,
             buckets: read_buckets(&values)?,
             unapplied: keys::list_unapplied(&values),
+            file_name: TOML_FILE,
             directory: PathBuf::new(),
             values,
         })
@@ -179,20 +214,29 @@ impl SupabaseConfig {
         !self.functions.is_empty()
     }
 
+    /// Stops reporting the email templates, for a command that applies them.
+    pub(crate) fn mark_templates_applied(&mut self) {
+        self.unapplied.minor.retain(|key| !keys::is_template(key));
+    }
+
     /// Prints the keys that no command applies.
     pub(crate) fn print_unapplied(&self, output: CommandOutput) {
+        let file = self.file_name;
+        if let Some(warning) = self.describe_ignored_file() {
+            output.note(warning);
+        }
         for (key, reason) in &self.unapplied.significant {
-            output.note(format!("warning: {CONFIG_FILE}: {key}: {reason}"));
+            output.note(format!("warning: {file}: {key}: {reason}"));
         }
         if !self.unapplied.minor.is_empty() {
             let keys = self.unapplied.minor.join(", ");
-            output.hint(format!("{CONFIG_FILE}: the cluster's own settings replace {keys}"));
+            output.hint(format!("{file}: the cluster's own settings replace {keys}"));
         }
     }
 }
 
-fn describe_invalid(directory: &Path, why: String) -> UserError {
-    UserError::usage(format!("cannot read {}", directory.join(CONFIG_FILE).display())).why(why)
+fn describe_invalid(path: &Path, why: String) -> UserError {
+    UserError::usage(format!("cannot read {}", path.display())).why(why)
 }
 
 fn read_hooks(values: &ConfigValues) -> Vec<HookConfig> {
@@ -232,17 +276,30 @@ fn read_buckets(values: &ConfigValues) -> Result<Vec<BucketConfig>, String> {
     buckets.collect()
 }
 
-/// The environment, followed by the `.env` files of `directory` and of its parent. The first
-/// definition of a variable counts.
+/// The variables for the top level of the file: the environment, followed by the `.env` files for
+/// development.
 fn read_variables(directory: &Path, output: CommandOutput) -> BTreeMap<String, String> {
-    let mut variables: BTreeMap<String, String> = std::env::vars_os()
-        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
-        .collect();
-    let stage = variables.get("SUPABASE_ENV").filter(|it| !it.is_empty());
-    let stage = stage.map_or("development", String::as_str);
+    let stage = read_stage().unwrap_or_else(|| "development".to_owned());
     let mut names = vec![format!(".env.{stage}.local")];
     names.extend((stage != "test").then(|| ".env.local".to_owned()));
     names.extend([format!(".env.{stage}"), ".env".to_owned()]);
+    read_environment(directory, &names, output)
+}
+
+fn read_stage() -> Option<String> {
+    std::env::var("SUPABASE_ENV").ok().filter(|stage| !stage.is_empty())
+}
+
+/// The environment, followed by the files `names` in `directory` and in its parent. The first
+/// definition of a variable counts.
+fn read_environment(
+    directory: &Path,
+    names: &[String],
+    output: CommandOutput,
+) -> BTreeMap<String, String> {
+    let mut variables: BTreeMap<String, String> = std::env::vars_os()
+        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
+        .collect();
     for parent in [directory.to_owned(), directory.join("..")] {
         for path in names.iter().map(|name| parent.join(name)).filter(|path| path.is_file()) {
             // The file may belong to another tool. A key that needs one of its variables fails.

@@ -1,8 +1,9 @@
-//! Reading and classifying `config.toml`.
+//! Reading and classifying the configuration file.
 
 use serde_json::json;
 
 use super::*;
+use crate::shared::output::OutputFormat;
 
 fn parse(text: &str) -> Result<SupabaseConfig, String> {
     let variables = [("OFF", "false"), ("SUPABASE_API_MAX_ROWS", "7")];
@@ -64,4 +65,72 @@ fn auth_settings_only_become_stricter() {
         [json!({ "session_max_seconds": 5400 }), json!({ "password": { "min_length": 12 } })];
     assert_eq!(patches, expected);
     assert!(rules[0].is_overruled(&current));
+}
+
+/// Reads a `supabase` directory with `files`, for the cluster with the section `remote`.
+fn read(files: &[(&str, &str)], remote: Option<&str>) -> Result<SupabaseConfig, UserError> {
+    let root = tempfile::tempdir().unwrap();
+    let directory = root.path().join("supabase");
+    std::fs::create_dir(&directory).unwrap();
+    for (name, content) in files {
+        std::fs::write(directory.join(name), content).unwrap();
+    }
+    let output = CommandOutput::new(OutputFormat::Json);
+    SupabaseConfig::read_or_default(&directory, output)?.with_remote(remote, output)
+}
+
+#[test]
+fn the_template_of_the_supabase_cli_needs_no_attention() {
+    let config = read(&[("config.jsonc", include_str!("supabase_init.jsonc"))], None).unwrap();
+    assert!(config.unapplied.significant.is_empty(), "{:?}", config.unapplied);
+    assert_eq!(config.schemas, Some(vec!["public".to_owned()]));
+    assert_eq!(config.file_bytes_max, Some(50 << 20));
+    assert_eq!(config.exposes_new_tables, None);
+}
+
+#[test]
+fn json_takes_precedence_over_toml() {
+    let toml = ("config.toml", "api.max_rows = 1");
+    let json = ("config.json", r#"{ "api": { "max_rows": 2 } }"#);
+    let jsonc = ("config.jsonc", r#"{ /* lists */ "api": { "max_rows": 3, }, }"#);
+    assert_eq!(read(&[toml, json], None).unwrap().max_rows, Some(2));
+    assert_eq!(read(&[toml, jsonc], None).unwrap().max_rows, Some(3));
+    assert!(read(&[json, jsonc], None).is_err());
+    for invalid in ["", "[]", r#"{ "api": "#] {
+        assert!(read(&[toml, ("config.jsonc", invalid)], None).is_err(), "{invalid}");
+    }
+}
+
+#[test]
+fn a_renamed_key_has_both_names() {
+    for text in [
+        "auth.email.enabled = false\n[remotes.live]",
+        "auth.email = { enabled = false, enable_signup = true }\n[remotes.live]",
+        "auth.email.enabled = true\nremotes.live.auth.email.enable_signup = false",
+        "auth.email.enable_signup = true\nremotes.live.auth.email.enabled = false",
+    ] {
+        let config = read(&[("config.toml", text)], Some("live")).unwrap();
+        assert_eq!(config.build_local_auth_settings()["disable_email_sign_in"], true, "{text}");
+    }
+}
+
+#[test]
+fn a_section_reads_no_variables_for_development() {
+    let text = "auth.external.a.secret = 'env(SHARED_SECRET)'
+        [remotes.live.auth.external]
+        a.secret = 'env(SHARED_SECRET)'
+        b.secret = 'env(LOCAL_SECRET)'
+        c.secret = 'env(OWN_SECRET)'
+        d.secret = 'env(LIVE_SECRET)'";
+    let files = [
+        ("config.toml", text),
+        (".env", "SHARED_SECRET=local\nOWN_SECRET=live"),
+        (".env.local", "LOCAL_SECRET=local\nSUPABASE_AUTH_EXTERNAL_D_SECRET=local"),
+        (".env.live", "LIVE_SECRET=live"),
+    ];
+    let config = read(&files, Some("live")).unwrap();
+    for (name, expected) in [("a", None), ("b", None), ("c", Some("live")), ("d", Some("live"))] {
+        let secret = config.read_remote(&format!("auth.external.{name}.secret"));
+        assert_eq!(secret.ok().flatten().as_deref(), expected, "{name}");
+    }
 }

@@ -1,11 +1,20 @@
-//! The values of `config.toml` by their dotted keys, with `env(NAME)` resolved.
+//! The values of the configuration file by their dotted keys, with `env(NAME)` resolved.
 //!
 //! As in the Supabase CLI, keys are case-insensitive, a string can stand for any type, and the
 //! variable `SUPABASE_API_MAX_ROWS` overrides `api.max_rows`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use toml::{Table, Value};
+use jsonc_parser::{ParseOptions, parse_to_serde_value};
+use serde_json::{Map, Value};
+
+/// The keys that the Supabase CLI has renamed: the deprecated name, and the current one.
+const RENAMED_KEYS: [(&str, &str); 2] = [
+    ("auth.email.enable_signup", "auth.email.enabled"),
+    ("auth.sms.enable_signup", "auth.sms.enabled"),
+];
+
+type Table = Map<String, Value>;
 
 /// A value if the key is set, or why it is invalid. Errors never quote a value.
 pub(super) type ValueResult<T> = Result<Option<T>, String>;
@@ -15,6 +24,12 @@ pub(super) struct ConfigValues {
     /// The items of a list are joined by commas.
     entries: BTreeMap<String, String>,
     variables: BTreeMap<String, String>,
+    /// The variables that keys outside `remotes` name.
+    pub(super) local_variables: BTreeSet<String>,
+    /// The unresolved `[remotes.*]` sections, by name.
+    pub(super) remotes: Table,
+    /// The keys whose value comes from the selected section.
+    remote_keys: BTreeSet<String>,
 }
 
 /// The name in `env(NAME)`. After resolution, that form means that the variable is not set.
@@ -22,43 +37,116 @@ pub(crate) fn find_variable_name(text: &str) -> Option<&str> {
     text.strip_prefix("env(")?.strip_suffix(')')
 }
 
+fn parse_toml(text: &str) -> Result<Table, String> {
+    toml::from_str(text).map_err(|error| {
+        let before = text.bytes().take(error.span().map_or(0, |span| span.start));
+        format!("line {}: {}", before.filter(|it| *it == b'\n').count() + 1, error.message())
+    })
+}
+
+fn parse_json(text: &str) -> Result<Table, String> {
+    let options = ParseOptions { allow_missing_commas: false, ..ParseOptions::default() };
+    match parse_to_serde_value(text, &options) {
+        Ok(Value::Object(table)) => Ok(table),
+        Ok(_) => Err("expected a JSON object".to_owned()),
+        Err(error) => Err(format!("line {}: {}", error.line_display(), error.kind())),
+    }
+}
+
+/// The variable that overrides `key`.
+fn name_override(key: &str) -> String {
+    format!("SUPABASE_{}", key.replace('.', "_").to_uppercase())
+}
+
 impl ConfigValues {
+    /// The extension of `file_name` gives the format.
     pub(super) fn parse(
+        file_name: &str,
         text: &str,
-        mut variables: BTreeMap<String, String>,
+        variables: BTreeMap<String, String>,
     ) -> Result<Self, String> {
-        let table: Table = toml::from_str(text).map_err(|error| {
-            let before = text.bytes().take(error.span().map_or(0, |span| span.start));
-            format!("line {}: {}", before.filter(|it| *it == b'\n').count() + 1, error.message())
-        })?;
+        let table = if file_name.ends_with(".toml") { parse_toml(text) } else { parse_json(text) };
+        Self::from_table(&table?, variables)
+    }
+
+    fn from_table(table: &Table, mut variables: BTreeMap<String, String>) -> Result<Self, String> {
         variables.retain(|_, value| !value.is_empty());
-        let mut values = Self { entries: BTreeMap::new(), variables };
-        values.add_table("", &table)?;
+        let mut values = Self { variables, ..Self::default() };
+        values.add_table("", table)?;
         Ok(values)
     }
 
     fn add_table(&mut self, prefix: &str, table: &Table) -> Result<(), String> {
-        for (name, value) in table {
+        for (name, value) in table.iter().filter(|(_, value)| !value.is_null()) {
             let key = format!("{prefix}{}", name.to_lowercase());
-            if let Value::Table(inner) = value {
+            if let Value::Object(inner) = value {
+                if key == "remotes" {
+                    self.remotes.extend(inner.clone());
+                }
                 self.add_table(&format!("{key}."), inner)?;
-            } else if self.entries.insert(key.clone(), self.resolve(value)).is_some() {
+                continue;
+            }
+            let resolved = self.resolve(&key, value);
+            if self.entries.insert(key.clone(), resolved).is_some() {
                 return Err(format!("{key} is set twice"));
             }
         }
         Ok(())
     }
 
-    fn resolve(&self, value: &Value) -> String {
+    fn resolve(&mut self, key: &str, value: &Value) -> String {
         match value {
-            Value::String(text) => find_variable_name(text)
-                .and_then(|it| self.variables.get(it))
-                .unwrap_or(text)
-                .clone(),
+            Value::String(text) => {
+                let Some(name) = find_variable_name(text) else { return text.clone() };
+                if !key.starts_with("remotes.") {
+                    self.local_variables.insert(name.to_owned());
+                }
+                self.variables.get(name).unwrap_or(text).clone()
+            }
             Value::Array(items) => {
-                items.iter().map(|it| self.resolve(it)).collect::<Vec<_>>().join(",")
+                items.iter().map(|it| self.resolve(key, it)).collect::<Vec<_>>().join(",")
             }
             other => other.to_string(),
+        }
+    }
+
+    /// The keys of `[remotes.NAME]` alone. No variable overrides them.
+    pub(super) fn read_section(
+        &self,
+        name: &str,
+        variables: BTreeMap<String, String>,
+    ) -> Result<Self, String> {
+        let table = self.remotes.get(name).and_then(Value::as_object);
+        let table = table.ok_or_else(|| format!("invalid remotes.{name}: expected a table"))?;
+        Ok(Self { entries: Self::from_table(table, variables)?.entries, ..Self::default() })
+    }
+
+    /// Replaces top-level values by those of `section`, and forgets the other sections.
+    pub(super) fn overlay(&mut self, section: Self) {
+        self.entries.retain(|key, _| !key.starts_with("remotes."));
+        for (key, value) in section.entries {
+            self.variables.remove(&name_override(&key));
+            self.remote_keys.insert(key.clone());
+            self.entries.insert(key, value);
+        }
+    }
+
+    /// Whether the selected section has the key `path`, or a key in the table `path`.
+    pub(super) fn is_remote(&self, path: &str) -> bool {
+        let mut rests = self.remote_keys.iter().filter_map(|key| key.strip_prefix(path));
+        rests.any(|rest| rest.is_empty() || rest.starts_with('.'))
+    }
+
+    /// The name under which a deprecated `key` has its value. Within one source of values, the
+    /// current name takes precedence.
+    pub(super) fn choose_name(&self, key: &'static str) -> &'static str {
+        let rank = |name: &str| {
+            let is_overridden = self.variables.contains_key(&name_override(name));
+            (self.is_remote(name), is_overridden, self.get(name).is_some())
+        };
+        match RENAMED_KEYS.into_iter().find(|(deprecated, _)| *deprecated == key) {
+            Some((_, current)) if rank(current) >= rank(key) => current,
+            _ => key,
         }
     }
 
@@ -78,8 +166,10 @@ impl ConfigValues {
     }
 
     pub(super) fn get(&self, key: &str) -> Option<&str> {
-        let variable = format!("SUPABASE_{}", key.replace('.', "_").to_uppercase());
-        self.variables.get(&variable).or_else(|| self.entries.get(key)).map(String::as_str)
+        self.variables
+            .get(&name_override(key))
+            .or_else(|| self.entries.get(key))
+            .map(String::as_str)
     }
 
     pub(super) fn read<T>(

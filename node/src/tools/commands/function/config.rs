@@ -5,10 +5,11 @@ use serde_json::Value;
 use super::path;
 use super::source::SourceFile;
 use crate::shared::client::{ClusterClient, Error};
+use crate::shared::dev_project::find_config_file;
 use crate::shared::exit::UserError;
 use crate::shared::output::CommandOutput;
 use crate::tools::postgres_rules::{PostgresRules, read_json};
-use crate::tools::supabase_config::{CONFIG_FILE, ConfigChanges, NEEDS_RULES, SupabaseConfig};
+use crate::tools::supabase_config::{ConfigChanges, NEEDS_RULES, RemoteArgs, SupabaseConfig};
 
 /// Refuses a disabled function, and returns the access that `verify_jwt` gives the function `name`
 /// if that is a change.
@@ -21,14 +22,18 @@ pub(super) async fn apply_config(
     let source = std::fs::canonicalize(&file.origin).unwrap_or_else(|_| file.origin.clone());
     let located = source.ancestors().find_map(|own| {
         let root = own.parent().filter(|it| it.ends_with("functions"))?.parent()?;
-        root.join(CONFIG_FILE).exists().then_some((root, own.file_stem()?.to_string_lossy()))
+        find_config_file(root)?;
+        Some((root, own.file_stem()?.to_string_lossy()))
     });
     let Some((root, listed)) = located else { return Ok(None) };
     let rules = PostgresRules::read(client).await?;
     let Some(config) = SupabaseConfig::read_for(rules, root, output)? else { return Ok(None) };
+    let remote = config.choose_remote(&RemoteArgs::from_environment(), client, output).await?;
+    let config = config.with_remote(remote.as_deref(), output)?;
     let function = config.get_function(&listed);
     if function.is_disabled {
-        let error = UserError::usage(format!("{CONFIG_FILE} disables the function {listed}"));
+        let error =
+            UserError::usage(format!("{} disables the function {listed}", config.file_name));
         return Err(error
             .remedy(format!("remove `enabled = false` from [functions.{listed}]"))
             .into());

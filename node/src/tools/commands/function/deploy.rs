@@ -101,7 +101,7 @@ pub(super) async fn deploy(
     let (name, mut change) = (settings.name(file), settings.change(output)?);
     let configured = apply_config(file, &name, client, output).await?;
     if let Some(access) = configured.filter(|_| settings.access.is_none()) {
-        output.note(format!("config.toml: verify_jwt: setting the access of {name} to {access}"));
+        output.note(format!("verify_jwt: setting the access of {name} to {access}"));
         change.insert("access".to_owned(), access.into());
     }
     upload(name, built, change, client, output).await

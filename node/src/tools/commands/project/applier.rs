@@ -171,7 +171,8 @@ async fn restrict_pushed(
 ) -> anyhow::Result<()> {
     let mut changes = ConfigChanges::new(config, client, rules);
     changes.restrict_auth().await?;
-    changes.add_sql_hooks().await?;
+    changes.set_sql_hooks().await?;
+    changes.report_http_hooks().await?;
     changes.restrict_buckets(Vec::new()).await?;
     if has_migrations {
         // They were printed with the migrations.

@@ -1,24 +1,43 @@
-//! `aerodb deploy`: applies a `supabase` directory to a cluster, after a preview.
+//! `aerodb deploy`: applies a project of either format to a cluster, after a preview.
 //!
-//! The directory also describes local development. Its keys, signing keys, URLs, seed data and
-//! `functions/.env` are never read here, or never sent.
+//! A `supabase` directory also describes local development. Its keys, signing keys, top-level URLs,
+//! seed data and `functions/.env` are never read here, or never sent.
 
 use std::path::Path;
 
+use aerodb_ddl::POSTGRES_RULES_ON;
+use anyhow::Context;
 use clap::Args;
 use serde_json::{Value, json};
 
+use super::app_variables::{find_publishable_key, prepare_app_variables};
 use super::folder::{FUNCTIONS, ProjectFolder, SetupFiles};
-use super::push::{LocalSetup, PushChoiceArgs, print_effects};
+use super::push::{LocalSetup, PushChoiceArgs, confirm, print_effects, require_secrets};
+use super::shown::SetupDifferences;
 use super::{TIME, read_setup};
-use crate::shared::client::ConnectArgs;
-use crate::shared::dev_project::ProjectLayout;
+use crate::shared::client::{ClusterClient, ConnectArgs};
+use crate::shared::dev_project::{ProjectLayout, find_config_file};
 use crate::shared::exit::{Exit, UserError};
 use crate::shared::local_node::StateDirectory;
 use crate::shared::output::CommandOutput;
-use crate::tools::commands::sql_migration::{deploy_migrations, preview_migrations};
+use crate::tools::commands::sql_migration::SqlDeployment;
 use crate::tools::local::ProjectLocationArgs;
-use crate::tools::supabase_config::SupabaseConfig;
+use crate::tools::postgres_rules::PostgresRules;
+use crate::tools::readiness::print_readiness;
+use crate::tools::supabase_config::{RemoteArgs, SupabaseConfig};
+
+const RULES_EFFECTS: &str = "\
+The project runs with aerodb.postgres_rules locally. In this cluster the setting is off, and an app
+already has SQL tables or policies. Switching it on affects every app in the cluster:
+  - Clients cannot read the history of SQL tables; offline sync needs aerodb.client_history.
+  - Realtime serves only the SQL tables in the publication supabase_realtime.
+  - Custom roles lose the rights of authenticated, and privileges on sequences are enforced.
+  - Reads of clients get a statement timeout, and aggregates in /rest/v1 must be enabled.
+  - Email changes need confirmation, and OAuth and third-party tokens are checked more strictly.
+  - This project's auth settings, exposed schemas and limits apply.";
+const RULES_WARNING: &str = "warning: aerodb.postgres_rules stays off, so the project is less \
+    protected than locally: its auth settings and limits are not applied, and clients can read \
+    overwritten rows. To switch it on, pass --postgres-rules";
 
 /// Arguments of `aerodb deploy`.
 #[derive(Debug, Args)]
@@ -31,72 +50,212 @@ pub(crate) struct DeployCommand {
     /// Do not ask for confirmation
     #[arg(long, short)]
     yes: bool,
-    /// Exclude a function, as in functions/NAME, or all functions (repeatable)
+    /// Switch aerodb.postgres_rules on even if another app uses the cluster
+    #[arg(long)]
+    postgres_rules: bool,
+    #[command(flatten)]
+    remote: RemoteArgs,
+    /// Exclude functions/NAME, all functions, or any path of a native project (repeatable)
     #[arg(long, value_name = "PATH")]
     except: Vec<String>,
     #[command(flatten)]
     connect: ConnectArgs,
 }
 
+/// The functions of a `supabase` directory, or all files of a native project.
+struct FileDeployment<'a> {
+    client: &'a ClusterClient,
+    local: LocalSetup,
+    choice: PushChoiceArgs,
+    /// The cluster's files before the deployment.
+    known: SetupFiles,
+    output: CommandOutput,
+}
+
+impl<'a> FileDeployment<'a> {
+    /// Reads the files and bundles the functions.
+    async fn read(
+        client: &'a ClusterClient,
+        directory: &Path,
+        except: Vec<String>,
+        sql: &SqlDeployment<'_>,
+        output: CommandOutput,
+    ) -> anyhow::Result<Self> {
+        let known = read_setup(client).await?;
+        let (folder, files, choice) = match (ProjectLayout::detect(directory)?, sql.read_config()?)
+        {
+            (ProjectLayout::Supabase, Some(config)) => {
+                let folder = ProjectFolder::open_supabase(directory)?;
+                let files = build_function_files(&folder, &config, &known);
+                (folder, files, PushChoiceArgs::for_functions(except))
+            }
+            _ => {
+                let folder = ProjectFolder::open(directory)?;
+                let mut files = folder.files()?;
+                // The preview must plan the definitions with the setting.
+                if sql.rules() == PostgresRules::Pending
+                    && !folder.has_migrations
+                    && let Some(Value::String(script)) = files.get_mut("sql/_definitions")
+                {
+                    *script = format!("{POSTGRES_RULES_ON};{script}");
+                }
+                (folder, files, PushChoiceArgs::for_deployment(except))
+            }
+        };
+        let local = LocalSetup::build(folder, files, &choice, &known).await.map_err(|error| {
+            UserError::usage(format!("{error:#}"))
+                .remedy("fix the function, or skip it with --except functions/NAME")
+        })?;
+        Ok(Self { client, local, choice, known, output })
+    }
+
+    /// Prints and returns the changes.
+    async fn preview(&self) -> anyhow::Result<SetupDifferences> {
+        let planned = self.local.send(self.client, &self.choice, true, Exit::Failed).await?;
+        if planned.changes.is_empty() {
+            self.output.note("no changed functions or project files");
+        } else {
+            self.output.note(planned.table());
+        }
+        self.local.print_warnings(&planned, self.output);
+        print_effects(&planned, self.output);
+        Ok(planned)
+    }
+
+    async fn upload(&self, planned: &SetupDifferences) -> anyhow::Result<()> {
+        self.local.upload_code(self.client, planned, &self.known, self.output).await
+    }
+
+    /// Previews and uploads files that depend on the migrations, after those have run.
+    async fn prepare_again(&self, is_confirmed: bool) -> anyhow::Result<SetupDifferences> {
+        let planned = self.preview().await?;
+        require_secrets(&planned)?;
+        confirm(&planned, is_confirmed, self.output)?;
+        self.upload(&planned).await?;
+        Ok(planned)
+    }
+
+    async fn apply(&self) -> anyhow::Result<()> {
+        let done = self.local.send(self.client, &self.choice, false, Exit::Failed).await?;
+        for name in &done.snapshots {
+            self.output.hint(format!("took the snapshot {name}"));
+        }
+        Ok(())
+    }
+}
+
 pub(crate) async fn deploy(command: DeployCommand, output: CommandOutput) -> anyhow::Result<()> {
     let directory = command.location.find()?;
     check_arguments(&command, &directory)?;
+    let is_native = ProjectLayout::detect(&directory)? == ProjectLayout::Native;
     let client = command.connect.query_client(Some(TIME))?;
-    let config = SupabaseConfig::read_or_default(&directory, output)?;
-    let (known, choice) =
-        (read_setup(&client).await?, PushChoiceArgs::for_functions(command.except));
-    let folder = ProjectFolder::open_supabase(&directory)?;
-    let files = build_function_files(&folder, &config, &known);
-    let functions = LocalSetup::build(folder, files, &choice, &known).await.map_err(|error| {
-        UserError::usage(format!("{error:#}"))
-            .remedy("fix the function, or skip it with --except functions/NAME")
-    })?;
+    output.note(format!("Deploying {} to {}:", directory.display(), client.urls().join(", ")));
+    let mut sql = SqlDeployment::read(&client, &directory, &command.remote, output).await?;
+    decide_rules(&command, &mut sql, output).await?;
+    let files = FileDeployment::read(&client, &directory, command.except, &sql, output).await?;
 
-    let migrations = preview_migrations(&client, &directory, output).await?;
-    let planned = functions.send(&client, &choice, true, Exit::Failed).await?;
-    output.note(format!("\nDeploying {} to {}:", directory.display(), client.urls().join(", ")));
+    let migrations = sql.preview().await?;
+    if migrations.is_empty() {
+        output.note("no pending migrations");
+    }
     for file in &migrations {
         output.note(format!("migrate  {file}"));
     }
-    if !planned.changes.is_empty() {
-        output.note(planned.table());
-    } else if migrations.is_empty() {
-        output.note("no pending migrations, and no changed functions");
+    // Native files can refer to tables that the migrations create.
+    let awaits_tables = is_native && !migrations.is_empty();
+    let mut planned = match files.preview().await {
+        Err(error) if awaits_tables => {
+            output.note(format!(
+                "warning: the files are checked again after the migrations: {error:#}"
+            ));
+            None
+        }
+        result => Some(result?),
+    };
+    planned.iter().try_for_each(require_secrets)?;
+    if find_publishable_key(&client).await?.is_none() {
+        output.note("create   a publishable key");
     }
-    print_effects(&planned, output);
     if directory.join(FUNCTIONS).join(".env").exists() {
-        output.hint(
-            "functions/.env stays on this machine; set variables with `aerodb function deploy \
-             --env-file`",
-        );
+        output.hint("functions/.env stays on this machine; use `aerodb secrets set`");
     }
-    let result =
-        json!({ "deployed": !command.dry_run, "migrations": migrations, "functions": planned });
+    if sql.lacks_rules() {
+        output.note(RULES_WARNING);
+    }
     if command.dry_run {
+        let result = json!({ "deployed": false, "migrations": migrations, "functions": planned });
         return Ok(output.result(&result, || "dry run: nothing was changed".to_owned())?);
     }
     if !command.yes && !output.confirm("Apply these changes?")? {
         let error = UserError::usage("nothing was changed").why("the operation was not confirmed");
         return Err(error.remedy("enter y or pass --yes").into());
     }
+
     // Code that the cluster rejects must stop the deployment before the schema changes.
-    functions.upload_code(&client, &planned, &known, output).await?;
-    deploy_migrations(&client, &directory, output).await?;
-    if !planned.changes.is_empty() {
-        functions.send(&client, &choice, false, Exit::Failed).await?;
+    if let Some(planned) = &planned {
+        files.upload(planned).await?;
     }
-    Ok(output.result(&result, || "deployed".to_owned())?)
+    sql.apply().await?;
+    if awaits_tables {
+        let prepared = files.prepare_again(command.yes).await;
+        planned = Some(prepared.context("the migrations are applied, but not the other files")?);
+    }
+    if planned.as_ref().is_some_and(|it| !it.changes.is_empty()) {
+        files.apply().await?;
+        // Native files replace the settings that the configuration restricts.
+        if is_native && find_config_file(&directory).is_some() {
+            sql.apply().await?;
+        }
+    }
+    let result = json!({ "deployed": true, "migrations": migrations, "functions": planned });
+    report_deployment(&client, result, output).await
+}
+
+/// Lets the user decide about `aerodb.postgres_rules` in a cluster that another app uses.
+async fn decide_rules(
+    command: &DeployCommand,
+    sql: &mut SqlDeployment<'_>,
+    output: CommandOutput,
+) -> anyhow::Result<()> {
+    if sql.lacks_rules() {
+        output.note(RULES_EFFECTS);
+    }
+    let can_ask = sql.lacks_rules() && !command.yes && !command.dry_run;
+    if command.postgres_rules || (can_ask && output.confirm("Switch aerodb.postgres_rules on?")?) {
+        sql.include_rules().await?;
+    }
+    Ok(())
+}
+
+/// Prints `result` with the app's variables, and with what the cluster still lacks.
+async fn report_deployment(
+    client: &ClusterClient,
+    mut result: Value,
+    output: CommandOutput,
+) -> anyhow::Result<()> {
+    let variables = prepare_app_variables(client, output).await?;
+    result["env"] = json!(variables);
+    if !output.is_json() {
+        output.line("deployed\n\nEnvironment variables for the app:")?;
+        for (name, value) in &variables {
+            output.line(format!("{name}={value}"))?;
+        }
+    }
+    result["readiness"] = json!(print_readiness(client, output).await);
+    if output.is_json() {
+        output.json(&result)?;
+    }
+    Ok(())
 }
 
 fn check_arguments(command: &DeployCommand, directory: &Path) -> Result<(), UserError> {
-    if ProjectLayout::detect(directory)? == ProjectLayout::Native {
-        return Err(UserError::usage(format!("{} is an AeroDB project", directory.display()))
-            .remedy("apply it with `aerodb migration up` and `aerodb project push`"));
-    }
     if !command.connect.names_cluster() && StateDirectory::of(directory).is_running() {
         return Err(UserError::usage("no cluster is specified")
             .why("the default would be the node of `aerodb start`")
             .remedy("pass --url or set AERODB_URL"));
+    }
+    if ProjectLayout::detect(directory)? == ProjectLayout::Native {
+        return Ok(());
     }
     match command.except.iter().find(|path| path.split('/').next() != Some(FUNCTIONS)) {
         Some(path) => Err(UserError::usage(format!(

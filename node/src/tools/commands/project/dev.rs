@@ -12,7 +12,7 @@ use crate::shared::dev_project::{DevProject, build_dev_auth_settings};
 use crate::shared::output::CommandOutput;
 use crate::tools::commands::items;
 
-const API_KEYS: &str = "/admin/api-keys";
+pub(super) const API_KEYS: &str = "/admin/api-keys";
 /// The name of the publishable key that is created for the app.
 const KEY_NAME: &str = "development";
 
@@ -45,7 +45,14 @@ pub(crate) async fn ensure_publishable_key(client: &ClusterClient) -> anyhow::Re
     if let Some(found) = items(&keys, "keys").iter().find(is_own) {
         return Ok(text(found, "key").to_owned());
     }
-    let body = json!({ "name": KEY_NAME, "kind": "publishable" });
+    create_publishable_key(client, KEY_NAME).await
+}
+
+pub(super) async fn create_publishable_key(
+    client: &ClusterClient,
+    name: &str,
+) -> anyhow::Result<String> {
+    let body = json!({ "name": name, "kind": "publishable" });
     let created: Value = client.send(&ApiRequest::post(API_KEYS).json(&body)?).await?.json()?;
     Ok(text(&created, "key").to_owned())
 }

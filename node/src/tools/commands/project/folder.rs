@@ -19,12 +19,13 @@ use super::read::{
     DIRECTORY, FoundFile, TOOL_FILES, choose_ending, decode_script, entries, files_of, is_foreign,
     misplaced, parsed, unreadable,
 };
-use crate::shared::dev_project::{PROJECT_MARKER as MARKER, ProjectLayout};
+use crate::shared::dev_project::{
+    CONFIG_FILES, PROJECT_MARKER as MARKER, ProjectLayout, find_config_file,
+};
 use crate::shared::exit::UserError;
 use crate::tools::commands::function::list_function_directories;
 use crate::tools::commands::function::source::{SourceFile, is_bundle, needs_bundling};
 use crate::tools::commands::sql::has_statements;
-use crate::tools::supabase_config::CONFIG_FILE;
 
 /// Files as the API has them: `KIND/NAME` and the value.
 pub(super) type SetupFiles = BTreeMap<String, Value>;
@@ -50,7 +51,7 @@ pub(super) const MIGRATIONS: &str = "migrations";
 pub(super) const SEED_FILE: &str = "seed.sql";
 pub(super) const TYPES_FILE: &str = "database.types.ts";
 /// The entries that `aerodb dev` and `aerodb migration` use, and a push does not.
-const DEVELOPMENT_FILES: [&str; 4] = [MIGRATIONS, SEED_FILE, TYPES_FILE, CONFIG_FILE];
+const DEVELOPMENT_FILES: [&str; 3] = [MIGRATIONS, SEED_FILE, TYPES_FILE];
 /// The field with which a file names its JSON Schema. It is not sent to the cluster.
 const SCHEMA_LINK: &str = "$schema";
 pub(super) const FORMAT: u64 = 1;
@@ -59,7 +60,7 @@ pub(super) const POSTGRES_RULES: &str = "postgres_rules";
 
 /// Whether an empty cluster that is filled from `directory` gets `aerodb.postgres_rules`.
 pub(crate) fn wants_postgres_rules(directory: &Path) -> bool {
-    directory.join(CONFIG_FILE).exists() || has_rules_marker(directory)
+    find_config_file(directory).is_some() || has_rules_marker(directory)
 }
 
 fn has_rules_marker(directory: &Path) -> bool {
@@ -211,7 +212,11 @@ impl ProjectFolder {
         }
         let mut found = Vec::new();
         for (entry, name) in entries(path)? {
-            let is_listed = TOOL_FILES.iter().chain(&DEVELOPMENT_FILES).any(|it| *it == name);
+            let is_listed = TOOL_FILES
+                .iter()
+                .chain(&DEVELOPMENT_FILES)
+                .chain(&CONFIG_FILES)
+                .any(|it| *it == name);
             if name == MARKER || is_foreign(&name) || is_listed {
                 continue;
             }

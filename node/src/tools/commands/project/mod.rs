@@ -1,5 +1,6 @@
 //! `aerodb project`, `init`, `deploy` and `dev --project`: a cluster's configuration as files.
 
+mod app_variables;
 mod applier;
 mod deploy;
 mod dev;

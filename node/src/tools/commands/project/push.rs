@@ -14,11 +14,11 @@ use super::folder::{
 use super::shown::{SetupDifferences, SetupWarning};
 use super::{PROJECT, ProjectArgs, TIME, read_setup, text, wants_postgres_rules};
 use crate::shared::client::{self, ApiRequest, ClusterClient, segment};
+use crate::shared::dev_project::find_config_file;
 use crate::shared::exit::{Exit, UserError};
 use crate::shared::keys::random_key;
 use crate::shared::output::CommandOutput;
 use crate::tools::postgres_rules::PostgresRules;
-use crate::tools::supabase_config::CONFIG_FILE;
 
 /// How the names of variables with secrets begin.
 const SECRET: &str = "AERODB_SECRET_";
@@ -53,6 +53,11 @@ impl PushChoiceArgs {
     /// Selects the functions, other than those in `except`.
     pub(super) fn for_functions(mut except: Vec<String>) -> Self {
         except.extend(KINDS.into_iter().filter(|kind| *kind != FUNCTIONS).map(str::to_owned));
+        Self::for_deployment(except)
+    }
+
+    /// Selects all files, other than those in `except`.
+    pub(super) fn for_deployment(except: Vec<String>) -> Self {
         Self { delete: false, except, is_development: false }
     }
 
@@ -182,7 +187,7 @@ impl LocalSetup {
     }
 
     /// Prints the warnings about policies and SQL. JSON output has them in the result.
-    fn print_warnings(&self, differences: &SetupDifferences, output: CommandOutput) {
+    pub(super) fn print_warnings(&self, differences: &SetupDifferences, output: CommandOutput) {
         for SetupWarning { file, policy, message, .. } in &differences.warnings {
             let policy = if policy.is_empty() { String::new() } else { format!("{policy:?}: ") };
             output.hint(format!("warning: {}: {policy}{message}", self.folder.place(file)));
@@ -319,10 +324,10 @@ pub(super) async fn push_directory(
             directory.join(MIGRATIONS).display()
         ));
     }
-    if directory.join(CONFIG_FILE).exists() && !choice.is_development {
-        output.note(format!(
-            "warning: a push does not apply {CONFIG_FILE}; `aerodb migration up` does"
-        ));
+    if let Some(file) = find_config_file(directory)
+        && !choice.is_development
+    {
+        output.note(format!("warning: a push does not apply {file}; `aerodb deploy` does"));
     }
     if wants_postgres_rules(directory) {
         PostgresRules::read(client).await?.enable(client, output).await?;
@@ -334,12 +339,7 @@ pub(super) async fn push_directory(
         let same = || describe_no_changes(directory, &planned);
         return Ok(output.result(&planned, same)?);
     }
-    if !planned.missing_secrets.is_empty() {
-        return Err(UserError::usage("nothing was changed: secrets are missing")
-            .why("they are not set in the cluster or in the environment")
-            .remedy(format!("set {}", planned.missing_secrets.join(", ")))
-            .into());
-    }
+    require_secrets(&planned)?;
     confirm(&planned, is_confirmed, output)?;
     local.upload_code(client, &planned, &known, output).await?;
     let done = local.send(client, choice, false, Exit::Failed).await?;
@@ -364,8 +364,18 @@ pub(super) async fn push_directory(
     })?)
 }
 
+pub(super) fn require_secrets(planned: &SetupDifferences) -> anyhow::Result<()> {
+    if !planned.missing_secrets.is_empty() {
+        return Err(UserError::usage("nothing was changed: secrets are missing")
+            .why("they are not set in the cluster or in the environment")
+            .remedy(format!("set {}", planned.missing_secrets.join(", ")))
+            .into());
+    }
+    Ok(())
+}
+
 /// Asks for confirmation if the push is destructive.
-fn confirm(
+pub(super) fn confirm(
     planned: &SetupDifferences,
     is_confirmed: bool,
     output: CommandOutput,

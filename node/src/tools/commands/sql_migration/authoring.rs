@@ -94,7 +94,7 @@ pub(crate) async fn diff_database(
     let session = MigrationSession { client: &client, output };
     let root = source.dir.parent().filter(|it| it.is_dir());
     let project = match root.filter(|_| source.dir.ends_with("supabase/migrations")) {
-        Some(root) => MigrationProject::read_supabase(&session, root, ConfigScope::Local).await?,
+        Some(root) => MigrationProject::read_root(&session, root, ConfigScope::Local).await?,
         None => MigrationProject::read(&session, &source.dir).await?,
     };
     let schemas = if live { Vec::new() } else { project.read_schema_files(output)? };

@@ -28,10 +28,12 @@ pub(crate) fn check_project(command: &CheckCommand, output: CommandOutput) -> an
     let root = command.location.find()?;
     if ProjectLayout::detect(&root)? == ProjectLayout::Native {
         let error = UserError::usage(format!("{} is an AeroDB project", root.display()));
-        return Err(error.remedy("check it with `aerodb migration up --dry-run`").into());
+        return Err(error.remedy("check it with `aerodb deploy --dry-run`").into());
     }
     let (directory, config) =
         (root.join("migrations"), SupabaseConfig::read_or_default(&root, output)?);
+    let mut config = config.with_remote(None, output)?;
+    config.mark_templates_applied();
     config.print_unapplied(output);
     let MigrationDirectory { mut files, skipped } = if directory.exists() {
         MigrationDirectory::read(&directory, &[], true)?
@@ -88,7 +90,10 @@ pub(super) async fn print_all_refusals(
     }
 }
 
-fn check_files(files: &[MigrationFile], has_postgres_rules: bool) -> anyhow::Result<CheckReport> {
+pub(super) fn check_files(
+    files: &[MigrationFile],
+    has_postgres_rules: bool,
+) -> anyhow::Result<CheckReport> {
     let sources = files.iter().map(|it| SqlFile { name: &it.file_name, content: &it.sql });
     let (sources, now) = (sources.collect::<Vec<_>>(), jiff::Timestamp::now().as_microsecond());
     let mut report = check_migrations(&sources, has_postgres_rules, now)?;

@@ -1,40 +1,95 @@
-//! The migrations and `config.toml` of `aerodb deploy`. Seed files are never among them.
+//! The migrations and the configuration of `aerodb deploy`. Seed files are never among them.
 
 use std::path::Path;
 
-use serde_json::json;
-
-use super::list_pending;
+use super::check::check_files;
+use super::files::FileState;
 use super::project::{ConfigScope, MigrationProject};
 use super::session::MigrationSession;
+use super::{RunOptions, list_pending};
 use crate::shared::client::ClusterClient;
 use crate::shared::output::CommandOutput;
+use crate::tools::postgres_rules::{DEFINITIONS, PostgresRules, read_json, run_sql};
+use crate::tools::supabase_config::{RemoteArgs, SupabaseConfig};
 
-/// Checks the pending files of the `supabase` directory `root`, and prints what they destroy and
-/// what its `config.toml` changes. Returns the names of the files.
-pub(crate) async fn preview_migrations(
-    client: &ClusterClient,
-    root: &Path,
-    output: CommandOutput,
-) -> anyhow::Result<Vec<String>> {
-    let session = MigrationSession { client, output };
-    let project = MigrationProject::read_supabase(&session, root, ConfigScope::Deployment).await?;
-    let pending = list_pending(&session, &project.files, false).await?;
-    project.apply(&session, false, true).await?;
-    let check = json!({ "action": "check", "files": pending });
-    for danger in session.send(&check, &pending).await?.dangers {
-        output.note(format!("! migration {danger}"));
-    }
-    Ok(pending.iter().map(|file| file.label()).collect())
+/// Reads the migrations once, so that it applies those that it has previewed.
+pub(crate) struct SqlDeployment<'a> {
+    session: MigrationSession<'a>,
+    project: MigrationProject,
+    /// The statements that keep tables published when `aerodb.postgres_rules` is switched on.
+    publications: Vec<String>,
 }
 
-/// Applies what [`preview_migrations`] has shown.
-pub(crate) async fn deploy_migrations(
-    client: &ClusterClient,
-    root: &Path,
-    output: CommandOutput,
-) -> anyhow::Result<()> {
-    let session = MigrationSession { client, output };
-    let project = MigrationProject::read_supabase(&session, root, ConfigScope::Deployment).await?;
-    project.apply(&session, false, false).await.map(drop)
+impl<'a> SqlDeployment<'a> {
+    pub(crate) async fn read(
+        client: &'a ClusterClient,
+        root: &Path,
+        remote: &RemoteArgs,
+        output: CommandOutput,
+    ) -> anyhow::Result<Self> {
+        let session = MigrationSession { client, output };
+        let mut project =
+            MigrationProject::read_root(&session, root, ConfigScope::Deployment).await?;
+        project.select_remote(&session, remote).await?;
+        Ok(Self { session, project, publications: Vec::new() })
+    }
+
+    pub(crate) fn read_config(&self) -> anyhow::Result<Option<SupabaseConfig>> {
+        self.project.read_config(self.session.output)
+    }
+
+    pub(crate) fn rules(&self) -> PostgresRules {
+        self.project.rules
+    }
+
+    /// Whether the project has `aerodb.postgres_rules` locally, and would not in the cluster.
+    pub(crate) fn lacks_rules(&self) -> bool {
+        self.project.wants_rules() && self.project.rules == PostgresRules::Off
+    }
+
+    /// Plans to switch `aerodb.postgres_rules` on in a cluster that is in use. Without the setting,
+    /// version 0.2.0 reported every table as published, so applied files may have skipped a
+    /// conditional `ALTER PUBLICATION`. Replaying them finds those tables.
+    pub(crate) async fn include_rules(&mut self) -> anyhow::Result<()> {
+        let definitions = read_json(self.session.client, DEFINITIONS).await?;
+        if definitions["postgres_rules"] == true {
+            return Ok(());
+        }
+        self.project.rules = PostgresRules::Pending;
+        let status = self.session.read().await?;
+        let mut applied = self.project.files.clone();
+        applied.retain(|file| status.find_state(file) == FileState::Applied);
+        for (schema, name) in check_files(&applied, true)?.published_tables {
+            let mut tables = definitions["tables"].as_array().into_iter().flatten();
+            if tables.any(|table| table["schema"] == schema && table["name"] == name) {
+                let table = [schema, name].map(|it| format!("\"{}\"", it.replace('"', "\"\"")));
+                let table = table.join(".");
+                self.publications
+                    .push(format!("alter publication supabase_realtime add table {table}"));
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks the pending files, and prints what they destroy and what the configuration changes.
+    /// Returns the names of the files.
+    pub(crate) async fn preview(&self) -> anyhow::Result<Vec<String>> {
+        let pending = list_pending(&self.session, &self.project.files, false).await?;
+        for statement in &self.publications {
+            self.session.output.note(format!("{statement} (dry run)"));
+        }
+        let assumed = self.publications.clone();
+        let options = RunOptions { is_dry_run: true, assumed, ..RunOptions::default() };
+        self.project.apply(&self.session, options).await?;
+        Ok(pending.iter().map(|file| file.label()).collect())
+    }
+
+    /// Applies what [`Self::preview`] has shown. It can be repeated.
+    pub(crate) async fn apply(&mut self) -> anyhow::Result<()> {
+        let publications = std::mem::take(&mut self.publications);
+        if !publications.is_empty() {
+            run_sql(self.session.client, &publications.join(";\n")).await?;
+        }
+        self.project.apply(&self.session, RunOptions::default()).await.map(drop)
+    }
 }

@@ -9,7 +9,7 @@ use super::check::print_all_refusals;
 use super::files::{FileState, MigrationFile, read_seeds};
 use super::project::{ConfigScope, MigrationProject};
 use super::session::MigrationSession;
-use super::{apply_pending, list_pending};
+use super::{RunOptions, apply_pending, list_pending};
 use crate::shared::client::ClusterClient;
 use crate::shared::dev_project::ProjectLayout;
 use crate::shared::exit::UserError;
@@ -41,9 +41,10 @@ impl DevMigrator<'_> {
                 MigrationProject::read(&session, &self.root.join("migrations")).await?
             }
             ProjectLayout::Supabase => {
-                MigrationProject::read_supabase(&session, self.root, ConfigScope::Local).await?
+                MigrationProject::read_root(&session, self.root, ConfigScope::Local).await?
             }
         };
+        project.is_development = true;
         // A file that was just created would be recorded as applied before it has been written.
         project.files.retain(|file| has_statements(&file.sql));
         let files = &project.files;
@@ -93,7 +94,7 @@ impl DevMigrator<'_> {
                     .into());
             }
         }
-        project.apply(&session, false, false).await.map(drop)
+        project.apply(&session, RunOptions::default()).await.map(drop)
     }
 
     /// Runs each seed file once. Running a changed one can duplicate or overwrite rows, so that
@@ -105,7 +106,9 @@ impl DevMigrator<'_> {
     ) -> anyhow::Result<()> {
         let session = self.open_session();
         let (status, mut pending) = (session.read().await?, Vec::new());
-        for seed in read_seeds(self.root, paths)? {
+        let mut seeds = read_seeds(self.root, paths)?;
+        status.renew_reverted_seeds(&mut seeds);
+        for seed in seeds {
             let (state, label) = (status.find_state(&seed), seed.label());
             if !has_statements(&seed.sql)
                 || state == FileState::Applied
@@ -131,7 +134,7 @@ impl DevMigrator<'_> {
         if pending.is_empty() {
             return Ok(());
         }
-        apply_pending(&session, &pending, false, false).await.map(drop)
+        apply_pending(&session, &pending, &RunOptions::default()).await.map(drop)
     }
 
     fn describe_reset(&self) -> &'static str {

@@ -13,6 +13,8 @@ use crate::tools::commands::sql::read_script;
 const SEED_PREFIX: &str = "seed-";
 /// The version which records that the source of `aerodb move` had no migration history.
 pub(super) const UNKNOWN_HISTORY: &str = "source-history-unknown";
+/// The version of [`MigrationFile::of_configuration`].
+pub(super) const CONFIGURATION_VERSION: &str = "configuration";
 /// Stands for any content of a file that the source of `aerodb move` has applied.
 const SOURCE_CONTENT: &str = "-- applied in the source of aerodb move";
 /// The hexadecimal digits of a checksum that identify a seed.
@@ -36,9 +38,6 @@ pub(super) struct MigrationFile {
     /// Another file has its version, which the Supabase CLI would refuse.
     #[serde(skip)]
     pub(super) is_duplicate: bool,
-    /// The default grants are revoked before it runs.
-    #[serde(skip)]
-    pub(super) ends_default_grants: bool,
 }
 
 /// The response of `/admin/sql/migrations`.
@@ -54,11 +53,16 @@ pub(super) struct MigrationStatus {
     pub(super) buckets: Vec<Value>,
     pub(super) restores: Vec<String>,
     pub(super) script: String,
+    /// Nodes of version 0.2.0 omit this and the next field.
+    pub(super) has_default_grants: Option<bool>,
+    pub(super) unprotected: Option<Vec<String>>,
+    /// Only a development node has one.
+    pub(super) directory: Option<String>,
 }
 
 #[derive(Deserialize)]
 pub(super) struct FileAtomicity {
-    version: String,
+    pub(super) version: String,
     is_atomic: bool,
     remark: Option<String>,
 }
@@ -167,6 +171,12 @@ impl MigrationFile {
         }
     }
 
+    /// Stands for statements of the configuration in a check. It is never applied.
+    pub(super) fn of_configuration(sql: String) -> Self {
+        let version = CONFIGURATION_VERSION.to_owned();
+        Self { version, sql, file_name: "the configuration".to_owned(), ..Self::default() }
+    }
+
     pub(super) fn of_source((version, name): (String, String)) -> Self {
         Self { version, name, sql: SOURCE_CONTENT.to_owned(), ..Self::default() }
     }
@@ -203,7 +213,30 @@ impl MigrationStatus {
 
     /// Whether a seed with the name of `seed` has run, with any content.
     pub(super) fn has_run_seed(&self, seed: &MigrationFile) -> bool {
-        self.applied.iter().any(|it| it.version.starts_with(SEED_PREFIX) && it.name == seed.name)
+        // Version 0.2.0 recorded the name without its directory.
+        let stem = seed.name.rsplit('/').next().unwrap_or_default();
+        self.list_seeds().any(|it| it.name == seed.name || it.name == stem)
+    }
+
+    /// In the order in which they ran.
+    fn list_seeds(&self) -> impl DoubleEndedIterator<Item = &AppliedMigration> {
+        self.applied.iter().filter(|it| it.version.starts_with(SEED_PREFIX))
+    }
+
+    /// Gives a new version to each seed that has changed back to a content that ran earlier.
+    pub(super) fn renew_reverted_seeds(&self, seeds: &mut [MigrationFile]) {
+        let checksums: Vec<_> = seeds.iter().map(|seed| compute_checksum(&seed.sql)).collect();
+        for (seed, checksum) in seeds.iter_mut().zip(&checksums) {
+            // A content that another file has now may have been recorded under this name.
+            let latest = self.list_seeds().rfind(|it| {
+                it.checksum == *checksum
+                    || (it.name == seed.name && !checksums.contains(&it.checksum))
+            });
+            let runs = self.list_seeds().filter(|it| it.checksum == *checksum).count();
+            if runs > 0 && latest.is_some_and(|it| it.checksum != *checksum) {
+                seed.version = format!("{}-{runs}", seed.version);
+            }
+        }
     }
 
     pub(super) fn find_state(&self, file: &MigrationFile) -> FileState {
@@ -238,13 +271,14 @@ pub(super) fn compute_checksum(text: &str) -> String {
 }
 
 /// Reads the seed files of the project in `root`. The version of a seed depends on its content, so
-/// each content runs once.
+/// an unchanged file runs once.
 pub(super) fn read_seeds(root: &Path, paths: &[PathBuf]) -> Result<Vec<MigrationFile>, UserError> {
     let mut seeds: Vec<MigrationFile> = Vec::new();
     for path in paths {
         let sql = read_script(path)?;
         let version = format!("{SEED_PREFIX}{}", &compute_checksum(&sql)[..SEED_DIGITS]);
-        let name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
+        let relative = path.strip_prefix(root).ok().or(path.file_name().map(Path::new));
+        let name = relative.unwrap_or(path).with_extension("").display().to_string();
         let file_name = path.strip_prefix(root).unwrap_or(path).display().to_string();
         if seeds.iter().all(|seed| seed.version != version) {
             seeds.push(MigrationFile { version, name, sql, file_name, ..Default::default() });

@@ -2,29 +2,31 @@
 
 use std::path::{Path, PathBuf};
 
+use aerodb_ddl::POSTGRES_RULES_ON;
 use anyhow::Context;
 
+use super::default_grants::{EXPOSURE_KEY, are_revoked_elsewhere};
 use super::directory::{MigrationDirectory, SkippedFile};
 use super::files::{MigrationFile, read_seeds};
 use super::session::MigrationSession;
-use super::{apply_pending, list_pending};
+use super::{RunOptions, apply_pending, list_pending};
+use crate::shared::dev_project::{PROJECT_MARKER, find_config_file};
 use crate::shared::output::CommandOutput;
 use crate::tools::commands::project::wants_postgres_rules;
 use crate::tools::commands::sql::read_script;
 use crate::tools::postgres_rules::{PostgresRules, read_json};
 use crate::tools::supabase_config::{
-    AUTH_SETTINGS, CONFIG_FILE, ConfigChanges, REVOKE_DEFAULT_GRANTS, SupabaseConfig,
+    AUTH_SETTINGS, ApiOpening, ConfigChanges, REVOKE_DEFAULT_GRANTS, RemoteArgs, SupabaseConfig,
 };
 
-/// From this day on, no Supabase project grants new tables to the app's callers by default.
-const LAST_DEFAULT_GRANTS: &str = "20261030";
-
-/// Which parts of `config.toml` are applied with the files.
+/// Which parts of the configuration are applied with the files.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum ConfigScope {
-    /// Its restrictions.
+    /// Its restrictions, and the settings and URLs of the cluster's section.
     Restrictions,
-    /// Its restrictions and its buckets.
+    /// Also its buckets.
+    Seeding,
+    /// Also its templates, and the SMTP server, providers and hooks of the section.
     Deployment,
     /// The API's keys. A development node gets the others exactly, by other means.
     Local,
@@ -35,9 +37,12 @@ pub(super) struct MigrationProject {
     root: PathBuf,
     pub(super) files: Vec<MigrationFile>,
     pub(super) skipped: Vec<SkippedFile>,
-    rules: PostgresRules,
+    pub(super) rules: PostgresRules,
+    pub(super) is_development: bool,
+    /// The name of the `[remotes.*]` section that applies.
+    remote: Option<String>,
     scope: ConfigScope,
-    /// Whether the Supabase CLI's defaults apply even without `config.toml`.
+    /// Whether the Supabase CLI's defaults apply even without the configuration.
     has_defaults: bool,
 }
 
@@ -47,38 +52,77 @@ impl MigrationProject {
         directory: &Path,
     ) -> anyhow::Result<Self> {
         let root = directory.join("..");
-        let rules = if wants_postgres_rules(&root) {
-            PostgresRules::read(session.client).await?
-        } else {
-            PostgresRules::Off
-        };
-        let MigrationDirectory { files, skipped } =
-            read_directory(session, directory, root.join(CONFIG_FILE).exists()).await?;
-        let scope = ConfigScope::Restrictions;
-        Ok(Self { root, files, skipped, rules, scope, has_defaults: false })
+        let found = read_directory(session, directory, find_config_file(&root).is_some()).await?;
+        let mut project = Self::new(root, found, ConfigScope::Restrictions);
+        if wants_postgres_rules(&project.root) {
+            project.rules = PostgresRules::read_for_deployment(session.client).await?;
+        }
+        Ok(project)
     }
 
-    /// Reads a `supabase` directory, in which both the migrations and `config.toml` are optional.
-    pub(super) async fn read_supabase(
+    /// Reads a project directory, in which both the migrations and the configuration are optional.
+    pub(super) async fn read_root(
         session: &MigrationSession<'_>,
         root: &Path,
         scope: ConfigScope,
     ) -> anyhow::Result<Self> {
+        let is_supabase = !root.join(PROJECT_MARKER).is_file();
         let directory = root.join("migrations");
-        let MigrationDirectory { files, skipped } = if directory.exists() {
-            read_directory(session, &directory, true).await?
+        let found = if directory.exists() {
+            let follows_supabase = is_supabase || find_config_file(root).is_some();
+            read_directory(session, &directory, follows_supabase).await?
         } else {
             MigrationDirectory::default()
         };
-        let rules = PostgresRules::read(session.client).await?;
-        Ok(Self { root: root.to_owned(), files, skipped, rules, scope, has_defaults: true })
+        let mut project = Self::new(root.to_owned(), found, scope);
+        project.has_defaults = is_supabase;
+        if project.wants_rules() {
+            project.rules = PostgresRules::read_for_deployment(session.client).await?;
+        }
+        Ok(project)
     }
 
-    /// Adds the seed files and the buckets of `config.toml`.
-    pub(super) fn include_seeds(&mut self, output: CommandOutput) -> anyhow::Result<()> {
+    fn new(root: PathBuf, directory: MigrationDirectory, scope: ConfigScope) -> Self {
+        Self {
+            root,
+            files: directory.files,
+            skipped: directory.skipped,
+            rules: PostgresRules::Off,
+            is_development: false,
+            remote: None,
+            scope,
+            has_defaults: false,
+        }
+    }
+
+    /// Whether the project has `aerodb.postgres_rules` under `aerodb start`.
+    pub(super) fn wants_rules(&self) -> bool {
+        self.has_defaults || wants_postgres_rules(&self.root)
+    }
+
+    /// Chooses the `[remotes.*]` section for the cluster.
+    pub(super) async fn select_remote(
+        &mut self,
+        session: &MigrationSession<'_>,
+        args: &RemoteArgs,
+    ) -> anyhow::Result<()> {
+        self.is_development = session.read().await?.directory.is_some();
+        if let Some(config) = self.read_config(session.output)? {
+            self.remote = config.choose_remote(args, session.client, session.output).await?;
+        }
+        Ok(())
+    }
+
+    /// Adds the seed files and the configured buckets.
+    pub(super) async fn include_seeds(
+        &mut self,
+        session: &MigrationSession<'_>,
+    ) -> anyhow::Result<()> {
+        let output = session.output;
         let paths = match SupabaseConfig::read(&self.root, output)? {
             Some(config) => {
-                let found = config.find_seed_files()?;
+                let found =
+                    config.with_remote(self.remote.as_deref(), output)?.find_seed_files()?;
                 for pattern in found.unmatched {
                     output.note(format!("warning: no seed file matches {pattern}"));
                 }
@@ -89,73 +133,136 @@ impl MigrationProject {
         if paths.is_empty() {
             output.note("warning: the project has no enabled seed files");
         }
-        self.files.extend(read_seeds(&self.root, &paths)?);
-        self.scope = ConfigScope::Deployment;
+        let mut seeds = read_seeds(&self.root, &paths)?;
+        session.read().await?.renew_reverted_seeds(&mut seeds);
+        self.files.extend(seeds);
+        self.scope = ConfigScope::Seeding;
         Ok(())
     }
 
-    /// Applies the pending files and `config.toml`, and returns the versions. Restrictions come
-    /// first, and a schema opens only when the files have given it its policies.
+    /// Applies the pending files and the configuration, and returns the versions. Restrictions come
+    /// first, and nothing opens until the files have created their policies and triggers.
     pub(super) async fn apply(
-        mut self,
+        &self,
         session: &MigrationSession<'_>,
-        include_all: bool,
-        is_dry_run: bool,
+        mut options: RunOptions,
     ) -> anyhow::Result<Vec<String>> {
         let MigrationSession { client, output } = *session;
+        let is_dry_run = options.is_dry_run;
         let config = self.read_config(output)?;
-        let is_cluster = self.scope != ConfigScope::Local;
-        list_pending(session, &self.files, include_all).await?;
-        if config.is_some() && self.rules != PostgresRules::Off {
+        list_pending(session, &self.files, options.include_all).await?;
+        if let Some(config) = &config
+            && self.rules != PostgresRules::Off
+        {
             // A caller who lacks this permission must fail before anything changes.
-            read_json(client, AUTH_SETTINGS).await.context("cannot apply config.toml")?;
+            let settings = read_json(client, AUTH_SETTINGS).await;
+            settings.with_context(|| format!("cannot apply {}", config.file_name))?;
         }
         if !is_dry_run {
             self.rules.enable(client, output).await?;
-        } else if self.has_defaults && self.rules == PostgresRules::Pending {
-            output.note("the cluster is empty: switching aerodb.postgres_rules on (dry run)");
+        } else if self.rules == PostgresRules::Pending {
+            output.note("switching aerodb.postgres_rules on (dry run)");
+            options.assumed.push(POSTGRES_RULES_ON.to_owned());
         }
         let Some(mut config) = config else {
-            return apply_pending(session, &self.files, include_all, is_dry_run).await;
+            return apply_pending(session, &self.files, &options).await;
         };
-        if is_cluster {
+        if self.scope == ConfigScope::Deployment {
+            config.mark_templates_applied();
+        }
+        // A deployment has printed the warnings in its preview.
+        let is_previewed = self.scope == ConfigScope::Deployment && !is_dry_run;
+        if self.scope != ConfigScope::Local && !is_previewed {
             config.print_unapplied(output);
         }
         if self.rules != PostgresRules::Off {
             self.reconcile(&mut config);
+            options.guards_default_grants = !self.is_development
+                && config.exposes_new_tables.is_none()
+                && config.schemas.as_ref().is_none_or(|all| all.iter().any(|it| it == "public"));
         }
+        let opening = if self.is_development {
+            ApiOpening::Exact
+        } else {
+            ApiOpening::read(client, self.rules).await?
+        };
         // Definitions cannot change while a file is unfinished.
         let mut versions = Vec::new();
-        if let Some(current) = session.read().await?.current.filter(|_| !is_dry_run)
+        if !is_dry_run
+            && let Some(current) = session.read().await?.current
             && self.files.iter().any(|file| file.version == current.version)
         {
             session.complete(&current.version).await?;
             versions.push(current.version);
         }
         let mut before = ConfigChanges::new(&config, client, self.rules);
-        if is_cluster {
-            before.restrict_auth().await?;
+        self.plan_before_files(&mut before).await?;
+        if is_dry_run {
+            options.assumed.extend(before.list_statements());
+            if config.exposes_new_tables != Some(false)
+                && are_revoked_elsewhere(session, &self.files).await?
+            {
+                let reason = "the cluster has revoked its default grants and stays stricter than \
+                              locally: new objects need a GRANT";
+                before.warn(EXPOSURE_KEY, reason);
+            }
+        } else if is_previewed {
+            before.take_warnings();
         }
-        before.restrict_api().await?;
         before.apply(is_dry_run, output).await?;
-        versions.extend(apply_pending(session, &self.files, include_all, is_dry_run).await?);
+        versions.extend(apply_pending(session, &self.files, &options).await?);
         let mut after = ConfigChanges::new(&config, client, self.rules);
-        if is_cluster {
-            let creates_buckets = self.scope == ConfigScope::Deployment;
-            let created = if creates_buckets { after.create_buckets().await? } else { Vec::new() };
-            after.restrict_buckets(created).await?;
-            after.add_sql_hooks().await?;
-        }
-        after.open_api().await?;
+        self.plan_after_files(&mut after).await?;
+        after.open_api(&opening).await?;
         after.apply(is_dry_run, output).await?;
         Ok(versions)
     }
 
-    fn read_config(&self, output: CommandOutput) -> anyhow::Result<Option<SupabaseConfig>> {
-        if self.has_defaults {
-            return Ok(Some(SupabaseConfig::read_or_default(&self.root, output)?));
+    async fn plan_before_files(&self, changes: &mut ConfigChanges<'_>) -> anyhow::Result<()> {
+        if self.scope != ConfigScope::Local {
+            changes.restrict_auth().await?;
+            changes.set_urls().await?;
         }
-        Ok(SupabaseConfig::read_for(self.rules, &self.root, output)?)
+        changes.restrict_api().await?;
+        if self.scope == ConfigScope::Deployment {
+            changes.report_stricter_auth().await?;
+            changes.set_default_url().await?;
+            changes.set_smtp().await?;
+            changes.set_templates().await?;
+        }
+        Ok(())
+    }
+
+    async fn plan_after_files(&self, changes: &mut ConfigChanges<'_>) -> anyhow::Result<()> {
+        let created = match self.scope {
+            ConfigScope::Local => return Ok(()),
+            ConfigScope::Restrictions => Vec::new(),
+            ConfigScope::Seeding | ConfigScope::Deployment => changes.create_buckets().await?,
+        };
+        changes.restrict_buckets(created).await?;
+        changes.set_sql_hooks().await?;
+        if self.scope == ConfigScope::Deployment {
+            changes.set_http_hooks().await?;
+            changes.set_providers().await?;
+        } else {
+            changes.report_http_hooks().await?;
+            changes.report_deployed_tables();
+        }
+        changes.relax_buckets().await?;
+        changes.relax_auth().await
+    }
+
+    /// The configuration, with the values of the selected section.
+    pub(super) fn read_config(
+        &self,
+        output: CommandOutput,
+    ) -> anyhow::Result<Option<SupabaseConfig>> {
+        let config = if self.has_defaults {
+            Some(SupabaseConfig::read_or_default(&self.root, output)?)
+        } else {
+            SupabaseConfig::read_for(self.rules, &self.root, output)?
+        };
+        Ok(config.map(|it| it.with_remote(self.remote.as_deref(), output)).transpose()?)
     }
 
     pub(super) fn has_postgres_rules(&self) -> bool {
@@ -190,13 +297,10 @@ impl MigrationProject {
         output: CommandOutput,
     ) -> anyhow::Result<Vec<MigrationFile>> {
         let config = self.read_config(output)?;
-        if let Some(mut config) = config.filter(|_| self.rules != PostgresRules::Off) {
-            self.reconcile(&mut config);
-            if let Some(first) = self.files.first_mut() {
-                first.ends_default_grants |= config.exposes_new_tables == Some(false);
-            }
-        }
-        for file in self.files.iter_mut().filter(|file| file.ends_default_grants) {
+        if self.rules != PostgresRules::Off
+            && config.is_some_and(|config| config.exposes_new_tables == Some(false))
+            && let Some(file) = self.files.first_mut()
+        {
             // One line, so that the positions of errors stay.
             let revoke = REVOKE_DEFAULT_GRANTS.replace('\n', "");
             file.sql = format!("{revoke};{}", file.sql.trim_start_matches('\u{feff}'));
@@ -206,15 +310,15 @@ impl MigrationProject {
 
     /// Resolves the keys whose effect depends on the files. As in PostgREST, a setting that SQL
     /// stores takes precedence over the configuration.
-    fn reconcile(&mut self, config: &mut SupabaseConfig) {
+    fn reconcile(&self, config: &mut SupabaseConfig) {
+        // Such a project has its settings in `sql/`.
+        if self.files.is_empty() && self.root.join(PROJECT_MARKER).is_file() {
+            return;
+        }
         let listed = config.schemas.take().unwrap_or_else(|| vec!["public".to_owned()]);
         config.schemas = (listed.is_empty() || !self.sets("pgrst.db_schemas")).then_some(listed);
         if self.sets("pgrst.db_max_rows") {
             config.max_rows = None;
-        }
-        let first = self.files.iter_mut().find(|file| file.is_dated_from(LAST_DEFAULT_GRANTS));
-        if let Some(file) = first.filter(|_| config.exposes_new_tables.is_none()) {
-            file.ends_default_grants = true;
         }
     }
 

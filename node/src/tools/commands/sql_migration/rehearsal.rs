@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::project::MigrationProject;
 use super::session::MigrationSession;
-use super::{CHECK_TIME, list_pending};
+use super::{CHECK_TIME, RunOptions, list_pending};
 use crate::shared::client::{ApiRequest, ClusterClient, segment};
 use crate::shared::exit::UserError;
 use crate::shared::output::{Align, TextTable};
@@ -46,7 +46,8 @@ pub(super) async fn rehearse(
         let client = fork.client(CHECK_TIME)?;
         let session = MigrationSession { client: &client, output };
         let (snapshot, started) = (session.take_run_snapshot().await?, Instant::now());
-        let applied = project.apply(&session, include_all, false).await;
+        let applied =
+            project.apply(&session, RunOptions { include_all, ..RunOptions::default() }).await;
         let seconds = started.elapsed().as_secs_f64();
         let versions = applied.map_err(|error| describe_failure(&error, seconds))?;
         Ok((versions, seconds, compare_tables(&client, &snapshot).await?))

@@ -1,0 +1,208 @@
+//! `aerodb deploy` gives a cluster the protection that the project has locally, and the settings of
+//! its `[remotes.*]` section.
+
+use super::supabase_projects::ProjectFixture;
+use super::*;
+
+const CONFIG: &str = "supabase/config.toml";
+const DEPLOY: &str = "deploy --yes";
+const FIRST: &str = "supabase/migrations/20261201000000_first.sql";
+const AUTH_SETTINGS: &str = "/admin/settings/auth";
+const POSTS: &str = "create table posts (id int primary key);
+    insert into posts values (1);
+    alter table posts enable row level security;
+    create policy everyone on posts for select using (true);";
+const REMOTES: &str = "
+[api]
+schemas = ['public', 'debug']
+[auth]
+site_url = 'http://localhost:5173'
+enable_anonymous_sign_ins = false
+enable_manual_linking = true
+external.gitlab = { enabled = true, client_id = 'local-id', secret = 'local-secret' }
+email.template.recovery = { subject = 'Forgot it?', content_path = 'recovery.html' }
+email.template.invite.content_path = 'invite.html'
+[remotes.staging.auth]
+enable_signup = false
+[remotes.live]
+api = { external_url = 'https://db.example', schemas = ['public'] }
+[remotes.live.auth]
+site_url = 'https://app.example'
+enable_anonymous_sign_ins = true
+jwt_expiry = 7200
+external.github = { enabled = true, client_id = 'live-id', secret = 'env(LIVE_SECRET)' }
+[remotes.live.auth.email.smtp]
+host = 'mail.example'
+port = 465
+user = 'app@app.example'
+pass = 'env(LIVE_SECRET)'
+admin_email = 'no-reply@app.example'
+sender_name = 'App, Inc.'
+";
+
+#[track_caller]
+fn assert_contains(output: &str, expected: &str) {
+    assert!(output.contains(expected), "{expected:?} is missing in: {output}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn test_data_does_not_weaken_a_first_deployment() -> Result<()> {
+    let policy = "create policy listen on realtime.messages for select using (true)";
+    let project = ProjectFixture::start(&[
+        ("supabase/config.jsonc", r#"{ "auth": { "email": { "enabled": false }, }, }"#),
+        (FIRST, &format!("{POSTS}{policy}")),
+    ])
+    .await?;
+    TestAccount::sign_up(&project.service, "ben").await?;
+    for name in ["cities", "notes"] {
+        project.run(&format!("collection create {name}"), 0).await?;
+        project.run(&format!("policy create {name} own --operation select"), 0).await?;
+    }
+    assert_contains(&project.run("deploy --dry-run", 0).await?, "postgres_rules stays off");
+    project.service.delete("/admin/collections/notes/policies/own").await?.ok()?;
+
+    let preview = project.run("deploy --dry-run", 0).await?;
+    assert_contains(&preview, "switching aerodb.postgres_rules on");
+    assert!(!preview.contains("WARNING"), "{preview}");
+    assert_eq!(project.read_definitions().await?["postgres_rules"], false);
+    assert_contains(&project.run(DEPLOY, 0).await?, "SUPABASE_PUBLISHABLE_KEY=");
+    assert!(!project.run(DEPLOY, 0).await?.contains("a publishable key"));
+    assert!(!project.can_sign_up().await);
+    assert_eq!(project.count("/rest/v1/posts").await?, 1);
+    project.anonymous.get("/api/posts/1/_history").await?.expect_status(403)?;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_shared_cluster_gets_the_rules_on_request_and_keeps_its_publication() -> Result<()> {
+    let publish = "do $$ begin
+        if not exists (select from pg_publication_tables where tablename = 'posts') then
+          alter publication supabase_realtime add table posts;
+        end if; end $$";
+    let project = ProjectFixture::start(&[(FIRST, &format!("{POSTS}{publish}"))]).await?;
+    project.cluster.define_sql("create table other (id int primary key)").await?;
+    assert_contains(&project.run("deploy", 2).await?, "affects every app");
+    assert_contains(&project.run(DEPLOY, 0).await?, "postgres_rules stays off");
+    assert_eq!(project.read_definitions().await?["postgres_rules"], false);
+    assert_contains(&project.run("db dump --schema-only", 0).await?, "alter publication");
+
+    // Version 0.2.0 skipped the conditional statement.
+    project.cluster.define_sql("alter publication supabase_realtime drop table posts").await?;
+    project.run("deploy --yes --postgres-rules", 0).await?;
+    assert_eq!(project.read_definitions().await?["postgres_rules"], true);
+    assert_contains(&project.run("db dump --schema-only", 0).await?, "alter publication");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn default_grants_open_unprotected_objects_only_if_the_key_is_explicit() -> Result<()> {
+    const SECOND: &str = "supabase/migrations/20261202000000_second.sql";
+    let create =
+        |name| format!("create table {name} (id int primary key); insert into {name} values (1);");
+    let granted = format!("{POSTS}{} grant all on tags to anon, authenticated", create("tags"));
+    let project = ProjectFixture::start(&[(CONFIG, ""), (FIRST, &granted)]).await?;
+    assert_contains(&project.run(DEPLOY, 0).await?, "security is disabled on table tags");
+    let exposing = "create view all_posts as select * from posts;
+        create function total() returns int language sql security definer as 'select 1';
+        revoke execute on function total from public";
+    project.write(SECOND, &format!("{}{exposing}", create("ledger")))?;
+    for command in [DEPLOY, "migration up"] {
+        let refusal = project.run(command, 2).await?;
+        assert_contains(&refusal, "closed: function total, table ledger, view all_posts");
+    }
+    project.write(CONFIG, "api.auto_expose_new_tables = true")?;
+    assert_contains(&project.run("deploy --dry-run", 0).await?, "rows are open");
+    project.write(CONFIG, "api.auto_expose_new_tables = false")?;
+    assert!(!project.run(DEPLOY, 0).await?.contains("rows are open"));
+    assert_eq!(project.count("/rest/v1/ledger").await?, 0);
+
+    project.write("supabase/migrations/20261203000000_third.sql", &create("later"))?;
+    project.write(CONFIG, "")?;
+    project.run("deploy --dry-run", 0).await?;
+    project.write(CONFIG, "api.auto_expose_new_tables = true")?;
+    assert_contains(&project.run(DEPLOY, 0).await?, "has revoked its default grants");
+    assert_eq!(project.count("/rest/v1/later").await?, 0);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_the_matching_section_relaxes_settings_and_supplies_secrets() -> Result<()> {
+    let project = ProjectFixture::start(&[
+        (CONFIG, REMOTES),
+        (FIRST, "create schema debug; create table debug.events (id int primary key)"),
+        ("supabase/recovery.html", "<a href='{{ .SiteURL }}/reset'>Reset</a>"),
+        ("supabase/invite.html", "<a href='http://localhost:5173'>Join</a>"),
+    ])
+    .await?;
+    assert_contains(&project.run(DEPLOY, 2).await?, "--remote");
+    assert_contains(&project.run("deploy --yes --remote live", 2).await?, "LIVE_SECRET");
+    assert_eq!(project.read_definitions().await?["postgres_rules"], false);
+    project.write(".env.live", "LIVE_SECRET=hush/1")?;
+    let output = project.run("deploy --yes --remote live", 0).await?;
+    assert_contains(&output, "SUPABASE_URL=https://db.example");
+    assert_contains(&output, "password.min_length stays stricter");
+    assert!(!output.contains("hush"), "{output}");
+
+    // The cluster now has the section's URL, and keeps its secrets.
+    project.write(".env.live", "")?;
+    project.service.patch(AUTH_SETTINGS, &json!({ "disable_manual_linking": true })).await?.ok()?;
+    for command in [DEPLOY, "migration up"] {
+        let output = project.run(command, 0).await?;
+        assert_contains(&output, "disable_manual_linking stays stricter");
+        assert!(!output.contains(": setting"), "{output}");
+    }
+    let settings = project.service.get(AUTH_SETTINGS).await?.ok()?.body;
+    for (setting, expected) in [
+        ("/site_url", json!("https://app.example")),
+        ("/signup", json!(true)),
+        ("/anonymous_users", json!(true)),
+        ("/access_token_seconds", json!(7200)),
+        ("/mail_server", json!("smtps://app%40app.example@mail.example:465")),
+        ("/providers/github/client_id", json!("live-id")),
+        ("/templates/recovery/subject", json!("Forgot it?")),
+    ] {
+        assert_eq!(settings.pointer(setting), Some(&expected), "{setting}");
+    }
+    assert!(!settings.to_string().contains("local"), "{settings}");
+    let output = project.run("migration up --remote none", 0).await?;
+    assert_contains(&output, "schema debug stays stricter");
+    assert_eq!(project.read_definitions().await?["exposed_schemas"], json!(["public"]));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_native_project_deploys_with_definitions_or_migrations() -> Result<()> {
+    for file in ["aerodb/sql/posts.sql", "aerodb/migrations/1_posts.sql"] {
+        let project = ProjectFixture::start(&[]).await?;
+        project.run("collection create visits", 0).await?;
+        project.run("init", 0).await?;
+        project.write(file, &POSTS.replace("insert into posts values (1);", ""))?;
+        project.write("aerodb/policies/posts.json", "[]")?;
+        project.write("aerodb/buckets/covers.json", "{}")?;
+        project.run("deploy --dry-run", 0).await?;
+        assert_eq!(project.read_definitions().await?["postgres_rules"], false);
+        project.run(DEPLOY, 0).await?;
+        assert_eq!(project.read_definitions().await?["postgres_rules"], true);
+        project.anonymous.get("/rest/v1/posts").await?.ok()?;
+        project.service.get("/storage/v1/bucket/covers").await?.ok()?;
+        assert_contains(&project.run(DEPLOY, 0).await?, "no changed functions or project files");
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_seed_runs_again_when_it_changes_back() -> Result<()> {
+    let project = ProjectFixture::start(&[
+        (CONFIG, "db.seed.sql_paths = ['*/rows.sql']"),
+        ("supabase/migrations/1_runs.sql", "create table runs (id serial primary key, n int)"),
+        ("supabase/a/rows.sql", "insert into runs (n) values (0)"),
+    ])
+    .await?;
+    for number in [1, 2, 1, 1, 2, 1] {
+        project.write("supabase/b/rows.sql", &format!("insert into runs (n) values ({number})"))?;
+        project.run("migration up --include-seed", 0).await?;
+    }
+    let rows = project.service.query_rows("select n from runs order by id").await?;
+    assert_eq!(rows, json!([[0], [1], [2], [1], [2], [1]]));
+    Ok(())
+}

@@ -1,0 +1,92 @@
+//! Gives a cluster the auth hooks that it lacks, and those of its `[remotes.*]` section.
+
+use serde_json::json;
+
+use super::HookConfig;
+use super::changes::{AUTH_SETTINGS, ConfigChanges};
+use crate::tools::postgres_rules::PostgresRules;
+
+const NOT_APPLIED: &str =
+    "the hook is not applied; `aerodb deploy` reads its uri and secrets from [remotes.NAME]";
+
+impl HookConfig {
+    fn is_sql(&self) -> bool {
+        self.uri.starts_with("pg-functions://")
+    }
+}
+
+impl ConfigChanges<'_> {
+    /// Sets the hooks that are SQL functions, and removes those that the section disables.
+    pub(crate) async fn set_sql_hooks(&mut self) -> anyhow::Result<()> {
+        let config = self.config;
+        let settings = self.read(AUTH_SETTINGS).await?;
+        for hook in config.hooks.iter().filter(|hook| hook.is_sql()) {
+            let key = format!("auth.hook.{}", hook.name);
+            let current = &settings["hooks"][&hook.name];
+            let is_remote = config.values.is_remote(&format!("{key}.uri"));
+            if current.is_null() || (is_remote && current["uri"] != hook.uri) {
+                self.add_auth(&key, &json!({ "hooks": { (&hook.name): { "uri": hook.uri } } }));
+            }
+        }
+        for name in config.values.list_tables("auth.hook") {
+            let table = format!("auth.hook.{name}");
+            if config.is_disabled_remotely(&table) && settings["hooks"][name].is_object() {
+                self.add_auth(&table, &json!({ "hooks": { name: null } }));
+            }
+        }
+        Ok(())
+    }
+
+    /// Reports the missing hooks that have a URL, for a command that deploys no functions.
+    pub(crate) async fn report_http_hooks(&mut self) -> anyhow::Result<()> {
+        let config = self.config;
+        let settings = self.read(AUTH_SETTINGS).await?;
+        for hook in config.hooks.iter().filter(|hook| !hook.is_sql()) {
+            if settings["hooks"][&hook.name].is_null() {
+                self.warn(&format!("auth.hook.{}", hook.name), NOT_APPLIED);
+            }
+        }
+        Ok(())
+    }
+
+    /// A hook can restrict who signs in, so a first deployment sets one that calls a function of
+    /// the project even if the section omits it.
+    pub(crate) async fn set_http_hooks(&mut self) -> anyhow::Result<()> {
+        let config = self.config;
+        let settings = self.read(AUTH_SETTINGS).await?;
+        for hook in config.hooks.iter().filter(|hook| !hook.is_sql()) {
+            let key = format!("auth.hook.{}", hook.name);
+            let current = &settings["hooks"][&hook.name];
+            let is_remote = config.values.is_remote(&key);
+            if current.is_object() && !is_remote {
+                continue;
+            }
+            let uri = match hook.find_function_name() {
+                Some(name) if is_remote || self.rules == PostgresRules::Pending => {
+                    Some(format!("function:{name}"))
+                }
+                _ => config.read_remote(&format!("{key}.uri"))?,
+            };
+            let Some(uri) = uri else {
+                self.warn(&key, NOT_APPLIED);
+                continue;
+            };
+            let is_known = current["uri"] == uri;
+            let secret_key = format!("{key}.secrets");
+            let mut value = json!({ "uri": uri });
+            match config.read_secret(&secret_key, is_known)? {
+                Some(secret) => value["secret"] = secret.into(),
+                None if is_known => continue,
+                None if hook.find_function_name().is_none() => {
+                    return Err(config.describe_missing(&secret_key).into());
+                }
+                None => {
+                    self.warn(&secret_key, "calls are unsigned until [remotes.NAME] has the key")
+                }
+            }
+            let patch = json!({ "hooks": { (&hook.name): value } });
+            self.add_hidden_auth(&key, format!("calling {uri}"), &patch);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,75 @@
+//! The auth and bucket settings in which a cluster is stricter than the file. A key in its
+//! `[remotes.*]` section relaxes the setting, and a top-level key is only reported.
+
+use serde_json::json;
+
+use super::auth::{CONFIRMATIONS_KEY, list_default_rules};
+use super::changes::{AUTH_SETTINGS, BUCKETS, ConfigChanges, tighten_bucket};
+
+impl ConfigChanges<'_> {
+    pub(crate) async fn relax_auth(&mut self) -> anyhow::Result<()> {
+        let config = self.config;
+        let settings = self.read(AUTH_SETTINGS).await?;
+        for rule in config.auth.iter().filter(|rule| config.values.is_remote(rule.key)) {
+            if let Some(patch) = rule.build_relaxing_patch(&settings) {
+                self.add_auth(rule.key, &patch);
+            }
+            // A cluster that can send email otherwise asks for confirmation.
+            if rule.key == CONFIRMATIONS_KEY
+                && rule.is_permissive()
+                && settings["autoconfirm"] != true
+            {
+                self.add_auth(rule.key, &json!({ "autoconfirm": true }));
+            }
+        }
+        Ok(())
+    }
+
+    /// Covers limits and omitted keys. [`Self::restrict_auth`] reports the switches in the file.
+    pub(crate) async fn report_stricter_auth(&mut self) -> anyhow::Result<()> {
+        let config = self.config;
+        let settings = self.read(AUTH_SETTINGS).await?;
+        let defaults = list_default_rules(&config.auth).map_err(anyhow::Error::msg)?;
+        let confirms = settings["autoconfirm"] != true
+            && (settings["mail_server"].is_string()
+                || settings["hooks"]["send_email"].is_object()
+                || config.has_remote_smtp());
+        let rules = config.auth.iter().filter(|rule| !rule.is_overruled(&settings));
+        for rule in rules.chain(&defaults).filter(|rule| !config.values.is_remote(rule.key)) {
+            if rule.build_relaxing_patch(&settings).is_some() {
+                self.warn_of_stricter(rule.key, &rule.setting[1..].replace('/', "."));
+            } else if rule.key == CONFIRMATIONS_KEY && rule.is_permissive() && confirms {
+                self.warn_of_stricter(rule.key, "email confirmation");
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn relax_buckets(&mut self) -> anyhow::Result<()> {
+        let config = self.config;
+        let buckets = self.read(BUCKETS).await?;
+        for current in buckets.as_array().into_iter().flatten() {
+            let id = current["id"].as_str().unwrap_or_default();
+            let Some(wanted) = config.buckets.iter().find(|it| it.name == id.to_lowercase()) else {
+                continue;
+            };
+            let definition = wanted.build_definition();
+            let tightened = tighten_bucket(wanted, current);
+            for field in ["public", "file_size_limit", "allowed_mime_types"] {
+                let key = format!("storage.buckets.{}.{field}", wanted.name);
+                if config.values.get(&key).is_none()
+                    || definition[field] == current[field]
+                    || tightened.contains_key(field)
+                {
+                    continue;
+                }
+                if config.values.is_remote(&key) {
+                    self.add_bucket_update(&key, id, &json!({ field: definition[field] }));
+                } else if field != "allowed_mime_types" {
+                    self.warn_of_stricter(&key, "the bucket");
+                }
+            }
+        }
+        Ok(())
+    }
+}

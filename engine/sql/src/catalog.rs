@@ -208,7 +208,11 @@ impl SqlCatalog {
         self.add_type(
             schema,
             name,
-            SqlType::Enum(Arc::new(EnumType { name: name.to_owned(), labels })),
+            SqlType::Enum(Arc::new(EnumType {
+                schema: schema.to_owned(),
+                name: name.to_owned(),
+                labels,
+            })),
         )
     }
 

@@ -458,7 +458,13 @@ impl DefinitionReader {
             }
             Some(_) => {
                 let column_type = self.read_type(cursor)?;
-                self.check_retype(key, &name)?;
+                // Restating the type of an inexact column only changes how it is stored.
+                let table = self.edit_table(key, USE_COLLECTION_API)?;
+                if !table.inexact_columns.contains(&name)
+                    || table.require_column(&name)?.column_type != column_type
+                {
+                    self.check_retype(key, &name)?;
+                }
                 self.edit_column(key, &name)?.column_type = column_type;
                 self.edit_table(key, USE_COLLECTION_API)?.inexact_columns.remove(&name);
                 (self.is_stale, self.revalidates_all) = (true, true);

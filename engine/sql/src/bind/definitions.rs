@@ -1,6 +1,7 @@
 //! Binds a definition only to learn what its names refer to.
 
 use super::expr::convert;
+use super::from::BoundFrom;
 use super::recorder::{NameRecorder, RecordedSource};
 use super::{NameScope, QueryBinder};
 use crate::catalog::{ObjectKey, TriggerAction};
@@ -118,6 +119,10 @@ impl SqlCatalog {
         for (column, position) in syntax.columns.iter().zip(&positions.columns) {
             binder.note_object(CatalogObject::column(&key, column), NameForm::Word, *position);
         }
+        if let TriggerAction::SetTimestamp(_) = trigger.action {
+            let column = CatalogObject::column(&key, &syntax.arguments[0]);
+            binder.note_object(column, NameForm::Untracked, positions.arguments[0]);
+        }
         binder.note_object(CatalogObject::Relation(key), NameForm::Qualified, positions.table);
         if let TriggerAction::Function(key) = &trigger.action {
             let function = CatalogObject::Function { key: key.clone(), inputs: Vec::new() };
@@ -140,16 +145,20 @@ impl<'a> QueryBinder<'a> {
         let scope = if let Some(table) = catalog.table(&key.0, &key.1) {
             NameScope::from_relation(self.allocate_table(table, &key.1)?)
         } else {
-            let row_type = RowType::new(vec![(UNDECLARED_FIELDS.to_owned(), SqlType::Jsonb)])?;
-            let base = self.allocate_slots(1)?;
-            let (_, mut scope) =
-                self.name_relation(PlanNode::Unit, row_type, base, &key.1, None)?;
+            let (_, mut scope) = self.bind_unknown_relation(&key.1)?;
             scope.relations[0].view_schema = Some(key.0.clone());
             scope
         };
         self.note_own_table(key);
         self.scopes.push(scope);
         Ok(())
+    }
+
+    /// A relation that has any column.
+    pub(super) fn bind_unknown_relation(&mut self, name: &str) -> SqlResult<BoundFrom> {
+        let row_type = RowType::new(vec![(UNDECLARED_FIELDS.to_owned(), SqlType::Jsonb)])?;
+        let base = self.allocate_slots(1)?;
+        self.name_relation(PlanNode::Unit, row_type, base, name, None)
     }
 
     /// Binds the result of [`parse_standalone`].

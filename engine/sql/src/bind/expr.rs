@@ -271,7 +271,13 @@ impl QueryBinder<'_> {
                 Ok(constant)
             }
             SyntaxExpr::Name(path, position) => {
-                let bound = self.bind_name(path).map_err(|error| error.at(*position))?;
+                let bound = match self.bind_name(path) {
+                    Ok(bound) => bound,
+                    Err(error) => {
+                        let name = path.last().map_or("", String::as_str);
+                        return self.skip_unresolved(name, error.at(*position));
+                    }
+                };
                 self.note_name(path, &bound, *position);
                 Ok(bound)
             }

@@ -227,7 +227,13 @@ impl QueryBinder<'_> {
         if let Some(view) = catalog.find_view(name, self.path) {
             return self.bind_view(view, alias);
         }
-        let table = self.catalog.find_table(name, self.path)?;
+        let table = match catalog.find_table(name, self.path) {
+            Ok(table) => table,
+            Err(error) => {
+                self.skip_unresolved(&name.name, error)?;
+                return self.bind_unknown_relation(alias.map_or(&name.name, |alias| &alias.name));
+            }
+        };
         let mut relation =
             self.allocate_table(table, alias.map_or(&name.name, |alias| &alias.name))?;
         relation.row_type = rename_fields(relation.row_type, alias)?;

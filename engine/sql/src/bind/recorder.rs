@@ -81,6 +81,10 @@ impl NameRecorder {
             (ExprKind::Member(name), Some(key)) => {
                 used.object = Some(CatalogObject::column(key, name));
             }
+            (ExprKind::Case, None) => {
+                let columns = item.row_type.fields.iter().map(|(name, _)| name.clone()).collect();
+                used.target = NameTarget::DerivedRow { item: number, columns };
+            }
             _ => {}
         }
         self.names.uses.push(used);
@@ -278,7 +282,7 @@ impl QueryBinder<'_> {
                     && let Some(relation) = self.catalog.identify_type(&table, self.path)
                 {
                     let column = CatalogObject::column(relation.key(), column);
-                    self.note_object(column, NameForm::TypeOf, *position);
+                    self.note_object(column, NameForm::Untracked, *position);
                 }
             }
             TypeSyntax::BuiltIn(_) => {}

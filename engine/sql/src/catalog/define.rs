@@ -95,9 +95,12 @@ impl SqlCatalog {
         let TopLevelSyntax::DropFunction { functions, is_optional, .. } = &statement.0 else {
             return Ok(Vec::new());
         };
-        functions.iter().map(|selector| self.select_function(selector))
- // `IF EXISTS` ignores a failed lookup, unless the name is ambiguous (42725).
- .filter(|it| !(*is_optional && it.as_ref().is_err_and(|error| error.code != "42725"))).collect()
+        // `IF EXISTS` ignores a failed lookup, unless the name is ambiguous (42725).
+        functions
+            .iter()
+            .map(|selector| self.select_function(selector))
+            .filter(|it| !(*is_optional && it.as_ref().is_err_and(|error| error.code != "42725")))
+            .collect()
     }
 
     fn drop_functions(&mut self, selected: &[Arc<SqlFunction>], cascades: bool) -> SqlResult<()> {

@@ -15,8 +15,7 @@ impl SqlCatalog {
         }
         let is_wanted = |(key, known): &(&ObjectKey, &SqlType)| match (known, wanted) {
             (SqlType::Row(known), SqlType::Row(wanted)) => Arc::ptr_eq(known, wanted),
-            // A domain without constraints is another name for its base type.
-            (SqlType::Enum(known), SqlType::Enum(wanted)) => known == wanted && key.1 == known.name,
+            (_, SqlType::Enum(wanted)) => key.0 == wanted.schema && key.1 == wanted.name,
             _ => false,
         };
         self.types.iter().find(is_wanted).map(|(key, _)| key)

@@ -96,7 +96,7 @@ impl<'n> SourceEditor<'n> {
         let new_key = quote_key(rename.to.key());
         let (span, text) = match &used.form {
             NameForm::Implied => return None,
-            NameForm::TypeOf => (TokenSpan::single(path.last), new_name),
+            NameForm::Untracked => (TokenSpan::single(path.last), new_name),
             NameForm::Word => (token, new_name),
             NameForm::PathPart { parts_after } => {
                 (TokenSpan::single(path.without_parts(*parts_after)?.last), new_name)

@@ -57,11 +57,16 @@ pub(crate) enum NameTarget {
         item: usize,
         column: usize,
     },
+    /// The row of such an item, whose column names appear in its JSON.
+    DerivedRow {
+        item: usize,
+        columns: Vec<String>,
+    },
     Variable(usize),
     /// An item of the select list, in `GROUP BY`.
     Output(usize),
     BuiltIn(&'static BuiltInFunction),
-    /// A function, operator or type that the catalog lacks.
+    /// A name or an operator that the catalog lacks.
     Unresolved(String),
 }
 
@@ -80,8 +85,8 @@ pub(crate) enum NameForm {
     Qualified,
     /// A type in a cast or a signature.
     TypeName,
-    /// The column before `%TYPE`.
-    TypeOf,
+    /// A column that PostgreSQL does not track: before `%TYPE`, or as a trigger's argument.
+    Untracked,
     /// A relation in a query that has no alias.
     Unaliased,
     /// A string with the name of a relation.
@@ -109,12 +114,13 @@ impl BoundNames {
         self.uses.iter().filter_map(|used| used.object.as_ref())
     }
 
-    /// Whether the definition needs `object`, or one of its columns or labels. As in PostgreSQL,
-    /// `%TYPE` does not count.
+    /// Whether the definition needs `object`, or one of its columns or labels.
     pub fn depends_on(&self, object: &CatalogObject) -> bool {
+        // An untracked use cannot outlive the table, but allows changes of the column.
+        let is_column = matches!(object, CatalogObject::Column { .. });
         self.uses
             .iter()
-            .filter(|used| !matches!(used.form, NameForm::TypeOf))
+            .filter(|used| !(is_column && matches!(used.form, NameForm::Untracked)))
             .filter_map(|used| used.object.as_ref())
             .any(|used| object.contains(used))
     }
@@ -129,7 +135,7 @@ impl BoundNames {
         &self.other_calls
     }
 
-    /// Whether the definition names a function or type `name` that could not be resolved.
+    /// Whether the definition has a name `name` that could not be resolved.
     pub fn lacks(&self, name: &str) -> bool {
         self.uses
             .iter()

@@ -176,6 +176,7 @@ pub(crate) struct TriggerPositions {
     pub(crate) table: SourcePosition,
     pub(crate) columns: Vec<SourcePosition>,
     pub(crate) function: SourcePosition,
+    pub(crate) arguments: Vec<SourcePosition>,
 }
 
 /// Parses an expression outside any statement, such as a default or a check, that can read
@@ -559,7 +560,11 @@ fn read_trigger(cursor: &mut TokenCursor<'_>, source: &str) -> SqlResult<Trigger
         .eat_any(&["execute function", "execute procedure"])
         .ok_or_else(|| cursor.reject("EXECUTE FUNCTION"))?;
     positions.function = cursor.position();
-    let (function, arguments) = (cursor.read_qualified()?, cursor.read_group(read_word_or_string)?);
+    let function = cursor.read_qualified()?;
+    let arguments = cursor.read_group(|cursor| {
+        positions.arguments.push(cursor.position());
+        read_word_or_string(cursor)
+    })?;
     let (source, is_before) = (source.to_owned(), timing != "after");
     let is_instead = timing == "instead of";
     if is_instead && (!firing.is_per_row || condition.is_some() || !columns.is_empty()) {

@@ -80,6 +80,8 @@ pub enum SqlType {
 /// An enum type.
 #[derive(Debug, PartialEq, Eq)]
 pub struct EnumType {
+    /// Its schema, which is empty for a type outside any catalog.
+    pub schema: String,
     /// Its name.
     pub name: String,
     /// Its labels, in sort order.

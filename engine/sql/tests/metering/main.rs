@@ -42,7 +42,8 @@ fn build_wide_row() -> SqlType {
 fn list_overloads() -> Vec<BuiltInOverload> {
     use SqlType::*;
     let labels = (0..1_000).map(|n| format!("label{n}")).collect();
-    let labels = Enum(Arc::new(EnumType { name: "labels".to_owned(), labels }));
+    let labels =
+        Enum(Arc::new(EnumType { schema: String::new(), name: "labels".to_owned(), labels }));
     let elements = [Citext, Numeric(None), Jsonb, Float8.to_array(), labels, build_wide_row()];
     BuiltInOverload::list_all(&elements, &build_wide_row()).unwrap()
 }

@@ -168,7 +168,11 @@ impl TypedComparison {
         let column_type = match labels {
             None => ScalarExpression::parse_type(name)?,
             Some(labels) => {
-                let element = EnumType { name: name.trim_end_matches("[]").to_owned(), labels };
+                let element = EnumType {
+                    schema: String::new(),
+                    name: name.trim_end_matches("[]").to_owned(),
+                    labels,
+                };
                 let element = SqlType::Enum(Arc::new(element));
                 if name.ends_with("[]") { element.to_array() } else { element }
             }

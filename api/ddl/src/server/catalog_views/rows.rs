@@ -309,6 +309,7 @@ impl ViewRows<'_> {
                 other => ElementType::BuiltIn(other.to_string()),
             };
             let described = ModelColumn {
+                stored_form: None,
                 name: column.name.clone(),
                 column_type: ColumnType { element, is_array },
                 is_not_null: column.is_not_null,

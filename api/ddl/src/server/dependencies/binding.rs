@@ -4,7 +4,7 @@ use aerodb_sql::names::{BoundNames, CatalogObject};
 use aerodb_sql::{ExpressionContext, SqlCatalog, SqlError, SqlFunction, SqlResult, sqlstate};
 
 use super::definitions::{Definition, DefinitionKind};
-use crate::definitions::tokens::{TokenKind, tokenize};
+use crate::definitions::tokens::{SqlToken, TokenKind, tokenize};
 use crate::server::cursor::advise;
 use crate::server::model::DefinitionModel;
 use crate::server::reader::DefinitionReader;
@@ -106,15 +106,25 @@ fn can_name(source: &str, name: &str) -> bool {
         TokenKind::Word => token.text.split('%').any(|word| word == lowercase),
         // A string after `AS` is the body of a function, which has no dependencies.
         TokenKind::Literal if index > 0 && tokens[index - 1].is("as") => false,
-        TokenKind::Literal => token.text.to_lowercase().contains(&lowercase),
+        TokenKind::Literal => contains_word(&token.text.to_lowercase(), &lowercase),
         TokenKind::Symbol => false,
+    })
+}
+
+fn contains_word(text: &str, word: &str) -> bool {
+    text.match_indices(word).any(|(start, _)| {
+        !text[..start].ends_with(char::is_alphanumeric)
+            && !text[start + word.len()..].starts_with(char::is_alphanumeric)
     })
 }
 
 /// Whether `source` can read columns without naming them.
 fn can_imply_columns(source: &str) -> bool {
+    let starts_item = |token: &SqlToken| {
+        ["select", "distinct", "all", "returning", ",", ".", ")"].iter().any(|it| token.is(it))
+    };
     let has_star = source.contains('*')
-        && tokenize(source).windows(2).any(|pair| pair[1].is("*") && !pair[0].is("("));
+        && tokenize(source).windows(2).any(|pair| pair[1].is("*") && starts_item(&pair[0]));
     has_star || can_name(source, "natural")
 }
 

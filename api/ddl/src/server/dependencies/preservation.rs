@@ -50,7 +50,7 @@ impl DefinitionReader {
         for BoundDefinition { definition, names } in self.bind_candidates(added)? {
             match names {
                 // A script can name an object before it creates it.
-                Ok(names) if added.iter().any(|it| is_awaited(it, &names)) => {}
+                Ok(names) if added.iter().any(|it| names.lacks(it.name())) => {}
                 Ok(names) => preserved.push(self.prepare_rewrites(definition, names, added, None)?),
                 // A policy that becomes a native filter is in force although it does not bind.
                 Err(cause) if cause.kind == ErrorKind::Unsupported => {
@@ -73,7 +73,7 @@ impl DefinitionReader {
         let mut preserved = Vec::new();
         for BoundDefinition { definition, names } in self.bind_candidates(&objects)? {
             match names {
-                Ok(names) if is_awaited(&rename.to, &names) && !names.depends_on(&rename.from) => {}
+                Ok(names) if names.lacks(rename.to.name()) && !names.depends_on(&rename.from) => {}
                 Ok(names) => {
                     preserved.push(self.prepare_rewrites(
                         definition,
@@ -207,9 +207,4 @@ impl DefinitionReader {
             table.column_edits.push(ColumnEdit::Reword { from, to: source.to_owned() });
         }
     }
-}
-
-/// Whether `object` is a function that the definition calls although none matches yet.
-fn is_awaited(object: &CatalogObject, names: &BoundNames) -> bool {
-    matches!(object, CatalogObject::Function { .. }) && names.lacks(object.name())
 }

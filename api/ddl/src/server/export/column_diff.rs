@@ -1,5 +1,6 @@
 //! The statements that change the columns and the primary key of a table and keep its rows.
 
+use super::super::column_edits::reads_column;
 use super::super::model::{
     DefinitionModel, ElementType, ModelColumn, ModelTable, ObjectKey, ValueSource,
 };
@@ -39,6 +40,9 @@ pub(super) fn diff_columns(
     if diff.changes_key && !old.primary_key.is_empty() {
         diff.removals.push(format!("drop constraint {}", quote_name(&old.primary_key_name)));
     }
+    let can_alter = |from: &ModelColumn, to: &ModelColumn| {
+        can_alter(from, to) && !reads_retyped_column(to, old, new)
+    };
     // A generated column has to go before the columns that it reads.
     for column in old.columns.iter().rev() {
         let kept = new.find_column(&column.name);
@@ -63,6 +67,15 @@ pub(super) fn diff_columns(
         *action = format!("alter table {} {action}", quote_key(key));
     }
     diff
+}
+
+/// A column cannot change its type while a generated column reads it.
+fn reads_retyped_column(column: &ModelColumn, old: &ModelTable, new: &ModelTable) -> bool {
+    let ValueSource::Generated(expression) = &column.source else { return false };
+    old.columns.iter().any(|input| {
+        new.find_column(&input.name).is_some_and(|it| it.column_type != input.column_type)
+            && reads_column(expression, &input.name)
+    })
 }
 
 /// A column cannot get a generation expression later.

@@ -129,8 +129,30 @@ fn a_drop_follows_overloads_and_standard_bodies() {
 }
 
 #[test]
+fn equal_enums_in_two_schemas_are_different_types() {
+    expect_source(
+        "create schema archive; create type archive.status as enum ('open', 'done');
+         alter table teams add constraint kept check (state <> 'done')",
+        "drop schema archive cascade",
+        "kept",
+    );
+}
+
+#[test]
 fn renames_reach_every_kind_of_use() {
     let rename = "alter table teams rename size to total";
+    expect_source(
+        "create function f() returns json
+         begin atomic select json_agg(x) from (select * from teams) x; end",
+        rename,
+        "\"teams\".total as size",
+    );
+    expect_source(
+        "alter table teams add edited timestamptz;
+         create trigger t before update on teams for each row execute function moddatetime(edited)",
+        "alter table teams rename edited to changed",
+        "moddatetime(changed)",
+    );
     let cast = "create view v as select cast(size as text), id from teams";
     expect_source(cast, rename, "cast(total as text) as size, id");
     expect_source("create function f(t teams) returns int return t.size", rename, "t.total");

@@ -11,7 +11,6 @@ use serde_json::{Value, json};
 use super::model::{DefinitionModel, ModelIndex, ModelTable, ObjectKey, name_collection};
 use super::render::{quote_always, quote_key, quote_string, render_type};
 use crate::definitions::names::{free_name, name_field};
-use crate::definitions::tokens::tokenize;
 use crate::tables::ConstraintTiming;
 use crate::{CollectionPlan, NoteKind, ProjectPlan};
 

@@ -75,9 +75,12 @@ fn collect_help(command: &[&str], pages: &mut Vec<(String, String)>) {
     let output = aerodb.env_clear().args(command).arg("--help").output().unwrap();
     assert!(output.status.success(), "{command:?}: {output:?}");
     let help = String::from_utf8(output.stdout).unwrap();
-    let listed = help.lines().skip_while(|line| *line != "Commands:").skip(1);
+    // The top level lists its commands under several headings.
+    let listed = help.lines().skip_while(|line| !command.is_empty() && *line != "Commands:");
+    let end = if command.is_empty() { "Options:" } else { "" };
+    let listed = listed.take_while(|line| *line != end);
     // Wrapped descriptions are indented further, so their first word is empty.
-    let names = listed.map_while(|line| line.strip_prefix("  ")?.split(' ').next());
+    let names = listed.filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
     for name in names.filter(|name| !matches!(*name, "" | "help")) {
         collect_help(&[command, &[name]].concat(), pages);
     }

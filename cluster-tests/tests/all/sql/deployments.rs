@@ -22,6 +22,7 @@ enable_manual_linking = true
 external.gitlab = { enabled = true, client_id = 'local-id', secret = 'local-secret' }
 email.template.recovery = { subject = 'Forgot it?', content_path = 'recovery.html' }
 email.template.invite.content_path = 'invite.html'
+hook.before_user_created = { enabled = true, uri = 'http://localhost:54321/functions/v1/screen' }
 [remotes.staging.auth]
 enable_signup = false
 [remotes.live]
@@ -90,7 +91,8 @@ async fn a_shared_cluster_gets_the_rules_on_request_and_keeps_its_publication() 
     project.cluster.define_sql("alter publication supabase_realtime drop table posts").await?;
     project.run("deploy --yes --postgres-rules", 0).await?;
     assert_eq!(project.read_definitions().await?["postgres_rules"], true);
-    assert_contains(&project.run("db dump --schema-only", 0).await?, "alter publication");
+    let dump = project.run("db dump --schema-only", 0).await?;
+    assert_eq!(dump.matches("supabase_realtime add table").count(), 2, "{dump}");
     Ok(())
 }
 
@@ -107,7 +109,7 @@ async fn default_grants_open_unprotected_objects_only_if_the_key_is_explicit() -
         revoke execute on function total from public";
     project.write(SECOND, &format!("{}{exposing}", create("ledger")))?;
     for command in [DEPLOY, "migration up"] {
-        let refusal = project.run(command, 2).await?;
+        let refusal = project.run(command, 1).await?;
         assert_contains(&refusal, "closed: function total, table ledger, view all_posts");
     }
     project.write(CONFIG, "api.auto_expose_new_tables = true")?;
@@ -154,6 +156,7 @@ async fn only_the_matching_section_relaxes_settings_and_supplies_secrets() -> Re
     let settings = project.service.get(AUTH_SETTINGS).await?.ok()?.body;
     for (setting, expected) in [
         ("/site_url", json!("https://app.example")),
+        ("/hooks/before_user_created/uri", json!("function:screen")),
         ("/signup", json!(true)),
         ("/anonymous_users", json!(true)),
         ("/access_token_seconds", json!(7200)),

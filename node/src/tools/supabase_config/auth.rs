@@ -18,14 +18,20 @@ const SWITCHES: [(&str, bool, &str, bool); 7] = [
 /// The interval between messages in a cluster whose settings omit it.
 const DEFAULT_PAUSE_SECONDS: u64 = 60;
 pub(super) const CONFIRMATIONS_KEY: &str = "auth.email.enable_confirmations";
-/// What omitted keys allow on a development node.
+/// What omitted keys mean on a development node.
 const LOCAL_DEFAULTS: &str = "
     [auth]
     enable_signup = true
+    enable_anonymous_sign_ins = false
+    enable_manual_linking = false
     jwt_expiry = 3600
     minimum_password_length = 6
     password_requirements = ''
-    email = { enabled = true, enable_confirmations = false, secure_password_change = false }";
+    [auth.email]
+    enabled = true
+    enable_confirmations = false
+    double_confirm_changes = true
+    secure_password_change = false";
 const LOWERCASE: &str = "abcdefghijklmnopqrstuvwxyz";
 const DIGITS: &str = "0123456789";
 

@@ -252,8 +252,10 @@ impl<'a> ConfigChanges<'a> {
         } else {
             self.change_limits(&current, LimitChange::RaiseRemote);
         }
+        let values = &self.config.values;
+        let is_enabled_again = exposed.is_empty() && values.is_remote("api.enabled");
         let is_remote = self.rules != PostgresRules::Off
-            && ["api.schemas", "api.enabled"].iter().any(|key| self.config.values.is_remote(key));
+            && (values.is_remote("api.schemas") || is_enabled_again);
         if !is_remote && let ApiOpening::NewSchemas(existing) = opening {
             for name in existing.iter().filter(|it| **it != public && !exposed.contains(it)) {
                 if wanted.contains(name) {

@@ -49,8 +49,9 @@ impl ConfigChanges<'_> {
         Ok(())
     }
 
-    /// A hook can restrict who signs in, so a first deployment sets one that calls a function of
-    /// the project even if the section omits it.
+    /// A hook can restrict who signs in, so a missing one that calls a function of the project is
+    /// set even if the section omits it. One that sends messages would replace a working delivery,
+    /// so only a first deployment sets it.
     pub(crate) async fn set_http_hooks(&mut self) -> anyhow::Result<()> {
         let config = self.config;
         let settings = self.read(AUTH_SETTINGS).await?;
@@ -61,10 +62,13 @@ impl ConfigChanges<'_> {
             if current.is_object() && !is_remote {
                 continue;
             }
+            let is_due = is_remote
+                || self.rules == PostgresRules::Pending
+                || !hook.name.starts_with("send_");
+            let keeps_uri = current.is_object() && !config.values.is_remote(&format!("{key}.uri"));
             let uri = match hook.find_function_name() {
-                Some(name) if is_remote || self.rules == PostgresRules::Pending => {
-                    Some(format!("function:{name}"))
-                }
+                _ if keeps_uri => current["uri"].as_str().map(str::to_owned),
+                Some(name) if is_due => Some(format!("function:{name}")),
                 _ => config.read_remote(&format!("{key}.uri"))?,
             };
             let Some(uri) = uri else {

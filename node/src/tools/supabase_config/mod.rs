@@ -36,6 +36,7 @@ pub(crate) use changes::{
 };
 pub(crate) use function_paths::{FunctionPaths, read_function_paths};
 pub(crate) use local_changes::LocalConfigurator;
+pub(crate) use remote_changes::has_local_url;
 pub(crate) use remotes::RemoteArgs;
 use values::ConfigValues;
 pub(crate) use values::find_variable_name;
@@ -279,15 +280,12 @@ fn read_buckets(values: &ConfigValues) -> Result<Vec<BucketConfig>, String> {
 /// The variables for the top level of the file: the environment, followed by the `.env` files for
 /// development.
 fn read_variables(directory: &Path, output: CommandOutput) -> BTreeMap<String, String> {
-    let stage = read_stage().unwrap_or_else(|| "development".to_owned());
+    let stage = std::env::var("SUPABASE_ENV").ok().filter(|stage| !stage.is_empty());
+    let stage = stage.unwrap_or_else(|| "development".to_owned());
     let mut names = vec![format!(".env.{stage}.local")];
     names.extend((stage != "test").then(|| ".env.local".to_owned()));
     names.extend([format!(".env.{stage}"), ".env".to_owned()]);
     read_environment(directory, &names, output)
-}
-
-fn read_stage() -> Option<String> {
-    std::env::var("SUPABASE_ENV").ok().filter(|stage| !stage.is_empty())
 }
 
 /// The environment, followed by the files `names` in `directory` and in its parent. The first

@@ -5,6 +5,7 @@ use serde_json::json;
 
 use super::auth::{CONFIRMATIONS_KEY, list_default_rules};
 use super::changes::{AUTH_SETTINGS, BUCKETS, ConfigChanges, tighten_bucket};
+use crate::tools::postgres_rules::PostgresRules;
 
 impl ConfigChanges<'_> {
     pub(crate) async fn relax_auth(&mut self) -> anyhow::Result<()> {
@@ -26,10 +27,20 @@ impl ConfigChanges<'_> {
     }
 
     /// Covers limits and omitted keys. [`Self::restrict_auth`] reports the switches in the file.
-    pub(crate) async fn report_stricter_auth(&mut self) -> anyhow::Result<()> {
+    /// A first deployment also applies the restrictions that omitted keys have locally.
+    pub(crate) async fn compare_with_local_auth(&mut self) -> anyhow::Result<()> {
         let config = self.config;
         let settings = self.read(AUTH_SETTINGS).await?;
         let defaults = list_default_rules(&config.auth).map_err(anyhow::Error::msg)?;
+        for rule in &defaults {
+            match rule.build_patch(&settings) {
+                Some(patch) if self.rules == PostgresRules::Pending => {
+                    self.add_auth(rule.key, &patch)
+                }
+                Some(_) => self.warn(rule.key, "the cluster is less strict than the local default"),
+                None => {}
+            }
+        }
         let confirms = settings["autoconfirm"] != true
             && (settings["mail_server"].is_string()
                 || settings["hooks"]["send_email"].is_object()

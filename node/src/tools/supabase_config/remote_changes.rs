@@ -72,16 +72,19 @@ impl SupabaseConfig {
 
     fn read_remote_url(&self, key: &str) -> Result<Option<String>, UserError> {
         let url = self.read_remote(key)?;
-        let is_http = |url: &String| url.starts_with("https://") || url.starts_with("http://");
-        if !url.iter().all(is_http) {
+        if url.as_deref().is_some_and(|url| !is_http(url)) {
             return Err(self.describe_invalid(format!("invalid {key}: expected an HTTP(S) URL")));
         }
         Ok(url)
     }
 }
 
+fn is_http(url: &str) -> bool {
+    url.starts_with("https://") || url.starts_with("http://")
+}
+
 /// Whether `text` contains a URL of the developer's machine.
-fn has_local_url(text: &str) -> bool {
+pub(crate) fn has_local_url(text: &str) -> bool {
     text.split("://").skip(1).any(|rest| {
         let is_end = |it: char| !it.is_ascii_alphanumeric() && !matches!(it, '.' | '-');
         let host = rest.split(is_end).next().unwrap_or_default().to_ascii_lowercase();
@@ -104,12 +107,27 @@ impl ConfigChanges<'_> {
                 break;
             }
         }
+        let redirects_key = "auth.additional_redirect_urls";
+        let mut redirects: Vec<String> = if config.values.is_remote(redirects_key) {
+            let urls = config.values.read_list(redirects_key);
+            urls.map_err(|why| config.describe_invalid(why))?.unwrap_or_default()
+        } else {
+            serde_json::from_value(settings["redirect_urls"].clone()).unwrap_or_default()
+        };
         let key = "auth.site_url";
-        wanted.extend(config.read_remote_url(key)?.map(|url| (key, "site_url", json!(url))));
-        let key = "auth.additional_redirect_urls";
-        if config.values.is_remote(key) {
-            let urls = config.values.read_list(key).map_err(|why| config.describe_invalid(why))?;
-            wanted.push((key, "redirect_urls", json!(urls)));
+        match config.read_remote(key)? {
+            Some(url) if is_http(&url) => wanted.push((key, "site_url", json!(url))),
+            // Mobile apps use their own URL scheme.
+            Some(url) => {
+                self.warn(key, "it is not an HTTP URL, so it applies only as a `redirectTo`");
+                let patterns = [format!("{}/**", url.trim_end_matches('/')), url];
+                redirects.retain(|it| !patterns.contains(it));
+                redirects.extend(patterns);
+            }
+            None => {}
+        }
+        if config.values.is_remote(redirects_key) || config.values.is_remote(key) {
+            wanted.push((redirects_key, "redirect_urls", json!(redirects)));
         }
         for (key, setting, value) in wanted {
             if settings[setting] != value {
@@ -195,7 +213,7 @@ impl ConfigChanges<'_> {
         let settings = self.read(AUTH_SETTINGS).await?;
         for template in config.list_templates() {
             let key = &template.key;
-            let is_remote = config.values.is_remote(key);
+            let is_remote = config.values.is_remote(&format!("{key}.content_path"));
             let (name, value) = match template.convert() {
                 Ok(converted) => converted,
                 Err(why) => {
@@ -204,11 +222,22 @@ impl ConfigChanges<'_> {
                 }
             };
             let current = &settings["templates"][name];
+            if current.is_object()
+                && !is_remote
+                && current["subject"] != value["subject"]
+                && config.values.is_remote(&format!("{key}.subject"))
+            {
+                self.add_auth(
+                    key,
+                    &json!({ "templates": { name: { "subject": value["subject"] } } }),
+                );
+                continue;
+            }
             if *current == value {
                 continue;
             }
             let html = value["html"].as_str().unwrap_or_default();
-            if has_local_url(html) && !config.values.is_remote(&format!("{key}.content_path")) {
+            if has_local_url(html) && !is_remote {
                 self.warn(
                     key,
                     "the template is not applied: replace its local URL by {{ .SiteURL }}",

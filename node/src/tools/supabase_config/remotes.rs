@@ -4,11 +4,10 @@ use clap::Args;
 use reqwest::Url;
 
 use super::values::ConfigValues;
-use super::{
-    AUTH_SETTINGS, SupabaseConfig, auth, describe_invalid, keys, read_environment, read_stage,
-};
+use super::{AUTH_SETTINGS, SupabaseConfig, auth, describe_invalid, keys, read_environment};
 use crate::shared::client::{ClusterClient, Error};
 use crate::shared::exit::UserError;
+use crate::shared::local_node::StateDirectory;
 use crate::shared::output::CommandOutput;
 use crate::tools::postgres_rules::read_optional;
 
@@ -68,7 +67,9 @@ impl SupabaseConfig {
         output: CommandOutput,
     ) -> anyhow::Result<Option<String>> {
         let named = args.remote.as_deref().filter(|name| !name.is_empty());
+        let started = StateDirectory::of(&self.directory).read_running();
         if named == Some(NO_REMOTE)
+            || started.is_some_and(|it| client.urls().contains(&it.url))
             || (named.is_none() && self.values.remotes.is_empty())
             || is_development_node(client).await?
         {
@@ -126,14 +127,21 @@ impl SupabaseConfig {
         Ok(Self { file_name, directory, ..config })
     }
 
+    /// Whether the selected section has `key`.
+    pub(crate) fn is_remote(&self, key: &str) -> bool {
+        self.values.is_remote(&key.to_lowercase())
+    }
+
+    /// Whether any section configures the function `name`.
+    pub(crate) fn has_remote_function(&self, name: &str) -> bool {
+        let table = format!(".functions.{}.", name.to_lowercase());
+        self.values.list_keys().any(|key| key.starts_with("remotes.") && key.contains(&table))
+    }
+
     fn read_section(&self, name: &str, output: CommandOutput) -> Result<RemoteSection, UserError> {
-        let mut variables = read_environment(&self.directory, &[".env".to_owned()], output);
-        // In `.env`, a variable that the top level also reads has its value for development.
-        variables.retain(|variable, _| !self.values.local_variables.contains(variable));
-        let stage = read_stage().filter(|stage| stage != "development");
-        let stage = stage.as_deref().unwrap_or(name);
-        let files = [format!(".env.{stage}.local"), format!(".env.{stage}")];
-        variables.extend(read_environment(&self.directory, &files, output));
+        // The other `.env` files have the values for development.
+        let files = [format!(".env.{name}.local"), format!(".env.{name}")];
+        let variables = read_environment(&self.directory, &files, output);
         let values = self.values.read_section(name, variables);
         let values = values.map_err(|why| self.describe_invalid(why))?;
         Ok(RemoteSection { name: name.to_owned(), values })

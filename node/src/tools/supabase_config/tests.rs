@@ -120,16 +120,15 @@ fn a_section_reads_no_variables_for_development() {
         [remotes.live.auth.external]
         a.secret = 'env(SHARED_SECRET)'
         b.secret = 'env(LOCAL_SECRET)'
-        c.secret = 'env(OWN_SECRET)'
         d.secret = 'env(LIVE_SECRET)'";
     let files = [
         ("config.toml", text),
-        (".env", "SHARED_SECRET=local\nOWN_SECRET=live"),
+        (".env", "SHARED_SECRET=local"),
         (".env.local", "LOCAL_SECRET=local\nSUPABASE_AUTH_EXTERNAL_D_SECRET=local"),
         (".env.live", "LIVE_SECRET=live"),
     ];
     let config = read(&files, Some("live")).unwrap();
-    for (name, expected) in [("a", None), ("b", None), ("c", Some("live")), ("d", Some("live"))] {
+    for (name, expected) in [("a", None), ("b", None), ("d", Some("live"))] {
         let secret = config.read_remote(&format!("auth.external.{name}.secret"));
         assert_eq!(secret.ok().flatten().as_deref(), expected, "{name}");
     }

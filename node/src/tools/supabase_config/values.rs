@@ -24,8 +24,6 @@ pub(super) struct ConfigValues {
     /// The items of a list are joined by commas.
     entries: BTreeMap<String, String>,
     variables: BTreeMap<String, String>,
-    /// The variables that keys outside `remotes` name.
-    pub(super) local_variables: BTreeSet<String>,
     /// The unresolved `[remotes.*]` sections, by name.
     pub(super) remotes: Table,
     /// The keys whose value comes from the selected section.
@@ -86,7 +84,7 @@ impl ConfigValues {
                 self.add_table(&format!("{key}."), inner)?;
                 continue;
             }
-            let resolved = self.resolve(&key, value);
+            let resolved = self.resolve(value);
             if self.entries.insert(key.clone(), resolved).is_some() {
                 return Err(format!("{key} is set twice"));
             }
@@ -94,17 +92,14 @@ impl ConfigValues {
         Ok(())
     }
 
-    fn resolve(&mut self, key: &str, value: &Value) -> String {
+    fn resolve(&self, value: &Value) -> String {
         match value {
             Value::String(text) => {
                 let Some(name) = find_variable_name(text) else { return text.clone() };
-                if !key.starts_with("remotes.") {
-                    self.local_variables.insert(name.to_owned());
-                }
                 self.variables.get(name).unwrap_or(text).clone()
             }
             Value::Array(items) => {
-                items.iter().map(|it| self.resolve(key, it)).collect::<Vec<_>>().join(",")
+                items.iter().map(|it| self.resolve(it)).collect::<Vec<_>>().join(",")
             }
             other => other.to_string(),
         }

@@ -3,7 +3,7 @@
 //! Each file is planned as a node plans it, so both refuse the same files. A refused file is read
 //! again in the lenient mode, which finds its other refusals and keeps the rest for later files.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use aerodb_engine::sql::SqlSchema;
 use aerodb_proto::{Index, IndexField};
@@ -63,8 +63,9 @@ pub struct CheckReport {
     pub function_count: usize,
     /// The file that could not be read. Later files and the functions are not examined.
     pub stopped_at: Option<String>,
-    /// The schema and name of each table that the files add to `supabase_realtime`.
-    pub published_tables: Vec<(String, String)>,
+    /// For the schema and name of each table, whether the files add it to `supabase_realtime`.
+    #[serde(skip)]
+    pub is_published: BTreeMap<(String, String), bool>,
 }
 
 /// A statement of a file.
@@ -119,8 +120,8 @@ pub fn check_migrations(
         }
         checker.bind_functions()?;
         let tables = checker.lenient.reader.model.tables.iter();
-        let published = tables.filter(|(_, table)| table.is_published);
-        checker.report.published_tables = published.map(|(key, _)| key.clone()).collect();
+        checker.report.is_published =
+            tables.map(|(key, it)| (key.clone(), it.is_published)).collect();
         Ok(checker.report)
     })
     .map_err(|failure| failure.error)

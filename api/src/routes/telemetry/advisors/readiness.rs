@@ -42,7 +42,7 @@ fn check_postgres_rules(view: &StateView) -> Result<Option<ReadinessIssue>, Prob
             "SQL is deployed with postgres_rules off",
             "Clients can read earlier versions of rows, and deployments do not apply all \
              restrictions of the project's configuration. Unless an app relies on that, run \
-             `alter database postgres set aerodb.postgres_rules = on` and deploy again.",
+             `aerodb deploy --postgres-rules`.",
         )
     }))
 }

@@ -28,7 +28,11 @@ pub(super) async fn apply_config(
     let Some((root, listed)) = located else { return Ok(None) };
     let rules = PostgresRules::read(client).await?;
     let Some(config) = SupabaseConfig::read_for(rules, root, output)? else { return Ok(None) };
-    let remote = config.choose_remote(&RemoteArgs::from_environment(), client, output).await?;
+    let remote = if rules == PostgresRules::Pending || config.has_remote_function(&listed) {
+        config.choose_remote(&RemoteArgs::from_environment(), client, output).await?
+    } else {
+        None
+    };
     let config = config.with_remote(remote.as_deref(), output)?;
     let function = config.get_function(&listed);
     if function.is_disabled {

@@ -11,6 +11,7 @@ use clap::Args;
 use serde_json::{Value, json};
 
 use super::app_variables::{find_publishable_key, prepare_app_variables};
+use super::auth_file::{AUTH_FILE, withhold_local_values};
 use super::folder::{FUNCTIONS, ProjectFolder, SetupFiles};
 use super::push::{LocalSetup, PushChoiceArgs, confirm, print_effects, require_secrets};
 use super::shown::SetupDifferences;
@@ -26,11 +27,14 @@ use crate::tools::postgres_rules::PostgresRules;
 use crate::tools::readiness::print_readiness;
 use crate::tools::supabase_config::{RemoteArgs, SupabaseConfig};
 
+/// The directories of a native project whose files can refer to tables.
+const TABLE_DEPENDENT_KINDS: [&str; 6] =
+    ["collections", FUNCTIONS, "policies", "queries", "rate_limits", "webhooks"];
 const RULES_EFFECTS: &str = "\
 The project runs with aerodb.postgres_rules locally. In this cluster the setting is off, and an app
 already has SQL tables or policies. Switching it on affects every app in the cluster:
   - Clients cannot read the history of SQL tables; offline sync needs aerodb.client_history.
-  - Realtime serves only the SQL tables in the publication supabase_realtime.
+  - Realtime serves only the SQL tables in supabase_realtime. Those of other apps are added.
   - Custom roles lose the rights of authenticated, and privileges on sequences are enforced.
   - Reads of clients get a statement timeout, and aggregates in /rest/v1 must be enabled.
   - Email changes need confirmation, and OAuth and third-party tokens are checked more strictly.
@@ -86,7 +90,7 @@ impl<'a> FileDeployment<'a> {
         {
             (ProjectLayout::Supabase, Some(config)) => {
                 let folder = ProjectFolder::open_supabase(directory)?;
-                let files = build_function_files(&folder, &config, &known);
+                let files = build_function_files(&folder, &config, &known, output);
                 (folder, files, PushChoiceArgs::for_functions(except))
             }
             _ => {
@@ -99,7 +103,11 @@ impl<'a> FileDeployment<'a> {
                 {
                     *script = format!("{POSTGRES_RULES_ON};{script}");
                 }
-                (folder, files, PushChoiceArgs::for_deployment(except))
+                let choice = PushChoiceArgs::for_deployment(except);
+                if !choice.is_excluded(AUTH_FILE) {
+                    prepare_auth_file(directory, &mut files, &known, output)?;
+                }
+                (folder, files, choice)
             }
         };
         let local = LocalSetup::build(folder, files, &choice, &known).await.map_err(|error| {
@@ -120,6 +128,16 @@ impl<'a> FileDeployment<'a> {
         self.local.print_warnings(&planned, self.output);
         print_effects(&planned, self.output);
         Ok(planned)
+    }
+
+    /// Checks the files that cannot refer to a table.
+    async fn check_without_tables(&self) -> anyhow::Result<()> {
+        let mut choice = self.choice.clone();
+        choice.except.extend(TABLE_DEPENDENT_KINDS.map(str::to_owned));
+        if self.local.files.get(AUTH_FILE).is_some_and(|file| file["profiles"].is_object()) {
+            choice.except.push(AUTH_FILE.to_owned());
+        }
+        require_secrets(&self.local.send(self.client, &choice, true, Exit::Failed).await?)
     }
 
     async fn upload(&self, planned: &SetupDifferences) -> anyhow::Result<()> {
@@ -165,6 +183,7 @@ pub(crate) async fn deploy(command: DeployCommand, output: CommandOutput) -> any
     let awaits_tables = is_native && !migrations.is_empty();
     let mut planned = match files.preview().await {
         Err(error) if awaits_tables => {
+            files.check_without_tables().await?;
             output.note(format!(
                 "warning: the files are checked again after the migrations: {error:#}"
             ));
@@ -202,7 +221,7 @@ pub(crate) async fn deploy(command: DeployCommand, output: CommandOutput) -> any
     }
     if planned.as_ref().is_some_and(|it| !it.changes.is_empty()) {
         files.apply().await?;
-        // Native files replace the settings that the configuration restricts.
+        // Native files replace the buckets and limits that the configuration restricts.
         if is_native && find_config_file(&directory).is_some() {
             sql.apply().await?;
         }
@@ -248,6 +267,25 @@ async fn report_deployment(
     Ok(())
 }
 
+fn prepare_auth_file(
+    directory: &Path,
+    files: &mut SetupFiles,
+    known: &SetupFiles,
+    output: CommandOutput,
+) -> Result<(), UserError> {
+    let Some(file) = files.get_mut(AUTH_FILE) else { return Ok(()) };
+    if let Some(config) = find_config_file(directory) {
+        let what = format!("{AUTH_FILE}.json would replace the auth settings of {config}");
+        let remedy = format!("remove one of them, or pass --except {AUTH_FILE}");
+        return Err(UserError::usage(what).remedy(remedy));
+    }
+    let kept = withhold_local_values(file, known.get(AUTH_FILE).unwrap_or(&Value::Null));
+    if !kept.is_empty() {
+        output.note(format!("{AUTH_FILE}.json: not changing {}", kept.join(", ")));
+    }
+    Ok(())
+}
+
 fn check_arguments(command: &DeployCommand, directory: &Path) -> Result<(), UserError> {
     if !command.connect.names_cluster() && StateDirectory::of(directory).is_running() {
         return Err(UserError::usage("no cluster is specified")
@@ -271,6 +309,7 @@ fn build_function_files(
     folder: &ProjectFolder,
     config: &SupabaseConfig,
     known: &SetupFiles,
+    output: CommandOutput,
 ) -> SetupFiles {
     let enabled = folder.list_functions().filter(|name| !config.get_function(name).is_disabled);
     let files = enabled.map(|name| {
@@ -278,7 +317,15 @@ fn build_function_files(
         let mut file = known.get(&path).and_then(Value::as_object).cloned().unwrap_or_default();
         file.remove("code");
         let current = file.get("access").unwrap_or(&Value::Null);
-        if let Some(access) = config.get_function(name).choose_access(current) {
+        let access = config.get_function(name).choose_access(current);
+        let key = format!("functions.{name}.verify_jwt");
+        if access == Some("public") && !current.is_null() && !config.is_remote(&key) {
+            output.note(format!(
+                "warning: {}: {key}: the function stays stricter than locally; to relax it, set \
+                 the key in [remotes.NAME]",
+                config.file_name
+            ));
+        } else if let Some(access) = access {
             file.insert("access".to_owned(), access.into());
         }
         (path, file.into())

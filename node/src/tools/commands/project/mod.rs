@@ -2,6 +2,7 @@
 
 mod app_variables;
 mod applier;
+mod auth_file;
 mod deploy;
 mod dev;
 mod editor;

@@ -27,7 +27,7 @@ const SECRET: &str = "AERODB_SECRET_";
 const PRODUCTION_FILES: [&str; 3] = ["settings/backups", "alert_receivers", "alert_rules"];
 
 /// Selects the parts of the project directory to use.
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 #[command(
     after_help = "Secrets are read from the environment variables named in the files, such as \
      $AERODB_SECRET_MAIL_PASSWORD. If a variable is not set, the cluster keeps its current value."
@@ -39,7 +39,7 @@ pub(crate) struct PushChoiceArgs {
     delete: bool,
     /// Exclude a file or directory, such as settings/auth or webhooks (repeatable)
     #[arg(long, value_name = "PATH")]
-    except: Vec<String>,
+    pub(super) except: Vec<String>,
     /// Whether the target is the node of `aerodb dev --project`.
     #[arg(skip)]
     is_development: bool,
@@ -72,7 +72,7 @@ impl PushChoiceArgs {
 /// A folder that was read, with all that a push sends.
 pub(super) struct LocalSetup {
     folder: ProjectFolder,
-    files: SetupFiles,
+    pub(super) files: SetupFiles,
     secrets: BTreeMap<String, String>,
     sources: BTreeMap<String, FunctionSource>,
     /// Whether the cluster has SQL definitions that `sql/` describes.

@@ -24,7 +24,7 @@ pub(super) async fn refuse_new_exposure(
     let Some(first) = files.iter().position(|file| file.is_dated_from(REVOCATION_DAY)) else {
         return Ok(());
     };
-    let error = UserError::usage(format!("{EXPOSURE_KEY} needs an explicit value")).remedy(
+    let error = UserError::failed(format!("{EXPOSURE_KEY} needs an explicit value")).remedy(
         "in config.jsonc or config.toml, set it to false to require a GRANT for new \
          objects, or to true to open them as the Supabase CLI does",
     );

@@ -49,7 +49,8 @@ impl<'a> SqlDeployment<'a> {
 
     /// Plans to switch `aerodb.postgres_rules` on in a cluster that is in use. Without the setting,
     /// version 0.2.0 reported every table as published, so applied files may have skipped a
-    /// conditional `ALTER PUBLICATION`. Replaying them finds those tables.
+    /// conditional `ALTER PUBLICATION`. Replaying them finds those tables. The tables of other apps
+    /// are all published, because realtime has served them so far.
     pub(crate) async fn include_rules(&mut self) -> anyhow::Result<()> {
         let definitions = read_json(self.session.client, DEFINITIONS).await?;
         if definitions["postgres_rules"] == true {
@@ -59,9 +60,12 @@ impl<'a> SqlDeployment<'a> {
         let status = self.session.read().await?;
         let mut applied = self.project.files.clone();
         applied.retain(|file| status.find_state(file) == FileState::Applied);
-        for (schema, name) in check_files(&applied, true)?.published_tables {
-            let mut tables = definitions["tables"].as_array().into_iter().flatten();
-            if tables.any(|table| table["schema"] == schema && table["name"] == name) {
+        let own = check_files(&applied, true)?.is_published;
+        for table in definitions["tables"].as_array().into_iter().flatten() {
+            let schema = table["schema"].as_str().unwrap_or_default();
+            let name = table["name"].as_str().unwrap_or_default();
+            let is_published = own.get(&(schema.to_owned(), name.to_owned()));
+            if is_published.copied().unwrap_or(schema == "public") {
                 let table = [schema, name].map(|it| format!("\"{}\"", it.replace('"', "\"\"")));
                 let table = table.join(".");
                 self.publications

@@ -165,6 +165,14 @@ impl MigrationProject {
             options.assumed.push(POSTGRES_RULES_ON.to_owned());
         }
         let Some(mut config) = config else {
+            if self.scope == ConfigScope::Deployment {
+                let mut defaults =
+                    SupabaseConfig::parse("", Default::default()).map_err(anyhow::Error::msg)?;
+                defaults.file_name = "defaults";
+                let mut changes = ConfigChanges::new(&defaults, client, self.rules);
+                changes.set_default_url().await?;
+                changes.apply(is_dry_run, output).await?;
+            }
             return apply_pending(session, &self.files, &options).await;
         };
         if self.scope == ConfigScope::Deployment {
@@ -225,7 +233,7 @@ impl MigrationProject {
         }
         changes.restrict_api().await?;
         if self.scope == ConfigScope::Deployment {
-            changes.report_stricter_auth().await?;
+            changes.compare_with_local_auth().await?;
             changes.set_default_url().await?;
             changes.set_smtp().await?;
             changes.set_templates().await?;

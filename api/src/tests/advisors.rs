@@ -201,10 +201,19 @@ async fn only_views_that_reveal_protected_rows_are_reported() {
          create table tags (id int primary key);
          alter table tags enable row level security;
          create policy users on tags for select using ((select auth.role()) = 'authenticated');
+         create table replies (id int primary key, post int);
+         alter table replies enable row level security;
+         create policy readers on replies for select
+           using (exists (select from posts p where p.id = post and p.is_public));
          insert into posts values (1, null, true), (2, null, false);
 
          create view leak as select id, author = (select auth.uid()) as is_mine from posts;
          create view nested with (security_invoker) as select id from leak;
+         create view outer_join as select p.id from posts p
+           left join posts mine on mine.id = p.id and mine.author = auth.uid();
+         create view signed_in as select id from posts where auth.uid() is not null;
+         create view united as select id from posts where author = auth.uid()
+           union all select id from posts;
          create view emails as select email from auth.users;
 
          create view invoker with (security_invoker) as select * from posts;
@@ -212,13 +221,19 @@ async fn only_views_that_reveal_protected_rows_are_reported() {
          create view published as select id from posts where is_public = true and id > 0;
          create view own_email as select email from auth.users where id = (select auth.uid());
          create view shadowed as with posts as (select 1 as id) select id from posts;
+         create view thread as select r.id from replies r join posts p on p.id = r.post
+           where p.is_public;
+         create view user_tags as select id from tags where auth.role() = 'authenticated';
          create view all_tags as select * from tags;
          revoke all on all_tags from anon;
          create schema private;
          create view private.hidden as select * from posts",
     )
     .await;
-    assert_eq!(list_objects(&api, "security_definer_view").await, ["leak", "nested"]);
+    assert_eq!(
+        list_objects(&api, "security_definer_view").await,
+        ["leak", "nested", "outer_join", "signed_in", "united"]
+    );
     check_fix(
         &api,
         "auth_users_exposed",

@@ -37,7 +37,7 @@ pub mod testing;
 mod value;
 mod view;
 
-pub use bind::{ExpressionContext, PlanFacts, ScanFacts};
+pub use bind::{CallerFilter, ExpressionContext, PlanFacts, ScanFacts};
 pub use builtins::STORAGE_OPERATION_SETTING;
 pub use builtins::{BuiltInSignature, list_built_in_signatures};
 pub use builtins::{HIDDEN_PASSWORD_HASH, is_identity_setting, translate_regex};

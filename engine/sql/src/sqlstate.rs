@@ -18,4 +18,5 @@ pub const DUPLICATE_FUNCTION: &str = "42723";
 pub const WRONG_OBJECT_TYPE: &str = "42809";
 pub const UNDEFINED_FUNCTION: &str = "42883";
 pub const UNDEFINED_TABLE: &str = "42P01";
+pub const INVALID_OBJECT_DEFINITION: &str = "42P17";
 pub const OBJECT_NOT_IN_PREREQUISITE_STATE: &str = "55000";

@@ -11,10 +11,11 @@ use crate::catalog::{SearchPath, TriggerAction};
 use crate::limits::with_stack;
 use crate::plan::*;
 use crate::syntax::program::ProgramSyntax;
-use crate::syntax::tree::SubqueryKind;
+use crate::syntax::tree::{JoinKind, SetOperator, SubqueryKind};
 use crate::view::find_program;
 use crate::{
-    SqlCatalog, SqlFunction, SqlResult, SqlStatement, SqlTable, SqlType, SqlView, contain_panics,
+    SqlCatalog, SqlFunction, SqlResult, SqlStatement, SqlTable, SqlType, SqlValue, SqlView,
+    contain_panics,
 };
 
 /// The built-in functions whose result depends on the caller.
@@ -45,11 +46,23 @@ pub struct ScanFacts {
     pub as_owner: bool,
     /// Whether its rows only decide a filter, and are not part of the result.
     pub is_in_filter: bool,
-    /// Whether its query has a filter that depends on the caller.
-    pub is_filtered_by_caller: bool,
+    /// How the filters of its query depend on the caller.
+    pub caller_filter: CallerFilter,
     base: usize,
     /// The conditions that each of its rows must meet.
     filters: Vec<BoundExpr>,
+}
+
+/// How a query restricts its rows by the caller, from weakest to strongest.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum CallerFilter {
+    /// All callers get the same rows.
+    #[default]
+    Absent,
+    /// All users get the same rows, and anonymous callers get none.
+    SignedIn,
+    /// The rows depend on who the caller is.
+    Identity,
 }
 
 impl PlanFacts {
@@ -62,6 +75,11 @@ impl PlanFacts {
 }
 
 impl ScanFacts {
+    /// Whether a condition applies directly to its rows.
+    pub fn has_filters(&self) -> bool {
+        !self.filters.is_empty()
+    }
+
     /// Whether every row of the scan provably meets `condition` if all of `assumed` hold. Each of
     /// these describes a query of the form `SELECT condition FROM table`.
     pub fn implies(&self, condition: &PlanFacts, assumed: &[PlanFacts]) -> bool {
@@ -200,7 +218,7 @@ impl SqlCatalog {
             catalog: self,
             facts,
             subqueries: BTreeSet::new(),
-            has_caller_filter: false,
+            caller_filter: CallerFilter::Absent,
         };
         inspector.visit_result(&query.plan);
         for output in &query.outputs {
@@ -211,6 +229,24 @@ impl SqlCatalog {
 
 fn reads_identity(function: &BuiltInFunction) -> bool {
     IDENTITY_FUNCTIONS.iter().any(|name| builtins::find_overloads(name).contains(function))
+}
+
+/// Whether `condition` is a null test of `auth.uid()`, or `auth.role() = 'authenticated'`.
+fn is_sign_in_test(condition: &BoundExpr) -> bool {
+    let is_call = |expr: &BoundExpr, name: &str| match unwrap_expr(expr).kind {
+        ExprKind::BuiltIn(function) => builtins::find_overloads(name).contains(function),
+        _ => false,
+    };
+    let condition = unwrap_expr(condition);
+    match (&condition.kind, &condition.operands[..]) {
+        (ExprKind::Not, [operand]) => with_stack(|| is_sign_in_test(operand)),
+        (ExprKind::BuiltIn(_), [operand]) => is_call(operand, "auth.uid"),
+        (ExprKind::Compare(ValueComparison::EQUAL), [left, right]) => {
+            let ExprKind::Constant(role @ SqlValue::Text(_)) = &right.kind else { return false };
+            is_call(left, "auth.role") && role.str() == "authenticated"
+        }
+        _ => false,
+    }
 }
 
 /// What a value is computed for.
@@ -225,20 +261,25 @@ struct PlanInspector<'a> {
     facts: &'a mut PlanFacts,
     /// The buffers of the subqueries that have been visited.
     subqueries: BTreeSet<usize>,
-    /// Whether a filter of the current query depends on the caller.
-    has_caller_filter: bool,
+    /// How the filters of the current query depend on the caller.
+    caller_filter: CallerFilter,
 }
 
 impl PlanInspector<'_> {
     /// Visits a query whose rows are returned. Its filters do not restrict an enclosing query.
     fn visit_result(&mut self, plan: &PlanNode) {
-        let outer_filter = std::mem::take(&mut self.has_caller_filter);
+        self.with_own_filters(|this| this.visit_plan(plan, ValueUse::Result, &[]));
+    }
+
+    /// Applies the filters that `visit` finds only to the scans that it finds, and returns them.
+    fn with_own_filters(&mut self, visit: impl FnOnce(&mut Self)) -> CallerFilter {
+        let outer_filter = std::mem::take(&mut self.caller_filter);
         let first_scan = self.facts.scans.len();
-        self.visit_plan(plan, ValueUse::Result, &[]);
+        with_stack(|| visit(self));
         for scan in &mut self.facts.scans[first_scan..] {
-            scan.is_filtered_by_caller |= self.has_caller_filter;
+            scan.caller_filter = scan.caller_filter.max(self.caller_filter);
         }
-        self.has_caller_filter = outer_filter;
+        std::mem::replace(&mut self.caller_filter, outer_filter)
     }
 
     /// `filters` are the conditions directly above `plan`.
@@ -246,18 +287,42 @@ impl PlanInspector<'_> {
         let mut input_filters: &[BoundExpr] = &[];
         let mut expr_usage = usage;
         let mut inputs = plan.list_inputs();
+        let mut exprs = plan.list_exprs();
         match plan {
             PlanNode::Scan(scan) => self.facts.scans.push(ScanFacts {
                 table: scan.table.clone(),
                 as_owner: scan.as_owner,
                 is_in_filter: usage == ValueUse::Filter,
-                is_filtered_by_caller: false,
+                caller_filter: CallerFilter::Absent,
                 base: scan.base,
                 filters: filters.to_vec(),
             }),
             PlanNode::Filter(_, conditions) => {
                 input_filters = conditions;
                 expr_usage = ValueUse::Filter;
+                exprs.retain(|condition| !is_sign_in_test(condition));
+                if exprs.len() < conditions.len() {
+                    self.caller_filter = self.caller_filter.max(CallerFilter::SignedIn);
+                }
+            }
+            // An outer join keeps all left rows, unless a filter above it tests the right side.
+            PlanNode::Join(join)
+                if join.kind == JoinKind::Left
+                    && !filters.iter().any(|it| it.reads(|slot| join.slots[1].contains(&slot))) =>
+            {
+                self.with_own_filters(|this| {
+                    exprs.drain(..).for_each(|expr| this.visit_expr(expr, ValueUse::Filter));
+                    this.visit_plan(&join.sides[1], usage, &[]);
+                });
+                inputs = vec![&join.sides[0]];
+            }
+            PlanNode::SetOperation { operator: SetOperator::Union, work_buffer: None, .. } => {
+                let mut weakest = CallerFilter::Identity;
+                for side in inputs.drain(..) {
+                    let filter = self.with_own_filters(|this| this.visit_plan(side, usage, &[]));
+                    weakest = weakest.min(filter);
+                }
+                self.caller_filter = self.caller_filter.max(weakest);
             }
             // A lookup and the other join orders repeat the same scans.
             PlanNode::Join(join) => {
@@ -269,13 +334,14 @@ impl PlanInspector<'_> {
             PlanNode::Barrier(_) | PlanNode::Expand { .. } => expr_usage = ValueUse::Filter,
             PlanNode::Project(input, outputs, _) if matches!(**input, PlanNode::Unit) => {
                 let mut is_identity = |kind: &ExprKind| self.is_identity(kind);
-                let has_identity = outputs.iter().any(|output| output.any(&mut is_identity));
-                self.has_caller_filter |= has_identity;
+                if outputs.iter().any(|output| output.any(&mut is_identity)) {
+                    self.caller_filter = CallerFilter::Identity;
+                }
             }
             _ => self.facts.has_unordered_limit |= picks_arbitrary_row(plan),
         }
         with_stack(|| {
-            plan.list_exprs().into_iter().for_each(|expr| self.visit_expr(expr, expr_usage));
+            exprs.into_iter().for_each(|expr| self.visit_expr(expr, expr_usage));
             inputs.into_iter().for_each(|input| self.visit_plan(input, usage, input_filters));
         });
     }
@@ -291,7 +357,7 @@ impl PlanInspector<'_> {
     fn visit_expr(&mut self, expr: &BoundExpr, usage: ValueUse) {
         expr.any(&mut |kind| {
             if usage == ValueUse::Filter && self.is_identity(kind) {
-                self.has_caller_filter = true;
+                self.caller_filter = CallerFilter::Identity;
             }
             match kind {
                 ExprKind::Call(function, _) => self.facts.functions.push(function.0.clone()),

@@ -37,7 +37,7 @@ mod walk;
 use std::sync::Arc;
 
 pub use definitions::ExpressionContext;
-pub use inspection::{PlanFacts, ScanFacts};
+pub use inspection::{CallerFilter, PlanFacts, ScanFacts};
 pub(crate) use view::describe_view;
 
 use crate::catalog::SearchPath;

@@ -16,7 +16,7 @@ use super::join_materialized_views;
 use super::routines::describe_function;
 use crate::definitions::names::free_name;
 pub use usage::NativePredicate;
-use usage::{FollowedCalls, SchemaUsage};
+use usage::{FollowedCalls, SchemaUsage, bind_relation};
 pub use views::ViewExposure;
 
 /// The roles of anonymous callers and of all users.
@@ -42,6 +42,8 @@ pub struct SchemaAdvisor<'s> {
     model: DefinitionModel,
     /// For each materialized view, the view that holds its query.
     materialized_queries: BTreeMap<ObjectKey, ObjectKey>,
+    /// What reading each view or materialized view does.
+    view_facts: BTreeMap<ObjectKey, PlanFacts>,
     usage: SchemaUsage<'s>,
 }
 
@@ -58,7 +60,9 @@ impl<'s> SchemaAdvisor<'s> {
         let materialized_queries = model.tables.keys().filter_map(find_query).collect();
         join_materialized_views(&mut model);
         let usage = SchemaUsage::bind(&model, schema.catalog(), predicates);
-        Ok(Self { stored, schema, model, materialized_queries, usage })
+        let bind_view = |key: &ObjectKey| (key.clone(), bind_relation(schema.catalog(), key));
+        let view_facts = model.views.keys().map(bind_view).collect();
+        Ok(Self { stored, schema, model, materialized_queries, view_facts, usage })
     }
 
     /// Whether `role` can reach an object in `schema` that is granted to `grantee`.
@@ -183,8 +187,9 @@ impl<'s> SchemaAdvisor<'s> {
                 add(&catalog.inspect_writes(table), condition.describe());
             }
         }
-        for key in self.model.views.keys().filter(|key| self.can_request(key, "anon")) {
-            add(&self.inspect_relation(key), format!("view {}", describe_key(key)));
+        for (key, facts) in self.view_facts.iter().filter(|(key, _)| self.can_request(key, "anon"))
+        {
+            add(facts, format!("view {}", describe_key(key)));
         }
         dependents
     }

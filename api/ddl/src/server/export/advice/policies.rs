@@ -3,14 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use aerodb_sql::SqlResult;
+use aerodb_sql::sqlstate::INVALID_OBJECT_DEFINITION;
 
 use super::usage::{FollowedCalls, PolicyCondition};
 use super::{CLIENT_ROLES, SchemaAdvisor, SchemaFinding, describe_function};
 use crate::server::model::{ObjectKey, name_collection};
 use crate::server::render::quote_key;
-
-/// The SQLSTATE of recursive policies.
-const INVALID_OBJECT_DEFINITION: &str = "42P17";
 
 impl SchemaAdvisor<'_> {
     /// The tables whose policies recurse.

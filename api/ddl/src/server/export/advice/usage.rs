@@ -161,6 +161,11 @@ pub(super) fn bind_condition(catalog: &SqlCatalog, table: &ObjectKey, source: &s
     facts
 }
 
+/// A view that does not bind returns no rows, so it has no facts.
+pub(super) fn bind_relation(catalog: &SqlCatalog, key: &ObjectKey) -> PlanFacts {
+    catalog.inspect_query(&format!("select * from {}", quote_key(key))).unwrap_or_default()
+}
+
 pub(super) fn build_key(table: &SqlTable) -> ObjectKey {
     (table.definition.schema.clone(), table.definition.name.clone())
 }

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use aerodb_engine::sql::TableKind;
-use aerodb_sql::{PlanFacts, ScanFacts, SqlView};
+use aerodb_sql::{CallerFilter, PlanFacts, ScanFacts, SqlView};
 
-use super::usage::{FollowedCalls, PolicyCondition, bind_condition, build_key};
+use super::usage::{FollowedCalls, PolicyCondition, bind_condition, bind_relation, build_key};
 use super::{CLIENT_ROLES, SchemaAdvisor, SchemaFinding};
 use crate::server::model::{ObjectKey, describe_key};
 use crate::server::render::quote_key;
@@ -28,21 +28,14 @@ impl SchemaAdvisor<'_> {
     /// The views that bypass the protection of a table. One that filters by the caller, or that
     /// returns only what a policy opens anyway, is not listed.
     pub fn list_exposing_views(&self) -> Vec<ViewExposure> {
-        self.model.views.keys().filter_map(|key| self.find_exposure(key)).collect()
+        self.view_facts.iter().filter_map(|(key, facts)| self.find_exposure(key, facts)).collect()
     }
 
-    pub(super) fn inspect_relation(&self, key: &ObjectKey) -> PlanFacts {
-        let query = format!("select * from {}", quote_key(key));
-        // A view that does not bind returns no rows.
-        self.schema.catalog().inspect_query(&query).unwrap_or_default()
-    }
-
-    fn find_exposure(&self, key: &ObjectKey) -> Option<ViewExposure> {
-        let facts = self.inspect_relation(key);
+    fn find_exposure(&self, key: &ObjectKey, facts: &PlanFacts) -> Option<ViewExposure> {
         let mut roles = Vec::new();
         let mut tables = BTreeSet::new();
         for role in CLIENT_ROLES.into_iter().filter(|role| self.can_request(key, role)) {
-            let revealed = self.list_revealed_tables(&facts, role);
+            let revealed = self.list_revealed_tables(facts, role);
             if !revealed.is_empty() {
                 roles.push(role);
                 tables.extend(revealed);
@@ -52,9 +45,9 @@ impl SchemaAdvisor<'_> {
             return None;
         }
         let mut finding = SchemaFinding { object: quote_key(key), ..SchemaFinding::default() };
-        finding.needed_by = self.find_reading_policy(key, &facts).map(PolicyCondition::describe);
+        finding.needed_by = self.find_reading_policy(key, facts).map(PolicyCondition::describe);
         if finding.needed_by.is_none() {
-            finding.sql = self.render_view_fix(key, &facts, &roles);
+            finding.sql = self.render_view_fix(key, facts, &roles);
         }
         Some(ViewExposure {
             finding,
@@ -73,13 +66,17 @@ impl SchemaAdvisor<'_> {
     fn list_revealed_tables(&self, facts: &PlanFacts, role: &str) -> BTreeSet<ObjectKey> {
         let mut revealed = BTreeSet::new();
         let mut pending = Vec::new();
-        for scan in facts.scans.iter().filter(|it| !it.is_in_filter && !it.is_filtered_by_caller) {
+        let sufficient =
+            if role == "anon" { CallerFilter::SignedIn } else { CallerFilter::Identity };
+        for scan in
+            facts.scans.iter().filter(|it| !it.is_in_filter && it.caller_filter < sufficient)
+        {
             let key = build_key(&scan.table);
             if let Some(query) = self.materialized_queries.get(&key) {
                 if scan.as_owner || self.can_select(&key, role) {
                     pending.push(query);
                 }
-            } else if scan.as_owner && self.is_protected(scan, role) {
+            } else if scan.as_owner && self.is_protected(scan, facts, role) {
                 revealed.insert(key);
             }
         }
@@ -89,10 +86,11 @@ impl SchemaAdvisor<'_> {
             if !seen.insert(query) {
                 continue;
             }
-            for scan in self.inspect_relation(query).scans.iter().filter(|it| !it.is_in_filter) {
+            let stored = bind_relation(self.schema.catalog(), query);
+            for scan in stored.scans.iter().filter(|it| !it.is_in_filter) {
                 let key = build_key(&scan.table);
                 pending.extend(self.materialized_queries.get(&key));
-                if self.is_protected(scan, role) {
+                if self.is_protected(scan, &stored, role) {
                     revealed.insert(key);
                 }
             }
@@ -100,8 +98,8 @@ impl SchemaAdvisor<'_> {
         revealed
     }
 
-    /// Whether `scan` can return a row that policies hide from `role`.
-    fn is_protected(&self, scan: &ScanFacts, role: &str) -> bool {
+    /// Whether `scan`, which is part of `view`, can return a row that policies hide from `role`.
+    fn is_protected(&self, scan: &ScanFacts, view: &PlanFacts, role: &str) -> bool {
         let key = build_key(&scan.table);
         let has_row_security = match self.model.tables.get(&key) {
             Some(table) => table.has_row_security,
@@ -114,7 +112,9 @@ impl SchemaAdvisor<'_> {
         let user_test = if role == "anon" { "is null" } else { "is not null" };
         let assumed = [format!("auth.role() = '{role}'"), format!("auth.uid() {user_test}")]
             .map(|source| bind_condition(self.schema.catalog(), &key, &source));
-        let holds = |condition: &PolicyCondition| scan.implies(&condition.facts, &assumed);
+        let holds = |condition: &PolicyCondition| {
+            scan.implies(&condition.facts, &assumed) || repeats_lookups(view, &condition.facts)
+        };
         let conditions = self.usage.list_read_conditions(&key, role);
         let is_open = conditions.iter().any(|it| !it.is_restrictive && holds(it))
             && conditions.iter().all(|it| !it.is_restrictive || holds(it));
@@ -132,6 +132,21 @@ impl SchemaAdvisor<'_> {
         })
     }
 
+    /// Whether the readers of every view that shares a view with `changed` have the privileges to
+    /// run it with their own rights.
+    fn can_become_invokers(&self, changed: &PlanFacts) -> bool {
+        let changed: BTreeSet<_> = changed.views.iter().map(|it| build_key(&it.table)).collect();
+        self.view_facts.iter().all(|(key, facts)| {
+            let mut used: BTreeSet<_> = facts.views.iter().map(|it| build_key(&it.table)).collect();
+            if used.is_disjoint(&changed) {
+                return true;
+            }
+            used.extend(facts.scans.iter().map(|scan| build_key(&scan.table)));
+            let mut readers = CLIENT_ROLES.into_iter().filter(|role| self.can_request(key, role));
+            readers.all(|role| used.iter().all(|relation| self.can_select(relation, role)))
+        })
+    }
+
     /// Applies the tables' policies if the view's readers keep access then. Otherwise it closes the
     /// view, unless that would hide rows that a policy opens.
     fn render_view_fix(
@@ -141,13 +156,8 @@ impl SchemaAdvisor<'_> {
         roles: &[&str],
     ) -> Option<String> {
         let tables: BTreeSet<_> = facts.scans.iter().map(|scan| build_key(&scan.table)).collect();
-        let keeps_access = |role: &str| {
-            tables.iter().all(|table| self.can_select(table, role))
-                && facts.views.iter().all(|view| self.can_select(&build_key(&view.table), role))
-        };
-        let mut readers = CLIENT_ROLES.into_iter().filter(|role| self.can_request(key, role));
         let has_stored_rows = tables.iter().any(|it| self.materialized_queries.contains_key(it));
-        if !has_stored_rows && readers.all(keeps_access) {
+        if !has_stored_rows && self.can_become_invokers(facts) {
             let definers = facts.views.iter().filter(|view| !view.definition.is_invoker);
             let statements: BTreeSet<_> = definers.map(|view| render_invoker(view)).collect();
             return Some(Vec::from_iter(statements).join("\n"));
@@ -161,6 +171,17 @@ impl SchemaAdvisor<'_> {
         let privilege = format!("select on {}", quote_key(key));
         Some(self.render_revoke(&privilege, &self.list_readers(key), roles))
     }
+}
+
+/// Whether `view` filters each table that `condition` looks up regardless of the caller. A join
+/// cannot be compared with a subquery, so such a view is taken to repeat the policy.
+fn repeats_lookups(view: &PlanFacts, condition: &PlanFacts) -> bool {
+    let is_repeated = |lookup: &ScanFacts| {
+        let id = lookup.table.definition.id;
+        lookup.caller_filter == CallerFilter::Absent
+            && view.scans.iter().any(|scan| scan.table.definition.id == id && scan.has_filters())
+    };
+    !condition.scans.is_empty() && condition.scans.iter().all(is_repeated)
 }
 
 fn render_invoker(view: &SqlView) -> String {

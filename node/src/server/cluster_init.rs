@@ -109,13 +109,10 @@ pub(crate) fn init_cluster(
         files.nodes.push(NodePaths { host, config_file, cert_dir: dir.join(&node.name) });
     }
 
+    check_other_nodes(dir, &files.nodes)?;
+
     authority::issue_all(dir, &command.nodes, NODE_DAYS_DEFAULT)?;
-    // The command usually runs in the app's repository.
-    let ignore_file = dir.join(".gitignore");
-    if !ignore_file.exists() {
-        let patterns = format!("*.key\n{SERVICE_KEY_FILE}\n{VAULT_KEY_FILE}\n");
-        authority::write(&ignore_file, &patterns, 0o644)?;
-    }
+    ignore_keys(dir)?;
     load_or_create_key(&files.service_key_file, random_service_key)?;
     let vault_key = load_or_create_key(&files.vault_key_file, generate_key)?;
     for (node, config) in files.nodes.iter().zip(&configs) {
@@ -204,6 +201,32 @@ fn check_unchanged(path: &Path, config: &str) -> Result<(), UserError> {
             .remedy("delete the .toml files to replace them, or use --dir for another cluster"));
     }
     Ok(())
+}
+
+/// Refuses the directory of another cluster, whose CA and keys this one would share.
+fn check_other_nodes(dir: &Path, nodes: &[NodePaths]) -> Result<(), UserError> {
+    for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
+        let path = entry.path();
+        if path.join(CERTIFICATE_FILE).exists() && nodes.iter().all(|it| it.cert_dir != path) {
+            return Err(UserError::usage(format!("{} belongs to another node", path.display()))
+                .why("two clusters must not share a CA or keys")
+                .remedy("use --dir for another cluster, or `aerodb cert node` to add a node"));
+        }
+    }
+    Ok(())
+}
+
+/// Adds the keys to `.gitignore`, because the command usually runs in the app's repository.
+fn ignore_keys(dir: &Path) -> anyhow::Result<()> {
+    let path = dir.join(".gitignore");
+    let existing = if path.exists() { fs::read_to_string(&path)? } else { String::new() };
+    let mut lines: Vec<&str> = existing.lines().collect();
+    for name in [authority::CA_KEY_FILE, KEY_FILE, SERVICE_KEY_FILE, VAULT_KEY_FILE] {
+        if !lines.contains(&name) {
+            lines.push(name);
+        }
+    }
+    Ok(authority::write(&path, &(lines.join("\n") + "\n"), 0o644)?)
 }
 
 /// Never replaces a key: without the Vault key, the cluster's secrets are lost.

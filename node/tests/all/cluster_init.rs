@@ -21,6 +21,7 @@ fn cluster_init_writes_valid_configurations_and_keeps_its_keys() {
     let directory = tempfile::tempdir().unwrap();
     let root = directory.path();
     let init = "cluster init db1 db2=10.0.0.2 db3=fd00::3 --domain db.example.com --dir .";
+    fs::write(root.join(".gitignore"), "dist").unwrap();
     let printed = run(root, init, 0);
     let read = |file: &str| fs::read_to_string(root.join(file)).unwrap();
     for (name, peer) in [("db1", "db1:7500"), ("db2", "10.0.0.2:7500"), ("db3", "[fd00::3]:7500")] {
@@ -43,6 +44,8 @@ fn cluster_init_writes_valid_configurations_and_keeps_its_keys() {
     run(root, init, 0);
     assert_eq!(key_files.map(read), keys);
     assert!(run(root, "cluster init db1 --dir .", 2).contains("exists with other settings"));
+    assert!(run(root, "cluster init staging --dir .", 2).contains("belongs to another node"));
+    assert_eq!(read(".gitignore"), "dist\nca.key\nnode.key\nservice-key\nvault-key\n");
 }
 
 #[test]

@@ -57,6 +57,24 @@ fn with_commas<S: Serializer>(domains: &[String], serializer: S) -> Result<S::Ok
     serializer.serialize_str(&domains.join(","))
 }
 
+/// Refuses ACME settings that lack a domain, if other machines would then connect without TLS.
+pub(super) fn check_unused_settings(
+    layer: &ConfigLayer,
+    clients: SocketAddr,
+) -> Result<(), UserError> {
+    let is_set = |value: &Option<String>| value.as_ref().is_some_and(|it| !it.trim().is_empty());
+    let expects_acme = is_set(&layer.https_email) || is_set(&layer.acme_directory);
+    let has_https = is_set(&layer.https_domain) || layer.https_cert.is_some();
+    if expects_acme && !has_https && !clients.ip().is_loopback() {
+        return Err(UserError::usage(
+            "https_email or acme_directory is set, but https_domain is missing",
+        )
+        .why("the node would serve other machines without TLS")
+        .remedy("set https_domain, or remove these settings"));
+    }
+    Ok(())
+}
+
 impl AcmeConfig {
     /// The settings in `layer`; `None` without a domain. `clients` is where the node listens for
     /// clients.
@@ -64,16 +82,7 @@ impl AcmeConfig {
         let set = |value: &Option<String>| {
             value.as_deref().map(str::trim).filter(|value| !value.is_empty()).map(str::to_owned)
         };
-        let Some(domains) = set(&layer.https_domain) else {
-            let expects_acme = set(&layer.https_email).or(set(&layer.acme_directory)).is_some();
-            if expects_acme && layer.https_cert.is_none() && !clients.ip().is_loopback() {
-                let what = "https_email or acme_directory is set, but https_domain is missing";
-                return Err(UserError::usage(what)
-                    .why("the node would serve other machines without TLS")
-                    .remedy("set https_domain, or remove these settings"));
-            }
-            return Ok(None);
-        };
+        let Some(domains) = set(&layer.https_domain) else { return Ok(None) };
         let domains: Vec<_> = domains.split(',').map(domain).collect::<Result<_, _>>()?;
         if domains.len() > DOMAINS_MAX {
             return Err(UserError::usage(format!(

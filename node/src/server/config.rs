@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use serde::Serialize;
 
-use super::acme::AcmeConfig;
+use super::acme::{AcmeConfig, check_unused_settings};
 use super::limits::Limits;
 use super::validate;
 use crate::shared::address;
@@ -198,9 +198,13 @@ pub(crate) fn resolve(
 fn fill(layer: ConfigLayer) -> Result<ServerConfig, UserError> {
     let http_addr = bind("http_addr", layer.http_addr.as_deref().unwrap_or("127.0.0.1:7400"))?;
     let acme = AcmeConfig::of(&layer, http_addr)?;
+    let data_dir = layer.data_dir.clone().unwrap_or_else(|| "./aerodb-data".into());
+    // An upgraded node must still start. It warns that it has no TLS.
+    if !is_folder_used(&data_dir) {
+        check_unused_settings(&layer, http_addr)?;
+    }
     let join: Vec<String> =
         layer.join.unwrap_or_default().into_iter().filter(|addr| !addr.is_empty()).collect();
-    let data_dir = layer.data_dir.unwrap_or_else(|| "./aerodb-data".into());
     let peers = layer.peers.unwrap_or_default().0;
     let needs_no_id = !join.is_empty() || (peers.is_empty() && is_folder_used(&data_dir));
     let by_certificate = || match &layer.cert_dir {

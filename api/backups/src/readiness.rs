@@ -32,8 +32,12 @@ pub fn find_readiness_issue(
         None if !is_scheduled => "No backups yet".to_owned(),
         _ => return Ok(None),
     };
-    let detail = "Replication does not protect against accidental deletion or the loss of a site. \
-                  Run `aerodb backup schedule --to DESTINATION`.";
+    let detail = if is_scheduled {
+        "`aerodb backup schedule` shows when backups run, and `aerodb backup now` starts one."
+    } else {
+        "Replication does not protect against accidental deletion or the loss of a site. Run \
+         `aerodb backup schedule --to DESTINATION`."
+    };
     Ok(Some(ReadinessIssue::new(ReadinessKind::Backups, title, detail)))
 }
 

@@ -108,4 +108,5 @@ test('an alert is set, and its mail arrives', async ({ signedIn: page }) => {
   await expect(page.getByRole('region', { name: 'Active' })).toContainText('7 orders have failed.');
   await ask('DELETE', '/admin/alerts/rules/failed_orders');
   await ask('DELETE', '/admin/alerts/receivers/ops');
+  await ask('PATCH', '/admin/settings/auth', { smtp_url: null });
 });

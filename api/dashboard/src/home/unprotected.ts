@@ -17,7 +17,7 @@ export interface Facts {
   report?: Partial<Schemas['AdvisorReport']> | undefined;
 }
 
-const SQL_EDITOR = { action: 'SQL editor', link: linkOptions({ to: '/sql' }) };
+const SQL_EDITOR = { action: 'Run SQL', link: linkOptions({ to: '/sql' }) };
 const NODES = { action: 'Nodes', link: linkOptions({ to: '/cluster' }) };
 const ADVISORS = { action: 'Advisors', link: linkOptions({ to: '/advisors' }) };
 

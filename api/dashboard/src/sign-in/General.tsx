@@ -26,7 +26,8 @@ export function General({ settings, editable }: { settings: Settings; editable: 
   const hasFactorRule = useField('AuthSettings', 'operators_need_factor');
   const hasRestrictions = useField('AuthSettings', 'require_email_confirmation');
   const mustConfirm = typed.require_email_confirmation ?? false;
-  const isAutomatic = !mustConfirm && !settings.sends_mail;
+  const hasTransport = settings.sends_mail || settings.mail_server || settings.hooks?.send_email;
+  const isAutomatic = !mustConfirm && !hasTransport;
   const set = (change: Partial<GeneralSettings>) =>
     draft.change({ base, typed: { ...typed, ...change } });
 

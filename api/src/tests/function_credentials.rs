@@ -292,8 +292,8 @@ async fn secrets_reach_all_functions_and_only_owners_change_them() {
     let script = [("content-type", "text/javascript")];
     let code = r#"Deno.serve(() => new Response(Deno.env.get("SHARED")))"#;
     assert_eq!(api.send(Method::PUT, "/admin/functions/pay", &script, code).await.status, 200);
-    let list_missing = || functions::list_missing_secrets(&api.state.local().unwrap()).unwrap();
-    assert_eq!(list_missing()[0].name, "SHARED");
+    let list_missing = || functions::list_readiness_issues(&api.state.local().unwrap(), 0).unwrap();
+    assert_eq!(list_missing()[0].title, "The secret SHARED is not set");
 
     let change = json!({ "secrets": { "SHARED": "open sesame", "OWN": "shared", "STORED": KEY } });
     let body = change.to_string();

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::bind_query;
+use super::search::is_call_of;
 use super::unordered_limits::picks_arbitrary_row;
 use crate::builtins::{self, BuiltInFunction};
 use crate::catalog::{SearchPath, TriggerAction};
@@ -231,19 +232,16 @@ fn reads_identity(function: &BuiltInFunction) -> bool {
     IDENTITY_FUNCTIONS.iter().any(|name| builtins::find_overloads(name).contains(function))
 }
 
-/// Whether `condition` is a null test of `auth.uid()`, or `auth.role() = 'authenticated'`.
+/// Whether `condition` is `auth.uid() IS NOT NULL` or `auth.role() = 'authenticated'`.
 fn is_sign_in_test(condition: &BoundExpr) -> bool {
-    let is_call = |expr: &BoundExpr, name: &str| match unwrap_expr(expr).kind {
-        ExprKind::BuiltIn(function) => builtins::find_overloads(name).contains(function),
-        _ => false,
-    };
     let condition = unwrap_expr(condition);
     match (&condition.kind, &condition.operands[..]) {
-        (ExprKind::Not, [operand]) => with_stack(|| is_sign_in_test(operand)),
-        (ExprKind::BuiltIn(_), [operand]) => is_call(operand, "auth.uid"),
+        (_, [operand]) => {
+            is_call_of(condition, "is not null") && is_call_of(unwrap_expr(operand), "auth.uid")
+        }
         (ExprKind::Compare(ValueComparison::EQUAL), [left, right]) => {
             let ExprKind::Constant(role @ SqlValue::Text(_)) = &right.kind else { return false };
-            is_call(left, "auth.role") && role.str() == "authenticated"
+            is_call_of(unwrap_expr(left), "auth.role") && role.str() == "authenticated"
         }
         _ => false,
     }

@@ -125,6 +125,11 @@ fn extends_search_path(sql: &str) -> bool {
         && cursor.0.iter().any(|token| !usual.iter().any(|it| token.text.eq_ignore_ascii_case(it)))
 }
 
+/// An expression for the type of `argument` that does not evaluate it.
+fn render_type_query(argument: &str, library: &TestLibrary) -> String {
+    format!("pg_typeof(case when false then {} end)::text", rewrite_calls(argument, library))
+}
+
 /// The letter by which `tap.complete_arguments` knows the type of an argument.
 fn classify_argument(sql: &str) -> char {
     match &tokenize(sql)[..] {
@@ -308,15 +313,21 @@ fn rewrite_calls(sql: &str, library: &TestLibrary) -> String {
             if !reads_catalog && !library.functions.iter().any(|known| known == name) {
                 continue;
             }
-            insertions.push((start..token.end, format!("tap.\"{name}\"")));
             let mut cursor = StatementCursor::new(sql, &tokens[at + 1..]);
             let arguments = cursor.read_group(|cursor| {
                 let (start, is_array) = (cursor.offset(), cursor.is_at("array"));
                 Ok((start, start + cursor.take_until(&[","]).len(), is_array))
             });
             let arguments = arguments.unwrap_or_default();
+            let written = arguments.iter().map(|(start, end, _)| &sql[*start..*end]);
+            let mut call = format!("tap.\"{name}\"");
+            if let ("is" | "isnt", [_, .., (_, end, _)]) = (name, &arguments[..]) {
+                let types = written.clone().take(2).map(|it| render_type_query(it, library));
+                call = format!("tap.check_types({}, {call}", types.collect::<Vec<_>>().join(", "));
+                insertions.push((*end..*end, ")".to_owned()));
+            }
+            insertions.push((start..token.end, call));
             if reads_catalog {
-                let written = arguments.iter().map(|(start, end, _)| &sql[*start..*end]);
                 let mut kinds: String = written.map(classify_argument).collect();
                 kinds.extend(library.has_search_path.then_some('!'));
                 let inside = tokens[at + 1].end;
@@ -359,7 +370,7 @@ mod tests {
         };
         let run = |sql: &str| TestAction::Run(sql.to_owned());
         for (source, expected) in [
-            ("select is(a is null, true)", run("select tap.\"is\"(a is null, true)")),
+            ("select matches(a is null, true)", run("select tap.\"matches\"(a is null, true)")),
             ("insert into matches (a) values (1)", run("insert into matches (a) values (1)")),
             ("select row_eq('q', row(1, 2))", run("select tap.\"row_eq\"('q', (row(1, 2))::text)")),
             ("set local role anon", run("select tap.set_config('role', 'anon', true)")),

@@ -1,5 +1,5 @@
 begin;
-select plan(23);
+select plan(24);
 select is((select count(*) from teams), 2::bigint, 'the previous file was rolled back');
 select is(1, 2, 'wrong value');
 select ok(null);
@@ -24,4 +24,5 @@ select throws_ok($$ insert into storage.objects (name) values ('a') $$);
 select set_hasnt('select 5.00', 'select 5::numeric');
 select results_ne('select 5.00', '{5}'::numeric[]);
 select results_eq('select count(*) from teams', array[2]);
+select is(count(*), 2) from teams;
 rollback;

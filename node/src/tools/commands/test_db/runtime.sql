@@ -41,6 +41,18 @@ begin
   return tap.emit('not_ok', 1, description, left(diagnostic, 2000));
 end $$;
 
+-- pgTAP has `is` and `isnt` only for equal types, whereas the overloads here convert arguments.
+-- An untyped literal counts as `text`, and the catalog's columns are not always `smallint`.
+create function tap.check_types(have text, want text, result text) returns text
+language plpgsql as $$
+begin
+  if have <> want and array[have, want] <@ array['integer', 'bigint', 'numeric', 'double precision',
+    'date', 'timestamp with time zone', 'timestamp without time zone'] then
+    return tap.report(false, 'the types differ: cast one argument', tap.contrast(have, want));
+  end if;
+  return result;
+end $$;
+
 create function tap.contrast(have text, want text) returns text language sql as
   $$ select format(e'have: %s\nwant: %s', coalesce(have, 'NULL'), coalesce(want, 'NULL')) $$;
 

@@ -11,8 +11,8 @@ use http::uri::Authority;
 use http::{HeaderValue, header};
 
 use aerodb_api_core::state::LocalMode;
+use aerodb_api_functions::InProcessRequest;
 use aerodb_api_http::error::{Code, Problem};
-use aerodb_api_http::route::CallingFunction;
 
 /// How containers and the Android emulator address their host's loopback interface.
 const LOOPBACK_ALIASES: [&str; 2] = ["host.docker.internal", "10.0.2.2"];
@@ -20,8 +20,8 @@ const LOOPBACK_ALIASES: [&str; 2] = ["host.docker.internal", "10.0.2.2"];
 /// Refuses a request for another host, or from a page that is not on this machine.
 pub(crate) fn check_request(mode: &LocalMode, request: &Request) -> Result<(), Problem> {
     let headers = request.headers();
-    // A function uses the host of `public_url`, which can be that of a tunnel.
-    if request.extensions().get::<CallingFunction>().is_some() {
+    // Functions and SQL use the host of `public_url`, which can be that of a tunnel.
+    if request.extensions().get::<InProcessRequest>().is_some() {
         return Ok(());
     }
     let target = request.uri().authority().map(Authority::as_str);

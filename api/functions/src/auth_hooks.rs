@@ -31,7 +31,9 @@ pub async fn invoke_function(
 /// Sends a request, unless its URL is in a network that functions and webhooks cannot reach.
 pub async fn send_request(state: &ApiState, request: Request) -> Result<Response, Problem> {
     let serving = FunctionHost::of(state).serving()?;
-    let own_url = OwnUrl::read(&*state.local()?)?;
+    // No other route of the cluster can be a hook, but that of an app on the same origin can.
+    let is_function = request.uri().path().contains("/functions/v1/");
+    let own_url = if is_function { OwnUrl::read(&*state.local()?)? } else { OwnUrl::default() };
     let sent = serving.send(&own_url, request).await;
     sent.map_err(|error| Problem::new(Code::FunctionFailed, error.to_string()))
 }

@@ -24,7 +24,7 @@ pub(super) struct CallKeys {
     /// The caller's service key, if `service` is its invocation token.
     service_caller: Option<proto::Caller>,
     /// A developer has deployed the function.
-    by_developer: bool,
+    pub(super) by_developer: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]

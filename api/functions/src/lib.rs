@@ -85,6 +85,7 @@ use aerodb_api_core::state::ApiState;
 pub use drafts::remove_leftovers;
 pub use invoke::is_preflight;
 pub use node::{LocalApi, start};
+pub use own_url::InProcessRequest;
 pub use project::FunctionsProject;
 pub use readiness::list_readiness_issues;
 

@@ -24,6 +24,10 @@ use aerodb_api_http::panics;
 const SETTINGS: SystemCollection =
     SystemCollection { name: SIGN_IN_SETTINGS.0, indexes: &[], history_seconds: 0 };
 
+/// An extension of the requests that functions, SQL and auth hooks send within this process.
+#[derive(Clone, Copy, Debug)]
+pub struct InProcessRequest;
+
 /// The part of the auth settings that has the cluster's URL.
 #[derive(Default, Deserialize)]
 pub(super) struct OwnUrl {
@@ -88,6 +92,7 @@ impl HostServices {
         target: Uri,
     ) -> BoxFuture<'static, Response> {
         retarget(&mut request, target);
+        request.extensions_mut().insert(InProcessRequest);
         let task = AbortOnDropHandle::new(panics::spawn_on(&self.threads, (self.api)(request)));
         task.map(|result| result.map_err(Problem::from_join_error).into_response()).boxed()
     }

@@ -11,6 +11,9 @@ use super::source_map::SourceMap;
 
 /// Names that are recorded with a version.
 const NAMES_MAX: usize = 100;
+/// Reads that are examined, and the code after each in which its uses are looked for.
+const READS_MAX: usize = 1_000;
+const CONTEXT_BYTES_MAX: usize = 32 << 10;
 /// Without a source map, a longer line is taken for a minified package.
 const OWN_LINE_BYTES_MAX: usize = 2_000;
 /// Variables that a platform provides.
@@ -32,7 +35,11 @@ static READ: LazyLock<Regex> = LazyLock::new(|| {
 pub(super) fn find_required_variables(code: &str) -> Vec<String> {
     let map = SourceMap::parse(code);
     let mut names = BTreeSet::new();
-    for (number, line) in (1..).zip(code.lines()) {
+    let mut reads_left = READS_MAX;
+    let mut next_line = 0;
+    for (number, line) in (1..).zip(code.split_inclusive('\n')) {
+        let rest = &code[next_line..];
+        next_line += line.len();
         if line.starts_with("//") || (map.is_none() && line.len() > OWN_LINE_BYTES_MAX) {
             continue;
         }
@@ -50,8 +57,13 @@ pub(super) fn find_required_variables(code: &str) -> Vec<String> {
                 Some(map) => map.find_original(number, column).is_some(),
                 None => !starts_comment(before),
             };
-            if is_own_code
-                && !is_optional(before.trim_end(), &line[read.end()..])
+            if !is_own_code || reads_left == 0 {
+                continue;
+            }
+            reads_left -= 1;
+            let after = &rest[read.end()..rest.floor_char_boundary(read.end() + CONTEXT_BYTES_MAX)];
+            if !is_optional(before.trim_end(), after)
+                && !is_tested_later(before, after)
                 && !PLATFORM_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
                 && names.len() < NAMES_MAX
             {
@@ -68,8 +80,8 @@ fn starts_comment(text: &str) -> bool {
 
 /// Whether the code around a read has a fallback for it, or uses it as a switch.
 fn is_optional(before: &str, after: &str) -> bool {
-    let after = after.trim_start_matches([' ', ')']);
-    if ["??", "||", "if (", "if("].iter().any(|operator| before.ends_with(operator)) {
+    let after = after.trim_start_matches([' ', ')', '\r', '\n']);
+    if ["??", "||", "if (", "if(", "!!"].iter().any(|operator| before.ends_with(operator)) {
         return true;
     }
     if let Some(fallback) = after.strip_prefix("??").or_else(|| after.strip_prefix("||")) {
@@ -78,8 +90,33 @@ fn is_optional(before: &str, after: &str) -> bool {
         return !is_empty && !before.ends_with('!');
     }
     let operand = after.trim_start_matches(['=', '!']);
-    let is_compared = operand.len() < after.len() && operand.trim_start().starts_with(['"', '\'']);
-    is_compared || after.starts_with(['?', '&'])
+    let operator = &after[..after.len() - operand.len()];
+    let starts_with_any =
+        |starts: &[&str]| starts.iter().any(|it| operand.trim_start().starts_with(it));
+    match operator {
+        "" => after.starts_with(['?', '&']),
+        "=" => true,
+        "!=" | "!==" => starts_with_any(&["\"", "'", "undefined", "void", "null"]),
+        _ => starts_with_any(&["\"", "'"]),
+    }
+}
+
+/// Whether a read is assigned to a variable whose first use is optional, as in `if (dsn) init(dsn)`,
+/// and that is never checked with `!dsn`.
+fn is_tested_later(before: &str, after: &str) -> bool {
+    let is_name_char = |c: char| c.is_alphanumeric() || matches!(c, '_' | '$');
+    let Some(target) = before.trim_end().strip_suffix('=').map(str::trim_end) else { return false };
+    let variable = &target[target.trim_end_matches(is_name_char).len()..];
+    if variable.is_empty() {
+        return false;
+    }
+    let uses: Vec<(&str, &str)> = after
+        .match_indices(variable)
+        .map(|(at, _)| (&after[..at], &after[at + variable.len()..]))
+        .filter(|(left, right)| !left.ends_with(is_name_char) && !right.starts_with(is_name_char))
+        .collect();
+    uses.first().is_some_and(|(left, right)| is_optional(left.trim_end(), right))
+        && !uses.iter().any(|(left, _)| left.ends_with('!') && !left.ends_with("!!"))
 }
 
 #[cfg(test)]
@@ -100,6 +137,10 @@ mod tests {
             (r#"Deno.env.get("DEBUG") === "true""#, ""),
             (r#"if (Deno.env.get("DEBUG")) log();"#, ""),
             (r#"getEnv("A", "default"); Deno.env.get("SUPABASE_URL")"#, ""),
+            ("let dsn = process.env.A;\nif (dsn) init(dsn);", ""),
+            ("let key=process.env.A;key&&init(key);if(!key)fail()", "A"),
+            ("[!!process.env.A, process.env.B !== undefined, process.env.C\n ?? 1]", ""),
+            ("process.env.TZ = zone", ""),
             (r#"  // Deno.env.get("A")"#, ""),
         ] {
             assert_eq!(find_required_variables(code).join(" "), expected, "{code}");

@@ -47,7 +47,9 @@ fn known_keys(state: &ApiState, keys: &CallKeys, headers: &HeaderMap) -> KnownKe
     let Some(brought) = brought_key(headers) else { return known };
     // The function may have keys of its own in this header, which mean nothing here.
     match authenticate::key_holder(state, &brought) {
-        Ok(holder) if holder.is_service() => known.secret = brought,
+        Ok(holder) if holder.is_service() && (keys.by_developer || holder.is_owner()) => {
+            known.secret = brought
+        }
         Ok(holder) if holder.is_anonymous() => known.publishable = brought,
         _ => {}
     }

@@ -18,7 +18,7 @@ const PROBE: &str = r#"Deno.serve(async (request) => {
     const authorization = variable ? `Bearer ${Deno.env.get(variable)}` : headers.get("authorization");
     const response = await fetch(Deno.env.get("SUPABASE_URL") + headers.get("x-path"), {
       method: headers.get("x-method"),
-      headers: { ...JSON.parse(headers.get("x-headers") ?? "{}"), authorization },
+      headers: { ...JSON.parse(headers.get("x-headers") ?? "{}"), authorization, ...(variable && { apikey: Deno.env.get(variable) }) },
       body: body || undefined,
     });
     return new Response(await response.text(), { status: response.status });
@@ -279,6 +279,8 @@ async fn only_full_service_keys_equal_the_service_role_key() {
         ];
         let seen = api.send(Method::POST, &format!("/functions/v1/{outer}"), &headers, "").await;
         assert_eq!(is_equal(&seen.json()), expected, "{outer} {variable} {inner}");
+        let of_header = json!({ "default": seen.json()["headers"]["apikey"] }).to_string();
+        assert_eq!(seen.json()["env"]["SUPABASE_SECRET_KEYS"] == of_header, expected);
     }
     api.end().await;
 }

@@ -193,6 +193,11 @@ function redirected(from, to, { method, body, headers, ...init }, status) {
   } else if (body instanceof ReadableStream) {
     throw new TypeError("a stream cannot be sent a second time, as a redirect asks");
   }
+  // A link may lead to a file of the cluster, but another server must not cause a write there.
+  const ownOrigin = URL.parse(Deno.env.get("SUPABASE_URL"))?.origin;
+  if (to.origin === ownOrigin && from.origin !== ownOrigin && !/^(GET|HEAD)$/.test(next.method)) {
+    throw new TypeError("a redirect to the node's own API is not followed");
+  }
   if (from.origin !== to.origin) OF_ORIGIN.forEach((name) => next.headers.delete(name));
   return next;
 }

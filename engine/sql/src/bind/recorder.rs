@@ -332,7 +332,9 @@ impl QueryBinder<'_> {
         let value = SqlValue::parse(&literal.text, inferred_type).ok()?;
         let mut pending = vec![&value];
         while let Some(part) = pending.pop() {
-            pending.extend(part.items());
+            if matches!(part, SqlValue::Array(_)) {
+                pending.extend(part.items());
+            }
             if matches!(part, SqlValue::Enum(..)) {
                 let label =
                     CatalogObject::Label { enum_type: key.clone(), label: part.to_string() };

@@ -145,6 +145,6 @@ async function main() {
 }
 
 main().then(() => process.exit(0), (error) => {
-  console.error(error)
+  console.error(error.stack, error.cause ?? "")
   process.exit(1)
 })

@@ -32,13 +32,14 @@ async function signUp({ auth }) {
 /** Returns a list that receives the bodies of inserted notes. */
 async function subscribe(client) {
   const bodies = []
-  let isReady = false
+  let outcome
   await client.realtime.setAuth()
   client.channel("notes")
-    .on("system", {}, ({ status }) => { isReady = status === "ok" })
+    .on("system", {}, (message) => { outcome = message })
     .on("postgres_changes", { event: "INSERT", schema: "public", table: "notes" }, (change) => bodies.push(change.new.body))
-    .subscribe()
-  await waitFor("the subscription", () => isReady)
+    .subscribe((_, error) => { outcome ??= error })
+  await waitFor("the subscription", () => outcome)
+  assert.equal(outcome.status, "ok", outcome.message)
   return bodies
 }
 

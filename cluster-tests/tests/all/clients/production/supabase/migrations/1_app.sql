@@ -1,6 +1,7 @@
 create table notes (id int primary key, author uuid default auth.uid(), body text);
 alter table notes enable row level security;
 create policy own on notes to authenticated using (author = auth.uid());
+create policy announcements on notes for select using (author is null);
 grant all on notes to anon, authenticated;
 alter publication supabase_realtime add table notes;
 

@@ -12,7 +12,7 @@ export interface paths {
             cookie?: never;
         };
         /**
-         * Lists security and performance problems, each with the SQL that fixes it.
+         * Lists security and performance problems, and what the cluster lacks for production.
          * @description Findings about queries and index usage cover all nodes since they started.
          */
         get: operations["listAdvisorFindings"];
@@ -1365,6 +1365,24 @@ export interface paths {
         options?: never;
         head?: never;
         patch?: never;
+        trace?: never;
+    };
+    "/admin/secrets": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** Lists the secrets that all functions share. Values are never returned. */
+        get: operations["listSecrets"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        /** Sets and removes secrets atomically. Functions get them without a redeployment. */
+        patch: operations["changeSecrets"];
         trace?: never;
     };
     "/admin/settings/auth": {
@@ -4110,11 +4128,13 @@ export interface components {
          * @description The kind of a problem.
          * @enum {string}
          */
-        AdvisorKind: "query_near_limit" | "rls_disabled" | "anonymous_definer" | "missing_index" | "unindexed_policy" | "unused_index";
+        AdvisorKind: "query_near_limit" | "rls_disabled" | "auth_users_exposed" | "security_definer_view" | "materialized_view_in_api" | "recursive_policy" | "anonymous_definer" | "unordered_policy_limit" | "missing_index" | "unindexed_policy" | "unused_index";
         /** @description The problems that the advisors have found. */
         AdvisorReport: {
             /** @description The problems, most severe first. */
             items: components["schemas"]["AdvisorFinding"][];
+            /** @description What the cluster still lacks for production, most important first. */
+            readiness: components["schemas"]["ReadinessIssue"][];
             /** @description Nodes that did not respond. Their queries are not included, and no index counts as unused. */
             unanswered: number[];
         };
@@ -7238,6 +7258,20 @@ export interface components {
                 [key: string]: components["schemas"]["RateLimitRule"];
             };
         };
+        /** @description Something that a production cluster still lacks. */
+        ReadinessIssue: {
+            /** @description Its effect, and what to do about it. */
+            detail: string;
+            /** @description What it concerns. */
+            kind: components["schemas"]["ReadinessKind"];
+            /** @description The problem, in one line. */
+            title: string;
+        };
+        /**
+         * @description The subject of a readiness issue.
+         * @enum {string}
+         */
+        ReadinessKind: "postgres_rules" | "tls" | "email" | "urls" | "missing_secrets" | "failing_cron_job" | "failing_sql_requests" | "backups" | "development_build";
         /**
          * @description How much a record matters.
          * @enum {string}
@@ -7504,6 +7538,21 @@ export interface components {
         ScrubRequested: {
             /** Format: int64 */
             node: number;
+        };
+        /** @description A secret, without its value. */
+        SecretInfo: {
+            name: string;
+            /** @description When the value was last set. */
+            updated_at: string;
+        };
+        /** @description The secrets of all functions. */
+        SecretList: {
+            items: components["schemas"]["SecretInfo"][];
+        };
+        /** @description Changes to the secrets. */
+        SecretsChange: {
+            /** @description Values by name. Null removes a secret, and omitted secrets are unchanged. */
+            secrets: Record<string, never>;
         };
         /**
          * @description The source of a setting's value.
@@ -7823,6 +7872,8 @@ export interface components {
             arguments: components["schemas"]["SqlArgumentDescription"][];
             /** @description Whether a call can write, and therefore runs on the leader. */
             can_write: boolean;
+            /** @description The table or view in its schema for which it is a computed column or relationship. */
+            computed_for?: string | null;
             /** @description The roles that can execute it. `public` is every role. */
             grantees: string[];
             /** @description Whether it is `SECURITY DEFINER`. */
@@ -16265,6 +16316,155 @@ export interface operations {
                     [name: string]: unknown;
                 };
                 content?: never;
+            };
+            /** @description The API key or access token is missing or invalid */
+            401: {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The request was rejected; see `code` for the reason */
+            "4XX": {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The node cannot serve the request; retry after `Retry-After` seconds, if present */
+            "5XX": {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description Seconds to wait before retrying. Sent with every 503 response */
+                    "Retry-After"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    listSecrets: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            200: {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["SecretList"];
+                };
+            };
+            /** @description The API key or access token is missing or invalid */
+            401: {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The request was rejected; see `code` for the reason */
+            "4XX": {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The node cannot serve the request; retry after `Retry-After` seconds, if present */
+            "5XX": {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description Seconds to wait before retrying. Sent with every 503 response */
+                    "Retry-After"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    changeSecrets: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["SecretsChange"];
+            };
+        };
+        responses: {
+            /** @description All secrets */
+            200: {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["SecretList"];
+                };
             };
             /** @description The API key or access token is missing or invalid */
             401: {

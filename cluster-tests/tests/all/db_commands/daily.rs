@@ -117,7 +117,7 @@ async fn tests_run_on_a_fork_with_their_roles() -> Result<()> {
         assertions.filter(|it| it["passed"] == has_passed && it["directive"].is_null()).count()
     };
     let counts = [0, 1, 2, 3].map(|file| (count(file, true), count(file, false)));
-    assert_eq!(counts, [(1, 0), (36, 0), (1, 23), (0, 0)], "{output}");
+    assert_eq!(counts, [(1, 0), (36, 0), (1, 22), (0, 0)], "{output}");
     assert_eq!(report["files"][1]["error"], Value::Null);
     assert_eq!(report["files"][2]["assertions"][1]["diagnostic"], "have: 1\nwant: 2");
     assert_contains(&report["files"][3]["error"].to_string(), &["line 2", "follows a new role"]);

@@ -31,9 +31,9 @@ select throws_ok($$ insert into teams (name) values ('red') $$, '23505');
 
 select tests.authenticate_as('bob');
 select is(auth.email(), 'bob@example.com');
-select row_eq('select id, age from players', row(9, 44));
+select row_eq('select id, age from players', row(9::bigint, 44));
 create temp table visible as select id from players;
-select results_eq('select id from visible', array[9]);
+select results_eq('select id from visible', array[9::bigint]);
 select throws_ok('select secret from players', 42501, null, 'a column without a grant');
 
 -- A user who does not exist.

@@ -57,7 +57,9 @@ async fn test_data_does_not_weaken_a_first_deployment() -> Result<()> {
     TestAccount::sign_up(&project.service, "ben").await?;
     for name in ["cities", "notes"] {
         project.run(&format!("collection create {name}"), 0).await?;
-        project.run(&format!("policy create {name} own --operation select"), 0).await?;
+        project
+            .run(&format!("policy create {name} own --operation select --using {{}}"), 0)
+            .await?;
     }
     assert_contains(&project.run("deploy --dry-run", 0).await?, "postgres_rules stays off");
     project.service.delete("/admin/collections/notes/policies/own").await?.ok()?;

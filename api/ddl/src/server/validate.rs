@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use aerodb_engine::sql::SqlSchema;
 use aerodb_proto::{SqlColumnSource, SqlTableSchema};
+use aerodb_sql::names::list_row_references;
 use aerodb_sql::{
     QueryResult, ScanPage, ScanRequest, SqlCaller, SqlError, SqlHost, SqlLimits, SqlMeter,
     SqlResult, SqlSession, SqlStatement, SqlValue,
@@ -227,6 +228,32 @@ pub(super) fn bind_expressions(
         // An index that the translation does not create may use any function.
         for expression in keys.chain(&index.condition).filter(|_| index.restricts_rows()) {
             bind(format!("index {}", index.name), format!("select ({expression}) from {name}"))?;
+        }
+    }
+    if table.origin.is_some() {
+        refuse_whole_rows(key, table)?;
+    }
+    Ok(())
+}
+
+/// A query can name the whole row, but the expressions that a write evaluates see only its columns.
+fn refuse_whole_rows(key: &ObjectKey, table: &ModelTable) -> SqlResult<()> {
+    if table.find_column(&key.1).is_some() {
+        return Ok(());
+    }
+    let mut sources: Vec<_> = table.checks.iter().map(|check| &check.expression).collect();
+    for column in &table.columns {
+        if let ValueSource::Generated(source) = &column.source {
+            sources.push(source);
+        }
+    }
+    for index in table.indexes.iter().filter(|index| index.restricts_rows()) {
+        let expressions = index.keys.iter().filter(|part| part.is_expression);
+        sources.extend(expressions.map(|part| &part.source).chain(&index.condition));
+    }
+    for source in sources {
+        if list_row_references(source)?.iter().any(|reference| reference.name == key.1) {
+            return Err(refuse(&format!("the whole row in {source}"), "Name its columns."));
         }
     }
     Ok(())

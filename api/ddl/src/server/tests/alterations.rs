@@ -71,7 +71,7 @@ fn a_trigger_that_is_enabled_again_has_its_condition() {
 fn a_new_column_captures_no_name_in_a_policy() {
     let script = "create policy own on sales using (exists (select 1 from shops where id = shop));
         alter table shops add column shop uuid";
-    assert!(render_after(&mut define_shop(), script).contains("where id = sales.shop"));
+    assert!(render_after(&mut define_shop(), script).contains("where id = \"sales\".shop"));
 }
 
 #[test]

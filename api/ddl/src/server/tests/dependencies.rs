@@ -91,12 +91,20 @@ fn a_change_is_refused_if_no_rewrite_keeps_the_meaning() {
 }
 
 #[test]
+fn a_check_cannot_read_the_whole_row() {
+    let check = "alter table tasks add check (to_json(tasks) is not null)";
+    expect_error("", check, FEATURE_NOT_SUPPORTED, "the whole row");
+}
+
+#[test]
 fn a_pinned_policy_keeps_its_native_filter() {
     let mut stored = define(
-        "create policy p on tasks for select
+        "alter table tasks add foreign key (team) references teams;
+         create policy p on tasks for select
            using (exists (select * from teams t where t.id = team and lead = auth.uid()))",
     );
     let plan = apply(&mut stored, "alter table teams add column team int");
+    assert!(!list_policies(&plan, "tasks").contains("$sql"));
     let change = find_change(&plan, "tasks");
     assert_eq!(change.before.as_ref().unwrap().policies, change.after.as_ref().unwrap().policies);
 }

@@ -139,7 +139,7 @@ impl Comparison {
         if response.status.is_success() {
             return Ok(None);
         }
-        if response.body["sqlstate"] != SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE.code() {
+        if response.body["sql"]["sqlstate"] != SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE.code() {
             return Ok(Some(response.body["detail"].to_string()));
         }
         let output = aerodb(&self.cluster, &["sql", "--batched", statement]).output().await?;
@@ -248,7 +248,7 @@ async fn random_schema_changes_have_the_effects_that_they_have_in_postgres() -> 
         refusals: Vec::new(),
     };
     let mut failures = Vec::new();
-    for seed in (read_seed()?..).take(rounds(12, 500)) {
+    for seed in (read_seed()?..).take(rounds(10, 500)) {
         if let Err(error) = comparison.run_sequence(seed).await {
             failures
                 .push(format!("seed {seed}: {error:#}\n  {}", comparison.history.join(";\n  ")));

@@ -179,10 +179,7 @@ async fn recipes_build_a_shop_that_compiles_and_enforces_its_rules() {
     }
     let [setup, appoint_manager] = commands[..] else { panic!("untested commands: {commands:?}") };
     // This test runs the equivalent, with installed packages and free ports.
-    assert_eq!(
-        setup,
-        "npm install @supabase/supabase-js\naerodb init\naerodb dev --project aerodb\n"
-    );
+    assert_eq!(setup, "npm install @supabase/supabase-js\naerodb init\naerodb start\n");
     std::os::unix::fs::symlink(&packages, app.locate("node_modules")).unwrap();
     let output = app.start(&[]).await;
     let call = output.split_once("createClient(").unwrap().1;

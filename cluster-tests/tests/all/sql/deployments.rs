@@ -110,9 +110,9 @@ async fn default_grants_open_unprotected_objects_only_if_the_key_is_explicit() -
         create function total() returns int language sql security definer as 'select 1';
         revoke execute on function total from public";
     project.write(SECOND, &format!("{}{exposing}", create("ledger")))?;
-    for command in [DEPLOY, "migration up"] {
-        let refusal = project.run(command, 1).await?;
-        assert_contains(&refusal, "closed: function total, table ledger, view all_posts");
+    for (command, exit_code) in [(DEPLOY, 1), ("migration up --dry-run", 0)] {
+        let output = project.run(command, exit_code).await?;
+        assert_contains(&output, "closed: function total, table ledger, view all_posts");
     }
     project.write(CONFIG, "api.auto_expose_new_tables = true")?;
     assert_contains(&project.run("deploy --dry-run", 0).await?, "rows are open");

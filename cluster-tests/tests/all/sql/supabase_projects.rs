@@ -101,12 +101,13 @@ async fn migrations_follow_the_config() -> Result<()> {
         (CONFIG, "api.schemas = ['public', 'shop']\nauth.email.enable_confirmations = true"),
         ("supabase/migrations/20250101000000_a.sql", &create("early")),
         ("supabase/migrations/20250102000000-undo.sql", "delete from early"),
+        ("supabase/migrations/20261030000000_b.sql", &create("late")),
     ])
     .await?;
     project.run("migration up --dry-run", 0).await?;
     assert_ne!(project.read_definitions().await?["postgres_rules"], true);
     project.run(UP, 0).await?;
-    assert_eq!(project.count("/api/early").await?, 1);
+    assert_eq!((project.count("/api/early").await?, project.count("/api/late").await?), (1, 0));
     assert!(!project.can_sign_up().await);
     for (config, schemas) in [
         ("", json!(["public"])),

@@ -19,6 +19,7 @@ use serde_json::{Value, json};
 
 pub(super) use self::authoring::{DiffCommand, diff_database};
 pub(crate) use self::check::{CheckCommand, check_project};
+use self::default_grants::{ExposureGuard, guard_exposure};
 pub(super) use self::deployment::SqlDeployment;
 pub(super) use self::development::DevMigrator;
 use self::files::{
@@ -33,7 +34,8 @@ use crate::shared::client::{ClusterClient, ConnectArgs};
 use crate::shared::exit::UserError;
 use crate::shared::local_node::{SUPABASE_DIRECTORY, find_project_directory};
 use crate::shared::output::{Align, CommandOutput, TextTable};
-use crate::tools::supabase_config::RemoteArgs;
+use crate::tools::postgres_rules::run_sql;
+use crate::tools::supabase_config::{REVOKE_DEFAULT_GRANTS, RemoteArgs};
 
 /// How long a request may take. One request checks all pending files, which can be hundreds.
 const CHECK_TIME: std::time::Duration = std::time::Duration::from_secs(600);
@@ -113,8 +115,7 @@ struct RunOptions {
     is_dry_run: bool,
     /// The statements that a dry run has skipped. The files are checked as if those had run.
     assumed: Vec<String>,
-    /// Whether the files must not depend on the omitted `api.auto_expose_new_tables`.
-    guards_default_grants: bool,
+    exposure_guard: ExposureGuard,
 }
 
 /// The migrations of the project in the working directory.
@@ -277,7 +278,7 @@ async fn apply_pending(
 ) -> anyhow::Result<Vec<String>> {
     let RunOptions { include_all, is_dry_run, .. } = *options;
     let mut applied = Vec::new();
-    let pending = loop {
+    let (pending, first_without_grants) = loop {
         let pending = list_pending(session, files, include_all).await?;
         let current = session.read().await?.current.map(|current| current.version);
         if let Some(version) = current.filter(|it| files.iter().any(|file| file.version == *it))
@@ -305,10 +306,9 @@ async fn apply_pending(
         if checked.is_err() {
             check::print_all_refusals(session, files, &pending).await;
         }
-        let checked = checked?;
-        if options.guards_default_grants {
-            default_grants::refuse_new_exposure(session, planned, &checked).await?;
-        }
+        let mut checked = checked?;
+        let first_without_grants =
+            guard_exposure(options.exposure_guard, session, planned, &mut checked).await?;
         for notice in checked.notices {
             session.output.note(format!("WARNING:  {notice}"));
         }
@@ -320,7 +320,7 @@ async fn apply_pending(
                 session.output.note(format!("! migration {danger}"));
             }
         }
-        break pending;
+        break (pending, first_without_grants);
     };
     if is_dry_run {
         return Ok(list_versions(&pending));
@@ -330,6 +330,9 @@ async fn apply_pending(
         session.output.note(format!("took the snapshot {snapshot}"));
     }
     for file in &pending {
+        if first_without_grants.as_ref() == Some(&file.version) {
+            run_sql(session.client, REVOKE_DEFAULT_GRANTS).await?;
+        }
         session.output.note(format!("applying {}", file.label()));
         session.apply(file).await?;
     }

@@ -14,43 +14,67 @@ pub(super) const EXPOSURE_KEY: &str = "api.auto_expose_new_tables";
 /// Version 0.2.0 revoked the default grants before the first file from this day or later.
 const REVOCATION_DAY: &str = "20261030";
 
-/// Fails if `files` open an unprotected object that version 0.2.0 left closed. `checked` is the
-/// result of their check.
-pub(super) async fn refuse_new_exposure(
+const REMEDY: &str = "in config.jsonc or config.toml, set it to false to require a GRANT for new \
+                      objects, or to true to open them as the Supabase CLI does";
+
+/// What to do if default grants would open an unprotected object that version 0.2.0 left closed.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum ExposureGuard {
+    #[default]
+    Allow,
+    /// Revokes them as that version did, so that scripts with `migration up` keep working.
+    Revoke,
+    Refuse,
+}
+
+/// Returns the version of the file before which the default grants must be revoked, if any.
+/// `checked` is the check of `files`, and then becomes that with the revocation.
+pub(super) async fn guard_exposure(
+    guard: ExposureGuard,
     session: &MigrationSession<'_>,
     mut files: Vec<MigrationFile>,
-    checked: &MigrationStatus,
-) -> anyhow::Result<()> {
-    let Some(first) = files.iter().position(|file| file.is_dated_from(REVOCATION_DAY)) else {
-        return Ok(());
-    };
-    let error = UserError::failed(format!("{EXPOSURE_KEY} needs an explicit value")).remedy(
-        "in config.jsonc or config.toml, set it to false to require a GRANT for new \
-         objects, or to true to open them as the Supabase CLI does",
-    );
-    let Some(mut opened) = checked.unprotected.clone() else {
-        return Err(error.why("the cluster is too old to report what default grants open").into());
-    };
-    if opened.is_empty() {
-        return Ok(());
+    checked: &mut MigrationStatus,
+) -> anyhow::Result<Option<String>> {
+    if guard == ExposureGuard::Allow || checked.unprotected.as_ref().is_some_and(Vec::is_empty) {
+        return Ok(None);
     }
+    let Some(first) = files.iter().position(|file| file.is_dated_from(REVOCATION_DAY)) else {
+        return Ok(None);
+    };
+    let version = files[first].version.clone();
     files.insert(first, MigrationFile::of_configuration(REVOKE_DEFAULT_GRANTS.to_owned()));
     let revoked = session.send(&json!({ "action": "check", "files": files }), &files).await?;
+    let Some(why) = describe_exposure(checked, &revoked) else { return Ok(None) };
+    if guard == ExposureGuard::Refuse {
+        let error = UserError::failed(format!("{EXPOSURE_KEY} needs an explicit value"));
+        return Err(error.why(why).remedy(REMEDY).into());
+    }
+    session.output.note(format!(
+        "warning: {EXPOSURE_KEY} is omitted, and {why}. From {version} on, new objects need a GRANT"
+    ));
+    *checked = revoked;
+    Ok(Some(version))
+}
+
+/// What only the default grants open.
+fn describe_exposure(granted: &MigrationStatus, revoked: &MigrationStatus) -> Option<String> {
+    let Some(mut opened) = granted.unprotected.clone() else {
+        return Some("the cluster is too old to report what default grants open".to_owned());
+    };
     // The overloads of a function have equal entries, so each entry cancels only one.
-    for grant in revoked.unprotected.unwrap_or_default() {
-        if let Some(position) = opened.iter().position(|it| *it == grant) {
+    for grant in revoked.unprotected.iter().flatten() {
+        if let Some(position) = opened.iter().position(|it| it == grant) {
             opened.swap_remove(position);
         }
     }
     if opened.is_empty() {
-        return Ok(());
+        return None;
     }
     let objects = opened.iter().filter_map(|grant| Some(grant.rsplit_once(':')?.0));
     let objects = Vec::from_iter(objects.collect::<BTreeSet<_>>()).join(", ");
-    let why = format!(
+    Some(format!(
         "default grants would open what no policy protects, and AeroDB 0.2.0 left closed: {objects}"
-    );
-    Err(error.why(why).into())
+    ))
 }
 
 /// Whether the cluster lacks the default grants, although `files` do not change them.

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use aerodb_ddl::POSTGRES_RULES_ON;
 use anyhow::Context;
 
-use super::default_grants::{EXPOSURE_KEY, are_revoked_elsewhere};
+use super::default_grants::{EXPOSURE_KEY, ExposureGuard, are_revoked_elsewhere};
 use super::directory::{MigrationDirectory, SkippedFile};
 use super::files::{MigrationFile, read_seeds};
 use super::session::MigrationSession;
@@ -185,9 +185,14 @@ impl MigrationProject {
         }
         if self.rules != PostgresRules::Off {
             self.reconcile(&mut config);
-            options.guards_default_grants = !self.is_development
+            let is_guarded = !self.is_development
                 && config.exposes_new_tables.is_none()
                 && config.schemas.as_ref().is_none_or(|all| all.iter().any(|it| it == "public"));
+            options.exposure_guard = match self.scope {
+                _ if !is_guarded => ExposureGuard::Allow,
+                ConfigScope::Deployment => ExposureGuard::Refuse,
+                _ => ExposureGuard::Revoke,
+            };
         }
         let opening = if self.is_development {
             ApiOpening::Exact

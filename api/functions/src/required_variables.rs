@@ -101,7 +101,7 @@ fn is_optional(before: &str, after: &str) -> bool {
     }
 }
 
-/// Whether a read is assigned to a variable whose first use is optional, as in `if (dsn) init(dsn)`,
+/// Whether a read is stored in a variable whose first use is optional, as in `if (dsn) init(dsn)`,
 /// and that is never checked with `!dsn`.
 fn is_tested_later(before: &str, after: &str) -> bool {
     let is_name_char = |c: char| c.is_alphanumeric() || matches!(c, '_' | '$');

@@ -244,7 +244,9 @@ async fn local_node_admits_only_local_pages_and_calls_only_its_functions() {
     wait_for_body(&service, "/rest/v1/notes?id=eq.9", json!([{ "id": 9 }])).await;
     let count_refusals = || async {
         let failures = service.get("/admin/sql/failures").await?.body.to_string();
-        ensure!(failures.matches("is not a public IP address").count() == 2, "{failures}");
+        ensure!(failures.matches("is not a public IP address").count() == 1, "{failures}");
+        // The node serves its own URL, but the request carries no rights.
+        ensure!(failures.contains("401"), "{failures}");
         Ok(())
     };
     wait_until(DEADLINE, "two refused requests", count_refusals).await.unwrap();

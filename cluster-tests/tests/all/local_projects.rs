@@ -235,7 +235,8 @@ async fn local_node_admits_only_local_pages_and_calls_only_its_functions() {
     neighbor.set_nonblocking(true).unwrap();
     for url in [
         format!("http://host.docker.internal:{}/functions/v1/hook", app.port.port()),
-        format!("http://{}/rest/v1/notes", app.port.addr()),
+        // Only the public URL, which has 127.0.0.1, leads to the other routes.
+        format!("http://localhost:{}/rest/v1/notes", app.port.port()),
         format!("http://{}/functions/v1/hook", neighbor.local_addr().unwrap()),
     ] {
         let call = format!(r#"do $$ begin perform net.http_post('{url}', '{{"id":9}}'); end $$"#);

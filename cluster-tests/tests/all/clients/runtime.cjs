@@ -181,7 +181,7 @@ function bundled(code) {
   const folder = mkdtempSync(join(tmpdir(), "function-"))
   const file = join(folder, "index.ts")
   writeFileSync(file, code)
-  const input = ["packages", "imports", "builtins", "unicode", "source-map", "bundle"].map((name) => readFileSync(join(commands, `${name}.cjs`), "utf8"))
+  const input = ["packages", "import-map", "imports", "builtins", "unicode", "source-map", "bundle"].map((name) => readFileSync(join(commands, `${name}.cjs`), "utf8"))
   const { status, stdout, stderr } = spawnSync(process.execPath, ["-", file], { input: input.join(""), encoding: "utf8" })
   rmSync(folder, { recursive: true })
   assert.equal(status, 0, stderr)

@@ -236,6 +236,7 @@ async fn local_node_admits_only_local_pages_and_calls_only_its_functions() {
     for url in [
         format!("http://host.docker.internal:{}/functions/v1/hook", app.port.port()),
         // Only the public URL, which has 127.0.0.1, leads to the other routes.
+        format!("http://{}/rest/v1/notes", app.port.addr()),
         format!("http://localhost:{}/rest/v1/notes", app.port.port()),
         format!("http://{}/functions/v1/hook", neighbor.local_addr().unwrap()),
     ] {
@@ -245,7 +246,7 @@ async fn local_node_admits_only_local_pages_and_calls_only_its_functions() {
     wait_for_body(&service, "/rest/v1/notes?id=eq.9", json!([{ "id": 9 }])).await;
     let count_refusals = || async {
         let failures = service.get("/admin/sql/failures").await?.body.to_string();
-        ensure!(failures.matches("is not a public IP address").count() == 1, "{failures}");
+        ensure!(failures.matches("is not a public IP address").count() == 2, "{failures}");
         // The node serves its own URL, but the request carries no rights.
         ensure!(failures.contains("401"), "{failures}");
         Ok(())

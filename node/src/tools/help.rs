@@ -18,8 +18,10 @@ pub(crate) fn group_commands(command: Command) -> Command {
     let heading = command.get_styles().get_header();
     let literal = command.get_styles().get_literal();
     let mut lines = vec!["{about}\n\n{usage-heading} {usage}".to_owned()];
+    // Scripts find the commands between this heading and the next empty line.
+    lines.push(format!("\n{heading}Commands:{heading:#}"));
     for (title, names) in GROUPS {
-        lines.push(format!("\n{heading}{title}:{heading:#}"));
+        lines.push(format!(" {heading}{title}:{heading:#}"));
         for listed in names.split(' ').filter_map(|name| command.find_subcommand(name)) {
             let about = listed.get_about().map(ToString::to_string).unwrap_or_default();
             lines.push(format!("  {literal}{:<13}{literal:#}{about}", listed.get_name()));

@@ -35,7 +35,7 @@ pub(super) const CREATIONS: &[&str] = &[
     "create function <f>(<c> <number>) returns int stable security definer
        return (select count(*) from <t> where id <= <c>)::int",
     "create function <f>(<c> <number>) returns int stable security definer
-       begin atomic select max(<c>)::int from (select * from <t>) x; end",
+       begin atomic select max(<c> + 0)::int from (select * from <t>) x; end",
 ];
 
 pub(super) const CHANGES: &[&str] = &[

@@ -127,10 +127,12 @@ async fn scrub_makes_a_damaged_leader_hand_over_and_fetch_a_snapshot() {
     let mut group = RaftGroup::with_document(3).await;
     let id = group.leader().await.leader.unwrap();
     group.purge_log(id).await;
-    damage_tables(&group.dir(id).join("state"));
+    // Log maintenance reads the other tables, and a failed read fences the node at once.
+    damage_document_table(&group.dir(id));
     group.node(id).handle.start_scrub(id).await.unwrap();
     group.wait_for_fence(id).await;
-    assert!(!group.node(id).handle.is_leader(), "it hands over before it stops");
+    let reason = group.node(id).fence.reason();
+    assert!(!group.node(id).handle.is_leader(), "it stopped as the leader: {reason:?}");
 
     group.restart(id, |_| {}).await;
     assert!(!group.node(id).node.status().recovering, "it has kept its log and its vote");

@@ -2,8 +2,15 @@
 //! installed.
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let files = ["backup.proto", "command.proto", "log.proto", "peer.proto", "sql.proto"]
-        .map(|f| format!("proto/aerodb/v1/{f}"));
+    let files = [
+        "backup.proto",
+        "command.proto",
+        "log.proto",
+        "peer.proto",
+        "sql.proto",
+        "sql_catalog.proto",
+    ]
+    .map(|f| format!("proto/aerodb/v1/{f}"));
     for file in &files {
         println!("cargo:rerun-if-changed={file}");
     }
@@ -22,6 +29,14 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     config = config.boxed("aerodb.v1.CollectionInfo.collection").boxed("aerodb.v1.Refusal.sql");
     config = config.boxed("aerodb.v1.Command.cron_run").boxed("aerodb.v1.ChangeSettings.columns");
     config = config.boxed("aerodb.v1.Refusal.reason");
+    for record in [
+        "SqlTableSchema.declaration",
+        "SqlTableSchema.translation",
+        "SqlDefinitions.declaration",
+        "SqlDefinitions.file_translation",
+    ] {
+        config = config.boxed(format!("aerodb.v1.{record}"));
+    }
     config.compile_fds(descriptors)?;
     Ok(())
 }

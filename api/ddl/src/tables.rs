@@ -270,7 +270,7 @@ pub enum IntegerForm {
 }
 
 /// A foreign key.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct ForeignKey {
     /// The name of the constraint.
     pub name: String,
@@ -333,7 +333,7 @@ pub struct TableIndex {
 }
 
 /// A policy of row-level security.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct PolicyStatement {
     /// The name.
     pub name: String,

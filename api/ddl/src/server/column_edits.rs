@@ -18,7 +18,7 @@ use crate::definitions::names::name_field;
 const DEFAULT_BYTES_MAX: usize = 8 << 10;
 
 /// What one action of `ALTER TABLE` does to the set of columns.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub(super) enum ColumnEdit {
     /// The column as it was added. Later actions do not change what existing rows get.
     Add(SqlColumn),

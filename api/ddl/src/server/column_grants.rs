@@ -7,7 +7,7 @@ use super::render::{quote_key, quote_name};
 use crate::TableGrant;
 
 /// The columns on which each role has each operation. No set is empty.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct ColumnGrants(BTreeMap<(String, &'static str), BTreeSet<String>>);
 
 impl ColumnGrants {

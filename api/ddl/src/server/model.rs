@@ -1,9 +1,14 @@
 //! The definitions that DDL statements change. Functions and triggers are kept as their source.
 
+mod identities;
+mod objects;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use aerodb_proto::{SqlApiSettings, SqlFunctionSource, SqlSequenceBounds, SqlViewSource};
 use aerodb_sql::{SqlError, SqlResult};
+
+pub(super) use identities::{CatalogIdentities, ObjectName, ObjectPart, PartKind};
 
 use crate::definitions::names::{EXTENSIONS_SCHEMA, free_name, is_app_schema};
 use crate::definitions::tokens::tokenize;
@@ -24,7 +29,7 @@ pub(super) type StatementOrigin = Option<usize>;
 /// A schema, which is empty for all schemas, a role and a privilege.
 pub(super) type DefaultPrivilege = (String, String, &'static str);
 
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct DefinitionModel {
     /// The schemas besides `public`.
     pub(super) schemas: BTreeSet<String>,
@@ -75,6 +80,8 @@ pub(super) struct DefinitionModel {
     /// `CREATE TRIGGER` statements by collection.
     pub(super) triggers: BTreeMap<String, Vec<String>>,
     pub(super) service_triggers: Vec<String>,
+    /// IDs and comments. New objects have no IDs here yet; see [`Self::list_identities`].
+    pub(super) identities: CatalogIdentities,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -91,7 +98,7 @@ pub(super) enum ElementType {
     Named(ObjectKey),
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub(super) struct ModelDomain {
     pub(super) base: ColumnType,
     /// What stores an array of the domain.
@@ -101,7 +108,7 @@ pub(super) struct ModelDomain {
     pub(super) checks: Vec<ModelCheck>,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub(super) struct ModelSequence {
     pub(super) start: i64,
     pub(super) increment: i64,
@@ -112,7 +119,7 @@ pub(super) struct ModelSequence {
     pub(super) grants: Option<BTreeSet<(String, &'static str)>>,
 }
 
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct ModelTable {
     pub(super) columns: Vec<ModelColumn>,
     pub(super) primary_key: Vec<String>,
@@ -146,7 +153,7 @@ pub(super) struct ModelTable {
     pub(super) inexact_columns: BTreeSet<String>,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub(super) struct ModelColumn {
     pub(super) name: String,
     pub(super) column_type: ColumnType,
@@ -170,7 +177,7 @@ pub(super) enum ValueSource {
     Generated(String),
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub(super) struct ModelCheck {
     pub(super) name: String,
     pub(super) expression: String,
@@ -178,7 +185,7 @@ pub(super) struct ModelCheck {
     pub(super) is_unvalidated: bool,
 }
 
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct ModelIndex {
     pub(super) name: String,
     pub(super) keys: Vec<IndexKey>,

@@ -33,7 +33,7 @@ const INERT_ACTIONS: [&str; 6] = [
 ];
 
 /// How a table is partitioned.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct TablePartitioning {
     method: &'static str,
     /// The source of the columns or expressions.

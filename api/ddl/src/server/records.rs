@@ -97,6 +97,9 @@ pub(super) fn describe_definitions(model: &DefinitionModel) -> SqlDefinitions {
         sequence_usage: model.describe_sequence_usage(),
         unavailable: Default::default(),
         source: String::new(),
+        declaration: None,
+        identities: Vec::new(),
+        file_translation: None,
     }
 }
 
@@ -217,6 +220,9 @@ pub(super) fn describe_table(
         service_denials: list_service_denials(model, key, table),
         implied_keys: if model.postgres_rules { list_implied_keys(table) } else { Vec::new() },
         domain_columns: list_domain_columns(model, table),
+        declaration: None,
+        identities: Vec::new(),
+        translation: None,
     }
 }
 

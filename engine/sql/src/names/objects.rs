@@ -37,8 +37,10 @@ pub enum CatalogObject {
 /// A type in the signature of a function.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct InputType {
-    pub(crate) element: ObjectKey,
-    pub(crate) is_array: bool,
+    /// The type, or that of its elements. A built-in one is in `pg_catalog`.
+    pub element: ObjectKey,
+    /// Whether it is an array.
+    pub is_array: bool,
 }
 
 impl CatalogObject {

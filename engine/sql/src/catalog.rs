@@ -152,6 +152,12 @@ impl SqlCatalog {
         Ok(table)
     }
 
+    /// Puts `table` in the place of the table with the same name.
+    pub fn replace_table(&mut self, table: Arc<SqlTable>) -> SqlResult<Arc<SqlTable>> {
+        self.types.remove(&(table.definition.schema.clone(), table.definition.name.clone()));
+        self.share_table(table)
+    }
+
     /// Resolves a type as SQL writes it, such as `numeric(10,2)` or `public.mood[]`.
     pub fn parse_type(&self, source: &str) -> SqlResult<SqlType> {
         let tokens = tokenize(source)?;

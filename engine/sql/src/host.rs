@@ -416,6 +416,16 @@ pub trait SqlHost {
     /// [`SqlMeter::count_read`] for each row examined.
     fn scan(&mut self, request: &ScanRequest<'_>, meter: &mut SqlMeter) -> SqlResult<ScanPage>;
 
+    /// The system catalog for the definitions that the call runs with.
+    fn open_system_catalog(&mut self) -> SqlResult<Arc<dyn crate::system::SystemCatalog>> {
+        refuse!("reading the system catalog in this context", "Read it in a query or a function.")
+    }
+
+    /// Whether the caller can read redacted definitions without having the owner's rights.
+    fn can_list_definitions(&self) -> bool {
+        false
+    }
+
     /// Where to record scans, joins and sorts, if the call is being explained.
     fn profile(&mut self) -> Option<&mut crate::QueryProfile> {
         None

@@ -32,6 +32,7 @@ mod run;
 mod session;
 pub mod sqlstate;
 mod syntax;
+pub mod system;
 mod table;
 pub mod testing;
 mod value;
@@ -69,6 +70,7 @@ pub use table::{
 pub use value::collation::{build_sort_key, collate_text};
 pub use value::decimal::ExactDecimal;
 pub use value::json::JsonValue;
+pub use value::object_ids::ObjectClass;
 pub use value::structured::{StructuredType, StructuredValue};
 pub use value::time::TimeInterval;
 pub use value::types::{EnumType, RowType, SqlType, UNDECLARED_FIELDS};

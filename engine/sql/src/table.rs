@@ -101,6 +101,8 @@ pub struct SqlTable {
     pub(crate) sources: Vec<Option<ProgramSyntax>>,
     /// The check constraints, sorted by name, which is the order in which PostgreSQL tests them.
     pub(crate) checks: Vec<(String, ProgramSyntax)>,
+    /// Whether its rows come from the system catalog instead of the host.
+    pub(crate) is_system: bool,
 }
 
 impl SqlTable {
@@ -131,7 +133,12 @@ impl SqlTable {
         checks.sort_by(|a, b| a.0.cmp(&b.0));
         let field_types =
             row_type.fields.iter().map(|(_, field_type)| field_type.clone()).collect();
-        Ok(Self { definition, row_type, field_types, sources, checks })
+        Ok(Self { definition, row_type, field_types, sources, checks, is_system: false })
+    }
+
+    /// Declares a relation of a [`crate::system::SystemLibrary`].
+    pub fn new_system(definition: TableDefinition) -> SqlResult<Self> {
+        Ok(Self { is_system: true, ..Self::new(definition)? })
     }
 
     /// The column or undeclared field `name`.

@@ -17,7 +17,7 @@ use crate::catalog::policy::CollectionPolicies;
 use crate::catalog::schema::Schema;
 use crate::catalog::schema::versions::SchemaVersions;
 use crate::catalog::sql::{
-    BUCKETS_COLLECTION, OBJECTS_COLLECTION, SQL_COLLECTION, SchemaCache, SqlSchema,
+    BUCKETS_COLLECTION, CompiledSchema, OBJECTS_COLLECTION, SQL_COLLECTION, SchemaCache, SqlSchema,
 };
 use crate::document::date_time::InCollection;
 use crate::document::index::CompiledIndex;
@@ -94,6 +94,10 @@ impl Catalog {
 
     /// The compiled SQL definitions. The first call after a change compiles them.
     pub fn sql(&self) -> &Arc<SqlSchema> {
+        &self.compile_sql().schema
+    }
+
+    pub(crate) fn compile_sql(&self) -> &Arc<CompiledSchema> {
         self.sql.load(self.iter().map(|collection| &**collection), || self.sql_definitions())
     }
 

@@ -1,5 +1,7 @@
 //! Parses selections: `select=id,due:due_at,data->a->>b,author:users(name),amount.sum()`.
 
+use aerodb_engine::sql::interpreter::ScalarExpression;
+
 use super::{QuerySyntaxError, TableSchema, path, scan};
 
 /// Maximum nesting depth of embedded collections.
@@ -340,6 +342,10 @@ fn last_name(column: &str) -> &str {
 fn parse_type_name(text: &str) -> Result<String, QuerySyntaxError> {
     if text.is_empty() || !text.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_') {
         return Err(QuerySyntaxError::new(text, "the name of a type after `::`"));
+    }
+    // A cast to a type such as `regclass` would let a client list the names of all objects.
+    if ScalarExpression::parse_type(text).is_ok_and(|target| target.is_object_name()) {
+        return Err(QuerySyntaxError::new(text, "a type that does not read the system catalog"));
     }
     Ok(text.to_owned())
 }

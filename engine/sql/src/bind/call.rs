@@ -420,7 +420,7 @@ impl QueryBinder<'_> {
         if matches!(name.as_str(), "nextval" | "currval" | "setval")
             && let Some(first) = arguments.first_mut().filter(|it| it.result == SqlType::RELATION)
         {
-            *first = if first.kind == ExprKind::BuiltIn(&builtins::find_overloads("regclass")[0]) {
+            *first = if matches!(first.kind, ExprKind::Cast(SqlType::Text, _)) {
                 first.operands.remove(0)
             } else {
                 convert(first.clone(), &SqlType::Text)?
@@ -579,12 +579,17 @@ impl QueryBinder<'_> {
             }
             CallTarget::BuiltIn(function) => {
                 self.note_target(NameTarget::BuiltIn(function));
+                if matches!(function.body, FunctionBody::System(name) if name != "to_regclass") {
+                    self.note_system_catalog();
+                }
                 self.note_other_call(&call.name);
                 // No user-defined function can capture a built-in one in any other schema.
                 if !matches!(call.name.schema.as_deref(), None | Some("public")) {
                     return;
                 }
-                schema = Some(if function.is_extension { "extensions" } else { "pg_catalog" });
+                let is_extension =
+                    function.is_extension && !matches!(function.body, FunctionBody::System(_));
+                schema = Some(if is_extension { "extensions" } else { "pg_catalog" });
             }
         }
         let casts = chosen.parameters.iter().zip(types).map(|((_, declared, _), given)| {
@@ -604,7 +609,7 @@ impl QueryBinder<'_> {
         let (windows_before, first_read) = (self.count_window_calls(), self.read_slots.len());
         let (bound, returns_set) = self.resolve_call(call)?;
         if let ExprKind::BuiltIn(function) = bound.kind
-            && !matches!(function.body, FunctionBody::Scalar(_))
+            && function.combines_rows()
         {
             let mut aggregate = self.describe_aggregate(call, function, bound)?;
             self.check_aggregate_inputs(call, &aggregate, windows_before, first_read)?;

@@ -52,10 +52,9 @@ pub(super) fn convert(mut expr: BoundExpr, target: &SqlType) -> SqlResult<BoundE
         (ExprKind::Constant(SqlValue::Null), _) => {
             BoundExpr::constant(SqlValue::Null, target.clone())
         }
-        (_, SqlType::Unknown | SqlType::Text | SqlType::Varchar(_))
-            if *target == SqlType::RELATION =>
-        {
-            let lookup = ExprKind::BuiltIn(&crate::builtins::find_overloads("regclass")[0]);
+        // A name is looked up when the statement runs, with the caller's rights.
+        (_, SqlType::Unknown | SqlType::Varchar(_)) if target.has_object_names() => {
+            let lookup = ExprKind::Cast(SqlType::Text, target.clone());
             BoundExpr::new(lookup, vec![convert(expr, &SqlType::Text)?], target.clone())
         }
         (ExprKind::Constant(SqlValue::Text(text)), SqlType::Unknown) => {
@@ -106,9 +105,13 @@ fn find_comparison_type(a: &SqlType, b: &SqlType) -> Option<SqlType> {
     use SqlType::*;
     match (a, b) {
         (Json, _) | (_, Json) => None,
-        // Compare `regclass` with `text` by name, because the system catalog views that migrations
-        // query have names in place of OIDs.
-        (Text, other) | (other, Text) if *other == SqlType::RELATION => Some(Text),
+        // Compare a type such as `regtype` with `text` by name, because `pg_typeof` returns `text`.
+        (Text, other) | (other, Text) if other.is_object_name() => Some(Text),
+        (name, other) | (other, name)
+            if name.is_object_name() && name != other && !other.is_untyped() =>
+        {
+            SqlType::unify([&SqlType::OID, other])
+        }
         // Compare a schemaless field (`Dynamic`) as JSON, so that a document with another type in
         // the field does not fail the query.
         (Dynamic, other) | (other, Dynamic) if other.category().0 != TypeCategory::DateTime => {
@@ -180,6 +183,8 @@ fn bind_in_list(mut operands: Vec<BoundExpr>) -> SqlResult<BoundExpr> {
     };
     let common = if subject.result == SqlType::Dynamic {
         Some(SqlType::Dynamic)
+    } else if subject.result == SqlType::OID && unified.is_some() {
+        Some(SqlType::OID)
     } else {
         unified.filter(can_be_element)
     };
@@ -271,6 +276,9 @@ impl QueryBinder<'_> {
                 Ok(constant)
             }
             SyntaxExpr::Name(path, position) => {
+                if let Some(oid) = self.bind_trigger_relation(path)? {
+                    return Ok(oid);
+                }
                 let bound = match self.bind_name(path) {
                     Ok(bound) => bound,
                     Err(error) => {

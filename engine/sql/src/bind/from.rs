@@ -13,7 +13,7 @@ use super::expr::{compare, read_field, unify};
 use super::recorder::RecordedSource;
 use super::system_columns::SystemColumn;
 use super::{BoundRelation, NameScope, QueryBinder, describe_columns, find_column};
-use crate::builtins::{FunctionBody, text_query_type};
+use crate::builtins::text_query_type;
 use crate::limits::with_stack;
 use crate::plan::*;
 use crate::syntax::program::TRANSITION_TABLES;
@@ -110,7 +110,7 @@ impl QueryBinder<'_> {
     ) -> SqlResult<BoundRelation> {
         let base = self.allocate_slots(table.width() + 1)?;
         // Track the table for column privileges, unless a view reads it with its owner's rights.
-        if !self.view.as_owner {
+        if !self.view.as_owner && !table.is_system {
             self.field_uses.tables.push((base, table.clone()));
         }
         let relation = BoundRelation {
@@ -227,7 +227,7 @@ impl QueryBinder<'_> {
         if let Some(view) = catalog.find_view(name, self.path) {
             return self.bind_view(view, alias);
         }
-        let table = match catalog.find_table(name, self.path) {
+        let table = match catalog.find_readable_table(name, self.path) {
             Ok(table) => table,
             Err(error) => {
                 self.skip_unresolved(&name.name, error)?;
@@ -237,7 +237,11 @@ impl QueryBinder<'_> {
         let mut relation =
             self.allocate_table(table, alias.map_or(&name.name, |alias| &alias.name))?;
         relation.row_type = rename_fields(relation.row_type, alias)?;
-        self.system_columns.push((relation.marker, SystemColumn::RowKey));
+        if table.is_system {
+            self.note_system_catalog();
+        } else {
+            self.system_columns.push((relation.marker, SystemColumn::RowKey));
+        }
         // A locking clause such as `FOR UPDATE` covers the table that its `OF` names, or all tables
         // if it has no `OF`. A locked table is scanned as for an update.
         let is_locked =
@@ -312,9 +316,7 @@ impl QueryBinder<'_> {
                 self.resolve_call(call).map_err(|error| error.at(call.position))?;
             // Choose the column name for a scalar result, as PostgreSQL does.
             let column = match &bound.kind {
-                ExprKind::BuiltIn(function)
-                    if !matches!(function.body, FunctionBody::Scalar(_)) =>
-                {
+                ExprKind::BuiltIn(function) if function.combines_rows() => {
                     bail!("42803", "aggregate functions are not allowed in FROM")
                 }
                 ExprKind::BuiltIn(_) if call.name.name.contains("_array_elements") => {

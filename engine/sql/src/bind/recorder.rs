@@ -153,6 +153,12 @@ impl QueryBinder<'_> {
         }
     }
 
+    pub(super) fn note_system_catalog(&mut self) {
+        if let Some(recorder) = &mut self.recorder {
+            recorder.names.needs_system_catalog = true;
+        }
+    }
+
     pub(super) fn note_own_table(&mut self, key: &ObjectKey) {
         if let Some(item) = self.recorder.as_mut().and_then(|recorder| recorder.items.last_mut()) {
             item.key = Some(key.clone());
@@ -284,6 +290,9 @@ impl QueryBinder<'_> {
                     let column = CatalogObject::column(relation.key(), column);
                     self.note_object(column, NameForm::Untracked, *position);
                 }
+            }
+            TypeSyntax::BuiltIn(it) if it.is_object_name() && *it != SqlType::RELATION => {
+                self.note_system_catalog();
             }
             TypeSyntax::BuiltIn(_) => {}
         }

@@ -4,6 +4,8 @@
 
 use super::QueryBinder;
 use crate::plan::BoundExpr;
+use crate::syntax::program::TRANSITION_TABLES;
+use crate::system::RELATION_OID_FUNCTION;
 use crate::{SqlResult, SqlType, SqlValue};
 
 /// What a table's marker slot holds. That is the extra slot after its columns.
@@ -16,6 +18,27 @@ pub(super) enum SystemColumn {
 }
 
 impl QueryBinder<'_> {
+    /// Binds `path` if it is `TG_RELID` in a trigger function. That is not a variable, so that only
+    /// the triggers that use it need the system catalog.
+    pub(super) fn bind_trigger_relation(
+        &mut self,
+        path: &[String],
+    ) -> SqlResult<Option<BoundExpr>> {
+        if !matches!(path, [name] if name == "tg_relid") {
+            return Ok(None);
+        }
+        let program = self.program;
+        if program.find_variable(self.variable_scope, None, "tg_relid").is_some() {
+            return Ok(None);
+        }
+        let trigger_scope = program.find_variable(self.variable_scope, None, TRANSITION_TABLES);
+        let slots = ["tg_table_schema", "tg_table_name"]
+            .map(|name| program.find_variable(trigger_scope, None, name));
+        let [Some(schema), Some(table)] = slots else { return Ok(None) };
+        let arguments = vec![self.bind_variable(schema), self.bind_variable(table)];
+        self.call_built_in(RELATION_OID_FUNCTION, arguments).map(Some)
+    }
+
     /// Binds `path` if it names a system column of the nearest table that has it.
     pub(super) fn bind_system_column(&mut self, path: &[String]) -> SqlResult<Option<BoundExpr>> {
         let (column, result, qualifier) = match path {

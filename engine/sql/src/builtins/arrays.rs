@@ -14,10 +14,13 @@ fn contains_all(outer: &SqlValue, inner: &SqlValue) -> bool {
 
 /// Applies `describe` to the length of dimension `arguments[1]` of the array `arguments[0]`.
 /// Returns null if the array is empty or lacks that dimension.
-fn describe_dimension(arguments: &[SqlValue], describe: fn(usize) -> usize) -> SqlResult<SqlValue> {
+fn describe_dimension(
+    arguments: &[SqlValue],
+    describe: impl Fn(i64) -> i64,
+) -> SqlResult<SqlValue> {
     let at = usize::try_from(arguments[1].int()).ok().and_then(|number| number.checked_sub(1));
     let length = at.and_then(|at| arguments[0].list_dimensions().get(at).copied());
-    Ok(length.filter(|length| *length > 0).map_or(Null, |length| Int(describe(length) as i64)))
+    Ok(length.filter(|length| *length > 0).map_or(Null, |length| Int(describe(length as i64))))
 }
 
 fn generate_series(
@@ -101,7 +104,7 @@ pub(super) fn register(r: &mut FunctionRegistry) {
 
     r.add_accessor("[]", "T[], int8 -> T", |_, a| {
         a[0].require_one_dimension()?;
-        let at = usize::try_from(a[1].int()).ok().and_then(|index| index.checked_sub(1));
+        let at = usize::try_from(a[1].int().saturating_sub(a[0].lower_bound())).ok();
         Ok(at.and_then(|at| a[0].items().get(at)).cloned().unwrap_or_default())
     });
     // An internal operator that selects a subarray: `a[1][2]` uses it for `[1]`.
@@ -111,19 +114,23 @@ pub(super) fn register(r: &mut FunctionRegistry) {
         Ok(row.cloned().unwrap_or_default())
     });
     r.add_accessor("[:]", "T[], int8, int8 -> T[]", |_, a| {
-        let (start, end) = (
-            a[1].int().max(1) as usize - 1,
-            a[2].int().clamp(0, a[0].items().len() as i64) as usize,
-        );
+        let first = a[0].lower_bound();
+        let start = (a[1].int().max(first) - first) as usize;
+        let end = a[2].int().saturating_add(1 - first).clamp(0, a[0].items().len() as i64) as usize;
         Ok(SqlValue::array(a[0].items().get(start..end).unwrap_or_default().to_vec()))
     });
     r.add_accessor("cardinality", "T[] -> int4", |_, a| {
         Ok(Int(a[0].list_dimensions().iter().product::<usize>() as i64))
     });
-    r.add_accessor("array_length array_upper", "T[], int4 -> int4", |_, a| {
+    r.add_accessor("array_length", "T[], int4 -> int4", |_, a| {
         describe_dimension(a, std::convert::identity)
     });
-    r.add_accessor("array_lower", "T[], int4 -> int4", |_, a| describe_dimension(a, |_| 1));
+    r.add_accessor("array_lower", "T[], int4 -> int4", |_, a| {
+        describe_dimension(a, |_| a[0].lower_bound())
+    });
+    r.add_accessor("array_upper", "T[], int4 -> int4", |_, a| {
+        describe_dimension(a, |length| a[0].lower_bound() + length - 1)
+    });
     r.add("@>", "T[], T[] -> bool", |_, a| Ok(Bool(contains_all(&a[0], &a[1]))));
     r.add("<@", "T[], T[] -> bool", |_, a| Ok(Bool(contains_all(&a[1], &a[0]))));
     r.add("&&", "T[], T[] -> bool", |_, a| {
@@ -159,7 +166,11 @@ pub(super) fn register(r: &mut FunctionRegistry) {
         })
     });
     r.add_non_strict("array_position", "T[], T -> int4", |_, a| {
-        Ok(a[0].items().iter().position(|it| *it == a[1]).map_or(Null, |at| Int(at as i64 + 1)))
+        Ok(a[0]
+            .items()
+            .iter()
+            .position(|it| *it == a[1])
+            .map_or(Null, |at| Int(at as i64 + a[0].lower_bound())))
     });
     r.add_non_strict("array_to_string", "T[], text -> text; T[], text, text -> text", |c, a| {
         if a[0].is_null() || a[1].is_null() {
@@ -174,7 +185,7 @@ pub(super) fn register(r: &mut FunctionRegistry) {
         ))
     });
     r.add_non_strict("array_positions", "T[], T -> int4[]", |_, a| {
-        let found = (1..).zip(a[0].items()).filter(|(_, item)| **item == a[1]);
+        let found = (a[0].lower_bound()..).zip(a[0].items()).filter(|(_, item)| **item == a[1]);
         Ok(if a[0].is_null() { Null } else { SqlValue::array(found.map(|it| Int(it.0)).collect()) })
     });
     r.add_accessor("array_ndims", "T[] -> int4", |_, a| {
@@ -206,7 +217,8 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     r.add_non_strict("enum_last", "T -> T", |c, _| Ok(list_labels(c)?.pop().unwrap_or_default()));
     r.add("unnest", "T[] -> setof T", |_, a| Ok(a[0].clone()));
     r.add("generate_subscripts", "T[], int4 -> setof int4", |c, a| {
-        c.collect((1..=a[0].items().len() as i64).filter(|_| a[1].int() == 1).map(Int).map(Ok))
+        let count = if a[1].int() == 1 { a[0].items().len() } else { 0 };
+        c.collect((a[0].lower_bound()..).take(count).map(Int).map(Ok))
     });
     r.add(
         "generate_series",

@@ -28,7 +28,7 @@ fn draw_bytes<const N: usize>(context: &mut CallContext<'_, '_>) -> [u8; N] {
 }
 
 /// Counts the work and memory of parsing a qualified name against the call's limits.
-pub(super) fn charge_name(context: &mut CallContext<'_, '_>, name: &SqlValue) -> SqlResult<()> {
+fn charge_name(context: &mut CallContext<'_, '_>, name: &SqlValue) -> SqlResult<()> {
     /// Each byte of the name can become a token of this size.
     const TOKEN_BYTES: usize = 96;
     context.meter().spend(32 + name.str().len())?;

@@ -6,6 +6,7 @@
 //! - `T` is a type variable, `T[]` is an array of it, and `any` accepts any type.
 //! - `name: type = default` declares an optional parameter that can be passed by name.
 //! - `...` marks a variadic parameter.
+//! - `row a:int4 b:text` is a row type.
 //!
 //! The executor charges each call's work budget for the size of the arguments and the result. A
 //! function that can do more work, or build a larger value, must charge for that in advance.
@@ -62,6 +63,7 @@ pub(crate) use text_search::{read_text_query, text_query_type};
 use crate::catalog::SearchPath;
 use crate::plan::ValueComparison;
 use crate::syntax::tree::QualifiedName;
+use crate::system::{self, SystemFunction};
 use crate::{RowType, SessionZone, SqlMeter, SqlResult, SqlSession, SqlType, SqlValue};
 
 /// What a built-in function can access besides its arguments.
@@ -118,6 +120,8 @@ pub(crate) type ScalarBody = fn(&mut CallContext<'_, '_>, &[SqlValue]) -> SqlRes
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum FunctionBody {
     Scalar(ScalarBody),
+    /// A function of the system catalog, by its name.
+    System(&'static str),
     Aggregate(AggregateKind),
     Window(WindowKind),
 }
@@ -200,6 +204,11 @@ impl PartialEq for BuiltInFunction {
 }
 
 impl BuiltInFunction {
+    /// Whether it is an aggregate or a window function.
+    pub(crate) fn combines_rows(&self) -> bool {
+        matches!(self.body, FunctionBody::Aggregate(_) | FunctionBody::Window(_))
+    }
+
     /// Refuses infinite dates and timestamps, which can only be compared and bound a range.
     pub(crate) fn check_arguments(&self, arguments: &[SqlValue]) -> SqlResult<()> {
         if self.computes_with_time {
@@ -223,6 +232,14 @@ fn parse_pattern(text: &str) -> TypePattern {
         ("any", _) => TypePattern::Any,
         ("tsquery", _) => TypePattern::Exact(text_query_type()),
         (_, Some(exact)) => TypePattern::Exact(if name == text { exact } else { exact.to_array() }),
+        _ if let Some(fields) = text.strip_prefix("row ") => {
+            let fields = fields.split(' ').map(|field| {
+                let (name, type_name) = field.split_once(':').expect("a typed field");
+                (name.to_owned(), SqlType::from_name(type_name).expect("a known type"))
+            });
+            let row_type = RowType::new(fields.collect()).expect("a small row type");
+            TypePattern::Exact(SqlType::Row(row_type))
+        }
         _ => {
             // `entry TYPE` is a row of `key text, value TYPE`, as `jsonb_each` returns.
             let value =
@@ -249,9 +266,26 @@ fn parse_parameter(text: &'static str) -> BuiltInParameter {
 }
 
 #[derive(Default)]
-struct FunctionRegistry(BTreeMap<String, Vec<BuiltInFunction>>);
+pub(crate) struct FunctionRegistry(BTreeMap<String, Vec<BuiltInFunction>>);
 
 impl FunctionRegistry {
+    pub(crate) fn from_system_functions(functions: &[SystemFunction]) -> Self {
+        let mut registry = Self::default();
+        for function in functions {
+            let body = FunctionBody::System(function.name);
+            registry.register(function.name, function.signatures, body, |_| {});
+            for overload in registry.0.get_mut(function.name).into_iter().flatten() {
+                overload.is_strict = function.is_strict;
+                overload.is_extension = true;
+            }
+        }
+        registry
+    }
+
+    pub(crate) fn find(&self, name: &str) -> Option<&[BuiltInFunction]> {
+        self.0.get(name).map(Vec::as_slice)
+    }
+
     /// Registers each signature under each name. `adjust` overrides the default properties.
     ///
     /// A name with `json*` is registered for `jsonb` and for `json`, with the types in its
@@ -402,7 +436,7 @@ pub(crate) fn list_overloads() -> impl Iterator<Item = (&'static str, &'static B
 }
 
 pub(crate) fn find_overloads(name: &str) -> &'static [BuiltInFunction] {
-    REGISTRY.0.get(name).map_or(&[], Vec::as_slice)
+    REGISTRY.find(name).or_else(|| system::find_overloads(name)).unwrap_or_default()
 }
 
 /// The overloads of a possibly qualified name. Extensions are installed in `extensions` or

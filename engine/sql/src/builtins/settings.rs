@@ -52,7 +52,7 @@ fn read_setting(context: &mut CallContext<'_, '_>, arguments: &[SqlValue]) -> Sq
         }
         "timezone" => Some(context.zone().name().to_owned()),
         "session_replication_role" => Some("origin".to_owned()),
-        other => host.read_setting(other),
+        other => host.read_setting(other).or_else(|| crate::system::read_setting(other)),
     };
     match value {
         None if !arguments[1].is_true() => {

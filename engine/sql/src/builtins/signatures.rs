@@ -35,12 +35,8 @@ pub fn list_built_in_signatures() -> Vec<BuiltInSignature> {
         if !registered.starts_with(char::is_alphabetic) || registered.contains(' ') {
             continue;
         }
-        // For these two, `is_extension` only says whether an app can override them.
-        let is_extension = match registered {
-            "uuid_generate_v4" => true,
-            "to_regclass" => false,
-            _ => function.is_extension,
-        };
+        // An app cannot override this function, although it belongs to an extension.
+        let is_extension = function.is_extension || registered == "uuid_generate_v4";
         let default_schema = if is_extension { "extensions" } else { "pg_catalog" };
         let (schema, name) = registered.split_once('.').unwrap_or((default_schema, registered));
         let all = &function.parameters;
@@ -59,7 +55,7 @@ pub fn list_built_in_signatures() -> Vec<BuiltInSignature> {
                 result: name_type(&function.result),
                 returns_set: function.returns_set,
                 kind: match function.body {
-                    FunctionBody::Scalar(_) => "f",
+                    FunctionBody::Scalar(_) | FunctionBody::System(_) => "f",
                     FunctionBody::Aggregate(_) => "a",
                     FunctionBody::Window(_) => "w",
                 },

@@ -4,12 +4,25 @@
 use std::sync::Arc;
 
 use super::{ObjectKey, SearchPath, SqlCatalog, SqlFunction, expand_search_path};
-use crate::builtins;
 use crate::syntax::tree::{QualifiedName, TypeSyntax};
-use crate::{ColumnSource, SqlResult, SqlTable, SqlType, SqlView};
+use crate::{ColumnSource, SqlResult, SqlTable, SqlType, SqlView, builtins, system};
 
 impl SqlCatalog {
+    /// A table that can be written to.
     pub(crate) fn find_table(
+        &self,
+        name: &QualifiedName,
+        path: SearchPath<'_>,
+    ) -> SqlResult<&Arc<SqlTable>> {
+        let table = self.find_readable_table(name, path)?;
+        if table.is_system {
+            refuse!(format!("changing the system relation \"{name}\""), "Use a DDL statement.");
+        }
+        Ok(table)
+    }
+
+    /// A table, or else a system relation.
+    pub(crate) fn find_readable_table(
         &self,
         name: &QualifiedName,
         path: SearchPath<'_>,
@@ -22,7 +35,10 @@ impl SqlCatalog {
         if !self.has_postgres_rules || self.extensions.iter().any(|it| it == "pgsodium") {
             builtins::refuse_pgsodium_object(name)?;
         }
-        let table = expand_search_path(name, path).find_map(|key| self.tables.get(&key));
+        if let Some(table) = expand_search_path(name, path).find_map(|key| self.tables.get(&key)) {
+            return Ok(table);
+        }
+        let table = system::find_relation(name, path)?;
         table.ok_or_else(|| error!("42P01", "relation \"{name}\" does not exist"))
     }
 
@@ -72,30 +88,6 @@ impl SqlCatalog {
             .ok_or_else(|| error!("42P01", "relation \"{name}\" does not exist"))
     }
 
-    /// The first table, view, sequence or index of columns with this name on the path.
-    pub(crate) fn find_relation(
-        &self,
-        name: &QualifiedName,
-        path: SearchPath<'_>,
-        meter: &mut crate::SqlMeter,
-    ) -> SqlResult<Option<ObjectKey>> {
-        for key in expand_search_path(name, path) {
-            if self.tables.contains_key(&key)
-                || self.views.contains_key(&key)
-                || self.sequences.contains(&key)
-            {
-                return Ok(Some(key));
-            }
-            for table in self.tables.values().map(|it| &it.definition) {
-                meter.spend(1 + table.indexes.len())?;
-                if table.schema == key.0 && table.indexes.iter().any(|it| it.name == key.1) {
-                    return Ok(Some(key));
-                }
-            }
-        }
-        Ok(None)
-    }
-
     /// The overloads on the path. A function hides any with the same input types in later schemas.
     pub(crate) fn find_functions(
         &self,
@@ -135,6 +127,11 @@ impl SqlCatalog {
             TypeSyntax::Named(name, _) => {
                 let named = expand_search_path(name, path).find_map(|key| self.types.get(&key));
                 let named = named.or(builtins::http::find_type(name));
+                if named.is_none()
+                    && let Some(table) = system::find_relation(name, path)?
+                {
+                    return Ok(SqlType::Row(table.row_type.clone()));
+                }
                 named.cloned().ok_or_else(|| error!("42704", "type \"{name}\" does not exist"))
             }
             TypeSyntax::TypeOf(parts, _) => {
@@ -147,7 +144,7 @@ impl SqlCatalog {
                     let missing = || error!("42703", "column \"{column}\" does not exist");
                     return field.map(|field| field.1.clone()).ok_or_else(missing);
                 }
-                let table = self.find_table(&relation, path)?;
+                let table = self.find_readable_table(&relation, path)?;
                 table.find_field(column)?;
                 Ok(table
                     .row_type

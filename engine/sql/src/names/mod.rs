@@ -34,6 +34,8 @@ pub struct BoundNames {
     pub(crate) outputs: Vec<String>,
     /// The built-in and unknown functions that it calls, as they are written.
     pub(crate) other_calls: BTreeSet<ObjectKey>,
+    /// Whether it uses more of the system catalog than `regclass` and `to_regclass`.
+    pub needs_system_catalog: bool,
 }
 
 /// One resolved name or literal.

@@ -81,8 +81,13 @@ impl SqlSession<'_> {
             ..ScanRequest::new(&scan.table, &conditions.list)
         };
         let was_definer = self.set_definer(self.is_definer || scan.as_owner);
-        let rows =
-            self.speculate(frame, |it, _| it.host.estimate_rows(&request, rows_max, &mut it.meter));
+        let rows = self.speculate(frame, |it, _| {
+            if scan.table.is_system {
+                it.host.open_system_catalog()?.estimate_rows(&request).map(Some)
+            } else {
+                it.host.estimate_rows(&request, rows_max, &mut it.meter)
+            }
+        });
         self.set_definer(was_definer);
         // Cap the count at `rows_max`, because the host may be guessing beyond that bound.
         let Some(rows) = rows?.flatten().map(|rows| rows.min(rows_max)) else {

@@ -142,8 +142,8 @@ impl SqlSession<'_> {
                 _ => SqlValue::Null,
             },
             ExprKind::Cast(source, target) => {
-                let value =
-                    self.eval(frame, &operands[0])?.cast(source, target, &mut self.meter)?;
+                let value = self.eval(frame, &operands[0])?;
+                let value = self.cast_value(value, source, target, frame.path)?;
                 self.meter.charge_value(value)?
             }
             ExprKind::BuiltIn(function) => match operands {
@@ -298,9 +298,6 @@ impl SqlSession<'_> {
         arguments: &[SqlValue],
         result: &SqlType,
     ) -> SqlResult<SqlValue> {
-        let FunctionBody::Scalar(body) = function.body else {
-            bail!("42803", "an aggregate is not allowed here")
-        };
         if function.is_strict && arguments.iter().any(SqlValue::is_null) {
             return self.meter.spend(1).map(|()| SqlValue::Null);
         }
@@ -317,10 +314,18 @@ impl SqlSession<'_> {
         };
         self.meter.spend(function.steps + bytes / (BYTES_PER_STEP / 2))?;
         self.poll_interrupt()?;
-        match (
-            body(&mut CallContext { session: self, result, path }, arguments)?,
-            function.integer_result(),
-        ) {
+        let value = match function.body {
+            FunctionBody::Scalar(body) => {
+                body(&mut CallContext { session: self, result, path }, arguments)?
+            }
+            FunctionBody::System(name) => {
+                self.call_system_function(name, arguments, result, path)?
+            }
+            FunctionBody::Aggregate(_) | FunctionBody::Window(_) => {
+                bail!("42803", "an aggregate is not allowed here")
+            }
+        };
+        match (value, function.integer_result()) {
             (SqlValue::Int(number), Some(declared)) => {
                 crate::value::cast::check_integer(Some(number), declared)
             }

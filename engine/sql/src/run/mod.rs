@@ -236,7 +236,7 @@ impl SqlSession<'_> {
         target: &SqlType,
     ) -> SqlResult<SqlValue> {
         let (value, source) = self.evaluate(context, id)?;
-        value.cast(&source, target, &mut self.meter)
+        self.cast_value(value, &source, target, context.path)
     }
 
     fn eval_single(
@@ -273,7 +273,7 @@ impl SqlSession<'_> {
             // Cast strings in UTC, so that a default such as `'2024-01-01'` does not depend on the
             // session's time zone.
             let zone = (source == SqlType::Text).then(crate::SessionZone::default);
-            self.with_zone(zone, |session| value.cast(&source, target, &mut session.meter))
+            self.with_zone(zone, |session| session.cast_value(value, &source, target, None))
         });
         self.is_in_stored_expression = was_stored;
         value

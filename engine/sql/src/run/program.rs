@@ -394,7 +394,7 @@ impl SqlSession<'_> {
         for mut row in result.rows {
             let value =
                 if is_single { row.remove(0) } else { SqlValue::row(&result.row_type, row) };
-            let value = value.cast(&source, expected, &mut self.meter)?;
+            let value = self.cast_value(value, &source, expected, run.path)?;
             self.push_result(run, value)?;
         }
         Ok(())

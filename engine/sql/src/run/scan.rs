@@ -155,7 +155,11 @@ impl<'a> SqlSession<'a> {
         // In a definer view, switch to the owner's rights for the scan only. The functions that the
         // view calls still run with the caller's rights.
         let was_definer = self.set_definer(self.is_definer || scan.as_owner);
-        let page = self.host.scan(request, &mut self.meter);
+        let page = if scan.table.is_system {
+            self.scan_system_relation(request)
+        } else {
+            self.host.scan(request, &mut self.meter)
+        };
         self.set_definer(was_definer);
         let work = OperatorWork {
             runs: request.cursor.is_none().into(),

@@ -130,7 +130,9 @@ impl<'a> SqlSession<'a> {
                     FunctionBody::Window(WindowKind::Last) => {
                         argument(end - 1, 0).filter(|_| start < end).unwrap_or_default()
                     }
-                    FunctionBody::Aggregate(_) | FunctionBody::Scalar(_) => {
+                    FunctionBody::Aggregate(_)
+                    | FunctionBody::Scalar(_)
+                    | FunctionBody::System(_) => {
                         // While the frame only grows at its end, only the new rows are accumulated.
                         if accumulated.start != start {
                             (state, accumulated) = (AggregateState::default(), start..start);

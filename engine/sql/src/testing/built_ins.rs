@@ -63,7 +63,7 @@ impl BuiltInOverload {
 
 fn write_query(name: &str, function: &BuiltInFunction, arity: usize) -> Option<String> {
     let window = match function.body {
-        FunctionBody::Scalar(_) => return None,
+        FunctionBody::Scalar(_) | FunctionBody::System(_) => return None,
         FunctionBody::Aggregate(_) => "",
         FunctionBody::Window(_) => "over (order by n)",
     };

@@ -148,6 +148,14 @@ impl SqlValue {
                 let wrap = |it: u64| if digits == 32 { i64::from(it as i32) } else { it as i64 };
                 check_integer(number.map(wrap), target)?
             }
+            (Structured(_), To::Structured(StructuredType::ObjectId))
+                if let Some(oid) = self.as_oid() =>
+            {
+                Self::oid(oid)
+            }
+            (Structured(_), To::Int4 | To::Int8) if let Some(oid) = self.as_oid() => {
+                check_integer(Some(oid.into()), target)?
+            }
             (Citext(text), To::Text) => Text(text.clone()),
             (Bool(value), To::Text | To::Varchar(_)) => Self::parse(&value.to_string(), target)?,
             (Numeric(number), _) if target.is_integer() => {
@@ -215,7 +223,7 @@ impl SqlValue {
                     meter.check_memory(grown_bytes)?;
                     meter.spend(growth / BYTES_PER_STEP).map(|()| converted)
                 });
-                Self::array(items.collect::<SqlResult<_>>()?)
+                self.with_items(items.collect::<SqlResult<_>>()?)
             }
             (Row(from, values), To::Row(to)) => {
                 if from.fields.len() != to.fields.len() {

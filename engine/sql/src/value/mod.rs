@@ -7,6 +7,7 @@ mod date_input;
 pub(crate) mod decimal;
 mod dimensions;
 pub(crate) mod json;
+pub(crate) mod object_ids;
 pub(crate) mod range;
 pub(crate) mod stored;
 pub(crate) mod structured;
@@ -19,6 +20,7 @@ use std::cmp::Ordering;
 use std::ops::Deref;
 use std::sync::Arc;
 
+use self::object_ids::ArrayForm;
 use crate::{EnumType, ExactDecimal, JsonValue, RowType, StructuredValue, TimeInterval};
 
 /// The overhead that a list, and each of its items, counts for in the memory budget.
@@ -84,6 +86,7 @@ struct ListContent<T> {
     size: (usize, usize),
     /// The positions of the members of a `json` object, in their written order. Otherwise empty.
     order: Box<[usize]>,
+    form: ArrayForm,
 }
 
 impl<T> SharedList<T> {
@@ -91,7 +94,12 @@ impl<T> SharedList<T> {
         let size = items.iter().map(measure).fold((ITEM_BYTES, 1), |(bytes, depth), item| {
             (item.0.saturating_add(bytes).saturating_add(ITEM_BYTES), depth.max(item.1 + 1))
         });
-        Self(Arc::new(ListContent { items, size, order: Box::default() }))
+        Self(Arc::new(ListContent {
+            items,
+            size,
+            order: Box::default(),
+            form: ArrayForm::Ordinary,
+        }))
     }
 
     fn measure(&self) -> (usize, usize) {

@@ -11,7 +11,7 @@ use super::range::ValueRange;
 use super::text::{decode_hex, encode_hex};
 use super::time::{DateTimeInput, MINUTE, format_time};
 use super::zone::format_offset;
-use crate::{SqlResult, SqlType, SqlValue};
+use crate::{ObjectClass, SqlResult, SqlType, SqlValue};
 
 /// The maximum `n` of `char(n)`. It is small because padding is allocated before the memory budget
 /// is checked.
@@ -39,8 +39,8 @@ pub enum StructuredType {
     Point,
     /// `oid`, an unsigned integer that is written as a string in JSON.
     ObjectId,
-    /// `regclass`, which no column can have.
-    Relation,
+    /// A type such as `regclass`: an OID that is printed as a name. No column can have it.
+    ObjectName(ObjectClass),
     /// `tsvector`.
     TextVector,
     /// `int4range`.
@@ -66,7 +66,7 @@ pub struct StructuredValue {
     pub(crate) parts: Vec<SqlValue>,
 }
 
-const TYPE_NAMES: [(&str, StructuredType); 19] = [
+const TYPE_NAMES: [(&str, StructuredType); 24] = [
     ("bit", StructuredType::Bits(1)),
     ("character", StructuredType::Char(Some(1))),
     ("char", StructuredType::Char(Some(1))),
@@ -78,7 +78,12 @@ const TYPE_NAMES: [(&str, StructuredType); 19] = [
     ("timetz", StructuredType::TimeTz),
     ("point", StructuredType::Point),
     ("oid", StructuredType::ObjectId),
-    ("regclass", StructuredType::Relation),
+    ("regclass", StructuredType::ObjectName(ObjectClass::Relation)),
+    ("regtype", StructuredType::ObjectName(ObjectClass::Type)),
+    ("regproc", StructuredType::ObjectName(ObjectClass::Function)),
+    ("regprocedure", StructuredType::ObjectName(ObjectClass::Signature)),
+    ("regnamespace", StructuredType::ObjectName(ObjectClass::Schema)),
+    ("regrole", StructuredType::ObjectName(ObjectClass::Role)),
     ("tsvector", StructuredType::TextVector),
     ("int4range", StructuredType::Int4Range),
     ("int8range", StructuredType::Int8Range),
@@ -124,8 +129,8 @@ impl StructuredType {
             Self::Point => parse_point(trimmed),
             // Never parse a `regclass` from a string. Functions put these values into dynamic SQL,
             // so only a catalog lookup may create one.
-            Self::Relation => {
-                refuse!("this conversion to regclass", "Cast one name with ::regclass.")
+            Self::ObjectName(_) => {
+                refuse!(format!("this conversion to {}", self.name()), "Use an explicit cast.")
             }
             Self::ObjectId => return parse_object_id(text),
             range => return ValueRange::parse(trimmed, range)?.into_value(range),

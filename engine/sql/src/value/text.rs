@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::cast::check_integer;
 use super::dimensions::DIMENSIONS_MAX;
+use super::object_ids::ArrayForm;
 use super::time::{self, DAY, DateTimeInput};
 use crate::{
     ConversionCharge, ExactDecimal, JsonValue, RowType, SqlResult, SqlType, SqlValue, TimeInterval,
@@ -109,7 +110,17 @@ impl fmt::Display for SqlValue {
             }
             Self::Structured(value) => f.write_str(&value.text),
             Self::Enum(enum_type, index) => f.write_str(&enum_type.labels[*index]),
-            Self::Array(items) => write_items(f, items, true),
+            Self::Array(items) => match items.0.form {
+                ArrayForm::Ordinary => write_items(f, items, true),
+                ArrayForm::Vector => {
+                    let printed: Vec<_> = items.iter().map(Self::to_string).collect();
+                    f.write_str(&printed.join(" "))
+                }
+                ArrayForm::ZeroBased => {
+                    write!(f, "[0:{}]=", items.len() - 1)?;
+                    write_items(f, items, true)
+                }
+            },
             Self::Row(_, values) => write_items(f, values, false),
         }
     }

@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use crate::limits::{COLUMNS_MAX, ROW_TYPE_WEIGHT_MAX, too_complex};
-use crate::{SqlResult, SqlValue, StructuredType};
+use crate::{ObjectClass, SqlResult, SqlValue, StructuredType};
 
 /// The name of the `jsonb` column that holds the undeclared fields of a schemaless collection.
 pub const UNDECLARED_FIELDS: &str = "*";
@@ -147,7 +147,8 @@ pub(crate) enum TypeCategory {
 
 impl SqlType {
     pub(crate) const NUMERIC: Self = Self::Numeric(None);
-    pub(crate) const RELATION: Self = Self::Structured(StructuredType::Relation);
+    pub(crate) const RELATION: Self =
+        Self::Structured(StructuredType::ObjectName(ObjectClass::Relation));
     /// `tsvector`. Without `aerodb.postgres_rules`, that name stands for `text`.
     pub const TEXT_VECTOR: Self = Self::Structured(StructuredType::TextVector);
 
@@ -250,6 +251,7 @@ impl SqlType {
 
     /// Whether a value converts to `target` in `context`.
     pub(crate) fn casts_to(&self, target: &Self, context: CastContext) -> bool {
+        use StructuredType::{ObjectId, ObjectName};
         use {CastContext::*, SqlType::*};
         let ((from, from_rank), (to, to_rank)) = (self.category(), target.category());
         let needed = match (self, target) {
@@ -262,9 +264,15 @@ impl SqlType {
             (Structured(StructuredType::Inet), Structured(StructuredType::Cidr))
             | (TimestampTz, Structured(StructuredType::TimeTz))
             | (Structured(StructuredType::TimeTz), Time) => Assignment,
-            (Int2 | Int4 | Int8, Structured(StructuredType::ObjectId)) => Implicit,
-            (Structured(StructuredType::ObjectId), Int4 | Int8) => Assignment,
-            (Text | Varchar(_), Structured(StructuredType::Relation)) => Implicit,
+            (Int2 | Int4 | Int8, Structured(ObjectId | ObjectName(_)))
+            | (Structured(ObjectId), Structured(ObjectName(_)))
+            | (Structured(ObjectName(_)), Structured(ObjectId))
+            | (Text | Varchar(_), Structured(ObjectName(ObjectClass::Relation))) => Implicit,
+            (
+                Structured(ObjectName(ObjectClass::Function | ObjectClass::Signature)),
+                Structured(ObjectName(ObjectClass::Function | ObjectClass::Signature)),
+            ) => Implicit,
+            (Structured(ObjectId | ObjectName(_)), Int4 | Int8) => Assignment,
             (Record, Row(_)) | (_, Dynamic) => Assignment,
             (Row(a), Row(b)) => {
                 let mut pairs = a.fields.iter().zip(&b.fields);

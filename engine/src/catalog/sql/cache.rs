@@ -4,25 +4,43 @@ use std::fmt;
 use std::sync::{Arc, OnceLock};
 
 use aerodb_proto::{Collection, Index, IndexState, Schema, SqlDefinitions};
+use aerodb_sql::SqlResult;
+use aerodb_sql::system::SystemCatalog;
 use parking_lot::Mutex;
 
+use super::system::{CatalogSources, describe_catalog};
 use super::{BUCKETS_COLLECTION, OBJECTS_COLLECTION, SqlSchema};
 use crate::catalog::credential::USERS;
 use crate::catalog::is_system;
 
 /// A schema and what it was compiled from.
-struct CompiledSchema {
+pub(crate) struct CompiledSchema {
     collections: Vec<Collection>,
     definitions: SqlDefinitions,
-    schema: Arc<SqlSchema>,
+    pub(crate) schema: Arc<SqlSchema>,
+    system: OnceLock<SqlResult<Arc<dyn SystemCatalog>>>,
+}
+
+impl CompiledSchema {
+    /// The content of `pg_catalog`. Like the schema, it is built once, at its first use.
+    pub(crate) fn open_system_catalog(&self) -> SqlResult<Arc<dyn SystemCatalog>> {
+        let describe = || {
+            describe_catalog(&CatalogSources {
+                collections: self.collections.iter().filter(|it| !is_system(&it.name)).collect(),
+                definitions: &self.definitions,
+                schema: &self.schema,
+            })
+        };
+        self.system.get_or_init(describe).clone()
+    }
 }
 
 /// The SQL schema of one catalog.
 #[derive(Clone, Default)]
 pub(crate) struct SchemaCache {
-    current: OnceLock<Arc<SqlSchema>>,
+    current: OnceLock<Arc<CompiledSchema>>,
     /// The most recent compilation, shared by all versions of the catalog.
-    latest: Arc<Mutex<Option<CompiledSchema>>>,
+    latest: Arc<Mutex<Option<Arc<CompiledSchema>>>>,
 }
 
 impl SchemaCache {
@@ -36,7 +54,7 @@ impl SchemaCache {
         &self,
         collections: impl Iterator<Item = &'c Collection>,
         definitions: impl FnOnce() -> Option<&'c SqlDefinitions>,
-    ) -> &Arc<SqlSchema> {
+    ) -> &Arc<CompiledSchema> {
         self.current.get_or_init(|| {
             let collections: Vec<_> = collections.filter_map(extract_inputs).collect();
             let empty = SqlDefinitions::default();
@@ -46,13 +64,14 @@ impl SchemaCache {
                 && latest.collections == collections
                 && latest.definitions == *definitions
             {
-                return latest.schema.clone();
+                return latest.clone();
             }
             let previous = latest.as_ref().map(|latest| &*latest.schema);
             let schema = Arc::new(SqlSchema::compile(&collections, definitions, previous));
             let definitions = definitions.clone();
-            *latest = Some(CompiledSchema { collections, definitions, schema: schema.clone() });
-            schema
+            let compiled =
+                CompiledSchema { collections, definitions, schema, system: OnceLock::new() };
+            latest.insert(Arc::new(compiled)).clone()
         })
     }
 }

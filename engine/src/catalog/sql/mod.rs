@@ -12,18 +12,20 @@ pub(crate) mod row_layout;
 pub(crate) mod rows;
 pub(crate) mod schema;
 pub(crate) mod service_views;
+mod system;
 pub(crate) mod tables;
 pub(crate) mod typed_column;
 pub(crate) mod user_rows;
 pub(crate) mod vault;
 
-pub(crate) use cache::SchemaCache;
+pub(crate) use cache::{CompiledSchema, SchemaCache};
 pub use column_differences::{ColumnDifference, ColumnDifferenceKind, compare_columns};
 pub use cron_jobs::{CRON_JOBS, CRON_JOBS_MAX, CRON_RUNS, CronJob, JobSchedule};
 pub use errors::{SQL_ERROR, from_refusal, to_failure, to_refusal};
 pub use migration_history::{MIGRATION_LEDGER_ID, MIGRATIONS};
 pub use row_layout::{DEFINITIONS_DIFFER, RowLayout};
 pub use schema::{DefinitionProblem, SqlSchema};
+pub use system::{CatalogProvider, CatalogSources, install_catalog_provider};
 pub use tables::{MappedTable, TableKind};
 pub use typed_column::{TypedColumn, translate_like};
 pub(crate) use user_rows::{

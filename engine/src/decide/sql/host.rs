@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use aerodb_proto::{NewDocument, Refusal, RunSql};
+use aerodb_sql::system::SystemCatalog;
 use aerodb_sql::{
     CascadeAction, ErrorKind, HttpRequest, RowOperation, ScanPage, ScanRequest, SqlCaller,
     SqlError, SqlHost, SqlMeter, SqlResult, SqlTable, SqlValue, StoredRow,
@@ -311,6 +312,10 @@ impl SqlHost for OverlayHost<'_, '_> {
 
     fn authorize_definer(&self) -> SqlResult<()> {
         self.writer.principal.map_or(Ok(()), sql::authorize_definer)
+    }
+
+    fn open_system_catalog(&mut self) -> SqlResult<std::sync::Arc<dyn SystemCatalog>> {
+        self.writer.overlay.catalog().compile_sql().open_system_catalog()
     }
 
     fn set_definer(&mut self, is_definer: bool) {

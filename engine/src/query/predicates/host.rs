@@ -7,6 +7,7 @@
 use std::cell::OnceCell;
 use std::sync::Arc;
 
+use aerodb_sql::system::SystemCatalog;
 use aerodb_sql::{
     ErrorKind, FieldUse, STORAGE_OPERATION_SETTING, ScanPage, ScanRequest, SqlCaller, SqlError,
     SqlHost, SqlMeter, SqlResult,
@@ -180,6 +181,10 @@ impl SqlHost for LookupHost<'_> {
         }
         let (catalog, scope) = (self.run.scans.catalog(), self.scope);
         sql::authorize_fields(catalog, &scope.schema, &scope.caller.who, uses)
+    }
+
+    fn open_system_catalog(&mut self) -> SqlResult<Arc<dyn SystemCatalog>> {
+        self.run.scans.catalog().compile_sql().open_system_catalog()
     }
 
     fn set_definer(&mut self, is_definer: bool) {

@@ -6,6 +6,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use aerodb_proto::{AuditScope, Collection, Refusal, RunSql, SqlDefinitions, SqlResults};
+use aerodb_sql::system::SystemCatalog;
 use aerodb_sql::{
     ErrorKind, RowOperation, ScanCursor, ScanPage, ScanPath, ScanRequest, ScanSearch, SearchKind,
     SqlCaller, SqlError, SqlHost, SqlLimits, SqlMeter, SqlResult, SqlTable,
@@ -356,6 +357,14 @@ impl SqlHost for ReadingHost<'_> {
 
     fn authorize_definer(&self) -> SqlResult<()> {
         sql::authorize_definer(self.context.who)
+    }
+
+    fn open_system_catalog(&mut self) -> SqlResult<Arc<dyn SystemCatalog>> {
+        self.view.catalog.compile_sql().open_system_catalog()
+    }
+
+    fn can_list_definitions(&self) -> bool {
+        self.context.who.is_read_only_key()
     }
 
     fn set_definer(&mut self, is_definer: bool) {

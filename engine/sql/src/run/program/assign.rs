@@ -167,7 +167,7 @@ impl SqlSession<'_> {
         source: &SqlType,
     ) -> SqlResult<SqlValue> {
         let Some(index) = target.index else {
-            return value.cast(source, target_type, &mut self.meter);
+            return self.cast_value(value, source, target_type, run.path);
         };
         let Some(element) = target_type.element() else {
             refuse!(format!("assigning to a subscript of {target_type}"), "Use jsonb_set.")
@@ -179,12 +179,15 @@ impl SqlSession<'_> {
             SqlValue::Null => bail!("22004", "array subscript in assignment must not be null"),
             _ => refuse!("an array whose first subscript is not 1", "Use array_append."),
         };
+        if current.lower_bound() != 1 {
+            refuse!("assigning to an element of a zero-based array", "Copy it with unnest.");
+        }
         current.require_one_dimension()?;
         let length = current.items().len().max(at + 1);
         self.meter.reserve(length * size_of::<SqlValue>())?;
         let mut items = current.items().to_vec();
         items.resize(length, SqlValue::Null);
-        items[at] = value.cast(source, element, &mut self.meter)?;
+        items[at] = self.cast_value(value, source, element, run.path)?;
         Ok(SqlValue::array(items))
     }
 }

@@ -1,0 +1,232 @@
+//! The interface to PostgreSQL's system catalog: `pg_catalog`, `information_schema`, and functions
+//! such as `to_regclass`. The interpreter knows none of their content.
+//!
+//! The [`SystemLibrary`] declares the relations and functions. Like the registry of built-in
+//! functions, it is the same for every database. A [`SystemCatalog`] has the rows for one version
+//! of the definitions, and comes from [`crate::SqlHost::open_system_catalog`].
+
+use std::sync::{Arc, OnceLock};
+
+use crate::builtins::{BuiltInFunction, FunctionRegistry};
+use crate::catalog::{SearchPath, expand_search_path};
+use crate::syntax::tree::QualifiedName;
+use crate::{
+    ScanPage, ScanRequest, SqlMeter, SqlResult, SqlSession, SqlTable, SqlType, SqlValue,
+    StructuredType,
+};
+
+/// The schemas of the system relations.
+pub const SYSTEM_SCHEMAS: [&str; 2] = ["pg_catalog", "information_schema"];
+
+/// The function that computes `TG_RELID` from the schema and the name of a table.
+pub const RELATION_OID_FUNCTION: &str = "pg_catalog.tg_relid";
+
+/// A function that [`SystemCatalog::call`] implements. An app's own function with the same
+/// signature takes precedence.
+#[derive(Clone, Copy, Debug)]
+pub struct SystemFunction {
+    /// The name, with its schema unless that is `pg_catalog`.
+    pub name: &'static str,
+    /// The overloads, such as `oid -> text; oid, bool -> text`.
+    pub signatures: &'static str,
+    /// Whether a null argument gives null.
+    pub is_strict: bool,
+}
+
+/// Declares the system relations and functions.
+pub trait SystemLibrary: Sync {
+    /// The relation with this name. Fails for one that only PostgreSQL has.
+    fn find_relation(&self, schema: &str, name: &str) -> SqlResult<Option<&Arc<SqlTable>>>;
+
+    /// All functions.
+    fn list_functions(&self) -> Vec<SystemFunction>;
+
+    /// The value of a constant setting, such as `server_version`.
+    fn read_setting(&self, name: &str) -> Option<&str>;
+}
+
+/// The content of the system relations for one version of the definitions. It checks the caller's
+/// rights, and charges for its work regardless of what it has cached.
+pub trait SystemCatalog: Send + Sync {
+    /// Reads rows of a system relation.
+    fn scan(
+        &self,
+        request: &ScanRequest<'_>,
+        context: &mut SystemContext<'_, '_>,
+    ) -> SqlResult<ScanPage>;
+
+    /// How many rows a scan would examine.
+    fn estimate_rows(&self, request: &ScanRequest<'_>) -> SqlResult<usize>;
+
+    /// Calls a [`SystemFunction`]. A cast to a type such as `regclass` calls the function with the
+    /// name of that type, and passes `text` or an `oid`. A set is returned as an array.
+    fn call(
+        &self,
+        name: &str,
+        arguments: &[SqlValue],
+        result: &SqlType,
+        context: &mut SystemContext<'_, '_>,
+    ) -> SqlResult<SqlValue>;
+}
+
+/// How much of the source text of definitions the running code can read. It can contain secrets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SourceAccess {
+    /// Nothing.
+    Denied,
+    /// The text without literals and comments.
+    Redacted,
+    /// Everything.
+    Full,
+}
+
+/// The state of the session that reads a [`SystemCatalog`].
+pub struct SystemContext<'c, 'a> {
+    session: &'c mut SqlSession<'a>,
+    path: SearchPath<'c>,
+}
+
+impl SystemContext<'_, '_> {
+    /// The meter of the call.
+    pub fn meter(&mut self) -> &mut SqlMeter {
+        &mut self.session.meter
+    }
+
+    /// The search path, unless it is the default.
+    pub fn search_path(&self) -> Option<&[String]> {
+        self.path
+    }
+
+    /// The value of `current_user`.
+    pub fn role(&self) -> &str {
+        if self.session.is_definer { "postgres" } else { &self.session.host.caller().role }
+    }
+
+    /// What the running code can read of the source text of definitions.
+    pub fn source_access(&self) -> SourceAccess {
+        if self.session.is_definer || self.session.host.caller().is_owner {
+            SourceAccess::Full
+        } else if self.session.host.can_list_definitions() {
+            SourceAccess::Redacted
+        } else {
+            SourceAccess::Denied
+        }
+    }
+
+    /// Whether a user-defined function is running.
+    pub fn is_in_function(&self) -> bool {
+        self.session.call_depth > 0
+    }
+
+    /// Fails unless the current role has `USAGE` on `schema`.
+    pub fn authorize_schema(&self, schema: &str) -> SqlResult<()> {
+        self.session.authorize_schema(schema)
+    }
+}
+
+struct InstalledLibrary {
+    library: &'static dyn SystemLibrary,
+    functions: FunctionRegistry,
+}
+
+static INSTALLED: OnceLock<InstalledLibrary> = OnceLock::new();
+
+/// Makes the names of `library` known to all catalogs. Later calls have no effect.
+pub fn install_library(library: &'static dyn SystemLibrary) {
+    INSTALLED.get_or_init(|| InstalledLibrary {
+        library,
+        functions: FunctionRegistry::from_system_functions(&library.list_functions()),
+    });
+}
+
+pub(crate) fn find_overloads(name: &str) -> Option<&'static [BuiltInFunction]> {
+    INSTALLED.get()?.functions.find(name)
+}
+
+pub(crate) fn read_setting(name: &str) -> Option<String> {
+    INSTALLED.get()?.library.read_setting(name).map(str::to_owned)
+}
+
+/// The system relation `name`. Every search path includes `pg_catalog`.
+pub(crate) fn find_relation(
+    name: &QualifiedName,
+    path: SearchPath<'_>,
+) -> SqlResult<Option<&'static Arc<SqlTable>>> {
+    let Some(installed) = INSTALLED.get() else { return Ok(None) };
+    let implied = name.schema.is_none().then(|| "pg_catalog".to_owned());
+    for schema in implied.into_iter().chain(expand_search_path(name, path).map(|key| key.0)) {
+        if SYSTEM_SCHEMAS.contains(&schema.as_str())
+            && let Some(table) = installed.library.find_relation(&schema, &name.name)?
+        {
+            return Ok(Some(table));
+        }
+    }
+    Ok(None)
+}
+
+impl SqlSession<'_> {
+    pub(crate) fn scan_system_relation(
+        &mut self,
+        request: &ScanRequest<'_>,
+    ) -> SqlResult<ScanPage> {
+        let catalog = self.host.open_system_catalog()?;
+        catalog.scan(request, &mut SystemContext { session: self, path: None })
+    }
+
+    pub(crate) fn call_system_function(
+        &mut self,
+        name: &str,
+        arguments: &[SqlValue],
+        result: &SqlType,
+        path: SearchPath<'_>,
+    ) -> SqlResult<SqlValue> {
+        let catalog = self.host.open_system_catalog()?;
+        catalog.call(name, arguments, result, &mut SystemContext { session: self, path })
+    }
+
+    /// Converts a value. Unlike [`SqlValue::cast`], it can produce types such as `regclass`.
+    #[inline]
+    pub(crate) fn cast_value(
+        &mut self,
+        value: SqlValue,
+        source: &SqlType,
+        target: &SqlType,
+        path: SearchPath<'_>,
+    ) -> SqlResult<SqlValue> {
+        if target.has_object_names() && source != target {
+            return self.look_up_objects(value, source, target, path);
+        }
+        value.cast(source, target, &mut self.meter)
+    }
+
+    fn look_up_objects(
+        &mut self,
+        value: SqlValue,
+        source: &SqlType,
+        target: &SqlType,
+        path: SearchPath<'_>,
+    ) -> SqlResult<SqlValue> {
+        if value.is_null() {
+            return Ok(value);
+        }
+        if let SqlType::Structured(StructuredType::ObjectName(class)) = target {
+            let is_number = matches!(value, SqlValue::Int(_)) || value.as_oid().is_some();
+            let input = if is_number { SqlType::OID } else { SqlType::Text };
+            let argument = value.cast(source, &input, &mut self.meter)?;
+            return self.call_system_function(class.type_name(), &[argument], target, path);
+        }
+        let array = match value {
+            SqlValue::Array(_) => value,
+            other => other.cast(source, &SqlType::Text.to_array(), &mut self.meter)?,
+        };
+        array.require_one_dimension()?;
+        let element = target.element().unwrap_or(target);
+        let mut items = Vec::new();
+        for item in array.items() {
+            let object = self.look_up_objects(item.clone(), &SqlType::Unknown, element, path)?;
+            self.meter.retain(object.measure().0)?;
+            items.push(object);
+        }
+        Ok(array.with_items(items))
+    }
+}

@@ -1,0 +1,46 @@
+//! Connects `pg_catalog` and `information_schema` to the engine. Their content comes from the crate
+//! that understands SQL definitions, which depends on this one.
+
+use std::sync::{Arc, OnceLock};
+
+use aerodb_proto::{Collection, SqlDefinitions};
+use aerodb_sql::system::{SystemCatalog, SystemLibrary, install_library};
+use aerodb_sql::{SqlResult, contain_panics};
+
+use super::SqlSchema;
+use super::errors::unsupported;
+
+/// One version of the definitions.
+pub struct CatalogSources<'s> {
+    /// The user collections, with only the fields that SQL reads.
+    pub collections: Vec<&'s Collection>,
+    /// The definitions that belong to no collection.
+    pub definitions: &'s SqlDefinitions,
+    /// Their compiled form.
+    pub schema: &'s Arc<SqlSchema>,
+}
+
+/// Implements the system catalog.
+pub trait CatalogProvider: SystemLibrary {
+    /// Describes `sources`. The result must depend on nothing else.
+    ///
+    /// # Errors
+    /// When the stored definitions cannot be read.
+    fn describe(&self, sources: &CatalogSources<'_>) -> SqlResult<Arc<dyn SystemCatalog>>;
+}
+
+static PROVIDER: OnceLock<&'static dyn CatalogProvider> = OnceLock::new();
+
+/// Sets the provider of this process. Call it before an engine opens, because stored views can name
+/// system relations. Later calls have no effect.
+pub fn install_catalog_provider(provider: &'static dyn CatalogProvider) {
+    let installed: &'static dyn CatalogProvider = *PROVIDER.get_or_init(|| provider);
+    install_library(installed);
+}
+
+pub(super) fn describe_catalog(sources: &CatalogSources<'_>) -> SqlResult<Arc<dyn SystemCatalog>> {
+    let Some(provider) = PROVIDER.get() else {
+        return Err(unsupported("this binary has no system catalog", "Run the SQL on a node."));
+    };
+    contain_panics(|| provider.describe(sources))
+}

@@ -32,8 +32,9 @@ pub mod postgrest_query;
 pub mod project;
 pub mod rate_limits;
 pub mod readiness;
-pub mod redaction;
 pub mod request;
 pub mod slow_queries;
 pub mod sql;
 pub mod state;
+
+pub use aerodb_engine::sql::interpreter::redaction;

@@ -28,6 +28,7 @@ pub mod names;
 mod nfa_search;
 mod plan;
 mod profile;
+pub mod redaction;
 mod run;
 mod session;
 pub mod sqlstate;

@@ -10,6 +10,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use aerodb_engine::decide::CatalogPreview;
 use aerodb_engine::{Catalog, StateView};
 use aerodb_proto as proto;
 use prost::Message;
@@ -264,6 +265,11 @@ impl Handle {
     /// Reports all SQL that runs on this node to `observer`. Later calls have no effect.
     pub fn observe_sql(&self, observer: Arc<dyn aerodb_engine::sql::SqlObserver>) {
         self.node.storage.engine.observe_sql(observer);
+    }
+
+    /// Starts to compute the catalogs that a transaction's definitions would make of `view`.
+    pub fn preview_catalog(&self, view: Arc<StateView>) -> CatalogPreview {
+        CatalogPreview::begin(&self.node.storage.engine, view)
     }
 
     /// The collections, as far as this node knows.

@@ -4,6 +4,7 @@
 use aerodb_proto as proto;
 use proto::command::Op;
 use proto::operation::Action;
+use proto::sql_transaction_step::Action as StepAction;
 use proto::{Command, Refusal};
 
 use super::overlay::Overlay;
@@ -178,6 +179,14 @@ fn is_allowed(principal: &Principal, caller: &proto::Caller, command: &Command) 
         // Grants, and the caller's rights on each table, are checked while the SQL runs.
         Op::RunSql(run) => run.call.is_some() || run.is_generated || principal.is_developer(),
         Op::ChangeCatalog(change) => principal.is_developer() && is_sql_change(change),
+        Op::SqlTransaction(transaction) => {
+            principal.is_developer()
+                && transaction.steps.iter().all(|step| match &step.action {
+                    Some(StepAction::Define(change)) => is_sql_change(change),
+                    Some(StepAction::Run(_)) => true,
+                    None => false,
+                })
+        }
         Op::ApplyMigration(apply) => {
             principal.is_developer() && apply.catalog.as_ref().is_some_and(is_sql_change)
         }

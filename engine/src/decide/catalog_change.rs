@@ -29,6 +29,7 @@ use super::upkeep::DONE;
 use super::writer::OverlayWriter;
 use super::{OperationDecision, refusal, snapshots, sql_definitions, system};
 use changes::CatalogChanges;
+pub(super) use effects::CatalogEffects;
 
 /// Decides `command`. If it asks for a snapshot, the first attempt saves every collection that
 /// could lose data. If some of them turn out to be unchanged, the command is decided again with a
@@ -37,6 +38,27 @@ pub(super) fn change(
     writer: &mut OverlayWriter<'_>,
     command: &ChangeCatalog,
 ) -> Result<OperationDecision, DecideError> {
+    check_preconditions(writer, command)?;
+    let needs_snapshot = writer.snapshot_first;
+    let at_risk_ids = if needs_snapshot {
+        find_collections_at_risk(writer.overlay, command)
+    } else {
+        BTreeSet::new()
+    };
+    let (decision, changed) = change_after_snapshot(writer, command, &at_risk_ids)?;
+    if !needs_snapshot || changed == at_risk_ids {
+        return Ok(decision);
+    }
+    // Some collections did not change, so retry without them in the snapshot.
+    writer.overlay.discard();
+    Ok(change_after_snapshot(writer, command, &changed)?.0)
+}
+
+/// Checks the size of `command`, and that the state is the one that it was planned for.
+pub(super) fn check_preconditions(
+    writer: &OverlayWriter<'_>,
+    command: &ChangeCatalog,
+) -> Result<(), DecideError> {
     writer
         .overlay
         .require_level(proto::FEATURE_LEVEL_7, "An atomic change to multiple collections")?;
@@ -54,19 +76,18 @@ pub(super) fn change(
         sql_definitions::check_revision(writer.overlay, change)?;
         sql_definitions::check_empty_tables(writer.overlay, change)?;
     }
-    let needs_snapshot = writer.snapshot_first;
-    let at_risk_ids = if needs_snapshot {
-        find_collections_at_risk(writer.overlay, command)
-    } else {
-        BTreeSet::new()
-    };
-    let (decision, changed) = change_after_snapshot(writer, command, &at_risk_ids)?;
-    if !needs_snapshot || changed == at_risk_ids {
-        return Ok(decision);
-    }
-    // Some collections did not change, so retry without them in the snapshot.
-    writer.overlay.discard();
-    Ok(change_after_snapshot(writer, command, &changed)?.0)
+    Ok(())
+}
+
+/// Stages `command` as one step of a transaction, whose commit derives the effects and takes the
+/// snapshot. Returns the collections that the snapshot must cover.
+pub(super) fn stage_step(
+    writer: &mut OverlayWriter<'_>,
+    command: &ChangeCatalog,
+) -> Result<BTreeSet<u32>, DecideError> {
+    let mut at_risk = later_losses::find_collections(writer.overlay, command);
+    at_risk.extend(stage_changes(writer, command, &BTreeSet::new())?.at_risk);
+    Ok(at_risk)
 }
 
 /// Applies the catalog changes that end a restore. They were checked when the restore began.
@@ -115,6 +136,33 @@ fn change_after_snapshot(
     command: &ChangeCatalog,
     saved: &BTreeSet<u32>,
 ) -> Result<(OperationDecision, BTreeSet<u32>), DecideError> {
+    let changes = stage_changes(writer, command, saved)?;
+    let (effects, at_risk) = (changes.effects.into_effects(), changes.at_risk);
+    if effects.is_empty() && writer.overlay.staged_count() == 0 {
+        writer.overlay.discard();
+        let revision = writer.stamp.revision - 1;
+        return Ok((OperationDecision::Noop { revision, result: DONE }, at_risk));
+    }
+    let records: usize = effects.iter().map(Message::encoded_len).sum();
+    // An entry that is too large to replicate would block all writes.
+    let bytes = records + writer.overlay.staged_bytes();
+    let max = writer.limits.catalog_change_bytes_max;
+    if bytes > max {
+        let detail = format!(
+            "the changed collections, their snapshot and the documents total {bytes} bytes, which \
+             exceeds the limit of {max}: split the changes"
+        );
+        return Err(refusal("too_large", detail).into());
+    }
+    Ok((OperationDecision::Change { effects, result: DONE }, at_risk))
+}
+
+/// Stages a snapshot of the collections in `saved`, and then the changes and documents.
+fn stage_changes<'c>(
+    writer: &mut OverlayWriter<'_>,
+    command: &'c ChangeCatalog,
+    saved: &BTreeSet<u32>,
+) -> Result<CatalogChanges<'c>, DecideError> {
     let mut changes = CatalogChanges::new(command);
     let sql_change =
         find_sql_change(command).map(|change| (change, writer.overlay.catalog().sql().clone()));
@@ -145,22 +193,5 @@ fn change_after_snapshot(
             .map_err(|error| error.with_index_offset(command.changes.len()))?;
         changes.effects.extend(created);
     }
-    let (effects, at_risk) = (changes.effects.into_effects(), changes.at_risk);
-    if effects.is_empty() && writer.overlay.staged_count() == 0 {
-        writer.overlay.discard();
-        let revision = writer.stamp.revision - 1;
-        return Ok((OperationDecision::Noop { revision, result: DONE }, at_risk));
-    }
-    let records: usize = effects.iter().map(Message::encoded_len).sum();
-    // An entry that is too large to replicate would block all writes.
-    let bytes = records + writer.overlay.staged_bytes();
-    let max = writer.limits.catalog_change_bytes_max;
-    if bytes > max {
-        let detail = format!(
-            "the changed collections, their snapshot and the documents total {bytes} bytes, which \
-             exceeds the limit of {max}: split the changes"
-        );
-        return Err(refusal("too_large", detail).into());
-    }
-    Ok((OperationDecision::Change { effects, result: DONE }, at_risk))
+    Ok(changes)
 }

@@ -8,13 +8,21 @@
 //!    Otherwise it would have the same result now, so its documents get the current revision and
 //!    time, and are committed as one command.
 //!
+//! A run has one or more [steps](open_run). If these change [definitions], the run also has a
+//! [catalog](staged_catalog) to commit.
+//!
 //! After a conflict, the run can be retried under a *hold* ([`WriteHold`]), which makes conflicting
 //! writes wait. A run stores nothing, so it can be dropped at any time. The proposer in `raft`
 //! schedules the runs.
 
+mod builds;
+mod definitions;
 mod journal;
+mod open_run;
 mod read_set;
+mod staged_catalog;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
@@ -22,15 +30,14 @@ use aerodb_proto as proto;
 use aerodb_sql::SqlLimits;
 use prost::Message;
 use proto::command::Op;
-use proto::{Command, Effect, Outcome, Refusal, SystemCollection, outcome};
+use proto::{Command, Effect, Outcome, Refusal, outcome};
 
 use super::error::DecideError;
 use super::overlay::{Overlay, StagedWrites};
 use super::sql::SqlState;
 use super::writer::{CommitStamp, OverlayWriter};
 use super::{
-    CommandVerdict, Decider, OperationDecision, audit, caller, idempotency, quota, refusal, system,
-    without_bodies,
+    CommandVerdict, Decider, OperationDecision, audit, idempotency, quota, refusal, without_bodies,
 };
 use crate::base::limits::Limits;
 use crate::base::work::WorkMeter;
@@ -41,8 +48,11 @@ use crate::query::view::StateView;
 use crate::storage::error::Error;
 pub use journal::WriteHold;
 pub(super) use journal::WriteJournal;
+pub use open_run::CatalogPreview;
+use open_run::OpenRun;
 use read_set::ReadSet;
 pub(super) use read_set::RecordingSnapshot;
+use staged_catalog::StagedCatalog;
 
 /// The steps that each written document adds to the work limit of a run.
 const DOCUMENT_STEPS: u64 = 40_000;
@@ -58,9 +68,10 @@ pub(super) struct DetachedState {
     pub(super) snapshot: Arc<RecordingSnapshot>,
     pub(super) limits: Arc<Limits>,
     pub(super) sql_limits: SqlLimits,
-    /// The system collections that the run has created or extended. Their records contain the
-    /// revision, so the commit creates them again.
-    pub(super) ensured: Vec<SystemCollection>,
+    /// The tables whose rows are all in the overlay ([`Overlay::load_rows`]).
+    pub(super) loaded_tables: BTreeSet<u32>,
+    /// The size of those rows.
+    pub(super) loaded_bytes: usize,
     /// The size of the effects of the staged documents.
     pub(super) effect_bytes: usize,
 }
@@ -82,15 +93,13 @@ struct StagedRun {
     stamp: CommitStamp,
     writes: StagedWrites,
     sql: SqlState,
-    ensured: Vec<SystemCollection>,
-    /// The next free collection ID when the run began. The commit allocates from it again, so that
-    /// the collections in `ensured` get the IDs that the staged writes use.
-    next_collection_id: u32,
+    /// Set if the run has changed definitions, or created or extended a system collection.
+    catalog: Option<StagedCatalog>,
     result: outcome::Result,
     is_large: bool,
 }
 
-/// Whether the operation only writes documents, and so can run on the worker.
+/// Whether the operation can run on the worker.
 pub(super) fn can_detach(command: &Command) -> bool {
     matches!(
         command.op,
@@ -105,6 +114,7 @@ pub(super) fn can_detach(command: &Command) -> bool {
                 | Op::System(_)
                 | Op::Bulk(_)
                 | Op::RunSql(_)
+                | Op::SqlTransaction(_)
         )
     )
 }
@@ -127,20 +137,13 @@ impl DetachedRun {
         (now_ms, secret): (u64, [u8; 32]),
         is_cancelled: Arc<AtomicBool>,
     ) -> Result<Self, Error> {
-        let view = engine.view()?;
-        let (meta, catalog, snapshot) = view.share_state();
-        let mut decider = Decider::begin_at(engine.clone(), 0, meta, catalog);
-        decider.set_secret(secret);
-        let snapshot = Arc::new(RecordingSnapshot::new(snapshot, meta.revision, is_cancelled));
-        decider.overlay.detached = Some(Box::new(DetachedState {
-            view,
-            snapshot,
-            limits: decider.limits.clone(),
-            sql_limits: SqlLimits::DETACHED,
-            ensured: Vec::new(),
-            effect_bytes: 0,
-        }));
-        decider.run_detached(command, now_ms).map(Self)
+        let mut run = OpenRun::begin(engine, engine.view()?, now_ms, is_cancelled);
+        run.set_secret(secret);
+        let result = run.authorize(command).and_then(|()| match &command.op {
+            Some(Op::SqlTransaction(transaction)) => run.run_steps(command, transaction),
+            _ => run.run_command(command),
+        });
+        run.finish(result).map(Self)
     }
 
     /// Whether it exceeds the limits of an ordinary write. It then needs a log entry of its own,
@@ -178,75 +181,6 @@ impl Decider {
             }
             _ => false,
         }
-    }
-
-    /// Evaluates `command` on the worker, and collects its reads and staged writes for validation.
-    fn run_detached(mut self, command: &Command, now_ms: u64) -> Result<RunResult, Error> {
-        let time_ms = self.times.command_time_ms(now_ms, self.feature_level());
-        let stamp = CommitStamp { revision: self.revision + 1, time_ms };
-        let next_collection_id = self.overlay.next_collection_id();
-        let read = |result| {
-            let (revision, result) = (stamp.revision - 1, Some(result));
-            RunResult::Read(Outcome { revision, time_ms, result, ..Outcome::default() })
-        };
-        let principal = match caller::check(&self.overlay, command, now_ms)? {
-            Ok(principal) => principal,
-            Err(refusal) => return Ok(read(outcome::Result::Refusal(refusal))),
-        };
-        let may_be_large = may_write_large(principal.as_ref(), self.feature_level());
-        if may_be_large {
-            self.raise_size_limits();
-        }
-        let meter = WorkMeter::with_limit(self.limits.command_steps_max);
-        let evaluated = self.evaluate(command, principal.as_ref(), &meter, (time_ms, now_ms));
-        self.report_sql(command, principal.as_ref(), &meter);
-        let Some(state) = self.overlay.detached.take() else {
-            return Err(Error::Inconsistent("a detached run has lost its snapshot".into()));
-        };
-        let checked = evaluated.and_then(|decision| {
-            let result = decision.into_result();
-            check_entry_size(state.effect_bytes, &result, &self.limits)?;
-            Ok(result)
-        });
-        let result = match checked {
-            Ok(result) => result,
-            Err(DecideError::Failed(error)) => return Err(error),
-            Err(DecideError::Refused(refused)) if may_be_large => {
-                return Ok(read(outcome::Result::Refusal(recommend_batches(refused))));
-            }
-            Err(DecideError::Refused(refused)) => {
-                return Ok(read(outcome::Result::Refusal(refused)));
-            }
-        };
-        let count = self.overlay.staged_count();
-        if count == 0 && state.ensured.is_empty() && self.overlay.sql.audited_reads.is_empty() {
-            return Ok(read(result));
-        }
-        let mut reads = state.snapshot.take_reads();
-        // Written documents count as read, because apply stops the node if an effect names the
-        // wrong previous version.
-        for (collection, id, ..) in self.overlay.staged_documents() {
-            reads.add_document(collection, id);
-        }
-        let ordinary = self.engine.limits();
-        Ok(RunResult::Staged(Box::new(StagedRun {
-            reads,
-            stamp,
-            writes: self.overlay.take_staged(),
-            sql: std::mem::take(&mut self.overlay.sql),
-            ensured: state.ensured,
-            next_collection_id,
-            result,
-            is_large: count > ordinary.bulk_documents_max
-                || state.effect_bytes > ordinary.transaction_bytes_max,
-        })))
-    }
-
-    fn raise_size_limits(&mut self) {
-        self.limits = Arc::new(self.limits.for_large_write());
-        let Some(state) = &mut self.overlay.detached else { return };
-        state.limits = self.limits.clone();
-        state.sql_limits = SqlLimits::LARGE;
     }
 
     /// Validates `run` and commits it. If it conflicts, returns the hold that would have prevented
@@ -295,13 +229,21 @@ impl Decider {
         time_ms: u64,
     ) -> Result<OperationDecision, DecideError> {
         let stamp = CommitStamp { revision: self.revision + 1, time_ms };
-        let (overlay, mut effects) = (&mut self.overlay, Vec::new());
-        if !run.ensured.is_empty() {
-            overlay.set_next_collection_id(run.next_collection_id);
-        }
-        for declaration in &run.ensured {
-            effects.extend(system::ensure(overlay, declaration, stamp)?);
-        }
+        let mut writer = OverlayWriter {
+            overlay: &mut self.overlay,
+            stamp,
+            limits: &self.limits,
+            meter: &WorkMeter::with_limit(self.limits.command_steps_max),
+            caller: command.caller.as_ref(),
+            principal,
+            guard: None,
+            snapshot_first: command.snapshot_first,
+        };
+        let mut effects = match run.catalog {
+            Some(catalog) => catalog.install(&mut writer, run.stamp)?,
+            None => Vec::new(),
+        };
+        let overlay = &mut *writer.overlay;
         overlay.sql.adopt(run.sql);
         overlay.adopt_staged(run.writes, run.stamp, stamp)?;
         // Give the documents in the response their final revision and time too.
@@ -314,16 +256,6 @@ impl Decider {
                 document.body = body::restamp(&document.body, created_ms, stamp.into())?;
             }
         }
-        let mut writer = OverlayWriter {
-            overlay,
-            stamp,
-            limits: &self.limits,
-            meter: &WorkMeter::with_limit(self.limits.command_steps_max),
-            caller: command.caller.as_ref(),
-            principal,
-            guard: None,
-            snapshot_first: command.snapshot_first,
-        };
         effects.extend(audit::link_staged_entries(&mut writer)?);
         effects.extend(writer.collect_effects()?);
         if effects.is_empty() {
@@ -395,12 +327,4 @@ fn check_entry_size(
          limit of {max}"
     );
     Err(refusal("too_large", detail))
-}
-
-/// Adds advice about batch commands to a refusal that is about size.
-fn recommend_batches(mut refused: Refusal) -> Refusal {
-    if refused.code == "too_large" {
-        refused.detail = format!("{}. {BATCH_ADVICE}", refused.detail);
-    }
-    refused
 }

@@ -84,7 +84,7 @@ use crate::catalog::credential::Principal;
 use crate::engine::Engine;
 use crate::storage::error::Error;
 use detached::WriteJournal;
-pub use detached::{DetachedRun, WriteHold};
+pub use detached::{CatalogPreview, DetachedRun, WriteHold};
 use error::DecideError;
 use guard::PolicyGuard;
 pub use numbers::{
@@ -437,6 +437,11 @@ impl Decider {
             Op::EraseDroppedValues(step) => vacuum::erase_dropped_values(overlay, step, stamp)?,
             Op::RunSql(run) => sql::run(&mut writer, run, command)?,
             Op::ApplyMigration(apply) => migration::apply(&mut writer, apply, command)?,
+            Op::SqlTransaction(_) => {
+                overlay.require_level(proto::FEATURE_LEVEL_10, "A transaction with definitions")?;
+                // This code defers the command to the worker.
+                return Err(refusal("too_large", "the transaction needs a detached run").into());
+            }
         };
         let decision = overlay.sql.add_catalog_effects(decision);
         // The quotas of a detached run are checked at its commit.

@@ -6,6 +6,7 @@
 //! [`Overlay::commit`] makes them *pending*, and [`Overlay::discard`] drops them.
 
 mod changed_keys;
+mod definitions;
 mod documents;
 mod effects;
 mod outcomes;

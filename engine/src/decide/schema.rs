@@ -170,11 +170,8 @@ pub(super) fn change_settings(
         // References to integer IDs affect validation, so earlier results no longer count.
         after.schema_version = stamp.revision;
     }
-    let decision = indexes::replace_collection(overlay, after, stamp, cleared, effects)?;
-    if change.columns.is_some() {
-        overlay.upgrade_pending(before.id, stamp.revision)?;
-    }
-    Ok(decision)
+    overlay.upgrade_unapplied(&before, &after, stamp.revision)?;
+    indexes::replace_collection(overlay, after, stamp, cleared, effects)
 }
 
 /// The defaults that a command sets, or `None` if they are empty.
@@ -324,7 +321,7 @@ fn recheck_offender(
 }
 
 /// Records the progress of the check. `None` means that it has ended.
-fn record_progress(
+pub(super) fn record_progress(
     overlay: &mut Overlay,
     collection_id: u32,
     progress: Option<WalkProgress>,

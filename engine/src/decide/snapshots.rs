@@ -345,6 +345,16 @@ pub(super) fn prepend_effects(
     }
 }
 
+/// The collections in which the command changes or deletes many existing documents.
+pub(super) fn list_large_changes(overlay: &Overlay) -> Vec<u32> {
+    let mut changed: BTreeMap<u32, usize> = BTreeMap::new();
+    for collection in overlay.staged_replacements() {
+        *changed.entry(collection).or_default() += 1;
+    }
+    changed.retain(|_, count| *count >= overlay.limits().snapshot_documents_min);
+    changed.into_keys().collect()
+}
+
 /// Stages a snapshot before a command that changes or deletes many existing documents. If a large
 /// change is split into many commands, the first one's snapshot covers them all.
 pub(super) fn before_large_change(
@@ -354,15 +364,7 @@ pub(super) fn before_large_change(
     if !writer.snapshot_first || writer.overlay.staged_count() < documents_min {
         return Ok(Vec::new());
     }
-    let mut changed: BTreeMap<u32, usize> = BTreeMap::new();
-    for collection in writer.overlay.staged_replacements() {
-        *changed.entry(collection).or_default() += 1;
-    }
-    let mut changed: Vec<u32> = changed
-        .into_iter()
-        .filter(|(_, count)| *count >= documents_min)
-        .map(|(id, _)| id)
-        .collect();
+    let mut changed = list_large_changes(writer.overlay);
     if changed.is_empty() {
         return Ok(Vec::new());
     }

@@ -220,10 +220,17 @@ fn has_history(overlay: &Overlay, collection: &Collection) -> Result<bool, Decid
 
 /// Whether `collection` has documents. Pending deletions are ignored, so this errs towards true.
 fn has_documents(overlay: &Overlay, collection: &Collection) -> Result<bool, DecideError> {
-    let applied = overlay.snapshot();
-    let counts = state::collection_counts(&|key| applied.get(META, key), collection.id)?;
-    let mut pending = overlay.pending_since(collection.id, 0);
-    Ok(counts.documents > 0 || pending.any(|(_, document)| document.is_some()))
+    let id = collection.id;
+    let mut deleted = 0;
+    for (_, _, existed, exists) in overlay.staged_documents().filter(|staged| staged.0 == id) {
+        if exists {
+            return Ok(true);
+        }
+        deleted += u64::from(existed);
+    }
+    let mut pending = overlay.pending_since(id, 0);
+    Ok(overlay.count_applied(id)? > deleted
+        || pending.any(|(key, document)| document.is_some() && !overlay.is_staged(id, key)))
 }
 
 fn replace_definitions(

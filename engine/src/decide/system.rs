@@ -116,10 +116,6 @@ pub(super) fn ensure(
         });
     }
     overlay.catalog_mut().insert(collection.clone())?;
-    // A command on the worker thread records the declaration, so that its commit can repeat it.
-    if let Some(state) = &mut overlay.detached {
-        state.ensured.push(declaration.clone());
-    }
     let kind = match is_new {
         true => Kind::CreateCollection(collection),
         false => {

@@ -8,7 +8,7 @@ use proto::{Collection, Effect, effect::Kind};
 /// The net effects so far, ordered by collection ID, because new collections must be created in
 /// that order.
 #[derive(Default)]
-pub(super) struct CatalogEffects {
+pub(in crate::decide) struct CatalogEffects {
     collections: BTreeMap<u32, CollectionEffect>,
     /// Effects on anything else.
     others: Vec<Effect>,
@@ -30,7 +30,7 @@ struct CollectionEffect {
 
 impl CatalogEffects {
     /// Adds the effects of a change.
-    pub(super) fn extend(&mut self, effects: impl IntoIterator<Item = Effect>) {
+    pub(in crate::decide) fn extend(&mut self, effects: impl IntoIterator<Item = Effect>) {
         effects.into_iter().for_each(|effect| self.add(effect));
     }
 
@@ -72,7 +72,7 @@ impl CatalogEffects {
 
     /// The effects for the log. A collection that was created and dropped has none, because no
     /// reader saw it.
-    pub(super) fn into_effects(self) -> Vec<Effect> {
+    pub(in crate::decide) fn into_effects(self) -> Vec<Effect> {
         let mut effects = Vec::with_capacity(self.collections.len());
         for net in self.collections.into_values() {
             let kinds = match (net.is_new, net.dropped, net.record) {

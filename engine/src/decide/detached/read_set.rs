@@ -97,6 +97,11 @@ impl ReadSet {
         self.add_key((DOC, collection), &keys::doc(collection, id.as_bytes()));
     }
 
+    /// Makes every write to `collection` a conflict.
+    pub(super) fn add_collection(&mut self, collection: u32) {
+        self.add_whole((DOC, collection));
+    }
+
     fn add_key(&mut self, space: KeySpace, key: &[u8]) {
         // Appending a zero byte gives the next possible key, so the range contains only `key`.
         self.add_range(space, key, &[key, &[0]].concat());

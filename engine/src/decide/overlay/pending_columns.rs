@@ -1,25 +1,55 @@
-//! Applies column changes (add, rename, drop) to pending documents. Stored documents are converted
-//! when they are read, but the overlay returns pending ones as they are, so they are converted
-//! here.
+//! Applies column changes (add, rename, drop) to pending and staged documents. Stored documents are
+//! converted when they are read, but the overlay returns its own as they are.
+
+use aerodb_proto::{Collection, ColumnChange};
 
 use super::Overlay;
-use crate::catalog::column_changes::upgrade_body;
-use crate::storage::error::Error;
+use crate::catalog::column_changes::{alters_rows, upgrade_body};
+use crate::decide::error::DecideError;
+use crate::decide::refusal;
 
 impl Overlay {
-    /// Applies the column changes that the command at `revision` has staged for `collection` to its
-    /// pending documents.
-    pub(in crate::decide) fn upgrade_pending(
+    /// Applies the column changes that `after` adds to `before` in the command at `revision`.
+    pub(in crate::decide) fn upgrade_unapplied(
         &mut self,
-        collection: u32,
+        before: &Collection,
+        after: &Collection,
         revision: u64,
-    ) -> Result<(), Error> {
-        let mut changes = self.catalog().column_changes(collection).to_vec();
-        changes.retain(|change| change.revision == revision);
+    ) -> Result<(), DecideError> {
+        let collection = after.id;
+        let is_own = |change: &&ColumnChange| change.revision == revision && alters_rows(change);
+        // Earlier steps of a transaction have the same revision.
+        let applied = before.column_changes.iter().filter(is_own).count();
+        let changes = after.column_changes.iter().filter(is_own).skip(applied);
+        let changes: Vec<ColumnChange> = changes.cloned().collect();
+        if changes.is_empty() {
+            return Ok(());
+        }
+        for (_, staged) in self.staged.iter_mut().filter(|(key, _)| key.0 == collection) {
+            for document in staged.base.iter_mut().chain(&mut staged.now) {
+                // A staged version precedes the changes, although it shares their revision.
+                let written = document.revision.min(revision - 1);
+                if let Some(body) = upgrade_body(&changes, written, &document.body)? {
+                    self.staged_bytes += body.len().saturating_sub(document.body.len());
+                    document.body = body.into();
+                }
+            }
+            let bytes_max = self.engine.limits().large_bytes_max;
+            // The limit is doubled because `staged_bytes` includes the old versions.
+            if self.staged_bytes > 2 * bytes_max {
+                return Err(refuse_growth(after, bytes_max));
+            }
+        }
         for (key, pending) in self.documents.iter_mut().filter(|(key, _)| key.0 == collection) {
             if let Some(document) = &mut pending.document
                 && let Some(body) = upgrade_body(&changes, document.revision, &document.body)?
             {
+                if let Some(state) = &mut self.detached {
+                    state.loaded_bytes += body.len().saturating_sub(document.body.len());
+                    if state.loaded_bytes > state.limits.large_bytes_max {
+                        return Err(refuse_growth(after, state.limits.large_bytes_max));
+                    }
+                }
                 let former = std::mem::replace(&mut document.body, body.into());
                 self.upgraded_bodies.push((key.clone(), former));
             }
@@ -27,7 +57,7 @@ impl Overlay {
         Ok(())
     }
 
-    /// Undoes [`Self::upgrade_pending`] for a command that is discarded.
+    /// Undoes [`Self::upgrade_unapplied`] for a command that is discarded.
     pub(super) fn restore_pending(&mut self) {
         while let Some((key, body)) = self.upgraded_bodies.pop() {
             if let Some(document) = self.documents.get_mut(&key).and_then(|it| it.document.as_mut())
@@ -36,4 +66,10 @@ impl Overlay {
             }
         }
     }
+}
+
+fn refuse_growth(collection: &Collection, bytes_max: usize) -> DecideError {
+    let name = &collection.name;
+    let detail = format!("the rows of {name:?} exceed {bytes_max} bytes with their new columns");
+    refusal("too_large", detail).into()
 }

@@ -8,7 +8,7 @@ use aerodb_proto::effect::Kind;
 use aerodb_proto::{Effect, IndexChange};
 
 use super::{Overlay, StagedDocument};
-use crate::base::hash_maps::{DocKey, HashMap, IndexMap};
+use crate::base::hash_maps::{DocKey, DocRef, HashMap, IndexMap};
 use crate::catalog::{Catalog, is_system};
 use crate::decide::references::ReferenceEntry;
 use crate::decide::writer::CommitStamp;
@@ -89,14 +89,21 @@ impl Overlay {
             now.body = body::restamp(&now.body, created_ms, to.into())?;
             (now.revision, now.created_ms) = (to.revision, created_ms.unwrap_or(now.created_ms));
         }
-        // Drop the unique values of the `reindexed` collections too. An index key starts with its
-        // collection's ID.
-        writes
-            .owners
-            .retain(|key, _| !reindexed.iter().any(|it| key.starts_with(&it.to_be_bytes())));
+        // Drop the unique values of those documents too, but not those that an index build has
+        // found in others. An index key starts with its collection's ID.
+        writes.owners.retain(|key, owner| {
+            !reindexed.iter().any(|collection| {
+                key.starts_with(&collection.to_be_bytes())
+                    && owner
+                        .as_deref()
+                        .is_none_or(|id| writes.documents.contains_key(&DocRef(*collection, id)))
+            })
+        });
         self.forget_changed_keys();
-        self.staged = writes.documents;
-        self.staged_collections = writes.collections;
+        // The commit may have staged a snapshot. It goes last, because `index_changes` is by position.
+        let earlier = std::mem::replace(&mut self.staged, writes.documents);
+        self.staged.extend(earlier);
+        self.staged_collections.extend(writes.collections);
         self.index_changes = writes.index_changes;
         self.staged_owners = writes.owners;
         self.referrers.stage(writes.referrers);

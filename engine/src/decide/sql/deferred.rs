@@ -3,7 +3,7 @@
 //!
 //! Checks read the current documents, so a write that was rolled back can safely stay queued.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use aerodb_sql::{RowOperation, SqlError, SqlHost, SqlMeter};
 
@@ -118,6 +118,22 @@ impl OverlayWriter<'_> {
     /// Checks the references of a document again when the command ends.
     pub(in crate::decide) fn defer_checks(&mut self, (collection, id): (u32, String)) {
         self.overlay.sql.deferred.rows.push((collection, id, RowChange::Written { before: None }));
+    }
+
+    /// Runs the deferred checks of the writes to `tables` now. The others stay deferred.
+    pub(in crate::decide) fn check_deferred_writes(
+        &mut self,
+        tables: &BTreeSet<u32>,
+    ) -> Result<(), DecideError> {
+        let all = &mut self.overlay.sql.deferred;
+        let others = DeferredChecks {
+            modes: all.modes.clone(),
+            rows: all.rows.extract_if(.., |(table, ..)| !tables.contains(table)).collect(),
+            keys: all.keys.extract_if(.., |change| !tables.contains(&change.table)).collect(),
+        };
+        let result = self.check_deferred_constraints();
+        self.overlay.sql.deferred = others;
+        result
     }
 
     /// Runs the checks that the command has deferred.

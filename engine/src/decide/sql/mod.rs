@@ -27,6 +27,7 @@ mod sequences;
 mod shares;
 pub(super) mod source;
 mod statistics;
+mod steps;
 mod users;
 mod vault;
 
@@ -35,7 +36,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use aerodb_proto as proto;
 use aerodb_sql::{
-    ErrorKind, SqlCaller, SqlError, SqlLimits, SqlResult, SqlSession, contain_panics,
+    ErrorKind, SessionState, SqlCaller, SqlError, SqlLimits, SqlResult, SqlSession, contain_panics,
 };
 use proto::command::Op;
 use proto::effect::Kind;
@@ -47,13 +48,16 @@ use super::writer::OverlayWriter;
 use super::{OperationDecision, system};
 use crate::catalog::credential::{AccessOperation, Principal};
 use crate::catalog::sql::SqlSchema;
-use crate::query::sql::{NoticeLog, SqlOutput, SqlRandom, WRITE_RESULT_BYTES_MAX, execute};
+use crate::query::sql::{
+    NoticeLog, SqlOutput, SqlRandom, WRITE_RESULT_BYTES_MAX, execute_with_state,
+};
 use crate::query::sql::{SqlTrace, run_traced, trace_session};
 use assumed_callers::{ASSUMED_CALLERS_MAX, AssumedCallers};
 use host::OverlayHost;
 pub use outbox::{SQL_BROADCAST_JOB, SQL_HTTP_JOB, SQL_OUTBOX};
 pub(super) use shares::rate_limit_key;
 use shares::{CommandBudget, SqlShares};
+pub(super) use steps::StatementSteps;
 
 /// One SQL step takes as long as this many steps of the command's `WorkMeter`.
 const WORK_STEPS_PER_SQL_STEP: u64 = 12;
@@ -108,7 +112,7 @@ impl SqlState {
         self.skips_triggers = command.skips_triggers;
         self.request_settings = match &command.op {
             Some(Op::RunSql(run)) => Some(run.settings.clone()),
-            Some(Op::ApplyMigration(_)) => Some(BTreeMap::new()),
+            Some(Op::ApplyMigration(_) | Op::SqlTransaction(_)) => Some(BTreeMap::new()),
             _ => (!command.request_settings.is_empty()).then(|| command.request_settings.clone()),
         };
         // Exempt expiry from throttling. The leader already paces it, and a refusal would leave
@@ -120,7 +124,7 @@ impl SqlState {
     /// to commit it.
     pub(super) fn adopt(&mut self, run: Self) {
         let (random, shares) = (self.random.take(), std::mem::take(&mut self.shares));
-        *self = Self { random, shares, catalog_effects: Vec::new(), ..run };
+        *self = Self { random, shares, catalog_effects: Vec::new(), trace: None, ..run };
     }
 
     /// Adds the allowance for rows of a native write to the command's budget.
@@ -254,6 +258,44 @@ fn is_read_only(principal: &Principal, schema: &SqlSchema) -> bool {
     !principal.is_bound_by_policies() && !schema.tables().any(|table| can_write(&table.collection))
 }
 
+/// Whether `request` has statements that an owner or a developer wrote.
+fn is_script(request: &RunSql, principal: &Principal) -> bool {
+    principal.is_developer() && request.call.is_none() && !request.is_generated
+}
+
+/// Stages the writes of `request` and returns its results.
+fn run_request(
+    writer: &mut OverlayWriter<'_>,
+    request: &RunSql,
+    principal: &Principal,
+    notices: &mut NoticeLog,
+    result_bytes_max: usize,
+    state: Option<&mut SessionState>,
+) -> Result<Vec<proto::SqlResultSet>, DecideError> {
+    let mut index = None;
+    let is_script = is_script(request, principal);
+    // Only scripts can `SET ROLE`. Allocate the storage for the callers that they switch to.
+    let slots = 0..if is_script { ASSUMED_CALLERS_MAX } else { 0 };
+    let callers: Vec<_> = slots.clone().map(|_| OnceCell::new()).collect();
+    let guards: Vec<_> = slots.map(|_| OnceCell::new()).collect();
+    let assumed = AssumedCallers { original: writer.principal, callers: &callers, guards: &guards };
+    let mut inner = OverlayWriter { overlay: &mut *writer.overlay, ..*writer };
+    let results = with_host(&mut inner, Some(request), |schema, host, limits| {
+        host.assumed = is_script.then_some(assumed);
+        host.notices = std::mem::take(notices);
+        let SqlOutput { result, steps, failed_statement } =
+            execute_with_state(schema, host, request, principal, limits, result_bytes_max, state);
+        let result = if is_script { host.switch_caller(None).and(result) } else { result };
+        *notices = std::mem::take(&mut host.notices);
+        index = failed_statement;
+        (result, steps)
+    });
+    results.map_err(|error| match index {
+        Some(index) => error.with_index(index as usize),
+        None => error,
+    })
+}
+
 /// Runs a function call or SQL statements. If they change anything, the audit entry is written in
 /// the same command.
 pub(super) fn run(
@@ -273,27 +315,10 @@ pub(super) fn run(
             return Err(super::refusal("forbidden", "SQL cannot run without a caller").into());
         }
     };
-    let (mut notices, mut index) = (NoticeLog::default(), None);
-    let is_script = principal.is_developer() && request.call.is_none() && !request.is_generated;
-    // Only scripts can `SET ROLE`. Allocate the storage for the callers that they switch to.
-    let slots = 0..if is_script { ASSUMED_CALLERS_MAX } else { 0 };
-    let _settings = is_script.then(crate::catalog::policy::SettingScope::begin);
-    let callers: Vec<_> = slots.clone().map(|_| OnceCell::new()).collect();
-    let guards: Vec<_> = slots.map(|_| OnceCell::new()).collect();
-    let assumed = AssumedCallers { original: writer.principal, callers: &callers, guards: &guards };
-    let mut inner = OverlayWriter { overlay: &mut *writer.overlay, ..*writer };
-    let results = with_host(&mut inner, Some(request), |schema, host, limits| {
-        host.assumed = is_script.then_some(assumed);
-        let SqlOutput { result, steps, failed_statement } =
-            execute(schema, host, request, principal, limits, WRITE_RESULT_BYTES_MAX);
-        let result = if is_script { host.switch_caller(None).and(result) } else { result };
-        (notices, index) = (std::mem::take(&mut host.notices), failed_statement);
-        (result, steps)
-    });
-    let results = results.map_err(|error| match index {
-        Some(index) => error.with_index(index as usize),
-        None => error,
-    })?;
+    let _settings = is_script(request, principal).then(crate::catalog::policy::SettingScope::begin);
+    let mut notices = NoticeLog::default();
+    let results =
+        run_request(writer, request, principal, &mut notices, WRITE_RESULT_BYTES_MAX, None)?;
     // Refuse any write by a read-only caller here. Table privileges are not enough, because they do
     // not cover sequences and HTTP requests.
     if writer.overlay.staged_count() > 0 && is_read_only(principal, writer.overlay.catalog().sql())

@@ -13,8 +13,8 @@ use aerodb_proto::{
     Refusal, RunSql, SqlCall, SqlNotice, SqlResultColumn, SqlResultSet, SqlResults,
 };
 use aerodb_sql::{
-    ErrorKind, JsonValue, SessionZone, SqlError, SqlFunction, SqlHost, SqlLimits, SqlResult,
-    SqlSession, SqlStatement, SqlType, SqlValue,
+    ErrorKind, JsonValue, SessionState, SessionZone, SqlError, SqlFunction, SqlHost, SqlLimits,
+    SqlResult, SqlSession, SqlStatement, SqlType, SqlValue,
 };
 use prost::Message;
 
@@ -96,6 +96,19 @@ pub fn execute(
     limits: SqlLimits,
     result_bytes_max: usize,
 ) -> SqlOutput {
+    execute_with_state(schema, host, run, who, limits, result_bytes_max, None)
+}
+
+/// Like [`execute`]. With a `state`, the session starts from it and updates it.
+pub(crate) fn execute_with_state(
+    schema: &SqlSchema,
+    host: &mut dyn SqlHost,
+    run: &RunSql,
+    who: &Principal,
+    limits: SqlLimits,
+    result_bytes_max: usize,
+    state: Option<&mut SessionState>,
+) -> SqlOutput {
     host.open_savepoint();
     let mut execution = RequestExecution {
         schema,
@@ -127,6 +140,9 @@ pub fn execute(
             if who.is_developer() {
                 execution.session.allow_identity_changes();
             }
+            if let Some(state) = &state {
+                execution.session.restore_state(state)?;
+            }
             // Keep failed statements out of the query statistics, unless a limit or the host caused
             // the failure. In invalid SQL, a value can look like an identifier, as in `values
             // ("secret")`, and would not be redacted.
@@ -138,6 +154,9 @@ pub fn execute(
         }
         None => Err(SqlError::new("42501", "only owners and developers can run SQL statements")),
     });
+    if let Some(state) = state {
+        *state = execution.session.save_state();
+    }
     let steps = execution.session.meter().steps() + execution.parsed_bytes * PARSE_STEPS_PER_BYTE;
     super::trace_session(execution.session.meter());
     let failed_statement = execution.statement.filter(|_| result.is_err());

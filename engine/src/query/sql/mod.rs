@@ -22,6 +22,7 @@ pub use access::{
 };
 pub(crate) use access::{check_available, decide_access};
 pub use aerodb_sql as interpreter;
+pub(crate) use execute::execute_with_state;
 pub use execute::{NoticeLog, READ_RESULT_BYTES_MAX, SqlOutput, WRITE_RESULT_BYTES_MAX, execute};
 pub use explain::{ExplainMode, SqlInspection};
 pub(crate) use explain::{ScanReport, record_policy_lookup};

@@ -173,6 +173,20 @@ impl StateView {
         (&self.meta, self.catalog.clone(), self.snapshot.clone())
     }
 
+    /// This view with a catalog that is not committed, for planning further definitions.
+    pub(crate) fn with_planned_catalog(&self, mut catalog: Catalog) -> Self {
+        catalog.revision = self.revision() + 1;
+        let mut view = self.with_snapshot(self.snapshot.clone());
+        view.catalog = Arc::new(catalog);
+        view
+    }
+
+    /// Whether the catalog is that of an uncommitted transaction. The view lacks the transaction's
+    /// writes, so it cannot tell whether a table will have rows.
+    pub fn has_planned_catalog(&self) -> bool {
+        self.catalog.revision > self.revision()
+    }
+
     /// The revision of this view.
     pub fn revision(&self) -> u64 {
         self.meta.revision

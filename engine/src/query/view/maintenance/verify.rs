@@ -149,7 +149,7 @@ impl StateView {
         while let Some(document) = documents.next()? {
             let is_indexed = |after: &Vec<u8>| {
                 (!after.is_empty() && document.id <= after.as_slice())
-                    || document.revision > index.definition.created_revision
+                    || document.revision >= index.definition.created_revision
             };
             if !after.as_ref().is_none_or(is_indexed) {
                 continue;

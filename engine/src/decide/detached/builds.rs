@@ -1,0 +1,240 @@
+//! Builds indexes and validates constraints inside a transaction.
+//!
+//! The table's rows are [loaded](Overlay::load_rows) and validated by the step that adds the index.
+//! Its entries are computed only after the last step: rows that the transaction has written carry
+//! their own, and one build step adds those of all other rows.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use aerodb_proto::effect::Kind;
+use aerodb_proto::{Collection, Effect, IndexState, IndexStep, IndexedDocument};
+use aerodb_sql::{SqlError, sqlstate};
+use bytes::Bytes;
+
+use crate::catalog::is_system;
+use crate::catalog::sql::to_refusal;
+use crate::decide::error::DecideError;
+use crate::decide::overlay::Overlay;
+use crate::decide::stored::parse_members;
+use crate::decide::writer::OverlayWriter;
+use crate::decide::{indexes, references, refusal};
+use crate::document::index::{CompiledIndex, IndexEntries};
+use crate::storage::state::keys;
+use crate::storage::state::record::DocumentRecord;
+
+/// On a larger table, an index that enforces nothing is built after the commit, unless the rows
+/// have to be loaded anyway.
+const PLAIN_BUILD_ROWS_MAX: u64 = 2_000;
+
+/// Whether the rows are examined before a constraint takes effect.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum RowValidation {
+    Performed,
+    /// Only for a catalog that is never committed.
+    Assumed,
+}
+
+/// Completes the index builds and schema checks that the transaction has started.
+pub(super) fn complete_builds(
+    writer: &mut OverlayWriter<'_>,
+    validation: RowValidation,
+) -> Result<(), DecideError> {
+    let tables = writer.overlay.catalog().iter().filter(|table| !is_system(&table.name));
+    for id in tables.map(|table| table.id).collect::<Vec<_>>() {
+        // A new schema can start the replacement of indexes, which the second round builds.
+        for _ in 0..2 {
+            complete_table(writer, id, validation)?;
+        }
+        use_new_indexes(writer, id)?;
+    }
+    Ok(())
+}
+
+fn list_new_indexes(overlay: &Overlay, table: u32, state: IndexState) -> Vec<Arc<CompiledIndex>> {
+    let all = overlay.catalog().indexes(table).iter();
+    all.filter(|index| index.definition.state() == state && overlay.is_new_index(table, index))
+        .cloned()
+        .collect()
+}
+
+fn complete_table(
+    writer: &mut OverlayWriter<'_>,
+    id: u32,
+    validation: RowValidation,
+) -> Result<(), DecideError> {
+    let overlay = &mut *writer.overlay;
+    let revision = writer.stamp.revision;
+    let Some(table) = overlay.catalog().by_id(id).cloned() else { return Ok(()) };
+    let building = list_new_indexes(overlay, id, IndexState::Building);
+    let has_schema = table.next_schema.as_ref().is_some_and(|it| it.created_revision == revision);
+    if building.is_empty() && !has_schema {
+        return Ok(());
+    }
+    if validation == RowValidation::Performed {
+        let has_constraint = has_schema
+            || building.iter().any(|index| index.definition.unique || index.reference().is_some());
+        if !has_constraint && overlay.count_applied(id)? > PLAIN_BUILD_ROWS_MAX {
+            return Ok(());
+        }
+        overlay.load_rows(&table)?;
+        if has_schema {
+            validate_schema(overlay, &table)?;
+        }
+        building.iter().try_for_each(|index| validate_index(overlay, &table, index))?;
+    }
+    let mut table = Collection::clone(&table);
+    if has_schema {
+        table.schema = table.next_schema.take();
+    }
+    for index in &mut table.indexes {
+        if building.iter().any(|built| built.definition.id == index.id) {
+            index.set_state(IndexState::Ready);
+            index.ready_revision = revision;
+        }
+    }
+    indexes::replace_collection(overlay, table, writer.stamp, Vec::new(), Vec::new()).map(drop)
+}
+
+/// Lets later steps scan the new indexes, by dating them to the run's snapshot until the commit.
+/// Search indexes are left out, because their readers use caches of stored entries.
+fn use_new_indexes(writer: &mut OverlayWriter<'_>, id: u32) -> Result<(), DecideError> {
+    let snapshot_revision = writer.stamp.revision - 1;
+    let mut unused = list_new_indexes(writer.overlay, id, IndexState::Ready);
+    unused.retain(|index| index.search.is_none() && !index.serves(snapshot_revision));
+    if unused.is_empty() {
+        return Ok(());
+    }
+    let Some(table) = writer.overlay.catalog().by_id(id) else { return Ok(()) };
+    let mut table = Collection::clone(table);
+    for index in &mut table.indexes {
+        if unused.iter().any(|found| found.definition.id == index.id) {
+            index.ready_revision = snapshot_revision;
+        }
+    }
+    Ok(writer.overlay.catalog_mut().insert(table)?)
+}
+
+fn validate_schema(overlay: &Overlay, table: &Collection) -> Result<(), DecideError> {
+    let schemas = overlay.catalog().schemas(table.id);
+    let Some(schema) = schemas.and_then(|schemas| schemas.next.as_ref()) else { return Ok(()) };
+    for (id, row) in overlay.list_rows(table.id) {
+        check_cancelled(overlay)?;
+        let reason = match schema.first_violation_of(&row.body) {
+            Ok(None) => continue,
+            Ok(Some(violation)) => format!("{}: {}", violation.path, violation.message),
+            Err(message) => message,
+        };
+        let message = format!("row {id:?} does not fit the columns of {:?}: {reason}", table.name);
+        return Err(to_refusal(&SqlError::new(sqlstate::CHECK_VIOLATION, message)).into());
+    }
+    Ok(())
+}
+
+fn validate_index(
+    overlay: &Overlay,
+    table: &Collection,
+    index: &CompiledIndex,
+) -> Result<(), DecideError> {
+    let refuse = |code: &str, kind: &str, reason: String| {
+        let native = index.definition.name.as_str();
+        let mapped = overlay.catalog().sql().table(table.id);
+        let name = mapped.map_or(native, |mapped| mapped.constraint_name(native));
+        let message = format!("could not create {kind} \"{name}\" of {:?}: {reason}", table.name);
+        Err(to_refusal(&SqlError::new(code, message).with_constraint(name)).into())
+    };
+    let mut owners = BTreeMap::new();
+    for (id, row) in overlay.list_rows(table.id) {
+        check_cancelled(overlay)?;
+        if let Some(reason) =
+            references::reference_violation(overlay, (table.id, index), id, &mut 0)?
+        {
+            return refuse(sqlstate::FOREIGN_KEY_VIOLATION, "foreign key", reason);
+        }
+        for values in compute_entries(index, id, row)?.keys() {
+            if index.definition.unique
+                && index.claims(values)
+                && let Some(owner) = owners.insert(values.clone(), id)
+            {
+                let reason = format!("rows {owner:?} and {id:?} have duplicate values");
+                return refuse(sqlstate::UNIQUE_VIOLATION, "unique index", reason);
+            }
+        }
+    }
+    Ok(())
+}
+
+fn compute_entries(
+    index: &CompiledIndex,
+    id: &str,
+    row: &DocumentRecord,
+) -> Result<IndexEntries, DecideError> {
+    let members = parse_members(row, &index.members)?;
+    index.check_comparable(&members).and_then(|()| index.entries(&members)).map_err(|error| {
+        let name = &index.definition.name;
+        let detail = format!("could not build index {name:?}: {error} (row {id:?})");
+        refusal("index_entry_too_large", detail).into()
+    })
+}
+
+/// Loaded rows are not read from the snapshot, which would notice the cancellation.
+fn check_cancelled(overlay: &Overlay) -> Result<(), DecideError> {
+    if overlay.detached.as_ref().is_some_and(|state| state.snapshot.is_cancelled()) {
+        return Err(refusal("conflict", "the transaction was cancelled").into());
+    }
+    Ok(())
+}
+
+/// Returns the effects that add the rows which the transaction has not written to the indexes that
+/// it has built. Also stages their unique values and references, for the commands that follow.
+pub(super) fn stage_entries(overlay: &mut Overlay) -> Result<Vec<Effect>, DecideError> {
+    let tables = overlay.detached.as_ref().map(|state| state.loaded_tables.clone());
+    let bytes_max = overlay.limits().large_bytes_max;
+    let mut bytes = 0;
+    let mut effects = Vec::new();
+    for table in tables.unwrap_or_default() {
+        let rows = overlay.list_rows(table).into_iter();
+        let rows = rows.filter(|(id, _)| !overlay.is_staged(table, id));
+        let rows: Vec<_> = rows.map(|(id, row)| (id.to_owned(), row.clone())).collect();
+        for index in list_new_indexes(overlay, table, IndexState::Ready) {
+            let mut documents = Vec::new();
+            for (id, row) in &rows {
+                let added = stage_row_entries(overlay, table, &index, id, row)?;
+                bytes += added.iter().map(|entry| entry.len() + id.len()).sum::<usize>();
+                if bytes > bytes_max {
+                    let detail = format!("the transaction's new indexes exceed {bytes_max} bytes");
+                    return Err(refusal("too_large", detail).into());
+                }
+                if !added.is_empty() {
+                    documents.push(IndexedDocument { id: id.clone().into(), added });
+                }
+            }
+            if !documents.is_empty() {
+                let index_id = index.definition.id;
+                let step = IndexStep { collection_id: table, index_id, documents, progress: None };
+                effects.push(Effect { kind: Some(Kind::IndexStep(step)) });
+            }
+        }
+    }
+    Ok(effects)
+}
+
+fn stage_row_entries(
+    overlay: &mut Overlay,
+    table: u32,
+    index: &CompiledIndex,
+    id: &str,
+    row: &DocumentRecord,
+) -> Result<Vec<Bytes>, DecideError> {
+    check_cancelled(overlay)?;
+    let entries = compute_entries(index, id, row)?;
+    if index.definition.unique {
+        for values in entries.keys().filter(|values| index.claims(values)) {
+            let key = keys::index_entry(table, index.definition.id, values, &[]);
+            overlay.stage_owner(key, Some(id.to_owned()));
+        }
+    }
+    let added: Vec<Bytes> = entries.iter().map(|(values, role)| role.entry(values)).collect();
+    overlay.stage_built_references(table, index, id, &added);
+    Ok(added)
+}

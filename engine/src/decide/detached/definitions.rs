@@ -1,0 +1,74 @@
+//! Runs a transaction's steps that change definitions.
+
+use std::collections::BTreeSet;
+
+use aerodb_proto::catalog_change::Change;
+use aerodb_proto::{ChangeCatalog, Effect};
+
+use super::builds::{self, RowValidation};
+use crate::catalog::Catalog;
+use crate::decide::catalog_change;
+use crate::decide::error::DecideError;
+use crate::decide::writer::OverlayWriter;
+
+/// What the definitions of a run leave besides its catalog.
+#[derive(Default)]
+pub(super) struct DefinitionSteps {
+    /// The collections that the automatic snapshot must cover.
+    pub(super) at_risk: BTreeSet<u32>,
+    /// The effects that add unchanged rows to new indexes. They are set after the last step.
+    pub(super) entries: Vec<Effect>,
+}
+
+impl DefinitionSteps {
+    /// Makes `change`. Its constraints are validated and in force when this returns.
+    pub(super) fn run(
+        &mut self,
+        writer: &mut OverlayWriter<'_>,
+        change: &ChangeCatalog,
+    ) -> Result<(), DecideError> {
+        catalog_change::check_preconditions(writer, change)?;
+        // A deferred check holds rows in their current layout. PostgreSQL refuses to alter a table
+        // that has one.
+        let reshaped = list_reshaped_tables(writer.overlay.catalog(), change);
+        writer.check_deferred_writes(&reshaped)?;
+        self.at_risk.extend(catalog_change::stage_step(writer, change)?);
+        writer.overlay.forget_former_catalog();
+        builds::complete_builds(writer, RowValidation::Performed)
+    }
+}
+
+/// Makes `change` on the assumption that the rows allow it.
+pub(super) fn preview(
+    writer: &mut OverlayWriter<'_>,
+    change: &ChangeCatalog,
+) -> Result<(), DecideError> {
+    catalog_change::stage_step(writer, change)?;
+    builds::complete_builds(writer, RowValidation::Assumed)
+}
+
+/// The tables that `command` drops or renames, or whose columns it changes.
+fn list_reshaped_tables(catalog: &Catalog, command: &ChangeCatalog) -> BTreeSet<u32> {
+    let mut names: Vec<&String> = Vec::new();
+    for change in command.changes.iter().filter_map(|change| change.change.as_ref()) {
+        match change {
+            Change::DropCollection(dropped) => names.push(&dropped.name),
+            Change::RenameCollections(rename) => names.extend(rename.new_names.keys()),
+            Change::ChangeSettings(settings) if settings.columns.is_some() => {
+                names.push(&settings.collection);
+            }
+            Change::ChangeSql(sql) => {
+                for wanted in &sql.tables {
+                    let current = catalog.get(&wanted.collection);
+                    let current = current.and_then(|it| it.sql_table.as_deref());
+                    if current.map(|it| &it.columns) != wanted.table.as_ref().map(|it| &it.columns)
+                    {
+                        names.push(&wanted.collection);
+                    }
+                }
+            }
+            _ => {}
+        }
+    }
+    names.into_iter().filter_map(|name| Some(catalog.get(name)?.id)).collect()
+}

@@ -1,0 +1,171 @@
+//! Commits the catalog of a detached run.
+//!
+//! Any other catalog change conflicts with a run, so the decide task still has the catalog that the
+//! run began with. The log gets the difference between the two, whatever steps led to it.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use aerodb_proto::effect::Kind;
+use aerodb_proto::{ChangeCollection, Collection, DropCollectionEffect, Effect, IndexState};
+
+use super::definitions::DefinitionSteps;
+use crate::catalog::snapshots::hidden_name;
+use crate::catalog::{Catalog, is_system};
+use crate::decide::catalog_change::CatalogEffects;
+use crate::decide::error::DecideError;
+use crate::decide::overlay::Overlay;
+use crate::decide::writer::{CommitStamp, OverlayWriter};
+use crate::decide::{schema, snapshots};
+use crate::storage::state::keys;
+
+/// The catalog changes of a run.
+pub(super) struct StagedCatalog {
+    /// The catalog after the run. Its records have the provisional revision.
+    catalog: Catalog,
+    /// The IDs of the collections that the run has created, even if it has dropped them again.
+    created: Range<u32>,
+    /// The former records of the collections that it has changed.
+    changed: Vec<Arc<Collection>>,
+    /// The former records of those that it has dropped. Its changes to them are discarded.
+    dropped: Vec<Arc<Collection>>,
+    definitions: Option<DefinitionSteps>,
+}
+
+impl StagedCatalog {
+    /// Takes the changes from the worker's overlay, if it has any.
+    pub(super) fn take(
+        overlay: &mut Overlay,
+        first_collection_id: u32,
+        mut definitions: Option<DefinitionSteps>,
+    ) -> Option<Self> {
+        let catalog = overlay.take_staged_catalog()?;
+        let mut changed = Vec::new();
+        let mut dropped = Vec::new();
+        for before in overlay.decided_catalog().iter() {
+            let after = catalog.by_id(before.id);
+            if before.dropped().is_none() && after.is_none_or(|it| it.dropped().is_some()) {
+                dropped.push(before.clone());
+            } else if after.is_some_and(|after| !Arc::ptr_eq(before, after)) {
+                changed.push(before.clone());
+            }
+        }
+        if let Some(definitions) = &mut definitions {
+            definitions.at_risk.extend(snapshots::list_large_changes(overlay));
+        }
+        let created = first_collection_id..overlay.next_collection_id();
+        Some(Self { catalog, created, changed, dropped, definitions })
+    }
+
+    /// The existing tables that the run changes. A concurrent write to one is a conflict, because
+    /// the run may rely on its counters, which the read set does not cover.
+    pub(super) fn list_tables(&self) -> impl Iterator<Item = u32> {
+        let all = self.changed.iter().chain(&self.dropped);
+        all.filter(|table| !is_system(&table.name)).map(|table| table.id)
+    }
+
+    /// Stages the changes on the decide task, before the run's documents. Returns their effects.
+    pub(super) fn install(
+        mut self,
+        writer: &mut OverlayWriter<'_>,
+        provisional: CommitStamp,
+    ) -> Result<Vec<Effect>, DecideError> {
+        let mut net = CatalogEffects::default();
+        writer.overlay.set_next_collection_id(self.created.end);
+        if let Some(definitions) = &self.definitions {
+            let has_drops = !self.dropped.is_empty();
+            net.extend(snapshots::before_catalog_change(writer, has_drops, &definitions.at_risk)?);
+            // A later snapshot would combine the former rows with the new definitions.
+            writer.snapshot_first = false;
+        }
+        if !self.dropped.is_empty() {
+            let needed = snapshots::needed_collections(writer.overlay)?;
+            for table in &self.dropped {
+                net.extend(snapshots::drop_unless_needed(writer, table, &needed)?);
+            }
+            // A drop also purges hidden collections.
+            self.changed.retain(|before| writer.overlay.catalog().by_id(before.id).is_some());
+        }
+        let stamp = writer.stamp;
+        let overlay = &mut *writer.overlay;
+        let find = |id: u32| self.catalog.by_id(id).map(|it| restamp(it, provisional, stamp));
+        // All names are released first, so that two tables can exchange them.
+        for before in &self.changed {
+            overlay.catalog_mut().remove(&before.name);
+        }
+        for before in &self.changed {
+            if let Some(after) = find(before.id) {
+                net.extend(replace_record(overlay, before, after, stamp)?);
+            }
+        }
+        let mut transient = Vec::new();
+        for id in self.created.clone() {
+            let record = if let Some(record) = find(id) {
+                overlay.catalog_mut().insert(record.clone())?;
+                record
+            } else {
+                // Use up the ID, because system documents such as a counter can be named after it.
+                let dropped = DropCollectionEffect { collection_id: id, name: hidden_name(id) };
+                transient.push(Effect { kind: Some(Kind::DropCollection(dropped)) });
+                Collection { id, name: hidden_name(id), ..Collection::default() }
+            };
+            net.extend([Effect { kind: Some(Kind::CreateCollection(record)) }]);
+        }
+        let mut effects = net.into_effects();
+        effects.extend(transient);
+        effects.extend(self.definitions.into_iter().flat_map(|steps| steps.entries));
+        Ok(effects)
+    }
+}
+
+/// Stages the record `after`, and ends what belongs to the indexes and schemas that it lacks.
+fn replace_record(
+    overlay: &mut Overlay,
+    before: &Collection,
+    after: Collection,
+    stamp: CommitStamp,
+) -> Result<Vec<Effect>, DecideError> {
+    let mut effects = Vec::new();
+    if after.schema != before.schema || after.next_schema != before.next_schema {
+        effects.push(schema::record_progress(overlay, after.id, None));
+    }
+    let mut cleared_indexes: Vec<u32> = before.indexes.iter().map(|index| index.id).collect();
+    cleared_indexes.retain(|id| after.indexes.iter().all(|index| index.id != *id));
+    for index in &cleared_indexes {
+        overlay.forget_owners(keys::index_prefix(after.id, *index));
+    }
+    overlay.upgrade_unapplied(before, &after, stamp.revision)?;
+    overlay.catalog_mut().insert(after.clone())?;
+    let change = ChangeCollection { collection: Some(after), cleared_indexes };
+    effects.push(Effect { kind: Some(Kind::ChangeCollection(change)) });
+    Ok(effects)
+}
+
+/// Replaces the provisional revision and time (`from`) in a record. Revisions from before the run
+/// are lower, so they cannot be mistaken for it.
+fn restamp(record: &Collection, from: CommitStamp, to: CommitStamp) -> Collection {
+    let mut record = record.clone();
+    if record.created_revision == from.revision {
+        record.created_ms = to.time_ms;
+    }
+    for index in record.indexes.iter_mut().filter(|it| it.created_revision == from.revision) {
+        index.created_revision = to.revision;
+        if index.state() == IndexState::Ready {
+            index.ready_revision = to.revision;
+        }
+    }
+    let schemas = record.schema.iter_mut().chain(&mut record.next_schema);
+    let revisions = [
+        &mut record.created_revision,
+        &mut record.schema_version,
+        &mut record.client_history_start,
+    ]
+    .into_iter()
+    .chain(schemas.map(|schema| &mut schema.created_revision))
+    .chain(record.date_times.iter_mut().map(|fields| &mut fields.revision))
+    .chain(record.column_changes.iter_mut().map(|change| &mut change.revision));
+    for revision in revisions.filter(|revision| **revision == from.revision) {
+        *revision = to.revision;
+    }
+    record
+}

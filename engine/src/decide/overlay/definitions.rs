@@ -1,0 +1,108 @@
+//! What a transaction needs from its overlay in order to change definitions between writes.
+
+use std::collections::BTreeMap;
+
+use aerodb_proto::Collection;
+
+use super::{Overlay, PendingDocument, WriteLog};
+use crate::catalog::Catalog;
+use crate::catalog::column_changes::upgrade_record;
+use crate::decide::error::DecideError;
+use crate::decide::refusal;
+use crate::document::index::CompiledIndex;
+use crate::storage::error::Error;
+use crate::storage::state::record::DocumentRecord;
+use crate::storage::state::{self, DOC, META, keys};
+
+impl Overlay {
+    /// The catalog before the current command.
+    pub(in crate::decide) fn decided_catalog(&self) -> &Catalog {
+        &self.catalog
+    }
+
+    pub(in crate::decide) fn take_staged_catalog(&mut self) -> Option<Catalog> {
+        self.staged_catalog.take()
+    }
+
+    /// Whether the current command has created `index`, so that the store has no entries for it.
+    #[inline]
+    pub(in crate::decide) fn is_new_index(&self, collection: u32, index: &CompiledIndex) -> bool {
+        self.staged_catalog.is_some()
+            && self
+                .catalog
+                .by_id(collection)
+                .is_none_or(|decided| index.definition.id > decided.next_index_id)
+    }
+
+    /// The number of a collection's documents in the applied state.
+    pub(in crate::decide) fn count_applied(&self, collection: u32) -> Result<u64, Error> {
+        let applied = self.snapshot();
+        Ok(state::collection_counts(&|key| applied.get(META, key), collection)?.documents)
+    }
+
+    /// Loads all stored rows of a table into the worker's overlay, as pending documents. Lookups
+    /// compute the index entries of those, so they then work in an index that is not stored yet.
+    pub(in crate::decide) fn load_rows(&mut self, table: &Collection) -> Result<(), DecideError> {
+        let count = self.count_applied(table.id)?;
+        let snapshot = self.snapshot();
+        let Some(state) = &mut self.detached else {
+            return Err(refusal("internal", "only a detached run can load a table").into());
+        };
+        if !state.loaded_tables.insert(table.id) {
+            return Ok(());
+        }
+        let rows_max = state.limits.large_documents_max;
+        let bytes_max = state.limits.large_bytes_max;
+        let refuse = || {
+            let detail = format!(
+                "validating {:?} exceeds a transaction's limit of {rows_max} rows or {bytes_max} \
+                 bytes",
+                table.name
+            );
+            Err(refusal("too_large", detail).into())
+        };
+        if self.documents.len() as u64 + count > rows_max as u64 {
+            return refuse();
+        }
+        let from = keys::collection_prefix(table.id);
+        let to = keys::collection_end(table.id);
+        let mut scan = snapshot.scan(DOC, &from, &to, false);
+        while let Some((key, value)) = scan.next().map_err(Error::from)? {
+            let id = String::from_utf8(keys::doc_id(key).to_vec())
+                .map_err(|error| Error::malformed("an id", error))?;
+            let mut row = DocumentRecord::decode(value.to_vec()).map_err(Error::from)?;
+            upgrade_record(&table.column_changes, &mut row)?;
+            state.loaded_bytes += row.body.len();
+            if state.loaded_bytes > bytes_max {
+                return refuse();
+            }
+            let pending = PendingDocument { seq: 0, revision: row.revision, document: Some(row) };
+            self.documents.insert((table.id, id), pending);
+        }
+        self.forget_changed_keys();
+        Ok(())
+    }
+
+    /// The current rows of a loaded table, by ID.
+    pub(in crate::decide) fn list_rows(&self, table: u32) -> BTreeMap<&str, &DocumentRecord> {
+        let stored = self.pending_since(table, 0).filter(|(id, _)| !self.is_staged(table, id));
+        let staged = self.staged.iter().filter(|(key, _)| key.0 == table);
+        let staged = staged.map(|(key, staged)| (key.1.as_str(), staged.now.as_ref()));
+        stored.chain(staged).filter_map(|(id, row)| Some((id, row?))).collect()
+    }
+
+    /// Drops what the worker's overlay holds for the previous catalog: the rows of dropped tables,
+    /// cached index keys, and the undo log. No savepoint may be open.
+    pub(in crate::decide) fn forget_former_catalog(&mut self) {
+        let catalog = self.staged_catalog.as_ref().unwrap_or(&self.catalog);
+        let exists = |id: u32| catalog.by_id(id).is_some_and(|found| found.dropped().is_none());
+        self.staged.retain(|key, _| exists(key.0));
+        self.documents.retain(|key, _| exists(key.0));
+        for staged in self.staged.values_mut() {
+            staged.last_write = None;
+        }
+        self.log = WriteLog::default();
+        self.upgraded_bodies.clear();
+        self.forget_changed_keys();
+    }
+}

@@ -1,0 +1,82 @@
+//! Runs the data statements of a transaction that has several steps, and collects their results.
+
+use aerodb_proto::{RunSql, SqlResultSet, SqlResults, SqlStatementStep, SystemWrite, outcome};
+use aerodb_sql::{SessionState, SqlError};
+use prost::Message;
+
+use super::{run_request, stage_system_write};
+use crate::catalog::sql::to_refusal;
+use crate::decide::error::DecideError;
+use crate::decide::refusal;
+use crate::decide::writer::OverlayWriter;
+use crate::query::sql::{NoticeLog, WRITE_RESULT_BYTES_MAX};
+
+/// What the steps of one transaction share.
+#[derive(Default)]
+pub(in crate::decide) struct StatementSteps {
+    session: SessionState,
+    notices: NoticeLog,
+    results: Vec<SqlResultSet>,
+    result_bytes: usize,
+}
+
+impl StatementSteps {
+    /// The position of the next result.
+    pub(in crate::decide) fn position(&self) -> usize {
+        self.results.len()
+    }
+
+    /// Adds the result of a step that has no statements.
+    pub(in crate::decide) fn push_empty_result(&mut self) {
+        self.results.push(SqlResultSet::default());
+    }
+
+    pub(in crate::decide) fn run(
+        &mut self,
+        writer: &mut OverlayWriter<'_>,
+        step: &SqlStatementStep,
+    ) -> Result<(), DecideError> {
+        let Some(principal) = writer.principal else {
+            return Err(refusal("forbidden", "SQL cannot run without a caller").into());
+        };
+        let position = self.position();
+        let request = RunSql { statements: step.statements.clone(), ..RunSql::default() };
+        let bytes_max = WRITE_RESULT_BYTES_MAX.saturating_sub(self.result_bytes);
+        let mut internal = step.is_internal.then(|| self.session.without_identity());
+        let session = internal.as_mut().unwrap_or(&mut self.session);
+        writer.overlay.sql.skips_triggers = step.skips_triggers;
+        let results =
+            run_request(writer, &request, principal, &mut self.notices, bytes_max, Some(session));
+        writer.overlay.sql.skips_triggers = false;
+        for result in results.map_err(|error| error.with_index_offset(position))? {
+            if !step.violation_sqlstate.is_empty() && result.row_count > 0 {
+                return Err(report_violation(step, &result).with_index(self.position()));
+            }
+            self.result_bytes += result.encoded_len();
+            self.results.push(result);
+        }
+        Ok(())
+    }
+
+    /// Stages `audit`, checks the deferred constraints, and returns the results of all steps.
+    pub(in crate::decide) fn finish(
+        self,
+        writer: &mut OverlayWriter<'_>,
+        audit: Option<&SystemWrite>,
+    ) -> Result<outcome::Result, DecideError> {
+        if let Some(write) = audit {
+            stage_system_write(writer, write).map_err(|error| error.with_index(self.position()))?;
+        }
+        let notices = self.notices.into_notices();
+        let results = SqlResults { results: self.results, notices, ..SqlResults::default() };
+        let results = writer.overlay.seal_results(results)?;
+        Ok(writer.finish(outcome::Result::Sql(results))?.into_result())
+    }
+}
+
+fn report_violation(step: &SqlStatementStep, result: &SqlResultSet) -> DecideError {
+    let rows: serde_json::Value = serde_json::from_slice(&result.json).unwrap_or_default();
+    let key = rows[0][0].as_str().unwrap_or("unknown");
+    let message = format!("{} (key {key})", step.violation_message);
+    to_refusal(&SqlError::new(&step.violation_sqlstate, message)).into()
+}

@@ -52,6 +52,10 @@ pub struct SqlCatalog {
     pub(crate) regexes: Arc<RegexCache>,
     /// Replaces [`DEFAULT_GRANTEES`].
     default_grantees: Option<Vec<String>>,
+    /// The custom role that owns new functions.
+    default_owner: Option<String>,
+    /// Maps each custom role that owns a function to the roles whose grants apply to it.
+    pub(crate) owner_grantees: BTreeMap<String, BTreeSet<String>>,
     /// The roles with `USAGE`, by schema. A schema without an entry is open to every role.
     pub(crate) schema_grantees: BTreeMap<String, BTreeSet<String>>,
     /// The lowercase names of the settings whose database-wide values are unknown.
@@ -172,6 +176,16 @@ impl SqlCatalog {
         self.default_grantees = Some(roles);
     }
 
+    /// Sets the custom role that owns the functions that are created from now on.
+    pub fn set_default_owner(&mut self, role: Option<String>) {
+        self.default_owner = role;
+    }
+
+    /// Gives the functions that run as `role` the privileges of `grantees`.
+    pub fn add_owner_role(&mut self, role: &str, grantees: &[String]) {
+        self.owner_grantees.insert(role.to_owned(), grantees.iter().cloned().collect());
+    }
+
     /// Lets only `roles` name the functions of `schema`.
     pub fn restrict_schema(&mut self, schema: &str, roles: &[String]) {
         self.schema_grantees.insert(schema.to_owned(), roles.iter().cloned().collect());
@@ -204,9 +218,10 @@ impl SqlCatalog {
         self.database_settings.insert(name.to_ascii_lowercase());
     }
 
-    /// Restores the default grants of a Supabase project for new functions.
+    /// Restores the default owner and grants of a Supabase project for new functions.
     pub fn reset_default_grantees(&mut self) {
         self.default_grantees = None;
+        self.default_owner = None;
     }
 
     /// Adds an enum with these labels.

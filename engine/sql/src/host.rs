@@ -11,7 +11,7 @@ use aerodb_search::text::TextSearch;
 use crate::{JsonValue, SortDirection, SqlError, SqlMeter, SqlResult, SqlTable, SqlValue};
 
 /// The identity of the request's caller.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct SqlCaller {
     /// The role that grants apply to, such as `anon`. Grants to `authenticated` also apply to
     /// every caller with a `sub` claim.
@@ -385,6 +385,20 @@ pub trait SqlHost {
 
     /// Turns policies off while code runs with the owner's rights (`security definer`), or back on.
     fn set_definer(&mut self, is_definer: bool);
+
+    /// The custom role whose privileges and policies replace the caller's, because one of its
+    /// `security definer` functions is running. [`Self::set_definer`] takes precedence.
+    fn function_owner(&self) -> Option<&str> {
+        None
+    }
+
+    /// Changes [`Self::function_owner`].
+    fn set_function_owner(&mut self, _role: Option<&str>) -> SqlResult<()> {
+        refuse!(
+            "calling a security definer function of a custom role while definitions are planned",
+            "Call it in a separate statement."
+        )
+    }
 
     /// Called with the table when an outermost trigger function starts, and with `None` when it
     /// ends. In between, [`Self::caller`] may return a different caller.

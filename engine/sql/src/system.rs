@@ -99,12 +99,12 @@ impl SystemContext<'_, '_> {
 
     /// The value of `current_user`.
     pub fn role(&self) -> &str {
-        if self.session.is_definer { "postgres" } else { &self.session.host.caller().role }
+        self.session.current_role()
     }
 
     /// What the running code can read of the source text of definitions.
     pub fn source_access(&self) -> SourceAccess {
-        if self.session.is_definer || self.session.host.caller().is_owner {
+        if self.session.has_owner_rights() {
             SourceAccess::Full
         } else if self.session.host.can_list_definitions() {
             SourceAccess::Redacted

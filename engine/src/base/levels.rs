@@ -28,6 +28,12 @@ pub fn check_definitions(
     level: u32,
     definitions: Option<&aerodb_proto::SqlDefinitions>,
 ) -> Result<(), String> {
+    if definitions.is_some_and(|it| it.functions.iter().any(|function| function.owner.is_some())) {
+        check(level, aerodb_proto::FEATURE_LEVEL_10, "A function that a custom role owns")?;
+    }
+    if definitions.is_some_and(|it| !it.event_triggers.is_empty()) {
+        check(level, aerodb_proto::FEATURE_LEVEL_10, "An event trigger")?;
+    }
     let sets_time_zone = |function: &aerodb_proto::SqlFunctionSource| {
         level < aerodb_proto::FEATURE_LEVEL_9
             && function.source.to_ascii_lowercase().contains("timezone")

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use aerodb_proto::refusal_reason::Kind as ReasonKind;
-use aerodb_proto::{Collection, Policy, PolicyOperation, SqlColumn};
+use aerodb_proto::{Collection, Policy, PolicyOperation, SqlColumn, SqlOwnerGrant};
 use bytes::Bytes;
 
 use crate::catalog::credential::{AccessOperation, Principal};
@@ -57,6 +57,8 @@ struct FieldList {
     /// Whether the [`STAMP_FIELDS`] are hidden. `names` can contain [`ALL_FIELDS`] only in that
     /// case, because unrestricted access has no `FieldList`.
     hides_stamps: bool,
+    /// Whether the ID is readable only if `names` has it.
+    hides_key: bool,
 }
 
 /// Whether `collection` has an enabled field policy.
@@ -91,6 +93,10 @@ pub(crate) fn top_field(path: &FieldPath) -> &str {
 impl FieldAccess {
     /// The fields of `collection` to which `principal` can apply `operation`.
     pub fn of(collection: &Collection, principal: &Principal, operation: AccessOperation) -> Self {
+        if let Some(owner) = principal.function_owner() {
+            let grant = owner.role.find_grant(&collection.name, operation);
+            return Self::of_grant(collection, grant, operation);
+        }
         let applies =
             |policy: &&Policy| is_field_policy(policy) && covers_operation(policy, operation);
         let mut policies = collection.policies.iter().filter(applies).peekable();
@@ -113,6 +119,28 @@ impl FieldAccess {
             operation,
             names,
             hides_stamps: false,
+            hides_key: false,
+        })))
+    }
+
+    /// The fields that the privilege of a function's owner covers.
+    fn of_grant(
+        collection: &Collection,
+        grant: Option<&SqlOwnerGrant>,
+        operation: AccessOperation,
+    ) -> Self {
+        if grant.is_some_and(|grant| grant.columns.is_empty()) {
+            return Self::default();
+        }
+        let columns = crate::document::order::list_sql_columns(collection).iter();
+        let granted =
+            columns.filter(|it| grant.is_some_and(|grant| grant.columns.contains(&it.name)));
+        Self(Some(Arc::new(FieldList {
+            collection: collection.name.clone(),
+            operation,
+            names: granted.map(name_field).cloned().collect(),
+            hides_stamps: false,
+            hides_key: true,
         })))
     }
 
@@ -128,7 +156,13 @@ impl FieldAccess {
         let (names, collection) = (fields.cloned().collect(), collection.name.clone());
         let hides_stamps = self.0.as_ref().is_some_and(|list| list.hides_stamps);
         let operation = AccessOperation::Select;
-        Self(Some(Arc::new(FieldList { collection, operation, names, hides_stamps })))
+        Self(Some(Arc::new(FieldList {
+            collection,
+            operation,
+            names,
+            hides_stamps,
+            hides_key: self.hides_key(),
+        })))
     }
 
     /// Also hides the revision and timestamp fields, which rows in PostgreSQL do not have.
@@ -137,12 +171,22 @@ impl FieldAccess {
         let names =
             self.names().cloned().unwrap_or_else(|| BTreeSet::from([ALL_FIELDS.to_owned()]));
         let (collection, operation) = (collection.name.clone(), AccessOperation::Select);
-        Self(Some(Arc::new(FieldList { collection, operation, names, hides_stamps: true })))
+        Self(Some(Arc::new(FieldList {
+            collection,
+            operation,
+            names,
+            hides_stamps: true,
+            hides_key: self.hides_key(),
+        })))
     }
 
     /// Whether every field is allowed, except perhaps the revision and the timestamps.
     pub fn has_all_content(&self) -> bool {
         self.names().is_none_or(|names| names.contains(ALL_FIELDS))
+    }
+
+    fn hides_key(&self) -> bool {
+        self.0.as_ref().is_some_and(|list| list.hides_key)
     }
 
     /// Whether no field is excluded.
@@ -165,7 +209,7 @@ impl FieldAccess {
             list.names.contains(name)
                 || list.names.contains(ALL_FIELDS)
                 || (list.operation == AccessOperation::Select
-                    && (name == "id" || SYSTEM_FIELDS.contains(&name)))
+                    && if name == "id" { !list.hides_key } else { SYSTEM_FIELDS.contains(&name) })
         })
     }
 

@@ -6,6 +6,7 @@
 //! that is not allowed on a visible document gives 403. References are checked and cascaded without
 //! policies, so their refusals name only documents that the caller has named.
 
+use std::borrow::Cow;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::rc::Rc;
@@ -41,7 +42,7 @@ type AccessKey = (u32, AccessPath, AccessOperation, bool);
 
 /// Evaluates and caches the policies of one caller for the duration of a command.
 pub(super) struct PolicyGuard<'w> {
-    principal: &'w Principal,
+    principal: Cow<'w, Principal>,
     now_ms: u64,
     /// Set if a built-in service, such as storage, writes on the caller's behalf. Only the policies
     /// of these collections then apply. Otherwise those of all user collections do.
@@ -74,7 +75,7 @@ impl<'w> PolicyGuard<'w> {
         meter: &'w WorkMeter<'w>,
     ) -> Self {
         Self {
-            principal,
+            principal: Cow::Borrowed(principal),
             now_ms,
             policy_collections,
             meter,
@@ -86,6 +87,23 @@ impl<'w> PolicyGuard<'w> {
             file_names: FileNameLookups::default(),
             _settings: Some(policy::SettingScope::begin()),
         }
+    }
+
+    /// The guard of a running function that a custom role owns. Call [`Self::forget_access`] after
+    /// a rollback to a savepoint, which only the caller's guard notices by itself.
+    pub(super) fn of_function_owner(
+        owner: Principal,
+        now_ms: u64,
+        meter: &'w WorkMeter<'w>,
+    ) -> Self {
+        let mut guard = Self::new(&Principal::Anonymous, now_ms, None, meter).in_outer_scope();
+        guard.principal = Cow::Owned(owner);
+        guard
+    }
+
+    /// Discards the resolved policies, because rows that they have read may have changed.
+    pub(super) fn forget_access(&self) {
+        self.resolved.borrow_mut().clear();
     }
 
     /// Ends this guard's own tracking of SQL settings. They are then tracked in the enclosing
@@ -109,15 +127,19 @@ impl<'w> PolicyGuard<'w> {
 
     /// The caller.
     pub(super) fn principal(&self) -> &Principal {
-        self.principal
+        &self.principal
     }
 
     /// Updates the cached lookups to reflect all writes before the current statement. Clears
     /// `resolved` if a result may have changed.
     fn follow_statement(&self, overlay: &Overlay) -> Result<(), DecideError> {
-        let has_changed = self.lookups.follow_statement(overlay, self.meter);
+        let has_changed = if self.principal.function_owner().is_some() {
+            Ok(self.lookups.move_to_statement(overlay))
+        } else {
+            self.lookups.follow_statement(overlay, self.meter)
+        };
         if !matches!(has_changed, Ok(false)) {
-            self.resolved.borrow_mut().clear();
+            self.forget_access();
         }
         has_changed.map(drop)
     }
@@ -147,16 +169,16 @@ impl<'w> PolicyGuard<'w> {
         if let Some(resolved) = self.resolved.borrow().get(&key) {
             return Ok(resolved.clone());
         }
-        crate::query::sql::check_available(overlay.catalog(), &target.name, self.principal)
+        crate::query::sql::check_available(overlay.catalog(), &target.name, self.principal())
             .map_err(|error| crate::catalog::sql::to_refusal(&error))?;
-        let Some(policies) = overlay.catalog().policies(target.id) else {
+        let Some(policies) = overlay.catalog().find_policies(target.id, self.principal()) else {
             return Ok(Rc::new(DocumentAccess::Closed));
         };
         let is_for_write = operation != AccessOperation::Select;
         let lookup =
             StatementLookup { overlay, cache: &self.lookups, meter: self.meter, is_for_write };
         let rules =
-            policies.resolve(path, self.principal, (operation, side), self.now_ms, &lookup)?;
+            policies.resolve(path, self.principal(), (operation, side), self.now_ms, &lookup)?;
         self.meter.spend(rules.count() * POLICY_STEPS)?;
         let mut access = rules.access();
         // Let a denied insert proceed and fail on its row instead, because PostgreSQL runs defaults
@@ -165,7 +187,7 @@ impl<'w> PolicyGuard<'w> {
             && crate::query::sql::affects_no_rows(
                 overlay.catalog(),
                 &target.name,
-                self.principal,
+                self.principal(),
                 operation,
             )
         {

@@ -99,6 +99,13 @@ impl LookupCache {
         self.lookups.replace(lookups);
         Ok(has_changed)
     }
+
+    /// Like [`Self::follow_statement`], for policies without `$from` lookups. It leaves the
+    /// overlay's record of a rollback to the caller's cache.
+    pub(super) fn move_to_statement(&self, overlay: &Overlay) -> bool {
+        let start = overlay.statement_start();
+        self.position.replace(start) != start && self.has_predicates.take()
+    }
 }
 
 impl CachedLookup {

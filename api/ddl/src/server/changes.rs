@@ -263,6 +263,7 @@ fn describe_wanted(
         SqlDefinitions { source: render_definitions(model), ..describe_definitions(model) };
     // The order of triggers and functions means nothing, and must not look like a change.
     definitions.service_triggers.sort();
+    super::owner_roles::check_owner_roles(&definitions.owner_roles, &compiled)?;
     let wanted = WantedState { compiled, records, definitions };
     check_round_trip(old, &wanted)?;
     Ok(wanted)

@@ -157,6 +157,7 @@ pub(super) fn load_stored(stored: &StoredCatalog) -> Result<DefinitionModel, Def
     model.functions.clone_from(&stored.definitions.functions);
     model.functions.retain(|function| !is_generated(&function.source));
     model.service_triggers.clone_from(&stored.definitions.service_triggers);
+    model.event_triggers.clone_from(&stored.definitions.event_triggers);
     let mut model = read_sources(model, &files)?;
     for table in model.tables.values_mut() {
         table.is_new = false;

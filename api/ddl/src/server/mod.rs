@@ -30,6 +30,7 @@ mod load;
 mod materialized_views;
 mod migration;
 mod model;
+mod owner_roles;
 mod partition_bounds;
 mod partitions;
 mod policies;

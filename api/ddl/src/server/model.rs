@@ -5,7 +5,9 @@ mod objects;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use aerodb_proto::{SqlApiSettings, SqlFunctionSource, SqlSequenceBounds, SqlViewSource};
+use aerodb_proto::{
+    SqlApiSettings, SqlEventTrigger, SqlFunctionSource, SqlSequenceBounds, SqlViewSource,
+};
 use aerodb_sql::{SqlError, SqlResult};
 
 pub(super) use identities::{CatalogIdentities, ObjectName, ObjectPart, PartKind};
@@ -47,6 +49,8 @@ pub(super) struct DefinitionModel {
     pub(super) memberships: BTreeSet<(String, String)>,
     /// The roles with `NOINHERIT`.
     pub(super) non_inheriting_roles: BTreeSet<String>,
+    /// The roles with `BYPASSRLS`, which applies only to the functions that they own.
+    pub(super) bypassing_roles: BTreeSet<String>,
     /// The custom roles that were granted to `authenticator`.
     pub(super) assumable_roles: BTreeSet<String>,
     /// The privileges that new sequences get under PostgreSQL's rules.
@@ -82,6 +86,8 @@ pub(super) struct DefinitionModel {
     pub(super) service_triggers: Vec<String>,
     /// IDs and comments. New objects have no IDs here yet; see [`Self::list_identities`].
     pub(super) identities: CatalogIdentities,
+    /// Sorted by name, which is the firing order.
+    pub(super) event_triggers: Vec<SqlEventTrigger>,
 }
 
 #[derive(Clone, Debug, PartialEq)]

@@ -451,7 +451,7 @@ pub(super) fn read_owner(cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
     read_owner_role(cursor)
 }
 
-/// Another owner would change the rights of `security definer` functions.
+/// Accepts only the database owner. Another one would gain privileges and bypass policies.
 fn read_owner_role(cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
     let (start, role) = (*cursor, cursor.read_name()?);
     let owners =
@@ -459,7 +459,10 @@ fn read_owner_role(cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
     if owners.contains(&role.as_str()) {
         return Ok(());
     }
-    Err(start.locate(refuse(&format!("the owner {role}"), "All objects belong to postgres.")))
+    Err(start.locate(refuse(
+        &format!("the owner {role}"),
+        "Only functions can have another owner than postgres.",
+    )))
 }
 
 pub(super) fn accept_setting(cursor: &mut StatementCursor<'_>) -> SqlResult<()> {

@@ -94,6 +94,8 @@ pub(super) fn describe_definitions(model: &DefinitionModel) -> SqlDefinitions {
         roles: model.describe_roles(),
         client_rules: model.describe_client_rules(),
         auth_grants: super::auth_grants::describe_auth_grants(model),
+        owner_roles: model.describe_owner_roles(),
+        event_triggers: model.event_triggers.clone(),
         sequence_usage: model.describe_sequence_usage(),
         unavailable: Default::default(),
         source: String::new(),

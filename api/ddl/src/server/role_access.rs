@@ -21,7 +21,7 @@ impl DefinitionModel {
     }
 
     /// The grantees whose privileges and policies apply to `role`.
-    fn list_grantees<'m>(&'m self, role: &'m str) -> BTreeSet<&'m str> {
+    pub(super) fn list_grantees<'m>(&'m self, role: &'m str) -> BTreeSet<&'m str> {
         let (mut grantees, mut pending) = (BTreeSet::from(["public"]), vec![role]);
         while let Some(role) = pending.pop() {
             if grantees.insert(role) && !self.non_inheriting_roles.contains(role) {

@@ -61,7 +61,7 @@ impl DefinitionReader {
     }
 
     fn read_role_options(&mut self, cursor: &mut StatementCursor<'_>, name: &str) -> SqlResult<()> {
-        const INERT: [&str; 10] = [
+        const INERT: [&str; 9] = [
             "with",
             "nologin",
             "nosuperuser",
@@ -70,7 +70,6 @@ impl DefinitionReader {
             "createrole",
             "nocreaterole",
             "noreplication",
-            "nobypassrls",
             "password null",
         ];
         while !cursor.is_done() {
@@ -90,6 +89,14 @@ impl DefinitionReader {
             } else if name == "postgres" && self.model.postgres_rules && cursor.is_at("nobypassrls")
             {
                 return Err(cursor.refuse_next("Use security invoker functions and views."));
+            } else if cursor.eat("nobypassrls") {
+                self.model.bypassing_roles.remove(name);
+            } else if !is_built_in(name) && cursor.eat("bypassrls") {
+                self.model.bypassing_roles.insert(name.to_owned());
+                let message = format!(
+                    "BYPASSRLS has no effect on {name}, except in the functions that it owns"
+                );
+                self.notify("warning", message);
             } else if cursor.eat("connection limit") {
                 cursor.read_integer()?;
             } else if let Some(option) = cursor.eat_any(&["login", "replication", "bypassrls"]) {
@@ -106,18 +113,22 @@ impl DefinitionReader {
 
     pub(super) fn drop_roles(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
         let is_optional = cursor.eat("if exists");
+        self.collect_routines();
         for name in read_roles(cursor)? {
             let mut tables = self.model.tables.values();
             let user = tables.find(|table| {
                 table.grants.iter().any(|grant| grant.0 == name)
                     || table.policies.iter().any(|policy| policy.roles.contains(&name))
             });
-            if user.is_some() || is_built_in(&name) {
+            let owns_function =
+                self.model.functions.iter().any(|it| it.owner.as_ref() == Some(&name));
+            if user.is_some() || owns_function || is_built_in(&name) {
                 let message = format!("role \"{name}\" cannot be dropped: objects depend on it");
                 return Err(SqlError::new("2BP01", message));
             }
             self.model.memberships.retain(|(role, member)| *role != name && *member != name);
             self.model.non_inheriting_roles.remove(&name);
+            self.model.bypassing_roles.remove(&name);
             self.model.assumable_roles.remove(&name);
             self.model.file_grants.retain(|(role, _)| *role != name);
             if !self.model.roles.remove(&name) {
@@ -196,6 +207,9 @@ pub(super) fn render_role_access(model: &DefinitionModel) -> Vec<String> {
     let mut statements = Vec::new();
     for role in &model.non_inheriting_roles {
         statements.push(format!("alter role {} noinherit", quote_name(role)));
+    }
+    for role in &model.bypassing_roles {
+        statements.push(format!("alter role {} bypassrls", quote_name(role)));
     }
     for (role, member) in &model.memberships {
         statements.push(format!("grant {} to {}", quote_name(role), quote_name(member)));

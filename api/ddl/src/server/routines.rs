@@ -151,7 +151,7 @@ impl DefinitionReader {
         let function = self.select_function(read_signature(cursor)?)?;
         let mut source = function.source().to_owned();
         if cursor.is_at("owner to") {
-            return read_owner(cursor);
+            return self.change_function_owner(cursor, &function);
         }
         if let Some(to) = read_new_key(cursor, &key)? {
             return self.rename_function(&function, &to);
@@ -164,6 +164,34 @@ impl DefinitionReader {
             source = replace_option(&source, kind, option)?;
         }
         self.define(&source).map_err(|error| cursor.locate(error))
+    }
+
+    /// Reads `OWNER TO`.
+    fn change_function_owner(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        function: &SqlFunction,
+    ) -> SqlResult<()> {
+        let mut ahead = *cursor;
+        ahead.expect("owner to")?;
+        let owner = self.model.roles.get(&ahead.read_name()?).cloned();
+        if owner.is_some() {
+            *cursor = ahead;
+        } else {
+            let hint = "A function can belong to postgres, or to a role from CREATE ROLE.";
+            read_owner(cursor).map_err(|error| advise(error, hint))?;
+        }
+        if owner.as_deref() == function.owner() {
+            return Ok(());
+        }
+        self.collect_routines();
+        for stored in self.model.functions.iter_mut().filter(|it| it.source == function.source()) {
+            // As in PostgreSQL, the former owner keeps no privilege.
+            stored.grantees.retain(|role| Some(role.as_str()) != function.owner());
+            stored.owner.clone_from(&owner);
+        }
+        self.is_stale = true;
+        Ok(())
     }
 
     fn rename_function(&mut self, function: &SqlFunction, new_key: &ObjectKey) -> SqlResult<()> {

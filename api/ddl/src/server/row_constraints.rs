@@ -244,7 +244,7 @@ end",
             quote_always(&format!("!{name}")),
             quote_key(self.key)
         );
-        (SqlFunctionSource { source, grantees: Vec::new() }, trigger)
+        (SqlFunctionSource { source, grantees: Vec::new(), owner: None }, trigger)
     }
 }
 

@@ -113,7 +113,7 @@ pub(super) fn render_channel_function(
     let warning = failure.map(|error| {
         format!("the policies on realtime.messages close all private channels: {}", error.message)
     });
-    Some((SqlFunctionSource { source, grantees: vec!["public".to_owned()] }, warning))
+    Some((SqlFunctionSource { source, grantees: vec!["public".to_owned()], owner: None }, warning))
 }
 
 /// The function, if policies apply to buckets. If they cannot be evaluated, there is a warning
@@ -133,7 +133,7 @@ pub(super) fn render_bucket_function(
     let head = format!("create function {schema}.{name}(jsonb) returns text[]");
     let source = format!("{head} return array({})", select("$1"));
     Some(match SqlStatement::parse(&source).and_then(|_| run_probe(compiled, &select("'[]'"))) {
-        Ok(_) => Ok(SqlFunctionSource { source, grantees: vec!["public".to_owned()] }),
+        Ok(_) => Ok(SqlFunctionSource { source, grantees: vec!["public".to_owned()], owner: None }),
         Err(error) => Err(format!("policies on storage.buckets open nothing: {}", error.message)),
     })
 }

@@ -332,6 +332,11 @@ impl SqlHost for EmptyHost {
 
     fn set_definer(&mut self, _is_definer: bool) {}
 
+    fn set_function_owner(&mut self, _role: Option<&str>) -> SqlResult<()> {
+        self.is_volatile = true;
+        Ok(())
+    }
+
     fn scan(&mut self, _request: &ScanRequest<'_>, _meter: &mut SqlMeter) -> SqlResult<ScanPage> {
         self.is_volatile = true;
         Ok(ScanPage::default())

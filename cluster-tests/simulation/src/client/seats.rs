@@ -59,7 +59,7 @@ fn build_definitions(catalog_revision: u64) -> Op {
     );
     let functions = [take_seat.as_str(), WRITE_RECEIPT, BOOK_SEAT].map(|source| {
         let grantees = vec!["public".to_owned()];
-        proto::SqlFunctionSource { source: source.trim().to_owned(), grantees }
+        proto::SqlFunctionSource { source: source.trim().to_owned(), grantees, owner: None }
     });
     let triggers = TRIGGERS.map(str::to_owned).to_vec();
     let sql = proto::ChangeSql {

@@ -121,13 +121,7 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     r.add("auth.role", "-> text", |c, _| read_claim(c, "role"));
     r.add("auth.email", "-> text", |c, _| read_claim(c, "email"));
     r.add("auth.jwt", "-> jsonb", |c, _| Ok(c.session.read_claims()?.map_or(Null, Json)));
-    r.add("current_user user", "-> text", |c, _| {
-        Ok(SqlValue::text(if c.session.is_definer {
-            "postgres"
-        } else {
-            &c.session.host.caller().role
-        }))
-    });
+    r.add("current_user user", "-> text", |c, _| Ok(SqlValue::text(c.session.current_role())));
     r.add("session_user", "-> text", |c, _| {
         let caller = c.session.host.caller();
         Ok(SqlValue::text(if caller.is_owner {

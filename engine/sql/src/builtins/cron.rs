@@ -10,7 +10,7 @@ const OWNER: &str = "postgres";
 fn change_job(context: &mut CallContext<'_, '_>, change: &CronChange<'_>) -> SqlResult<i64> {
     let session = &mut *context.session;
     // Require the owner's rights, because the job will run with them.
-    if !session.is_definer && !session.host.caller().is_owner {
+    if !session.has_owner_rights() {
         bail!("42501", "permission denied for schema cron");
     }
     session.meter.count_write(0)?;

@@ -41,8 +41,14 @@ impl SqlSession<'_> {
         value: &Arc<str>,
         is_local: bool,
     ) -> SqlResult<()> {
-        if name == ROLE && self.is_definer {
+        if name == ROLE && self.is_in_definer() {
             bail!("42501", "cannot set parameter \"role\" within security-definer function");
+        }
+        if self.host.function_owner().is_some() {
+            refuse!(
+                "changing the claims in a function of a custom role",
+                "Set them before the call."
+            );
         }
         self.meter.spend(self.settings.len())?;
         self.meter.hold_for_session(value.len())?;
@@ -79,7 +85,7 @@ impl SqlSession<'_> {
 
     /// Reverts the role and the claims to their session-level values.
     fn end_local_identity(&mut self) -> SqlResult<()> {
-        if self.is_definer || self.trigger_depth > 0 {
+        if self.is_in_definer() || self.trigger_depth > 0 {
             bail!("42501", "cannot reset the role within a trigger or security-definer function");
         }
         self.meter.spend(self.settings.len())?;

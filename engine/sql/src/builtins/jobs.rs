@@ -9,7 +9,7 @@ use crate::{NewJob, SqlResult, TimeInterval};
 /// regardless of the target's `access` setting, and all users share the same job keys, so the
 /// project's own code must decide what a user can schedule and cancel.
 fn authorize(context: &CallContext<'_, '_>) -> SqlResult<()> {
-    if context.session.is_definer || context.session.host.caller().is_owner {
+    if context.session.has_owner_rights() {
         return Ok(());
     }
     let mut error = error!("42501", "permission denied for schema jobs");

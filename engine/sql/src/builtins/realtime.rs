@@ -14,7 +14,7 @@ const EVENT_BYTES_MAX: usize = 255;
 fn send_message(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<SqlValue> {
     let session = &mut *context.session;
     let problem = match (&a[1], &a[2]) {
-        _ if !session.is_definer && !session.host.caller().is_owner => {
+        _ if !session.has_owner_rights() => {
             "only security definer functions and the service key can send"
         }
         (Text(event), Text(topic))

@@ -10,7 +10,7 @@ fn store_secret(
     parts: &[SqlValue],
 ) -> SqlResult<SqlValue> {
     let session = &mut *context.session;
-    if !session.is_definer && !session.host.caller().is_owner {
+    if !session.has_owner_rights() {
         bail!("42501", "permission denied for schema vault");
     }
     session.meter.count_write(SqlValue::count_bytes(parts))?;

@@ -71,6 +71,17 @@ impl SqlCatalog {
         Ok(catalog)
     }
 
+    /// Like [`Self::with_routine`], but the function is also found in `pg_catalog`.
+    pub fn with_system_function(&self, source: &str) -> SqlResult<Self> {
+        let mut catalog = self.with_routine(source)?;
+        let created = catalog.functions().find(|function| function.source() == source).cloned();
+        if let Some(function) = created {
+            let key = ("pg_catalog".to_owned(), function.name().1.to_owned());
+            catalog.functions.insert(key, vec![function]);
+        }
+        Ok(catalog)
+    }
+
     fn select_function(&self, (name, inputs): &FunctionSelector) -> SqlResult<Arc<SqlFunction>> {
         let mut overloads = self.find_functions(name, None);
         if let Some(inputs) = inputs {
@@ -169,6 +180,7 @@ impl SqlCatalog {
             result,
             is_polymorphic,
             grantees,
+            owner: self.default_owner.clone(),
         };
         let (schema, name) = function.name();
         // Built-in functions such as `auth.uid` are reserved. In `public` and `jobs`, a project can
@@ -178,7 +190,13 @@ impl SqlCatalog {
                 && builtins::is_function(&syntax.name)
                 && !matches!(schema, "public" | "jobs")
         {
-            bail!("42723", "function {} is built in and cannot be replaced", syntax.name);
+            let mut error = error!(
+                crate::sqlstate::DUPLICATE_FUNCTION,
+                "function {} is built in and cannot be replaced", syntax.name
+            );
+            error.hint =
+                Some("Remove the statement, or give your function another name.".to_owned());
+            return Err(error);
         }
         let overloads = self.functions.entry((schema.to_owned(), name.to_owned())).or_default();
         match overloads.iter_mut().find(|existing| existing.has_input_types(&input_types)) {
@@ -190,12 +208,14 @@ impl SqlCatalog {
             ),
             Some(existing) => {
                 let describe = |it: &SqlFunction| {
-                    (it.result.clone(), it.returns_set(), it.syntax.options.is_trigger)
+                    let is_event_trigger = it.event_trigger_body().is_some();
+                    (it.result.clone(), it.returns_set(), it.is_trigger(), is_event_trigger)
                 };
                 if describe(existing) != describe(&function) {
                     bail!("42P13", "cannot change return type of existing function; drop it first");
                 }
                 function.grantees.clone_from(&existing.grantees);
+                function.owner.clone_from(&existing.owner);
                 *existing = Arc::new(function);
             }
         }

@@ -21,6 +21,8 @@ pub struct SqlFunction {
     /// Whether an input is declared as `anyelement` or `anyarray`.
     pub(crate) is_polymorphic: bool,
     pub(crate) grantees: BTreeSet<String>,
+    /// The custom role that owns it.
+    pub(crate) owner: Option<String>,
 }
 
 impl SqlFunction {
@@ -103,6 +105,31 @@ impl SqlFunction {
     /// Whether it is `SECURITY DEFINER`.
     pub fn is_definer(&self) -> bool {
         self.syntax.options.is_definer
+    }
+
+    /// The custom role that owns it, or `None` for the database owner.
+    pub fn owner(&self) -> Option<&str> {
+        self.owner.as_deref()
+    }
+
+    /// The custom role whose privileges and policies apply while it runs.
+    pub fn acting_role(&self) -> Option<&str> {
+        if self.is_definer() { self.owner() } else { None }
+    }
+
+    /// Whether it has `SET row_security = off`.
+    pub fn disables_row_security(&self) -> bool {
+        self.syntax.options.disables_row_security
+    }
+
+    /// The schemas of its `SET search_path`.
+    pub fn search_path(&self) -> Option<&[String]> {
+        self.syntax.options.search_path.as_deref()
+    }
+
+    /// Its PL/pgSQL source, if it returns `event_trigger`.
+    pub fn event_trigger_body(&self) -> Option<&str> {
+        self.syntax.options.event_trigger_body.as_deref()
     }
 
     /// Whether it is `STABLE` or `IMMUTABLE`.

@@ -3,7 +3,8 @@
 //! statements.
 //!
 //! The database owner has every privilege. SQL runs with the owner's rights if the caller is the
-//! owner, or inside a `SECURITY DEFINER` function (`is_definer`).
+//! owner, or inside a `SECURITY DEFINER` function (`is_definer`). If a custom role owns that
+//! function, it runs with the rights of that role instead, whoever calls it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,6 +18,9 @@ use crate::{
     RowOperation, SqlError, SqlFunction, SqlResult, SqlSession, SqlTrigger, SqlType, SqlValue,
 };
 
+/// The steps for switching to the custom role that owns a function, and back.
+const ROLE_SWITCH_STEPS: usize = 64;
+
 pub(super) fn name_operation(operation: RowOperation) -> &'static str {
     match operation {
         RowOperation::Insert => "INSERT",
@@ -26,11 +30,32 @@ pub(super) fn name_operation(operation: RowOperation) -> &'static str {
 }
 
 impl SqlSession<'_> {
+    /// Whether the running code has every privilege.
+    pub(crate) fn has_owner_rights(&self) -> bool {
+        self.is_definer || (self.host.function_owner().is_none() && self.host.caller().is_owner)
+    }
+
+    /// Whether the rights of a function's owner replace the caller's.
+    pub(crate) fn is_in_definer(&self) -> bool {
+        self.is_definer || self.host.function_owner().is_some()
+    }
+
+    /// The value of `current_user`.
+    pub(crate) fn current_role(&self) -> &str {
+        if self.is_definer {
+            return "postgres";
+        }
+        self.host.function_owner().unwrap_or(self.host.caller().role.as_str())
+    }
+
     /// Whether the current role has a privilege that is granted to `grantees`.
     pub(crate) fn is_granted(&self, grantees: &BTreeSet<String>) -> bool {
         let (caller, catalog) = (self.host.caller(), self.catalog);
-        if self.is_definer || caller.is_owner {
+        if self.has_owner_rights() {
             return true;
+        }
+        if let Some(role) = self.host.function_owner() {
+            return catalog.owner_grantees.get(role).is_some_and(|it| !it.is_disjoint(grantees));
         }
         // A known role has the privileges that are granted to it or to a role that it inherits.
         if let Some(inherited_roles) = catalog.role_grantees.get(&caller.role) {
@@ -52,7 +77,7 @@ impl SqlSession<'_> {
     /// and migrations, it is still the owner.
     fn is_granted_to_request(&self, grantees: &BTreeSet<String>) -> bool {
         let is_request = self.is_in_rpc || self.trigger_depth > 0 && !self.is_in_script;
-        if is_request && !self.is_definer && self.host.caller().role == "service_role" {
+        if is_request && !self.is_in_definer() && self.host.caller().role == "service_role" {
             return ["public", "service_role"].iter().any(|role| grantees.contains(*role));
         }
         self.is_granted(grantees)
@@ -98,10 +123,12 @@ impl SqlSession<'_> {
         if !self.is_in_stored_expression {
             self.authorize_schema(schema)?;
         }
-        if !self.is_granted_to_request(&function.grantees) {
+        let is_held = |role: &str| self.is_granted_to_request(&BTreeSet::from([role.to_owned()]));
+        if !self.is_granted_to_request(&function.grantees) && !function.owner().is_some_and(is_held)
+        {
             bail!("42501", "permission denied for function {}", syntax.name.name);
         }
-        if syntax.options.is_definer && !self.is_definer {
+        if syntax.options.is_definer && !self.is_in_definer() {
             self.host.authorize_definer()?;
         }
         Ok(())
@@ -249,9 +276,26 @@ impl SqlSession<'_> {
         result
     }
 
+    /// Runs the function, as the custom role that owns it if it is `SECURITY DEFINER`.
+    fn run_function<'p>(
+        &mut self,
+        function: &'p SqlFunction,
+        run: ProgramRun<'p>,
+    ) -> SqlResult<SqlValue> {
+        let Some(role) = function.acting_role() else {
+            return self.run_function_body(function, run);
+        };
+        self.meter.spend(ROLE_SWITCH_STEPS)?;
+        let outer_role = self.host.function_owner().map(str::to_owned);
+        self.host.set_function_owner(Some(role))?;
+        let result = self.run_function_body(function, run);
+        self.host.set_function_owner(outer_role.as_deref())?;
+        result
+    }
+
     /// Runs the body with the function's rights, search path and time zone, and then restores the
     /// caller's.
-    fn run_function<'p>(
+    fn run_function_body<'p>(
         &mut self,
         function: &'p SqlFunction,
         mut run: ProgramRun<'p>,
@@ -259,7 +303,9 @@ impl SqlSession<'_> {
         let (options, outer_bytes) = (&function.syntax.options, self.meter.function_bytes);
         self.meter.spend(16 + run.values.len())?;
         self.meter.function_bytes += SqlValue::count_bytes(&run.values);
-        let was_definer = self.set_definer(self.is_definer || options.is_definer);
+        let is_definer =
+            if options.is_definer { function.owner.is_none() } else { self.is_definer };
+        let was_definer = self.set_definer(is_definer);
         // Skip schema `USAGE` checks in a body whose names were resolved when it was defined.
         // PostgreSQL checks that privilege only when it resolves a name.
         let is_stored = function.syntax.program.is_resolved_early;

@@ -42,7 +42,7 @@ impl SqlSession<'_> {
         else {
             bail!("42809", "\"{}\" is not a materialized view", name.name);
         };
-        if !self.is_definer && !self.host.caller().is_owner {
+        if !self.has_owner_rights() {
             bail!("42501", "must be owner of materialized view {}", name.name);
         }
         let was_populated = self.host.is_populated(table)?;

@@ -173,7 +173,7 @@ impl<'a> SqlSession<'a> {
         }
         // The meter's profile appears in limit errors. Omit scans made with a definer's rights, so
         // that an error names nothing that the caller cannot read.
-        if !(self.is_definer || scan.as_owner) || self.host.caller().is_owner {
+        if !(self.is_in_definer() || scan.as_owner) || self.host.caller().is_owner {
             self.meter.profile.record_page(&scan.table, request, path, work);
         }
         page

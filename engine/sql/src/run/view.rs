@@ -21,13 +21,13 @@ impl<'a> SqlSession<'a> {
             // A write with the view owner's rights would bypass the table's policies. Refuse it
             // unless the SQL already runs with those rights, or the caller acts as the database
             // owner.
-            if *writes_as_owner && !self.is_definer && !self.host.caller().is_owner {
+            if *writes_as_owner && !self.has_owner_rights() {
                 refuse!(
                     format!("writing with the owner's rights through view {}", definition.name),
                     "Set security_invoker, or give the view an INSTEAD OF trigger."
                 );
             }
-            if !definition.is_invoker && !self.is_definer {
+            if !definition.is_invoker && !self.is_in_definer() {
                 self.host.authorize_definer().map_err(|mut error| {
                     error.message = format!("permission denied for view {}", definition.name);
                     error.detail = Some("The view reads with its owner's rights.".to_owned());

@@ -149,6 +149,10 @@ pub(crate) struct FunctionOptions {
     pub(crate) search_path: Option<Vec<String>>,
     /// `SET timezone`.
     pub(crate) zone: Option<SessionZone>,
+    /// `SET row_security = off`.
+    pub(crate) disables_row_security: bool,
+    /// The source of the body, if the function returns `event_trigger`.
+    pub(crate) event_trigger_body: Option<String>,
 }
 
 #[derive(Debug)]
@@ -228,6 +232,18 @@ impl SqlStatement {
             }
             _ => None,
         }
+    }
+
+    /// The function that `CREATE TRIGGER` executes.
+    pub fn trigger_function(&self) -> Option<DefinitionName> {
+        let TopLevelSyntax::CreateTrigger { trigger, .. } = &self.0 else { return None };
+        Some(DefinitionName::new(&trigger.function, None))
+    }
+
+    /// The schemas of `SET search_path` in `CREATE FUNCTION`.
+    pub fn search_path(&self) -> Option<&[String]> {
+        let TopLevelSyntax::CreateFunction { function, .. } = &self.0 else { return None };
+        function.options.search_path.as_deref()
     }
 
     /// The functions or the trigger that the statement drops.
@@ -395,7 +411,9 @@ fn read_function(
     let (name, mut parameters) = (cursor.read_qualified()?, cursor.read_group(read_parameter)?);
     let (mut options, mut returns, mut language, mut body) =
         (FunctionOptions::default(), None, None, None);
-    let (mut is_event_trigger, mut requires_definer, mut is_atomic) = (false, false, false);
+    let mut is_event_trigger = false;
+    let mut is_atomic = false;
+    let mut body_source = None;
     while !cursor.is_done() && !cursor.is_at(";") {
         if cursor.eat_any(&["strict", "returns null on null input"]).is_some() {
             options.is_strict = true;
@@ -424,6 +442,7 @@ fn read_function(
                 refuse!("this language", "Use sql or plpgsql, or deploy a JavaScript function.");
             }
         } else if cursor.eat("as") {
+            body_source = cursor.clone().eat_string();
             body = Some(read_body(cursor)?);
         } else if cursor.eat("begin atomic") {
             (body, language) = (Some(read_atomic_body(cursor)?), Some("sql".to_owned()));
@@ -448,7 +467,7 @@ fn read_function(
                 "timezone" => options.zone = Some(SessionZone::find(&values.join(","))?),
                 // `off` makes a query fail if a policy applies. It is accepted only with `SECURITY
                 // DEFINER`, where no policy applies and so it has no effect.
-                "row_security" => requires_definer = !matches!(&*value, "on" | "true"),
+                "row_security" => options.disables_row_security = !matches!(&*value, "on" | "true"),
                 name if is_tuning_setting(name) => {}
                 _ => refuse!(format!("this SET {setting}"), "Remove it from the function."),
             }
@@ -466,12 +485,12 @@ fn read_function(
             );
         }
     }
-    if requires_definer && !options.is_definer {
+    if options.disables_row_security && !options.is_definer {
         refuse!("SET row_security = off without SECURITY DEFINER", "Remove it from the function.");
     }
     if is_event_trigger {
-        // Accept an event trigger function, because dumps contain them, but replace its body. No
-        // event trigger exists that could call it.
+        // The DDL planner runs the body as a block, so it is not compiled as a function.
+        options.event_trigger_body = body_source.map(str::to_owned);
         body = Some(tokenize("begin raise exception 'this is an event trigger function'; end")?);
     }
     let has_outputs = parameters.iter().any(|parameter| parameter.is_output);

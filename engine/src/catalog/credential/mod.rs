@@ -9,12 +9,13 @@
 pub(crate) mod assumed;
 mod third_party;
 
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock};
 
 use aerodb_proto as proto;
 use bytes::Bytes;
 
 use crate::catalog::API_KEYS_NAME;
+use crate::catalog::policy::FunctionOwner;
 use crate::document::body;
 use crate::document::input::SystemCollection;
 use crate::document::json::{MemberNames, Value};
@@ -97,6 +98,8 @@ pub struct SessionUser {
     pub user: Bytes,
     /// The session's document, as it is stored.
     pub session: Bytes,
+    /// Set if this is not a client, but a running function that the custom `role` owns.
+    pub function_owner: Option<Arc<FunctionOwner>>,
 }
 
 /// The multi-factor authentication (MFA) status of a session.
@@ -427,6 +430,7 @@ impl SessionUser {
             factor,
             user,
             session,
+            function_owner: None,
         }
     }
 

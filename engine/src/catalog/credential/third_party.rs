@@ -73,6 +73,7 @@ pub(super) fn build_claims_user(subject: &str, role: &str, claims: &Value) -> Pr
         factor: SecondFactor::Absent,
         user: build_user(claims),
         session: build_session(claims),
+        function_owner: None,
     })
 }
 

@@ -16,6 +16,7 @@
 
 mod checks;
 mod dependencies;
+mod function_owners;
 mod lookup_deferral;
 pub(crate) mod setting_uses;
 mod trial;
@@ -48,6 +49,8 @@ use crate::document::query_error::QueryError;
 use crate::storage::error::Error;
 pub(crate) use checks::check_document;
 pub(crate) use dependencies::PredicateInputs;
+pub use function_owners::FunctionOwner;
+pub(crate) use function_owners::OwnerRole;
 pub(crate) use setting_uses::{SettingScope, record_setting_change};
 pub(crate) use trial::lookup_test_values;
 pub use trial::{

@@ -34,6 +34,11 @@ impl SettingScope {
     pub(crate) fn begin() -> Self {
         Self { outer: USES.replace(Some(SettingUses::default())) }
     }
+
+    /// Begins a scope, unless one is active.
+    pub(crate) fn ensure() -> Option<Self> {
+        USES.with_borrow(Option::is_none).then(Self::begin)
+    }
 }
 
 impl Drop for SettingScope {

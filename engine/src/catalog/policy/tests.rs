@@ -37,6 +37,7 @@ fn user(id: &str, role: &str) -> Principal {
         factor: SecondFactor::Absent,
         user: Bytes::from(document),
         session: Bytes::from_static(br#"{"aal":"aal2","amr":[{"method":"password"}]}"#),
+        function_owner: None,
     })
 }
 

@@ -233,6 +233,7 @@ pub fn principal_from_claims(claims: &Value) -> Result<Principal, String> {
         factor: SecondFactor::Absent,
         user: Bytes::new(),
         session: Bytes::new(),
+        function_owner: None,
     };
     // Build the user and session documents in their stored form.
     let confirmed = ["email_confirmed_ms", "phone_confirmed_ms"];

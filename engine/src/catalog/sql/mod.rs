@@ -49,7 +49,7 @@ pub const CHANNEL_POLICY_FUNCTION: (&str, &str) = ("pg_constraints", "allows_cha
 pub const BUCKET_POLICY_FUNCTION: (&str, &str) = ("pg_constraints", "filter_buckets");
 
 /// The system collection that `storage.objects` shows.
-pub(crate) const OBJECTS_COLLECTION: &str = "_objects";
+pub const OBJECTS_COLLECTION: &str = "_objects";
 /// The system collection that `storage.buckets` shows.
 pub(crate) const BUCKETS_COLLECTION: &str = "_buckets";
 

@@ -20,6 +20,7 @@ use aerodb_sql::{
 use super::service_views::{SERVICE_VIEWS, describe_view};
 use super::tables::{MappedTable, TableDraft, TableKind};
 use crate::catalog::is_system;
+use crate::catalog::policy::OwnerRole;
 
 /// The namespace in which a table is registered if another object already has its name.
 const CONFLICTS_SCHEMA: &str = "pg_conflicts";
@@ -36,8 +37,8 @@ pub struct DefinitionProblem {
 /// What a stored statement belongs to.
 #[derive(Clone, Debug)]
 enum StatementOwner {
-    /// It defines a function that these roles can execute.
-    Function(Vec<String>),
+    /// It defines a function with these privileges and this owner.
+    Function(SqlFunctionSource),
     /// It defines a trigger on the collection with this ID.
     Collection(u32),
     /// It defines a trigger on `auth.users`, `storage.objects` or a view.
@@ -74,6 +75,8 @@ pub struct SqlSchema {
     /// The problems of types, tables and views, followed by one for each of `broken`.
     problems: Vec<DefinitionProblem>,
     reads_request: bool,
+    /// The custom roles that own functions, by name.
+    owner_roles: BTreeMap<String, Arc<OwnerRole>>,
 }
 
 impl SqlSchema {
@@ -165,6 +168,10 @@ impl SqlSchema {
         self.catalog.set_extensions(&definitions.extensions);
         for role in &definitions.roles {
             self.catalog.add_role(&role.name, &role.grantees);
+        }
+        for role in &definitions.owner_roles {
+            self.catalog.add_owner_role(&role.name, &role.grantees);
+            self.owner_roles.insert(role.name.clone(), Arc::new(OwnerRole::new(role.clone())));
         }
         for usage in &definitions.sequence_usage {
             self.catalog.restrict_sequence(&usage.sequence, &usage.function, &usage.grantees);
@@ -263,13 +270,15 @@ impl SqlSchema {
                 self.problems.push(DefinitionProblem { object, error });
             }
         }
-        for SqlFunctionSource { source, grantees } in functions {
-            self.add_statement(source, StatementOwner::Function(grantees.clone()), previous);
+        for function in functions {
+            let owner = StatementOwner::Function(function.clone());
+            self.add_statement(&function.source, owner, previous);
         }
     }
 
     fn try_add_function(&mut self, function: &SqlFunctionSource, previous: Option<&Self>) -> bool {
         self.catalog.set_default_grantees(function.grantees.clone());
+        self.catalog.set_default_owner(function.owner.clone());
         self.parse(&function.source, previous).is_ok_and(|statement| {
             statement.created_name().is_some_and(|name| name.trigger.is_none())
                 && self.catalog.define(&statement).is_ok()
@@ -329,8 +338,9 @@ impl SqlSchema {
                 let message = "the statement does not define a function, or a trigger on its table";
                 return Err(SqlError::new("42P17", message));
             }
-            if let StatementOwner::Function(grantees) = &owner {
-                self.catalog.set_default_grantees(grantees.clone());
+            if let StatementOwner::Function(function) = &owner {
+                self.catalog.set_default_grantees(function.grantees.clone());
+                self.catalog.set_default_owner(function.owner.clone());
             }
             self.catalog.define(&statement)
         });
@@ -470,6 +480,7 @@ impl SqlSchema {
         definitions.functions.extend(self.catalog.functions().map(|function| SqlFunctionSource {
             source: function.source().to_owned(),
             grantees: function.grantees().iter().cloned().collect(),
+            owner: function.owner().map(str::to_owned),
         }));
         for kind in [
             TableKind::AuthUsers,
@@ -485,9 +496,7 @@ impl SqlSchema {
         definitions.service_triggers.extend(view_triggers.map(|it| it.source().to_owned()));
         for BrokenStatement { source, owner, .. } in self.broken.iter().cloned() {
             match owner {
-                StatementOwner::Function(grantees) => {
-                    definitions.functions.push(SqlFunctionSource { source, grantees });
-                }
+                StatementOwner::Function(function) => definitions.functions.push(function),
                 StatementOwner::Services => definitions.service_triggers.push(source),
                 StatementOwner::Collection(_) => {}
             }
@@ -534,6 +543,11 @@ impl SqlSchema {
             let message = format!("relation \"{}\" does not exist", table.definition.name);
             SqlError::new("42P01", message)
         })
+    }
+
+    /// The custom role `name`, if it owns a function.
+    pub(crate) fn find_owner_role(&self, name: &str) -> Option<&Arc<OwnerRole>> {
+        self.owner_roles.get(name)
     }
 
     /// The sequence `schema.name`.

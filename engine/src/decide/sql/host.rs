@@ -17,10 +17,11 @@ use super::constraints::StatementWrites;
 use super::deferred::ConstraintModes;
 use super::shares::ACCESS_STEPS_MAX;
 use super::source::AppliedState;
-use crate::catalog::credential::AccessOperation;
+use crate::catalog::credential::{AccessOperation, Principal};
 use crate::catalog::policy::PolicySide;
 use crate::catalog::sql::{SQL_COLLECTION, SqlSchema};
 use crate::decide::error::DecideError;
+use crate::decide::guard::PolicyGuard;
 use crate::decide::overlay::OverlaySavepoint;
 use crate::decide::refusal;
 use crate::decide::target::TargetCollection;
@@ -97,6 +98,8 @@ pub(super) struct OverlayHost<'h, 'w> {
     pub(super) applied: AppliedState,
     /// The running code has its owner's rights, as in a `SECURITY DEFINER` function.
     pub(super) is_definer: bool,
+    /// Replaces the caller's guard while a function of a custom role is running.
+    pub(super) owner_guard: Option<Box<PolicyGuard<'w>>>,
     /// A trigger is running as `supabase_auth_admin`.
     pub(super) has_auth_role: bool,
     /// Set for a script that may switch roles.
@@ -131,6 +134,7 @@ impl<'h, 'w> OverlayHost<'h, 'w> {
             request,
             applied: AppliedState::new(),
             is_definer: false,
+            owner_guard: None,
             has_auth_role: false,
             assumed: None,
             statement: RunningStatement::default(),
@@ -142,6 +146,16 @@ impl<'h, 'w> OverlayHost<'h, 'w> {
             failure: None,
             last_refusal: None,
         }
+    }
+
+    /// Whose privileges apply. `None` for an internal write.
+    pub(super) fn principal(&self) -> Option<&Principal> {
+        self.owner_guard.as_deref().map(PolicyGuard::principal).or(self.writer.principal)
+    }
+
+    /// The policies of [`Self::principal`].
+    pub(super) fn guard(&self) -> Option<&PolicyGuard<'w>> {
+        self.owner_guard.as_deref().or(self.writer.guard)
     }
 
     /// Stages the sequences and requests of a run that succeeded, or returns why it failed.
@@ -288,9 +302,10 @@ impl SqlHost for OverlayHost<'_, '_> {
     }
 
     fn authorize_fields(&self, uses: &[aerodb_sql::FieldUse]) -> SqlResult<()> {
-        let Some(principal) = self.writer.principal.filter(|_| !self.is_definer) else {
+        if self.is_definer {
             return Ok(());
-        };
+        }
+        let Some(principal) = self.principal() else { return Ok(()) };
         sql::authorize_fields(self.writer.overlay.catalog(), self.schema, principal, uses)
     }
 
@@ -320,6 +335,20 @@ impl SqlHost for OverlayHost<'_, '_> {
 
     fn set_definer(&mut self, is_definer: bool) {
         self.is_definer = is_definer;
+    }
+
+    fn function_owner(&self) -> Option<&str> {
+        self.principal()?.function_owner_name()
+    }
+
+    fn set_function_owner(&mut self, role: Option<&str>) -> SqlResult<()> {
+        let assume = |role: &str| Principal::of_function_owner(self.schema, role, self.caller());
+        let owner = role.map(assume).transpose()?;
+        let now_ms = self.writer.stamp.time_ms;
+        let meter = self.writer.meter;
+        self.owner_guard =
+            owner.map(|owner| Box::new(PolicyGuard::of_function_owner(owner, now_ms, meter)));
+        Ok(())
     }
 
     fn set_outer_trigger(&mut self, table: Option<&SqlTable>) {
@@ -481,6 +510,9 @@ impl SqlHost for OverlayHost<'_, '_> {
     fn close_savepoint(&mut self, is_kept: bool) {
         if let Some((savepoint, requests, modes)) = self.savepoints.pop().filter(|_| !is_kept) {
             self.writer.overlay.roll_back_to(savepoint);
+            if let Some(guard) = &self.owner_guard {
+                guard.forget_access();
+            }
             self.requests.truncate(requests);
             self.writer.overlay.sql.deferred.modes = modes;
         }

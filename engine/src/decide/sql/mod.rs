@@ -196,6 +196,8 @@ fn with_host<'w, T>(
     let earlier_trace = writer.overlay.sql.trace.take();
     let mut trace =
         earlier_trace.or_else(|| writer.overlay.index_usage().sql_observer().map(SqlTrace::begin));
+    // The policies of a function's owner can read settings even if none apply to the caller.
+    let _settings = crate::catalog::policy::SettingScope::ensure();
     let mut host = OverlayHost::new(writer, &schema, request);
     let (result, steps) =
         run_traced(&mut trace, || contain_panics(|| Ok(run(&schema, &mut host, limits))))

@@ -69,16 +69,17 @@ impl OverlayHost<'_, '_> {
         operation: AccessOperation,
         side: PolicySide,
     ) -> Result<Rc<DocumentAccess>, HostError> {
-        if self.has_auth_role && !self.is_definer && !self.admits_auth_role(table, operation)? {
+        let is_auth_role = self.has_auth_role && !self.is_definer && self.owner_guard.is_none();
+        if is_auth_role && !self.admits_auth_role(table, operation)? {
             return Ok(Rc::new(DocumentAccess::Closed));
         }
-        let principal = self.writer.principal.unwrap_or(&Principal::Service);
+        let principal = self.principal().unwrap_or(&Principal::Service);
         if let Some(access) = sql::decide_access(table, principal, operation, self.is_definer)? {
             return Ok(Rc::new(access));
         }
         let overlay = &*self.writer.overlay;
         sql::check_privilege(overlay.catalog(), &table.collection, principal, operation)?;
-        Ok(match (self.writer.guard, overlay.catalog().get(&table.collection)) {
+        Ok(match (self.guard(), overlay.catalog().get(&table.collection)) {
             (Some(guard), Some(collection)) => {
                 let target = TargetCollection::from(&**collection);
                 guard.resolve_access(overlay, (&target, AccessPath::of(table)), operation, side)?
@@ -104,7 +105,7 @@ impl OverlayHost<'_, '_> {
     }
 
     fn test_access(&self, access: &DocumentAccess, body: &[u8]) -> Result<bool, DecideError> {
-        match self.writer.guard {
+        match self.guard() {
             Some(guard) => guard.test_access(self.writer.overlay, access, body),
             None => Ok(*access == DocumentAccess::Open),
         }
@@ -346,9 +347,11 @@ impl OverlayHost<'_, '_> {
             }
             None => None,
         };
-        // The caller's policies apply neither to definer functions nor to foreign key actions.
-        let is_invoker = !self.is_definer && !self.statement.writes.is_cascading;
-        if let Some(existing) = existing.as_ref().filter(|_| is_invoker)
+        // Policies apply neither to the database owner's functions nor to foreign key actions.
+        let has_policies = !self.is_definer && !self.statement.writes.is_cascading;
+        let is_invoker = has_policies && self.owner_guard.is_none();
+        if has_policies
+            && let Some(existing) = &existing
             && self.writer.overlay.catalog().has_postgres_rules()
         {
             // Test the old row again if its policy runs SQL, because the rows that were written
@@ -367,9 +370,9 @@ impl OverlayHost<'_, '_> {
         let document = self.build_document((table, &target), old.zip(existing.as_ref()), values)?;
         let (body, created_ms) = self.render(&document, existing.as_ref());
         meter.spend(body.len() / WRITTEN_BYTES_PER_STEP)?;
-        if is_invoker {
+        if has_policies {
             self.require_access(table, &self.list_checks(operation), &body)?;
-            if let Some(guard) = self.writer.guard {
+            if let Some(guard) = self.guard() {
                 guard.check_file_names(self.writer.overlay, &target, &document.id, &body)?;
             }
         }

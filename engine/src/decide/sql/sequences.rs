@@ -73,7 +73,7 @@ impl OverlayHost<'_, '_> {
     ) -> Result<i64, HostError> {
         // Allow only definers and privileged callers. The counter's sequence name is derived from
         // its table, so the grants of a renamed sequence would not apply to it.
-        if !self.is_definer && !self.is_privileged() {
+        if !self.is_definer && !self.principal().is_some_and(|it| it.is_developer()) {
             let message = format!("permission denied for sequence {name}");
             return Err(SqlError::new("42501", message).into());
         }

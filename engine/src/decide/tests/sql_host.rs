@@ -40,6 +40,7 @@ fn prepare_with_triggers(
     let define = |source: &&str| proto::SqlFunctionSource {
         source: (*source).to_owned(),
         grantees: vec!["public".to_owned()],
+        owner: None,
     };
     let (schema, name) = ("public".to_owned(), "tickets".to_owned());
     let definitions = proto::SqlDefinitions {

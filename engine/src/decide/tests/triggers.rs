@@ -60,8 +60,11 @@ fn define(
     tables: Vec<(&str, proto::SqlTableSchema)>,
 ) {
     let sources = functions.iter().cloned().chain([LOG_FUNCTION.to_owned()]);
-    let functions =
-        sources.map(|source| proto::SqlFunctionSource { source, grantees: vec!["public".into()] });
+    let functions = sources.map(|source| proto::SqlFunctionSource {
+        source,
+        grantees: vec!["public".into()],
+        owner: None,
+    });
     let definitions = proto::SqlDefinitions {
         functions: functions.collect(),
         service_triggers,

@@ -15,7 +15,7 @@ use aerodb_sql::{
 
 use super::{PredicateRun, PredicateScope, fail_policy};
 use crate::base::work::{WORK_STEPS_MAX, WorkMeter};
-use crate::catalog::credential::AccessOperation;
+use crate::catalog::credential::{AccessOperation, Principal};
 use crate::catalog::policy::{AccessPath, DocumentAccess, PolicySide};
 use crate::catalog::sql::MappedTable;
 use crate::document::filter::Filter;
@@ -47,6 +47,8 @@ pub(super) struct LookupHost<'a> {
     scope: &'a PredicateScope,
     /// Whether a `SECURITY DEFINER` function is running.
     is_definer: bool,
+    /// Replaces the caller while a function of a custom role is running.
+    owner: Option<Principal>,
     /// Whether a `VOLATILE` function is running.
     is_volatile: bool,
     /// A failure that ends the evaluation even if SQL catches the error.
@@ -55,11 +57,23 @@ pub(super) struct LookupHost<'a> {
 
 impl<'a> LookupHost<'a> {
     pub(super) fn new(run: &'a PredicateRun<'a>, scope: &'a PredicateScope) -> Self {
-        Self { run, scope, is_definer: false, is_volatile: false, failure: OnceCell::new() }
+        Self {
+            run,
+            scope,
+            is_definer: false,
+            owner: None,
+            is_volatile: false,
+            failure: OnceCell::new(),
+        }
     }
 
     pub(super) fn into_failure(self) -> Option<QueryError> {
         self.failure.into_inner()
+    }
+
+    /// Whose privileges and policies apply.
+    fn principal(&self) -> &Principal {
+        self.owner.as_ref().unwrap_or(&self.scope.caller.who)
     }
 
     fn fail(&self, cause: QueryError) -> SqlError {
@@ -100,19 +114,21 @@ impl<'a> LookupHost<'a> {
         table: &MappedTable,
         meter: &mut SqlMeter,
     ) -> SqlResult<Arc<LookupAccess>> {
-        let (caller, select) = (&self.scope.caller, AccessOperation::Select);
-        if let Some(widened) = sql::decide_access(table, &caller.who, select, self.is_definer)? {
+        let who = self.principal();
+        let select = AccessOperation::Select;
+        if let Some(widened) = sql::decide_access(table, who, select, self.is_definer)? {
             return Ok(Arc::new(LookupAccess { widened, exact: None }));
         }
-        if let Some(known) = self.scope.lookups.lock().get(&table.id()) {
+        let key = (table.id(), who.function_owner_name().map(str::to_owned));
+        if let Some(known) = self.scope.lookups.lock().get(&key) {
             return Ok(known.clone());
         }
         let catalog = self.run.scans.catalog();
-        sql::check_privilege(catalog, &table.collection, &caller.who, select)?;
+        sql::check_privilege(catalog, &table.collection, who, select)?;
         let (path, checked) = (AccessPath::of(table), (select, PolicySide::Before));
-        let access = match catalog.policies(table.id()) {
+        let access = match catalog.find_policies(table.id(), who) {
             Some(policies) => self.with_nested_run(meter, |run| {
-                let rules = policies.resolve(path, &caller.who, checked, caller.now_ms, run)?;
+                let rules = policies.resolve(path, who, checked, self.scope.caller.now_ms, run)?;
                 run.charge(rules.count() as u64 * POLICY_STEPS);
                 Ok(rules.access())
             })?,
@@ -120,7 +136,7 @@ impl<'a> LookupHost<'a> {
         };
         let exact = access.with_predicates().cloned();
         let access = Arc::new(LookupAccess { widened: access.widen(), exact });
-        self.scope.lookups.lock().insert(table.id(), access.clone());
+        self.scope.lookups.lock().insert(key, access.clone());
         Ok(access)
     }
 
@@ -180,7 +196,7 @@ impl SqlHost for LookupHost<'_> {
             return Ok(());
         }
         let (catalog, scope) = (self.run.scans.catalog(), self.scope);
-        sql::authorize_fields(catalog, &scope.schema, &scope.caller.who, uses)
+        sql::authorize_fields(catalog, &scope.schema, self.principal(), uses)
     }
 
     fn open_system_catalog(&mut self) -> SqlResult<Arc<dyn SystemCatalog>> {
@@ -189,6 +205,17 @@ impl SqlHost for LookupHost<'_> {
 
     fn set_definer(&mut self, is_definer: bool) {
         self.is_definer = is_definer;
+    }
+
+    fn function_owner(&self) -> Option<&str> {
+        self.principal().function_owner_name()
+    }
+
+    fn set_function_owner(&mut self, role: Option<&str>) -> SqlResult<()> {
+        let assume =
+            |role: &str| Principal::of_function_owner(&self.scope.schema, role, self.caller());
+        self.owner = role.map(assume).transpose()?;
+        Ok(())
     }
 
     fn set_volatile(&mut self, is_volatile: bool) -> bool {

@@ -82,12 +82,15 @@ impl RowPredicate {
     }
 }
 
+/// The ID of a table, and the custom role whose function reads it.
+type LookupKey = (u32, Option<String>);
+
 /// The context that all evaluations of one predicate share.
 struct PredicateScope {
     caller: Arc<PredicateCaller>,
     schema: Arc<SqlSchema>,
-    /// Caches the caller's access to each table that the predicate has read, by table ID.
-    lookups: Mutex<BTreeMap<u32, Arc<LookupAccess>>>,
+    /// Caches the caller's access to each table that the predicate has read.
+    lookups: Mutex<BTreeMap<LookupKey, Arc<LookupAccess>>>,
     /// The IDs of the collections that volatile functions have read. `None` if those functions
     /// cannot see the statement's writes.
     volatile_reads: Option<Mutex<BTreeSet<u32>>>,
@@ -305,7 +308,11 @@ impl<'a> PredicateRun<'a> {
         checked: &mut BTreeSet<u32>,
     ) -> Result<(), QueryError> {
         for &id in condition.tables() {
-            let found = self.scans.catalog().policies(id).zip(scope.schema.table(id));
+            let found = self
+                .scans
+                .catalog()
+                .find_policies(id, &scope.caller.who)
+                .zip(scope.schema.table(id));
             let Some((policies, table)) = found.filter(|_| !checked.contains(&id)) else {
                 continue;
             };

@@ -6,7 +6,7 @@
 //! API key with limited permissions.
 
 use aerodb_proto::{SQLSTATE_UNAVAILABLE, SqlClosedAccess};
-use aerodb_sql::{ErrorKind, SqlCaller, SqlError, SqlResult};
+use aerodb_sql::{ErrorKind, SqlCaller, SqlError, SqlResult, sqlstate};
 
 use crate::catalog::Catalog;
 use crate::catalog::credential::{AccessOperation, Principal};
@@ -29,6 +29,9 @@ const SCOPED_KEY_ROLE: &str = "scoped_key";
 /// The role and JWT claims of `who`. Claims come from the stored user and session, as policy
 /// variables do, so a change takes effect before the token is refreshed.
 pub fn describe_caller(who: &Principal) -> SqlCaller {
+    if let Some(owner) = who.function_owner() {
+        return owner.caller.clone();
+    }
     let role = match who {
         Principal::Anonymous => ANON,
         Principal::Scoped(_) => SCOPED_KEY_ROLE,
@@ -150,6 +153,9 @@ fn find_closed_access<'c>(
     who: &Principal,
     operation: AccessOperation,
 ) -> Option<&'c SqlClosedAccess> {
+    if who.function_owner().is_some() {
+        return None;
+    }
     // The roles to look up, in order of preference. A single role is repeated to fill the array.
     let roles = match who {
         Principal::Anonymous => [ANON; 2],
@@ -180,6 +186,10 @@ pub(crate) fn check_available(
     collection: &str,
     who: &Principal,
 ) -> SqlResult<()> {
+    // The migration's own statements can call the functions of custom roles.
+    if who.function_owner().is_some_and(|owner| owner.caller.is_owner) {
+        return Ok(());
+    }
     let version = catalog.sql_definitions().and_then(|it| it.unavailable.get(collection));
     let Some(version) = version.filter(|_| who.is_bound_by_policies()) else { return Ok(()) };
     let message = format!(
@@ -202,6 +212,16 @@ pub fn check_privilege(
     operation: AccessOperation,
 ) -> SqlResult<()> {
     check_available(catalog, collection, who)?;
+    if let Some(owner) = who.function_owner() {
+        if owner.role.find_grant(collection, operation).is_some() {
+            return Ok(());
+        }
+        let table = catalog.get(collection).and_then(|found| catalog.sql().table(found.id));
+        let name = table.map_or(collection, |table| table.table.definition.name.as_str());
+        let message = format!("permission denied for table {name}");
+        let error = SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, message);
+        return Err(with_hint(error, "Grant the privilege to the role that owns the function."));
+    }
     // Refuse a custom role that neither the SQL definitions nor the table's policies know.
     if let Principal::User(user) = who
         && let Some(role) = find_custom_role(user)

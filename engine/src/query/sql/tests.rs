@@ -42,6 +42,7 @@ fn functions(sources: &[&str]) -> SqlDefinitions {
     let function = |source: &&str| SqlFunctionSource {
         source: (*source).to_owned(),
         grantees: vec!["public".to_owned()],
+        owner: None,
     };
     SqlDefinitions { functions: sources.iter().map(function).collect(), ..Default::default() }
 }

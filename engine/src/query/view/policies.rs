@@ -65,7 +65,7 @@ impl StateView {
         crate::query::sql::check_available(&self.catalog, &collection.name, who).map_err(
             |error| QueryError::Policy(Box::new(crate::catalog::sql::to_refusal(&error))),
         )?;
-        let Some(policies) = self.catalog.policies(collection.id) else {
+        let Some(policies) = self.catalog.find_policies(collection.id, who) else {
             return Ok(DocumentAccess::Closed);
         };
         Ok(policies.resolve(path, who, (operation, side), now_ms, self)?.access())

@@ -130,6 +130,7 @@ impl StateView {
             caller: sql::describe_caller(context.who),
             random: SqlRandom::new(context.seed),
             is_definer: false,
+            owner: None,
             policies: BTreeMap::new(),
             audited: BTreeMap::new(),
             notices: NoticeLog::default(),
@@ -232,8 +233,10 @@ struct ReadingHost<'a> {
     random: SqlRandom,
     /// Whether a `SECURITY DEFINER` function is running.
     is_definer: bool,
-    /// What the caller's policies allow, by collection and operation.
-    policies: BTreeMap<(u32, &'static str), Rc<DocumentAccess>>,
+    /// Replaces the caller while a function of a custom role is running.
+    owner: Option<Principal>,
+    /// What the policies allow, by collection, operation and the role of `owner`.
+    policies: BTreeMap<(u32, &'static str, Option<String>), Rc<DocumentAccess>>,
     audited: BTreeMap<u32, Arc<Collection>>,
     notices: NoticeLog,
     /// The cause of an error of the kind [`ErrorKind::Host`].
@@ -243,6 +246,11 @@ struct ReadingHost<'a> {
 }
 
 impl ReadingHost<'_> {
+    /// Whose privileges and policies apply.
+    fn principal(&self) -> &Principal {
+        self.owner.as_ref().unwrap_or(self.context.who)
+    }
+
     /// Saves `cause` to be returned after the run, and builds the error that stops the interpreter.
     fn fail(&mut self, cause: QueryError) -> SqlError {
         let error = SqlError::new("58000", cause.to_string()).with_kind(ErrorKind::Host);
@@ -264,20 +272,21 @@ impl ReadingHost<'_> {
         table: &MappedTable,
         operation: AccessOperation,
     ) -> SqlResult<Rc<DocumentAccess>> {
-        let (view, SqlReadContext { who, now_ms, .. }) = (self.view, self.context);
+        let view = self.view;
+        let who = self.principal();
         if let Some(access) = sql::decide_access(table, who, operation, self.is_definer)? {
             return Ok(Rc::new(access));
         }
         let Some(collection) = view.catalog.get(&table.collection) else {
             return Ok(Rc::new(DocumentAccess::Closed));
         };
-        let key = (collection.id, operation.name());
+        let key = (collection.id, operation.name(), who.function_owner_name().map(str::to_owned));
         if let Some(access) = self.policies.get(&key) {
             return Ok(access.clone());
         }
         sql::check_privilege(&view.catalog, &table.collection, who, operation)?;
         let (path, checked) = (AccessPath::of(table), (operation, PolicySide::Before));
-        let access = view.resolve_access(path, collection, who, checked, *now_ms);
+        let access = view.resolve_access(path, collection, who, checked, self.context.now_ms);
         let access = Rc::new(access.map_err(|cause| self.fail(cause))?);
         self.policies.insert(key, access.clone());
         Ok(access)
@@ -352,7 +361,7 @@ impl SqlHost for ReadingHost<'_> {
         if self.is_definer {
             return Ok(());
         }
-        sql::authorize_fields(&self.view.catalog, self.schema, self.context.who, uses)
+        sql::authorize_fields(&self.view.catalog, self.schema, self.principal(), uses)
     }
 
     fn authorize_definer(&self) -> SqlResult<()> {
@@ -369,6 +378,16 @@ impl SqlHost for ReadingHost<'_> {
 
     fn set_definer(&mut self, is_definer: bool) {
         self.is_definer = is_definer;
+    }
+
+    fn function_owner(&self) -> Option<&str> {
+        self.principal().function_owner_name()
+    }
+
+    fn set_function_owner(&mut self, role: Option<&str>) -> SqlResult<()> {
+        let assume = |role: &str| Principal::of_function_owner(self.schema, role, self.caller());
+        self.owner = role.map(assume).transpose()?;
+        Ok(())
     }
 
     fn profile(&mut self) -> Option<&mut aerodb_sql::QueryProfile> {

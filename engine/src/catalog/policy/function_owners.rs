@@ -1,0 +1,141 @@
+//! The rights of `SECURITY DEFINER` functions that a custom role owns.
+//!
+//! Such a function has the role's privileges and policies, but the caller's JWT claims. The stored
+//! policies of a collection cannot serve it, because they were translated for callers whose claims
+//! match their role. The role therefore has its own policies, which are SQL predicates.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use aerodb_proto::{Collection, Policy, PolicyOperation, SqlOwnerGrant, SqlOwnerRole};
+use aerodb_sql::{SqlCaller, SqlError, SqlResult, sqlstate};
+use bytes::Bytes;
+use parking_lot::Mutex;
+
+use super::{CollectionPolicies, ParsedPolicy};
+use crate::catalog::Catalog;
+use crate::catalog::credential::{AccessOperation, Principal, SecondFactor, SessionUser};
+use crate::catalog::sql::SqlSchema;
+use crate::document::date_time::InCollection;
+use crate::document::json::Value;
+
+/// A custom role that owns functions.
+#[derive(Debug)]
+pub(crate) struct OwnerRole {
+    pub(crate) stored: SqlOwnerRole,
+    /// Its policies by collection ID, built on first use.
+    policies: Mutex<BTreeMap<u32, Arc<CollectionPolicies>>>,
+}
+
+/// The identity of a running function that a custom role owns.
+#[derive(Debug, PartialEq)]
+pub struct FunctionOwner {
+    pub(crate) role: Arc<OwnerRole>,
+    /// The request's caller, whose claims the function and the role's policies see.
+    pub(crate) caller: SqlCaller,
+}
+
+impl PartialEq for OwnerRole {
+    fn eq(&self, other: &Self) -> bool {
+        self.stored == other.stored
+    }
+}
+
+/// The policy filter for a stored condition.
+fn build_template(condition: &str) -> Value {
+    if condition.is_empty() {
+        return Value::Object(Vec::new());
+    }
+    Value::Object(vec![("$sql".to_owned(), Value::from(condition))])
+}
+
+impl OwnerRole {
+    pub(crate) fn new(stored: SqlOwnerRole) -> Self {
+        Self { stored, policies: Mutex::default() }
+    }
+
+    /// Its privilege for `operation` on `collection`, if it has one.
+    pub(crate) fn find_grant(
+        &self,
+        collection: &str,
+        operation: AccessOperation,
+    ) -> Option<&SqlOwnerGrant> {
+        let mut grants = self.stored.grants.iter();
+        grants.find(|grant| grant.collection == collection && grant.operation == operation.name())
+    }
+
+    fn build_policies(&self, collection: &Collection) -> CollectionPolicies {
+        let mut all = Vec::new();
+        for (operation, stored_operation) in [
+            (AccessOperation::Select, PolicyOperation::Select),
+            (AccessOperation::Insert, PolicyOperation::Insert),
+            (AccessOperation::Update, PolicyOperation::Update),
+            (AccessOperation::Delete, PolicyOperation::Delete),
+        ] {
+            let Some(grant) = self.find_grant(&collection.name, operation) else { continue };
+            all.push(Arc::new(ParsedPolicy {
+                definition: Policy {
+                    operation: stored_operation.into(),
+                    roles: vec![self.stored.name.clone()],
+                    ..Policy::default()
+                },
+                using: build_template(&grant.using),
+                check: Some(build_template(&grant.check)),
+                lookup_collections: Vec::new(),
+                has_predicates: !grant.using.is_empty() || !grant.check.is_empty(),
+            }));
+        }
+        CollectionPolicies { all, ..CollectionPolicies::default() }.in_collection(collection)
+    }
+}
+
+impl Principal {
+    /// The principal of a function that `role` owns and `caller` calls.
+    pub(crate) fn of_function_owner(
+        schema: &SqlSchema,
+        role: &str,
+        caller: &SqlCaller,
+    ) -> SqlResult<Self> {
+        let Some(known) = schema.find_owner_role(role) else {
+            let message = format!("role \"{role}\" does not exist");
+            return Err(SqlError::new(sqlstate::UNDEFINED_OBJECT, message));
+        };
+        let owner = FunctionOwner { role: known.clone(), caller: caller.clone() };
+        Ok(Self::User(SessionUser {
+            id: String::new(),
+            session_id: String::new(),
+            role: role.to_owned(),
+            operator: None,
+            factor: SecondFactor::Absent,
+            user: Bytes::new(),
+            session: Bytes::new(),
+            function_owner: Some(Arc::new(owner)),
+        }))
+    }
+
+    /// Set if this is the principal of a function that a custom role owns.
+    pub(crate) fn function_owner(&self) -> Option<&FunctionOwner> {
+        let Self::User(user) = self else { return None };
+        user.function_owner.as_deref()
+    }
+
+    /// The name of the role of [`Self::function_owner`].
+    pub(crate) fn function_owner_name(&self) -> Option<&str> {
+        self.function_owner().map(|owner| owner.role.stored.name.as_str())
+    }
+}
+
+impl Catalog {
+    /// The policies that decide the access of `who` to a collection.
+    pub(crate) fn find_policies(
+        &self,
+        collection: u32,
+        who: &Principal,
+    ) -> Option<Arc<CollectionPolicies>> {
+        let Some(owner) = who.function_owner() else { return self.policies(collection).cloned() };
+        let stored = self.by_id(collection)?;
+        let mut cache = owner.role.policies.lock();
+        let build = || Arc::new(owner.role.build_policies(stored));
+        Some(cache.entry(collection).or_insert_with(build).clone())
+    }
+}

@@ -171,12 +171,7 @@ fn choose_candidate(
             .filter(|((_, target, is_declared), given)| *is_declared && test(given, target))
             .count()
     };
-    candidates.retain(|it| {
-        it.parameters
-            .iter()
-            .zip(types)
-            .all(|(parameter, given)| given.casts_to(&parameter.1, CastContext::Implicit))
-    });
+    candidates.retain(|it| it.accepts(types));
     // An operator first assumes that an untyped operand has the type of the other one.
     let known = types.iter().find(|given| !given.is_untyped()).map(|given| given.base());
     let takes_only_known_type = |it: &CallCandidate| {
@@ -274,6 +269,17 @@ pub(super) fn find_text_predicate(
 }
 
 impl CallCandidate {
+    /// Whether implicit casts convert arguments of `types` to its parameters.
+    fn accepts(&self, types: &[&SqlType]) -> bool {
+        let mut pairs = self.parameters.iter().zip(types);
+        pairs.all(|(parameter, given)| given.casts_to(&parameter.1, CastContext::Implicit))
+    }
+
+    fn has_same_parameters(&self, other: &Self) -> bool {
+        let mut pairs = self.parameters.iter().zip(&other.parameters);
+        pairs.all(|(own, other)| own.1 == other.1 && own.2 == other.2)
+    }
+
     /// Casts `arguments` and builds the call. The boolean says whether the function returns a set.
     fn apply(self, arguments: Vec<BoundExpr>) -> SqlResult<(BoundExpr, bool)> {
         let arguments = arguments
@@ -416,8 +422,11 @@ impl QueryBinder<'_> {
             self.bind_all(&call.arguments)?
         };
         let QualifiedName { schema, name } = &call.name;
+        let names_own_function =
+            schema.is_some() && !self.catalog.find_functions(&call.name, self.path).is_empty();
         // Sequence functions resolve the name themselves, so they take text instead of `regclass`.
-        if matches!(name.as_str(), "nextval" | "currval" | "setval")
+        if !names_own_function
+            && matches!(name.as_str(), "nextval" | "currval" | "setval")
             && let Some(first) = arguments.first_mut().filter(|it| it.result == SqlType::RELATION)
         {
             *first = if matches!(first.kind, ExprKind::Cast(SqlType::Text, _)) {
@@ -426,7 +435,7 @@ impl QueryBinder<'_> {
                 convert(first.clone(), &SqlType::Text)?
             };
         }
-        if name == "overlaps" && arguments.len() == 4 {
+        if !names_own_function && name == "overlaps" && arguments.len() == 4 {
             // Convert a period given as `(start, length)` to `(start, start + length)`.
             for end in [1, 3] {
                 if arguments[end].result == SqlType::Interval {
@@ -474,29 +483,17 @@ impl QueryBinder<'_> {
                 _ => {}
             }
         }
-        if call.argument_names == [VARIADIC_ARGUMENT]
+        builtins::refuse_pgsodium_object(&call.name)?;
+        let types = list_types(&arguments);
+        let names = &call.argument_names;
+        let candidates = self.list_candidates(call, &types);
+        if candidates.is_empty()
+            && call.argument_names == [VARIADIC_ARGUMENT]
             && !builtins::find_function(&call.name).is_empty()
         {
             refuse!(format!("VARIADIC in a call of {name}"), "List the arguments.");
         }
-        builtins::refuse_pgsodium_object(&call.name)?;
-        let (types, names) = (list_types(&arguments), &call.argument_names);
-        let built_in = builtins::find_function(&call.name)
-            .iter()
-            // Some overloads exist only for one value of the setting `aerodb.postgres_rules`.
-            .filter(|it| it.postgres_rules.is_none_or(|on| on == self.catalog.has_postgres_rules))
-            .filter_map(|it| match_built_in(it, &types, names));
-        let defined = self
-            .catalog
-            .find_functions(&call.name, self.path)
-            .into_iter()
-            .filter_map(|it| match_polymorphic(it, &types, names));
-        let chosen = choose_candidate(
-            built_in.chain(defined).collect(),
-            &types,
-            false,
-            &call.name.to_string(),
-        );
+        let chosen = choose_candidate(candidates, &types, false, &call.name.to_string());
         // If no function matches (SQLSTATE 42883), `field(row)` means `(row).field`.
         let names_field = schema.is_none()
             && names.is_empty()
@@ -541,6 +538,38 @@ impl QueryBinder<'_> {
             CallTarget::Defined(function) => !function.syntax.options.is_stable,
         });
         candidate.apply(arguments)
+    }
+
+    /// The built-in and user-defined overloads that `call` can mean.
+    fn list_candidates(&self, call: &CallSyntax, types: &[&SqlType]) -> Vec<CallCandidate> {
+        let names = &call.argument_names;
+        let mut built_in: Vec<_> = builtins::find_function(&call.name)
+            .iter()
+            // Some overloads exist only for one value of the setting `aerodb.postgres_rules`.
+            .filter(|it| it.postgres_rules.is_none_or(|on| on == self.catalog.has_postgres_rules))
+            .filter_map(|it| match_built_in(it, types, names))
+            .collect();
+        let mut defined = Vec::new();
+        for function in self.catalog.find_functions(&call.name, self.path) {
+            let Some(candidate) = match_polymorphic(function, types, names) else { continue };
+            if call.name.schema.is_some() && candidate.accepts(types) {
+                // Built-in functions are found in the app's schemas only because extensions can be
+                // installed there.
+                built_in
+                    .retain(|it| matches!(it.target, CallTarget::BuiltIn(it) if it.is_extension));
+            } else if self.precedes_built_ins(function.name().0) {
+                built_in.retain(|it| !it.has_same_parameters(&candidate));
+            }
+            defined.push(candidate);
+        }
+        built_in.into_iter().chain(defined).collect()
+    }
+
+    /// Whether the search path lists `pg_catalog`, and lists `schema` before it.
+    fn precedes_built_ins(&self, schema: &str) -> bool {
+        let path = self.path.unwrap_or_default();
+        let position = path.iter().position(|it| it == "pg_catalog");
+        position.is_some_and(|end| path[..end].iter().any(|it| it == schema))
     }
 
     /// The overload of a stored call that has become ambiguous because another one has additional

@@ -5,6 +5,7 @@
 //! share it without changing its definitions.
 
 mod call_analysis;
+mod condition_inputs;
 mod define;
 mod function;
 mod identity;
@@ -13,6 +14,7 @@ mod lookup;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 
+pub use condition_inputs::ConditionInputs;
 pub use function::SqlFunction;
 
 use crate::builtins::RegexCache;

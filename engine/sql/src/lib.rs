@@ -44,7 +44,7 @@ pub use bind::{CallerFilter, ExpressionContext, PlanFacts, ScanFacts};
 pub use builtins::STORAGE_OPERATION_SETTING;
 pub use builtins::{BuiltInSignature, list_built_in_signatures};
 pub use builtins::{HIDDEN_PASSWORD_HASH, is_identity_setting, translate_regex};
-pub use catalog::{SqlCatalog, SqlFunction, SqlTrigger};
+pub use catalog::{ConditionInputs, SqlCatalog, SqlFunction, SqlTrigger};
 pub use error::{ErrorCause, ErrorKind, ErrorReport, SourcePosition, SqlError, SqlResult};
 pub use host::{
     CascadeAction, HttpRequest, RowOperation, ScanCondition, ScanOperator, ScanOrder, ScanPage,

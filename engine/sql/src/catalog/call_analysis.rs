@@ -10,7 +10,7 @@ use crate::syntax::tree::{QualifiedName, SyntaxSummary};
 use crate::{SqlStatement, SqlType};
 
 /// The summaries of a function's body and defaults.
-fn summarize(function: &FunctionSyntax) -> impl Iterator<Item = &SyntaxSummary> {
+pub(super) fn summarize(function: &FunctionSyntax) -> impl Iterator<Item = &SyntaxSummary> {
     let defaults = function.parameters.iter().filter_map(|parameter| parameter.default.as_ref());
     defaults.chain([&function.program]).map(|program| &program.summary)
 }

@@ -33,6 +33,10 @@ pub(crate) enum TypeSyntax {
 pub(crate) struct SyntaxSummary {
     pub(crate) calls: BTreeSet<QualifiedName>,
     pub(crate) has_writes: bool,
+    /// The tables, views and CTEs that the SQL names.
+    pub(crate) relations: BTreeSet<QualifiedName>,
+    /// Whether it has `EXECUTE`, which can compute any name.
+    pub(crate) is_dynamic: bool,
     /// The first words of statements such as `CREATE` and `GRANT`, which a function can contain but
     /// not run.
     pub(crate) refused_verbs: BTreeSet<&'static str>,

@@ -1,28 +1,14 @@
 //! Finds the collections that a policy's SQL predicate can read, and whether it reads the clock.
 //!
-//! The analysis is textual and conservative. Without `EXECUTE`, SQL can reach only objects whose
-//! names occur in its source, so every such occurrence counts as a dependency.
+//! The analysis is conservative: for each table that the predicate reads, it includes the policies
+//! of all roles.
 
 use std::collections::BTreeSet;
 
+use super::{PolicyValidation, list_predicates};
 use crate::catalog::Catalog;
-
-/// The functions and literals whose values depend on the clock.
-const TIME_WORDS: [&str; 13] = [
-    "now",
-    "today",
-    "tomorrow",
-    "yesterday",
-    "age",
-    "current_date",
-    "current_time",
-    "current_timestamp",
-    "localtime",
-    "localtimestamp",
-    "clock_timestamp",
-    "statement_timestamp",
-    "transaction_timestamp",
-];
+use crate::document::filter::Filter;
+use crate::document::json::{self, Value};
 
 /// Everything that can change the result of a predicate for the same caller and document.
 #[derive(Default)]
@@ -32,63 +18,52 @@ pub(crate) struct PredicateInputs {
     pub(crate) reads_time: bool,
 }
 
-/// Whether `name` can occur as a whole word in `source`, which is in lower case.
-fn mentions(source: &str, name: &str) -> bool {
-    let name = name.to_lowercase();
-    let is_word = |letter: char| letter.is_alphanumeric() || letter == '_';
-    // The source escapes quotes by doubling them, so such a name may not occur literally.
-    name.contains(['"', '\''])
-        || source.match_indices(&name).any(|(at, _)| {
-            !source[..at].ends_with(is_word) && !source[at + name.len()..].starts_with(is_word)
-        })
-}
-
 impl PredicateInputs {
     /// The inputs of `predicate`, including those of every function, view, table and policy that it
-    /// mentions, transitively.
+    /// uses, transitively.
     pub(crate) fn of(catalog: &Catalog, predicate: &str) -> Self {
-        let schema = catalog.sql();
         let mut inputs = Self::default();
-        let functions = schema.catalog().functions().map(|it| (it.name().1, it.source()));
-        let mut definitions: Vec<(&str, &str)> = functions.collect();
-        let views = catalog.sql_definitions().into_iter().flat_map(|all| &all.views);
-        definitions.extend(views.map(|view| (view.name.as_str(), view.query.as_str())));
-        // The SQL that is still to be searched for names. Each definition is queued at most once.
-        let mut pending = vec![predicate.to_lowercase()];
+        // A deferred `$from` lookup is a filter instead of SQL.
+        if let Ok(filter @ Value::Object(_)) = json::parse(predicate.as_bytes(), &json::STORED) {
+            inputs.add_filter(catalog, &filter);
+            return inputs;
+        }
+        let schema = catalog.sql();
+        let mut seen_tables = BTreeSet::new();
+        let mut seen_sources = BTreeSet::new();
+        let mut pending = vec![predicate];
         while let Some(source) = pending.pop() {
-            // A dynamic statement can compute any name.
-            let is_dynamic = mentions(&source, "execute");
-            inputs.reads_time |= is_dynamic;
-            inputs.reads_time |= TIME_WORDS.iter().any(|word| mentions(&source, word));
-            let named = definitions.extract_if(.., |(name, _)| mentions(&source, name));
-            pending.extend(named.map(|(_, definition)| definition.to_lowercase()));
-            for table in schema.tables() {
-                // SQL uses the table's name, but a `$from` lookup that was rewritten as a predicate
-                // uses the collection's name.
-                let names = [&table.table.definition.name, &table.collection];
+            if source.is_empty() || !seen_sources.insert(source) {
+                continue;
+            }
+            let found = schema.catalog().find_condition_inputs(source);
+            inputs.reads_time |= found.reads_time;
+            for id in found.tables.into_iter().filter(|id| seen_tables.insert(*id)) {
+                let Some(table) = schema.table(id) else { continue };
                 // A view of a system collection can have an ID of its own.
-                let stored_in = catalog.get(&table.collection).map_or(table.id(), |it| it.id);
-                let is_named = is_dynamic || names.iter().any(|name| mentions(&source, name));
-                if !is_named || !inputs.collections.insert(stored_in) {
-                    continue;
-                }
+                inputs.collections.insert(catalog.get(&table.collection).map_or(id, |it| it.id));
                 // Reading the table evaluates its policies, so their inputs count too.
-                let Some(policies) = catalog.policies(table.id()) else { continue };
-                for policy in &policies.all {
-                    let filter = String::from_utf8_lossy(&policy.definition.using);
-                    inputs.reads_time |= filter.contains("$now");
-                    let predicates = super::list_predicates(&policy.using).into_iter();
-                    pending.extend(predicates.map(str::to_lowercase));
+                for policy in catalog.policies(id).into_iter().flat_map(|policies| &policies.all) {
+                    inputs.add_filter(catalog, &policy.using);
+                    pending.extend(list_predicates(&policy.using));
                 }
-                let lookup_collections =
-                    policies.lookup_collections().filter_map(|name| catalog.get(name));
-                let lookup_collections =
-                    lookup_collections.filter_map(|collection| schema.table(collection.id));
-                pending.extend(
-                    lookup_collections.map(|table| table.table.definition.name.to_lowercase()),
-                );
+                let owners = catalog.sql_definitions().into_iter().flat_map(|it| &it.owner_roles);
+                let grants = owners.flat_map(|role| &role.grants);
+                let on_table = grants.filter(|grant| grant.collection == table.collection);
+                pending.extend(on_table.map(|grant| grant.using.as_str()));
             }
         }
         inputs
+    }
+
+    /// Adds the variables and `$from` lookups of a policy filter. Lookups bypass policies.
+    fn add_filter(&mut self, catalog: &Catalog, template: &Value) {
+        let uses = PolicyValidation::default();
+        // A filter that does not parse matches nothing.
+        let _ = Filter::parse_in(template, &uses);
+        self.reads_time |= uses.reads_time.get();
+        for lookup in uses.memberships.into_inner() {
+            self.collections.extend(catalog.get(&lookup.collection).map(|it| it.id));
+        }
     }
 }

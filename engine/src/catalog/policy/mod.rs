@@ -398,11 +398,6 @@ impl CollectionPolicies {
         reading.flat_map(|policy| list_predicates(&policy.using)).collect()
     }
 
-    /// The names of the collections that their `$from` lookups read.
-    pub(crate) fn lookup_collections(&self) -> impl Iterator<Item = &str> {
-        self.all.iter().flat_map(|policy| &policy.lookup_collections).map(String::as_str)
-    }
-
     /// Selects the policies that apply to `principal` and `operation`, and substitutes their
     /// variables and lookups. `now_ms` is the value of `$now`.
     pub(crate) fn rules<L: MembershipLookup>(

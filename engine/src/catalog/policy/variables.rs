@@ -1,6 +1,6 @@
 //! Policy variables: the caller and the current time.
 
-use std::cell::{OnceCell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 
 use crate::base::time::rfc3339;
 use crate::catalog::credential::{Principal, SessionUser};
@@ -178,10 +178,15 @@ pub(crate) fn check_variable_name(name: &str) -> Result<(), String> {
 #[derive(Default)]
 pub(crate) struct PolicyValidation {
     pub(crate) memberships: RefCell<Vec<MembershipQuery>>,
+    /// Whether the filter has used `$now`.
+    pub(crate) reads_time: Cell<bool>,
 }
 
 impl VariableScope for PolicyValidation {
     fn value(&self, name: &str) -> Result<Option<Value>, String> {
+        if name == "$now" {
+            self.reads_time.set(true);
+        }
         check_variable_name(name).map(|()| None)
     }
 

@@ -1,0 +1,78 @@
+//! Determines what a condition can read, directly or through functions and views.
+//!
+//! A PL/pgSQL body is bound only when it runs, on its caller's search path. The analysis therefore
+//! follows the names that the parser has recorded, and an unqualified name into every schema.
+
+use std::collections::BTreeSet;
+
+use super::call_analysis::summarize;
+use super::{ObjectKey, SqlCatalog};
+use crate::syntax::tree::QualifiedName;
+use crate::view::find_program;
+use crate::{SqlResult, SqlStatement, builtins};
+
+/// The built-in functions that read the clock, and that a policy can call.
+const CLOCK_FUNCTIONS: [&str; 10] = [
+    "age",
+    "clock_timestamp",
+    "current_date",
+    "current_time",
+    "current_timestamp",
+    "localtime",
+    "localtimestamp",
+    "now",
+    "statement_timestamp",
+    "transaction_timestamp",
+];
+
+/// Everything besides its row and its caller that can change the result of a condition.
+#[derive(Debug, Default)]
+pub struct ConditionInputs {
+    /// The IDs of the tables that it can read.
+    pub tables: BTreeSet<u32>,
+    /// Whether it can read the clock.
+    pub reads_time: bool,
+}
+
+fn can_name(name: &QualifiedName, key: &ObjectKey) -> bool {
+    name.name == key.1 && name.schema.as_ref().is_none_or(|schema| *schema == key.0)
+}
+
+impl SqlCatalog {
+    /// The inputs of the expression `source`. If they are unknown, they include everything.
+    pub fn find_condition_inputs(&self, source: &str) -> ConditionInputs {
+        self.trace_condition(source).ok().flatten().unwrap_or_else(|| ConditionInputs {
+            tables: self.tables.values().map(|table| table.definition.id).collect(),
+            reads_time: true,
+        })
+    }
+
+    /// Returns `None` if the condition reaches dynamic SQL.
+    fn trace_condition(&self, source: &str) -> SqlResult<Option<ConditionInputs>> {
+        let statement = SqlStatement::parse(&format!("select ({source}\n)"))?;
+        let mut inputs = ConditionInputs::default();
+        let mut seen_calls = BTreeSet::new();
+        let mut seen_relations = BTreeSet::new();
+        let mut pending = vec![&find_program(&statement)?.summary];
+        while let Some(summary) = pending.pop() {
+            if summary.is_dynamic {
+                return Ok(None);
+            }
+            for name in summary.calls.iter().filter(|name| seen_calls.insert(*name)) {
+                inputs.reads_time |=
+                    CLOCK_FUNCTIONS.contains(&name.name.as_str()) && builtins::is_function(name);
+                for (_, overloads) in self.functions.iter().filter(|(key, _)| can_name(name, key)) {
+                    pending.extend(overloads.iter().flat_map(|it| summarize(&it.syntax)));
+                }
+            }
+            for name in summary.relations.iter().filter(|name| seen_relations.insert(*name)) {
+                let tables = self.tables.iter().filter(|(key, _)| can_name(name, key));
+                inputs.tables.extend(tables.map(|(_, table)| table.definition.id));
+                for (_, view) in self.views.iter().filter(|(key, _)| can_name(name, key)) {
+                    pending.push(&find_program(&view.query)?.summary);
+                }
+            }
+        }
+        Ok(Some(inputs))
+    }
+}

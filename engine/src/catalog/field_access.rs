@@ -5,6 +5,9 @@
 //! policy for an operation, a caller gets the union of the lists of its roles, and a caller without
 //! any list gets no field. The result never depends on a document, so a query can be refused before
 //! it reads one.
+//!
+//! Column privileges can also hide a table's primary key. Document IDs, cursors and events contain
+//! the key, so such a caller has no access to the documents, and reaches the rows only through SQL.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,7 +17,7 @@ use aerodb_proto::{Collection, Policy, PolicyOperation, SqlColumn, SqlOwnerGrant
 use bytes::Bytes;
 
 use crate::catalog::credential::{AccessOperation, Principal};
-use crate::catalog::policy::has_role;
+use crate::catalog::policy::{NO_DOCUMENTS, has_role};
 use crate::document::date_time::InCollection;
 use crate::document::filter::Filter;
 use crate::document::input::SYSTEM_FIELDS;
@@ -22,6 +25,10 @@ use crate::document::json::{self, FieldPath, Value};
 
 /// The wildcard in a policy's field list.
 pub const ALL_FIELDS: &str = "*";
+/// The name of the policy that marks a table whose primary key is readable only if a field policy
+/// lists it. It is restrictive and matches no document, so a node that cannot hide keys shows no
+/// rows to its roles.
+pub const HIDDEN_KEY_POLICY: &str = "primary key is hidden";
 /// The maximum number of fields in one list. PostgreSQL allows a table this many columns.
 pub const POLICY_FIELDS_MAX: usize = 1_600;
 /// The system fields that say when a document was written.
@@ -64,6 +71,34 @@ struct FieldList {
 /// Whether `collection` has an enabled field policy.
 pub fn has_field_policies(collection: &Collection) -> bool {
     collection.policies.iter().any(is_field_policy)
+}
+
+/// Whether this is the generated [`HIDDEN_KEY_POLICY`].
+pub(crate) fn is_hidden_key_policy(policy: &Policy) -> bool {
+    policy.restrictive && policy.name == HIDDEN_KEY_POLICY && policy.using[..] == *NO_DOCUMENTS
+}
+
+/// Whether column privileges hide the primary key of `collection` from some role.
+pub fn can_hide_key(collection: &Collection) -> bool {
+    collection.policies.iter().any(is_hidden_key_policy)
+}
+
+/// Whether `principal` can read some columns of `collection`, but not all of its primary key.
+pub fn is_key_hidden(collection: &Collection, principal: &Principal) -> bool {
+    can_hide_key(collection)
+        && FieldAccess::of(collection, principal, AccessOperation::Select).hides_key()
+}
+
+/// Whether `principal`, whose field policies list `names`, must not see the IDs of `collection`.
+fn lacks_key(collection: &Collection, principal: &Principal, names: &BTreeSet<String>) -> bool {
+    let markers = collection.policies.iter().filter(|policy| is_hidden_key_policy(policy));
+    let is_marked = markers.flat_map(|policy| &policy.roles).any(|role| has_role(principal, role));
+    // Another role of the caller can have the privilege.
+    is_marked
+        && collection.sql_table.as_ref().is_none_or(|table| {
+            let mut key = table.columns.iter().filter(|it| table.primary_key.contains(&it.name));
+            key.any(|column| !names.contains(name_field(column)))
+        })
 }
 
 fn is_field_policy(policy: &Policy) -> bool {
@@ -117,9 +152,9 @@ impl FieldAccess {
         Self(Some(Arc::new(FieldList {
             collection: collection.name.clone(),
             operation,
+            hides_key: lacks_key(collection, principal, &names),
             names,
             hides_stamps: false,
-            hides_key: false,
         })))
     }
 
@@ -200,7 +235,7 @@ impl FieldAccess {
     }
 
     /// Whether the top-level field `name` is allowed. The ID and the system fields need not
-    /// be listed to be readable.
+    /// be listed to be readable, unless the key is hidden.
     pub fn allows(&self, name: &str) -> bool {
         self.0.as_ref().is_none_or(|list| {
             if list.hides_stamps && STAMP_FIELDS.contains(&name) {

@@ -23,6 +23,7 @@ use super::target::TargetCollection;
 use super::writer::OverlayWriter;
 use crate::base::work::WorkMeter;
 use crate::catalog::credential::{AccessOperation, Principal};
+use crate::catalog::field_access::is_key_hidden;
 use crate::catalog::is_system;
 use crate::catalog::policy::{
     self, AccessPath, DocumentAccess, PolicyOutcome, PolicySide, check_document,
@@ -153,6 +154,11 @@ impl<'w> PolicyGuard<'w> {
         operation: AccessOperation,
         side: PolicySide,
     ) -> Result<Rc<DocumentAccess>, DecideError> {
+        // The outcomes and refusals of document writes contain IDs.
+        if overlay.catalog().by_id(target.id).is_some_and(|it| is_key_hidden(it, self.principal()))
+        {
+            return Ok(Rc::new(DocumentAccess::Closed));
+        }
         self.resolve_access(overlay, (target, AccessPath::Direct), operation, side)
     }
 

@@ -120,6 +120,7 @@ async fn is_open(
 ) -> Result<(), Problem> {
     let found = view.collection(collection).ok_or_else(|| caller.no_collection(collection))?;
     let who = caller.who(view)?;
+    view.check_key_visible(collection, &who)?;
     for operation in operations {
         if !state.access((caller, who.clone()), view, &found, *operation).await?.is_closed() {
             return Ok(());

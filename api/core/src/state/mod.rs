@@ -532,10 +532,11 @@ impl ApiState {
                 _ => problem,
             }
         })?;
-        match reading.access.is_closed() {
-            true => Err(caller.operation_denied(AccessOperation::Select, name).at(reading.at)),
-            false => Ok(reading),
+        if reading.access.is_closed() {
+            reading.view.check_key_visible(name, &caller.who(&reading.view)?)?;
+            return Err(caller.operation_denied(AccessOperation::Select, name).at(reading.at));
         }
+        Ok(reading)
     }
 
     /// Like [`Self::read_collection`], but succeeds even if no policy grants the caller access.

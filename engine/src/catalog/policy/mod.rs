@@ -36,6 +36,7 @@ use parking_lot::Mutex;
 use proto::PolicyOperation;
 
 use crate::catalog::credential::{ADMIN, AccessOperation, Principal, SessionUser};
+use crate::catalog::field_access::is_hidden_key_policy;
 use crate::catalog::sql::SqlSchema;
 use crate::document::date_time::InCollection;
 use crate::document::filter::nothing;
@@ -78,6 +79,8 @@ pub const SQL_PREDICATES: &str = "A policy with a `$sql` predicate";
 
 /// The name of the restrictive policy that makes a table outside `public` reachable only from SQL.
 pub const UNEXPOSED_POLICY: &str = "schema is not exposed";
+/// The stored filter of the generated policies that match no document.
+pub(crate) const NO_DOCUMENTS: &[u8] = br#"{"id":{"$in":[]}}"#;
 
 /// The system collections on which an operator can set policies, which their services evaluate.
 pub const SYSTEM_COLLECTIONS: [&str; 2] = ["_objects", "_messages"];
@@ -432,6 +435,10 @@ impl CollectionPolicies {
             return Ok(rules);
         }
         for policy in applicable.filter(|policy| !policy.hides_schema()) {
+            // It restricts fields and routes instead of rows.
+            if is_hidden_key_policy(&policy.definition) && !self.sql_columns.is_empty() {
+                continue;
+            }
             let template = policy.template(side);
             if policy.has_predicates && self.is_redundant(policy, principal, operation, side) {
                 continue;
@@ -482,7 +489,7 @@ impl ParsedPolicy {
         let definition = &self.definition;
         definition.restrictive
             && definition.name == UNEXPOSED_POLICY
-            && definition.using[..] == br#"{"id":{"$in":[]}}"#[..]
+            && definition.using[..] == *NO_DOCUMENTS
     }
 
     fn template(&self, side: PolicySide) -> &Value {

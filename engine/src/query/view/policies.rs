@@ -15,6 +15,7 @@ use super::scan::gather;
 use super::scan::run::{MemberReads, QueryRun};
 use super::{QueryError, StateView};
 use crate::catalog::credential::{AccessOperation, Principal};
+use crate::catalog::field_access::is_key_hidden;
 use crate::catalog::is_system;
 use crate::catalog::policy::{
     AccessPath, CollectionPolicies, DocumentAccess, MembershipLookup, PolicyResult, PolicySide,
@@ -41,6 +42,10 @@ impl StateView {
         side: PolicySide,
         now_ms: u64,
     ) -> Result<DocumentAccess, QueryError> {
+        // A stream holds the collection definition from when it started.
+        if self.catalog.by_id(collection.id).is_some_and(|current| is_key_hidden(current, who)) {
+            return Ok(DocumentAccess::Closed);
+        }
         self.resolve_access(AccessPath::Direct, collection, who, (operation, side), now_ms)
     }
 
@@ -71,7 +76,24 @@ impl StateView {
         Ok(policies.resolve(path, who, (operation, side), now_ms, self)?.access())
     }
 
-    /// Fails as [`crate::query::sql::check_privilege`] does.
+    /// Explains why the documents of `collection` are closed to `who`, if that is for their IDs.
+    ///
+    /// # Errors
+    /// If column privileges hide the primary key.
+    pub fn check_key_visible(&self, collection: &str, who: &Principal) -> Result<(), QueryError> {
+        if !self.catalog.get(collection).is_some_and(|found| is_key_hidden(found, who)) {
+            return Ok(());
+        }
+        let message = format!(
+            "permission denied for table {collection}: this request needs SELECT on its primary \
+             key; grant that, or select other columns of the current rows through /rest/v1"
+        );
+        let error =
+            aerodb_sql::SqlError::new(aerodb_sql::sqlstate::INSUFFICIENT_PRIVILEGE, message);
+        Err(QueryError::Policy(Box::new(crate::catalog::sql::to_refusal(&error))))
+    }
+
+    /// Fails as [`crate::query::sql::check_privilege`] and [`Self::check_key_visible`] do.
     ///
     /// # Errors
     /// If PostgreSQL rejects the operation before it reads a row.
@@ -81,6 +103,7 @@ impl StateView {
         who: &Principal,
         operation: AccessOperation,
     ) -> Result<(), QueryError> {
+        self.check_key_visible(collection, who)?;
         crate::query::sql::check_privilege(&self.catalog, collection, who, operation)
             .map_err(|error| QueryError::Policy(Box::new(crate::catalog::sql::to_refusal(&error))))
     }

@@ -99,7 +99,7 @@ async fn answer(
     };
     let asked = parse_query()?;
     let reader = RowReader::of(state, caller, &parts.headers)?;
-    let needs_sql = |asked: &UrlQuery| match choose_route(&state.catalog(), &name, asked) {
+    let needs_sql = |asked: &UrlQuery| match choose_route(&state.catalog(), caller, &name, asked) {
         QueryRoute::SqlOnly => true,
         // SQL reads only current data.
         _ if reader.freshness.as_of.is_some() => false,
@@ -111,7 +111,7 @@ async fn answer(
         let mut answer = Box::pin(reader.read_with_sql(&name, asked, &parts)).await;
         if answer.as_ref().is_err_and(is_sql_limit) && !reader.preferences.has_time_zone {
             let asked = parse_query()?;
-            let route = choose_route(&state.catalog(), &name, &asked);
+            let route = choose_route(&state.catalog(), caller, &name, &asked);
             if route == QueryRoute::SqlPreferred {
                 answer = Box::pin(reader.answer(&name, asked)).await;
             }

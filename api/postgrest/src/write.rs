@@ -27,7 +27,7 @@ use axum::response::Response;
 use bytes::Bytes;
 use proto::bulk_write::Action;
 
-use self::preparation::is_view_write;
+use self::preparation::is_sql_write;
 use super::error::{RestError, RestFailure};
 use super::profiles::attach_request;
 use super::profiles::resolve_relation;
@@ -70,7 +70,7 @@ pub(super) async fn insert(
     let name = resolve_relation(&state, &caller, &mut parts, name).await?;
     let caller = attach_request(&state.catalog(), caller, &parts, &name);
     let action = AccessOperation::Insert;
-    if is_view_write(&state, &name, action).await.map_err(|it| it.for_caller(&caller))? {
+    if is_sql_write(&state, &caller, &name, action).await.map_err(|it| it.for_caller(&caller))? {
         let written =
             Box::pin(write_view(&state, &caller, (name.as_str(), action), parts, body)).await;
         return written.map_err(|failure| failure.for_caller(&caller));
@@ -108,7 +108,7 @@ pub(super) async fn update(
     let name = resolve_relation(&state, &caller, &mut parts, name).await?;
     let caller = attach_request(&state.catalog(), caller, &parts, &name);
     let action = AccessOperation::Update;
-    if is_view_write(&state, &name, action).await.map_err(|it| it.for_caller(&caller))? {
+    if is_sql_write(&state, &caller, &name, action).await.map_err(|it| it.for_caller(&caller))? {
         let written =
             Box::pin(write_view(&state, &caller, (name.as_str(), action), parts, body)).await;
         return written.map_err(|failure| failure.for_caller(&caller));
@@ -151,7 +151,7 @@ pub(super) async fn delete(
     let name = resolve_relation(&state, &caller, &mut parts, name).await?;
     let caller = attach_request(&state.catalog(), caller, &parts, &name);
     let action = AccessOperation::Delete;
-    if is_view_write(&state, &name, action).await.map_err(|it| it.for_caller(&caller))? {
+    if is_sql_write(&state, &caller, &name, action).await.map_err(|it| it.for_caller(&caller))? {
         let written =
             Box::pin(write_view(&state, &caller, (name.as_str(), action), parts, body)).await;
         return written.map_err(|failure| failure.for_caller(&caller));

@@ -78,14 +78,9 @@ pub(crate) fn is_hidden_key_policy(policy: &Policy) -> bool {
     policy.restrictive && policy.name == HIDDEN_KEY_POLICY && policy.using[..] == *NO_DOCUMENTS
 }
 
-/// Whether column privileges hide the primary key of `collection` from some role.
-pub fn can_hide_key(collection: &Collection) -> bool {
-    collection.policies.iter().any(is_hidden_key_policy)
-}
-
 /// Whether `principal` can read some columns of `collection`, but not all of its primary key.
 pub fn is_key_hidden(collection: &Collection, principal: &Principal) -> bool {
-    can_hide_key(collection)
+    collection.policies.iter().any(is_hidden_key_policy)
         && FieldAccess::of(collection, principal, AccessOperation::Select).hides_key()
 }
 

@@ -421,6 +421,12 @@ impl Caller {
         }
     }
 
+    /// Whether column privileges hide the primary key of `collection` from the caller. This only
+    /// chooses how a request runs; the engine enforces the privileges.
+    pub fn is_key_hidden(&self, collection: &proto::Collection) -> bool {
+        aerodb_engine::field_access::is_key_hidden(collection, &self.known.who)
+    }
+
     /// Whether row-level security policies apply to this caller.
     pub fn is_bound_by_policies(&self) -> bool {
         self.known.who.is_bound_by_policies()

@@ -110,6 +110,23 @@ impl RequestMeter {
         Ok(())
     }
 
+    /// Counts the rows of a write to a table that runs as a SQL statement.
+    pub fn count_sql_write(
+        &self,
+        collection: &str,
+        operations: &[AccessOperation],
+        rows: u64,
+    ) -> Result<(), Problem> {
+        let Some(state) = &self.0 else { return Ok(()) };
+        let kind = RateLimitKind::Collection;
+        state.charge(&[TargetAccess {
+            kind,
+            target: Some(collection),
+            operations,
+            documents: rows,
+        }])
+    }
+
     /// Counts each document that a command names.
     pub(crate) fn count_command(&self, op: Option<&Op>) -> Result<(), Problem> {
         let (Some(state), Some(op)) = (&self.0, op) else { return Ok(()) };

@@ -11,6 +11,7 @@ use super::source::RowSource;
 use crate::profiles::split_name;
 use crate::relations::find_relation;
 use crate::request::{RowSelection, UrlQuery};
+use aerodb_api_core::caller::Caller;
 use aerodb_api_core::postgrest_query::{
     AggregateFunction, EmbeddedResource, SelectItem, SelectedAggregate, SelectedColumn,
     has_aggregates, split_order,
@@ -33,16 +34,22 @@ pub(crate) enum QueryRoute {
 }
 
 /// The route of a request for the relation `name`.
-pub(crate) fn choose_route(catalog: &Catalog, name: &str, asked: &UrlQuery) -> QueryRoute {
+pub(crate) fn choose_route(
+    catalog: &Catalog,
+    caller: &Caller,
+    name: &str,
+    asked: &UrlQuery,
+) -> QueryRoute {
     if embeds_by_sql_key(catalog, name, &asked.items) {
         return QueryRoute::SqlOnly;
     }
-    route_relation(catalog, name, asked, &asked.items, "", false)
+    route_relation(catalog, caller, name, asked, &asked.items, "", false)
 }
 
 /// `place` is the path of an embedded resource, and is empty for the top level.
 fn route_relation(
     catalog: &Catalog,
+    caller: &Caller,
     name: &str,
     asked: &UrlQuery,
     items: &[SelectItem],
@@ -61,6 +68,7 @@ fn route_relation(
             // SQL knows whether a materialized view is populated, and maps paths in renamed fields.
             let needs_sql = table.has_composite_columns()
                 || table.is_materialized()
+                || caller.is_key_hidden(collection)
                 || columns
                     .iter()
                     .any(|it| !it.field.is_empty() && it.field != "id" && it.name != "id");
@@ -89,8 +97,15 @@ fn route_relation(
         };
         let place =
             if place.is_empty() { wanted.name.clone() } else { format!("{place}.{}", wanted.name) };
-        route =
-            route.max(route_relation(catalog, &target, asked, &wanted.items, &place, is_grouped));
+        route = route.max(route_relation(
+            catalog,
+            caller,
+            &target,
+            asked,
+            &wanted.items,
+            &place,
+            is_grouped,
+        ));
     }
     route
 }

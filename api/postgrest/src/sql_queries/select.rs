@@ -32,6 +32,7 @@ pub(super) const WRITTEN_ROWS_SETTING: &str = "request.written_rows";
 pub(crate) struct QueryBuilder<'a> {
     catalog: &'a Catalog,
     asked: &'a UrlQuery,
+    caller: &'a Caller,
     /// Whether errors can name relations that the request does not.
     may_suggest: bool,
     /// The time that `now` stands for in a filter.
@@ -175,12 +176,13 @@ fn add_order(
 }
 
 impl<'a> QueryBuilder<'a> {
-    pub(crate) fn new(catalog: &'a Catalog, asked: &'a UrlQuery, caller: &Caller) -> Self {
+    pub(crate) fn new(catalog: &'a Catalog, asked: &'a UrlQuery, caller: &'a Caller) -> Self {
         let zone = asked.time_zone.as_deref().and_then(|name| SessionZone::find(name).ok());
         let now_micros = caller.now_ms().cast_signed().saturating_mul(1_000);
         Self {
             catalog,
             asked,
+            caller,
             may_suggest: !caller.is_bound_by_policies(),
             now_ms: caller.now_ms(),
             zone_offset_ms: zone.map_or(0, |zone| zone.find_offset(now_micros) / 1_000),
@@ -201,7 +203,8 @@ impl<'a> QueryBuilder<'a> {
     }
 
     fn break_ties(&self, clauses: &mut SelectClauses<'_>, source: &RowSource, alias: &str) {
-        if !clauses.is_grouped() {
+        let table = self.catalog.get(&source.name);
+        if !clauses.is_grouped() && !table.is_some_and(|table| self.caller.is_key_hidden(table)) {
             let mut keys = source.list_tie_breakers(self.catalog, alias, !clauses.order.is_empty());
             keys.retain(|key| {
                 !clauses.order.iter().any(|it| it.starts_with(&format!("{key} ")) || it == key)

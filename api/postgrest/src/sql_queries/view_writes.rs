@@ -1,5 +1,5 @@
-//! Inserts, updates and deletes through views. Each request is one generated statement, which the
-//! leader runs with the caller's rights.
+//! Inserts, updates and deletes through views, and on tables whose primary key the caller cannot
+//! read. Each request is one generated statement, which the leader runs with the caller's rights.
 
 use aerodb_engine::Catalog;
 use aerodb_engine::credential::AccessOperation;
@@ -22,7 +22,7 @@ use crate::row_formats::respond_with_rows;
 use crate::settings::check_aggregates;
 use crate::sql_calls::describe_request;
 use aerodb_api_core::caller::Caller;
-use aerodb_api_core::postgrest_query::quote_name;
+use aerodb_api_core::postgrest_query::{SelectItem, quote_name, split_order};
 use aerodb_api_core::request::body::read_body;
 use aerodb_api_core::sql::{SqlMode, SqlOutcome, SqlRequest, run_sql};
 use aerodb_api_core::state::ApiState;
@@ -40,6 +40,8 @@ struct GivenRows {
     json: String,
     /// The columns that the request writes.
     columns: Vec<String>,
+    /// The number of rows.
+    count: u64,
 }
 
 /// A write to a view, as the request describes it.
@@ -51,7 +53,10 @@ struct ViewWrite {
 }
 
 fn refuse(what: &str) -> RestError {
-    RestError::new(400, "0A000", format!("{what} is not supported in a write to a view"))
+    let message = format!(
+        "{what} is not supported in a write to a view, or without SELECT on the primary key"
+    );
+    RestError::new(400, "0A000", message)
 }
 
 fn list_names(names: &[String]) -> String {
@@ -84,7 +89,7 @@ impl ViewWrite {
         if self.preferences.has_defaults && !are_complete {
             return Err(refuse("missing=default").hint("give each row the same columns"));
         }
-        Ok(GivenRows { json, columns })
+        Ok(GivenRows { json, columns, count: rows.len() as u64 })
     }
 
     fn is_single(&self) -> bool {
@@ -119,6 +124,25 @@ impl ViewWrite {
         }
     }
 
+    /// The list of `RETURNING` for a table, whose other columns can be hidden. `None` if the response
+    /// needs whole rows. `prefix` qualifies a column.
+    fn list_returned_columns(&self, source: &RowSource, prefix: &str) -> Option<String> {
+        let order = split_order(self.asked.rows.order.as_deref().unwrap_or_default()).ok()?;
+        let mut paths: Vec<&str> = order.iter().map(|key| key.path.as_str()).collect();
+        for item in &self.asked.items {
+            let SelectItem::Column(column) = item else { return None };
+            paths.push(&column.path);
+        }
+        let mut columns = Vec::new();
+        for name in paths.into_iter().filter_map(|path| path.split('.').next()) {
+            source.row_type.find(name)?;
+            columns.push(format!("{prefix}{}", quote_name(name)));
+        }
+        columns.sort();
+        columns.dedup();
+        (!columns.is_empty()).then(|| columns.join(", "))
+    }
+
     /// The statement, and the collections that it embeds.
     fn render(
         &self,
@@ -148,21 +172,28 @@ impl ViewWrite {
             "jsonb_populate_recordset(null::{view}, \
              current_setting('{WRITTEN_ROWS_SETTING}')::jsonb) {GIVEN}"
         );
+        let prefix = if self.action == AccessOperation::Insert {
+            String::new()
+        } else {
+            format!("{alias}.")
+        };
+        let is_table = catalog.get(name).is_some();
+        let returned = if is_table { self.list_returned_columns(&source, &prefix) } else { None };
+        let returned = returned.unwrap_or_else(|| format!("{prefix}*"));
         let returning =
-            if self.returns_rows() { format!(" returning {alias}.*") } else { String::new() };
+            if self.returns_rows() { format!(" returning {returned}") } else { String::new() };
         let write = match self.action {
             AccessOperation::Insert => {
                 let (names, conflict) =
                     (list_names(columns), self.render_conflict(catalog, &source));
                 let target = if columns.is_empty() { String::new() } else { format!("({names})") };
-                let returning = if self.returns_rows() { " returning *" } else { "" };
                 format!(
                     "insert into {view} {target} select {names} from {rows} where true\
                      {conflict}{returning}"
                 )
             }
             AccessOperation::Update if columns.is_empty() => {
-                format!("select * from {view} where false")
+                format!("select {returned} from {view} as {alias} where false")
             }
             AccessOperation::Update => {
                 let assignments = self.render_assignments(GIVEN);
@@ -227,6 +258,13 @@ pub(crate) async fn write_view(
     let mut write = ViewWrite { action, asked, preferences, given: GivenRows::default() };
     if action != AccessOperation::Delete {
         write.given = write.read_rows(&body.bytes)?;
+    }
+    if state.catalog().get(name).is_some() {
+        let mut operations = vec![action];
+        if preferences.resolution == Some(ConflictResolution::Merge) {
+            operations.push(AccessOperation::Update);
+        }
+        caller.meter().count_sql_write(name, &operations, write.given.count)?;
     }
     let (statement, tables) = write.render(&state.catalog(), caller, name)?;
     check_readable(state, caller, &tables).await?;

@@ -40,7 +40,7 @@ impl WrittenRowsQuery {
         let is_filter =
             |item: &SelectItem| matches!(item, SelectItem::Embedded(it) if it.required.is_some());
         if matches!(
-            choose_route(catalog, collection, asked),
+            choose_route(catalog, caller, collection, asked),
             QueryRoute::Either | QueryRoute::Documents
         ) || asked.items.iter().any(is_filter)
             || !asked.rows.on_embedded.is_empty()

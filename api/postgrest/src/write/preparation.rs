@@ -26,14 +26,16 @@ use aerodb_api_core::request::body;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
 
-/// Whether a write is to a view. One to a stored query is refused.
-pub(super) async fn is_view_write(
+/// Whether a write runs as a SQL statement: it is to a view, or to a table whose primary key the
+/// caller cannot read. One to a stored query is refused.
+pub(super) async fn is_sql_write(
     state: &ApiState,
+    caller: &Caller,
     name: &str,
     action: AccessOperation,
 ) -> Result<bool, RestFailure> {
-    if state.catalog().get(name).is_some() {
-        return Ok(false);
+    if let Some(collection) = state.catalog().get(name) {
+        return Ok(caller.is_key_hidden(collection));
     }
     let is_query = StoredQuery::find(state, name).await?.is_some();
     let is_view = crate::sql_queries::is_view(&state.catalog(), name);

@@ -6,7 +6,6 @@ use aerodb_proto::SqlClosedAccess;
 use serde_json::{Value, json};
 
 use super::grants::{CALLERS, TableAccess};
-use super::restrictions::is_key_hidden;
 use super::{DatabaseFacts, free_name};
 use crate::definitions::routines::may_use_schema;
 use crate::{ROW_OPERATIONS, TableSchema};
@@ -51,10 +50,6 @@ pub(in crate::definitions) fn list_closed_access(
                 (DENIED, format!("permission denied for schema {}", table.schema))
             } else if !access.has_privilege(role, operation) {
                 (DENIED, format!("permission denied for table {}", table.name))
-            } else if operation == "select" && is_key_hidden(table, access, role) {
-                // An empty result would look like a table without rows.
-                let reason = "its column grants must include the primary key";
-                (DENIED, format!("permission denied for table {}: {reason}", table.name))
             } else if operation != "select"
                 && facts.schema.is_exposed(&table.schema)
                 && access.allows(role, operation)

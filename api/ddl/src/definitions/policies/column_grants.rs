@@ -1,8 +1,10 @@
 //! Translates privileges on columns into field policies.
 
+use aerodb_engine::field_access::HIDDEN_KEY_POLICY;
 use serde_json::{Value, json};
 
 use super::grants::{CALLERS, TableAccess};
+use super::restrictions::is_key_hidden;
 use super::{free_name, is_policy_role};
 use crate::TableSchema;
 use crate::definitions::names::fields;
@@ -17,6 +19,19 @@ pub(in crate::definitions) fn add_field_policies(
     let own_roles = access.list_roles().into_iter();
     let own_roles = own_roles.filter(|role| is_policy_role(role));
     let roles: Vec<&str> = CALLERS.into_iter().chain(own_roles).collect();
+    let lacks_key =
+        |role: &&str| access.allows(role, "select") && is_key_hidden(table, access, role);
+    let without_key: Vec<&str> = roles.iter().copied().filter(lacks_key).collect();
+    if !without_key.is_empty() {
+        let body = json!({
+            "name": free_name(HIDDEN_KEY_POLICY, bodies),
+            "operation": "select",
+            "roles": without_key,
+            "kind": "restrictive",
+            "using": { "id": { "$in": [] } },
+        });
+        bodies.push(body);
+    }
     for operation in COLUMN_OPERATIONS {
         // Each list of fields, with its roles. `None` is all fields.
         let mut lists: Vec<(Option<Vec<String>>, Vec<&str>)> = Vec::new();

@@ -440,7 +440,11 @@ pub fn is_translated_policy(source: &str, name: &str) -> bool {
     };
     let tokens = crate::definitions::tokens::tokenize(source);
     let heads = tokens.windows(3).filter(|it| it[0].is("create") && it[1].is("policy"));
-    let fixed = [READABLE_POLICY, aerodb_engine::policy::UNEXPOSED_POLICY];
+    let fixed = [
+        READABLE_POLICY,
+        aerodb_engine::policy::UNEXPOSED_POLICY,
+        aerodb_engine::field_access::HIDDEN_KEY_POLICY,
+    ];
     heads.filter_map(|it| it[2].name()).chain(fixed).any(is_named)
         || name.starts_with("granted ")
         || name.starts_with("columns to ")

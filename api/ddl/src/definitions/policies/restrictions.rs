@@ -18,7 +18,7 @@ pub(in crate::definitions) fn restricted_access(
 ) -> (TableAccess, Vec<PlanNote>) {
     let schema = facts.schema;
     let mut access = TableAccess::of(table, schema);
-    let mut found = hidden_keys(table, &access);
+    let mut found = if facts.has_interpreter() { Vec::new() } else { hidden_keys(table, &access) };
     let (unexposed, mut failures) = (unexposed_schema(table, schema), Vec::<PolicyFailure>::new());
     // SQL can read such a table with its caller's rights.
     access.is_unexposed = unexposed.is_some() && facts.has_interpreter();
@@ -121,7 +121,7 @@ pub(super) fn is_key_hidden(table: &TableSchema, access: &TableAccess, role: &st
         .is_some_and(|columns| table.primary_key.iter().any(|key| !columns.contains(&key.as_str())))
 }
 
-/// A document's ID is always readable, so a field policy cannot hide the primary key.
+/// Only SQL can read rows without their IDs, so a native collection cannot hide the primary key.
 fn hidden_keys(table: &TableSchema, access: &TableAccess) -> Vec<AccessRestriction> {
     let hides_key = |role: &&str| is_key_hidden(table, access, role);
     let own_roles = access.list_roles().into_iter().filter(|role| super::is_user_role(role));

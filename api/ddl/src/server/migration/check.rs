@@ -145,21 +145,6 @@ fn describe(file: &str, start: u64, object: &str, error: &SqlError) -> SqlDiagno
     }
 }
 
-/// The tables that a role cannot read here, because its column grants omit the primary key.
-fn list_hidden_keys(stored: &StoredState<'_>) -> Vec<SqlDiagnostic> {
-    let found = stored.plan.collections.iter().flat_map(|table| {
-        let notes = table.notes.iter().filter(|note| note.subject == "column privileges");
-        notes.map(|note| SqlDiagnostic {
-            object: format!("table {}", table.name),
-            sqlstate: "42501".to_owned(),
-            message: note.text.clone(),
-            alternative: Some(note.advice.clone()),
-            ..SqlDiagnostic::default()
-        })
-    });
-    found.collect()
-}
-
 /// Compiles the definitions with their unique indexes, which `ON CONFLICT` needs.
 fn compile_with_indexes(stored: &StoredState<'_>) -> SqlSchema {
     let mut collections = list_collections(&stored.model);
@@ -317,7 +302,6 @@ impl<'f> MigrationChecker<'f> {
 
     fn bind_functions(&mut self) -> SqlResult<()> {
         let stored = StoredState::load(&self.catalog).map_err(|failure| failure.error)?;
-        self.report.failing.extend(list_hidden_keys(&stored));
         let compiled = compile_with_indexes(&stored);
         let catalog = compiled.catalog();
         for function in catalog.functions() {
@@ -376,15 +360,6 @@ mod tests {
 
     fn list_places(diagnostics: &[SqlDiagnostic]) -> Vec<(&str, u64, Option<&str>)> {
         diagnostics.iter().map(|it| (it.file.as_str(), it.line, it.caused_by.as_deref())).collect()
-    }
-
-    #[test]
-    fn column_grants_without_the_primary_key_are_reported() {
-        let content = "create table people (id int primary key, handle text);
-            revoke all on people from anon; grant select (handle) on people to anon";
-        let report = check_migrations(&[SqlFile { name: "1.sql", content }], true, 0).unwrap();
-        let objects: Vec<_> = report.failing.iter().map(|it| it.object.as_str()).collect();
-        assert_eq!(objects, ["table people"]);
     }
 
     #[test]

@@ -21,7 +21,7 @@ use super::overlay::Overlay;
 use super::target::{CREATE_ADVICE, TargetCollection};
 use super::upkeep::DONE;
 use super::writer::OverlayWriter;
-use super::{OperationDecision, refusal, restore_sql, system};
+use super::{OperationDecision, refusal, restore_sql, sql_definitions, system};
 use crate::base::time::rfc3339;
 use crate::catalog::Catalog;
 use crate::catalog::credential::Principal;
@@ -131,6 +131,17 @@ fn stage_snapshot(
     name: &str,
     mut snapshot: NamedSnapshot,
 ) -> Result<(), DecideError> {
+    // Typed records must not reduce the number of tables that fit, or displace shared definitions.
+    if stored_fields(&snapshot)?.len() > writer.limits.document_bytes_max / 2 {
+        for saved in &mut snapshot.collections {
+            if let Some(mut settings) = saved.settings()
+                && let Some(table) = &mut settings.sql_table
+            {
+                sql_definitions::remove_typed_records(table);
+                saved.settings = SnapshotCollection::of(&settings).settings;
+            }
+        }
+    }
     let used = stored_fields(&snapshot)?.len() + SNAPSHOT_MARGIN_BYTES;
     let bytes_max = writer.limits.document_bytes_max.saturating_sub(used);
     snapshot.sql = restore_sql::save_sql(writer.overlay, &snapshot.collections, bytes_max)?;

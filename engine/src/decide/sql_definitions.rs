@@ -32,6 +32,9 @@ use crate::storage::state::{self, META, keys};
 const DEFINITIONS_BYTES_MAX: usize = 4 << 20;
 /// The maximum size of one table's columns, checks, triggers and source.
 const TABLE_BYTES_MAX: usize = 512 << 10;
+/// The further size of typed records, comments and translations. They have their own limit, so that
+/// an upgrade can add them to definitions of any permitted size.
+const TYPED_RECORDS_BYTES_MAX: usize = 8 << 20;
 /// The maximum number of dropped columns that a table records. PostgreSQL cannot drop more.
 const DROPPED_FIELDS_MAX: usize = 1_600;
 /// The index that foreign keys to `storage.objects` need. It is created with the first such key.
@@ -149,6 +152,21 @@ fn check_size(what: &str, bytes: usize, bytes_max: usize) -> Result<(), proto::R
     Err(refusal("too_large", detail))
 }
 
+/// Leaves the form of feature level 9, which the planner imports from `source`.
+pub(super) fn remove_typed_records(table: &mut proto::SqlTableSchema) {
+    table.declaration = None;
+    table.identities.clear();
+    table.translation = None;
+}
+
+/// Older nodes would drop these fields, so the replicas would diverge.
+fn check_typed_records(overlay: &Overlay, bytes: usize) -> Result<(), DecideError> {
+    if bytes > 0 {
+        overlay.require_level(proto::FEATURE_LEVEL_10, "Storing typed SQL definitions")?;
+    }
+    Ok(check_size("the SQL records and comments", bytes, TYPED_RECORDS_BYTES_MAX)?)
+}
+
 fn store_record(overlay: &mut Overlay, collection: Collection) -> Result<Effect, DecideError> {
     overlay.catalog_mut().insert(collection.clone())?;
     let change =
@@ -172,7 +190,11 @@ fn change_table(
     if collection.restore().is_some() {
         return Err(snapshots::refuse_during_restore(name).into());
     }
-    let bytes = change.table.as_ref().map_or(0, Message::encoded_len);
+    let mut untyped = change.table.clone().unwrap_or_default();
+    let total_bytes = untyped.encoded_len();
+    remove_typed_records(&mut untyped);
+    let bytes = untyped.encoded_len();
+    check_typed_records(overlay, total_bytes - bytes)?;
     check_size(&format!("the SQL definitions of {name:?}"), bytes, TABLE_BYTES_MAX)?;
     let mut sql_table = change.table.clone().map(Box::new);
     if overlay.feature_level() < proto::FEATURE_LEVEL_9 {
@@ -237,7 +259,15 @@ fn replace_definitions(
     writer: &mut OverlayWriter<'_>,
     definitions: &SqlDefinitions,
 ) -> Result<Vec<Effect>, DecideError> {
-    check_size("the SQL definitions", definitions.encoded_len(), DEFINITIONS_BYTES_MAX)?;
+    let untyped = SqlDefinitions {
+        declaration: None,
+        identities: Vec::new(),
+        file_translation: None,
+        ..definitions.clone()
+    };
+    let bytes = untyped.encoded_len();
+    check_size("the SQL definitions", bytes, DEFINITIONS_BYTES_MAX)?;
+    check_typed_records(writer.overlay, definitions.encoded_len() - bytes)?;
     let overlay = &mut *writer.overlay;
     let current = overlay.catalog().sql_definitions().cloned().unwrap_or_default();
     if current == *definitions {

@@ -72,7 +72,7 @@ async fn errors_name_their_statement_and_what_was_committed() {
         ("commit", 2),
         ("begin; select 1", 2),
         ("begin read only; commit", 2),
-        ("begin; select 1; drop table notes; commit", 4),
+        ("begin; select 1; drop table missing; commit", 4),
         ("create function transaction() returns int language sql as 'select 1'", 2),
     ] {
         let error = api.fail_sql(&format!("{create}{rest}"), 400).await;

@@ -102,7 +102,8 @@ async fn migrations_are_checked_recorded_and_applied_once() {
          alter table items rename column label to title;
          alter table items add constraint positive check (amount > 1);
          update items set size = size + 1 where id > 100;
-         delete from items where id > 590;",
+         delete from items where id > 590;
+         -- aerodb:no-transaction",
     );
     project.write("30_later.sql", "select 1;\ninsert into nowhere values (1);");
     project.run(&cluster, &["up"], 1, &["30_later.sql", "nowhere"]).await;
@@ -149,7 +150,8 @@ async fn a_failed_migration_stays_closed_and_is_reverted_or_resumed() {
          insert into secrets values ('a');
          alter table items drop column label;
          alter table items add constraint small check (amount <> '3');
-         alter table secrets enable row level security;",
+         alter table secrets enable row level security;
+         -- aerodb:no-transaction",
     );
     project.run(&cluster, &["up"], 1, &["line 4", "23514"]).await;
     expect_unavailable(&client, "secrets").await;
@@ -260,7 +262,8 @@ async fn an_unfinished_migration_refuses_what_would_reopen_or_corrupt_it() {
         "20_retype.sql",
         "insert into drafts select id from items where id not in (select id from visits);
          alter table items alter column amount type int using 1;
-         alter table drafts enable row level security;",
+         alter table drafts enable row level security;
+         -- aerodb:no-transaction",
     );
     project.run(&cluster, &["up"], 1, &["line 2"]).await;
     expect_unavailable(&client, "drafts").await;
@@ -335,7 +338,8 @@ async fn a_failed_file_is_reverted_unless_that_discards_a_write() {
     let sql = "create table tags (id int primary key);
                alter table items add column color text;
                alter table items rename column amount to price;
-               create unique index items_hits on items (hits);";
+               create unique index items_hits on items (hits);
+               -- aerodb:no-transaction";
     project.write("20_unique.sql", format!("alter table items drop column label; {sql}"));
     project.run(&cluster, &["up", "--dry-run"], 0, &["20 is not atomic"]).await;
     project.run(&cluster, &["up"], 1, &["items_hits", "rolled back"]).await;
@@ -388,7 +392,7 @@ async fn a_dropped_table_survives_an_atomic_file_and_returns_with_a_revert() {
     project.run(&cluster, &["up"], 1, &["line 3", "23505", "rolled back"]).await;
     assert_eq!(client.query_rows("select count(*) from drafts").await.unwrap(), json!([[2]]));
 
-    project.write("20_merge.sql", format!("{failing}\ncreate table later (id int primary key);"));
+    project.write("20_merge.sql", format!("{failing}\n-- aerodb:no-transaction"));
     project.run(&cluster, &["up"], 1, &["line 3", "aerodb migration revert"]).await;
     check(&cluster, &["migration", "revert", "--yes"], 0, &["reverted 20"]).await;
     project.write("20_merge.sql", "insert into drafts (stage) values ('new');");

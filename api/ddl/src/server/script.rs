@@ -47,6 +47,15 @@ impl ScriptStatement<'_> {
         shift_error(error, self.position)
     }
 
+    pub(super) fn sets_constraints(&self) -> bool {
+        self.command == "SET" && TokenCursor(&tokenize(self.text)).eat("set constraints")
+    }
+
+    /// Whether it is `TRUNCATE`, which the planner turns into deletions.
+    pub fn is_truncation(&self) -> bool {
+        self.command == "TRUNCATE"
+    }
+
     /// Refuses a `BEGIN` with an option that would not be enforced, such as `READ ONLY`.
     pub fn check_transaction_options(&self) -> SqlResult<()> {
         let is_plain = |text: &str| {
@@ -97,10 +106,7 @@ pub(super) fn classify_constraint_modes(
 ) -> Vec<ScriptStatement<'_>> {
     for at in (0..statements.len()).rev() {
         let mut neighbors = statements.iter().take(at + 2).skip(at.saturating_sub(1));
-        if statements[at].command == "SET"
-            && neighbors.any(|it| it.kind == StatementKind::Data)
-            && TokenCursor(&tokenize(statements[at].text)).eat("set constraints")
-        {
+        if statements[at].sets_constraints() && neighbors.any(|it| it.kind == StatementKind::Data) {
             statements[at].kind = StatementKind::Data;
         }
     }

@@ -8,8 +8,8 @@ use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{RngExt, SeedableRng};
 use serde_json::{Value, json};
 
-use super::SOON;
 use super::oracle::{read_seed, start_postgres};
+use super::{NO_TRANSACTION, SOON};
 use crate::backups::{aerodb, check};
 
 const FILES: usize = 18;
@@ -63,36 +63,27 @@ const FAILURES: [&str; 4] = [
     "alter table gate add constraint small check (id < 2)",
     "create unique index on gate (tag)",
 ];
-/// What makes a statement unfit for an atomic file.
-const NEEDS_STEPS: [&str; 4] = ["type int", "check", "index", "truncate"];
 
 struct GeneratedFile {
     sql: String,
     failure: Option<&'static str>,
 }
 
-/// Few random files are atomic, so `is_atomic` leaves out what needs steps.
 fn generate_file(rng: &mut StdRng, is_atomic: bool) -> GeneratedFile {
-    let is_allowed = |it: &&str| !is_atomic || !NEEDS_STEPS.iter().any(|word| it.contains(word));
     let mut statements: Vec<&str> =
         DEFINITIONS.into_iter().filter(|_| rng.random_bool(0.25)).collect();
     statements.extend(WRITES.into_iter().filter(|_| rng.random_bool(0.3)));
-    statements.retain(is_allowed);
-    let failures: Vec<&str> = FAILURES.into_iter().filter(is_allowed).collect();
-    let failure = failures.choose(rng).copied().filter(|_| rng.random_bool(0.7));
+    let failure = FAILURES.choose(rng).copied().filter(|_| rng.random_bool(0.7));
     statements.extend(failure);
     statements.shuffle(rng);
     if let Some(at) = statements.iter().position(|it| it.starts_with("create table fresh")) {
         statements.insert(rng.random_range(at + 1..=statements.len()), FILL_FRESH);
     }
-    if is_atomic || rng.random_bool(0.3) {
-        let is_data = |it: &&str| !["alter", "create", "drop"].iter().any(|at| it.starts_with(at));
-        statements.sort_by_key(is_data);
+    let mut sql = statements.iter().map(|it| format!("{it};\n")).collect::<Vec<_>>().concat();
+    if !is_atomic {
+        sql += &format!("{NO_TRANSACTION}\n");
     }
-    GeneratedFile {
-        sql: statements.iter().map(|it| format!("{it};\n")).collect::<Vec<_>>().concat(),
-        failure,
-    }
+    GeneratedFile { sql, failure }
 }
 
 fn render_dump(table: &str) -> String {

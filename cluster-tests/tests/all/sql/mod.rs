@@ -40,6 +40,8 @@ use cluster_tests::{TestAnswer, TestClient};
 use serde_json::{Value, json};
 
 const SOON: Duration = Duration::from_secs(30);
+/// The line that makes a migration run in steps.
+const NO_TRANSACTION: &str = "-- aerodb:no-transaction";
 const PASSWORD: &str = "a long password 7";
 
 /// A signed-in user or operator.

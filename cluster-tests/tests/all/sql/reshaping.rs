@@ -38,9 +38,9 @@ async fn tables_keep_their_rows_under_new_names_and_keys() -> Result<()> {
                    alter table votes add column id bigserial primary key;";
 
     // The first file is reverted automatically, and the second one fails while it copies rows.
-    let failing = format!("{renames} alter table cards add unique (tag);");
+    let failing = format!("{renames} alter table cards add unique (tag);\n{NO_TRANSACTION}");
     run_file(&cluster, directory.path(), &failing, 1).await?;
-    let failing = format!("{renames} {}", new_key.replace("board, tag", "tag"));
+    let failing = format!("{renames} {}\n{NO_TRANSACTION}", new_key.replace("board, tag", "tag"));
     run_file(&cluster, directory.path(), &failing, 1).await?;
     check(&cluster, &["migration", "revert", "--yes"], 0, &["reverted 1"]).await;
     expect_rows(&service, "select id from boards order by id", json!([[1], [2]])).await?;

@@ -73,7 +73,8 @@ async fn start_migration(
     version: &str,
     statement: &str,
 ) -> Result<TestAnswer> {
-    let sql = format!("{statement}; create table t{version} (id int primary key);");
+    let sql =
+        format!("{statement}; create table t{version} (id int primary key);\n{NO_TRANSACTION}");
     let file = json!({ "version": version, "name": "test", "sql": sql });
     client.post(MIGRATIONS, &json!({ "action": "start", "file": file, "snapshot": "none" })).await
 }

@@ -63,6 +63,10 @@ impl MigrationPlanner<'_, '_> {
                 self.plan_truncation(&model, statement).map_err(|it| statement.locate_error(it))?;
                 continue;
             }
+            if self.inputs.is_transaction {
+                self.plan_verbatim(statement);
+                continue;
+            }
             let is_replica = self.replica_sections.contains(statement.position);
             let parts = split_insert(&model, text, is_replica);
             let first_part = parts.as_ref().filter(|_| text.len() > CHECKED_BYTES_MAX);

@@ -53,6 +53,11 @@ impl MigrationPlanner<'_, '_> {
         let (before, mut expanded) = (self.inputs.blocks.buckets.clone(), Vec::new());
         let mut expanded_bytes = 0;
         for (index, statement) in statements.iter().enumerate() {
+            if self.inputs.is_transaction && statement.kind == StatementKind::Data {
+                self.inputs.blocks.written_tables.extend(super::list_write_targets(statement.text));
+                expanded.push(keep(statement));
+                continue;
+            }
             reader.origin = Some(index);
             let result = reader.expand_statement(statement, &mut self.inputs.blocks);
             let Some(effects) = result.map_err(|error| statement.locate_error(error))? else {

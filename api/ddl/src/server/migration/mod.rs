@@ -10,6 +10,7 @@ mod identity;
 mod integer_keys;
 mod key_changes;
 mod rewrite;
+mod transaction;
 mod truncation;
 
 use std::collections::BTreeSet;
@@ -141,6 +142,8 @@ pub struct MigrationInputs {
     pub uncertain: BTreeSet<String>,
     /// The time, randomness and buckets.
     pub blocks: BlockContext,
+    /// The steps only ever run as one transaction, which returns the results of its statements.
+    pub is_transaction: bool,
 }
 
 /// Checks a plan, and returns the catalog that it leaves.
@@ -193,7 +196,9 @@ impl MigrationPlanner<'_, '_> {
         }
         statements.iter().try_for_each(ScriptStatement::check_transaction_options)?;
         self.replica_sections = ReplicaSections::extract(&mut statements);
-        self.skip_service_rows(&mut statements)?;
+        if !self.inputs.is_transaction {
+            self.skip_service_rows(&mut statements)?;
+        }
         let commits = statements.iter().filter(|it| it.kind == StatementKind::Commit);
         self.identity.commits = commits.map(|it| it.position).collect();
         // The whole file can be reverted, which is what its transaction is for.
@@ -203,7 +208,10 @@ impl MigrationPlanner<'_, '_> {
             let (kind, command) = classify_statement(text);
             ScriptStatement { text, position: *position, kind, command: command.to_uppercase() }
         });
-        let rest = classify_constraint_modes(rest.collect());
+        let mut rest = classify_constraint_modes(rest.collect());
+        if self.inputs.is_transaction {
+            transaction::keep_constraint_modes(&mut rest);
+        }
         let classify =
             |it: &ScriptStatement<'_>| (it.kind, self.replica_sections.contains(it.position));
         let groups: Vec<_> = rest.chunk_by(|a, b| classify(a) == classify(b)).collect();

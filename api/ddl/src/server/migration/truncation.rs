@@ -20,6 +20,15 @@ fn list_referencing<'m>(model: &'m DefinitionModel, key: &ObjectKey) -> Vec<&'m 
     found.map(|(other, _)| other).collect()
 }
 
+/// Empties tables that reference each other. Foreign keys are checked when a statement ends.
+fn delete_together(tables: &[ObjectKey]) -> StepAction {
+    let deletions = tables.iter().enumerate();
+    let deletions: Vec<_> = deletions
+        .map(|(at, key)| format!("aerodb_deleted_{at} as (delete from {})", quote_key(key)))
+        .collect();
+    StepAction::Load(vec![format!("with {} select 1", deletions.join(", "))])
+}
+
 impl MigrationPlanner<'_, '_> {
     pub(super) fn plan_truncation(
         &mut self,
@@ -51,8 +60,11 @@ impl MigrationPlanner<'_, '_> {
         while !pending.is_empty() {
             // Referencing tables come first.
             let is_free = |key| list_referencing(model, key).iter().all(|it| !pending.contains(it));
-            let next = pending.iter().position(is_free).unwrap_or(0);
-            let key = pending.remove(next);
+            let next = pending.iter().position(is_free);
+            if next.is_none() && self.inputs.is_transaction {
+                self.push(statement.position, delete_together(&pending));
+            }
+            let key = pending.remove(next.unwrap_or(0));
             let collection = name_collection(&key);
             for source in model.triggers.get(&collection).into_iter().flatten() {
                 if TriggerEvents::read(source)?.has_truncate {
@@ -64,7 +76,11 @@ impl MigrationPlanner<'_, '_> {
                 return Err(refuse(&format!("TRUNCATE of {}", describe_key(&key)), ALTERNATIVE));
             };
             if self.inputs.populated.contains(&collection) {
-                if restarts && table.columns.iter().any(|it| it.source.sequence().is_some()) {
+                // Between steps, a new row could take a number that is then assigned again.
+                if restarts
+                    && !self.inputs.is_transaction
+                    && table.columns.iter().any(|it| it.source.sequence().is_some())
+                {
                     return Err(refuse("RESTART IDENTITY of a table with rows", "Omit it."));
                 }
                 self.inputs.uncertain.insert(collection);
@@ -86,8 +102,8 @@ impl MigrationPlanner<'_, '_> {
         Ok(())
     }
 
-    /// Restarts the sequences that a table owns. A collection's counter of IDs never decreases, so
-    /// that one gets a warning.
+    /// Restarts the sequences that a table owns. Only a transaction restarts a collection's
+    /// counter of IDs; a file gets a warning.
     fn restart_sequences(
         &mut self,
         model: &DefinitionModel,
@@ -98,7 +114,7 @@ impl MigrationPlanner<'_, '_> {
             if sequence.owner.as_ref().is_none_or(|owner| owner.0 != *table) {
                 continue;
             }
-            if is_id_counter(model, key) {
+            if is_id_counter(model, key) && !self.inputs.is_transaction {
                 let message = format!(
                     "RESTART IDENTITY does not reset the IDs of {}; new rows continue after the \
                      highest ID that was ever assigned",

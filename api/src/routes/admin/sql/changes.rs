@@ -202,6 +202,7 @@ pub(in crate::routes::admin) fn check_empty(
     change: &CollectionChange,
 ) -> Result<(), Problem> {
     if let Some(message) = &change.requires_empty
+        && !view.has_planned_catalog()
         && has_rows(view, &change.name)?
     {
         return Err(sql_problem("55000", message.clone()));

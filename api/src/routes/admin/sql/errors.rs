@@ -13,6 +13,8 @@ use aerodb_api_http::error::{Code, Problem};
 pub(super) const STATEMENT: &str = "index";
 /// The member of a problem that names the table or function that caused it.
 pub(super) const OBJECT: &str = "object";
+/// The member of a problem that has the line of the failing step.
+pub(super) const STEP_LINE: &str = "step_line";
 
 /// A failure of a script.
 pub(super) struct ScriptFailure {
@@ -42,7 +44,7 @@ impl ScriptFailure {
         Self { problem, statement, committed: 0, is_relative: false }
     }
 
-    /// A failure of a transaction of data statements.
+    /// A failure of a transaction that has data statements, or runs in steps.
     pub(super) fn of_data(problem: Problem, transaction: &ScriptTransaction) -> Self {
         let statement = find_statement(&problem, transaction);
         let statement = statement.unwrap_or(transaction.statements.start);

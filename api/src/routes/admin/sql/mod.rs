@@ -1,10 +1,12 @@
 //! `/admin/sql`: runs SQL scripts and lists the SQL definitions.
 //!
 //! A script is checked as a whole, and then runs as a series of transactions ([`script`]).
-//! Definitions become one catalog change ([`changes`]); data statements run in the interpreter.
+//! Definitions become one catalog change ([`changes`]); data statements run in the interpreter. A
+//! `BEGIN` block can have both ([`block`], [`transaction`]).
 
 pub(super) mod adopt;
 pub(super) mod assumed_calls;
+mod block;
 mod builds;
 pub(super) mod changes;
 mod columns;
@@ -20,11 +22,13 @@ mod script;
 pub(super) mod secrets;
 pub(super) mod snapshot_tables;
 pub(super) mod stored;
+mod transaction;
 mod undo;
 mod vacuum;
 
 use std::sync::Arc;
 
+use aerodb_engine::prepare::SystemWrite;
 use aerodb_engine::sql::SqlInspection;
 use aerodb_proto as proto;
 use aerodb_raft::ReadConsistency;
@@ -35,6 +39,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
+use aerodb_api_core::audit::with_audit_entry;
 use aerodb_api_core::caller::Caller;
 pub(super) use aerodb_api_core::redaction;
 use aerodb_api_core::request::described::IdempotencyParam;
@@ -46,8 +51,10 @@ use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::response::shapes::ProblemResponses;
 use aerodb_api_http::response::{ReadRevision, serialized};
+use block::BlockScript;
 use errors::ScriptFailure;
-use script::{CheckedScript, ScriptTransaction, TransactionKind};
+use script::{CheckedScript, OwnedStatement, ScriptTransaction, TransactionKind};
+use transaction::{CommittedTransaction, PlannedTransaction};
 
 /// The size of a request.
 const BODY_BYTES_MAX: usize = 1 << 20;
@@ -171,11 +178,13 @@ pub(super) async fn run(
     stored::check_feature_level(&view)?;
     let mut response = SqlScriptResults { revision: view.revision(), ..Default::default() };
     let planning = state.clone();
+    let author = caller.clone();
     let check = move || {
         let assumed = as_user.map(|name| inspection::resolve_user(&view, &name)).transpose()?;
         let inspection = SqlInspection { assumed, explain: inspection::strip_explain(&mut sql)? };
         let is_read_only = read_only || inspection.is_active();
-        let (mut script, notices) = CheckedScript::check(&sql, is_read_only, &planning, &view)?;
+        let (mut script, notices) =
+            CheckedScript::check(&sql, is_read_only, &planning, &author, &view)?;
         if let (Some(_), [statement]) = (inspection.explain, &mut script.statements[..]) {
             statement.command = inspection::EXPLAIN.to_owned();
         }
@@ -252,6 +261,7 @@ impl ScriptRunner<'_> {
                 let ran = vacuum::run_vacuum(self.state, self.caller, statement, response).await;
                 return ran.map_err(|problem| ScriptFailure::of_data(problem, transaction));
             }
+            TransactionKind::Steps => return self.run_steps(transaction, sets, response).await,
             TransactionKind::Data => {}
         }
         let statements = &self.script.statements[range.clone()];
@@ -281,6 +291,77 @@ impl ScriptRunner<'_> {
             return Err(ScriptFailure::after(errors::sql_problem("54000", message), transaction));
         }
         Ok(())
+    }
+
+    async fn run_steps(
+        &self,
+        transaction: &ScriptTransaction,
+        sets: &mut [proto::SqlResultSet],
+        response: &mut SqlScriptResults,
+    ) -> Result<(), ScriptFailure> {
+        let range = transaction.statements.clone();
+        let statements = &self.script.statements[range.clone()];
+        let block = Arc::new(self.script.render_block(range.clone()));
+        let mut attempts = 0;
+        let committed = loop {
+            attempts += 1;
+            let mut problem = match self.commit_block(&block, transaction).await {
+                Ok(committed) => break committed,
+                Err(problem) => problem,
+            };
+            if problem.code() == Code::Conflict && attempts < changes::ATTEMPTS_MAX {
+                tokio::time::sleep(changes::RETRY_STEP * (attempts - 1)).await;
+                continue;
+            }
+            if migrations::exceeds_limit(&problem) {
+                // Without data statements, the rows can be validated in the background instead.
+                if statements.iter().all(OwnedStatement::is_definition) {
+                    return self.apply_definitions(transaction, response).await;
+                }
+                problem = problem.advising("`aerodb sql --batched` runs larger changes in steps");
+            }
+            return Err(ScriptFailure::of_data(problem, transaction));
+        };
+        for (line, result) in committed.results {
+            let (_, position) = block.find_statement(line);
+            if !statements[position].is_planned() {
+                sets[range.start + position] = result;
+            }
+        }
+        response.add_notices(committed.notices);
+        response.add_notices(committed.build_warnings);
+        response.revision = response.revision.max(committed.revision);
+        Ok(())
+    }
+
+    /// Plans `block` on the current catalog, and commits it with its audit entry.
+    async fn commit_block(
+        &self,
+        block: &Arc<BlockScript>,
+        transaction: &ScriptTransaction,
+    ) -> Result<CommittedTransaction, Problem> {
+        let (view, _) = self.state.read(self.caller, ReadConsistency::Linearizable).await?;
+        migrations::check_idle(&view)?;
+        let state = self.state.clone();
+        let caller = self.caller.clone();
+        let script = block.clone();
+        let (planned, mut notices) = run_planner(self.state, self.caller, move || {
+            let inputs = migrations::read_inputs(&state, &caller, &view)?;
+            let plan = script.plan(&state, &view, &mut stored::read_catalog(&view), inputs)?;
+            let planned = PlannedTransaction::build(&state, &view, &plan.steps)
+                .map_err(|problem| script.attribute(problem))?;
+            Ok((planned, plan.summary.notices))
+        })
+        .await?;
+        let statements = &self.script.statements[transaction.statements.clone()];
+        let defines = statements.iter().any(OwnedStatement::is_definition);
+        let action = if defines { "sql_defined" } else { "sql_executed" };
+        let detail = transaction.audit_detail.clone();
+        let entry = with_audit_entry(SystemWrite::new(), self.caller, action, "sql", detail)?;
+        let committed = planned.commit(self.state, self.caller, entry).await;
+        let mut committed = committed.map_err(|problem| block.attribute(problem))?;
+        notices.append(&mut committed.notices);
+        Ok(CommittedTransaction { notices, ..committed })
     }
 
     async fn apply_definitions(

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::sync::Arc;
 
 use aerodb_ddl::{
     AccessSnapshot, DefinitionPlan, FullVacuum, ScriptStatement, StatementKind, StoredCatalog,
@@ -9,13 +10,15 @@ use aerodb_ddl::{
     split_mixed_statement,
 };
 use aerodb_engine::StateView;
-use aerodb_engine::sql::interpreter::{SourcePosition, SqlError, SqlStatement};
+use aerodb_engine::sql::interpreter::{SourcePosition, SqlError, SqlStatement, sqlstate};
 use aerodb_proto as proto;
 use serde_json::{Value, json};
 
+use super::block::BlockScript;
 use super::errors::{STATEMENT, ScriptFailure, convert_error, sql_problem};
 use super::redaction::{RedactedValues, redact_literals};
 use super::{changes, stored};
+use aerodb_api_core::caller::Caller;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::Problem;
 
@@ -43,7 +46,10 @@ pub(super) struct OwnedStatement {
 #[derive(PartialEq)]
 pub(super) enum TransactionKind {
     Data,
+    /// One change of the catalog, whose constraints are validated in the background.
     Definitions,
+    /// A `BEGIN` block with definitions, or data statements with `TRUNCATE`.
+    Steps,
     /// `VACUUM FULL`, which runs by itself.
     Vacuum(FullVacuum),
 }
@@ -71,12 +77,21 @@ pub(super) struct CheckedScript {
 }
 
 impl ScriptTransaction {
-    fn is_definition(&self) -> bool {
-        self.kind == TransactionKind::Definitions
+    fn is_planned(&self) -> bool {
+        matches!(self.kind, TransactionKind::Definitions | TransactionKind::Steps)
     }
 }
 
 impl OwnedStatement {
+    pub(super) fn is_definition(&self) -> bool {
+        self.kind == StatementKind::Definition
+    }
+
+    /// Whether the planner replaces it by steps, whose results are not its own.
+    pub(super) fn is_planned(&self) -> bool {
+        self.is_definition() || self.as_borrowed().is_truncation()
+    }
+
     fn choose_transaction_kind(&self) -> Result<TransactionKind, SqlError> {
         if self.kind == StatementKind::Data {
             return Ok(TransactionKind::Data);
@@ -98,17 +113,18 @@ impl CheckedScript {
         sql: &str,
         is_read_only: bool,
         state: &ApiState,
-        view: &StateView,
+        caller: &Caller,
+        view: &Arc<StateView>,
     ) -> Result<(Self, Vec<proto::SqlNotice>), Problem> {
         let statements = split_statements(sql.strip_prefix('\u{feff}').unwrap_or(sql))
             .map_err(|problem| problem.with_sql_member("committed_statements", 0))?;
-        let transactions =
-            group_statements(&statements).map_err(|failure| failure.into_problem(&statements))?;
+        let transactions = group_statements(&statements, view.feature_level())
+            .map_err(|failure| failure.into_problem(&statements))?;
         let (closing, reopening) = (BTreeMap::new(), BTreeMap::new());
         let mut script = Self { statements, transactions, closing, reopening };
         let notices = script
             .parse_data_statements(is_read_only, view)
-            .and_then(|()| script.plan_all_definitions(state, view))
+            .and_then(|()| script.plan_all_definitions(state, caller, view))
             .map_err(|failure| failure.into_problem(&script.statements))?;
         Ok((script, notices))
     }
@@ -147,6 +163,21 @@ impl CheckedScript {
         })
     }
 
+    /// The statements in `range`, for the planner of steps.
+    pub(super) fn render_block(&self, range: Range<usize>) -> BlockScript {
+        let mut block = BlockScript::default();
+        for text in self.reopening.get(&range.start).into_iter().flatten() {
+            block.push(text, 0);
+        }
+        for (position, statement) in self.statements[range.clone()].iter().enumerate() {
+            block.push(&statement.text, position);
+        }
+        for text in self.closing.get(&range.start).into_iter().flatten() {
+            block.push(text, range.len() - 1);
+        }
+        block
+    }
+
     fn parse_data_statements(
         &self,
         is_read_only: bool,
@@ -160,6 +191,7 @@ impl CheckedScript {
                     error.hint = Some(hint.to_owned());
                     return Err(ScriptFailure::before_start(convert_error(&error), index));
                 }
+                StatementKind::Data if statement.is_planned() => true,
                 StatementKind::Data => {
                     let parsed = SqlStatement::parse(&statement.text).map_err(|error| {
                         let located = statement.as_borrowed().locate_error(error);
@@ -182,43 +214,62 @@ impl CheckedScript {
     fn plan_all_definitions(
         &mut self,
         state: &ApiState,
-        view: &StateView,
+        caller: &Caller,
+        view: &Arc<StateView>,
     ) -> Result<Vec<proto::SqlNotice>, ScriptFailure> {
         let (mut catalog, mut notices) = (None, Vec::new());
         let (mut starts, mut snapshots) = (Vec::new(), Vec::new());
         let mut has_changed_rows = false;
-        let has_gaps = self.transactions.iter().filter(|found| found.is_definition()).count() > 1;
+        let has_gaps = self.transactions.iter().filter(|found| found.is_planned()).count() > 1;
         let take_snapshot = |catalog: &StoredCatalog, plan: Option<&DefinitionPlan>| {
             AccessSnapshot::take(catalog, plan)
                 .map_err(|error| ScriptFailure::before_start(convert_error(&error), 0))
         };
-        for transaction in self.transactions.iter().filter(|found| found.is_definition()) {
+        for transaction in self.transactions.iter().filter(|found| found.is_planned()) {
             super::migrations::check_idle(view).map_err(|problem| {
                 ScriptFailure::before_start(problem, transaction.statements.start)
             })?;
             let catalog = catalog.get_or_insert_with(|| stored::read_catalog(view));
-            let plan = self
-                .plan_definitions(catalog, transaction.statements.clone())
-                .and_then(|plan| changes::check_plan(state, view, catalog, &plan).map(|()| plan))
-                .and_then(|plan| {
-                    // A script that reshapes a table must not stop halfway for lack of a rewrite.
-                    if has_changed_rows {
-                        changes::check_all_empty(view, &plan)?;
-                    }
-                    for change in plan.collections.iter().filter(|it| it.changes_rows()) {
-                        has_changed_rows |= changes::has_rows(view, change.stored_name())?;
-                    }
-                    Ok(plan)
-                })
-                .map_err(|problem| {
-                    ScriptFailure::of_definitions(problem, transaction, &self.statements)
-                        .with_nothing_committed()
-                })?;
             if has_gaps && starts.is_empty() {
                 snapshots.push(take_snapshot(catalog, None)?);
             }
             starts.push(transaction.statements.start);
-            *catalog = stored::apply_plan(catalog, &plan);
+            let plan = if transaction.kind == TransactionKind::Steps {
+                let block = self.render_block(transaction.statements.clone());
+                let planned =
+                    super::migrations::read_inputs(state, caller, view).and_then(|mut inputs| {
+                        if transaction.committed_before > 0 {
+                            // Earlier transactions can empty a table.
+                            inputs.uncertain.clone_from(&inputs.populated);
+                        }
+                        block.plan(state, view, catalog, inputs)
+                    });
+                let fail =
+                    |problem| ScriptFailure::of_data(problem, transaction).with_nothing_committed();
+                planned.map_err(fail)?.summary
+            } else {
+                let plan = self
+                    .plan_definitions(catalog, transaction.statements.clone())
+                    .and_then(|plan| {
+                        changes::check_plan(state, view, catalog, &plan).map(|()| plan)
+                    })
+                    .and_then(|plan| {
+                        // A script that reshapes a table must not stop halfway for lack of a rewrite.
+                        if has_changed_rows {
+                            changes::check_all_empty(view, &plan)?;
+                        }
+                        for change in plan.collections.iter().filter(|it| it.changes_rows()) {
+                            has_changed_rows |= changes::has_rows(view, change.stored_name())?;
+                        }
+                        Ok(plan)
+                    })
+                    .map_err(|problem| {
+                        ScriptFailure::of_definitions(problem, transaction, &self.statements)
+                            .with_nothing_committed()
+                    })?;
+                *catalog = stored::apply_plan(catalog, &plan);
+                plan
+            };
             if has_gaps {
                 snapshots.push(take_snapshot(catalog, Some(&plan))?);
             }
@@ -251,9 +302,10 @@ fn split_statements(sql: &str) -> Result<Vec<OwnedStatement>, Problem> {
     Ok(owned)
 }
 
-/// Groups consecutive statements of one kind. A `BEGIN` block must be exactly one such group.
+/// Groups consecutive statements of one kind, and all statements of a `BEGIN` block.
 fn group_statements(
     statements: &[OwnedStatement],
+    feature_level: u32,
 ) -> Result<Vec<ScriptTransaction>, ScriptFailure> {
     let mut transactions: Vec<ScriptTransaction> = Vec::new();
     let mut open_block = None;
@@ -294,12 +346,8 @@ fn group_statements(
                     return refuse(ACTIVE_SQL_TRANSACTION, message, "Run it after COMMIT.");
                 }
                 match transactions.last_mut().filter(|last| last.statements.end == index) {
-                    Some(last) if last.kind == kind => last.statements.end += 1,
-                    Some(_) if open_block.is_some() => {
-                        let message = "a transaction cannot have both definitions and data \
-                                       statements";
-                        let hint = "Put them in separate transactions, or omit BEGIN and COMMIT.";
-                        return refuse("0A000", message, hint);
+                    Some(last) if last.kind == kind || open_block.is_some() => {
+                        last.statements.end += 1
                     }
                     _ => transactions.push(ScriptTransaction {
                         statements: index..index + 1,
@@ -322,7 +370,21 @@ fn group_statements(
     }
     for transaction in &mut transactions {
         let statements = &statements[transaction.statements.clone()];
-        transaction.audit_detail = describe_for_audit(statements, transaction.is_definition());
+        transaction.audit_detail = describe_for_audit(statements);
+        let start = transaction.statements.start;
+        let is_block = transaction.committed_before < start;
+        let is_planned = statements.iter().any(OwnedStatement::is_planned);
+        let has_data = !statements.iter().all(OwnedStatement::is_definition);
+        if feature_level >= proto::FEATURE_LEVEL_10 {
+            if is_planned && (is_block || has_data) {
+                transaction.kind = TransactionKind::Steps;
+            }
+        } else if is_planned && has_data {
+            let message = "TRUNCATE, and a transaction with both definitions and data statements, \
+                           need feature level 10: upgrade all nodes, or use a migration";
+            let problem = sql_problem(sqlstate::FEATURE_NOT_SUPPORTED, message);
+            return Err(ScriptFailure::before_start(problem, start));
+        }
     }
     Ok(transactions)
 }
@@ -336,9 +398,10 @@ fn writes_buckets(statement: &str) -> bool {
 }
 
 /// Admins who cannot read documents or secrets can read the audit log, so it gets no literals.
-fn describe_for_audit(statements: &[OwnedStatement], is_definition: bool) -> Value {
-    let values = if is_definition { RedactedValues::Strings } else { RedactedValues::All };
+fn describe_for_audit(statements: &[OwnedStatement]) -> Value {
     let describe = |statement: &OwnedStatement| {
+        let values =
+            if statement.is_definition() { RedactedValues::Strings } else { RedactedValues::All };
         let redacted = redact_literals(&statement.text, values);
         let words: Vec<&str> = redacted.split_whitespace().collect();
         words.join(" ").chars().take(AUDITED_CHARACTERS_MAX).collect::<String>()

@@ -76,8 +76,20 @@ fn complete_plan(
     migration: &MigrationPlan,
     plan: &mut DefinitionPlan,
 ) -> Result<(), Problem> {
+    plan.definitions.get_or_insert_with(|| catalog.definitions.clone());
+    add_unchanged_tables(catalog, plan, |name| {
+        migration.closed.contains(name) || migration.originals.contains_key(name)
+    })
+}
+
+/// Adds the needed tables that `plan` leaves alone.
+fn add_unchanged_tables(
+    catalog: &StoredCatalog,
+    plan: &mut DefinitionPlan,
+    is_needed: impl Fn(&str) -> bool,
+) -> Result<(), Problem> {
     let missing = catalog.collections.iter().filter(|StoredCollection { name, .. }| {
-        (migration.closed.contains(name) || migration.originals.contains_key(name))
+        is_needed(name)
             && plan.collections.iter().all(|change| change.name != *name)
             && !stored::is_renamed(plan, name)
     });
@@ -97,7 +109,6 @@ fn complete_plan(
         }
     }
     plan.collections.extend(unchanged);
-    plan.definitions.get_or_insert_with(|| catalog.definitions.clone());
     Ok(())
 }
 
@@ -163,6 +174,49 @@ fn add_temporary_column(table: &mut proto::SqlTableSchema, column: &TemporaryCol
         is_exact: true,
         ..Default::default()
     });
+}
+
+/// A step of definitions inside a transaction. Nobody sees its result, so it closes nothing.
+pub(in crate::routes::admin::sql) struct DefinitionStep<'s> {
+    pub(in crate::routes::admin::sql) statements: &'s [String],
+    /// Later steps rewrite and validate the rows.
+    pub(in crate::routes::admin::sql) is_rewrite: bool,
+    /// The column that it adds until the next definitions.
+    pub(in crate::routes::admin::sql) temporary: Option<&'s TemporaryColumn>,
+    /// The one that the previous definitions have added.
+    pub(in crate::routes::admin::sql) former_temporary: Option<&'s TemporaryColumn>,
+}
+
+impl DefinitionStep<'_> {
+    pub(in crate::routes::admin::sql) fn is_empty(&self) -> bool {
+        self.statements.is_empty() && self.temporary.is_none() && self.former_temporary.is_none()
+    }
+
+    pub(in crate::routes::admin::sql) fn plan(
+        &self,
+        view: &StateView,
+    ) -> Result<DefinitionPlan, Problem> {
+        let catalog = stored::read_catalog(view);
+        let script = self.statements.join("\n;\n");
+        let statements = classify_script(&script).map_err(|error| convert_error(&error))?;
+        let mut plan = plan_statements(&catalog, &statements)
+            .map_err(|failure| convert_error(&failure.error))?;
+        let columns = [self.temporary, self.former_temporary];
+        add_unchanged_tables(&catalog, &mut plan, |name| {
+            columns.iter().flatten().any(|column| column.collection == name)
+        })?;
+        for change in &mut plan.collections {
+            if self.is_rewrite && !change.is_recreated {
+                change.requires_empty = None;
+            }
+            if let Some((table, column)) = change.table.as_mut().zip(self.temporary)
+                && column.collection == change.name
+            {
+                add_temporary_column(table, column);
+            }
+        }
+        Ok(plan)
+    }
 }
 
 /// Plans a step of definitions, and advances `run` past it.

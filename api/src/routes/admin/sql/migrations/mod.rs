@@ -40,9 +40,12 @@ use aerodb_api_http::error::Problem;
 use aerodb_api_http::response::serialized;
 use aerodb_api_http::response::shapes::ProblemResponses;
 use atomic::MigrationAtomicity;
+pub(super) use definitions::DefinitionStep;
 use history::{HistoryRecorder, MigrationEvent, MigrationRun};
+pub(super) use planning::read_inputs;
 use records::{AppliedMigration, MigrationLedger, MigrationProgress, compute_checksum};
 use runner::MigrationRunner;
+pub(super) use runner::exceeds_limit;
 
 /// The size of a request, which can contain all pending files.
 const BODY_BYTES_MAX: usize = 8 << 20;

@@ -15,7 +15,7 @@ use super::super::errors::{convert_error, sql_problem};
 use super::super::redaction::contains_word;
 use super::super::undo::DefinitionUndo;
 use super::super::{builds, changes, stored};
-use super::atomic::describe_atomicity;
+use super::atomic::{NO_TRANSACTION, describe_atomicity};
 use super::definitions::{compute_fingerprint, compute_view_fingerprint};
 use super::records::MigrationPlan;
 use super::{SqlMigrationFile, SqlMigrationStatus};
@@ -174,30 +174,39 @@ pub(super) fn plan_start(
     Ok(plan)
 }
 
+/// What the planner needs to know about `view` besides its definitions.
+pub(in crate::routes::admin::sql) fn read_inputs(
+    state: &ApiState,
+    caller: &Caller,
+    view: &Arc<StateView>,
+) -> Result<MigrationInputs, Problem> {
+    let mut populated = BTreeSet::new();
+    for collection in view.collections() {
+        if view.stats(&collection)?.documents > 0 {
+            populated.insert(collection.name.clone());
+        }
+    }
+    let buckets = BucketsProject.files(view)?.into_iter().filter_map(|(path, file)| {
+        Some((path.split_once('/')?.1.to_owned(), file.as_object()?.clone()))
+    });
+    let blocks = BlockContext {
+        now_micros: state.now_ms().cast_signed() * 1_000,
+        seed: rand::random(),
+        buckets: buckets.collect(),
+        written_tables: BTreeSet::new(),
+        sampler: Some(super::samples::create_sampler(state, caller, view)),
+    };
+    Ok(MigrationInputs { populated, blocks, ..MigrationInputs::default() })
+}
+
 impl<'a> SimulatedCluster<'a> {
     fn read(
         state: &'a ApiState,
         caller: &Caller,
         view: &'a Arc<StateView>,
     ) -> Result<Self, Problem> {
-        let mut populated = BTreeSet::new();
-        for collection in view.collections() {
-            if view.stats(&collection)?.documents > 0 {
-                populated.insert(collection.name.clone());
-            }
-        }
-        let buckets = BucketsProject.files(view)?.into_iter().filter_map(|(path, file)| {
-            Some((path.split_once('/')?.1.to_owned(), file.as_object()?.clone()))
-        });
-        let blocks = BlockContext {
-            now_micros: state.now_ms().cast_signed() * 1_000,
-            seed: rand::random(),
-            buckets: buckets.collect(),
-            written_tables: BTreeSet::new(),
-            sampler: Some(super::samples::create_sampler(state, caller, view)),
-        };
-        let populated_at_start = populated.clone();
-        let inputs = MigrationInputs { populated, uncertain: BTreeSet::new(), blocks };
+        let inputs = read_inputs(state, caller, view)?;
+        let populated_at_start = inputs.populated.clone();
         Ok(Self {
             state,
             view,
@@ -252,9 +261,6 @@ impl<'a> SimulatedCluster<'a> {
                         populated_at_start.insert(change.name.clone());
                     }
                 }
-                if starts_build(change) {
-                    planned.builds.insert(change.name.clone());
-                }
                 if populated_at_start.contains(&change.name) {
                     let loss = describe_loss(before, change);
                     dangers.extend(loss.map(|loss| format!("{}: {loss}", file.version)));
@@ -289,19 +295,9 @@ impl<'a> SimulatedCluster<'a> {
                            upgrade of the cluster first";
             return Err(sql_problem("0A000", message));
         }
+        planned.requests_steps = sql.lines().any(|line| line.trim() == NO_TRANSACTION);
         Ok(MigrationPlan { script, file_policies: file_policies.unwrap_or_default(), ..planned })
     }
-}
-
-/// Whether `change` gives an existing collection an index, a reference or a schema, which take
-/// effect only after a pass over its documents.
-fn starts_build(change: &CollectionChange) -> bool {
-    let versions = change.before.as_ref().zip(change.after.as_ref());
-    versions.filter(|_| !change.is_recreated).is_some_and(|(before, after)| {
-        // A column change puts its schema in force at once.
-        let has_new_schema = after.definition.get("schema") != before.definition.get("schema");
-        change.adds_index() || (has_new_schema && change.columns.is_none())
-    })
 }
 
 /// Whether `change` removes a trigger or a check, which a later step may be meant to restore.

@@ -127,9 +127,9 @@ pub(super) struct MigrationPlan {
     pub(super) file_policies: Vec<Value>,
     /// The existing collections whose rows the migration can change.
     pub(super) affected: BTreeSet<String>,
-    /// The existing collections whose rows are indexed or validated in the background.
+    /// Whether the file asks to run in steps even if it fits into one transaction.
     #[serde(skip)]
-    pub(super) builds: BTreeSet<String>,
+    pub(super) requests_steps: bool,
     /// The revision on which the migration was planned.
     #[serde(default)]
     pub(super) start_revision: u64,

@@ -15,7 +15,7 @@ use proto::command::Op;
 use serde_json::{Value, json};
 
 use super::super::builds::StartedBuilds;
-use super::super::errors::sql_problem;
+use super::super::errors::{STEP_LINE, sql_problem};
 use super::super::{builds, changes, run_planner};
 use super::atomic::AtomicOutcome;
 use super::records::{
@@ -116,7 +116,7 @@ impl MigrationRunner<'_> {
         let plan = move || planning::plan_start(&state, &caller, &planned, &file);
         let plan = Arc::new(run_planner(self.state, self.caller, plan).await?);
         let warnings = match self.apply_atomically(&view, &plan, &progress).await? {
-            AtomicOutcome::Applied => return Ok(Vec::new()),
+            AtomicOutcome::Applied(warnings) => return Ok(warnings),
             AtomicOutcome::NeedsSteps => Vec::new(),
             AtomicOutcome::Prevented(reason) => {
                 vec![format!("migration {} runs in steps: {reason}", progress.version)]
@@ -175,7 +175,7 @@ impl MigrationRunner<'_> {
             {
                 let steps = &current.plan.script.steps;
                 let line = steps.get(run.progress.step).or(steps.last()).map(|step| step.line);
-                return Err(problem.with("step_line", line));
+                return Err(problem.with(STEP_LINE, line));
             }
             (current.view, current.run) = (view, run);
         }
@@ -532,7 +532,7 @@ fn is_started(view: &StateView, version: &str, checksum: &str) -> Result<bool, P
     Err(sql_problem("55000", format!("migration {version} has already run with other content")))
 }
 
-pub(super) fn exceeds_limit(problem: &Problem) -> bool {
+pub(in crate::routes::admin::sql) fn exceeds_limit(problem: &Problem) -> bool {
     problem.status() == 413
         || problem.code() == Code::QueryTooExpensive
         || problem.sql().is_some_and(|it| ["54000", "53200"].contains(&it.sqlstate.as_str()))

@@ -1,0 +1,244 @@
+//! Commits the steps of a `BEGIN` block or a migration file as one command.
+//!
+//! This node plans each definition on the catalog that the earlier ones will leave. The leader runs
+//! all steps on a snapshot, validates the constraints, and commits them at one revision.
+
+use std::sync::Arc;
+
+use aerodb_ddl::{MigrationStep, RowSelection, StepAction, TemporaryColumn};
+use aerodb_engine::StateView;
+use aerodb_engine::credential::USERS;
+use aerodb_engine::decide::CatalogPreview;
+use aerodb_engine::prepare::SystemWrite;
+use aerodb_engine::sql::interpreter::sqlstate;
+use aerodb_engine::view::QueryError;
+use aerodb_proto as proto;
+use proto::SqlStatementStep;
+use proto::catalog_change::Change;
+use proto::sql_transaction_step::Action;
+use serde_json::Value;
+
+use super::builds::StartedBuilds;
+use super::errors::{STATEMENT, STEP_LINE, sql_problem};
+use super::{changes, migrations};
+use aerodb_api_core::caller::Caller;
+use aerodb_api_core::state::ApiState;
+use aerodb_api_http::error::Problem;
+use aerodb_api_http::error::convert::refusal_problem;
+
+/// The command for a list of steps.
+#[derive(Default)]
+pub(super) struct PlannedTransaction {
+    operation: proto::SqlTransaction,
+    /// The origin of each result that the leader returns.
+    origins: Vec<ResultOrigin>,
+    /// The indexes that enforce nothing. On a large table, they are built after the commit.
+    plain_indexes: Vec<Change>,
+}
+
+/// The step that a result or an error belongs to.
+#[derive(Clone)]
+struct ResultOrigin {
+    line: u64,
+    /// Whether the planner wrote its statement, so that positions in it mean nothing to the caller.
+    is_internal: bool,
+    /// The message for a definition that finds rows in a table which must be empty.
+    requires_empty: Option<String>,
+}
+
+/// A transaction that has committed.
+pub(super) struct CommittedTransaction {
+    pub(super) revision: u64,
+    /// The results of the caller's data statements, each with the line of its step.
+    pub(super) results: Vec<(u64, proto::SqlResultSet)>,
+    pub(super) notices: Vec<proto::SqlNotice>,
+    /// The warnings about indexes whose builds are unfinished or have failed.
+    pub(super) build_warnings: Vec<proto::SqlNotice>,
+}
+
+struct TransactionBuilder<'a> {
+    state: &'a ApiState,
+    planned: PlannedTransaction,
+    preview: CatalogPreview,
+    /// The latest definitions and their line. They are previewed only if more follow.
+    latest: Option<(proto::ChangeCatalog, u64)>,
+    /// The column that the latest definitions have added until the next ones.
+    temporary: Option<&'a TemporaryColumn>,
+}
+
+impl<'a> TransactionBuilder<'a> {
+    fn add_step(&mut self, step: &'a MigrationStep) -> Result<(), Problem> {
+        let run = match &step.action {
+            StepAction::Define { statements, is_rewrite, temporary } => {
+                let definitions = migrations::DefinitionStep {
+                    statements,
+                    is_rewrite: *is_rewrite,
+                    temporary: temporary.as_ref(),
+                    former_temporary: std::mem::replace(&mut self.temporary, temporary.as_ref()),
+                };
+                if definitions.is_empty() {
+                    return Ok(());
+                }
+                self.preview_latest()?;
+                return self
+                    .add_definitions(&definitions, step.line)
+                    .map_err(|problem| clear_position(problem).with(STEP_LINE, step.line));
+            }
+            StepAction::Run(statements) | StepAction::Load(statements) => SqlStatementStep {
+                statements: statements.clone(),
+                skips_triggers: matches!(step.action, StepAction::Load(_)),
+                ..Default::default()
+            },
+            StepAction::Write { rows, head, fires_triggers } => SqlStatementStep {
+                statements: vec![format!("{head} where ({})", rows.filter)],
+                skips_triggers: !fires_triggers,
+                is_internal: !fires_triggers,
+                ..Default::default()
+            },
+            StepAction::Verify { rows, sqlstate, message } => {
+                let RowSelection { table, alias, key, filter, .. } = rows;
+                let key = key.as_deref().unwrap_or("'unknown'");
+                let query =
+                    format!("select {key}::text from {table} {alias} where ({filter}) limit 1");
+                SqlStatementStep {
+                    statements: vec![query],
+                    skips_triggers: false,
+                    is_internal: true,
+                    violation_sqlstate: sqlstate.clone(),
+                    violation_message: message.clone(),
+                }
+            }
+        };
+        let origin =
+            ResultOrigin { line: step.line, is_internal: run.is_internal, requires_empty: None };
+        self.planned.origins.extend(std::iter::repeat_n(origin, run.statements.len()));
+        self.push(Action::Run(run));
+        Ok(())
+    }
+
+    fn push(&mut self, action: Action) {
+        self.planned.operation.steps.push(proto::SqlTransactionStep { action: Some(action) });
+    }
+
+    fn preview_latest(&mut self) -> Result<(), Problem> {
+        let Some((change, line)) = self.latest.take() else { return Ok(()) };
+        self.preview.apply(&change).map_err(QueryError::from)?.map_err(|refusal| {
+            let problem = refusal_problem(refusal, self.planned.operation.catalog_revision);
+            clear_position(problem).with(STEP_LINE, line)
+        })
+    }
+
+    fn add_definitions(
+        &mut self,
+        definitions: &migrations::DefinitionStep<'_>,
+        line: u64,
+    ) -> Result<(), Problem> {
+        let view = self.preview.view();
+        let plan = definitions.plan(&view)?;
+        let list = changes::list_changes(self.state, &view, &plan)?;
+        if list.is_empty() {
+            return Ok(());
+        }
+        let mut documents = SystemWrite::new();
+        if list.iter().any(changes::references_users) {
+            documents = documents.create(&USERS)?;
+        }
+        let plain_indexes = list.iter().filter(|change| {
+            matches!(change, Change::CreateIndex(proto::CreateIndex { index: Some(index), .. })
+                if !index.unique)
+        });
+        self.planned.plain_indexes.extend(plain_indexes.cloned());
+        let list = list.into_iter().map(|change| proto::CatalogChange { change: Some(change) });
+        let change =
+            proto::ChangeCatalog { changes: list.collect(), documents: Some(documents.message()) };
+        let reasons: Vec<_> =
+            plan.collections.iter().filter_map(|it| it.requires_empty.as_deref()).collect();
+        // With several such tables, only the leader's message tells which one has rows.
+        let requires_empty = (reasons.len() == 1).then(|| reasons.concat());
+        self.planned.origins.push(ResultOrigin { line, is_internal: true, requires_empty });
+        self.latest = Some((change.clone(), line));
+        self.push(Action::Define(change));
+        Ok(())
+    }
+}
+
+impl PlannedTransaction {
+    /// Builds the command for `steps`, which were planned on `view`. An error has [`STEP_LINE`].
+    pub(super) fn build(
+        state: &ApiState,
+        view: &Arc<StateView>,
+        steps: &[MigrationStep],
+    ) -> Result<Self, Problem> {
+        let mut builder = TransactionBuilder {
+            state,
+            planned: Self::default(),
+            preview: state.handle().preview_catalog(view.clone()),
+            latest: None,
+            temporary: None,
+        };
+        builder.planned.operation.catalog_revision = view.catalog_revision();
+        steps.iter().try_for_each(|step| builder.add_step(step))?;
+        Ok(builder.planned)
+    }
+
+    /// Commits the steps together with `record`. The error of a step has [`STEP_LINE`].
+    pub(super) async fn commit(
+        self,
+        state: &ApiState,
+        caller: &Caller,
+        record: SystemWrite,
+    ) -> Result<CommittedTransaction, Problem> {
+        let Self { operation, origins, plain_indexes } = self;
+        if origins.iter().any(|origin| !origin.is_internal) {
+            state.acquire_write()?;
+        }
+        let command = proto::Command {
+            op: Some(proto::command::Op::SqlTransaction(operation)),
+            audit: Some(record.message()),
+            ..Default::default()
+        };
+        let outcome = state.submit(caller, command).await.map_err(|it| locate(it, &origins))?;
+        let Some(proto::outcome::Result::Sql(sql)) = outcome.result else {
+            return Err(Problem::internal("a transaction has returned no SQL results"));
+        };
+        let built = StartedBuilds::of(&plain_indexes).wait(state, outcome.revision).await;
+        let build_warnings = built.unwrap_or_else(|problem| {
+            let message = format!("the transaction has committed, but {}", problem.detail());
+            vec![proto::SqlNotice { level: "warning".to_owned(), message }]
+        });
+        let results = origins.iter().zip(sql.results).filter(|(origin, _)| !origin.is_internal);
+        Ok(CommittedTransaction {
+            revision: outcome.revision,
+            results: results.map(|(origin, result)| (origin.line, result)).collect(),
+            notices: sql.notices,
+            build_warnings,
+        })
+    }
+}
+
+/// Attributes the leader's refusal to its step. A deferred constraint fails in the last one.
+fn locate(mut problem: Problem, origins: &[ResultOrigin]) -> Problem {
+    let index = problem.member(STATEMENT).and_then(Value::as_u64);
+    let origin = index.and_then(|index| origins.get(usize::try_from(index).ok()?));
+    let Some(origin) = origin else {
+        let line = origins.last().map_or(1, |last| last.line);
+        return clear_position(problem).with(STEP_LINE, line);
+    };
+    let not_empty = sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE;
+    if let Some(message) = &origin.requires_empty
+        && problem.sql().is_some_and(|failure| failure.sqlstate == not_empty)
+    {
+        problem = sql_problem(not_empty, message.clone());
+    }
+    if origin.is_internal {
+        problem = clear_position(problem);
+    }
+    problem.with(STEP_LINE, origin.line)
+}
+
+fn clear_position(problem: Problem) -> Problem {
+    match problem.sql().cloned() {
+        Some(failure) => problem.with_sql(proto::SqlFailure { line: 0, column: 0, ..failure }),
+        None => problem,
+    }
+}

@@ -28,9 +28,9 @@ pub use server::{
 };
 pub use server::{
     AccessSnapshot, CollectionChange, CollectionOrigins, DefinitionError, DefinitionPlan,
-    EarlyRestrictions, POSTGRES_RULES_ON, ScriptStatement, SqlFile, StatementKind, StoredCatalog,
-    StoredCollection, classify_script, list_early_restrictions, plan_earlier_files, plan_files,
-    plan_statements, render_definitions_file, render_table_file, translate_stored,
+    EarlyRestrictions, POSTGRES_RULES_ON, PlannerCache, ScriptStatement, SqlFile, StatementKind,
+    StoredCatalog, StoredCollection, classify_script, list_early_restrictions, plan_earlier_files,
+    plan_files, plan_statements, render_definitions_file, render_table_file, translate_stored,
 };
 pub use server::{
     BlockContext, CatalogExposure, CheckReport, MigrationBucket, MigrationInputs, MigrationStep,

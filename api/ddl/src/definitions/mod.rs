@@ -30,5 +30,5 @@ pub(crate) use omitted_settings::close_unknown_access;
 pub use policies::is_translated_policy;
 pub(crate) use policies::{USE_DUMP, is_policy_role, policy_columns};
 pub use project::plan_project;
-pub(crate) use project::{COLLECTIONS_MAX, list_guards};
-pub(crate) use references::is_sql_key;
+pub(crate) use project::{COLLECTIONS_MAX, list_guards, order_collections, plan_tables};
+pub(crate) use references::{REFERRERS_MAX, is_sql_key};

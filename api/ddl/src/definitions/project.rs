@@ -1,7 +1,8 @@
 //! The plan of a whole database.
 
+use std::borrow::Borrow;
 use std::cell::Cell;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::collection::collection;
 use super::names::collections;
@@ -16,7 +17,7 @@ use crate::{AccessRestriction, DatabaseSchema, TableSchema};
 
 /// Collections of a cluster at most.
 pub(crate) const COLLECTIONS_MAX: usize = 1_000;
-/// The expressions that the server evaluates to translate all policies.
+/// The expressions that the server evaluates to translate the policies of one table.
 const POLICY_STEPS_MAX: usize = 1_000_000;
 
 /// What the translation of each table needs to know about the whole database.
@@ -50,31 +51,45 @@ pub(crate) fn list_guards(schema: &DatabaseSchema) -> Vec<(&TableSchema, Vec<Acc
 
 /// What a database becomes. `origin` says what it was read from.
 pub fn plan_project(schema: &DatabaseSchema, origin: String) -> ProjectPlan {
+    ProjectPlan { origin, ..plan_tables(schema, &|_| true) }
+}
+
+/// What the tables become that pass `is_wanted`.
+pub(crate) fn plan_tables(
+    schema: &DatabaseSchema,
+    is_wanted: &dyn Fn(&TableSchema) -> bool,
+) -> ProjectPlan {
     let (references, lost) = references(schema);
     let (user_roles, role_notes) = user_roles(schema);
     let facts = collect_facts(schema, references, user_roles);
-    let mut plan = ProjectPlan { origin, notes: schema.notes.clone(), ..ProjectPlan::default() };
-    for (table, name) in &facts.collections {
+    let mut plan = ProjectPlan { notes: schema.notes.clone(), ..ProjectPlan::default() };
+    let steps_max = facts.steps_left.get();
+    for (table, name) in facts.collections.iter().filter(|(table, _)| is_wanted(table)) {
         let mut collection = collection(&facts, table, name, &mut plan.closed_access);
         let own = lost.iter().filter(|(of, _)| std::ptr::eq(*of, *table));
         collection.notes.extend(own.map(|(_, note)| note.clone()));
         plan.collections.push(collection);
+        // Each table has its own limit, so that its result does not depend on the others.
+        if facts.steps_left.get() > 0 {
+            facts.steps_left.set(steps_max);
+        }
     }
-    if plan.collections.len() > COLLECTIONS_MAX {
+    if facts.collections.len() > COLLECTIONS_MAX {
         plan.notes.push(PlanNote {
             kind: NoteKind::Missing,
             subject: "collections".to_owned(),
             place: String::new(),
             text: format!(
                 "{} tables exceed the limit of {COLLECTIONS_MAX} collections per cluster",
-                plan.collections.len()
+                facts.collections.len()
             ),
             advice: "exclude tables that the app does not use".to_owned(),
         });
     }
-    plan.collections = in_order(plan.collections);
+    plan.collections = order_collections(plan.collections);
     for table in schema.tables.iter().filter(|it| !it.policies.is_empty() || !it.notes.is_empty()) {
         match (table.schema.as_str(), table.name.as_str()) {
+            ("storage", "objects") if !is_wanted(table) => {}
             ("storage", "objects") => {
                 let (access, restrictions) = restricted_access(&facts, table);
                 let (bodies, notes) = policies(&facts, table, &access);
@@ -125,22 +140,36 @@ pub fn plan_project(schema: &DatabaseSchema, origin: String) -> ProjectPlan {
     plan
 }
 
-/// The collections, those that others refer to first. Of a circle some come before what they refer
-/// to.
-fn in_order(collections: Vec<CollectionPlan>) -> Vec<CollectionPlan> {
-    let mut waiting: Vec<Option<CollectionPlan>> = collections.into_iter().map(Some).collect();
-    let mut ordered: Vec<CollectionPlan> = Vec::with_capacity(waiting.len());
-    while ordered.len() < waiting.len() {
-        let is_waiting = |name: &str| waiting.iter().flatten().any(|other| other.name == name);
-        let is_ready = |plan: &CollectionPlan| {
-            let targets =
-                plan.references.iter().filter_map(|reference| reference["collection"].as_str());
-            targets.into_iter().all(|target| target == plan.name || !is_waiting(target))
-        };
-        let ready = waiting.iter().position(|plan| plan.as_ref().is_some_and(is_ready));
-        let next = ready.or_else(|| waiting.iter().position(Option::is_some));
-        let Some(next) = next.and_then(|at| waiting[at].take()) else { break };
-        ordered.push(next);
+/// Puts referenced collections first, and otherwise keeps the order. A cycle is broken at the first
+/// collection that is left.
+pub(crate) fn order_collections<P: Borrow<CollectionPlan>>(collections: Vec<P>) -> Vec<P> {
+    let plans: Vec<&CollectionPlan> = collections.iter().map(P::borrow).collect();
+    let positions: BTreeMap<&str, usize> =
+        plans.iter().map(|plan| plan.name.as_str()).zip(0..).collect();
+    let mut referrers = vec![Vec::new(); plans.len()];
+    let mut missing_targets = vec![0_usize; plans.len()];
+    for (position, plan) in plans.iter().enumerate() {
+        let names = plan.references.iter().filter_map(|reference| reference["collection"].as_str());
+        for &target in names.filter_map(|name| positions.get(name)) {
+            if target != position {
+                referrers[target].push(position);
+                missing_targets[position] += 1;
+            }
+        }
+    }
+    let mut ready: BTreeSet<usize> =
+        (0..plans.len()).filter(|position| missing_targets[*position] == 0).collect();
+    let mut waiting: BTreeMap<usize, P> = collections.into_iter().enumerate().collect();
+    let mut ordered = Vec::with_capacity(waiting.len());
+    while let Some(next) = ready.pop_first().or_else(|| waiting.keys().next().copied()) {
+        let Some(plan) = waiting.remove(&next) else { continue };
+        ordered.push(plan);
+        for &referrer in &referrers[next] {
+            missing_targets[referrer] -= 1;
+            if missing_targets[referrer] == 0 {
+                ready.insert(referrer);
+            }
+        }
     }
     ordered
 }

@@ -9,7 +9,7 @@ use crate::{DatabaseSchema, ForeignKey, IntegerForm, TableSchema};
 /// The references of one collection.
 const REFERENCES_MAX: usize = 32;
 /// The references to one collection.
-const REFERRERS_MAX: usize = 512;
+pub(crate) const REFERRERS_MAX: usize = 512;
 
 /// A foreign key that becomes a reference.
 #[derive(Debug)]

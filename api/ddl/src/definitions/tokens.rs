@@ -155,6 +155,10 @@ pub(crate) struct TokenCursor<'t>(pub(crate) &'t [SqlToken]);
 
 impl<'t> TokenCursor<'t> {
     pub(crate) fn starts_with(self, phrase: &str) -> bool {
+        // Most phrases already differ in their first byte.
+        if self.0.first().is_none_or(|token| token.text.bytes().next() != phrase.bytes().next()) {
+            return false;
+        }
         let mut tokens = self.0.iter();
         phrase.split(' ').all(|word| tokens.next().is_some_and(|token| token.is(word)))
     }

@@ -1,59 +1,42 @@
 //! Validates the wanted definitions, and compares them with the stored ones.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
-use aerodb_engine::sql::SqlSchema;
 use aerodb_proto::{SqlDefinitions, SqlTableSchema};
 use aerodb_sql::SqlError;
 
 use super::cursor::{advise, exceed, refuse};
+use super::derivation::{Derivation, NativePlan};
 use super::foreign_keys::check_key_targets;
 use super::index_forms::{SERVES_NO_QUERY, choose_forms};
 use super::load::{load_native, read_sources};
 use super::model::{
-    API_ROLES, DefinitionModel, ModelTable, ObjectKey, StatementOrigin, describe_key,
-    name_collection,
+    API_ROLES, ModelTable, ObjectKey, StatementOrigin, describe_key, name_collection,
 };
 use super::reader::DefinitionReader;
 use super::records::{describe_definitions, describe_native, describe_table};
 use super::render::{quote_key, render_definitions, render_table};
 use super::roles::is_server_role;
 use super::row_constraints::list_triggered;
+use super::stored_state::StoredState;
 use super::table_changes::{
     CollectionOrigins, TableComparison, WantedTable, list_renamed, remove_notes,
 };
-use super::translate::translate_model;
 use super::validate::{
     bind_expressions, check_storage, refuse_level_9_forms, refuse_level_10_forms, run_probe,
 };
 use super::{CollectionChange, DefinitionError, DefinitionPlan, SqlFile, StoredCatalog};
 use crate::tables::ConstraintTiming;
-use crate::{NoteKind, PlanNote, ProjectPlan};
+use crate::{NoteKind, PlanNote};
 
 /// The size of all rendered definitions, besides functions and triggers.
 const SOURCES_BYTES_MAX: usize = 4 << 20;
 
-/// The stored definitions in each of their forms.
-pub(super) struct StoredState<'s> {
-    pub(super) stored: &'s StoredCatalog,
-    pub(super) model: DefinitionModel,
-    pub(super) compiled: SqlSchema,
-    pub(super) plan: ProjectPlan,
-}
-
-impl<'s> StoredState<'s> {
-    pub(super) fn load(stored: &'s StoredCatalog) -> Result<Self, DefinitionError> {
-        super::recent::load_state(stored)
-    }
-
-    pub(super) fn find_record(&self, collection: &str) -> Option<&'s SqlTableSchema> {
-        self.stored.collections.iter().find(|it| it.name == collection)?.table.as_ref()
-    }
-}
-
 /// The wanted definitions.
 struct WantedState {
-    compiled: SqlSchema,
+    derivation: Arc<Derivation>,
+    /// The tables that can differ from the stored ones, by collection.
     records: BTreeMap<String, (ObjectKey, SqlTableSchema)>,
     definitions: SqlDefinitions,
 }
@@ -72,24 +55,25 @@ pub(super) fn plan_changes(
     let is_incremental = origins.is_none();
     choose_forms(old, &mut reader.model, is_incremental);
     let mut wanted = describe_wanted(old, &mut reader)?;
-    let plan = translate_model(&reader.model, &wanted.compiled);
-    review_notes(&old.plan, &plan, &mut reader)?;
+    let derivation = wanted.derivation.clone();
+    let plan = &derivation.plan;
+    review_notes(&old.plan, plan, &mut reader)?;
     let channels =
-        super::service_policies::render_channel_function(&reader.model, &wanted.compiled);
+        super::service_policies::render_channel_function(&reader.model, &derivation.compiled);
     if let Some((function, warning)) = channels {
         wanted.definitions.functions.push(function);
         warning.into_iter().for_each(|message| reader.notify("warning", message));
     }
-    match super::service_policies::render_bucket_function(&reader.model, &wanted.compiled) {
+    match super::service_policies::render_bucket_function(&reader.model, &derivation.compiled) {
         Some(Ok(function)) => wanted.definitions.functions.push(function),
         Some(Err(message)) => reader.notify("warning", message),
         None => {}
     }
-    let unverified = add_row_constraints(old, &reader.model, &plan, &mut wanted)?;
-    wanted.definitions.closed_access.clone_from(&plan.closed_access);
+    let unverified = add_row_constraints(old, &derivation, &mut wanted)?;
+    wanted.definitions.closed_access = derivation.list_closed_access();
     let (model, no_origins) = (&reader.model, CollectionOrigins::new());
     let origins = origins.cloned().unwrap_or_else(|| list_renamed(old, model));
-    let (compiled, unverified) = (&wanted.compiled, &unverified);
+    let (compiled, unverified) = (&derivation.compiled, &unverified);
     let mut comparison =
         TableComparison { old, model, compiled, origins: &origins, unverified, is_incremental };
     let tables = plan.collections.iter().filter_map(|plan| {
@@ -122,8 +106,9 @@ pub(super) fn plan_changes(
         }
     }
     let is_kept = |name: &str| comparison.find_new_name(name).is_some();
+    let remaining: BTreeSet<_> = plan.collections.iter().map(|it| &it.name).collect();
     let dropped = old.plan.collections.iter().rev();
-    let dropped = dropped.filter(|it| !wanted.records.contains_key(&it.name) && !is_kept(&it.name));
+    let dropped = dropped.filter(|it| !remaining.contains(&it.name) && !is_kept(&it.name));
     collections.extend(
         dropped
             .map(|it| CollectionChange { before: Some(remove_notes(it)), ..unchanged(&it.name) }),
@@ -141,11 +126,12 @@ pub(super) fn plan_changes(
         reader.notify(level, message);
     }
     add_routine_notices(old, &wanted, &mut reader);
+    old.stored.cache.keep_planned(derivation.clone());
     Ok(DefinitionPlan {
         collections,
         definitions: Some(wanted.definitions).filter(|it| *it != old.stored.definitions),
         file_policies_before: old.plan.file_policies.clone(),
-        file_policies_after: plan.file_policies,
+        file_policies_after: plan.file_policies.clone(),
         notices: reader.notices,
     })
 }
@@ -154,21 +140,19 @@ pub(super) fn plan_changes(
 /// one, why it must be empty.
 fn add_row_constraints(
     old: &StoredState<'_>,
-    model: &DefinitionModel,
-    plan: &ProjectPlan,
+    derivation: &Derivation,
     wanted: &mut WantedState,
 ) -> Result<BTreeMap<ObjectKey, String>, DefinitionError> {
     let mut unverified = BTreeMap::new();
-    for collection in &plan.collections {
-        let Some((key, record)) = wanted.records.get_mut(&collection.name) else { continue };
-        let Some((key, table)) = model.tables.get_key_value(key) else { continue };
-        for constraint in list_triggered(key, table, collection) {
+    for (key, derived) in &derivation.tables {
+        let table = &derivation.model.tables[key];
+        for constraint in list_triggered(key, table, &derived.plan) {
             let (function, trigger) = constraint.render_trigger();
             let name = &constraint.index.name;
             if old.stored.definitions.functions.iter().all(|it| it.source != function.source) {
                 let violation = constraint.render_violation();
                 let query = format!("select 1 from {} where {violation}", quote_key(key));
-                run_probe(&wanted.compiled, &query).map_err(|mut error| {
+                run_probe(&derivation.compiled, &query).map_err(|mut error| {
                     error.message = format!("constraint {name}: {}", error.message);
                     error.position = None;
                     attribute(table.origin)(error)
@@ -186,7 +170,9 @@ fn add_row_constraints(
                     unverified.insert(key.clone(), reason);
                 }
             }
-            record.triggers.push(trigger);
+            if let Some((_, record)) = wanted.records.get_mut(&derived.plan.name) {
+                record.triggers.push(trigger);
+            }
             wanted.definitions.functions.push(function);
         }
     }
@@ -250,12 +236,17 @@ fn describe_wanted(
         error.position = None;
         error
     })?;
-    let (model, mut records) = (&reader.model, BTreeMap::new());
-    for (key, table) in &model.tables {
+    let model = &reader.model;
+    let derivation = Arc::new(Derivation::new(model.clone(), compiled, Some(&old.derivation)));
+    let current =
+        if reader.revalidates_all { BTreeSet::new() } else { list_current(old, &derivation) };
+    let mut records = BTreeMap::new();
+    for (key, table) in model.tables.iter().filter(|(key, _)| !current.contains(key)) {
         let source = render_table(model, key, table);
         let record = SqlTableSchema { source, ..describe_table(model, key, table) };
         if is_affected(reader.revalidates_all, table) {
-            bind_expressions(&compiled, key, table, &record).map_err(attribute(table.origin))?;
+            bind_expressions(&derivation.compiled, key, table, &record)
+                .map_err(attribute(table.origin))?;
         }
         records.insert(name_collection(key), (key.clone(), record));
     }
@@ -264,9 +255,35 @@ fn describe_wanted(
     // The order of triggers and functions means nothing, and must not look like a change.
     definitions.service_triggers.sort();
     super::owner_roles::check_owner_roles(&definitions.owner_roles, &compiled)?;
-    let wanted = WantedState { compiled, records, definitions };
+    let wanted = WantedState { derivation, records, definitions };
     check_round_trip(old, &wanted)?;
     Ok(wanted)
+}
+
+/// The tables whose stored records need not be built and compared.
+fn list_current<'o>(old: &'o StoredState<'_>, wanted: &Derivation) -> BTreeSet<&'o ObjectKey> {
+    let mut current = BTreeSet::new();
+    // Older nodes write records that lack newer fields.
+    if old.stored.is_below_level_10 {
+        return current;
+    }
+    let collections = old.stored.collections.iter();
+    let records: BTreeMap<_, _> =
+        collections.filter_map(|it| Some((&it.name, it.table.as_ref()?))).collect();
+    for (key, table) in old.tables.iter().filter(|(key, _)| old.shares_table(wanted, key)) {
+        // A migration adds a temporary column to a record, and a restore brings back an older one.
+        if let Some(stored) = records.get(&table.collection.name)
+            && let Some(derived) = &table.collection.sql_table
+            && stored.columns == derived.columns
+            && stored.checks == derived.checks
+            && stored.foreign_keys == derived.foreign_keys
+            && stored.referenced_by == derived.referenced_by
+            && stored.service_denials == derived.service_denials
+        {
+            current.insert(key);
+        }
+    }
+    current
 }
 
 /// Later statements start from `source`, so one that does not read back must never be stored.
@@ -274,7 +291,18 @@ fn check_round_trip(old: &StoredState<'_>, wanted: &WantedState) -> Result<(), D
     let tables = wanted.records.iter().map(|(name, (_, it))| SqlFile { name, content: &it.source });
     let shared = SqlFile { name: "_sql", content: &wanted.definitions.source };
     let mut sources: Vec<_> = tables.chain([shared]).collect();
-    if sources.iter().map(|file| file.content.len()).sum::<usize>() > SOURCES_BYTES_MAX {
+    let remaining: BTreeSet<_> =
+        wanted.derivation.plan.collections.iter().map(|it| &it.name).collect();
+    let unchanged = old
+        .stored
+        .collections
+        .iter()
+        .filter(|it| remaining.contains(&it.name) && !wanted.records.contains_key(&it.name));
+    let unchanged_bytes: usize =
+        unchanged.filter_map(|it| it.table.as_ref()).map(|record| record.source.len()).sum();
+    if unchanged_bytes + sources.iter().map(|file| file.content.len()).sum::<usize>()
+        > SOURCES_BYTES_MAX
+    {
         return Err(exceed("sources_bytes_max", SOURCES_BYTES_MAX).into());
     }
     let is_stored =
@@ -295,7 +323,7 @@ fn check_round_trip(old: &StoredState<'_>, wanted: &WantedState) -> Result<(), D
     Err(refuse(what, "Use plain names and standard string literals.").into())
 }
 
-fn list_notes(plan: &ProjectPlan) -> impl Iterator<Item = (&str, &PlanNote)> {
+fn list_notes(plan: &NativePlan) -> impl Iterator<Item = (&str, &PlanNote)> {
     let tables = plan.collections.iter();
     let tables = tables.flat_map(|it| it.notes.iter().map(move |note| (it.source.as_str(), note)));
     let files = plan.file_notes.iter().map(|note| ("storage.objects", note));
@@ -304,8 +332,8 @@ fn list_notes(plan: &ProjectPlan) -> impl Iterator<Item = (&str, &PlanNote)> {
 
 /// The notes of `new` about what is new or changed, each with its table and whether `old` has it.
 fn list_changed_notes<'p>(
-    old: &ProjectPlan,
-    new: &'p ProjectPlan,
+    old: &NativePlan,
+    new: &'p NativePlan,
 ) -> Vec<(&'p str, &'p PlanNote, bool)> {
     let known: BTreeSet<_> = list_notes(old).map(|(at, it)| (at, &it.subject, &it.text)).collect();
     let mut changed = Vec::new();
@@ -328,8 +356,8 @@ fn describe_subject(table: &str, note: &PlanNote) -> String {
 
 /// The notes about what has no native form, each with its table and its error.
 pub(super) fn list_refusals<'p>(
-    old: &ProjectPlan,
-    new: &'p ProjectPlan,
+    old: &NativePlan,
+    new: &'p NativePlan,
 ) -> Vec<(&'p str, &'p PlanNote, SqlError)> {
     let mut refusals = Vec::new();
     for (table, note, _) in list_changed_notes(old, new) {
@@ -347,8 +375,8 @@ pub(super) fn list_refusals<'p>(
 
 /// Fails if something new has no native form, and reports new harmless differences.
 fn review_notes(
-    old: &ProjectPlan,
-    new: &ProjectPlan,
+    old: &NativePlan,
+    new: &NativePlan,
     reader: &mut DefinitionReader,
 ) -> Result<(), DefinitionError> {
     if let Some((_, note, error)) = list_refusals(old, new).into_iter().next() {
@@ -416,7 +444,7 @@ pub(super) fn list_table_notices(
 
 fn add_routine_notices(old: &StoredState<'_>, wanted: &WantedState, reader: &mut DefinitionReader) {
     let known: BTreeSet<_> = old.model.functions.iter().map(|it| it.source.as_str()).collect();
-    let catalog = wanted.compiled.catalog();
+    let catalog = wanted.derivation.compiled.catalog();
     for function in catalog.functions().filter(|function| !known.contains(function.source())) {
         for missing in catalog.list_missing_calls(function) {
             let name = function.name().1;

@@ -7,11 +7,11 @@
 use aerodb_engine::sql::is_indexable;
 use aerodb_sql::{SqlCatalog, SqlResult};
 
-use super::changes::StoredState;
 use super::cursor::StatementCursor;
 use super::model::{DefinitionModel, IndexKey, ModelIndex, ModelTable, name_collection};
 use super::reader::DefinitionReader;
 use super::render::render_type;
+use super::stored_state::StoredState;
 use crate::definitions::split_computed_column;
 use crate::{NoteKind, PlanNote, ProjectPlan, TableIndex};
 

@@ -183,13 +183,6 @@ pub(super) fn read_sources(
     model: DefinitionModel,
     sources: &[SqlFile<'_>],
 ) -> Result<DefinitionModel, DefinitionError> {
-    super::recent::read_model(model, sources, |model| apply_sources(model, sources))
-}
-
-fn apply_sources(
-    model: DefinitionModel,
-    sources: &[SqlFile<'_>],
-) -> Result<DefinitionModel, DefinitionError> {
     let mut reader = DefinitionReader::new(model);
     for (name, statement) in order_statements(sources)? {
         reader.apply(statement.text).map_err(|mut error| {

@@ -17,6 +17,7 @@ mod constraints;
 mod cursor;
 pub(crate) mod database_settings;
 mod dependencies;
+mod derivation;
 mod domains;
 mod drops;
 mod export;
@@ -38,7 +39,6 @@ mod postgres_rules;
 mod publications;
 mod queues;
 mod reader;
-mod recent;
 mod records;
 mod renames;
 mod render;
@@ -55,6 +55,7 @@ mod sequence_grants;
 mod sequences;
 mod service_policies;
 mod stored_forms;
+mod stored_state;
 mod table_changes;
 mod table_copies;
 mod table_renames;
@@ -99,6 +100,7 @@ pub use postgres_rules::POSTGRES_RULES_ON;
 pub use render::{render_definitions_file, render_table_file};
 pub use restrictions::{AccessSnapshot, EarlyRestrictions, list_early_restrictions};
 pub use script::{ScriptStatement, StatementKind, classify_script, split_mixed_statement};
+pub use stored_state::PlannerCache;
 pub use table_changes::CollectionOrigins;
 pub use test_script::{
     TestAction, TestInclude, TestLibrary, TestStatement, find_test_includes, read_test_script,
@@ -106,8 +108,9 @@ pub use test_script::{
 pub use vacuum::{FullVacuum, read_full_vacuum};
 
 use crate::CollectionPlan;
-use changes::{StoredState, plan_changes};
+use changes::plan_changes;
 use reader::DefinitionReader;
+use stored_state::StoredState;
 
 /// The stack for planning. The interpreter's parser bounds the depth of every expression, and the
 /// translation nests only a few of them. Untouched pages cost no memory.
@@ -128,10 +131,12 @@ pub struct StoredCatalog {
     /// The time that existing rows get in an added column with the default `now()`, in microseconds
     /// since 1970.
     pub now_micros: i64,
+    /// What earlier plans have derived.
+    pub cache: PlannerCache,
 }
 
 /// A user collection.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct StoredCollection {
     /// Its name.
     pub name: String,
@@ -209,17 +214,9 @@ pub fn plan_statements(
     stored: &StoredCatalog,
     statements: &[ScriptStatement<'_>],
 ) -> Result<DefinitionPlan, DefinitionError> {
-    recent::plan_once(stored, statements, || plan_new_statements(stored, statements))
-}
-
-fn plan_new_statements(
-    stored: &StoredCatalog,
-    statements: &[ScriptStatement<'_>],
-) -> Result<DefinitionPlan, DefinitionError> {
     run_guarded(|| {
         let old = StoredState::load(stored)?;
-        let mut reader = DefinitionReader::new(old.model.clone());
-        reader.compiled = Some(old.compiled.clone());
+        let mut reader = old.start_reader();
         apply_statements(&mut reader, statements.iter())
             .and_then(|()| plan_changes(&old, reader, None))
             .map_err(|mut failure| {
@@ -258,7 +255,7 @@ pub fn plan_earlier_files(
         let mut reader = DefinitionReader::new(load::load_native(stored));
         // Files that were written before the setting was turned on must not turn it off.
         reader.model.postgres_rules = old.model.postgres_rules;
-        (reader.compiled, reader.is_stale) = (Some(old.compiled.clone()), true);
+        reader.earlier = Some(old.derivation.clone());
         load::apply_files(&mut reader, &statements)
             .and_then(|_| {
                 load::mark_inexact_columns(&mut reader.model, stored);
@@ -298,14 +295,15 @@ pub fn apply_plan(stored: &StoredCatalog, plan: &DefinitionPlan) -> StoredCatalo
         collections.push(StoredCollection { name, table, has_integer_ids });
     }
     let definitions = plan.definitions.as_ref().unwrap_or(&stored.definitions).clone();
-    StoredCatalog { definitions, collections, ..*stored }
+    StoredCatalog { definitions, collections, cache: stored.cache.clone(), ..*stored }
 }
 
 /// The native form of each table that SQL created, by collection. The entry `_objects` has the
 /// policies of files.
 pub fn translate_stored(stored: &StoredCatalog) -> SqlResult<BTreeMap<String, CollectionPlan>> {
     run_guarded(|| {
-        let plan = StoredState::load(stored)?.plan;
+        let old = StoredState::load(stored)?;
+        let plan = translate::translate_model(&old.model, &old.compiled);
         let (name, policies) = ("_objects".to_owned(), plan.file_policies);
         let objects = CollectionPlan { name, policies, ..CollectionPlan::default() };
         Ok(plan.collections.into_iter().chain([objects]).map(|it| (it.name.clone(), it)).collect())

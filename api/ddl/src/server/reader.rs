@@ -1,11 +1,14 @@
 //! Applies statements to the model, with PostgreSQL's errors.
 
+use std::sync::Arc;
+
 use aerodb_engine::sql::SqlSchema;
 use aerodb_proto::SqlNotice;
 use aerodb_sql::{SqlError, SqlResult, is_tuning_setting};
 
 use super::cursor::{StatementCursor, advise, exceed, refuse};
 use super::database_settings::{is_custom_setting, read_setting_name};
+use super::derivation::Derivation;
 use super::model::{DefinitionModel, ModelTable, ObjectKey, StatementOrigin, describe_key, is_key};
 use super::script::{
     START, advance_position, clears_search_path, find_definition_block, shift_error,
@@ -61,6 +64,8 @@ pub(super) struct DefinitionReader {
     pub(super) model: DefinitionModel,
     /// The interpreter's catalog.
     pub(super) compiled: Option<SqlSchema>,
+    /// A derivation of similar definitions, whose unchanged tables `compiled` shares.
+    pub(super) earlier: Option<Arc<Derivation>>,
     /// `compiled` has newer functions or triggers than `model`.
     pub(super) has_new_routines: bool,
     /// A table or type has changed since `compiled` was built.
@@ -85,6 +90,7 @@ impl DefinitionReader {
         Self {
             model,
             compiled: None,
+            earlier: None,
             has_new_routines: false,
             is_stale: false,
             origin: None,

@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 
 use aerodb_proto::{
-    Collection, SqlCheck, SqlColumn, SqlColumnSource, SqlCompositeType, SqlDeferral,
-    SqlDefinitions, SqlDomain, SqlDomainColumn, SqlEnum, SqlImpliedKey, SqlSchemaUsage,
-    SqlSequence, SqlTableSchema,
+    SqlCheck, SqlColumn, SqlColumnSource, SqlCompositeType, SqlDeferral, SqlDefinitions, SqlDomain,
+    SqlDomainColumn, SqlEnum, SqlImpliedKey, SqlSchemaUsage, SqlSequence, SqlTableSchema,
 };
 
 use super::foreign_keys::{describe_foreign_key, has_reference, list_referrers};
@@ -21,27 +20,6 @@ use crate::tables::ConstraintTiming;
 /// The characters of a field in the name of its reference's index.
 const REFERENCE_FIELD_CHARS_MAX: usize = 48;
 
-/// All collections, as far as the interpreter's catalog needs them.
-pub(super) fn list_collections(model: &DefinitionModel) -> Vec<Collection> {
-    let tables = model.tables.iter().map(|(key, table)| Collection {
-        name: name_collection(key),
-        integer_ids: model.find_integer_id(table).is_some(),
-        id_name: match &table.primary_key[..] {
-            [name] if name != "id" => name.clone(),
-            _ => String::new(),
-        },
-        sql_table: Some(Box::new(describe_table(model, key, table))),
-        ..Collection::default()
-    });
-    let native = model.native_collections.iter().map(|(name, integer_ids)| Collection {
-        name: name.clone(),
-        integer_ids: *integer_ids,
-        sql_table: describe_native(model, name).map(Box::new),
-        ..Collection::default()
-    });
-    tables.chain(native).zip(1..).map(|(collection, id)| Collection { id, ..collection }).collect()
-}
-
 /// The record of a native collection, which exists only while it has triggers.
 pub(super) fn describe_native(model: &DefinitionModel, name: &str) -> Option<SqlTableSchema> {
     let triggers = model.triggers.get(name).filter(|triggers| !triggers.is_empty())?.clone();
@@ -55,7 +33,12 @@ pub(super) fn describe_definitions(model: &DefinitionModel) -> SqlDefinitions {
         name: name.clone(),
         labels: labels.clone(),
     });
-    let sequences = model.sequences.iter().filter(|(key, _)| !is_id_counter(model, key));
+    let mut use_counts = BTreeMap::<&ObjectKey, usize>::new();
+    for key in list_sequence_uses(model) {
+        *use_counts.entry(key).or_default() += 1;
+    }
+    let is_counter = |key: &ObjectKey| can_count_ids(model, key) && use_counts.get(key) == Some(&1);
+    let sequences = model.sequences.iter().filter(|(key, _)| !is_counter(key));
     let sequences = sequences.map(|((schema, name), sequence)| SqlSequence {
         schema: schema.clone(),
         name: name.clone(),
@@ -136,16 +119,22 @@ fn describe_composite_types(model: &DefinitionModel) -> Vec<SqlCompositeType> {
 
 /// Whether a collection's own counter of integer IDs stands for the sequence.
 pub(super) fn is_id_counter(model: &DefinitionModel, key: &ObjectKey) -> bool {
+    can_count_ids(model, key) && list_sequence_uses(model).filter(|used| *used == key).count() == 1
+}
+
+/// The sequence of each column that has one.
+fn list_sequence_uses(model: &DefinitionModel) -> impl Iterator<Item = &ObjectKey> {
+    let columns = model.tables.values().flat_map(|table| &table.columns);
+    columns.filter_map(|column| column.source.sequence())
+}
+
+fn can_count_ids(model: &DefinitionModel, key: &ObjectKey) -> bool {
     let Some(sequence) = model.sequences.get(key) else { return false };
     let id = sequence.owner.as_ref().and_then(|(table, column)| {
         model.find_integer_id(model.tables.get(table)?).filter(|id| id.name == *column)
     });
     (sequence.start, sequence.increment, sequence.bounds) == (1, 1, None)
         && id.is_some_and(|id| id.source.sequence() == Some(key))
-        && {
-            let columns = model.tables.values().flat_map(|table| &table.columns);
-            columns.filter(|column| column.source.sequence() == Some(key)).count() == 1
-        }
 }
 
 /// Whether the IDs of a table or native collection are integers.

@@ -7,9 +7,10 @@ use aerodb_sql::names::{CatalogObject, ObjectRename};
 use aerodb_sql::{ErrorKind, SqlError, SqlFunction, SqlResult, SqlStatement, sqlstate};
 
 use super::cursor::{StatementCursor, advise};
+use super::derivation::list_collections;
 use super::model::{DefinitionModel, ObjectKey, describe_key, name_collection};
 use super::reader::{DefinitionReader, read_owner};
-use super::records::{describe_definitions, list_collections};
+use super::records::describe_definitions;
 use super::type_changes::read_new_key;
 use crate::definitions::tokens::{TokenCursor, tokenize};
 
@@ -67,12 +68,13 @@ impl DefinitionReader {
             self.spend(self.measure_model())?;
         }
         let is_stale = std::mem::take(&mut self.is_stale);
+        let earlier = self.earlier.as_deref();
         let compiled = match self.compiled.take() {
             Some(compiled) if !is_stale => compiled,
             previous => SqlSchema::compile(
-                &list_collections(&self.model),
+                list_collections(&self.model, earlier).iter().map(Arc::as_ref),
                 &describe_definitions(&self.model),
-                previous.as_ref(),
+                previous.as_ref().or(earlier.map(|earlier| &earlier.compiled)),
             ),
         };
         Ok((&self.model, self.compiled.insert(compiled)))

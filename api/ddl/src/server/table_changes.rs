@@ -6,10 +6,10 @@ use aerodb_engine::sql::SqlSchema;
 use aerodb_proto::SqlTableSchema;
 
 use super::CollectionChange;
-use super::changes::StoredState;
 use super::column_edits::{EditedTable, follow_edits};
 use super::model::{DefinitionModel, ModelTable, ObjectKey, name_collection};
 use super::rewrites::{ExistingRows, TableVersion, describe_rewrite};
+use super::stored_state::StoredState;
 use super::table_renames::FORMER_TABLE;
 use crate::CollectionPlan;
 

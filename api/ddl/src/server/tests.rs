@@ -7,6 +7,7 @@ use super::*;
 mod alterations;
 mod channels;
 mod dependencies;
+mod derivation;
 mod exports;
 mod extension_tables;
 mod indexes;

@@ -11,7 +11,7 @@ use super::foreign_keys::is_service_key;
 use super::index_forms::{apply_forms, note_unused};
 use super::model::{
     ColumnType, DefinitionModel, ElementType, IndexKey, ModelIndex, ModelTable, ObjectKey,
-    format_origin,
+    format_origin, is_key,
 };
 use super::render::quote_key;
 use super::roles::is_server_role;
@@ -19,25 +19,47 @@ use super::routines::list_search_path;
 use super::row_constraints::{adapt_constraints, lacks_native_form};
 use crate::definitions::columns::COMPOSITE_TYPE;
 use crate::definitions::names::EXTENSIONS_SCHEMA;
+use crate::definitions::plan_tables;
 use crate::definitions::tokens::{TokenCursor, tokenize};
 use crate::{
     DatabaseSchema, ProjectPlan, Routine, SchemaGrant, SqlStatement, TableColumn, TableGrant,
-    TableIndex, TableSchema, plan_project,
+    TableIndex, TableSchema,
 };
 
 /// The size of a function that a policy can inline.
 const INLINED_SOURCE_BYTES_MAX: usize = 16 << 10;
 
+/// The part of a model that is translated.
+pub(super) struct TranslationScope<'m> {
+    pub(super) translated: BTreeSet<&'m ObjectKey>,
+    /// The translated tables, and those on which they depend.
+    pub(super) described: BTreeSet<&'m ObjectKey>,
+    /// Whether the policies of files are translated.
+    pub(super) has_files: bool,
+}
+
 /// The native form of all tables and of the policies of files.
 pub(super) fn translate_model(model: &DefinitionModel, compiled: &SqlSchema) -> ProjectPlan {
-    let mut schema = describe_database(model, compiled);
+    let described: BTreeSet<_> = model.tables.keys().collect();
+    let scope = TranslationScope { translated: described.clone(), described, has_files: true };
+    translate_tables(model, compiled, &scope)
+}
+
+/// The native form of the tables in `scope`.
+pub(super) fn translate_tables(
+    model: &DefinitionModel,
+    compiled: &SqlSchema,
+    scope: &TranslationScope<'_>,
+) -> ProjectPlan {
+    let mut schema = describe_database(model, compiled, &scope.described);
     super::role_access::resolve_roles(model, &mut schema);
-    let mut plan = plan_project(&schema, String::new());
+    let mut plan = plan_tables(&schema, &|table| {
+        let key = (table.schema.clone(), table.name.clone());
+        scope.translated.contains(&key) || scope.has_files && is_key(&key, "storage", "objects")
+    });
     if model.postgres_rules {
         super::role_access::exclude_custom_roles(&mut plan);
     }
-    plan.collections.retain(|it| !model.native_collections.contains_key(&it.name));
-    plan.closed_access.retain(|it| !model.native_collections.contains_key(&it.collection));
     super::search_indexes::add_search_indexes(model, &mut plan);
     adapt_constraints(model, &mut plan);
     note_unused(model, compiled.catalog(), &mut plan);
@@ -61,7 +83,11 @@ fn allow_null(property: &mut Value) {
     }
 }
 
-fn describe_database(model: &DefinitionModel, compiled: &SqlSchema) -> DatabaseSchema {
+fn describe_database(
+    model: &DefinitionModel,
+    compiled: &SqlSchema,
+    tables: &BTreeSet<&ObjectKey>,
+) -> DatabaseSchema {
     let mut schema =
         DatabaseSchema { has_all_grants: true, runs_in_server: true, ..Default::default() };
     schema.interpreter = Some(compiled.catalog().clone());
@@ -79,7 +105,7 @@ fn describe_database(model: &DefinitionModel, compiled: &SqlSchema) -> DatabaseS
             ..TableSchema::default()
         });
     }
-    for (key, table) in &model.tables {
+    for (key, table) in tables.iter().filter_map(|key| model.tables.get_key_value(*key)) {
         schema.tables.push(describe_table(model, key, table));
         schema.grants.extend(table.column_grants.describe(key));
         let grants = table.grants.iter().filter(|(role, _)| !is_server_role(role));

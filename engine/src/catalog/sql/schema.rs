@@ -6,7 +6,7 @@
 //! Compiling never fails. A definition that does not compile is reported as a problem and kept, so
 //! that it is stored again unchanged until a statement replaces or drops it.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use aerodb_proto::{
@@ -14,7 +14,7 @@ use aerodb_proto::{
 };
 use aerodb_sql::{
     DefinitionName, JsonValue, RowOperation, SqlCatalog, SqlError, SqlFunction, SqlResult,
-    SqlStatement, SqlTable, ViewDefinition,
+    SqlStatement, SqlTable, SqlType, ViewDefinition,
 };
 
 use super::service_views::{SERVICE_VIEWS, describe_view};
@@ -55,13 +55,15 @@ struct BrokenStatement {
     problem: DefinitionProblem,
 }
 
-type ParsedStatements = HashMap<Arc<str>, SqlResult<Arc<SqlStatement>>>;
+type ParsedStatements = BTreeMap<Arc<str>, SqlResult<Arc<SqlStatement>>>;
 
 /// Tables, types, sequences, functions and triggers, ready to run.
 #[derive(Clone, Debug, Default)]
 pub struct SqlSchema {
     catalog: SqlCatalog,
     tables: BTreeMap<u32, Arc<MappedTable>>,
+    /// What each valid table of a user collection was compiled from.
+    table_inputs: BTreeMap<u32, Arc<Collection>>,
     /// The definitions that [`Self::definitions`] returns as they are. Functions and triggers are
     /// left out, because it takes their current versions from `catalog`.
     stored: SqlDefinitions,
@@ -233,11 +235,41 @@ impl SqlSchema {
         Ok(())
     }
 
+    /// Registers the table of `previous`, if neither the collection nor its types have changed.
+    fn share_collection(&mut self, collection: &Collection, previous: &Self) -> Option<()> {
+        let input = previous.table_inputs.get(&collection.id)?;
+        let mapped = previous.table(collection.id)?;
+        if **input != *collection || previous.api_settings != self.api_settings {
+            return None;
+        }
+        let declared = collection.sql_table.iter().flat_map(|table| &table.columns);
+        for (declared, column) in declared.zip(&mapped.table.definition.columns) {
+            if is_user_defined(&declared.sql_type, &column.column_type)
+                && self.catalog.parse_type(&declared.sql_type).ok()? != column.column_type
+            {
+                return None;
+            }
+        }
+        self.catalog.share_table(mapped.table.clone()).ok()?;
+        if let Some((schema, name)) = mapped.id_sequence() {
+            self.catalog.add_sequence(schema, name);
+        }
+        self.tables.insert(collection.id, mapped.clone());
+        self.table_inputs.insert(collection.id, input.clone());
+        Some(())
+    }
+
     fn add_collection(&mut self, collection: &Collection, previous: Option<&Self>) {
+        if previous.and_then(|previous| self.share_collection(collection, previous)).is_some() {
+            return;
+        }
         let target = (collection.name.as_str(), TableKind::Collection);
         let added = TableDraft::describe(collection, &self.catalog)
             .and_then(|draft| self.add_table(draft, target, None, previous));
-        let Err(error) = added else { return };
+        let Err(error) = added else {
+            self.table_inputs.insert(collection.id, Arc::new(collection.clone()));
+            return;
+        };
         // Register a placeholder table, which refuses reads and writes with this error.
         let placeholder = TableDraft::describe_schemaless(collection);
         if self.add_table(placeholder, target, Some(error.clone()), None).is_err() {
@@ -635,6 +667,16 @@ fn list_referrers(collections: &[&Collection], target: &str) -> Vec<String> {
     referrers.map(|collection| collection.name.clone()).collect()
 }
 
+/// Whether the name of a column's type can resolve differently in another catalog.
+fn is_user_defined(name: &str, resolved: &SqlType) -> bool {
+    match resolved {
+        SqlType::Array(element) => is_user_defined(name, element),
+        SqlType::Enum(_) | SqlType::Row(_) => true,
+        // A domain resolves to its base type.
+        _ => name.contains('.'),
+    }
+}
+
 fn mentions_request(source: &str) -> bool {
     const NAMES: [&str; 7] = [
         "request.headers",
@@ -646,5 +688,7 @@ fn mentions_request(source: &str) -> bool {
         "allow_any_operation",
     ];
     let source = source.to_ascii_lowercase();
-    NAMES.iter().any(|name| source.contains(name))
+    // Each name contains one of these, which most sources lack.
+    (source.contains("request.") || source.contains("operation"))
+        && NAMES.iter().any(|name| source.contains(name))
 }

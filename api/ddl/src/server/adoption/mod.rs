@@ -26,7 +26,6 @@ use serde_json::Value;
 pub use rows::{IdCounter, KeyCheck};
 pub use source::{AccessOptions, SourceDatabase, SourceKind, read_source};
 
-use super::changes::StoredState;
 use super::cursor::refuse;
 use super::foreign_keys::is_service_key;
 use super::lenient::{LenientReader, ObjectKind, StatementSubject};
@@ -37,6 +36,7 @@ use super::records::{describe_definitions, describe_table};
 use super::render::{
     quote_key, render_definitions, render_definitions_file, render_table, render_table_file,
 };
+use super::stored_state::StoredState;
 use super::validate::refuse_level_9_forms;
 use super::{
     DefinitionError, DefinitionPlan, SqlFile, StoredCatalog, StoredCollection, classify_script,

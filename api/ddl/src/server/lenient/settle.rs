@@ -6,7 +6,8 @@ use aerodb_engine::sql::SqlSchema;
 use aerodb_sql::{SqlError, SqlResult};
 
 use super::{LenientReader, ObjectKind, StatementSubject};
-use crate::server::changes::{StoredState, list_refusals, plan_changes};
+use crate::server::changes::{list_refusals, plan_changes};
+use crate::server::derivation::Derivation;
 use crate::server::foreign_keys::check_key_targets;
 use crate::server::index_forms::choose_forms;
 use crate::server::model::{DefinitionModel, ModelTable, ObjectKey, ValueSource, name_collection};
@@ -14,7 +15,7 @@ use crate::server::reader::DefinitionReader;
 use crate::server::records::describe_table;
 use crate::server::render::quote_key;
 use crate::server::row_constraints::lacks_native_form;
-use crate::server::translate::translate_model;
+use crate::server::stored_state::StoredState;
 use crate::server::validate::{bind_expressions, check_storage};
 use crate::server::{DefinitionError, DefinitionPlan};
 
@@ -210,7 +211,8 @@ impl LenientReader {
     fn remove_untranslated(&mut self, old: &StoredState<'_>, compiled: &SqlSchema) {
         let mut model = self.copy_settled().model;
         choose_forms(old, &mut model, true);
-        let (plan, mut policies) = (translate_model(&model, compiled), self.list_policies());
+        let plan = Derivation::new(model, compiled.clone(), Some(&old.derivation)).plan;
+        let mut policies = self.list_policies();
         for (source, note, error) in list_refusals(&old.plan, &plan) {
             let is_it = |key: &ObjectKey| format!("{}.{}", key.0, key.1) == source;
             let refused = policies.extract_if(.., |(key, policy)| {

@@ -4,6 +4,7 @@
 //! again in the lenient mode, which finds its other refusals and keeps the rest for later files.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use aerodb_engine::sql::SqlSchema;
 use aerodb_proto::{Index, IndexField};
@@ -15,13 +16,14 @@ use super::{MigrationInputs, check_statement, plan_migration};
 use crate::definitions::tokens::{TokenCursor, beginning, tokenize};
 use crate::server::blocks::is_defining;
 use crate::server::catalog_views::uses_catalog;
-use crate::server::changes::StoredState;
+use crate::server::derivation::list_collections;
 use crate::server::lenient::{
     LenientReader, ObjectKind, StatementAction, StatementSubject, flatten_tokens,
 };
 use crate::server::model::DefinitionModel;
 use crate::server::reader::DefinitionReader;
-use crate::server::records::{describe_definitions, list_collections};
+use crate::server::records::describe_definitions;
+use crate::server::stored_state::StoredState;
 use crate::server::table_copies::expand_script;
 use crate::server::{
     DefinitionPlan, POSTGRES_RULES_ON, ScriptStatement, SqlFile, StatementKind, StoredCatalog,
@@ -147,7 +149,7 @@ fn describe(file: &str, start: u64, object: &str, error: &SqlError) -> SqlDiagno
 
 /// Compiles the definitions with their unique indexes, which `ON CONFLICT` needs.
 fn compile_with_indexes(stored: &StoredState<'_>) -> SqlSchema {
-    let mut collections = list_collections(&stored.model);
+    let mut collections = list_collections(&stored.model, Some(&stored.derivation));
     for collection in &mut collections {
         let Some(plan) = stored.plan.collections.iter().find(|it| it.name == collection.name)
         else {
@@ -160,7 +162,7 @@ fn compile_with_indexes(stored: &StoredState<'_>) -> SqlSchema {
             });
             // Binding only asks whether there is a filter.
             let filter: &'static str = if body["filter"].is_null() { "" } else { "{}" };
-            collection.indexes.push(Index {
+            Arc::make_mut(collection).indexes.push(Index {
                 name: body["name"].as_str().unwrap_or_default().to_owned(),
                 fields: fields.collect(),
                 unique: true,
@@ -169,7 +171,8 @@ fn compile_with_indexes(stored: &StoredState<'_>) -> SqlSchema {
             });
         }
     }
-    SqlSchema::compile(&collections, &describe_definitions(&stored.model), None)
+    let definitions = describe_definitions(&stored.model);
+    SqlSchema::compile(collections.iter().map(Arc::as_ref), &definitions, Some(&stored.compiled))
 }
 
 impl<'f> MigrationChecker<'f> {
@@ -186,8 +189,7 @@ impl<'f> MigrationChecker<'f> {
     /// Gives the lenient reader the current definitions.
     fn load_reader(&mut self) -> SqlResult<()> {
         let stored = StoredState::load(&self.catalog).map_err(|failure| failure.error)?;
-        self.lenient.reader = DefinitionReader::new(stored.model);
-        self.lenient.reader.compiled = Some(stored.compiled);
+        self.lenient.reader = stored.start_reader();
         Ok(())
     }
 

@@ -6,14 +6,15 @@ use aerodb_engine::sql::SqlSchema;
 use aerodb_sql::{SqlResult, SqlStatement};
 
 use super::super::ScriptStatement;
-use super::super::changes::StoredState;
 use super::super::cursor::{StatementCursor, refuse};
 use super::super::model::{DefinitionModel, name_collection};
 use super::super::records::describe_table;
 use super::super::render::{quote_always, quote_key};
+use super::super::stored_state::StoredState;
 use super::super::validate::run_probe;
 use super::{MigrationPlanner, RowSelection, StepAction};
 use crate::definitions::tokens::{TokenCursor, tokenize};
+use crate::server::derivation::Derivation;
 
 /// The size up to which consecutive statements share a transaction.
 const TRANSACTION_BYTES_MAX: usize = 8 << 10;
@@ -55,12 +56,13 @@ pub fn list_write_targets(sql: &str) -> BTreeSet<String> {
 impl MigrationPlanner<'_, '_> {
     pub(super) fn plan_data(&mut self, group: &[ScriptStatement<'_>]) -> SqlResult<()> {
         let stored = StoredState::load(self.catalog).map_err(|failure| failure.error)?;
-        let StoredState { model, compiled, .. } = stored;
+        let derivation = stored.derivation;
+        let Derivation { model, compiled, .. } = &*derivation;
         self.function_targets = None;
         for statement in group {
             let text = statement.text;
             if statement.command == "TRUNCATE" {
-                self.plan_truncation(&model, statement).map_err(|it| statement.locate_error(it))?;
+                self.plan_truncation(model, statement).map_err(|it| statement.locate_error(it))?;
                 continue;
             }
             if self.inputs.is_transaction {
@@ -68,15 +70,15 @@ impl MigrationPlanner<'_, '_> {
                 continue;
             }
             let is_replica = self.replica_sections.contains(statement.position);
-            let parts = split_insert(&model, text, is_replica);
+            let parts = split_insert(model, text, is_replica);
             let first_part = parts.as_ref().filter(|_| text.len() > CHECKED_BYTES_MAX);
-            check_statement(&compiled, first_part.map_or(text, |parts| &parts[0]))
+            check_statement(compiled, first_part.map_or(text, |parts| &parts[0]))
                 .map_err(|error| statement.locate_error(error))?;
-            self.note_writes(&model, text);
-            if self.plan_assumed(&compiled, statement)? {
+            self.note_writes(model, text);
+            if self.plan_assumed(compiled, statement)? {
                 continue;
             }
-            if !is_replica && let Some(action) = read_batched_write(&model, text) {
+            if !is_replica && let Some(action) = read_batched_write(model, text) {
                 self.push(statement.position, action);
                 continue;
             }

@@ -4,10 +4,9 @@ use aerodb_sql::{SqlError, SqlResult};
 
 use super::super::blocks::is_defining;
 use super::super::catalog_views::uses_catalog;
-use super::super::changes::StoredState;
 use super::super::cursor::StatementCursor;
 use super::super::queues::QUEUE_EXTENSION;
-use super::super::reader::DefinitionReader;
+use super::super::stored_state::StoredState;
 use super::super::{ScriptStatement, StatementKind};
 use super::{MigrationPlanner, PlacedStatement, buckets};
 use crate::definitions::tokens::{TokenCursor, tokenize};
@@ -47,8 +46,7 @@ impl MigrationPlanner<'_, '_> {
             return Ok(statements.iter().map(keep).collect());
         }
         let stored = StoredState::load(self.catalog).map_err(|failure| failure.error)?;
-        let mut reader = DefinitionReader::new(stored.model);
-        reader.compiled = Some(stored.compiled);
+        let mut reader = stored.start_reader();
         self.inputs.blocks.written_tables.clear();
         let (before, mut expanded) = (self.inputs.blocks.buckets.clone(), Vec::new());
         let mut expanded_bytes = 0;

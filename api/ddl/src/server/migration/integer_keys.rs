@@ -3,9 +3,9 @@
 use aerodb_sql::{SourcePosition, SqlResult};
 
 use super::super::DefinitionPlan;
-use super::super::changes::StoredState;
 use super::super::model::name_collection;
 use super::super::stored_forms::render_stored_form;
+use super::super::stored_state::StoredState;
 use super::{MigrationPlanner, PlacedStatement};
 use crate::IntegerForm;
 

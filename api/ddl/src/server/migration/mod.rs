@@ -24,10 +24,10 @@ pub use check::{CheckReport, SqlDiagnostic, check_migrations};
 pub(super) use data::check_statement;
 pub use data::list_write_targets;
 
-use super::changes::StoredState;
 use super::cursor::{StatementCursor, refuse};
 use super::model::ObjectKey;
 use super::script::{START, classify_constraint_modes, classify_statement};
+use super::stored_state::StoredState;
 use super::{
     BlockContext, DefinitionError, DefinitionPlan, ScriptStatement, StatementKind, StoredCatalog,
     classify_script, plan_statements, run_guarded,

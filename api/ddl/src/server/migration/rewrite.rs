@@ -5,16 +5,15 @@
 use aerodb_proto::{SqlCheck, SqlColumn, SqlColumnSource, SqlTableSchema};
 use aerodb_sql::{SourcePosition, SqlError, SqlResult};
 
-use super::super::changes::StoredState;
 use super::super::column_edits::follow_column;
 use super::super::cursor::StatementCursor;
 use super::super::foreign_keys::render_violation;
 use super::super::model::{DefinitionModel, ModelTable, ObjectKey, name_collection};
-use super::super::reader::DefinitionReader;
 use super::super::records::describe_table;
 use super::super::render::{quote_always, quote_key};
 use super::super::rewrites::{changes_id_counter, list_new_keys};
 use super::super::row_constraints::list_conflicts;
+use super::super::stored_state::StoredState;
 use super::key_changes::KeyChange;
 use super::{
     MigrationPlanner, PlacedStatement, RowSelection, StepAction, TemporaryColumn, eat_table_head,
@@ -205,23 +204,24 @@ impl MigrationPlanner<'_, '_> {
             return self.push_plan(vec![statement], &plan);
         };
         let (text, position) = statement;
-        let StoredState { model, compiled, .. } =
-            StoredState::load(self.catalog).map_err(|failure| failure.error)?;
-        let mut reader = DefinitionReader::new(model.clone());
-        (reader.compiled, reader.origin) = (Some(compiled), Some(0));
+        let stored = StoredState::load(self.catalog).map_err(|failure| failure.error)?;
+        let mut reader = stored.start_reader();
+        reader.origin = Some(0);
+        let derivation = stored.derivation;
+        let model = &derivation.model;
         reader.apply(&text)?;
         if StatementCursor::new(&text, &tokenize(&text)).is_at("alter domain") {
             let collections = rewrites.iter().map(|(name, _)| name).chain([&collection]);
-            for action in list_domain_actions(text, collections, &model, &reader.model) {
+            for action in list_domain_actions(text, collections, model, &reader.model) {
                 self.push(position, action);
             }
             return self.commit(&plan);
         }
         let states =
-            TableState::find(&model, &collection).zip(TableState::find(&reader.model, &collection));
+            TableState::find(model, &collection).zip(TableState::find(&reader.model, &collection));
         let moved = read_move(&text);
         if let Some((old, new)) = states.as_ref().filter(|_| rewrites.is_empty()) {
-            let (old, new) = ((old, &model), (new, &reader.model));
+            let (old, new) = ((old, model), (new, &reader.model));
             let change = KeyChange { old, new, moved: moved.as_ref() };
             if self.plan_key_change(&(text.clone(), position), &change)? {
                 return Ok(());

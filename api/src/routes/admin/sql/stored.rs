@@ -1,11 +1,12 @@
 //! The SQL definitions that the catalog stores, as the planner takes them and as project files.
 
 use std::collections::BTreeMap;
+use std::sync::LazyLock;
 
 pub(in crate::routes::admin) use aerodb_ddl::apply_plan;
 use aerodb_ddl::{
-    CollectionChange, CollectionPlan, DefinitionPlan, StoredCatalog, StoredCollection,
-    render_definitions_file, render_table_file, translate_stored,
+    CollectionChange, CollectionPlan, DefinitionPlan, PlannerCache, StoredCatalog,
+    StoredCollection, render_definitions_file, render_table_file, translate_stored,
 };
 use aerodb_engine::sql::SqlSchema;
 use aerodb_engine::{StateView, levels};
@@ -16,6 +17,9 @@ use aerodb_api_http::error::{Code, Problem};
 
 /// The name of the file for everything that belongs to no table. No collection can have it.
 pub(in crate::routes::admin) const DEFINITIONS_FILE: &str = "_definitions";
+
+/// Lets each request derive only what has changed since the one before.
+static PLANNER_CACHE: LazyLock<PlannerCache> = LazyLock::new(PlannerCache::default);
 
 /// SQL scripts by file name, without a directory or an extension.
 pub(in crate::routes::admin) type SqlScripts = BTreeMap<String, String>;
@@ -48,6 +52,7 @@ pub(in crate::routes) fn read_catalog(view: &StateView) -> StoredCatalog {
         is_below_level_9: view.feature_level() < proto::FEATURE_LEVEL_9,
         is_below_level_10: view.feature_level() < proto::FEATURE_LEVEL_10,
         now_micros: view.time_ms().cast_signed() * 1_000,
+        cache: PLANNER_CACHE.clone(),
     }
 }
 

@@ -3,7 +3,8 @@
 //! Only clusters below feature level 9 rewrite rows to rename or drop a column.
 
 use aerodb_proto::{SqlCheck, SqlColumn, SqlColumnSource, SqlTableSchema};
-use aerodb_sql::{SourcePosition, SqlError, SqlResult};
+use aerodb_sql::names::{apply_edits, list_row_references};
+use aerodb_sql::{SourcePosition, SqlError, SqlResult, sqlstate};
 
 use super::super::column_edits::follow_column;
 use super::super::cursor::StatementCursor;
@@ -84,6 +85,57 @@ impl TableState {
         StepAction::Verify { rows: self.select(filter), sqlstate: sqlstate.to_owned(), message }
     }
 
+    /// Verifies the checks that are `NOT VALID`, which a row must satisfy to be stored again.
+    fn verify_unvalidated(&self) -> Vec<StepAction> {
+        let checks = self.table.checks.iter().filter(|check| check.is_unvalidated);
+        checks
+            .map(|check| self.verify_check(&check.name, &check.expression, str::to_owned))
+            .collect()
+    }
+
+    /// `select_rows` turns a condition on the table's columns into one on the stored rows.
+    fn verify_check(
+        &self,
+        name: &str,
+        expression: &str,
+        select_rows: impl Fn(&str) -> String,
+    ) -> StepAction {
+        let mut message = format!("check constraint \"{name}\" is violated by some row");
+        if self.table.checks.iter().any(|check| check.is_unvalidated && check.name == name) {
+            message += "; this change stores every row again, so drop the constraint first and \
+                        add it again as NOT VALID";
+        }
+        let filter = select_rows(&format!("({expression}) is false"));
+        self.verify(filter, sqlstate::CHECK_VIOLATION, message)
+    }
+
+    /// Verifies the rows as they will be once `column` has the value `converted`. A violation that
+    /// is found after the values have moved would leave the migration unfinished.
+    fn verify_conversion(&self, column: &SqlColumn, converted: &str) -> Vec<StepAction> {
+        let items = self.record.columns.iter().map(|other| {
+            let name = quote_always(&other.name);
+            if other.name == column.name { format!("{converted} as {name}") } else { name }
+        });
+        let items = items.collect::<Vec<_>>().join(", ");
+        let alias = quote_always(&self.key.1);
+        let select_rows =
+            |condition: &str| format!("(select {condition} from (select {items}) {alias})");
+        let mut actions = Vec::new();
+        for check in &self.record.checks {
+            let expression = requalify(&check.expression, &alias);
+            actions.push(self.verify_check(&check.name, &expression, select_rows));
+        }
+        if column.not_null {
+            let message = format!("column \"{}\" contains null values", column.name);
+            actions.push(self.verify(
+                format!("num_nulls({converted}) = 1"),
+                sqlstate::NOT_NULL_VIOLATION,
+                message,
+            ));
+        }
+        actions
+    }
+
     /// Verifies the constraints that the rows of `known` need not satisfy.
     pub(super) fn verify_constraints(&self, known: Option<&Self>) -> Vec<StepAction> {
         let mut actions = Vec::new();
@@ -114,11 +166,17 @@ impl TableState {
         }
         let known = known.map(Self::list_valid_checks).unwrap_or_default();
         for check in self.list_valid_checks().into_iter().filter(|it| !known.contains(it)) {
-            let message = format!("check constraint \"{}\" is violated by some row", check.name);
-            actions.push(self.verify(format!("({}) is false", check.expression), "23514", message));
+            actions.push(self.verify_check(&check.name, &check.expression, str::to_owned));
         }
         actions
     }
+}
+
+/// Replaces the table, with any schema, before the columns of `expression`.
+fn requalify(expression: &str, alias: &str) -> String {
+    let references = list_row_references(expression).into_iter().flatten();
+    let edits = references.filter_map(|it| Some((it.qualifier?, alias.to_owned())));
+    apply_edits(expression, edits.collect())
 }
 
 /// Whether the first column of a table's primary key is text.
@@ -278,9 +336,12 @@ fn list_fill_actions(text: String, old: &TableState, new: &TableState) -> Vec<St
     // Violations are found before the constraint refuses updates of those rows. The second pass
     // covers the rows that were written in between.
     let mut actions = if added.clone().count() == 0 { verifications.clone() } else { Vec::new() };
-    actions.push(define(Some(text), None));
     let filled = added.filter(|column| column.source() != SqlColumnSource::Plain);
     let filled: Vec<_> = filled.map(|column| quote_always(&column.name)).collect();
+    if !filled.is_empty() {
+        actions.extend(old.verify_unvalidated());
+    }
+    actions.push(define(Some(text), None));
     if !filled.is_empty() {
         let assignments: Vec<_> = filled.iter().map(|it| format!("{it} = default")).collect();
         let missing: Vec<_> = filled.iter().map(|it| format!("{it} is null")).collect();
@@ -314,11 +375,13 @@ fn list_move_actions(
     let (source, name) = (quote_always(source), quote_always(&target.name));
     let mut actions = Vec::new();
     if let ColumnMove::Retype { expression, .. } = moved {
+        let converted = format!("({expression})::{}", target.sql_type);
         // This is never true. It raises the error of a value that cannot be converted.
-        let converts = format!("length((({expression})::{})::text) < 0", target.sql_type);
+        let converts = format!("length(({converted})::text) < 0");
         let converting = TemporaryColumn { vacated: target.name.clone(), ..temporary.clone() };
+        actions.push(old.verify(converts, "22000", format!("column {name} cannot be converted")));
+        actions.extend(new.verify_conversion(target, &converted));
         actions.extend([
-            old.verify(converts, "22000", format!("column {name} cannot be converted")),
             define(None, Some(converting)),
             old.update(&format!("{source} = ({expression}), {name} = null"), "true".to_owned()),
         ]);

@@ -61,8 +61,9 @@ insert into invoices values (1, null, 'sesame');`;
     await ask('DELETE', `/auth/v1/admin/users/${id}`);
   }
 
-  const stepwise =
-    "update invoices set note = 'seen';\nalter table invoices alter total set not null;";
+  const stepwise = `update invoices set note = 'seen';
+alter table invoices alter total set not null;
+-- aerodb:no-transaction`;
   const unfinished = page.getByRole('region', { name: 'Unfinished migration' });
   expect(migrate(file, stepwise)).toBe(false);
   await expect(unfinished).toContainText('contains null values');

@@ -49,6 +49,7 @@ mod schema;
 mod sessions;
 mod snapshots;
 mod sql_host;
+mod sql_transactions;
 mod system;
 mod transactions;
 mod triggers;

@@ -233,11 +233,6 @@ impl CollectionChange {
         self.adds_reference_or(|index| index["unique"] == true)
     }
 
-    /// Whether it adds any index or foreign key to an existing collection.
-    pub fn adds_index(&self) -> bool {
-        self.adds_reference_or(|_| true)
-    }
-
     /// Whether it adds a reference, or an index that `counts`. One that follows a renamed column is
     /// not new.
     fn adds_reference_or(&self, counts: impl Fn(&serde_json::Value) -> bool) -> bool {

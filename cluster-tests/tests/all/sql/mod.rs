@@ -29,6 +29,7 @@ mod seeds;
 mod services;
 mod supabase_projects;
 mod text_search;
+mod transactions;
 mod vacuum;
 mod vault;
 mod views;

@@ -9,7 +9,7 @@ use reqwest::Method;
 use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt;
 
-use super::{SOON, TestAccount, expect_rows};
+use super::{NO_TRANSACTION, SOON, TestAccount, expect_rows};
 use crate::backup_target::restore;
 use crate::backups::check;
 use crate::mock_http::{read_request, start_server};

@@ -21,7 +21,7 @@ fn to_command(columns: proto::ChangeColumns) -> Command {
 }
 
 /// Each change is a field before it, a field after it, and the JSON of an added one.
-fn alter(changes: &[(&str, &str, &str)]) -> Command {
+pub(super) fn alter(changes: &[(&str, &str, &str)]) -> Command {
     let changes = changes.iter().copied().map(describe_change).collect();
     to_command(proto::ChangeColumns { changes, ..Default::default() })
 }

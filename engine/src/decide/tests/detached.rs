@@ -40,7 +40,7 @@ fn decide_within(
 }
 
 /// Runs `command` on the worker, decides `others` meanwhile, and then commits it.
-fn race(
+pub(super) fn race(
     leader: &mut TestLeader,
     command: &Command,
     others: &[Command],

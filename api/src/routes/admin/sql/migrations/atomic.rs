@@ -17,7 +17,7 @@ use aerodb_api_http::error::Problem;
 
 /// The size of the data statements of an atomic file.
 const STATEMENTS_BYTES_MAX: usize = 1 << 20;
-/// A file with this line runs in steps, and so never makes other writes wait.
+/// A file with this line runs in steps, without an attempt as one transaction.
 pub(super) const NO_TRANSACTION: &str = "-- aerodb:no-transaction";
 
 /// Whether a file takes effect completely or not at all.

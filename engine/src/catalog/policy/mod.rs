@@ -396,6 +396,10 @@ impl CollectionPolicies {
 
     /// The predicates that decide what `principal` can read.
     pub(crate) fn list_read_predicates(&self, principal: &Principal) -> Vec<&str> {
+        // As in PostgreSQL, restrictive policies apply only together with a permissive one.
+        if !self.has_permissive_policy(principal, AccessOperation::Select) {
+            return Vec::new();
+        }
         let reading =
             self.all.iter().filter(|policy| policy.applies_to(AccessOperation::Select, principal));
         reading.flat_map(|policy| list_predicates(&policy.using)).collect()

@@ -90,6 +90,18 @@ fn reads_evaluate_predicates_and_report_their_failures() {
 }
 
 #[test]
+fn a_restrictive_policy_is_recursive_only_with_a_permissive_one() {
+    let mut leader = teams_leader();
+    add_policy(&mut leader, "c", "select", IS_MEMBER);
+    let using = json!({ "$sql": "exists (select from members other)" });
+    let body = json!({ "name": "r", "operation": "select", "kind": "restrictive", "using": using });
+    accept(&mut leader, &policy("members", &body.to_string()));
+    assert_eq!(show_count(&leader), "0");
+    add_policy(&mut leader, "members", "select", "in_team(team)");
+    assert_eq!(show_count(&leader), "42P17");
+}
+
+#[test]
 fn predicates_on_the_caller_become_constants() {
     let mut leader = teams_leader();
     add_policy(&mut leader, "c", "select", "in_team('red') or in_team(team)");

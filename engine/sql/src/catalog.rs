@@ -10,6 +10,7 @@ mod define;
 mod function;
 mod identity;
 mod lookup;
+mod own_writes;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock, PoisonError, RwLock};

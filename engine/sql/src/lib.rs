@@ -23,6 +23,7 @@ mod catalog;
 pub mod fuzzing;
 mod host;
 mod limits;
+pub mod logical;
 mod memory_pool;
 pub mod names;
 mod nfa_search;

@@ -523,6 +523,10 @@ impl QueryBinder<'_> {
             Err(error) => match self.find_inlined_overload(call, &types) {
                 Some(candidate) => candidate,
                 None => {
+                    if let Some(function) = self.find_relaxed_function(call) {
+                        let bound = self.bind_relaxed_call(call, &function, arguments)?;
+                        return Ok((bound, function.returns_set()));
+                    }
                     self.note_other_call(&call.name);
                     return Ok((self.skip_unresolved(name, error)?, false));
                 }

@@ -140,7 +140,7 @@ impl SqlCatalog {
 impl<'a> QueryBinder<'a> {
     /// Brings the row of the table `key` into scope. Some tables of services have policies although
     /// queries cannot read them, so an unknown table has any column.
-    fn enter_own_table(&mut self, key: &ObjectKey) -> SqlResult<()> {
+    pub(super) fn enter_own_table(&mut self, key: &ObjectKey) -> SqlResult<()> {
         let catalog = self.catalog;
         let scope = if let Some(table) = catalog.table(&key.0, &key.1) {
             NameScope::from_relation(self.allocate_table(table, &key.1)?)

@@ -174,8 +174,8 @@ fn combine(kind: ExprKind, operands: Vec<BoundExpr>) -> BoundExpr {
 }
 
 /// Binds `operands[0] IN (operands[1..])` as `= ANY (array)` if the values have a suitable common
-/// type, and otherwise as an `OR` of equalities.
-fn bind_in_list(mut operands: Vec<BoundExpr>) -> SqlResult<BoundExpr> {
+/// type, and otherwise as an `OR` of equalities. An array has at least `items_min` items.
+fn bind_in_list(mut operands: Vec<BoundExpr>, items_min: usize) -> SqlResult<BoundExpr> {
     let subject = operands.remove(0);
     let unified = SqlType::unify(operands.iter().chain([&subject]).map(|it| &it.result));
     let can_be_element = |it: &SqlType| {
@@ -188,13 +188,14 @@ fn bind_in_list(mut operands: Vec<BoundExpr>) -> SqlResult<BoundExpr> {
     } else {
         unified.filter(can_be_element)
     };
-    // Use no array for a single item, or for `json`, which has no equality. For rows, fall back to
+    // Use no array for too few items, or for `json`, which has no equality. For rows, fall back to
     // a common type that is found field by field.
-    let common = common.filter(|it| *it != SqlType::Json && operands.len() > 1).or_else(|| {
-        let mut types = operands.iter().map(|it| &it.result);
-        let first = subject.result.is_row().then(|| subject.result.clone())?;
-        types.try_fold(first, |common, next| find_comparison_type(&common, next))
-    });
+    let common =
+        common.filter(|it| *it != SqlType::Json && operands.len() >= items_min).or_else(|| {
+            let mut types = operands.iter().map(|it| &it.result);
+            let first = subject.result.is_row().then(|| subject.result.clone())?;
+            types.try_fold(first, |common, next| find_comparison_type(&common, next))
+        });
     let Some(common) = common else {
         return evaluate_once(subject, |subject| {
             let tests = operands.into_iter().map(|item| compare("=", subject.clone(), item));
@@ -399,6 +400,11 @@ impl QueryBinder<'_> {
         if !operand.result.casts_to(target, CastContext::Explicit) {
             bail!("42846", "cannot cast type {} to {target}", operand.result);
         }
+        // A redundant cast of a JWT claim decides whether a stored policy is a filter.
+        if self.logical_rules.is_some() && operand.result == *target && *target == SqlType::Jsonb {
+            let kind = ExprKind::Cast(SqlType::Jsonb, SqlType::Jsonb);
+            return Ok(BoundExpr::new(kind, vec![operand], SqlType::Jsonb));
+        }
         if let SqlType::Varchar(length)
         | SqlType::Structured(crate::StructuredType::Char(Some(length))) = target
         {
@@ -475,8 +481,13 @@ impl QueryBinder<'_> {
         right: &SyntaxExpr,
     ) -> SqlResult<BoundExpr> {
         let left = self.bind_expr(left)?;
+        let is_lenient = self.is_lenient();
         // Returns the test for one element, and the type to which both sides are cast.
         let choose_test = |element: &SqlType| match choose_comparison(symbol, &left) {
+            Some(comparison) if is_lenient => Ok((
+                ElementTest::Compare(comparison),
+                find_comparison_type(&left.result, element).unwrap_or(SqlType::Text),
+            )),
             Some(comparison) => Ok((
                 ElementTest::Compare(comparison),
                 require_comparison_type(symbol, &left.result, element)?,
@@ -550,7 +561,8 @@ impl QueryBinder<'_> {
             "[row]" if operands[0].result.element().is_none() => {
                 self.bind_built_in_operator("[]", operands)
             }
-            "in" => bind_in_list(operands),
+            "in" if self.logical_rules.is_some() => bind_in_list(self.relax_operands(operands)?, 1),
+            "in" => bind_in_list(operands, 2),
             "between" => {
                 let (subject, low, high) =
                     (operands.remove(0), operands.remove(0), operands.remove(0));
@@ -568,6 +580,7 @@ impl QueryBinder<'_> {
                 })
             }
             _ if ValueComparison::from_symbol(symbol).is_some() => {
+                let mut operands = self.relax_operands(operands)?;
                 compare(symbol, operands.remove(0), operands.remove(0))
             }
             _ => self.bind_built_in_operator(symbol, operands),

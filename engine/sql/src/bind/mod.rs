@@ -16,6 +16,8 @@ mod field_uses;
 mod from;
 mod inspection;
 mod joins;
+mod logical_form;
+mod logical_sources;
 mod modify;
 mod narrow;
 mod optimize;
@@ -134,6 +136,8 @@ struct QueryBinder<'a> {
     views: Vec<ViewUse>,
     /// Set while a definition is bound only for its names.
     recorder: Option<Box<recorder::NameRecorder>>,
+    /// Set while a source is bound for [`crate::logical`], which keeps it as it is written.
+    logical_rules: Option<crate::logical::TypeRules>,
 }
 
 /// Binds a query of `program`, whose variables currently have `variable_types`. Also returns the
@@ -287,6 +291,7 @@ impl<'a> QueryBinder<'a> {
             view: view::ViewContext::default(),
             views: Vec::new(),
             recorder: None,
+            logical_rules: None,
         }
     }
 

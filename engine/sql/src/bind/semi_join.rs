@@ -61,6 +61,10 @@ impl QueryBinder<'_> {
         mut subquery: BoundSubquery,
         result: SqlType,
     ) -> SqlResult<BoundExpr> {
+        if self.logical_rules.is_some() {
+            let kind = ExprKind::Subquery(ByIdentity(Arc::new(subquery)));
+            return Ok(BoundExpr::new(kind, Vec::new(), result));
+        }
         if subquery.kind == SubqueryKind::Exists
             && let Some((rows, inner, outer)) = decorrelate(&subquery)
         {

@@ -43,7 +43,8 @@ impl SqlCatalog {
         });
         let verbs = function.syntax.program.summary.refused_verbs.iter();
         let statements = verbs.map(|verb| format!("{} in a function", verb.to_uppercase()));
-        let tables = &function.syntax.program.summary.pgsodium_tables;
+        let relations = function.syntax.program.summary.relations.iter();
+        let tables = relations.filter(|name| builtins::is_pgsodium_object(name));
         missing.chain(tables).map(ToString::to_string).chain(statements).collect()
     }
 

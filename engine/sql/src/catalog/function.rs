@@ -132,6 +132,11 @@ impl SqlFunction {
         self.syntax.options.event_trigger_body.as_deref()
     }
 
+    /// Whether it is `STRICT`.
+    pub fn is_strict(&self) -> bool {
+        self.syntax.options.is_strict
+    }
+
     /// Whether it is `STABLE` or `IMMUTABLE`.
     pub fn is_stable(&self) -> bool {
         self.syntax.options.is_stable

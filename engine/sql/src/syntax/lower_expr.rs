@@ -176,9 +176,6 @@ impl<'a> TreeLowering<'a> {
     pub(super) fn lower_table_name(&mut self, name: &ast::ObjectName) -> SqlResult<QualifiedName> {
         let name = self.lower_name(name)?;
         self.summary.relations.insert(name.clone());
-        if crate::builtins::is_pgsodium_object(&name) {
-            self.summary.pgsodium_tables.insert(name.clone());
-        }
         Ok(name)
     }
 

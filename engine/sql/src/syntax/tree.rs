@@ -40,9 +40,6 @@ pub(crate) struct SyntaxSummary {
     /// The first words of statements such as `CREATE` and `GRANT`, which a function can contain but
     /// not run.
     pub(crate) refused_verbs: BTreeSet<&'static str>,
-    /// The tables of the unsupported pgsodium extension that the SQL names. Using one fails at run
-    /// time.
-    pub(crate) pgsodium_tables: BTreeSet<QualifiedName>,
     /// Whether the SQL is a PL/pgSQL function body, whose names are resolved only when it runs.
     pub(crate) is_resolved_late: bool,
 }

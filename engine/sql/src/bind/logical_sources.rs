@@ -1,0 +1,225 @@
+//! Binds a condition or the body of a function as a [`LogicalSource`].
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::QueryBinder;
+use super::expr::convert;
+use super::logical_form::LogicalConverter;
+use super::recorder::{NameRecorder, RecordedSource};
+use super::search::is_call_of;
+use crate::catalog::ObjectKey;
+use crate::logical::{LogicalSource, OpaqueQuery, SourceUses, TypeRules};
+use crate::names::{BoundNames, CatalogObject, NameForm, NameTarget};
+use crate::plan::{BoundExpr, ByIdentity, ExprKind, PlanNode};
+use crate::syntax::definitions::parse_standalone;
+use crate::syntax::program::{ProgramStatement, QueryId, RowCommand, StatementKind};
+use crate::syntax::tokens::{tokenize, with_parser_stack};
+use crate::syntax::tree::CallSyntax;
+use crate::{SqlCatalog, SqlFunction, SqlResult, SqlType, SqlValue, contain_panics};
+
+impl SqlCatalog {
+    /// Binds a condition on the rows of `table`.
+    pub fn bind_logical_condition(
+        &self,
+        table: &ObjectKey,
+        source: &str,
+        rules: TypeRules,
+    ) -> LogicalSource {
+        let bound = contain_panics(|| {
+            let program = with_parser_stack(|| parse_standalone(&tokenize(source)?, &[]))?;
+            let mut binder = QueryBinder::new(self, None, &program, &[]);
+            binder.start_logical(rules);
+            binder.enter_own_table(table)?;
+            Ok(binder.bind_logical(0, None))
+        });
+        bound.unwrap_or_else(|_| LogicalSource {
+            query: Err(OpaqueQuery::Unbound),
+            uses: SourceUses::default(),
+            search_path: None,
+        })
+    }
+
+    /// Binds the body of `function` for a call under the search path `caller_path`. Returns `None`
+    /// unless a call only returns the result of one query. The caller must account for privileges,
+    /// `SECURITY DEFINER` and `STRICT`.
+    pub fn bind_logical_body(
+        &self,
+        function: &SqlFunction,
+        caller_path: Option<&[String]>,
+        rules: TypeRules,
+    ) -> Option<LogicalSource> {
+        let syntax = &function.syntax;
+        let program = &syntax.program;
+        let id = find_only_query(&program.body)?;
+        let mut types = syntax.parameters.iter().map(|it| &it.declared).chain(&syntax.returns);
+        if function.is_polymorphic
+            || syntax.options.zone.as_ref().is_some_and(|zone| !zone.is_utc())
+            || types.any(|declared| self.find_domain(declared, None).is_some())
+        {
+            return None;
+        }
+        let inherited_path = if program.is_resolved_early { None } else { caller_path };
+        let path = syntax.options.search_path.as_deref().or(inherited_path);
+        let bound = contain_panics(|| {
+            let prepared = self.prepare_program(program, &function.parameter_types, path)?;
+            let mut binder = QueryBinder::new(self, path, program, &prepared.variable_types);
+            binder.start_logical(rules);
+            Ok(binder.bind_logical(id, Some(function)))
+        });
+        bound.ok()
+    }
+
+    /// Summarizes `names`. The items of `FROM` clauses are numbered from `first_item` on.
+    fn list_uses(&self, mut names: BoundNames, first_item: usize) -> SourceUses {
+        let mut uses = SourceUses::default();
+        names.uses.sort_by_key(|used| used.position);
+        for used in &names.uses {
+            match &used.object {
+                Some(CatalogObject::Relation(key))
+                    if matches!(used.form, NameForm::Qualified | NameForm::Unaliased) =>
+                {
+                    uses.relations.entry(key.clone()).or_default();
+                }
+                Some(object @ CatalogObject::Function { key, .. }) => {
+                    let mut overloads = self.list_overloads(&key.0, &key.1).iter();
+                    let called = overloads.find(|it| self.identify_function(it) == *object);
+                    uses.functions.extend(called.cloned());
+                }
+                _ => {}
+            }
+        }
+        for used in &names.uses {
+            if let Some(CatalogObject::Column { relation, name }) = &used.object
+                && matches!(used.target, NameTarget::Item(item) if item >= first_item)
+                && let Some(columns) = uses.relations.get_mut(relation)
+            {
+                columns.insert(name.clone());
+            }
+        }
+        let calls = names.other_calls.iter().map(|(_, name)| name);
+        uses.unknown_calls = calls.filter(|name| names.lacks(name)).cloned().collect();
+        uses
+    }
+}
+
+/// The query whose result `body` returns, if it does nothing else.
+fn find_only_query(body: &[ProgramStatement]) -> Option<QueryId> {
+    let [statement] = body else { return None };
+    match &statement.kind {
+        StatementKind::Block(block) if block.variables.is_empty() && block.handlers.is_empty() => {
+            find_only_query(&block.body)
+        }
+        StatementKind::Return(id) => *id,
+        StatementKind::ReturnQuery(RowCommand::Static(id)) => Some(*id),
+        _ => None,
+    }
+}
+
+/// The constant arguments of `current_setting` in `plan`.
+fn list_settings(plan: &PlanNode) -> BTreeSet<String> {
+    let mut settings = BTreeSet::new();
+    let mut subqueries = BTreeSet::new();
+    let mut plans = vec![plan];
+    while let Some(plan) = plans.pop() {
+        plans.extend(plan.list_inputs());
+        let mut exprs = plan.list_exprs();
+        while let Some(expr) = exprs.pop() {
+            exprs.extend(&expr.operands);
+            if let ExprKind::Subquery(subquery) = &expr.kind
+                && subqueries.insert(subquery.0.buffer)
+            {
+                plans.push(&subquery.0.plan);
+            } else if is_call_of(expr, "current_setting")
+                && let ExprKind::Constant(SqlValue::Text(name)) = &expr.operands[0].kind
+            {
+                settings.insert(name.to_string());
+            }
+        }
+    }
+    settings
+}
+
+impl QueryBinder<'_> {
+    fn start_logical(&mut self, rules: TypeRules) {
+        self.logical_rules = Some(rules);
+        self.recorder = Some(NameRecorder::new(match rules {
+            TypeRules::Strict => RecordedSource::Routine,
+            TypeRules::Lenient => RecordedSource::Expression,
+        }));
+    }
+
+    /// Binds the query `id`, which is the body of `function` or else a condition.
+    fn bind_logical(&mut self, id: QueryId, function: Option<&SqlFunction>) -> LogicalSource {
+        let program = self.program;
+        let (syntax, variable_scope) = &program.queries[id];
+        self.variable_scope = *variable_scope;
+        let first_item = self.scopes.len();
+        let bound = self.bind_statement(syntax, false);
+        let names = self.finish_recording();
+        // The recorder continues after an unknown name, with a null in its place.
+        let is_resolved =
+            !names.uses.iter().any(|used| matches!(used.target, NameTarget::Unresolved(_)));
+        let mut uses = self.catalog.list_uses(names, first_item);
+        uses.has_subquery = self.buffer_count > 0 || !uses.relations.is_empty();
+        let result_type = function.map_or(SqlType::Bool, |function| function.result.clone());
+        let mut query = Err(OpaqueQuery::Unbound);
+        if is_resolved
+            && let Ok(bound) = &bound
+            && let [(_, column)] = &bound.columns[..]
+            && (function.is_some() || matches!(column.result, SqlType::Bool | SqlType::Unknown))
+            && let Ok(output) = convert(column.clone(), &result_type)
+        {
+            let inputs = function.map(|function| function.inputs.as_slice()).unwrap_or_default();
+            let mut converter = LogicalConverter::new(&self.field_uses.tables, inputs);
+            query = converter.convert_query(&bound.plan, Some(&output));
+        }
+        if let Ok(bound) = &bound {
+            uses.settings = list_settings(&bound.plan);
+        }
+        if let (Ok(query), Some(function)) = (&mut query, function) {
+            query.is_limited |= !function.returns_set();
+        }
+        LogicalSource { query, uses, search_path: self.path.map(<[String]>::to_vec) }
+    }
+
+    pub(super) fn is_lenient(&self) -> bool {
+        self.logical_rules == Some(TypeRules::Lenient)
+    }
+
+    /// Applies [`TypeRules::Lenient`] to values that are compared with each other.
+    pub(super) fn relax_operands(&self, operands: Vec<BoundExpr>) -> SqlResult<Vec<BoundExpr>> {
+        if !self.is_lenient() || SqlType::unify(operands.iter().map(|it| &it.result)).is_some() {
+            return Ok(operands);
+        }
+        operands.into_iter().map(|operand| convert(operand, &SqlType::Text)).collect()
+    }
+
+    /// The function that [`TypeRules::Lenient`] chooses for a call that matches no overload.
+    pub(super) fn find_relaxed_function(&self, call: &CallSyntax) -> Option<Arc<SqlFunction>> {
+        if !self.is_lenient() || !call.argument_names.is_empty() {
+            return None;
+        }
+        let mut overloads = self.catalog.find_functions(&call.name, self.path);
+        overloads.retain(|function| function.inputs.len() == call.arguments.len());
+        if let [only] = overloads[..] { Some(only.clone()) } else { None }
+    }
+
+    /// Binds a call of such a function. Only constants take the types of its inputs.
+    pub(super) fn bind_relaxed_call(
+        &mut self,
+        call: &CallSyntax,
+        function: &Arc<SqlFunction>,
+        arguments: Vec<BoundExpr>,
+    ) -> SqlResult<BoundExpr> {
+        let object = self.catalog.identify_function(function);
+        self.note_object(object, NameForm::Qualified, call.position);
+        let mut operands = Vec::new();
+        for (argument, (_, input_type, _)) in arguments.into_iter().zip(function.inputs()) {
+            let is_constant = matches!(argument.kind, ExprKind::Constant(_));
+            operands.push(if is_constant { convert(argument, input_type)? } else { argument });
+        }
+        let kind = ExprKind::Call(ByIdentity(function.clone()), (0..operands.len()).collect());
+        Ok(BoundExpr::new(kind, operands, function.result.clone()))
+    }
+}

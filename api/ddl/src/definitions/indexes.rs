@@ -7,7 +7,7 @@ use sqlparser::ast::{
 
 use super::columns::{CollectionColumn, ColumnKind};
 use super::names::{RowKey, base_type, free_name};
-use super::policies::{CallerClass, DatabaseFacts, RuleScope};
+use super::policies::{DatabaseFacts, translate_index_condition};
 use super::references::lacks_reference;
 use super::sql::{bare, name_of, parse_expression, readable, text_of, uncast};
 use crate::plan::{NoteKind, PlanNote};
@@ -196,12 +196,8 @@ fn outcome(
         body.insert("unique".to_owned(), true.into());
     }
     if let Some(condition) = &index.condition {
-        let caller = CallerClass::Anonymous;
-        let scope = RuleScope::of_index(facts, &caller, table);
-        let filter = parse_expression(condition).ok();
-        let filter = filter.and_then(|filter| scope.decide(&filter, true, 0).ok());
-        match filter.filter(|filter| !filter.looks_elsewhere()) {
-            Some(filter) => drop(body.insert("filter".to_owned(), filter.to_filter())),
+        match translate_index_condition(facts, table, condition) {
+            Some(filter) => drop(body.insert("filter".to_owned(), filter)),
             None if index.unique => {
                 return IndexOutcome::Lost(
                     format!(

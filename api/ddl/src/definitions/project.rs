@@ -8,8 +8,8 @@ use super::collection::collection;
 use super::names::collections;
 use super::others::others;
 use super::policies::{
-    DatabaseFacts, absent_grants, database_functions, list_table_guards, policies, policy_columns,
-    restricted_access, user_roles,
+    DatabaseFacts, absent_grants, list_table_guards, policies, policy_columns, restricted_access,
+    user_roles,
 };
 use super::references::{ReferencePlan, references};
 use crate::plan::{CollectionPlan, NoteKind, PlanNote, ProjectPlan};
@@ -30,7 +30,6 @@ fn collect_facts<'s>(
         schema,
         collections: collections(schema),
         references,
-        functions: database_functions(schema),
         policy_columns: if schema.runs_in_server {
             Default::default()
         } else {

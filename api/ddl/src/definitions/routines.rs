@@ -80,9 +80,13 @@ fn grantees_of<'s>(schema: &'s DatabaseSchema, role: &'s str) -> BTreeSet<&'s st
     grantees
 }
 
-/// Whether a role has `EXECUTE` on a function.
-pub(super) fn may_execute(schema: &DatabaseSchema, routine: &Routine, role: &str) -> bool {
-    grantees_of(schema, role).into_iter().any(|grantee| routine.executors.contains(grantee))
+/// Whether a role has `EXECUTE` on a function that is granted to `executors`.
+pub(super) fn may_execute(
+    schema: &DatabaseSchema,
+    executors: &BTreeSet<String>,
+    role: &str,
+) -> bool {
+    grantees_of(schema, role).into_iter().any(|grantee| executors.contains(grantee))
 }
 
 /// Whether the `CREATE FUNCTION` statement has this result type, which dumps write in quotes.

@@ -476,7 +476,7 @@ fn what_cannot_mean_the_same_stays_closed() {
             "one other collection",
         ),
         (
-            "team_id in (select team_id from members join todos t using (team_id))",
+            "team_id in (select team_id from members full join todos t using (team_id))",
             "one other collection",
         ),
         (
@@ -484,7 +484,7 @@ fn what_cannot_mean_the_same_stays_closed() {
              where t.name = 'x' or m.role = 'x')",
             "no policy equivalent",
         ),
-        ("team_id in (select team_id from members as m (team_id, id))", "one other collection"),
+        ("team_id in (select team_id from members as m (team_id, id))", "no policy equivalent"),
         (
             "not exists (select 1 from blocks b join members m on m.mail = b.mail where b.who = owner)",
             "different in AeroDB",
@@ -540,11 +540,12 @@ fn functions_are_those_that_the_last_statement_made() {
     };
     assert_eq!(calls(open), 1);
     assert_eq!(calls(&format!("{open}\n\nalter function f(uuid) rename to g")), 1);
+    let overload = "create function f(who text) returns boolean language sql as $$ select false $$";
+    assert_eq!(calls(&format!("{open}\n\n{overload}")), 1);
     for later in [
         "create or replace function f(who uuid) returns boolean language plpgsql as $$ begin perform 1; return false; end $$",
         "create or replace function f(who uuid) returns boolean ??? as $$ select false $$",
         "drop function f(uuid)",
-        "create function f(who text) returns boolean language sql as $$ select false $$",
     ] {
         assert_eq!(calls(&format!("{open}\n\n{later}")), 0, "{later}");
     }

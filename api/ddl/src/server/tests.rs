@@ -11,6 +11,7 @@ mod derivation;
 mod exports;
 mod extension_tables;
 mod indexes;
+mod policies;
 mod populated;
 mod sequences;
 mod settings;

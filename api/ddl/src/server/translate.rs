@@ -4,7 +4,6 @@
 use std::collections::BTreeSet;
 
 use aerodb_engine::sql::SqlSchema;
-use aerodb_sql::SqlFunction;
 use serde_json::Value;
 
 use super::foreign_keys::is_service_key;
@@ -13,21 +12,14 @@ use super::model::{
     ColumnType, DefinitionModel, ElementType, IndexKey, ModelIndex, ModelTable, ObjectKey,
     format_origin, is_key,
 };
-use super::render::quote_key;
 use super::roles::is_server_role;
-use super::routines::list_search_path;
 use super::row_constraints::{adapt_constraints, lacks_native_form};
 use crate::definitions::columns::COMPOSITE_TYPE;
 use crate::definitions::names::EXTENSIONS_SCHEMA;
 use crate::definitions::plan_tables;
-use crate::definitions::tokens::{TokenCursor, tokenize};
 use crate::{
-    DatabaseSchema, ProjectPlan, Routine, SchemaGrant, SqlStatement, TableColumn, TableGrant,
-    TableIndex, TableSchema,
+    DatabaseSchema, ProjectPlan, SchemaGrant, TableColumn, TableGrant, TableIndex, TableSchema,
 };
-
-/// The size of a function that a policy can inline.
-const INLINED_SOURCE_BYTES_MAX: usize = 16 << 10;
 
 /// The part of a model that is translated.
 pub(super) struct TranslationScope<'m> {
@@ -141,65 +133,7 @@ fn describe_database(
         role: public(),
         revoked: false,
     });
-    let functions = compiled.catalog().functions();
-    let names: BTreeSet<_> = functions
-        .map(|function| function.name())
-        .chain(model.tables.keys().map(|(schema, name)| (schema.as_str(), name.as_str())))
-        .collect();
-    for function in compiled.catalog().functions() {
-        let name = (function.name().0.to_owned(), function.name().1.to_owned());
-        // A statement that does not parse stands for a function that cannot be inlined.
-        let text = if can_inline(function, &names, model.postgres_rules.then_some(compiled)) {
-            function.source().to_owned()
-        } else {
-            format!("create function {}(", quote_key(&name))
-        };
-        schema.others.push(SqlStatement { text, place: String::new() });
-        schema.routines.push(Routine {
-            name,
-            arguments: function.inputs().count(),
-            executors: function.grantees().clone(),
-            ..Routine::default()
-        });
-    }
     schema
-}
-
-/// The translation looks unqualified names up in `public`, whatever the function's search path.
-/// It checks no types, so a body that does not bind in `strict_schema` would grant access where
-/// PostgreSQL raises an error.
-fn can_inline(
-    function: &SqlFunction,
-    names: &BTreeSet<(&str, &str)>,
-    strict_schema: Option<&SqlSchema>,
-) -> bool {
-    if function.source().len() > INLINED_SOURCE_BYTES_MAX {
-        return false;
-    }
-    let path = list_search_path(function.source());
-    let tokens = tokenize(function.source());
-    let body: Vec<_> = tokens.iter().filter(|token| token.name().is_none()).collect();
-    let body = body.into_iter().flat_map(|literal| tokenize(&literal.text));
-    let all: Vec<_> = tokens.iter().cloned().chain(body).collect();
-    let is_polymorphic = function.inputs().any(|it| it.1.to_string().starts_with("unknown"));
-    let phrases = ["set local search_path", "begin atomic"];
-    if is_polymorphic || phrases.iter().any(|it| TokenCursor(&all).contains(it)) {
-        return false;
-    }
-    // Longer bodies than `begin return ...; end;` are never inlined.
-    let is_one_query = all.iter().filter(|token| token.is(";")).count() <= 3;
-    if is_one_query
-        && strict_schema.is_some_and(|it| {
-            it.catalog().list_body_errors(function).iter().any(|error| error.code != "0A000")
-        })
-    {
-        return false;
-    }
-    let mut unqualified = all.windows(2).filter(|pair| !pair[0].is(".")).map(|pair| &pair[1].text);
-    !unqualified.any(|name| {
-        let mut earlier = path.iter().take_while(|schema| *schema != "public");
-        earlier.any(|schema| names.contains(&(schema.as_str(), name.as_str())))
-    })
 }
 
 fn describe_table(model: &DefinitionModel, key: &ObjectKey, table: &ModelTable) -> TableSchema {

@@ -1,14 +1,16 @@
 //! Results that the translation needs many times: for each role, for the check of updated rows, and
 //! for each lookup into a table.
 
-use std::cell::RefCell;
+use std::cell::{OnceCell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use aerodb_sql::logical::LogicalSource;
 use sqlparser::ast::Expr;
 
+use super::facts::Obstacle;
 use super::formula::Formula;
-use super::scope::Refusal;
+use super::source_catalog::SourceCatalog;
 use crate::definitions::columns::CollectionColumn;
 use crate::definitions::sql::parse_expression;
 
@@ -36,17 +38,21 @@ impl<K: Ord, V: Clone> ResultCache<K, V> {
 /// A table's schema and name, and a condition on its rows.
 type ConditionKey = (String, String, String);
 
+/// The memory address of a function, which the cached source of its call keeps alive, and the
+/// search path of that call.
+type CallKey = (usize, Option<Vec<String>>);
+
 /// What has been translated for one database.
 #[derive(Default)]
 pub(in crate::definitions) struct TranslationCache {
     expressions: ResultCache<String, Result<Rc<Expr>, String>>,
     /// By a table's schema and name.
     pub(super) columns: ResultCache<(String, String), Rc<[CollectionColumn]>>,
-    /// Also by the caller's role, and whether the filter must be exact.
-    pub(super) filters: ResultCache<(ConditionKey, String, bool), Result<Formula, Refusal>>,
-    /// The parts of conditions that have predicates, also by the caller's role.
-    pub(super) parts: ResultCache<(ConditionKey, String), Result<Formula, Refusal>>,
-    pub(super) calls: std::cell::OnceCell<super::volatile::CallGraph>,
+    pub(super) source_catalog: OnceCell<SourceCatalog>,
+    pub(super) conditions: ResultCache<ConditionKey, Rc<LogicalSource>>,
+    pub(super) bodies: ResultCache<CallKey, Option<Rc<LogicalSource>>>,
+    /// Also by the caller's role.
+    pub(super) filters: ResultCache<(ConditionKey, String), Result<Formula, Obstacle>>,
     /// Why a predicate does not compile.
     pub(super) problems: ResultCache<ConditionKey, Option<String>>,
 }

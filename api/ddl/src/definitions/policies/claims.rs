@@ -1,99 +1,105 @@
-//! What policies ask of the caller's token: `auth.jwt() -> 'app_metadata' ->> 'team'`.
+//! Maps reads of the caller's JWT, such as `auth.jwt() -> 'app_metadata' ->> 'team'`, to variables.
 
-use sqlparser::ast::{BinaryOperator, Expr};
+use aerodb_sql::logical::LogicalExpr;
+use aerodb_sql::{SqlType, SqlValue};
 
-use super::operands::{PolicyOperand, arguments, only_value};
-use super::scope::{Refusal, RuleScope};
-use crate::definitions::sql::{bare, parts_of, text_of, type_text, uncast};
+use super::facts::{CallerClass, Obstacle};
+use super::translator::{FilterTranslator, unwrap_value};
+use super::values::{FilterValue, PolicyVariable, VariableKind};
 
-impl RuleScope<'_> {
-    /// What stands in the caller's token, such as `auth.jwt() -> 'app_metadata' ->> 'team'`.
-    /// `None`: the expression is about something else.
-    pub(super) fn claim(&self, expression: &Expr) -> Option<Result<PolicyOperand, Refusal>> {
-        let path = claim_path(expression)?;
-        let path: Vec<_> = path.iter().map(String::as_str).collect();
-        let is_json = is_json(expression);
+impl FilterTranslator<'_> {
+    /// Returns `None` if `expr` is no claim.
+    pub(super) fn read_claim(&self, expr: &LogicalExpr) -> Option<Result<FilterValue, Obstacle>> {
+        let LogicalExpr::BuiltIn(function, operands) = expr else { return None };
+        let path = match (*function, &operands[..]) {
+            ("auth.uid", []) => vec!["sub"],
+            ("auth.email", []) => vec!["email"],
+            ("auth.role", []) => vec!["role"],
+            ("current_user", []) if !self.is_definer => vec!["role"],
+            ("current_setting", [LogicalExpr::Constant(name), ..]) => {
+                vec![read_text(name)?.strip_prefix("request.jwt.claim.")?]
+            }
+            ("#>>", [token, LogicalExpr::Constant(SqlValue::Array(path))]) if is_token(token) => {
+                path.iter().map(read_text).collect::<Option<_>>()?
+            }
+            ("->" | "->>", _) => read_member_path(operands)?,
+            _ => return None,
+        };
+        let is_json = *function == "->";
+        let claim = format!("$auth.claims.{}", path.join("."));
         Some(Ok(match &path[..] {
-            // As JSON, a text has quotes.
-            [name] if is_json && *name != "is_anonymous" => return None,
-            ["sub"] => self.variable("$auth.uid", false),
-            ["role"] => self.role(),
-            ["email"] => self.variable("$auth.email", true),
-            ["aal"] => self.variable("$auth.aal", false),
-            ["is_anonymous"] => self.variable("$auth.claims.is_anonymous", false),
-            ["phone" | "session_id"] => self.variable(&format!("$auth.claims.{}", path[0]), true),
-            ["app_metadata" | "user_metadata", rest @ ..]
-                if !rest.is_empty()
-                    && rest.iter().all(|name| !name.is_empty() && !name.contains('.')) =>
+            ["is_anonymous"] => self.read_variable(&claim, VariableKind::Boolean),
+            ["app_metadata" | "user_metadata", members @ ..]
+                if !members.is_empty()
+                    && members.iter().all(|name| !name.is_empty() && !name.contains('.')) =>
             {
-                match self.variable(&format!("$auth.claims.{}", path.join(".")), true) {
-                    PolicyOperand::Variable(name, _) if is_json => PolicyOperand::Metadata(name),
+                match self.read_variable(&claim, VariableKind::Metadata) {
+                    FilterValue::Variable(_) if is_json => FilterValue::Metadata(claim),
                     variable => variable,
                 }
             }
+            // As JSON, a string has quotes.
             _ if is_json => return None,
+            ["sub"] => self.read_variable("$auth.uid", VariableKind::Required),
+            ["role"] => self.read_role(),
+            ["email"] => self.read_variable("$auth.email", VariableKind::Optional),
+            ["aal"] => self.read_variable("$auth.aal", VariableKind::Required),
+            ["phone" | "session_id"] => self.read_variable(&claim, VariableKind::Optional),
             _ => {
-                return Some(Err(Refusal::new(expression, "a filter cannot express this claim")
+                return Some(Err(Obstacle::new("a filter cannot express this claim")
                     .advise("store the value in each user's app_metadata")));
             }
         }))
     }
-}
 
-/// The path into the caller's token.
-fn claim_path(expression: &Expr) -> Option<Vec<String>> {
-    let text = |name: &Expr| match uncast(name) {
-        Expr::Value(value) => text_of(&value.value).map(str::to_owned),
-        _ => None,
-    };
-    match bare(expression) {
-        Expr::BinaryOp { left, op: BinaryOperator::Arrow | BinaryOperator::LongArrow, right } => {
-            let mut path = match is_token(left) {
-                true => Vec::new(),
-                false => claim_path(left)?,
-            };
-            path.push(text(right)?);
-            Some(path)
+    /// Without PostgreSQL's rules, a policy for `authenticated` also applies to custom roles.
+    fn read_role(&self) -> FilterValue {
+        let role = self.caller.role();
+        if role == "authenticated" && !self.facts.schema.has_postgres_rules {
+            self.read_variable("$auth.role", VariableKind::Required)
+        } else {
+            FilterValue::Constant(SqlValue::text(role))
         }
-        Expr::BinaryOp { left, op: BinaryOperator::HashLongArrow, right } if is_token(left) => {
-            let path = text(right)?;
-            let path = path.strip_prefix('{')?.strip_suffix('}')?;
-            Some(path.split(',').map(|name| name.trim().to_owned()).collect())
+    }
+
+    fn read_variable(&self, name: &str, kind: VariableKind) -> FilterValue {
+        match self.caller {
+            CallerClass::Anonymous => FilterValue::Null,
+            CallerClass::User(_) => {
+                FilterValue::Variable(PolicyVariable { name: name.to_owned(), kind })
+            }
         }
-        Expr::Function(function) if parts_of(&function.name) == ["current_setting"] => {
-            let name = text(arguments(function)?.first()?)?;
-            Some(vec![name.strip_prefix("request.jwt.claim.")?.to_owned()])
-        }
-        Expr::Subquery(query) => claim_path(only_value(query)?),
-        // The text of JSON has quotes.
-        Expr::Cast { expr, data_type, .. } if !is_json(expr) => {
-            matches!(&*type_text(data_type), "text" | "uuid").then(|| claim_path(expr)).flatten()
-        }
-        _ => None,
     }
 }
 
-/// Whether an expression is a member as JSON: `->` and not `->>`.
-fn is_json(expression: &Expr) -> bool {
-    matches!(bare(expression), Expr::BinaryOp { op: BinaryOperator::Arrow, .. })
+fn read_text(value: &SqlValue) -> Option<&str> {
+    if let SqlValue::Text(text) = value { Some(&**text) } else { None }
 }
 
-/// Whether an expression is the caller's token as a whole.
-fn is_token(expression: &Expr) -> bool {
-    match bare(expression) {
-        Expr::Function(function) => match &parts_of(&function.name)[..] {
-            [schema, name] => schema == "auth" && name == "jwt",
-            [name] if name == "current_setting" => {
-                let arguments = arguments(function).unwrap_or_default();
-                arguments.first().is_some_and(|name| {
-                    matches!(uncast(name), Expr::Value(name)
-                        if text_of(&name.value) == Some("request.jwt.claims"))
-                })
-            }
-            _ => false,
-        },
-        Expr::Subquery(query) => only_value(query).is_some_and(is_token),
-        Expr::Cast { expr, .. } => is_token(expr),
+/// The path into the JWT that the operands of `->` or `->>` describe.
+fn read_member_path(operands: &[LogicalExpr]) -> Option<Vec<&str>> {
+    let [object, LogicalExpr::Constant(member)] = operands else { return None };
+    let mut path = match unwrap_value(object) {
+        LogicalExpr::BuiltIn("->", operands) => read_member_path(operands)?,
+        token if is_token(token) => Vec::new(),
+        _ => return None,
+    };
+    path.push(read_text(member)?);
+    Some(path)
+}
+
+/// Whether `expr` is the whole JWT.
+fn is_token(expr: &LogicalExpr) -> bool {
+    match unwrap_value(expr) {
+        LogicalExpr::BuiltIn("auth.jwt", _) => true,
+        LogicalExpr::BuiltIn("current_setting", operands) => {
+            matches!(operands.first(), Some(LogicalExpr::Constant(name))
+                if read_text(name) == Some("request.jwt.claims"))
+        }
+        LogicalExpr::Cast(operand, cast) => {
+            matches!(cast.target, SqlType::Json | SqlType::Jsonb | SqlType::Text)
+                && is_token(operand)
+        }
         _ => false,
     }
 }

@@ -1,18 +1,18 @@
 //! Policies that are recursive, or use a function or table for which the caller has no privilege.
 //! PostgreSQL then fails the whole statement, whatever the other policies allow.
 
+use std::collections::BTreeSet;
+
+use aerodb_sql::SqlValue;
+use aerodb_sql::logical::{LogicalExpr, LogicalSource};
+
 use super::DatabaseFacts;
 use super::closed_access::{DENIED, RECURSIVE};
-use super::functions::invoker_query;
 use super::grants::TableAccess;
-use super::recursion::{find_recursion, list_conditions, list_read_tables, list_sides};
-use crate::definitions::routines::{find_routines, may_execute, may_use_schema};
-use crate::definitions::tokens::{TokenCursor, tokenize};
+use super::recursion::{find_recursion, list_conditions, list_sides};
+use super::translator::DEPTH_MAX;
+use crate::definitions::routines::{may_execute, may_use_schema};
 use crate::{AccessRestriction, PolicyStatement, ROW_OPERATIONS, TableSchema};
-
-/// How deep functions and the policies of other tables are followed. The translation of policies
-/// stops at the same depth.
-const DEPTH_MAX: usize = 4;
 
 /// Operations that PostgreSQL fails for a role because of a table's policies.
 pub(super) struct PolicyFailure {
@@ -80,6 +80,13 @@ pub(super) fn list_policy_failures(
     found
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum SourceKind {
+    Condition,
+    /// Its names are resolved at each call, which requires `USAGE` on their schemas.
+    FunctionBody,
+}
+
 /// A search for a missing privilege of one role.
 struct DenialSearch<'s> {
     facts: &'s DatabaseFacts<'s>,
@@ -118,11 +125,16 @@ impl DenialSearch<'_> {
             let mut conditions = list_conditions(table, self.role, operation, *is_check);
             conditions.retain(|(policy, _)| policy.unknown.is_none());
             // The planner reduces `true OR …` to `true` before privileges are checked.
-            let is_true =
-                |sql: &str| sql.trim_matches(['(', ')']).trim().eq_ignore_ascii_case("true");
+            let facts = self.facts;
+            let is_true = |sql: &str| {
+                facts.bind_condition(table, sql).query.as_ref().is_ok_and(|query| {
+                    matches!(query.as_value(), Some(LogicalExpr::Constant(SqlValue::Bool(true))))
+                })
+            };
             let is_open = conditions.iter().any(|(it, sql)| !it.restrictive && is_true(sql));
             for (policy, sql) in conditions.into_iter().filter(|it| it.0.restrictive || !is_open) {
-                if let Some(missing) = self.in_sql(sql, false, depth) {
+                let source = facts.bind_condition(table, sql);
+                if let Some(missing) = self.in_source(&source, SourceKind::Condition, depth) {
                     return Some((policy, missing));
                 }
             }
@@ -130,78 +142,107 @@ impl DenialSearch<'_> {
         None
     }
 
-    /// Names in a function body are resolved at each call, which requires `USAGE` on their schemas.
-    fn in_sql(&mut self, sql: &str, is_body: bool, depth: usize) -> Option<MissingPrivilege> {
-        self.facts.spend(1 + sql.len() / 64).ok()?;
-        let (schema, role, tokens) = (self.facts.schema, self.role, tokenize(sql));
-        let lacks_usage = |name: &str| {
-            (is_body && !may_use_schema(schema, name, role)).then(|| MissingPrivilege {
-                object: format!("schema {name}"),
-                is_on_function: false,
-                reason: format!(
-                    "the policy requires `USAGE` on schema {name}, which `{role}` does not have"
-                ),
-            })
+    fn in_source(
+        &mut self,
+        source: &LogicalSource,
+        kind: SourceKind,
+        depth: usize,
+    ) -> Option<MissingPrivilege> {
+        let uses = &source.uses;
+        self.facts.spend(1 + uses.functions.len() + uses.relations.len()).ok()?;
+        if !self.skips_calls
+            && let Some(missing) = self.in_calls(source, kind, depth)
+        {
+            return Some(missing);
+        }
+        uses.relations.iter().find_map(|(key, columns)| self.in_table(key, columns, kind, depth))
+    }
+
+    fn in_calls(
+        &mut self,
+        source: &LogicalSource,
+        kind: SourceKind,
+        depth: usize,
+    ) -> Option<MissingPrivilege> {
+        let facts = self.facts;
+        let role = self.role;
+        let lacks_execute = |name: &str| MissingPrivilege {
+            object: format!("function {name}"),
+            is_on_function: true,
+            reason: format!("the policy calls {name}, which `{role}` may not execute"),
         };
-        let lacks_select = |table: &str, read: &str| MissingPrivilege {
-            object: format!("table {table}"),
+        for function in &source.uses.functions {
+            let (schema, name) = function.name();
+            if !may_execute(facts.schema, function.grantees(), role) {
+                return Some(lacks_execute(name));
+            }
+            // A body fails only if it runs, which the interpreter finds out.
+            if facts.has_interpreter() {
+                continue;
+            }
+            if let Some(missing) = self.in_schema(schema, kind) {
+                return Some(missing);
+            }
+            if !function.is_definer()
+                && let Some(body) = facts.bind_body(function, source.search_path.as_deref())
+                && self.visit(&(schema.to_owned(), name.to_owned()), depth).is_some()
+                && let Some(missing) = self.in_source(&body, SourceKind::FunctionBody, depth + 1)
+            {
+                return Some(missing);
+            }
+        }
+        let calls = source.uses.unknown_calls.iter();
+        let mut routines = calls.flat_map(|name| facts.list_unknown_routines(name));
+        let denied = routines.find(|it| !may_execute(facts.schema, &it.executors, role))?;
+        Some(lacks_execute(&denied.name.1))
+    }
+
+    fn in_table(
+        &mut self,
+        key: &(String, String),
+        columns: &BTreeSet<String>,
+        kind: SourceKind,
+        depth: usize,
+    ) -> Option<MissingPrivilege> {
+        let facts = self.facts;
+        let role = self.role;
+        let lacks_select = |read: &str| MissingPrivilege {
+            object: format!("table {}", key.1),
             is_on_function: false,
             reason: format!("the policy reads {read}, which is not granted to `{role}`"),
         };
-        let skips_calls = self.skips_calls;
-        for called in TokenCursor(&tokens).calls().filter(|_| !skips_calls) {
-            let routines = find_routines(schema, &called);
-            let Some(routine) = routines.first() else { continue };
-            if !routines.iter().any(|routine| may_execute(schema, routine, role)) {
-                let name = &called.name;
-                return Some(MissingPrivilege {
-                    object: format!("function {name}"),
-                    is_on_function: true,
-                    reason: format!("the policy calls {name}, which `{role}` may not execute"),
-                });
-            }
-            // A body fails only if it runs, which the interpreter finds out.
-            if self.facts.has_interpreter() {
-                continue;
-            }
-            let denial = lacks_usage(&routine.name.0).or_else(|| {
-                let query = invoker_query(&self.facts.functions, &routine.name)?;
-                self.visit(&routine.name, depth)?;
-                self.in_sql(&query, true, depth + 1)
-            });
-            if denial.is_some() {
-                return denial;
-            }
+        if facts.has_interpreter() && key.0 == "auth" && key.1 == "users" {
+            return Some(lacks_select("auth.users"));
         }
-        for name in list_read_tables(&tokens) {
-            if self.facts.has_interpreter() && name.0 == "auth" && name.1 == "users" {
-                return Some(lacks_select("users", "auth.users"));
-            }
-            let mut tables = self.facts.collections.iter().map(|(table, _)| *table);
-            let Some(table) = tables.find(|it| it.schema == name.0 && it.name == name.1) else {
-                continue;
-            };
-            let access = TableAccess::of(table, schema);
-            if let Some(granted) = access.find_column_limit(role, "select") {
-                // A name may be another table's column, in which case this denies too much.
-                let mut hidden = table.columns.iter().map(|it| it.name.as_str());
-                let is_named = |name: &str| tokens.iter().any(|token| token.name() == Some(name));
-                if let Some(column) = hidden.find(|it| !granted.contains(it) && is_named(it)) {
-                    return Some(lacks_select(&table.name, &format!("{}.{column}", table.name)));
-                }
-            }
-            if !access.has_privilege(role, "select") {
-                return Some(lacks_select(&table.name, &table.name));
-            }
-            let denial = lacks_usage(&table.schema).or_else(|| {
-                self.visit(&name, depth)?;
-                self.in_policies(table, "select", depth + 1).map(|(_, missing)| missing)
-            });
-            if denial.is_some() {
-                return denial;
-            }
+        let mut tables = facts.collections.iter().map(|(table, _)| *table);
+        let table = tables.find(|it| it.schema == key.0 && it.name == key.1)?;
+        let access = TableAccess::of(table, facts.schema);
+        if let Some(granted) = access.find_column_limit(role, "select")
+            && let Some(column) = columns.iter().find(|it| !granted.contains(&it.as_str()))
+        {
+            return Some(lacks_select(&format!("{}.{column}", table.name)));
         }
-        None
+        if !access.has_privilege(role, "select") {
+            return Some(lacks_select(&table.name));
+        }
+        self.in_schema(&table.schema, kind).or_else(|| {
+            self.visit(key, depth)?;
+            self.in_policies(table, "select", depth + 1).map(|(_, missing)| missing)
+        })
+    }
+
+    fn in_schema(&self, name: &str, kind: SourceKind) -> Option<MissingPrivilege> {
+        let role = self.role;
+        if kind == SourceKind::Condition || may_use_schema(self.facts.schema, name, role) {
+            return None;
+        }
+        Some(MissingPrivilege {
+            object: format!("schema {name}"),
+            is_on_function: false,
+            reason: format!(
+                "the policy requires `USAGE` on schema {name}, which `{role}` does not have"
+            ),
+        })
     }
 
     /// Marks an object as searched. `None`: it is not to be searched.

@@ -6,6 +6,8 @@ use serde_json::{Map, Value, json};
 const TESTS_MAX: usize = 64;
 /// Policies that one policy is taken apart into at most.
 const BRANCHES_MAX: usize = 16;
+/// How deep the lookups of a policy can be nested.
+pub(super) const LISTS_DEEP_MAX: usize = 3;
 
 /// When a document satisfies a rule.
 #[derive(Clone, Debug, PartialEq)]
@@ -32,6 +34,10 @@ pub(in crate::definitions) struct FieldCondition {
 impl Formula {
     pub(in crate::definitions) const ALWAYS: Self = Self::All(Vec::new());
     pub(in crate::definitions) const NEVER: Self = Self::Any(Vec::new());
+
+    pub(super) fn constant(holds: bool) -> Self {
+        if holds { Self::ALWAYS } else { Self::NEVER }
+    }
 
     /// A test whose variables all callers have.
     pub(in crate::definitions) fn test(field: &str, test: Value) -> Self {
@@ -187,6 +193,20 @@ impl Formula {
             filter.insert("$and".to_owned(), further.into());
         }
         Value::Object(filter)
+    }
+}
+
+/// Whether the caller has one of these roles, or (`is_wanted` is false) none.
+pub(super) fn about_roles<'r>(
+    roles: impl IntoIterator<Item = &'r String>,
+    is_wanted: bool,
+) -> Formula {
+    let roles: Vec<&String> = roles.into_iter().collect();
+    match (roles.is_empty(), is_wanted) {
+        (true, true) => Formula::NEVER,
+        (true, false) => Formula::ALWAYS,
+        (false, true) => Formula::test("$auth.role", json!({ "$in": roles })),
+        (false, false) => Formula::test("$auth.role", json!({ "$nin": roles })),
     }
 }
 

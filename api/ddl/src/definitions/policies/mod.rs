@@ -1,4 +1,5 @@
-//! Row-level security becomes policies.
+//! Translates row-level security into native policies. The interpreter's binder resolves all names,
+//! overloads and casts, and this module maps its result to filters.
 //!
 //! PostgreSQL asks a policy for each request who the caller is. Here that is known for callers who
 //! are not signed in and for users, so each policy is translated for both: `auth.uid()` is null for
@@ -6,27 +7,32 @@
 //! predicate. If the server cannot run that either, a permissive policy opens nothing, and a
 //! restrictive one closes everything.
 
+mod binding;
 mod cache;
 mod claims;
 mod closed_access;
-mod coalesce;
 mod column_grants;
-mod compare;
 mod decide;
 mod denials;
+mod facts;
+mod fields;
 mod formula;
-mod functions;
 mod grants;
 mod guards;
 mod joins;
 mod lookup;
-mod operands;
+mod operators;
+mod partial_indexes;
 mod predicates;
 mod recursion;
 mod restrictions;
-mod scope;
+mod source_catalog;
+mod subqueries;
+mod syntax;
+mod translator;
 mod updates;
-mod volatile;
+mod values;
+mod visibility;
 
 use std::collections::BTreeSet;
 
@@ -34,23 +40,20 @@ use serde_json::{Map, Value};
 
 pub(super) use closed_access::{hide_unexposed, list_closed_access};
 pub(super) use column_grants::add_field_policies;
-pub(super) use decide::chain;
-pub(super) use functions::{database_functions, query_function, written_name};
+pub(super) use facts::DatabaseFacts;
 pub(super) use grants::{absent_grants, open_table};
 pub(crate) use guards::policy_columns;
 pub(super) use guards::{list_account_guards, list_sign_up_guards};
-pub(super) use lookup::only_table;
-pub(super) use operands::{arguments, boolean};
+pub(super) use partial_indexes::translate_index_condition;
 pub(super) use restrictions::{list_table_guards, restricted_access};
-pub(super) use scope::{CallerClass, DatabaseFacts, RuleScope};
+pub(super) use syntax::{arguments, boolean, chain, only_table, query_function, written_name};
 
-use compare::about_roles;
-use formula::Formula;
+use facts::{CallerClass, Refusal};
+use formula::{Formula, about_roles};
 use grants::TableAccess;
-use lookup::is_for;
 use predicates::PolicyTranslation;
-use scope::Refusal;
 use updates::readable_updates;
+use visibility::is_for;
 
 use crate::plan::{NoteKind, PlanNote};
 use crate::{DatabaseSchema, PolicyStatement, ROW_OPERATIONS, TableSchema};
@@ -330,7 +333,7 @@ fn translated(
         return Err(Refusal { text: reason.clone(), advice: USE_DUMP.to_owned() });
     }
     let translation = PolicyTranslation { facts, table, caller };
-    if !volatile::sees_own_statement(facts, table, policy) {
+    if !sees_own_statement(facts, table, policy) {
         return translation.try_translations(|translate| build_rules(policy, translate));
     }
     // A lookup would see the state before the statement, so only reads can use one.
@@ -347,6 +350,22 @@ fn translated(
         });
     }
     Ok(rules)
+}
+
+/// Whether the result of a write policy can change while a statement writes rows.
+fn sees_own_statement(
+    facts: &DatabaseFacts<'_>,
+    table: &TableSchema,
+    policy: &PolicyStatement,
+) -> bool {
+    if !facts.schema.has_postgres_rules || policy.operation == "select" {
+        return false;
+    }
+    let Some(catalog) = &facts.schema.interpreter else { return false };
+    let Some(written) = catalog.table(&table.schema, &table.name) else { return false };
+    policy.using.iter().chain(&policy.check).any(|source| {
+        catalog.can_see_own_writes(&facts.bind_condition(table, source).uses.functions, written)
+    })
 }
 
 fn build_rules(

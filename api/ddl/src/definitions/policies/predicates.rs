@@ -5,13 +5,12 @@ use aerodb_engine::filter::PREDICATE_BYTES_MAX;
 use aerodb_sql::RowCondition;
 use sqlparser::ast::{BinaryOperator, Expr};
 
-use super::decide::chain;
+use super::facts::{CallerClass, DatabaseFacts, Obstacle, Refusal};
 use super::formula::Formula;
-use super::scope::{CallerClass, DatabaseFacts, Refusal, RuleScope};
+use super::syntax::chain;
+use super::translator::{FilterTranslator, FilterUse};
 use crate::TableSchema;
-use crate::definitions::routines::called_bodies;
 use crate::definitions::sql::bare;
-use crate::definitions::tokens::{TokenCursor, tokenize};
 
 /// The key of a predicate in a filter.
 const PREDICATE: &str = "$sql";
@@ -33,9 +32,9 @@ impl PolicyTranslation<'_> {
         build: impl Fn(&dyn Fn(&str) -> Result<Formula, Refusal>) -> Result<T, Refusal>,
     ) -> Result<T, Refusal> {
         if !self.facts.has_interpreter() {
-            return build(&|text| self.translate_to_filter(text, false));
+            return build(&|text| self.translate_to_filter(text));
         }
-        build(&|text| self.translate_to_filter(text, true))
+        build(&|text| self.translate_to_filter(text))
             .or_else(|_| build(&|text| self.translate_with_predicates(text)))
     }
 
@@ -52,15 +51,8 @@ impl PolicyTranslation<'_> {
         (self.table.schema.clone(), self.table.name.clone(), text.to_owned())
     }
 
-    fn translate_to_filter(&self, text: &str, is_exact: bool) -> Result<Formula, Refusal> {
-        let cache = &self.facts.cache;
-        let key = (self.identify(text), self.caller.role().to_owned(), is_exact);
-        let formula = cache.filters.find_or(key, || {
-            let expression = cache
-                .parse(text)
-                .map_err(|error| Refusal::of(text, &format!("cannot read the file: {error}")))?;
-            self.decide(&expression, is_exact)
-        })?;
+    fn translate_to_filter(&self, text: &str) -> Result<Formula, Refusal> {
+        let formula = self.decide(text).map_err(|obstacle| self.explain(text, obstacle))?;
         match formula.too_long() {
             Some(reason) => Err(Refusal::of(text, &reason)),
             None => Ok(formula),
@@ -69,7 +61,7 @@ impl PolicyTranslation<'_> {
 
     /// The condition `text` as a formula that has no variable which a caller can lack.
     fn translate_with_predicates(&self, text: &str) -> Result<Formula, Refusal> {
-        self.facts.spend(1 + text.len() / 64)?;
+        self.facts.spend(1 + text.len() / 64).map_err(|obstacle| obstacle.locate("policy"))?;
         let split = self.facts.cache.parse(text).ok().and_then(|it| self.split(&it).ok());
         match split.filter(|formula| formula.too_long().is_none()) {
             Some(formula) => Ok(formula),
@@ -77,9 +69,35 @@ impl PolicyTranslation<'_> {
         }
     }
 
-    fn decide(&self, expression: &Expr, is_exact: bool) -> Result<Formula, Refusal> {
-        let scope = RuleScope::of_policy(self.facts, self.caller, self.table);
-        RuleScope { is_exact, ..scope }.decide(expression, true, 0)
+    fn decide(&self, source: &str) -> Result<Formula, Obstacle> {
+        let facts = self.facts;
+        let usage = if facts.has_interpreter() { FilterUse::Exact } else { FilterUse::Fallback };
+        facts.cache.filters.find_or((self.identify(source), self.caller.role().to_owned()), || {
+            FilterTranslator::new(facts, self.caller, usage).translate(self.table, source)
+        })
+    }
+
+    /// Names the first operand of `AND` or `OR` in `source` that has no filter.
+    fn explain(&self, source: &str, obstacle: Obstacle) -> Refusal {
+        // The server then uses predicates, and reports only their problems.
+        if self.facts.has_interpreter() {
+            return obstacle.locate("policy");
+        }
+        let expression = match self.facts.cache.parse(source) {
+            Ok(expression) => expression,
+            Err(error) => return Refusal::of(source, &format!("cannot read the file: {error}")),
+        };
+        let expression = bare(&expression);
+        if let Expr::BinaryOp { op: op @ (BinaryOperator::And | BinaryOperator::Or), .. } =
+            expression
+        {
+            for part in chain(expression, op).into_iter().map(Expr::to_string) {
+                if let Err(obstacle) = self.decide(&part) {
+                    return self.explain(&part, obstacle);
+                }
+            }
+        }
+        obstacle.locate(&expression.to_string())
     }
 
     /// `AND` and `OR` are true by whether their operands are, so each can be translated alone.
@@ -94,15 +112,14 @@ impl PolicyTranslation<'_> {
             return Ok(if is_conjunction { Formula::all(parts) } else { Formula::any(parts) });
         }
         let source = expression.to_string();
-        let key = (self.identify(&source), self.caller.role().to_owned());
-        self.facts.cache.parts.find_or(key, || match self.decide(expression, true) {
+        match self.decide(&source) {
             Ok(formula) if !formula.may_lack() => Ok(formula),
             _ => self.build_predicate(&source),
-        })
+        }
     }
 
     pub(super) fn build_predicate(&self, source: &str) -> Result<Formula, Refusal> {
-        self.facts.spend(1 + source.len() / 64)?;
+        self.facts.spend(1 + source.len() / 64).map_err(|obstacle| obstacle.locate("policy"))?;
         let problems = &self.facts.cache.problems;
         let problem = problems.find_or(self.identify(source), || self.find_problem(source));
         match problem {
@@ -117,10 +134,8 @@ impl PolicyTranslation<'_> {
         if source.len() > PREDICATE_BYTES_MAX {
             return Some(format!("the condition exceeds {PREDICATE_BYTES_MAX} bytes"));
         }
-        let mut code = tokenize(source);
-        code.extend(called_bodies(schema, &code).into_iter().flatten());
-        if let Some(name) = TokenCursor(&code).literals().find(|it| *it == COOKIES_SETTING) {
-            return Some(format!("a policy cannot read the setting {name}"));
+        if self.facts.bind_condition(table, source).uses.settings.contains(COOKIES_SETTING) {
+            return Some(format!("a policy cannot read the setting {COOKIES_SETTING}"));
         }
         let Some(catalog) = &schema.interpreter else {
             return Some("SQL is not installed".to_owned());

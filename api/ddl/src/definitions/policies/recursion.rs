@@ -4,21 +4,8 @@
 use std::collections::BTreeSet;
 
 use super::DatabaseFacts;
-use super::lookup::is_for;
-use crate::definitions::tokens::{SqlToken, TokenCursor, WrittenName, tokenize};
+use super::visibility::is_for;
 use crate::{PolicyStatement, TableSchema};
-
-/// What ends the tables of a `FROM` clause.
-const CLAUSE_ENDS: [&str; 10] =
-    [")", "where", "group", "having", "window", "order", "limit", "union", "except", "intersect"];
-
-/// The tables that the queries in `code` read, including those that follow a comma.
-pub(super) fn list_read_tables(code: &[SqlToken]) -> BTreeSet<(String, String)> {
-    let lists = TokenCursor(code).after_each("from");
-    let items = lists.flat_map(|mut list| list.take_until(&CLAUSE_ENDS).split(","));
-    let listed = items.filter_map(|mut item| item.qualified_name());
-    listed.chain(TokenCursor(code).read_tables()).map(WrittenName::resolve).collect()
-}
 
 /// The policies that PostgreSQL adds to a statement, each with its condition. `is_check` selects
 /// those for the new row. Restrictive policies count only beside a permissive one.
@@ -50,9 +37,9 @@ pub(super) fn list_sides(operation: &str) -> &'static [bool] {
 }
 
 /// Any subquery counts, even `(select auth.uid())` or one in the policy's other condition.
-fn has_subquery(policy: &PolicyStatement) -> bool {
+fn has_subquery(facts: &DatabaseFacts<'_>, table: &TableSchema, policy: &PolicyStatement) -> bool {
     let mut conditions = policy.using.iter().chain(&policy.check);
-    conditions.any(|text| TokenCursor(&tokenize(text)).contains("select"))
+    conditions.any(|text| facts.bind_condition(table, text).uses.has_subquery)
 }
 
 /// The table at which `operation` on `table` runs into infinite recursion for `role`.
@@ -86,7 +73,8 @@ impl<'s> RecursionSearch<'s> {
         let mut conditions: Vec<_> =
             sides.flat_map(|is_check| list_conditions(table, role, operation, *is_check)).collect();
         facts.spend(conditions.iter().map(|(_, text)| 1 + text.len() / 64).sum()).ok()?;
-        conditions.retain(|(policy, _)| policy.unknown.is_none() && has_subquery(policy));
+        conditions
+            .retain(|(policy, _)| policy.unknown.is_none() && has_subquery(facts, table, policy));
         if conditions.is_empty() {
             return None;
         }
@@ -94,11 +82,12 @@ impl<'s> RecursionSearch<'s> {
             return Some(table);
         }
         self.active.push(table);
-        let read = conditions.iter().flat_map(|(_, text)| list_read_tables(&tokenize(text)));
-        for (schema, name) in read.collect::<BTreeSet<_>>() {
-            let found =
-                facts.schema.tables.iter().find(|it| it.schema == schema && it.name == name);
-            if let Some(recursive) = found.and_then(|found| self.visit(found, "select")) {
+        let mut read = BTreeSet::new();
+        for (_, text) in conditions {
+            read.extend(facts.bind_condition(table, text).uses.relations.keys().cloned());
+        }
+        for other in read.iter().filter_map(|key| facts.find_table(key)) {
+            if let Some(recursive) = self.visit(other, "select") {
                 return Some(recursive);
             }
         }

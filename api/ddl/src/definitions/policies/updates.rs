@@ -6,12 +6,11 @@ use std::collections::BTreeSet;
 
 use serde_json::json;
 
-use super::compare::{about_caller, about_roles};
-use super::formula::{FieldCondition, Formula, membership};
+use super::facts::{CallerClass, DatabaseFacts};
+use super::formula::{FieldCondition, Formula, about_roles, membership};
 use super::grants::TableAccess;
-use super::lookup::is_for;
 use super::predicates::PolicyTranslation;
-use super::scope::{CallerClass, DatabaseFacts};
+use super::visibility::is_for;
 use super::{PolicyRule, SERVICE_ROLES};
 use crate::{PolicyStatement, TableSchema};
 
@@ -124,7 +123,7 @@ impl UpdateScope<'_> {
                 conditions.extend(condition.map(|condition| match caller {
                     _ if facts.schema.has_postgres_rules => condition,
                     CallerClass::User(role) if role != "authenticated" => {
-                        let has_role = about_caller("$auth.role", json!({ "$eq": role }), false);
+                        let has_role = Formula::test("$auth.role", json!({ "$eq": role }));
                         Formula::all([has_role, condition])
                     }
                     CallerClass::User(_) => {

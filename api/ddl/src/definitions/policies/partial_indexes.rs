@@ -1,0 +1,43 @@
+//! Translates the condition of a partial index into its filter.
+
+use std::ops::ControlFlow;
+
+use serde_json::Value;
+use sqlparser::ast::{BinaryOperator, Expr, visit_expressions};
+
+use super::facts::{CallerClass, DatabaseFacts};
+use super::translator::{FilterTranslator, FilterUse};
+use crate::TableSchema;
+use crate::definitions::sql::bare;
+
+/// Returns `None` if the index has no filter.
+pub(in crate::definitions) fn translate_index_condition(
+    facts: &DatabaseFacts<'_>,
+    table: &TableSchema,
+    condition: &str,
+) -> Option<Value> {
+    let syntax = facts.cache.parse(condition).ok()?;
+    if visit_expressions(&*syntax, find_unfiltered_form).is_break() {
+        return None;
+    }
+    let caller = CallerClass::Anonymous;
+    let translator = FilterTranslator::new(facts, &caller, FilterUse::Index);
+    let formula = translator.translate(table, condition).ok()?;
+    (!formula.looks_elsewhere()).then(|| formula.to_filter())
+}
+
+/// Released versions stored no filter for these forms, which bind like others that have one. Adding
+/// a filter would rebuild the index, and change which queries it serves.
+fn find_unfiltered_form(expr: &Expr) -> ControlFlow<()> {
+    let is_unfiltered = match expr {
+        Expr::IsDistinctFrom(..) | Expr::IsNotDistinctFrom(..) | Expr::TypedString { .. } => true,
+        Expr::AnyOp { right, .. }
+        | Expr::BinaryOp {
+            op: BinaryOperator::AtArrow | BinaryOperator::PGOverlap, right, ..
+        } => {
+            matches!(bare(right), Expr::Value(_))
+        }
+        _ => false,
+    };
+    if is_unfiltered { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+}

@@ -1,0 +1,106 @@
+//! Finds the query behind an operand, through casts, function calls and `(SELECT value)`.
+
+use aerodb_sql::SqlType;
+use aerodb_sql::logical::{Comparison, LogicalExpr, LogicalQuery, SubqueryUse};
+
+use super::facts::Obstacle;
+use super::formula::Formula;
+use super::lookup::OutputTest;
+use super::translator::FilterTranslator;
+use super::values::FilterValue;
+
+/// What an operand makes of the rows of a query.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ResultShape {
+    /// It uses one row, or null if there is none.
+    Value,
+    /// It is the call of a set-returning function.
+    Set,
+    Array,
+}
+
+/// A query that reads tables, with the translator for the source that contains it.
+pub(super) struct OperandQuery<'s> {
+    translator: FilterTranslator<'s>,
+    query: LogicalQuery,
+    shape: ResultShape,
+}
+
+impl<'s> FilterTranslator<'s> {
+    pub(super) fn find_subquery(
+        &self,
+        operand: &LogicalExpr,
+    ) -> Result<Option<OperandQuery<'s>>, Obstacle> {
+        match operand {
+            LogicalExpr::Cast(operand, cast) => {
+                let Some(mut found) = self.find_subquery(operand)? else { return Ok(None) };
+                let cast = match (found.shape, &cast.target) {
+                    (ResultShape::Array, SqlType::Array(_)) => cast.for_elements(),
+                    (ResultShape::Array, _) => return Err(Obstacle::NO_EQUIVALENT),
+                    _ => cast.clone(),
+                };
+                found.query.output = LogicalExpr::Cast(Box::new(found.query.output), cast);
+                Ok(Some(found))
+            }
+            LogicalExpr::Call(function, arguments) => {
+                let call = self.inline(function, arguments)?;
+                let query = call.body.query.as_ref()?;
+                if query.as_value().is_some() {
+                    return Ok(None);
+                }
+                let shape =
+                    if function.returns_set() { ResultShape::Set } else { ResultShape::Value };
+                Ok(Some(OperandQuery { translator: call.translator, query: query.clone(), shape }))
+            }
+            LogicalExpr::Subquery(usage @ (SubqueryUse::Scalar | SubqueryUse::Rows), query) => {
+                let query = (**query).as_ref()?;
+                let shape = if *usage == SubqueryUse::Rows {
+                    ResultShape::Array
+                } else {
+                    ResultShape::Value
+                };
+                let Some(value) = query.as_value() else {
+                    let translator = self.clone();
+                    return Ok(Some(OperandQuery { translator, query: query.clone(), shape }));
+                };
+                let Some(found) = self.find_subquery(value)? else { return Ok(None) };
+                match (found.shape, shape) {
+                    (ResultShape::Set, _) => Ok(Some(OperandQuery { shape, ..found })),
+                    (ResultShape::Array, ResultShape::Array) => Err(Obstacle::NO_EQUIVALENT),
+                    _ => Ok(Some(found)),
+                }
+            }
+            _ => Ok(None),
+        }
+    }
+}
+
+impl OperandQuery<'_> {
+    /// When the comparison of `value` with this operand is true.
+    pub(super) fn compare(
+        &self,
+        value: &FilterValue,
+        comparison: Comparison,
+    ) -> Result<Formula, Obstacle> {
+        if self.shape != ResultShape::Value {
+            return Err(Obstacle::NO_EQUIVALENT);
+        }
+        let test = OutputTest { value, comparison, is_scalar: true };
+        self.translator.look_up(&self.query, Some(test), true)
+    }
+
+    /// When `value = ANY (operand)` has the result `wanted`.
+    pub(super) fn test_membership(
+        &self,
+        value: &FilterValue,
+        wanted: bool,
+    ) -> Result<Formula, Obstacle> {
+        let is_scalar = self.shape != ResultShape::Array;
+        // Without a row, the result is null and not false.
+        if is_scalar && !wanted {
+            return Err(Obstacle::NO_EQUIVALENT);
+        }
+        let test = OutputTest { value, comparison: Comparison::Equal, is_scalar };
+        self.translator.look_up(&self.query, Some(test), wanted)
+    }
+}

@@ -26,8 +26,11 @@ impl DefinitionReader {
         if cursor.eat("publication") {
             return self.drop_publications(cursor);
         }
-        // None of these is stored.
-        if cursor.eat_any(&["statistics", "event trigger if exists"]).is_some() {
+        if cursor.eat("event trigger") {
+            return self.drop_event_triggers(cursor);
+        }
+        // Statistics are not stored.
+        if cursor.eat("statistics") {
             cursor.take_until(&[]);
             return Ok(());
         }

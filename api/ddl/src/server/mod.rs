@@ -20,6 +20,7 @@ mod dependencies;
 mod derivation;
 mod domains;
 mod drops;
+mod event_triggers;
 mod export;
 mod exposure;
 mod foreign_keys;

@@ -82,6 +82,8 @@ pub(super) struct DefinitionReader {
     pub(super) is_public_dropped: bool,
     /// The statements come from project files, which list every constraint inside its table.
     pub(super) is_reading_files: bool,
+    /// The command whose event trigger is running.
+    pub(super) firing_command: Option<super::event_triggers::TableCreation>,
     pub(super) steps: usize,
 }
 
@@ -100,6 +102,7 @@ impl DefinitionReader {
             renamed_collections: Vec::new(),
             is_public_dropped: false,
             is_reading_files: false,
+            firing_command: None,
             steps: 0,
         }
     }
@@ -149,7 +152,7 @@ impl DefinitionReader {
             Some(body) => self
                 .apply_block(&text[body.clone()])
                 .map_err(|error| shift_error(error, advance_position(START, &text[..body.start]))),
-            None => self.apply_plain(text),
+            None => self.apply_with_event_triggers(text),
         }
     }
 
@@ -234,6 +237,7 @@ impl DefinitionReader {
             "user",
             "publication",
             "statistics",
+            "event trigger",
             "materialized view",
         ];
         match if replaces { None } else { cursor.eat_any(&kinds) } {
@@ -246,6 +250,7 @@ impl DefinitionReader {
             Some("schema") => self.create_schema(cursor),
             Some("extension") => self.accept_extension(cursor),
             Some("role" | "user") => self.create_role(cursor),
+            Some("event trigger") => self.create_event_trigger(cursor),
             Some("publication") => self.create_publication(cursor),
             Some("statistics") => {
                 cursor.take_until(&[]);
@@ -275,6 +280,7 @@ impl DefinitionReader {
             "role",
             "user",
             "database",
+            "event trigger",
             "extension",
             "materialized view",
         ];
@@ -289,6 +295,7 @@ impl DefinitionReader {
             Some("index") => self.alter_index(cursor),
             Some("trigger") => self.rename_trigger(cursor),
             Some("role" | "user") => self.alter_role(cursor),
+            Some("event trigger") => self.alter_event_trigger(cursor),
             Some("database") => self.alter_database(cursor),
             // Built-in functions are in every schema and have one version.
             Some("extension") => {
@@ -440,8 +447,6 @@ pub(super) fn refuse_object(cursor: &StatementCursor<'_>) -> SqlError {
         "Use a function."
     } else if is_any(&["rule"]) {
         "Drop the rule and create it again."
-    } else if is_any(&["event"]) {
-        "Run its statements in each migration."
     } else if is_any(&["temp", "temporary"]) {
         "Use a CTE, or run the script with `aerodb migration`."
     } else {

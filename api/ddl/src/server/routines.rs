@@ -141,6 +141,11 @@ impl DefinitionReader {
         let objects: Vec<_> =
             functions.iter().map(|function| catalog.identify_function(function)).collect();
         let subjects: Vec<_> = objects.iter().map(CatalogObject::to_string).collect();
+        for (function, object) in functions.iter().zip(&objects) {
+            if function.event_trigger_body().is_some() {
+                self.drop_dependent_event_triggers(object.key(), cascades)?;
+            }
+        }
         self.drop_with_dependents(objects, &subjects.join(", "), cascades)?;
         self.revalidates_all = true;
         self.define(statement)
@@ -210,7 +215,12 @@ impl DefinitionReader {
             return Err(SqlError::new(sqlstate::DUPLICATE_FUNCTION, message));
         }
         // The function's own source names it, and is rewritten like those of its callers.
-        self.rename_object(&ObjectRename { from, to }, |_| Ok(()))
+        let rename = ObjectRename { from, to };
+        self.rename_object(&rename, |_| Ok(()))?;
+        if function.event_trigger_body().is_some() {
+            self.rename_event_function(rename.from.key(), new_key);
+        }
+        Ok(())
     }
 
     /// The function that a signature selects, as it would for `DROP`.

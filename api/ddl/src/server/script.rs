@@ -132,6 +132,8 @@ pub(super) fn classify_statement(text: &str) -> (StatementKind, String) {
             cursor.eat_any(&["unique", "recursive", "unlogged", "temporary", "temp"]);
             let object = if cursor.eat("default privileges") {
                 "default privileges"
+            } else if cursor.eat("event trigger") {
+                "event trigger"
             } else {
                 cursor.name().unwrap_or_default()
             };

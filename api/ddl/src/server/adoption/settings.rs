@@ -3,8 +3,8 @@
 use aerodb_sql::SqlResult;
 
 use crate::DatabaseSchema;
-use crate::definitions::routines::returns;
 use crate::server::api_settings::{SCHEMAS, render_api_setting};
+use crate::server::blocks::is_defining;
 use crate::server::reader::DefinitionReader;
 
 /// The statement that exposes the source's schemas.
@@ -28,14 +28,12 @@ pub(super) fn apply_settings(
     let model = &mut reader.model;
     // Grants and policies can name a role that no statement creates, and the cluster may have it.
     model.roles.clear();
+    model.bypassing_roles.clear();
     model.database_settings.clone_from(&schema.custom_settings);
     reader.is_stale = true;
     if schema.fails_closed {
         // `supabase db dump` omits event triggers, but has their functions.
-        model.api_settings.secures_new_tables |= schema.routines.iter().any(|function| {
-            returns(function, "event_trigger")
-                && function.body.to_lowercase().contains("enable row level security")
-        });
+        secure_new_tables(reader);
         for (name, value) in &schema.api_limits {
             reader.apply(&render_api_setting(name, value))?;
         }
@@ -43,4 +41,18 @@ pub(super) fn apply_settings(
         model.api_settings = Default::default();
     }
     reader.apply(&render_exposure(schema))
+}
+
+/// Turns `aerodb.auto_enable_rls` on if an event trigger function enables row-level security, or has
+/// definitions but cannot run here.
+pub(super) fn secure_new_tables(reader: &mut DefinitionReader) {
+    let Ok(compiled) = reader.compile() else { return };
+    let functions = compiled.catalog().functions().filter(|it| it.event_trigger_body().is_some());
+    let functions: Vec<_> = functions.cloned().collect();
+    for function in functions {
+        let (schema, name) = function.name();
+        let result = reader.probe_event_function(&(schema.to_owned(), name.to_owned()));
+        reader.model.api_settings.secures_new_tables |=
+            result.unwrap_or_else(|_| is_defining(function.source()));
+    }
 }

@@ -386,11 +386,12 @@ impl SourceReader {
             return;
         }
         let is_function = subject.kind == ObjectKind::Function;
-        if CLIENT_ROLES.contains(&owner)
-            || subject.kind == ObjectKind::View
-            || (is_function && self.is_definer(&subject.key))
-        {
+        if CLIENT_ROLES.contains(&owner) || subject.kind == ObjectKind::View {
             self.source.lenient.read(text);
+        } else if is_function && self.is_definer(&subject.key) {
+            // Roles are not moved.
+            let alternative = "Create the role and the function with a migration afterwards.";
+            self.source.lenient.refuse(text, refuse(&format!("the owner {owner}"), alternative));
         } else if is_function {
             self.function_owners.push((origin, text.to_owned()));
         }
@@ -477,10 +478,9 @@ impl SourceReader {
         if cursor.calls().filter_map(|call| call.schema).any(|schema| !is_app_schema(&schema)) {
             return;
         }
-        if self.list_called_bodies(text).to_lowercase().contains("enable row level security") {
-            self.source.lenient.reader.model.api_settings.secures_new_tables = true;
-        }
-        self.source.lenient.read(text);
+        super::settings::secure_new_tables(&mut self.source.lenient.reader);
+        let error = refuse("moving an event trigger", "Create it with a migration afterwards.");
+        self.source.lenient.refuse(text, error);
     }
 
     /// Reads a block, a query or a call. Its statements about rows are not run.

@@ -168,7 +168,10 @@ impl<'h> BlockHost<'h> {
         if let Some(catalog) = &self.catalog {
             return Ok(catalog.clone());
         }
-        let catalog = add_catalog_objects(self.reader.compile()?.catalog().clone())?;
+        let mut catalog = add_catalog_objects(self.reader.compile()?.catalog().clone())?;
+        if let Some(command) = &self.reader.firing_command {
+            catalog = catalog.with_system_function(&command.render_commands_function())?;
+        }
         Ok(self.catalog.insert(Rc::new(catalog)).clone())
     }
 

@@ -56,12 +56,33 @@ pub fn render_definitions_file(definitions: &SqlDefinitions) -> String {
             let roles = list_names(&function.grantees);
             statements.push(format!("grant execute on function {signature} to {roles}"));
         }
+        if let Some(owner) = &function.owner {
+            statements.push(format!("alter function {signature} owner to {}", quote_name(owner)));
+        }
         sections.push(join_statements(&statements));
     }
     sections.extend(definitions.views.iter().map(render_view));
     sections.push(join_statements(&definitions.service_triggers));
+    sections.extend(
+        definitions.event_triggers.iter().map(|it| join_statements(&render_event_trigger(it))),
+    );
     sections.retain(|section| !section.is_empty());
     sections.join("\n")
+}
+
+pub(super) fn render_event_trigger(trigger: &aerodb_proto::SqlEventTrigger) -> Vec<String> {
+    let name = quote_name(&trigger.name);
+    let tags: Vec<_> = trigger.tags.iter().map(|tag| quote_string(tag)).collect();
+    let function = quote_key(&(trigger.function_schema.clone(), trigger.function_name.clone()));
+    let mut statements = vec![format!(
+        "create event trigger {name} on ddl_command_end when tag in ({})\n  \
+         execute function {function}()",
+        tags.join(", ")
+    )];
+    if trigger.is_disabled {
+        statements.push(format!("alter event trigger {name} disable"));
+    }
+    statements
 }
 
 fn render_view(view: &SqlViewSource) -> String {

@@ -178,7 +178,15 @@ impl CatalogPair<'_> {
             ObjectKind::Role => {
                 let is_inheriting = !self.new.non_inheriting_roles.contains(&key.1);
                 let option = if is_inheriting { "inherit" } else { "noinherit" };
-                Some(vec![format!("alter role {} {option}", quote_name(&key.1))])
+                let bypass = match (
+                    self.old.bypassing_roles.contains(&key.1),
+                    self.new.bypassing_roles.contains(&key.1),
+                ) {
+                    (false, true) => " bypassrls",
+                    (true, false) => " nobypassrls",
+                    _ => "",
+                };
+                Some(vec![format!("alter role {} {option}{bypass}", quote_name(&key.1))])
             }
             ObjectKind::Sequence => self.new.sequences.get(key).map(|it| {
                 let (name, start, step) = (quote_key(key), it.start, it.increment);
@@ -214,6 +222,12 @@ impl CatalogPair<'_> {
     fn is_dependent(&self, object: &SchemaObject, dropped: &[&SchemaObject]) -> bool {
         if object.kind <= ObjectKind::Table {
             return false;
+        }
+        if object.kind == ObjectKind::EventTrigger {
+            // It must not enable row-level security on a new table that should have none.
+            let mut tables = self.new.tables.iter();
+            return tables
+                .any(|(key, it)| !it.has_row_security && !self.old.tables.contains_key(key));
         }
         if object.kind == ObjectKind::ForeignKey
             && let Some(table) = self.old.tables.get(&object.key)
@@ -262,5 +276,11 @@ fn list_lines(object: &SchemaObject) -> impl Iterator<Item = &str> {
 /// Foreign keys and policies go first, because they can depend on another table that is dropped.
 fn is_dropped_with_table(object: &SchemaObject) -> bool {
     object.kind > ObjectKind::SequenceOwner
-        && !matches!(object.kind, ObjectKind::ForeignKey | ObjectKind::Policy | ObjectKind::Trigger)
+        && !matches!(
+            object.kind,
+            ObjectKind::ForeignKey
+                | ObjectKind::Policy
+                | ObjectKind::Trigger
+                | ObjectKind::EventTrigger
+        )
 }

@@ -37,6 +37,8 @@ pub(super) enum ObjectKind {
     Policy,
     Privileges,
     Replication,
+    /// It follows all tables, whose statements already include its effects.
+    EventTrigger,
 }
 
 #[derive(Clone, Debug)]
@@ -80,6 +82,7 @@ impl SchemaObject {
             ObjectKind::SequenceOwner => return format!("owner of sequence {name}"),
             ObjectKind::Privileges => return format!("privileges on {name}"),
             ObjectKind::RowSecurity => return format!("row-level security of {name}"),
+            ObjectKind::EventTrigger => return format!("event trigger {}", self.detail),
             ObjectKind::ForeignKey => "foreign key".to_owned(),
             other => format!("{other:?}").to_lowercase(),
         };
@@ -141,9 +144,10 @@ fn add_roles_and_schemas(model: &DefinitionModel, objects: &mut Vec<SchemaObject
     for role in &model.roles {
         let name = quote_name(role);
         let option = if model.non_inheriting_roles.contains(role) { " noinherit" } else { "" };
+        let bypass = if model.bypassing_roles.contains(role) { " bypassrls" } else { "" };
         objects.push(SchemaObject::new(
             (ObjectKind::Role, &name_global(role), ""),
-            format!("create role {name}{option}"),
+            format!("create role {name}{option}{bypass}"),
             format!("drop role {name}"),
         ));
     }

@@ -46,7 +46,8 @@ pub(super) fn render_for_service_table(object: &SchemaObject) -> String {
 pub(super) fn render_roles(model: &DefinitionModel, names: &BTreeSet<String>) -> Vec<String> {
     let render = |name: &String| {
         let option = if model.non_inheriting_roles.contains(name) { "noinherit" } else { "" };
-        format!("call pg_temp.create_role({}, '{option}')", quote_string(name))
+        let bypass = if model.bypassing_roles.contains(name) { " bypassrls" } else { "" };
+        format!("call pg_temp.create_role({}, '{option}{bypass}')", quote_string(name))
     };
     names.iter().map(render).collect()
 }

@@ -4,7 +4,7 @@ use aerodb_sql::SqlResult;
 
 use super::super::cursor::StatementCursor;
 use super::super::model::{DefinitionModel, ObjectKey};
-use super::super::render::{quote_key, quote_name};
+use super::super::render::{quote_key, quote_name, render_event_trigger};
 use super::super::rules::RULE_PREFIX;
 use super::super::triggers::{PlainTrigger, read_plain_trigger};
 use super::objects::{ObjectKind, SchemaObject};
@@ -39,8 +39,23 @@ pub(super) fn add_routines(
         let (word, object) = describe_function(&function.source)?;
         let target = format!("{word} {}", object.detail);
         let grants = function.grantees.iter().map(|role| (role.clone(), "execute"));
-        objects.push(describe_privileges(&object.key, &target, grants.collect()));
+        let mut privileges = describe_privileges(&object.key, &target, grants.collect());
+        if let Some(owner) = &function.owner {
+            privileges.create.insert(0, format!("alter {target} owner to {}", quote_name(owner)));
+            privileges.drop.insert(0, format!("alter {target} owner to postgres"));
+        }
+        objects.push(privileges);
         objects.push(object);
+    }
+    for trigger in &model.event_triggers {
+        objects.push(SchemaObject {
+            kind: ObjectKind::EventTrigger,
+            key: (trigger.function_schema.clone(), trigger.function_name.clone()),
+            detail: trigger.name.clone(),
+            create: render_event_trigger(trigger),
+            drop: vec![format!("drop event trigger {}", quote_name(&trigger.name))],
+            needs: Default::default(),
+        });
     }
     for source in model.triggers.values().flatten().chain(&model.service_triggers) {
         objects.push(describe_trigger(read_plain_trigger(source)?));

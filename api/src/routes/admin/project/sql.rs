@@ -406,10 +406,15 @@ fn name_function(function: &SqlFunction) -> String {
 /// How a new or changed function that bypasses row-level security widens access.
 fn describe_access(name: &str, new: &SqlFunction, old: Option<&SqlFunction>) -> Option<String> {
     let is_unchanged = old.is_some_and(|old| {
-        old.source() == new.source() && new.grantees().is_subset(old.grantees())
+        old.source() == new.source()
+            && old.owner() == new.owner()
+            && new.grantees().is_subset(old.grantees())
     });
     if is_unchanged || !new.is_definer() {
         return None;
+    }
+    if let Some(role) = new.owner() {
+        return Some(format!("{name} runs with the rights of the role {role}"));
     }
     if new.is_trigger() {
         return Some(format!("trigger function {name} bypasses row-level security"));

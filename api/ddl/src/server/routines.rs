@@ -6,7 +6,7 @@ use aerodb_engine::sql::SqlSchema;
 use aerodb_sql::names::{CatalogObject, ObjectRename};
 use aerodb_sql::{ErrorKind, SqlError, SqlFunction, SqlResult, SqlStatement, sqlstate};
 
-use super::cursor::{StatementCursor, advise};
+use super::cursor::{StatementCursor, advise, refuse};
 use super::derivation::list_collections;
 use super::model::{DefinitionModel, ObjectKey, describe_key, name_collection};
 use super::reader::{DefinitionReader, read_owner};
@@ -96,8 +96,9 @@ impl DefinitionReader {
 
     pub(super) fn create_function(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
         let (schema, name) = cursor.read_key()?;
-        if matches!(schema.as_str(), "auth" | "storage") && !returns_trigger(*cursor) {
+        if matches!(schema.as_str(), "auth" | "storage") {
             // Older projects keep the helpers of their policies there. The API never exposes them.
+            self.refuse_service_trigger_function(cursor.text)?;
         } else if schema != TEMPORARY_SCHEMA {
             self.require_own_schema(&schema)?;
         } else if !self.model.schemas.contains(&schema) {
@@ -115,6 +116,19 @@ impl DefinitionReader {
             reader.compile()?.set_default_grantees(grantees);
             reader.define_routine(cursor)
         })
+    }
+
+    /// Triggers that call a function of a service's schema are taken for the service's own.
+    fn refuse_service_trigger_function(&mut self, source: &str) -> SqlResult<()> {
+        let extended = self.compile()?.catalog().with_routine(source)?;
+        let created = extended.functions().find(|it| it.source() == source && it.is_trigger());
+        let Some((schema, name)) = created.map(|function| function.name()) else { return Ok(()) };
+        let mut error = refuse(
+            &format!("the trigger function {schema}.{name}"),
+            "Create it in public or in your own schema. If it is one of Supabase's, remove it.",
+        );
+        error.message += &format!(": trigger functions in {schema} belong to that service");
+        Err(error)
     }
 
     /// The function that `source` creates, if it is new and competes with another one for `name`.
@@ -234,14 +248,6 @@ impl DefinitionReader {
             )
         })
     }
-}
-
-/// Triggers that call a function of `storage` are taken for Supabase's own, and are skipped.
-fn returns_trigger(cursor: StatementCursor<'_>) -> bool {
-    cursor
-        .tokens
-        .after_each("returns")
-        .any(|mut rest| rest.qualified_name().is_some_and(|it| it.name == "trigger"))
 }
 
 fn read_signature<'t>(cursor: &mut StatementCursor<'t>) -> SqlResult<&'t str> {

@@ -3,9 +3,9 @@
 use std::ops::Range;
 
 use aerodb_sql::names::apply_edits;
-use aerodb_sql::{SqlError, SqlResult};
+use aerodb_sql::{SqlError, SqlResult, SqlStatement};
 
-use super::cursor::StatementCursor;
+use super::cursor::{StatementCursor, refuse};
 use super::model::{ObjectKey, is_key, name_collection};
 use super::reader::{DefinitionReader, report_missing_relation};
 use super::render::quote_name;
@@ -89,21 +89,44 @@ fn report_missing_trigger(name: &str, table: &ObjectKey) -> SqlError {
     SqlError::new("42704", format!("trigger \"{name}\" for table \"{}\" does not exist", table.1))
 }
 
+/// Refuses a trigger on a table whose service writes it without running SQL.
+fn check_service_table(schema: &str, table: &str) -> SqlResult<()> {
+    let alternative = match (schema, table) {
+        ("auth", "users" | "identities" | "mfa_factors") | ("storage", "objects") => return Ok(()),
+        ("auth", _) => {
+            "Use a trigger on auth.users, whose last_sign_in_at changes at each sign-in, or on \
+             auth.identities or auth.mfa_factors."
+        }
+        ("storage", _) => "Use a trigger on storage.objects, and configure buckets in migrations.",
+        _ => return Ok(()),
+    };
+    let mut error = refuse(&format!("a trigger on {schema}.{table}"), alternative);
+    error.message += &format!(": the {schema} service would never fire it");
+    Err(error)
+}
+
 impl DefinitionReader {
     /// Skips the triggers of Supabase's own services, which schema diffs often include.
     pub(super) fn create_trigger(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
-        let is_internal = TriggerParts::read(cursor.text).is_ok_and(|parts| {
-            let schema = parts.table.0.as_str();
-            let call = tokenize(&cursor.text[parts.condition_bytes.end..]);
-            let [_, _, first, dot, ..] = &call[..] else { return false };
-            matches!(schema, "storage" | "realtime") && first.name() == Some(schema) && dot.is(".")
-        });
-        if !is_internal {
+        let statement = SqlStatement::parse(cursor.text)?;
+        let Some((target, function)) = statement.created_name().zip(statement.trigger_function())
+        else {
             return self.define_routine(cursor);
+        };
+        // An app cannot define trigger functions in these schemas.
+        if matches!(target.schema.as_str(), "storage" | "realtime")
+            && function.schema == target.schema
+        {
+            cursor.take_until(&[]);
+            let message = format!(
+                "the triggers of Supabase's own services are skipped: {}.{}() does not run",
+                function.schema, function.name
+            );
+            self.notify("notice", message);
+            return Ok(());
         }
-        cursor.take_until(&[]);
-        self.notify("notice", "the triggers of Supabase's own services are skipped".to_owned());
-        Ok(())
+        check_service_table(&target.schema, &target.name)?;
+        self.define_routine(cursor)
     }
 
     /// Replaces each trigger of a table by what `edit` returns, or drops it for `None`.

@@ -158,33 +158,14 @@ impl DefinitionReader {
         cursor: &mut StatementCursor<'_>,
         is_granted: bool,
     ) -> SqlResult<()> {
-        if !cursor.tokens.contains("on") {
+        let preposition = if is_granted { "to" } else { "from" };
+        let mut ahead = *cursor;
+        if read_roles(&mut ahead).is_ok() && ahead.is_at(preposition) {
             return self.read_membership(cursor, is_granted);
         }
         let mut change = PrivilegeChange::read(cursor, is_granted)?;
-        if !is_granted && cursor.tokens.0.iter().any(|token| token.name() == Some("service_role")) {
-            self.warn_of_service_role();
-        }
-        let mut schemas = cursor.tokens.after_each("schema").flat_map(|list| list.names());
-        if !is_granted && schemas.any(|name| name == "extensions" || name == "net") {
-            // Supabase grants `USAGE` to each role, and PostgreSQL grants `EXECUTE` to `public`.
-            let roles: Vec<String> =
-                cursor.tokens.after_each("from").flat_map(|it| it.names()).collect();
-            let names = |role: &str| roles.iter().any(|it| it == role);
-            let names_clients = names("anon") || names("authenticated");
-            let closes = if cursor.is_at("schema") {
-                change.includes("usage") && names_clients
-            } else {
-                (cursor.is_at("all functions") || cursor.is_at("all routines"))
-                    && (names_clients || names("public"))
-            };
-            if closes && self.model.postgres_rules {
-                let alternative = "Revoke EXECUTE on your own functions that call them.";
-                return Err(refuse("revoking access to the functions of extensions", alternative));
-            }
-            let message = "REVOKE is not enforced for the functions of extensions; revoke EXECUTE \
-                           on the functions that call them";
-            self.notify("warning", message.to_owned());
+        if !is_granted {
+            self.review_revocation(*cursor, &change)?;
         }
         let mut routine = *cursor;
         if routine.eat_any(&["function", "procedure", "routine"]).is_some() {
@@ -193,7 +174,10 @@ impl DefinitionReader {
             // can execute those that are built in.
             let is_foreign = (!is_app_schema(&key.0) || !self.model.extensions.is_empty())
                 && !self.compile()?.has_function(&key.0, &key.1);
-            if is_granted && is_foreign && !routine.tokens.contains(") ,") {
+            if routine.is_at("(") {
+                routine.take_group()?;
+            }
+            if is_granted && is_foreign && !routine.is_at(",") {
                 cursor.take_until(&[]);
                 let message = "grants on functions that no statement has defined are skipped";
                 self.notify("notice", message.to_owned());
@@ -264,6 +248,45 @@ impl DefinitionReader {
             change.apply(&mut table.grants, change.list_service_grants(&key.0));
             change.apply_to_columns(table)?;
         }
+        Ok(())
+    }
+
+    /// Reports the parts of a `REVOKE` that are not enforced. `cursor` is at its objects.
+    fn review_revocation(
+        &mut self,
+        mut cursor: StatementCursor<'_>,
+        change: &PrivilegeChange,
+    ) -> SqlResult<()> {
+        let kind = cursor.eat_any(&["schema", "all functions in schema", "all routines in schema"]);
+        let mut schemas = Vec::new();
+        if kind.is_some() {
+            schemas = cursor.read_list(StatementCursor::read_name)?;
+        } else {
+            cursor.take_until(&["from"]);
+        }
+        cursor.expect("from")?;
+        let roles = read_roles(&mut cursor)?;
+        let names = |role: &str| roles.iter().any(|it| it == role);
+        if names("service_role") {
+            self.warn_of_service_role();
+        }
+        if !schemas.iter().any(|name| name == EXTENSIONS_SCHEMA || name == "net") {
+            return Ok(());
+        }
+        // Supabase grants `USAGE` to each role, and PostgreSQL grants `EXECUTE` to `public`.
+        let names_clients = names("anon") || names("authenticated");
+        let closes = if kind == Some("schema") {
+            change.includes("usage") && names_clients
+        } else {
+            names_clients || names("public")
+        };
+        if closes && self.model.postgres_rules {
+            let alternative = "Revoke EXECUTE on your own functions that call them.";
+            return Err(refuse("revoking access to the functions of extensions", alternative));
+        }
+        let message = "REVOKE is not enforced for the functions of extensions; revoke EXECUTE on \
+                       the functions that call them";
+        self.notify("warning", message.to_owned());
         Ok(())
     }
 

@@ -240,12 +240,6 @@ impl SqlStatement {
         Some(DefinitionName::new(&trigger.function, None))
     }
 
-    /// The schemas of `SET search_path` in `CREATE FUNCTION`.
-    pub fn search_path(&self) -> Option<&[String]> {
-        let TopLevelSyntax::CreateFunction { function, .. } = &self.0 else { return None };
-        function.options.search_path.as_deref()
-    }
-
     /// The functions or the trigger that the statement drops.
     pub fn dropped_names(&self) -> Vec<DefinitionName> {
         match &self.0 {

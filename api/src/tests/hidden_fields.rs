@@ -278,14 +278,15 @@ impl ProbedNode {
     }
 }
 
-/// A request for each operation of the OpenAPI document, on the document `a` of `c`. Those of
-/// `/auth` are left out, because they read no collection and would end the session.
-fn list_route_requests() -> Vec<String> {
+/// A request for each operation of the OpenAPI document, on the document `a` of `collection`. Those
+/// of `/auth` are left out, because they read no collection and would end the session.
+fn list_route_requests(collection: &str) -> Vec<String> {
     let document = serde_json::to_value(crate::openapi::openapi("")).unwrap();
     let paths = document["paths"].as_object().unwrap().iter();
     let mut requests = Vec::new();
     for (path, operations) in paths.filter(|(path, _)| !path.starts_with("/auth/")) {
-        let path = path.replace("{collection}", "c").replace("{id}", "a").replace(['{', '}'], "");
+        let path =
+            path.replace("{collection}", collection).replace("{id}", "a").replace(['{', '}'], "");
         for (method, body) in [("get", ""), ("post", "{}"), ("put", "{}"), ("patch", "{}")] {
             if operations.get(method).is_some() {
                 requests.push(format!("{} {path} {body}", method.to_uppercase()));
@@ -366,7 +367,7 @@ async fn compare_responses(is_signed_in: bool) {
     assert!(changes.len() > 3 * ROUNDS as usize);
     assert_eq!(changes, replay_changes(&second).await);
     // Other responses have metrics and generated IDs, so only their statuses are comparable.
-    let requests = list_route_requests();
+    let requests = list_route_requests("c");
     assert!(requests.len() > 100, "{requests:?}");
     for request in requests {
         let (one, other) = (first.send(&request, PLAIN).await, second.send(&request, PLAIN).await);
@@ -375,4 +376,47 @@ async fn compare_responses(is_signed_in: bool) {
     }
     first.served.end().await;
     second.served.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_route_reveals_a_hidden_primary_key() {
+    const MEMBERS: &str = "
+        create table m (id text primary key default 'hush-' || gen_random_uuid(),
+          title text unique check (title <> ''));
+        revoke all on m from anon, authenticated;
+        grant select (title), insert (title), update (title), delete on m to authenticated;
+        insert into m (title) values ('tea'), ('rye')";
+    let node = ProbedNode::start(true).await;
+    node.served.api.run_sql(MEMBERS).await;
+    for (request, expected) in [
+        ("GET /rest/v1/m?select=title&limit=1", 200),
+        ("GET /rest/v1/m?select=title&title=fts.tea", 200),
+        (r#"POST /rest/v1/m?select=title {"title":"oat"}"#, 201),
+        (r#"POST /rest/v1/m?select=title {"title":"oat"}"#, 409),
+        (r#"PATCH /rest/v1/m?select=title&title=eq.oat {"title":""}"#, 400),
+        (r#"PATCH /rest/v1/m?select=title&title=eq.oat {"title":"tea"}"#, 409),
+        ("DELETE /rest/v1/m?title=eq.oat", 403),
+        ("GET /rest/v1/m?select=title,_revision", 403),
+        ("GET /api/m?limit=1", 403),
+        ("GET /api/m/a/_history", 403),
+        ("GET /api/m/_changes", 403),
+        (r#"POST /api/m {"title":"new"}"#, 403),
+        (r#"POST /api/m/query {"filter":{"title":{"$text":"tea"}}}"#, 403),
+        (r#"PATCH /api/m?filter={} {"title":"all"}"#, 403),
+        (r#"POST /offline/v1/m/pull {"user":USER}"#, 403),
+        (
+            r#"POST /transactions {"operations":[{"op":"insert","collection":"m","document":{"title":"new"}}]}"#,
+            403,
+        ),
+    ] {
+        let (status, text) = node.send(request, RETURNING).await;
+        assert!(status == expected && !text.contains(MARK), "{request}: {status} {text}");
+    }
+    for request in list_route_requests("m") {
+        let (_, text) = node.send(&request, RETURNING).await;
+        assert!(!text.contains(MARK), "{request}: {text}");
+    }
+    let mut join = everything("m");
+    join["access_token"] = node.user.as_ref().unwrap().1.as_str().into();
+    assert_eq!(node.served.client("").await.join("members", join).await["status"], "error");
 }

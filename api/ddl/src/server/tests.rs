@@ -8,12 +8,15 @@ mod alterations;
 mod channels;
 mod dependencies;
 mod derivation;
+mod event_triggers;
 mod exports;
 mod extension_tables;
+mod function_owners;
 mod indexes;
 mod policies;
 mod populated;
 mod sequences;
+mod service_triggers;
 mod settings;
 mod views;
 

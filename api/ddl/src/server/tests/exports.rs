@@ -12,7 +12,7 @@ fn build_catalogs(base: &str, change: &str) -> (StoredCatalog, StoredCatalog) {
 }
 
 /// The diff for `change`, which must reproduce it.
-fn diff_change(base: &str, change: &str) -> SchemaDiff {
+pub(super) fn diff_change(base: &str, change: &str) -> SchemaDiff {
     let (mut old, new) = build_catalogs(base, change);
     let diff = diff_catalogs(&old, &new).unwrap();
     apply(&mut old, &diff.script);

@@ -73,6 +73,7 @@ pub fn service(state: ApiState) -> ApiService {
     functions::start(&state, in_process(&service));
     storage::start(&state);
     telemetry::start(&state);
+    admin::start_sql_upgrades(&state);
     alerts::start(&state);
     backups::start(&state);
     service

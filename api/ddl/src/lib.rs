@@ -18,7 +18,7 @@ pub use aerodb_engine::ids::format_integer_id;
 pub use copy_rows::{split_copy_row, unescape};
 pub use definitions::{
     CollectionColumn, ColumnKind, collection_columns, describe_custom_settings, document_id,
-    is_app_schema, is_translated_policy, plan_project,
+    is_app_schema, plan_project,
 };
 pub use lexer::SqlLexer;
 pub use plan::{BucketPlan, CollectionPlan, NoteKind, PlanNote, ProjectPlan};
@@ -30,7 +30,7 @@ pub use server::{
     AccessSnapshot, CollectionChange, CollectionOrigins, DefinitionError, DefinitionPlan,
     EarlyRestrictions, POSTGRES_RULES_ON, PlannerCache, ScriptStatement, SqlFile, StatementKind,
     StoredCatalog, StoredCollection, classify_script, list_early_restrictions, plan_earlier_files,
-    plan_files, plan_statements, render_definitions_file, render_table_file, translate_stored,
+    plan_files, plan_statements, render_definitions_file, render_table_file,
 };
 pub use server::{
     BlockContext, CatalogExposure, CheckReport, MigrationBucket, MigrationInputs, MigrationStep,
@@ -39,10 +39,13 @@ pub use server::{
     split_mixed_statement,
 };
 pub use server::{
-    DumpPlan, DumpedSequence, DumpedTable, IndexOutline, NativeRestriction, SchemaDiff,
-    TableOutline, TableRelationship, TestAction, TestInclude, TestLibrary, TestStatement,
-    diff_catalogs, find_test_includes, list_relationships, outline_tables, plan_dump,
-    read_test_script, render_attempt,
+    CatalogUpgrade, InferredOwners, NewTranslation, are_definitions_outdated, decode_translation,
+    encode_translation, infer_policy_owners, is_table_outdated, plan_upgrade, read_translations,
+};
+pub use server::{
+    DeclaredTable, DumpPlan, DumpedSequence, DumpedTable, NativeRestriction, SchemaDiff,
+    TableRelationship, TestAction, TestInclude, TestLibrary, TestStatement, diff_catalogs,
+    find_test_includes, list_relationships, plan_dump, read_test_script, render_attempt,
 };
 pub use server::{
     FullVacuum, NativePredicate, SchemaAdvisor, SchemaFinding, ViewExposure, describe_remainder,

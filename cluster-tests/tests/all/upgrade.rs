@@ -108,6 +108,35 @@ async fn rolling_upgrade_replaces_released_nodes_one_by_one() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn sql_definitions_are_upgraded_although_the_leader_is_killed() {
+    let released = std::env::var_os(RELEASED).unwrap_or_default();
+    let latest = std::env::split_paths(&released).last();
+    let Some(latest) = latest.filter(|path| !path.as_os_str().is_empty()) else {
+        return skip_test(&format!("{RELEASED} lists no released binary to upgrade from"));
+    };
+    let cluster = Cluster::start_binary(&latest, 3, Options::unproxied()).await.unwrap();
+    cluster.define_sql(OLDER_TABLE).await.unwrap();
+    for node in cluster.nodes() {
+        node.terminate(SOON).await.unwrap();
+        node.set_binary(&binary().unwrap());
+        node.start().unwrap();
+        cluster.wait_ready(SOON).await.unwrap();
+    }
+    let has_risen = || async {
+        let status = cluster.status(1).await?;
+        ensure!(status["feature_level"].as_u64() > Some(POSTGRES_RULES_FEATURE_LEVEL), "{status}");
+        Ok(())
+    };
+    cluster.wait_until(SOON, "the feature level to rise", has_risen).await.unwrap();
+    let leader = cluster.node(cluster.wait_leader(SOON).await.unwrap().id);
+    leader.kill().unwrap();
+    leader.start().unwrap();
+    cluster.wait_ready(SOON).await.unwrap();
+    check_definitions_are_upgraded(&cluster).await;
+    cluster.wait_converged(SOON).await.unwrap();
+}
+
 /// Has the released program make a backup, and starts today's node on it.
 async fn restore_backup_of(released: &Path, cluster: &Cluster) {
     let help = Command::new(released).args(["backup", "--help"]).output().await.unwrap();
@@ -173,12 +202,44 @@ async fn check_sql_is_refused(cluster: &Cluster) {
     }
 }
 
+const OLDER_TABLE: &str = "
+    create table drafts (id text primary key, hidden_at timestamptz, title text unique);
+    alter table drafts enable row level security;
+    create policy visible on drafts for select using (hidden_at isnull);
+    insert into drafts values ('shown', null, 'a'), ('hidden', now(), 'b')";
+
+/// The leader converts the definitions by itself, and SQL then owns what it had created.
+async fn check_definitions_are_upgraded(cluster: &Cluster) {
+    let is_upgraded = || async {
+        let entries = cluster.client(1).get("/admin/audit?target=sql").await?.ok()?.body;
+        let mut items = entries["items"].as_array().into_iter().flatten();
+        let is_found = items.any(|it| {
+            it["action"] == "sql_upgraded" && it["detail"].to_string().contains("drafts")
+        });
+        ensure!(is_found, "{entries}");
+        Ok(())
+    };
+    cluster.wait_until(SOON, "the upgrade of SQL definitions", is_upgraded).await.unwrap();
+    let anonymous = cluster.client(2).with_token(None);
+    let rows = anonymous.get("/rest/v1/drafts?select=id").await.unwrap();
+    assert_eq!(rows.body, json!([{ "id": "shown" }]));
+    let refused = cluster.client(2).delete("/admin/collections/drafts/policies/visible").await;
+    assert_eq!(refused.unwrap().code(), Some("defined_in_sql"));
+    cluster.define_sql("drop policy visible on drafts").await.unwrap();
+    let rows = anonymous.get("/rest/v1/drafts?select=id").await.unwrap();
+    assert_eq!(rows.body, json!([]));
+}
+
 async fn upgrade_from(released: &Path) {
     let today = binary().unwrap();
     let cluster = Cluster::start_binary(released, 3, Options::unproxied()).await.unwrap();
     restore_backup_of(released, &cluster).await;
     write_times(&cluster).await;
     let level = cluster.status(1).await.unwrap()["nodes"][0]["feature_level"].as_u64();
+    let has_sql = level >= Some(SQL_FEATURE_LEVEL);
+    if has_sql {
+        cluster.define_sql(OLDER_TABLE).await.unwrap();
+    }
     let users = if level >= Some(POSTGRES_RULES_FEATURE_LEVEL) {
         Some(UserLoad::start(&cluster, cluster.install_user_app(3).await.unwrap()))
     } else {
@@ -200,6 +261,9 @@ async fn upgrade_from(released: &Path) {
     upgrade.replace(3, &today).await;
     upgrade.is_finished().await;
     upgrade.lead(3).await;
+    if has_sql {
+        check_definitions_are_upgraded(&upgrade.cluster).await;
+    }
     wait_for_order_of_moments(&upgrade.cluster).await;
     upgrade.cluster.define_sql(SQL_DEFINITION).await.unwrap();
     let count = upgrade.cluster.client(2).call_rpc("count_times", &json!({})).await.unwrap();

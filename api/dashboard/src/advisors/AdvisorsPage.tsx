@@ -32,6 +32,9 @@ const KINDS: Record<Finding['kind'], { title: string; tab?: string; danger?: str
   },
   recursive_policy: { title: 'Recursive policy', tab: 'policies' },
   unordered_policy_limit: { title: 'Policy depends on an arbitrary row', tab: 'policies' },
+  policy_translation_kept: { title: 'Policy keeps an earlier translation', tab: 'policies' },
+  policy_owner_unknown: { title: 'Policy may be left over from SQL', tab: 'policies' },
+  policy_translation_changed: { title: 'Upgrade changed a policy', tab: 'policies' },
   anonymous_definer: {
     title: 'Definer function is open to anonymous callers',
     danger: 'Apps can no longer call this function before a user signs in.',

@@ -27,7 +27,6 @@ pub use ids::document_id;
 pub(crate) use indexes::split_computed_column;
 pub use names::is_app_schema;
 pub(crate) use omitted_settings::close_unknown_access;
-pub use policies::is_translated_policy;
 pub(crate) use policies::{USE_DUMP, is_policy_role, policy_columns};
 pub use project::plan_project;
 pub(crate) use project::{COLLECTIONS_MAX, list_guards, order_collections, plan_tables};

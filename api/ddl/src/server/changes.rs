@@ -14,6 +14,7 @@ use super::load::{load_native, read_sources};
 use super::model::{
     API_ROLES, ModelTable, ObjectKey, StatementOrigin, describe_key, name_collection,
 };
+use super::ownership::RecordedChange;
 use super::reader::DefinitionReader;
 use super::records::{describe_definitions, describe_native, describe_table};
 use super::render::{quote_key, render_definitions, render_table};
@@ -73,11 +74,21 @@ pub(super) fn plan_changes(
     wanted.definitions.closed_access = derivation.list_closed_access();
     let (model, no_origins) = (&reader.model, CollectionOrigins::new());
     let origins = origins.cloned().unwrap_or_else(|| list_renamed(old, model));
+    let change = RecordedChange { old, wanted: &derivation, origins: &origins };
+    let owned = change.complete_records(&mut wanted.records, &mut wanted.definitions)?;
     let (compiled, unverified) = (&derivation.compiled, &unverified);
-    let mut comparison =
-        TableComparison { old, model, compiled, origins: &origins, unverified, is_incremental };
+    let mut comparison = TableComparison {
+        old,
+        model,
+        compiled,
+        origins: &origins,
+        recorded: &owned.before,
+        unverified,
+        is_incremental,
+    };
     let tables = plan.collections.iter().filter_map(|plan| {
         let (key, record) = wanted.records.get(&plan.name)?;
+        let plan = owned.kept.get(&plan.name).unwrap_or(plan);
         Some(WantedTable { key, table: model.tables.get(key)?, record, plan })
     });
     let compare = |comparison: TableComparison<'_>| -> Vec<_> {
@@ -122,6 +133,7 @@ pub(super) fn plan_changes(
             ));
         }
     }
+    notices.extend(owned.warnings.into_iter().map(|message| ("warning", message)));
     for (level, message) in notices {
         reader.notify(level, message);
     }
@@ -130,8 +142,8 @@ pub(super) fn plan_changes(
     Ok(DefinitionPlan {
         collections,
         definitions: Some(wanted.definitions).filter(|it| *it != old.stored.definitions),
-        file_policies_before: old.plan.file_policies.clone(),
-        file_policies_after: plan.file_policies.clone(),
+        file_policies_before: owned.file_policies_before,
+        file_policies_after: owned.file_policies_after,
         notices: reader.notices,
     })
 }
@@ -256,7 +268,7 @@ fn describe_wanted(
     definitions.service_triggers.sort();
     super::owner_roles::check_owner_roles(&definitions.owner_roles, &compiled)?;
     let wanted = WantedState { derivation, records, definitions };
-    check_round_trip(old, &wanted)?;
+    check_sources(old, &wanted)?;
     Ok(wanted)
 }
 
@@ -286,8 +298,9 @@ fn list_current<'o>(old: &'o StoredState<'_>, wanted: &Derivation) -> BTreeSet<&
     current
 }
 
-/// Later statements start from `source`, so one that does not read back must never be stored.
-fn check_round_trip(old: &StoredState<'_>, wanted: &WantedState) -> Result<(), DefinitionError> {
+/// Limits the size of all sources. Below feature level 10, later statements start from `source`, so
+/// one that does not read back must never be stored.
+fn check_sources(old: &StoredState<'_>, wanted: &WantedState) -> Result<(), DefinitionError> {
     let tables = wanted.records.iter().map(|(name, (_, it))| SqlFile { name, content: &it.source });
     let shared = SqlFile { name: "_sql", content: &wanted.definitions.source };
     let mut sources: Vec<_> = tables.chain([shared]).collect();
@@ -304,6 +317,9 @@ fn check_round_trip(old: &StoredState<'_>, wanted: &WantedState) -> Result<(), D
         > SOURCES_BYTES_MAX
     {
         return Err(exceed("sources_bytes_max", SOURCES_BYTES_MAX).into());
+    }
+    if !old.stored.is_below_level_10 {
+        return Ok(());
     }
     let is_stored =
         |name: &str, source: &str| old.find_record(name).is_some_and(|it| it.source == source);

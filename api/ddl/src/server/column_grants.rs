@@ -8,7 +8,7 @@ use crate::TableGrant;
 
 /// The columns on which each role has each operation. No set is empty.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct ColumnGrants(BTreeMap<(String, &'static str), BTreeSet<String>>);
+pub(super) struct ColumnGrants(pub(super) BTreeMap<(String, &'static str), BTreeSet<String>>);
 
 impl ColumnGrants {
     pub(super) fn list_grantees(&self) -> impl Iterator<Item = &str> {

@@ -5,7 +5,9 @@ use aerodb_sql::{SqlError, SqlResult, sqlstate};
 
 use super::constraints::CONSTRAINTS_MAX;
 use super::cursor::{StatementCursor, exceed};
-use super::model::{ModelCheck, ModelDomain, ObjectKey, choose_name, describe_key};
+use super::model::{
+    ModelCheck, ModelDomain, ObjectKey, ObjectName, PartKind, choose_name, describe_key,
+};
 use super::reader::DefinitionReader;
 use super::tables::{COLUMN_OPTIONS, read_row_expression};
 use super::types::report_missing_type;
@@ -89,6 +91,13 @@ impl DefinitionReader {
             let position = domain.find_check(&key, &cursor.read_name()?)?;
             cursor.expect("to")?;
             let name = domain.read_unused_name(cursor, &key)?;
+            let object = ObjectName::Type(key.clone());
+            self.model.rename_part(
+                &object,
+                PartKind::Constraint,
+                &domain.checks[position].name,
+                &name,
+            );
             domain.checks[position].name = name;
         } else if cursor.eat("validate constraint") {
             domain.find_check(&key, &cursor.read_name()?)?;

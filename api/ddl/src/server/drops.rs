@@ -260,6 +260,7 @@ impl DefinitionReader {
     ) -> SqlResult<Vec<String>> {
         self.spend_search()?;
         let dependents = self.remove_references(key, |it| it.referred.iter().any(|it| it == name));
+        self.model.forget_column(key, name);
         let table = self.edit_table(key, USE_COLLECTION_API)?;
         table.columns.retain(|column| column.name != name);
         table.column_grants.rename_column(name, None);

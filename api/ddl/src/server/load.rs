@@ -1,7 +1,11 @@
-//! Reads scripts whose order means nothing: stored definitions and project files.
+//! Loads stored definitions, and reads scripts whose order means nothing: project files, and the
+//! `source` of records from below feature level 10.
 
+use aerodb_proto::SqlTableSchema;
+
+use super::codec::{decode_identities, decode_shared, decode_table};
 use super::cursor::refuse;
-use super::model::{DefinitionModel, name_collection};
+use super::model::{DefinitionModel, ObjectKey, name_collection};
 use super::reader::DefinitionReader;
 use super::records::holds_decimals;
 use super::render::render_table_head;
@@ -117,19 +121,24 @@ fn rank_statement(statement: &ScriptStatement<'_>) -> usize {
         ("CREATE" | "DROP", "FUNCTION" | "PROCEDURE" | "VIEW") => 8,
         ("CREATE" | "DROP", "PUBLICATION") => 9,
         ("GRANT" | "REVOKE", _) if is_schema_wide(statement) => 9,
+        ("COMMENT", _) => 11,
         _ => 10,
     }
 }
 
-/// Whether SQL created the collection. A copy under another name keeps a `source` that describes
-/// the original, and counts as a native collection.
+/// The table that SQL has created in `collection`. A copy under another name can have a `source`
+/// that describes the original, and counts as a native collection.
+pub(super) fn find_table_key(collection: &str, record: &SqlTableSchema) -> Option<ObjectKey> {
+    let schema = if record.schema.is_empty() { "public" } else { &record.schema };
+    let name = if record.name.is_empty() { collection } else { &record.name };
+    let key = (schema.to_owned(), name.to_owned());
+    let is_declared =
+        record.declaration.is_some() || record.source.contains(&render_table_head(&key));
+    (is_declared && name_collection(&key) == collection).then_some(key)
+}
+
 fn is_sql_table(collection: &StoredCollection) -> bool {
-    collection.table.as_ref().is_some_and(|table| {
-        let schema = if table.schema.is_empty() { "public" } else { &table.schema };
-        let name = if table.name.is_empty() { &collection.name } else { &table.name };
-        let key = (schema.to_owned(), name.clone());
-        name_collection(&key) == collection.name && table.source.contains(&render_table_head(&key))
-    })
+    collection.table.as_ref().is_some_and(|it| find_table_key(&collection.name, it).is_some())
 }
 
 /// The model of a project that has only the native collections of `stored`.
@@ -139,43 +148,81 @@ pub(super) fn load_native(stored: &StoredCatalog) -> DefinitionModel {
     DefinitionModel { native_collections, ..DefinitionModel::new() }
 }
 
+/// Decodes the typed records, and imports the definitions that have none.
 pub(super) fn load_stored(stored: &StoredCatalog) -> Result<DefinitionModel, DefinitionError> {
-    let mut model = load_native(stored);
-    let mut files = vec![SqlFile { name: "_sql", content: &stored.definitions.source }];
-    for collection in &stored.collections {
-        let Some(table) = &collection.table else { continue };
-        if is_sql_table(collection) {
-            files.push(SqlFile { name: &collection.name, content: &table.source });
-        } else if !table.columns.is_empty() {
-            continue;
+    let definitions = &stored.definitions;
+    let mut model = match &definitions.declaration {
+        Some(declaration) => decode_shared(definitions, declaration)?,
+        None => DefinitionModel::new(),
+    };
+    let mut tables = Vec::new();
+    for StoredCollection { name, table, has_integer_ids } in &stored.collections {
+        let found = table.as_ref().and_then(|it| Some((find_table_key(name, it)?, it)));
+        if found.is_none() {
+            model.native_collections.insert(name.clone(), *has_integer_ids);
         }
-        let triggers = table.triggers.iter().filter(|source| !is_generated(source));
-        model.triggers.insert(collection.name.clone(), triggers.cloned().collect());
+        if let Some(record) = table
+            && (found.is_some() || record.columns.is_empty())
+        {
+            let triggers = record.triggers.iter().filter(|source| !is_generated(source));
+            model.triggers.insert(name.clone(), triggers.cloned().collect());
+        }
+        tables.extend(found);
     }
+    let untyped: Vec<_> = tables.iter().filter(|(_, it)| it.declaration.is_none()).collect();
+    if !untyped.is_empty() || (definitions.declaration.is_none() && !definitions.source.is_empty())
+    {
+        let imported = import_sources(stored, &untyped)?;
+        if definitions.declaration.is_none() {
+            model = DefinitionModel { triggers: model.triggers, ..imported };
+        } else {
+            model.tables = imported.tables;
+            model.sequences.extend(imported.sequences);
+        }
+    }
+    add_routines(&mut model, stored);
+    decode_identities(&mut model.identities, &definitions.identities)?;
+    for (key, record) in tables {
+        if let Some(declaration) = &record.declaration {
+            decode_table(&mut model, key, declaration)?;
+        }
+        decode_identities(&mut model.identities, &record.identities)?;
+    }
+    Ok(model)
+}
+
+/// Every feature level stores these in the same form.
+fn add_routines(model: &mut DefinitionModel, stored: &StoredCatalog) {
     let views = stored.definitions.views.iter();
     model.views = views.map(|it| ((it.schema.clone(), it.name.clone()), it.clone())).collect();
     model.functions.clone_from(&stored.definitions.functions);
     model.functions.retain(|function| !is_generated(&function.source));
     model.service_triggers.clone_from(&stored.definitions.service_triggers);
     model.event_triggers.clone_from(&stored.definitions.event_triggers);
-    let mut model = read_sources(model, &files)?;
-    for table in model.tables.values_mut() {
-        table.is_new = false;
-    }
-    mark_inexact_columns(&mut model, stored);
-    Ok(model)
 }
 
-/// Keeps the stored form of the numbers in existing columns.
-pub(super) fn mark_inexact_columns(model: &mut DefinitionModel, stored: &StoredCatalog) {
-    for (key, table) in &mut model.tables {
-        let name = name_collection(key);
-        let record = stored.collections.iter().find(|it| it.name == name);
-        let columns =
-            record.and_then(|it| it.table.as_ref()).into_iter().flat_map(|it| &it.columns);
-        let inexact = columns.filter(|it| !it.is_exact && holds_decimals(&it.sql_type));
-        table.inexact_columns = inexact.map(|it| it.name.clone()).collect();
+/// Reads the shared definitions and `tables` from their `source`.
+fn import_sources(
+    stored: &StoredCatalog,
+    tables: &[&(ObjectKey, &SqlTableSchema)],
+) -> Result<DefinitionModel, DefinitionError> {
+    let names: Vec<_> = tables.iter().map(|(key, _)| name_collection(key)).collect();
+    let mut files = vec![SqlFile { name: "_sql", content: &stored.definitions.source }];
+    files.extend(
+        names.iter().zip(tables).map(|(name, (_, it))| SqlFile { name, content: &it.source }),
+    );
+    let mut model = load_native(stored);
+    add_routines(&mut model, stored);
+    let mut model = read_sources(model, &files)?;
+    for (key, record) in tables {
+        let Some(table) = model.tables.get_mut(key) else { continue };
+        table.is_new = false;
+        // `source` does not show which columns round their numbers.
+        let inexact =
+            record.columns.iter().filter(|it| !it.is_exact && holds_decimals(&it.sql_type));
+        table.inexact_columns = inexact.map(|column| column.name.clone()).collect();
     }
+    Ok(model)
 }
 
 /// Applies rendered `source` fields to `model`.

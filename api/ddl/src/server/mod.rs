@@ -1,6 +1,6 @@
 //! Plans the server's DDL: from the stored definitions and new statements to the wanted state.
 //!
-//! The stored `source` of each table is read into a model, the statements change the model, and
+//! The stored records are decoded into a model, the statements change the model, and
 //! the translation maps it to collections before and after. Nothing is skipped or approximated:
 //! what has no exact native form is an error.
 
@@ -10,8 +10,10 @@ mod auth_grants;
 mod blocks;
 mod catalog_views;
 mod changes;
+mod codec;
 mod column_edits;
 mod column_grants;
+mod comments;
 mod composite_types;
 mod constraints;
 mod cursor;
@@ -33,6 +35,7 @@ mod materialized_views;
 mod migration;
 mod model;
 mod owner_roles;
+mod ownership;
 mod partition_bounds;
 mod partitions;
 mod policies;
@@ -69,15 +72,15 @@ mod translate;
 mod trigger_events;
 mod triggers;
 mod type_changes;
+mod typed_records;
 mod types;
+mod upgrade;
 mod vacuum;
 mod validate;
 mod views;
 
-use std::collections::BTreeMap;
-
 use aerodb_proto::{ChangeColumns, SqlDefinitions, SqlNotice, SqlTableSchema};
-use aerodb_sql::{SqlError, SqlResult, contain_panics};
+use aerodb_sql::{SqlError, contain_panics};
 use serde_json::Value;
 
 pub use adoption::{
@@ -85,10 +88,10 @@ pub use adoption::{
     read_source,
 };
 pub use blocks::{BlockContext, RowSampler};
+pub use codec::{decode_translation, encode_translation};
 pub use export::{
-    DumpPlan, DumpedSequence, DumpedTable, IndexOutline, NativeRestriction, SchemaDiff,
-    TableOutline, TableRelationship, diff_catalogs, list_relationships, outline_tables, plan_dump,
-    render_attempt,
+    DeclaredTable, DumpPlan, DumpedSequence, DumpedTable, NativeRestriction, SchemaDiff,
+    TableRelationship, diff_catalogs, list_relationships, plan_dump, render_attempt,
 };
 pub use export::{NativePredicate, SchemaAdvisor, SchemaFinding, ViewExposure, describe_remainder};
 pub use exposure::CatalogExposure;
@@ -105,6 +108,10 @@ pub use stored_state::PlannerCache;
 pub use table_changes::CollectionOrigins;
 pub use test_script::{
     TestAction, TestInclude, TestLibrary, TestStatement, find_test_includes, read_test_script,
+};
+pub use upgrade::{
+    CatalogUpgrade, InferredOwners, NewTranslation, are_definitions_outdated, infer_policy_owners,
+    is_table_outdated, plan_upgrade, read_translations,
 };
 pub use vacuum::{FullVacuum, read_full_vacuum};
 
@@ -259,7 +266,8 @@ pub fn plan_earlier_files(
         reader.earlier = Some(old.derivation.clone());
         load::apply_files(&mut reader, &statements)
             .and_then(|_| {
-                load::mark_inexact_columns(&mut reader.model, stored);
+                reader.model.inherit_stored(&old.model, origins);
+                ownership::accept_kept_policies(&old, &mut reader.model);
                 plan_changes(&old, reader, Some(origins))
             })
             .map(|mut plan| {
@@ -297,19 +305,6 @@ pub fn apply_plan(stored: &StoredCatalog, plan: &DefinitionPlan) -> StoredCatalo
     }
     let definitions = plan.definitions.as_ref().unwrap_or(&stored.definitions).clone();
     StoredCatalog { definitions, collections, cache: stored.cache.clone(), ..*stored }
-}
-
-/// The native form of each table that SQL created, by collection. The entry `_objects` has the
-/// policies of files.
-pub fn translate_stored(stored: &StoredCatalog) -> SqlResult<BTreeMap<String, CollectionPlan>> {
-    run_guarded(|| {
-        let old = StoredState::load(stored)?;
-        let plan = translate::translate_model(&old.model, &old.compiled);
-        let (name, policies) = ("_objects".to_owned(), plan.file_policies);
-        let objects = CollectionPlan { name, policies, ..CollectionPlan::default() };
-        Ok(plan.collections.into_iter().chain([objects]).map(|it| (it.name.clone(), it)).collect())
-    })
-    .map_err(|failure| failure.error)
 }
 
 fn apply_statements<'s>(

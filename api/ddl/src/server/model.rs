@@ -1,6 +1,7 @@
 //! The definitions that DDL statements change. Functions and triggers are kept as their source.
 
 mod identities;
+mod identity_changes;
 mod objects;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,7 +11,9 @@ use aerodb_proto::{
 };
 use aerodb_sql::{SqlError, SqlResult};
 
-pub(super) use identities::{CatalogIdentities, ObjectName, ObjectPart, PartKind};
+pub(super) use identities::{
+    CatalogIdentities, ObjectIdentity, ObjectName, ObjectPart, PartIdentity, PartKind,
+};
 
 use crate::definitions::names::{EXTENSIONS_SCHEMA, free_name, is_app_schema};
 use crate::definitions::tokens::tokenize;

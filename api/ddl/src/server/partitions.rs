@@ -35,14 +35,14 @@ const INERT_ACTIONS: [&str; 6] = [
 /// How a table is partitioned.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct TablePartitioning {
-    method: &'static str,
+    pub(super) method: &'static str,
     /// The source of the columns or expressions.
     pub(super) key: String,
     pub(super) bounds: BTreeMap<ObjectKey, PartitionBound>,
     /// The columns that the current statements make unique in a partition.
-    unique_keys: Vec<Vec<String>>,
+    pub(super) unique_keys: Vec<Vec<String>>,
     /// The current statements drop a partition.
-    has_dropped: bool,
+    pub(super) has_dropped: bool,
 }
 
 impl TablePartitioning {

@@ -4,7 +4,7 @@ use aerodb_sql::{ErrorKind, SqlError, SqlResult, SqlStatement};
 
 use super::cursor::{StatementCursor, exceed};
 use super::grants::read_roles;
-use super::model::{ObjectKey, describe_key, format_origin, is_key};
+use super::model::{ObjectKey, ObjectName, PartKind, describe_key, format_origin, is_key};
 use super::queues::QUEUE_EXTENSION;
 use super::reader::DefinitionReader;
 use crate::PolicyStatement;
@@ -78,7 +78,8 @@ impl DefinitionReader {
         }
         let name = cursor.read_name()?;
         require_free_name(policies, &name, &key)?;
-        policies[at].name = name;
+        let former = std::mem::replace(&mut policies[at].name, name.clone());
+        self.model.rename_part(&ObjectName::Relation(key), PartKind::Policy, &former, &name);
         Ok(())
     }
 

@@ -17,10 +17,10 @@ pub(super) const PUBLISHED_OPERATIONS: [&str; 3] = ["insert", "update", "delete"
 /// The publication, without the single tables that it names.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct RealtimePublication {
-    has_all_tables: bool,
-    schemas: BTreeSet<String>,
+    pub(super) has_all_tables: bool,
+    pub(super) schemas: BTreeSet<String>,
     /// The operations that its option `publish` omits.
-    withheld: Vec<&'static str>,
+    pub(super) withheld: Vec<&'static str>,
 }
 
 impl RealtimePublication {

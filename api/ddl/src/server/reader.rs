@@ -183,9 +183,15 @@ impl DefinitionReader {
         ];
         match cursor.eat_any(&verbs) {
             Some("create") => self.create_object(cursor)?,
-            Some("alter") => self.alter_object(cursor)?,
-            Some("drop") => self.drop_objects(cursor)?,
-            Some("comment on") => self.accept_comment(cursor)?,
+            Some("alter") => {
+                self.alter_object(cursor)?;
+                self.model.forget_dropped(None);
+            }
+            Some("drop") => {
+                self.drop_objects(cursor)?;
+                self.forget_dropped_comments()?;
+            }
+            Some("comment on") => self.set_comment(cursor)?,
             Some("reindex") => self.reindex(cursor)?,
             Some("vacuum") if super::read_full_vacuum(text)?.is_some() => {
                 let message = "VACUUM FULL has no effect in a migration or block; run it by itself";
@@ -387,22 +393,6 @@ impl DefinitionReader {
         if is_tuning_setting(&name) && !name.ends_with("timeout") && !name.ends_with("messages") {
             self.notify("notice", format!("the setting {name} has no effect"));
         }
-    }
-
-    /// Comments are not stored.
-    fn accept_comment(&self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
-        if cursor.eat("table") {
-            let key = cursor.read_key()?;
-            if !self.has_table(&key) && is_app_schema(&key.0) {
-                return Err(report_missing_relation(&key));
-            }
-        }
-        if !cursor.is_at("is") {
-            cursor.take_until(&["is"]);
-        }
-        cursor.expect("is")?;
-        cursor.take_until(&[]);
-        Ok(())
     }
 
     fn accept_extension(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {

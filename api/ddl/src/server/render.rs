@@ -1,9 +1,14 @@
 //! Renders definitions as canonical SQL, which reads back to the same definitions.
 
+mod comments;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use aerodb_proto::{SqlDefinitions, SqlTableSchema, SqlViewSource};
 pub(super) use aerodb_sql::names::{quote_always, quote_key, quote_name, quote_string};
+
+use comments::render_stored_comments;
+pub(super) use comments::{RoutineHead, render_comment, render_comment_target};
 
 use super::index_forms::FORM_CLASSES;
 use super::model::{
@@ -40,7 +45,8 @@ pub(super) fn render_next_value(sequence: &ObjectKey) -> String {
 /// The project file of a table, or of a native collection's triggers.
 pub fn render_table_file(table: &SqlTableSchema) -> String {
     let triggers: Vec<_> = table.triggers.iter().filter(|it| !is_generated(it)).cloned().collect();
-    table.source.clone() + &join_statements(&triggers)
+    let comments = render_stored_comments(&table.identities);
+    table.source.clone() + &join_statements(&triggers) + &join_statements(&comments)
 }
 
 /// The project file of the definitions that belong to no collection.
@@ -66,6 +72,7 @@ pub fn render_definitions_file(definitions: &SqlDefinitions) -> String {
     sections.extend(
         definitions.event_triggers.iter().map(|it| join_statements(&render_event_trigger(it))),
     );
+    sections.push(join_statements(&render_stored_comments(&definitions.identities)));
     sections.retain(|section| !section.is_empty());
     sections.join("\n")
 }
@@ -268,15 +275,20 @@ pub(super) fn render_check(check: &ModelCheck) -> String {
     format!("constraint {} check ({}){validity}", quote_name(&check.name), check.expression)
 }
 
+/// Whether the operator class decides the native form of the key.
+pub(super) fn has_meaningful_class(key: &IndexKey) -> bool {
+    let class = key.operator_class.as_str();
+    FORM_CLASSES.contains(&class) || (class.starts_with("vector_") && !key.is_expression)
+}
+
 fn render_keys(keys: &[IndexKey]) -> String {
     let render = |key: &IndexKey| {
         let order = if key.is_descending { " desc" } else { "" };
         let mut sql =
             if key.is_expression { format!("({})", key.source) } else { quote_name(&key.source) };
         sql.extend(key.is_collated.then_some(" collate \"default\""));
-        let class = key.operator_class.as_str();
-        if FORM_CLASSES.contains(&class) || (class.starts_with("vector_") && !key.is_expression) {
-            sql += &format!(" {}", quote_name(class));
+        if has_meaningful_class(key) {
+            sql += &format!(" {}", quote_name(&key.operator_class));
         }
         sql + order
     };

@@ -238,7 +238,7 @@ impl DefinitionReader {
     }
 
     /// The function that a signature selects, as it would for `DROP`.
-    fn select_function(&mut self, signature: &str) -> SqlResult<Arc<SqlFunction>> {
+    pub(super) fn select_function(&mut self, signature: &str) -> SqlResult<Arc<SqlFunction>> {
         let statement = SqlStatement::parse(&format!("drop function {signature}"))?;
         let selected = self.compile()?.catalog().list_dropped_functions(&statement)?.pop();
         selected.ok_or_else(|| {
@@ -250,7 +250,7 @@ impl DefinitionReader {
     }
 }
 
-fn read_signature<'t>(cursor: &mut StatementCursor<'t>) -> SqlResult<&'t str> {
+pub(super) fn read_signature<'t>(cursor: &mut StatementCursor<'t>) -> SqlResult<&'t str> {
     let start = *cursor;
     cursor.read_key()?;
     if cursor.is_at("(") {

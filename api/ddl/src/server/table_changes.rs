@@ -38,6 +38,8 @@ pub(super) struct TableComparison<'c> {
     pub(super) model: &'c DefinitionModel,
     pub(super) compiled: &'c SqlSchema,
     pub(super) origins: &'c CollectionOrigins,
+    /// The stored translations, by collection.
+    pub(super) recorded: &'c BTreeMap<String, CollectionPlan>,
     /// Why a table with a new constraint must be empty.
     pub(super) unverified: &'c BTreeMap<ObjectKey, String>,
     /// The wanted definitions come from statements, and not from files.
@@ -66,7 +68,9 @@ impl<'c> TableComparison<'c> {
 
     /// The native form of the stored collection `name`, with the new names of what it references.
     fn describe_stored(self, name: &str) -> Option<CollectionPlan> {
-        let mut plan = remove_notes(self.old.plan.collections.iter().find(|it| it.name == name)?);
+        let derived = self.old.plan.collections.iter().find(|it| it.name == name)?;
+        let mut plan = remove_notes(self.recorded.get(name).unwrap_or(derived));
+        plan.source.clone_from(&derived.source);
         for target in plan.references.iter_mut().filter_map(|it| it.get_mut("collection")) {
             if let Some(new) = target.as_str().and_then(|name| self.find_new_name(name)) {
                 *target = new.as_str().into();

@@ -7,7 +7,7 @@ use aerodb_sql::names::{CatalogObject, ObjectRename};
 use aerodb_sql::{SqlError, SqlResult};
 
 use super::cursor::{StatementCursor, refuse};
-use super::model::{ModelColumn, ModelTable, ObjectKey, ValueSource, name_collection};
+use super::model::{ModelColumn, ModelTable, ObjectKey, ObjectName, ValueSource, name_collection};
 use super::reader::{
     DefinitionReader, read_owner, report_duplicate_relation, report_missing_relation,
 };
@@ -118,6 +118,8 @@ impl DefinitionReader {
                 }
             }
         }
+        self.model
+            .move_identity(&ObjectName::Relation(from.clone()), ObjectName::Relation(to.clone()));
         let sequence = self.model.sequences.remove(from);
         self.model.sequences.extend(sequence.map(|it| (to, it)));
         Ok(())
@@ -150,13 +152,16 @@ impl DefinitionReader {
             return Err(report_duplicate_relation(&to));
         }
         let mut tables = self.model.tables.iter_mut();
-        let Some((_, table)) = tables.find(|(at, it)| at.0 == key.0 && it.has_index(&key.1)) else {
+        let Some((parent, table)) = tables.find(|(at, it)| at.0 == key.0 && it.has_index(&key.1))
+        else {
             return Err(SqlError::new("42809", format!("\"{}\" is not an index", key.1)));
         };
         let names = table.indexes.iter_mut().map(|index| &mut index.name);
         let names = names.chain([&mut table.primary_key_name]);
         names.filter(|name| **name == key.1).for_each(|name| name.clone_from(&to.1));
         (table.origin, self.is_stale) = (self.origin, true);
+        let parent = parent.clone();
+        self.model.rename_key_parts(&parent, &key.1, &to.1);
         Ok(())
     }
 
@@ -185,6 +190,7 @@ impl DefinitionReader {
             .chain(table.foreign_keys.iter_mut().map(|key| &mut key.name))
             .chain([&mut table.primary_key_name]);
         names.filter(|name| **name == from).for_each(|name| name.clone_from(&to));
+        self.model.rename_key_parts(key, &from, &to);
         self.is_stale = true;
         Ok(())
     }

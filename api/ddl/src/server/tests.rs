@@ -1,5 +1,6 @@
 //! Plans scripts against a catalog in memory.
 
+use aerodb_sql::SqlResult;
 use serde_json::json;
 
 use super::*;
@@ -18,6 +19,7 @@ mod populated;
 mod sequences;
 mod service_triggers;
 mod settings;
+mod stored_records;
 mod views;
 
 const NOTES: &str = "
@@ -75,6 +77,7 @@ fn apply(stored: &mut StoredCatalog, script: &str) -> DefinitionPlan {
     if let Some(definitions) = &plan.definitions {
         stored.definitions = definitions.clone();
     }
+    stored_records::check_round_trip(stored);
     plan
 }
 
@@ -98,6 +101,7 @@ fn list_policies(plan: &DefinitionPlan, name: &str) -> String {
 fn a_stored_column_becomes_exact_only_when_its_type_is_altered() {
     let mut stored = StoredCatalog::default();
     apply(&mut stored, "create table t (a numeric)");
+    let mut stored = stored_records::remove_typed_records(&stored);
     stored.collections[0].table.as_mut().unwrap().columns[0].is_exact = false;
     for (change, expected) in
         [("add b numeric", [false, true]), ("alter a type numeric", [true, true])]

@@ -6,7 +6,7 @@ use aerodb_sql::names::apply_edits;
 use aerodb_sql::{SqlError, SqlResult, SqlStatement};
 
 use super::cursor::{StatementCursor, refuse};
-use super::model::{ObjectKey, is_key, name_collection};
+use super::model::{ObjectKey, ObjectName, PartKind, is_key, name_collection};
 use super::reader::{DefinitionReader, report_missing_relation};
 use super::render::quote_name;
 use super::rules::RULE_PREFIX;
@@ -206,7 +206,11 @@ impl DefinitionReader {
             let edits = if parts.name == from { vec![edit] } else { Vec::new() };
             Ok(Some(apply_edits(source, edits)))
         })?;
-        if is_found { Ok(()) } else { Err(report_missing_trigger(&from, &key)) }
+        if !is_found {
+            return Err(report_missing_trigger(&from, &key));
+        }
+        self.model.rename_part(&ObjectName::Relation(key), PartKind::Trigger, &from, &to);
+        Ok(())
     }
 
     pub(super) fn remove_view_triggers(&mut self, view: &ObjectKey) -> SqlResult<()> {

@@ -35,6 +35,7 @@ use serde::{Deserialize, Serialize};
 pub use sql::restore::SqlBackupScripts;
 pub(super) use sql::snapshot_tables::plan_restored_tables;
 pub(super) use sql::stored::read_catalog;
+pub(crate) use sql::upgrade::start_sql_upgrades;
 use sql_literals::redact_indexes;
 use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;

@@ -445,30 +445,6 @@ fn free_name(name: &str, bodies: &[Value]) -> String {
     free
 }
 
-/// Whether a translation of the table with this `source` can have a native policy called `name`,
-/// whatever the functions and roles were at the time.
-pub fn is_translated_policy(source: &str, name: &str) -> bool {
-    let numbered = name.rsplit_once(' ').filter(|(_, number)| number.parse::<u16>().is_ok());
-    // A long name is cut before its number, by up to one character more than needed.
-    let may_be_cut = name.len() + 4 >= NAME_BYTES_MAX;
-    let is_named = |written: &str| {
-        let own = free_name(written, &[]);
-        own == name
-            || numbered
-                .is_some_and(|(base, _)| own == base || (may_be_cut && own.starts_with(base)))
-    };
-    let tokens = crate::definitions::tokens::tokenize(source);
-    let heads = tokens.windows(3).filter(|it| it[0].is("create") && it[1].is("policy"));
-    let fixed = [
-        READABLE_POLICY,
-        aerodb_engine::policy::UNEXPOSED_POLICY,
-        aerodb_engine::field_access::HIDDEN_KEY_POLICY,
-    ];
-    heads.filter_map(|it| it[2].name()).chain(fixed).any(is_named)
-        || name.starts_with("granted ")
-        || name.starts_with("columns to ")
-}
-
 /// The note about a policy without a counterpart, with what that means for those whom it is for.
 fn lost(policy: &PolicyStatement, refusal: &Refusal, roles: &[String]) -> PlanNote {
     let callers = roles.iter().map(|role| describe_callers(role));

@@ -15,8 +15,9 @@ use crate::server::lenient::{ObjectKind, SkippedPart, StatementAction};
 use crate::server::model::{ObjectKey, is_key, mentions, name_collection};
 use crate::server::render::{quote_key, quote_name};
 use crate::server::service_policies::render_channel_function;
+use crate::server::stored_state::StoredState;
 use crate::server::{
-    DefinitionPlan, StoredCatalog, StoredCollection, list_write_targets, translate_stored,
+    DefinitionPlan, StoredCatalog, StoredCollection, list_write_targets, run_guarded,
 };
 use crate::{
     CollectionPlan, DatabaseSchema, NoteKind, PlanNote, ProjectPlan, TableSchema, TriggerAction,
@@ -125,7 +126,9 @@ impl AdoptionPlanner<'_> {
             has_integer_ids:
                 change.after.as_ref().is_some_and(|it| it.definition.contains_key("ids")),
         }));
-        let (mut translated, mut plan) = (translate_stored(&catalog)?, base.clone());
+        let installed =
+            run_guarded(|| StoredState::load(&catalog)).map_err(|failure| failure.error)?;
+        let mut plan = base.clone();
         for collection in &mut plan.collections {
             let name = collection.name.clone();
             let Some((table, _)) = self.tables.iter().find(|(_, known)| *known == name) else {
@@ -141,7 +144,8 @@ impl AdoptionPlanner<'_> {
             collection.policies.clone_from(&wanted.policies);
             let appended =
                 collection.notes.split_off(native.notes.len().min(collection.notes.len()));
-            let notes = translated.remove(&name).map(|it| it.notes).unwrap_or_default().into_iter();
+            let translated = installed.plan.collections.iter().find(|it| it.name == name);
+            let notes = translated.into_iter().flat_map(|it| it.notes.clone());
             let notes = notes.filter(|note| is_difference(&self.source.schema, table, note));
             let notes = notes.map(|note| {
                 let kind = if closes_access(&note) { NoteKind::Missing } else { note.kind };

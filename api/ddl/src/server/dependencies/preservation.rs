@@ -86,6 +86,7 @@ impl DefinitionReader {
             }
         }
         update(self)?;
+        self.model.rename_identity(rename);
         self.is_stale = true;
         self.revalidates_all = true;
         self.restore_meaning(preserved, Some(rename), &format!("renaming {}", rename.from))

@@ -9,6 +9,7 @@ use super::super::model::{DefinitionModel, ObjectKey, describe_key};
 use super::super::render::{quote_key, quote_name, quote_string};
 use super::super::{StoredCatalog, apply_plan, classify_script, plan_statements};
 use super::column_diff::{ColumnDiff, diff_columns};
+use super::comments::{ReplacedParts, diff_comments};
 use super::objects::{ObjectKind, SchemaObject, list_objects};
 use super::routines::list_fixed_parts;
 use super::{compile_schema, join_statements, load_model};
@@ -37,6 +38,7 @@ struct CatalogPair<'m> {
     new: &'m DefinitionModel,
     /// The tables that both have.
     tables: BTreeMap<&'m ObjectKey, ColumnDiff>,
+    replaced: ReplacedParts,
     warnings: Vec<String>,
 }
 
@@ -51,14 +53,22 @@ pub fn diff_catalogs(from: &StoredCatalog, to: &StoredCatalog) -> SqlResult<Sche
     let tables = tables.filter_map(|(key, table)| {
         Some((key, diff_columns(new, key, table, new.tables.get(key)?)))
     });
-    let mut pair = CatalogPair { old, new, tables: tables.collect(), warnings: Vec::new() };
+    let mut pair = CatalogPair {
+        old,
+        new,
+        tables: tables.collect(),
+        replaced: ReplacedParts::new(),
+        warnings: Vec::new(),
+    };
     let extensions = new.extensions.difference(&old.extensions);
     statements.extend(
         extensions.map(|name| format!("create extension if not exists {}", quote_name(name))),
     );
     let old_objects = list_objects(old, compile_schema(from)?.catalog())?;
-    let new_objects = list_objects(new, compile_schema(to)?.catalog())?;
+    let compiled = compile_schema(to)?;
+    let new_objects = list_objects(new, compiled.catalog())?;
     statements.extend(pair.list_statements(&old_objects, &new_objects));
+    statements.extend(diff_comments(old, new, compiled.catalog(), &pair.replaced)?);
     if statements.iter().any(|statement| statement.starts_with("create or replace")) {
         statements.insert(0, "set check_function_bodies = off".to_owned());
     }
@@ -139,7 +149,24 @@ impl CatalogPair<'_> {
             format!("{what} is dropped with its data; if it was renamed, use RENAME instead")
         }));
         self.warn_about_values();
+        self.note_replaced(&dropped);
         statements
+    }
+
+    fn note_replaced(&mut self, dropped: &[&SchemaObject]) {
+        for object in dropped {
+            if object.kind <= ObjectKind::View {
+                self.replaced.insert((object.key.clone(), None));
+            } else if !object.detail.is_empty() {
+                self.replaced.insert((object.key.clone(), Some(object.detail.clone())));
+            }
+        }
+        for (&key, table) in &self.tables {
+            self.replaced.extend(table.replaced.iter().map(|it| (key.clone(), Some(it.clone()))));
+            if table.changes_key {
+                self.replaced.insert((key.clone(), None));
+            }
+        }
     }
 
     /// A catalog does not record the statements that led to it, such as a `USING` clause.

@@ -14,6 +14,7 @@ use super::super::model::{DefinitionModel, ObjectKey, ValueSource, describe_key,
 use super::super::publications::PUBLICATION;
 use super::super::records::is_id_counter;
 use super::super::render::{quote_key, quote_name, quote_string};
+use super::comments::dump_comments;
 use super::needs::bind_definitions;
 use super::objects::{ObjectKind, SchemaObject, describe_policy, list_objects, list_policies};
 use super::platform::{self, render_attempt};
@@ -135,7 +136,7 @@ pub fn plan_dump(
     let guard = if script.contains("aerodb_guards.") { platform::GUARD_FUNCTIONS } else { "" };
     plan.before_rows =
         format!("{}\n{}{guard}\n{before}", platform::PLATFORM, join_statements(&setup));
-    plan.after_rows = after;
+    plan.after_rows = after + &join_statements(&dump_comments(&model, compiled.catalog())?);
     plan.omissions.extend(list_lost_settings(&model));
     Ok(plan)
 }

@@ -7,13 +7,14 @@
 
 mod advice;
 mod column_diff;
+mod comments;
+mod declarations;
 mod diff;
 mod dump;
 mod extensions;
 mod needs;
 mod objects;
 mod order;
-mod outlines;
 mod platform;
 mod privileges;
 mod queues;
@@ -26,9 +27,9 @@ use aerodb_engine::sql::SqlSchema;
 use aerodb_sql::{MATERIALIZED_SCHEMA, SqlResult};
 
 pub use advice::{NativePredicate, SchemaAdvisor, SchemaFinding, ViewExposure};
+pub use declarations::DeclaredTable;
 pub use diff::{SchemaDiff, diff_catalogs};
 pub use dump::{DumpPlan, DumpedSequence, DumpedTable, NativeRestriction, plan_dump};
-pub use outlines::{IndexOutline, TableOutline, outline_tables};
 pub use platform::render_attempt;
 pub use relationships::{TableRelationship, list_relationships};
 pub use remainder::describe_remainder;

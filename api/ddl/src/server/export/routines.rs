@@ -2,9 +2,8 @@
 
 use aerodb_sql::SqlResult;
 
-use super::super::cursor::StatementCursor;
-use super::super::model::{DefinitionModel, ObjectKey};
-use super::super::render::{quote_key, quote_name, render_event_trigger};
+use super::super::model::DefinitionModel;
+use super::super::render::{RoutineHead, quote_key, quote_name, render_event_trigger};
 use super::super::rules::RULE_PREFIX;
 use super::super::triggers::{PlainTrigger, read_plain_trigger};
 use super::objects::{ObjectKind, SchemaObject};
@@ -65,23 +64,10 @@ pub(super) fn add_routines(
 
 /// Also returns `function` or `procedure`.
 pub(super) fn describe_function(source: &str) -> SqlResult<(&'static str, SchemaObject)> {
-    let tokens = tokenize(source);
-    let mut cursor = StatementCursor::new(source, &tokens);
-    cursor.expect("create")?;
-    cursor.eat("or replace");
-    let word = cursor.eat_any(&["function", "procedure"]).unwrap_or("function");
-    let key: ObjectKey = cursor.read_key()?;
+    let RoutineHead { keyword: word, key, signature, parameters_offset } =
+        RoutineHead::read(source)?;
     let name = quote_key(&key);
-    let create = format!("create or replace {word} {name}{}", &source[cursor.offset()..]);
-    // `GRANT` and `DROP` take the parameters without their defaults.
-    let parameters = cursor.read_group(|cursor| {
-        let parameter = cursor.take_until(&[",", "default", "="]);
-        if cursor.eat_any(&["default", "="]).is_some() {
-            cursor.take_until(&[","]);
-        }
-        Ok(parameter)
-    })?;
-    let signature = format!("{name}({})", parameters.join(", "));
+    let create = format!("create or replace {word} {name}{}", &source[parameters_offset..]);
     let drop = format!("drop {word} {signature}");
     Ok((word, SchemaObject::new((ObjectKind::Function, &key, &signature), create, drop)))
 }

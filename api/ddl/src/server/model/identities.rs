@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 pub(in crate::server) use aerodb_proto::SqlPartKind as PartKind;
 use aerodb_sql::names::{CatalogObject, InputType};
+use aerodb_sql::{SqlCatalog, SqlFunction};
 
 use super::ObjectKey;
 
@@ -33,6 +34,17 @@ pub(in crate::server) enum ObjectName {
         key: ObjectKey,
         inputs: Vec<InputType>,
     },
+}
+
+impl ObjectName {
+    pub(in crate::server) fn find_function<'c>(
+        &self,
+        catalog: &'c SqlCatalog,
+    ) -> Option<&'c Arc<SqlFunction>> {
+        let Self::Function { key, .. } = self else { return None };
+        let mut overloads = catalog.list_overloads(&key.0, &key.1).iter();
+        overloads.find(|overload| Self::from(catalog.identify_function(overload)) == *self)
+    }
 }
 
 /// A column or a label stands for the object that contains it.
@@ -78,6 +90,13 @@ pub(in crate::server) struct ObjectIdentity {
     pub(in crate::server) parts: BTreeMap<ObjectPart, PartIdentity>,
     /// The numbers of dropped columns are not used again.
     pub(in crate::server) last_column_number: u32,
+}
+
+impl ObjectIdentity {
+    pub(in crate::server) fn list_comments(&self) -> impl Iterator<Item = (&ObjectPart, &str)> {
+        let comments = self.parts.iter().map(|(part, identity)| (part, identity.comment.as_str()));
+        comments.filter(|(_, comment)| !comment.is_empty())
+    }
 }
 
 /// The identities of all objects. Copies of a model share those that do not change.

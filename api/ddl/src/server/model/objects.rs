@@ -20,6 +20,15 @@ impl DefinitionModel {
         let native = self.native_collections.keys();
         objects
             .extend(native.map(|name| ObjectName::Relation(("public".to_owned(), name.clone()))));
+        self.identify_objects(objects, catalog)
+    }
+
+    /// The model's identities, with IDs for all parts of `objects`.
+    pub(in crate::server) fn identify_objects(
+        &self,
+        objects: Vec<ObjectName>,
+        catalog: &SqlCatalog,
+    ) -> CatalogIdentities {
         let mut wanted = Vec::new();
         for object in objects {
             let parts = self.list_parts(&object, Some(catalog));

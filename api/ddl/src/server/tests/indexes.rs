@@ -13,7 +13,7 @@ const LEVEL_9_PATHS: [&str; 5] =
 
 /// The first field of each index that SQL owns.
 fn list_paths(stored: &StoredCatalog) -> Vec<Value> {
-    let tables = translate_stored(stored).unwrap();
+    let tables = read_translations(stored).unwrap();
     tables["people"].indexes.iter().map(|index| index["fields"][0]["path"].clone()).collect()
 }
 

@@ -49,7 +49,7 @@ fn integer_columns_keep_their_stored_form_when_keys_change() {
     assert!(!books.columns[1].stores_integer_id && books.columns[2].stores_integer_id);
     assert!(!books.foreign_keys[0].has_reference);
     assert_eq!(find_record(&stored, "authors").referenced_by, ["books"]);
-    let translated = translate_stored(&stored).unwrap();
+    let translated = read_translations(&stored).unwrap();
     assert!(translated["books"].references.is_empty());
     assert_eq!(translated["books"].indexes[0]["name"], "books_author_fkey_rows");
 

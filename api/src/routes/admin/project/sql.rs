@@ -15,10 +15,10 @@ use aerodb_proto::catalog_change::Change;
 use serde_json::{Value, json};
 
 use super::super::sql::changes::{OBJECTS, build_sql_change, check_empty, check_function_names};
-use super::super::sql::native;
 use super::super::sql::redaction::contains_word;
 use super::super::sql::secrets::{hide_secrets, resolve_secrets};
 use super::super::sql::stored::{self, DEFINITIONS_FILE, SqlScripts};
+use super::super::sql::{native, ownership};
 use super::differences::MemberChange;
 use super::plan::{COLLECTIONS, FileAction, FileChange, POLICIES, ProjectWarning, WantedProject};
 use aerodb_api_core::project::{ProjectFiles, ProjectSecrets};
@@ -40,7 +40,7 @@ pub(super) fn separate_definitions(
     view: &StateView,
 ) -> Result<(), Problem> {
     let catalog = stored::read_catalog(view);
-    for (name, table) in stored::translate_catalog(&catalog)? {
+    for (name, table) in ownership::list_owned(view, &catalog)? {
         if let Some(file) = files.get_mut(&format!("{COLLECTIONS}/{name}")) {
             *file = native::remove_table(file.take(), &table);
             file[MARKER] = true.into();
@@ -86,9 +86,10 @@ impl SqlPlanner<'_> {
     ) -> Result<SqlPush, InvalidFile> {
         let catalog = stored::read_catalog(self.view);
         let current = stored::render_scripts(&catalog);
-        let before = stored::translate_catalog(&catalog).map_err(in_directory)?;
+        let before = ownership::list_owned(self.view, &catalog).map_err(in_directory)?;
         let scripts = take_scripts(wanted, &current, secrets)?;
-        let (mut push, mut after) = (SqlPush::default(), before.clone());
+        let mut push = SqlPush::default();
+        let mut after = stored::read_translations(&catalog).map_err(in_directory)?;
         // A client that cannot read SQL files does not ask to delete them by omitting them.
         let deletes_all = self.project.deletes && self.project.has_sql && !current.is_empty();
         if scripts.is_empty() && !deletes_all {
@@ -107,7 +108,9 @@ impl SqlPlanner<'_> {
                 .map_err(in_directory)?;
             push.files = compare_scripts(&current, &stored::render_scripts(&planned));
             self.assess_risks(&planned, can_drop_functions, &mut push.files)?;
-            push.change = (!push.files.is_empty()).then(|| build_sql_change(self.view, &plan));
+            // A new translation must be recorded, even if no file changes.
+            let is_changed = !push.files.is_empty() || changes_translation(&plan);
+            push.change = is_changed.then(|| build_sql_change(self.view, &plan));
             let warnings = plan.notices.iter().filter(|notice| notice.level == "warning");
             push.warnings.extend(warnings.map(|notice| ProjectWarning {
                 file: SQL.to_owned(),
@@ -304,6 +307,17 @@ impl SqlPlanner<'_> {
         }
         Ok(())
     }
+}
+
+fn changes_translation(plan: &DefinitionPlan) -> bool {
+    let mut tables =
+        plan.collections.iter().filter_map(|it| it.before.as_ref().zip(it.after.as_ref()));
+    plan.file_policies_before != plan.file_policies_after
+        || tables.any(|(before, after)| {
+            before.policies != after.policies
+                || before.indexes != after.indexes
+                || before.references != after.references
+        })
 }
 
 fn has_no_policies(table: &CollectionPlan) -> bool {

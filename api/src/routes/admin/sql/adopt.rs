@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use aerodb_ddl::{
     DefinitionPlan, StoredCatalog, StoredCollection, classify_script, plan_statements,
-    translate_stored,
+    read_translations,
 };
 use aerodb_engine::StateView;
 use aerodb_raft::ReadConsistency;
@@ -100,7 +100,7 @@ impl SqlAdoption {
             empty.definitions.source = aerodb_ddl::POSTGRES_RULES_ON.to_owned();
         }
         let plan = self.plan_creation(empty)?;
-        let translated = translate_stored(catalog).map_err(|error| convert_error(&error))?;
+        let translated = read_translations(catalog).map_err(|error| convert_error(&error))?;
         if translated.get("_objects").is_some_and(|it| it.policies != plan.file_policies_after) {
             return Ok(false);
         }

@@ -18,6 +18,8 @@ use super::super::references;
 use super::builds::{StartedBuilds, list_unenforced};
 use super::columns::{RemappedTable, ReplacedNames};
 use super::errors::{OBJECT, sql_problem};
+pub(in crate::routes::admin) use super::ownership::OBJECTS;
+use super::ownership::list_owned_policies;
 use super::undo::DefinitionUndo;
 use super::{native, run_planner, stored};
 use aerodb_api_core::caller::Caller;
@@ -28,8 +30,6 @@ use aerodb_api_functions::FunctionsProject;
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_postgrest::QueriesProject;
 
-/// The collection whose policies `storage.objects` has.
-pub(in crate::routes::admin) const OBJECTS: &str = "_objects";
 /// How often definitions are planned while other requests change the catalog.
 pub(super) const ATTEMPTS_MAX: u32 = 20;
 /// The pause before the next attempt grows by this much, so that index builds can finish.
@@ -248,7 +248,8 @@ pub(super) fn list_changes(
     }
     if plan.file_policies_before != plan.file_policies_after {
         let live = super::super::policies::policies(view, OBJECTS)?;
-        let own = native::remove_policies(policies::file(&live)?, &plan.file_policies_before);
+        let owned = list_owned_policies(view, OBJECTS, &plan.file_policies_before)?;
+        let own = native::remove_policies(policies::file(&live)?, &owned);
         let wanted = policies::read(&native::add_policies(own, &plan.file_policies_after)?, state)?;
         changes.extend(policies::changes(OBJECTS, &live, &wanted)?);
     }
@@ -277,7 +278,10 @@ fn list_table_changes(
     let (own, own_policies) = match &remapped {
         Some(RemappedTable { before, live, .. }) => (
             native::remove_table(CollectionDefinition::of(live).file()?, before),
-            native::remove_policies(policies::file(&live.policies)?, &before.policies),
+            native::remove_policies(
+                policies::file(&live.policies)?,
+                &list_owned_policies(view, change.stored_name(), &before.policies)?,
+            ),
         ),
         None => (json!({}), json!([])),
     };

@@ -7,7 +7,7 @@ use aerodb_raft::ReadConsistency;
 use serde_json::{Value, json};
 
 use super::super::references::OnDelete;
-use super::changes::OBJECTS;
+use super::ownership::{self, OBJECTS};
 use super::{run_planner, stored};
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::state::ApiState;
@@ -90,8 +90,11 @@ async fn find_table(
     if name != OBJECTS && view.collection(name).is_none_or(|found| found.sql_table.is_none()) {
         return Ok(None);
     }
-    let translate = move || stored::translate_catalog(&stored::read_catalog(&view));
-    Ok(run_planner(state, caller, translate).await?.remove(name))
+    if let Some(recorded) = ownership::read_recorded(&view, name)? {
+        return Ok(Some(recorded));
+    }
+    let import = move || ownership::list_owned(&view, &stored::read_catalog(&view));
+    Ok(run_planner(state, caller, import).await?.remove(name))
 }
 
 fn refuse(what: &str, collection: &str, alternative: &str) -> Problem {

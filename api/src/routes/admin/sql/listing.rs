@@ -4,7 +4,7 @@ mod outlines;
 
 use std::sync::Arc;
 
-use aerodb_ddl::{TableRelationship, list_relationships, outline_tables};
+use aerodb_ddl::{DeclaredTable, TableRelationship, list_relationships};
 use aerodb_engine::StateView;
 use aerodb_engine::sql::SqlSchema;
 use aerodb_engine::sql::interpreter::{RowType, SqlFunction, SqlType};
@@ -270,10 +270,10 @@ fn list_definitions(view: &StateView, show: SourceFormatter) -> SqlDefinitionLis
             source: show(trigger.source()),
         })
     });
-    let (collections, mut outlines) =
-        (view.collections(), outline_tables(&read_catalog(view)).unwrap_or_default());
+    let collections = view.collections();
+    let declared = DeclaredTable::list(&read_catalog(view)).unwrap_or_default();
     let tables = collections.iter().filter_map(|found| {
-        let outline = outlines.remove(&found.name).map(|it| describe_outline(it, show));
+        let outline = declared.get(&found.name).map(|it| describe_outline(it, &declared, show));
         describe_table(found, outline, show)
     });
     let settings = schema.api_settings();

@@ -17,6 +17,7 @@ mod inspection;
 pub(super) mod listing;
 pub(super) mod migrations;
 pub(super) mod native;
+pub(super) mod ownership;
 pub(super) mod restore;
 mod script;
 pub(super) mod secrets;
@@ -24,6 +25,7 @@ pub(super) mod snapshot_tables;
 pub(super) mod stored;
 mod transaction;
 mod undo;
+pub(super) mod upgrade;
 mod vacuum;
 
 use std::sync::Arc;

@@ -44,25 +44,8 @@ pub(in crate::routes::admin) fn add_table(
 }
 
 /// Removes the policies that SQL defines from a policy file.
-pub(in crate::routes::admin) fn remove_policies(mut file: Value, defined: &[Value]) -> Value {
-    if let Some(entries) = file.as_array_mut() {
-        entries.retain(|entry| !defined.iter().any(|policy| is_former_part(entry, policy)));
-    }
+pub(in crate::routes::admin) fn remove_policies(file: Value, defined: &[Value]) -> Value {
     remove_entries(file, defined, "name")
-}
-
-/// An earlier release may have translated a policy into one filter for each role, named `p` and
-/// `p 2`, where this one has a single predicate `p`. The second must not keep granting access.
-fn is_former_part(entry: &Value, policy: &Value) -> bool {
-    let numbered = entry["name"].as_str().and_then(|name| name.rsplit_once(' '));
-    let roles = entry["roles"].as_array().zip(policy["roles"].as_array());
-    numbered.is_some_and(|(name, number)| policy["name"] == name && number.parse::<u8>().is_ok())
-        && roles.is_some_and(|(own, all)| {
-            own.len() < all.len() && own.iter().all(|it| all.contains(it))
-        })
-        && entry["operation"] == policy["operation"]
-        && entry["kind"] != "restrictive"
-        && policy.to_string().contains("\"$sql\"")
 }
 
 /// Adds the policies that SQL defines to a policy file, which must not use their names.

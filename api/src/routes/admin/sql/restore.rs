@@ -86,17 +86,29 @@ impl SqlBackupScripts {
 
     /// Whether the tables use the function, type or sequence `name`, directly or indirectly.
     pub fn uses(&self, name: &str) -> bool {
-        let mut scripts = self.tables.values().map(String::as_str);
-        scripts.any(|script| contains_word(script, name))
-            || self.select_definitions(&BTreeSet::new()).iter().any(|it| contains_word(it, name))
+        let mut statements = self.list_table_statements();
+        statements.extend(self.select_definitions(&BTreeSet::new()));
+        statements
+            .into_iter()
+            .any(|it| find_comment_target(it).is_none() && contains_word(it, name))
+    }
+
+    fn list_table_statements(&self) -> Vec<&str> {
+        let scripts = self.tables.values();
+        scripts
+            .flat_map(|script| split_script(script).unwrap_or_else(|_| vec![script.as_str()]))
+            .collect()
     }
 
     /// The statements about the objects that the tables use, except for those that are `present`.
     fn select_definitions(&self, present: &BTreeSet<String>) -> Vec<&str> {
         let statements = list_subjects(&self.definitions);
         let mut needed = BTreeSet::new();
-        let mut unread: Vec<&str> = self.tables.values().map(String::as_str).collect();
+        let mut unread = self.list_table_statements();
         while let Some(text) = unread.pop() {
+            if find_comment_target(text).is_some() {
+                continue;
+            }
             let words: BTreeSet<String> = split_words(text).collect();
             for (subject, _) in &statements {
                 if words.contains(subject) && !present.contains(subject) && needed.insert(subject) {
@@ -159,7 +171,11 @@ pub(super) fn check_layouts(
 /// The statements of `script` that are about a function, type, sequence or schema, with its name.
 fn list_subjects(script: &str) -> Vec<(String, &str)> {
     let find_subject = |statement: &str| {
-        let lower = statement.to_lowercase().replace('"', "");
+        let lower =
+            find_comment_target(statement).unwrap_or(statement).to_lowercase().replace('"', "");
+        if let Some(column) = lower.strip_prefix("column ") {
+            return column.rsplit('.').nth(1).map(str::to_owned);
+        }
         let is_separator = |c: char| c.is_whitespace() || c == '(';
         let words: Vec<&str> = lower.split(is_separator).filter(|word| !word.is_empty()).collect();
         if matches!(words[..], [_, "trigger" | "policy" | "default", ..] | [_, _, _, "trigger", ..])
@@ -173,6 +189,11 @@ fn list_subjects(script: &str) -> Vec<(String, &str)> {
     };
     let statements = split_script(script).unwrap_or_default().into_iter();
     statements.filter_map(|statement| Some((find_subject(statement)?, statement))).collect()
+}
+
+/// The object of a rendered `COMMENT ON` statement. The words of the comment name nothing.
+fn find_comment_target(statement: &str) -> Option<&str> {
+    Some(statement.trim_start().strip_prefix("comment on ")?.split_once(" is '")?.0)
 }
 
 fn split_words(text: &str) -> impl Iterator<Item = String> {

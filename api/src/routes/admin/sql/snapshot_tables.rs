@@ -2,11 +2,11 @@
 //! their sequences, the types and functions that they use, and what is derived from them, such as
 //! the foreign keys that other tables know of.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use aerodb_ddl::{
-    CollectionChange, DefinitionPlan, SqlFile, StoredCatalog, is_translated_policy, plan_files,
-    render_definitions_file,
+    CollectionChange, DefinitionPlan, SqlFile, StoredCatalog, plan_files, render_definitions_file,
 };
 use aerodb_engine::snapshots::NamedSnapshot;
 use aerodb_engine::sql::RowLayout;
@@ -16,7 +16,7 @@ use serde_json::json;
 
 use super::restore::{SqlBackupScripts, check_layouts};
 use super::stored::{self, DEFINITIONS_FILE};
-use super::{changes, migrations, run_planner};
+use super::{changes, migrations, ownership, run_planner};
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
@@ -64,6 +64,7 @@ fn plan_definitions(
     returning: &[String],
 ) -> Result<DefinitionPlan, Problem> {
     let (mut catalog, saved) = (stored::read_catalog(after), snapshot.read_sql());
+    release_taken_ids(&mut catalog, returning);
     let mut scripts = stored::render_scripts(&catalog);
     let saved_definitions = saved.as_ref().and_then(|it| it.definitions.as_ref());
     let mut tables = scripts.clone();
@@ -79,6 +80,7 @@ fn plan_definitions(
         let kinds = ["schema", "type", "domain", "sequence"];
         if kinds.iter().any(|kind| statement.trim_start().starts_with(&format!("create {kind} "))) {
             catalog.definitions.source.push_str(&statement);
+            catalog.definitions.declaration = None;
         }
         shared.push_str(&statement);
     }
@@ -99,9 +101,7 @@ fn plan_definitions(
     for change in plan.collections.iter_mut().filter(|it| returning.contains(&it.name)) {
         // The rows have met the constraints before.
         change.requires_empty = None;
-        if let Some(dropped) = after.collection(&change.name) {
-            replace_translation(change, &dropped);
-        }
+        add_unrecorded(after, change)?;
     }
     Ok(plan)
 }
@@ -113,7 +113,7 @@ fn include_tables(
     planned: &StoredCatalog,
     returning: &[String],
 ) -> Result<(), Problem> {
-    let mut translated = stored::translate_catalog(planned)?;
+    let mut translated = stored::read_translations(planned)?;
     for found in planned.collections.iter().filter(|it| returning.contains(&it.name)) {
         if plan.collections.iter().all(|it| it.name != found.name)
             && let Some(table) = translated.remove(&found.name)
@@ -130,14 +130,34 @@ fn include_tables(
     Ok(())
 }
 
-/// `before` was translated with today's functions, so it can lack what SQL had defined in the
-/// `dropped` collection. That must not stay behind as if the native API had added it.
-fn replace_translation(change: &mut CollectionChange, dropped: &proto::Collection) {
-    let Some((before, after)) = change.before.as_mut().zip(change.after.as_ref()) else { return };
-    let source = dropped.sql_table.as_ref().map_or("", |table| table.source.as_str());
-    let policies = dropped.policies.iter().filter(|it| is_translated_policy(source, &it.name));
-    before.policies.extend(policies.map(|policy| json!({ "name": policy.name })));
-    before.indexes.extend(after.indexes.iter().cloned());
+/// Without a recorded translation, `before` was derived with today's functions, and can lack what
+/// SQL had defined. That must not stay behind as if the native API had added it.
+fn add_unrecorded(view: &StateView, change: &mut CollectionChange) -> Result<(), Problem> {
+    if let Some((before, after)) = change.before.as_mut().zip(change.after.as_ref())
+        && ownership::read_recorded(view, &change.name)?.is_none()
+    {
+        let inferred = ownership::infer_unrecorded(view, &change.name, &before.policies)?;
+        let names = inferred.former.into_iter().chain(inferred.ambiguous);
+        before.policies.extend(names.map(|name| json!({ "name": name })));
+        before.indexes.extend(after.indexes.iter().cloned());
+    }
+    Ok(())
+}
+
+/// Clears the IDs of the `returning` tables that other objects have taken since, so that the plan
+/// assigns new ones.
+fn release_taken_ids(catalog: &mut StoredCatalog, returning: &[String]) {
+    let others = catalog.collections.iter().filter(|it| !returning.contains(&it.name));
+    let objects = others.flat_map(|it| &it.table).flat_map(|table| &table.identities);
+    let parts = objects.chain(&catalog.definitions.identities).flat_map(|object| &object.parts);
+    let taken: BTreeSet<_> = parts.map(|part| part.id).collect();
+    let tables = catalog.collections.iter_mut().filter(|it| returning.contains(&it.name));
+    let objects = tables.flat_map(|it| &mut it.table).flat_map(|table| &mut table.identities);
+    for part in objects.flat_map(|object| &mut object.parts) {
+        if part.kind() != proto::SqlPartKind::Column && taken.contains(&part.id) {
+            part.id = 0;
+        }
+    }
 }
 
 /// Below feature level 9, a restore cannot change definitions, so it must not need to.

@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 pub(in crate::routes::admin) use aerodb_ddl::apply_plan;
 use aerodb_ddl::{
     CollectionChange, CollectionPlan, DefinitionPlan, PlannerCache, StoredCatalog,
-    StoredCollection, render_definitions_file, render_table_file, translate_stored,
+    StoredCollection, render_definitions_file, render_table_file,
 };
 use aerodb_engine::sql::SqlSchema;
 use aerodb_engine::{StateView, levels};
@@ -93,12 +93,8 @@ pub(in crate::routes::admin) fn render_scripts(stored: &StoredCatalog) -> SqlScr
 }
 
 /// What SQL defines in each collection that it created, and in `_objects`.
-pub(in crate::routes::admin) fn translate_catalog(
+pub(in crate::routes::admin) fn read_translations(
     stored: &StoredCatalog,
 ) -> Result<BTreeMap<String, CollectionPlan>, Problem> {
-    let has_tables = stored.collections.iter().any(|found| found.table.is_some());
-    if !has_tables && stored.definitions.source.is_empty() {
-        return Ok(BTreeMap::new());
-    }
-    translate_stored(stored).map_err(|error| convert_error(&error))
+    aerodb_ddl::read_translations(stored).map_err(|error| convert_error(&error))
 }

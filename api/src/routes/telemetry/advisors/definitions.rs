@@ -17,7 +17,7 @@ pub(super) fn list_findings(
     let stored = read_catalog(view);
     let advisor = SchemaAdvisor::load(&stored, view.sql_schema(), list_native_predicates(view))
         .map_err(Problem::internal)?;
-    let mut findings = Vec::new();
+    let mut findings = super::translations::list_findings(view);
     findings.extend(advisor.list_unprotected_tables().into_iter().map(describe_table));
     findings.extend(advisor.list_exposing_views().into_iter().map(describe_view));
     let definers = advisor.list_anonymous_definers().map_err(Problem::internal)?;

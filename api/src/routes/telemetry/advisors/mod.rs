@@ -7,7 +7,8 @@ mod definitions;
 mod policies;
 mod queries;
 mod readiness;
-pub(super) mod unused_indexes;
+pub(super) mod translations;
+mod unused_indexes;
 
 use aerodb_engine::StateView;
 use aerodb_raft::ReadConsistency;
@@ -70,6 +71,9 @@ enum AdvisorKind {
     RecursivePolicy,
     AnonymousDefiner,
     UnorderedPolicyLimit,
+    PolicyTranslationKept,
+    PolicyOwnerUnknown,
+    PolicyTranslationChanged,
     MissingIndex,
     UnindexedPolicy,
     UnusedIndex,

@@ -7,7 +7,7 @@ use aerodb_proto::{Collection, Policy, PolicyOperation};
 use serde_json::Value;
 
 use super::super::changes::OBJECTS;
-use super::super::stored::translate_catalog;
+use super::super::stored::read_translations;
 use super::rows::{OTHER_USERS, RowFindings};
 use aerodb_api_http::error::Problem;
 
@@ -54,7 +54,7 @@ impl NativeDefinitions {
         remark: &str,
     ) -> Result<Self, Problem> {
         let mut found = Self::default();
-        let translated = translate_catalog(catalog)?;
+        let translated = read_translations(catalog)?;
         let services = [OBJECTS, "_messages"].map(|name| view.system_collection(name));
         for collection in view.collections().into_iter().chain(services.into_iter().flatten()) {
             found.add_collection(&collection, translated.get(&collection.name), remark);

@@ -1,6 +1,9 @@
 //! The row-level security, indexes and foreign keys of a listed table.
 
-use aerodb_ddl::TableOutline;
+use std::collections::BTreeMap;
+
+use aerodb_ddl::DeclaredTable;
+use aerodb_proto::SqlForeignKeyDeclaration;
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -55,35 +58,55 @@ struct SqlReferenceDescription {
     on_update: String,
 }
 
-pub(super) fn describe_outline(outline: TableOutline, show: SourceFormatter) -> SqlTableOutline {
-    let policies = outline.policies.into_iter().map(|policy| SqlPolicyDescription {
-        name: policy.name,
-        command: policy.operation,
-        is_restrictive: policy.restrictive,
-        roles: policy.roles,
+pub(super) fn describe_outline(
+    table: &DeclaredTable,
+    tables: &BTreeMap<String, DeclaredTable>,
+    show: SourceFormatter,
+) -> SqlTableOutline {
+    let declaration = &table.declaration;
+    let policies = declaration.policies.iter().map(|policy| SqlPolicyDescription {
+        name: policy.name.clone(),
+        command: policy.operation.clone(),
+        is_restrictive: policy.is_restrictive,
+        roles: policy.roles.clone(),
         using: policy.using.as_deref().map(show),
         with_check: policy.check.as_deref().map(show),
     });
-    let indexes = outline.indexes.into_iter().map(|index| SqlIndexDescription {
-        name: index.name,
-        native_name: index.native_name,
+    let indexes = declaration.indexes.iter().map(|index| SqlIndexDescription {
+        name: index.name.clone(),
+        native_name: DeclaredTable::name_native_index(index),
         is_constraint: index.is_constraint,
-        source: show(&index.source),
+        source: show(&table.render_index(index)),
     });
-    let references = outline.foreign_keys.into_iter().map(|key| SqlReferenceDescription {
-        name: key.name,
-        columns: key.columns,
-        referenced_schema: key.table.0,
-        referenced_table: key.table.1,
-        referenced_columns: key.referred,
-        on_delete: key.on_delete,
-        on_update: key.on_update,
-    });
+    let references =
+        declaration.foreign_keys.iter().map(|key| describe_reference(key.clone(), tables));
     SqlTableOutline {
-        is_materialized_view: outline.is_materialized_view,
-        has_row_security: outline.has_row_security,
+        is_materialized_view: table.is_materialized_view,
+        has_row_security: declaration.has_row_security,
         policies: policies.collect(),
         indexes: indexes.collect(),
         references: references.collect(),
+    }
+}
+
+fn describe_reference(
+    key: SqlForeignKeyDeclaration,
+    tables: &BTreeMap<String, DeclaredTable>,
+) -> SqlReferenceDescription {
+    let target = key.table.unwrap_or_default();
+    let mut referenced_columns = key.referenced;
+    if referenced_columns.is_empty() {
+        let table = tables.values().find(|it| it.key.0 == target.schema && it.key.1 == target.name);
+        referenced_columns =
+            table.map_or_else(|| vec!["id".to_owned()], |it| it.declaration.primary_key.clone());
+    }
+    SqlReferenceDescription {
+        name: key.name,
+        columns: key.columns,
+        referenced_schema: target.schema,
+        referenced_table: target.name,
+        referenced_columns,
+        on_delete: key.on_delete,
+        on_update: key.on_update,
     }
 }

@@ -95,7 +95,7 @@ fn add_unchanged_tables(
     });
     let (missing, mut unchanged): (Vec<_>, _) = (missing.collect(), Vec::new());
     let translated =
-        if missing.is_empty() { BTreeMap::new() } else { stored::translate_catalog(catalog)? };
+        if missing.is_empty() { BTreeMap::new() } else { stored::read_translations(catalog)? };
     for found in missing {
         let name = &found.name;
         if let Some(table) = translated.get(name) {

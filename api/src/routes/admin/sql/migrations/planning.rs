@@ -135,7 +135,7 @@ pub(super) fn plan_start(
     let is_move =
         |it: &MigrationStep| matches!(it.action, StepAction::Define { temporary: Some(_), .. });
     let has_moves = plan.script.steps.iter().any(is_move);
-    let translated = if has_moves { stored::translate_catalog(&before)? } else { BTreeMap::new() };
+    let translated = if has_moves { stored::read_translations(&before)? } else { BTreeMap::new() };
     let mut moved = Vec::new();
     for step in &plan.script.steps {
         let StepAction::Define { temporary: Some(column), .. } = &step.action else { continue };

@@ -1,0 +1,186 @@
+//! Records which native indexes, references and policies SQL owns.
+//!
+//! Each record stores its translation, so a later change replaces exactly that, whatever the
+//! translator would make of the earlier definitions by then. A record from below feature level 10
+//! gets its first translation from the [upgrade](super::upgrade).
+
+use std::collections::BTreeMap;
+
+use aerodb_proto::{SqlDefinitions, SqlTableSchema, SqlTranslation, SqlUpgradeOutcome};
+use aerodb_sql::SqlResult;
+use serde_json::Value;
+
+use super::codec::{decode_translation, encode_translation};
+use super::derivation::Derivation;
+use super::model::{DefinitionModel, ModelTable, ObjectKey, name_collection};
+use super::stored_state::StoredState;
+use super::table_changes::CollectionOrigins;
+use super::typed_records::{RecordEncoder, has_shared_objects};
+use crate::{CollectionPlan, PolicyStatement};
+
+/// The collection whose policies `storage.objects` has.
+pub(super) const OBJECTS: &str = "_objects";
+
+/// What SQL owns in the collections that a plan compares.
+pub(super) struct OwnedDefinitions {
+    /// The recorded translations, by stored collection. Older records have none.
+    pub(super) before: BTreeMap<String, CollectionPlan>,
+    /// The wanted translations that are not the derived ones.
+    pub(super) kept: BTreeMap<String, CollectionPlan>,
+    pub(super) warnings: Vec<String>,
+    pub(super) file_policies_before: Vec<Value>,
+    pub(super) file_policies_after: Vec<Value>,
+}
+
+/// A change from the stored definitions to the `wanted` ones.
+pub(super) struct RecordedChange<'c> {
+    pub(super) old: &'c StoredState<'c>,
+    pub(super) wanted: &'c Derivation,
+    pub(super) origins: &'c CollectionOrigins,
+}
+
+impl RecordedChange<'_> {
+    /// Adds the typed records of feature level 10 to the wanted `tables` and `definitions`.
+    pub(super) fn complete_records(
+        &self,
+        tables: &mut BTreeMap<String, (ObjectKey, SqlTableSchema)>,
+        definitions: &mut SqlDefinitions,
+    ) -> SqlResult<OwnedDefinitions> {
+        let Self { old, wanted, origins } = *self;
+        let mut owned = OwnedDefinitions {
+            before: BTreeMap::new(),
+            kept: BTreeMap::new(),
+            warnings: Vec::new(),
+            file_policies_before: old.plan.file_policies.clone(),
+            file_policies_after: wanted.plan.file_policies.clone(),
+        };
+        if old.stored.is_below_level_10 {
+            return Ok(owned);
+        }
+        let keys = tables.values().map(|(key, _)| key);
+        let encoder = RecordEncoder::new(&wanted.model, wanted.compiled.catalog(), keys);
+        for (name, (key, record)) in tables {
+            encoder.complete_table(key, record)?;
+            let Some(derived) = wanted.tables.get(&*key) else { continue };
+            let stored_name = origins.get(name).unwrap_or(name);
+            let stored = old.find_record(stored_name);
+            let recorded = stored.and_then(|it| it.translation.as_deref());
+            if stored.is_none() || recorded.is_some() {
+                record.translation =
+                    Some(self.record(&derived.plan, stored_name, recorded, &mut owned)?);
+            }
+        }
+        encoder.complete_definitions(definitions)?;
+        let recorded = old.stored.definitions.file_translation.as_deref();
+        if recorded.is_some() || !has_shared_objects(&old.stored.definitions) {
+            let derived = describe_files(wanted.plan.file_policies.clone());
+            let translation = self.record(&derived, OBJECTS, recorded, &mut owned)?;
+            definitions.file_translation = has_shared_objects(definitions).then_some(translation);
+            owned.file_policies_before = owned.before.remove(OBJECTS).unwrap_or_default().policies;
+            owned.file_policies_after = owned.kept.remove(OBJECTS).unwrap_or(derived).policies;
+        }
+        Ok(owned)
+    }
+
+    /// The translation that replaces the `recorded` one.
+    fn record(
+        &self,
+        derived: &CollectionPlan,
+        stored_name: &str,
+        recorded: Option<&SqlTranslation>,
+        owned: &mut OwnedDefinitions,
+    ) -> SqlResult<Box<SqlTranslation>> {
+        let Some(recorded) = recorded else {
+            return Ok(Box::new(encode_translation(derived, Vec::new())));
+        };
+        let before = decode_translation(stored_name, recorded)?;
+        let mut findings = recorded.findings.clone();
+        let mut after = derived;
+        if is_kept(recorded) && has_same_access(&self.old.model, &self.wanted.model) {
+            let kept = CollectionPlan { policies: before.policies.clone(), ..derived.clone() };
+            after = owned.kept.entry(derived.name.clone()).or_insert(kept);
+        } else {
+            if is_kept(recorded) {
+                owned.warnings.push(format!(
+                    "the policies of {stored_name} no longer keep the translation of an earlier \
+                     release; those that this release cannot translate admit no rows"
+                ));
+            }
+            findings.retain(|finding| match finding.outcome() {
+                SqlUpgradeOutcome::Changed => before.policies == derived.policies,
+                SqlUpgradeOutcome::Kept => false,
+                SqlUpgradeOutcome::Ambiguous => true,
+            });
+        }
+        let translation = encode_translation(after, findings);
+        owned.before.insert(stored_name.to_owned(), before);
+        Ok(Box::new(translation))
+    }
+}
+
+pub(super) fn describe_files(policies: Vec<Value>) -> CollectionPlan {
+    CollectionPlan { name: OBJECTS.to_owned(), policies, ..CollectionPlan::default() }
+}
+
+/// Whether the native policies come from an earlier translator, because this one has failed.
+fn is_kept(translation: &SqlTranslation) -> bool {
+    translation.findings.iter().any(|finding| finding.outcome() == SqlUpgradeOutcome::Kept)
+}
+
+/// Makes the policies of project files count as stored if they are unchanged and keep an earlier
+/// translation. As new ones, they would be refused.
+pub(super) fn accept_kept_policies(old: &StoredState<'_>, model: &mut DefinitionModel) {
+    let accept = |policies: &mut [PolicyStatement], stored: &[PolicyStatement]| {
+        for policy in policies {
+            if stored.contains(&remove_place(policy)) {
+                policy.place.clear();
+            }
+        }
+    };
+    for (key, table) in &mut model.tables {
+        let record = old.find_record(&name_collection(key));
+        if record.and_then(|it| it.translation.as_deref()).is_some_and(is_kept) {
+            accept(&mut table.policies, old.model.list_policies_on(key));
+        }
+    }
+    if old.stored.definitions.file_translation.as_deref().is_some_and(is_kept) {
+        accept(&mut model.file_policies, &old.model.file_policies);
+    }
+}
+
+fn remove_place(policy: &PolicyStatement) -> PolicyStatement {
+    PolicyStatement { place: String::new(), ..policy.clone() }
+}
+
+/// Whether `new` has everything unchanged that a policy of `old` can depend on. What a policy that
+/// does not bind depends on is unknown.
+fn has_same_access(old: &DefinitionModel, new: &DefinitionModel) -> bool {
+    old.postgres_rules == new.postgres_rules
+        && old.exposed_schemas == new.exposed_schemas
+        && old.api_settings.hides_public == new.api_settings.hides_public
+        && old.memberships == new.memberships
+        && old.non_inheriting_roles == new.non_inheriting_roles
+        && old.assumable_roles == new.assumable_roles
+        && old.revoked_roles == new.revoked_roles
+        && old.file_grants == new.file_grants
+        && old.schema_usage.is_subset(&new.schema_usage)
+        && has_same_policies(&old.file_policies, &new.file_policies)
+        && old.functions.iter().all(|function| new.functions.contains(function))
+        && old.views.iter().all(|(key, view)| new.views.get(key) == Some(view))
+        && old.tables.iter().all(|(key, table)| {
+            new.tables.get(key).is_some_and(|wanted| has_same_table_access(table, wanted))
+        })
+}
+
+fn has_same_table_access(old: &ModelTable, new: &ModelTable) -> bool {
+    old.has_row_security == new.has_row_security
+        && old.grants == new.grants
+        && old.column_grants == new.column_grants
+        && old.primary_key == new.primary_key
+        && new.columns.starts_with(&old.columns)
+        && has_same_policies(&old.policies, &new.policies)
+}
+
+fn has_same_policies(old: &[PolicyStatement], new: &[PolicyStatement]) -> bool {
+    old.iter().map(remove_place).eq(new.iter().map(remove_place))
+}

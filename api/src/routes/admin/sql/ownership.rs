@@ -1,0 +1,88 @@
+//! What SQL owns in a collection. From feature level 10, the table's record states it. For a record
+//! that has not been [upgraded](super::upgrade) yet, the importer infers it.
+
+use std::collections::BTreeMap;
+
+use aerodb_ddl::{
+    CollectionPlan, InferredOwners, StoredCatalog, StoredCollection, decode_translation,
+    infer_policy_owners,
+};
+use aerodb_engine::StateView;
+use aerodb_proto as proto;
+use serde_json::{Value, json};
+
+use super::super::policies::find_collection;
+use super::errors::convert_error;
+use super::stored;
+use aerodb_api_http::error::Problem;
+
+/// The collection whose policies `storage.objects` has.
+pub(in crate::routes::admin) const OBJECTS: &str = "_objects";
+
+fn find_record(view: &StateView, collection: &str) -> Option<Box<proto::SqlTranslation>> {
+    if collection == OBJECTS {
+        view.sql_definitions().file_translation
+    } else {
+        view.collection(collection)?.sql_table.as_ref()?.translation.clone()
+    }
+}
+
+/// What SQL owns in `collection`, if that is recorded.
+pub(super) fn read_recorded(
+    view: &StateView,
+    collection: &str,
+) -> Result<Option<CollectionPlan>, Problem> {
+    let decoded = find_record(view, collection).map(|it| decode_translation(collection, &it));
+    decoded.transpose().map_err(|error| convert_error(&error))
+}
+
+/// The further policies that SQL may own in a collection whose translation is `derived`. There are
+/// none if its ownership is recorded.
+pub(super) fn infer_unrecorded(
+    view: &StateView,
+    collection: &str,
+    derived: &[Value],
+) -> Result<InferredOwners, Problem> {
+    let live = find_collection(view, collection)?;
+    let is_derived = |policy: &proto::Policy| derived.iter().any(|it| it["name"] == policy.name);
+    if live.policies.iter().all(is_derived) || find_record(view, collection).is_some() {
+        return Ok(InferredOwners::default());
+    }
+    let table = live.sql_table.as_deref().map(|table| StoredCollection {
+        name: live.name.clone(),
+        table: Some(table.clone()),
+        has_integer_ids: live.integer_ids,
+    });
+    let catalog = StoredCatalog {
+        definitions: view.sql_definitions(),
+        collections: table.into_iter().collect(),
+        ..StoredCatalog::default()
+    };
+    infer_policy_owners(&catalog, collection, derived, &live.policies)
+        .map_err(|error| convert_error(&error))
+}
+
+/// The policies that SQL owns in a collection whose translation is `derived`. Those that an earlier
+/// release has added to it have only their names.
+pub(super) fn list_owned_policies(
+    view: &StateView,
+    collection: &str,
+    derived: &[Value],
+) -> Result<Vec<Value>, Problem> {
+    let former = infer_unrecorded(view, collection, derived)?.former;
+    let former = former.into_iter().map(|name| json!({ "name": name }));
+    Ok(derived.iter().cloned().chain(former).collect())
+}
+
+/// What SQL owns in each collection of `view`, whose definitions are `catalog`. Use it only to
+/// separate that from what the native API has added.
+pub(in crate::routes::admin) fn list_owned(
+    view: &StateView,
+    catalog: &StoredCatalog,
+) -> Result<BTreeMap<String, CollectionPlan>, Problem> {
+    let mut tables = stored::read_translations(catalog)?;
+    for (name, table) in &mut tables {
+        table.policies = list_owned_policies(view, name, &table.policies)?;
+    }
+    Ok(tables)
+}

@@ -1,0 +1,153 @@
+//! The leader's task that upgrades stored SQL definitions from feature level 10 on.
+//!
+//! It submits ordinary catalog changes, each of which stores a table's record together with its
+//! policies. The records are its only state, so any leader continues where another one stopped.
+
+mod steps;
+
+use std::time::Duration;
+
+use aerodb_ddl::{are_definitions_outdated, is_table_outdated};
+use aerodb_engine::StateView;
+use aerodb_engine::prepare::SystemWrite;
+use aerodb_proto as proto;
+use aerodb_raft::ReadConsistency;
+use http::StatusCode;
+use proto::SqlUpgradeOutcome;
+use proto::catalog_change::Change;
+use serde_json::json;
+
+use super::{migrations, run_planner};
+use aerodb_api_core::audit::with_audit_entry_by;
+use aerodb_api_core::caller::{Caller, RouteAccess};
+use aerodb_api_core::state::ApiState;
+use aerodb_api_http::error::{Code, Problem};
+use steps::UpgradeCommand;
+
+/// How often the leader looks for outdated records. A restore can bring some back at any time.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// The longest pause after repeated failures.
+const RETRY_INTERVAL_MAX: Duration = Duration::from_secs(60);
+
+/// Starts the task, which runs until the node shuts down.
+pub(crate) fn start_sql_upgrades(state: &ApiState) {
+    tokio::spawn(state.shutdown().clone().run_until_cancelled_owned(watch_catalog(state.clone())));
+}
+
+async fn watch_catalog(state: ApiState) {
+    let mut pause = CHECK_INTERVAL;
+    loop {
+        tokio::time::sleep(pause).await;
+        let is_due = state.handle().is_leader()
+            && has_outdated_records(&state)
+            && state.local().is_ok_and(|view| can_upgrade(&view));
+        if is_due
+            && let Err(problem) = upgrade_catalog(&state).await
+            && problem.code() != Code::Conflict
+        {
+            let code = problem.code().name();
+            tracing::warn!(
+                event = "sql_upgrade_failed",
+                code,
+                "failed to upgrade the SQL definitions, which stay in force; retrying"
+            );
+            pause = RETRY_INTERVAL_MAX.min(pause * 2);
+        } else {
+            pause = CHECK_INTERVAL;
+        }
+    }
+}
+
+fn has_outdated_records(state: &ApiState) -> bool {
+    let catalog = state.catalog();
+    let mut collections = catalog.iter();
+    catalog.sql_definitions().is_some_and(are_definitions_outdated)
+        || collections.any(|found| {
+            found.sql_table.as_ref().is_some_and(|table| is_table_outdated(&found.name, table))
+        })
+}
+
+/// An unfinished migration has closed tables, which new policies would open.
+fn can_upgrade(view: &StateView) -> bool {
+    view.feature_level() >= proto::FEATURE_LEVEL_10 && migrations::check_idle(view).is_ok()
+}
+
+async fn upgrade_catalog(state: &ApiState) -> Result<(), Problem> {
+    let caller = Caller::authorized(state.service_caller()?, RouteAccess::default())?;
+    let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
+    if !can_upgrade(&view) {
+        return Ok(());
+    }
+    // Any other change of the catalog makes the next command fail with `conflict`.
+    let mut revision = view.catalog_revision();
+    let planning = state.clone();
+    for step in run_planner(state, &caller, move || steps::plan_steps(&planning, &view)).await? {
+        let result = submit(state, &caller, step.command, revision).await;
+        revision = match (result, step.fallback) {
+            (Err(problem), Some(fallback)) if !is_temporary(&problem) => {
+                submit(state, &caller, fallback, revision).await?
+            }
+            (result, _) => result?,
+        };
+    }
+    tracing::info!(event = "sql_upgraded", revision, "upgraded the stored SQL definitions");
+    Ok(())
+}
+
+fn is_temporary(problem: &Problem) -> bool {
+    problem.status().is_server_error()
+        || problem.status() == StatusCode::TOO_MANY_REQUESTS
+        || matches!(problem.code(), Code::Conflict | Code::Restoring)
+}
+
+/// Commits `upgrade` with its audit entry, and returns the new revision of the catalog.
+async fn submit(
+    state: &ApiState,
+    caller: &Caller,
+    upgrade: UpgradeCommand,
+    catalog_revision: u64,
+) -> Result<u64, Problem> {
+    let UpgradeCommand { mut changes, records, findings } = upgrade;
+    let tables: Vec<_> = records.tables.iter().map(|table| &table.collection).collect();
+    let policies = findings.iter().map(|(collection, found)| {
+        json!({ "collection": collection, "policy": found.policy, "outcome": name_outcome(found) })
+    });
+    let detail = json!({ "tables": tables, "policies": policies.collect::<Vec<_>>() });
+    let entry = with_audit_entry_by(
+        SystemWrite::new(),
+        state.now_ms(),
+        "system",
+        "sql_upgraded",
+        "sql",
+        detail,
+    )?;
+    changes.push(Change::ChangeSql(proto::ChangeSql { catalog_revision, ..records }));
+    let changes = changes.into_iter().map(|it| proto::CatalogChange { change: Some(it) }).collect();
+    let command = proto::Command {
+        op: Some(proto::command::Op::ChangeCatalog(proto::ChangeCatalog {
+            changes,
+            documents: None,
+        })),
+        audit: Some(entry.message()),
+        ..proto::Command::default()
+    };
+    let revision = state.submit(caller, command).await?.revision;
+    for (collection, found) in &findings {
+        tracing::warn!(
+            event = "sql_policy_upgraded",
+            collection = collection.as_str(),
+            policy = found.policy.as_str(),
+            outcome = name_outcome(found),
+            "review the translation of this SQL policy; the advisors have details"
+        );
+    }
+    Ok(revision)
+}
+
+fn name_outcome(finding: &proto::SqlUpgradeFinding) -> &'static str {
+    match finding.outcome() {
+        SqlUpgradeOutcome::Changed => "changed",
+        SqlUpgradeOutcome::Kept => "kept",
+        SqlUpgradeOutcome::Ambiguous => "ambiguous",
+    }
+}

@@ -1,0 +1,137 @@
+//! The upgrade of SQL definitions that an earlier release or translator has stored.
+
+use aerodb_api_core::caller::{Caller, RouteAccess};
+use aerodb_api_core::catalog_change::{CatalogChangeSet, change_catalog};
+use aerodb_proto::catalog_change::Change;
+use aerodb_proto::{ChangePolicies, ChangeSql, ChangeSqlTable, SqlTableSchema, change_policies};
+use serde_json::json;
+
+use super::*;
+
+impl TestApi {
+    /// Creates a table whose policy `p` admits one of two rows, and then replaces its record and
+    /// some of its native policies.
+    async fn create_older_table(
+        &self,
+        name: &str,
+        edit: fn(&mut SqlTableSchema),
+        policies: &[Value],
+    ) {
+        self.run_sql(&format!(
+            "create table {name} (id text primary key, n int);
+             alter table {name} enable row level security;
+             create policy p on {name} for select using (n = 1);
+             insert into {name} values ('a', 1), ('b', 2)"
+        ))
+        .await;
+        let mut changes = Vec::new();
+        for body in policies {
+            let policy =
+                aerodb_engine::prepare::policy(body.to_string().as_bytes(), self.state.limits());
+            changes.push(Change::ChangePolicies(ChangePolicies {
+                collection: name.to_owned(),
+                change: Some(change_policies::Change::Put(policy.unwrap())),
+                ..ChangePolicies::default()
+            }));
+        }
+        let view = self.state.local().unwrap();
+        let mut record = *view.collection(name).unwrap().sql_table.clone().unwrap();
+        edit(&mut record);
+        let table = ChangeSqlTable {
+            collection: name.to_owned(),
+            table: Some(record),
+            requires_empty: false,
+        };
+        changes.push(Change::ChangeSql(ChangeSql {
+            catalog_revision: view.catalog_revision(),
+            tables: vec![table],
+            ..ChangeSql::default()
+        }));
+        let service = self.state.service_caller().unwrap();
+        let caller = Caller::authorized(service, RouteAccess::default()).unwrap();
+        let set = CatalogChangeSet { changes, ..CatalogChangeSet::default() };
+        change_catalog(&self.state, &caller, None, set, ("sql_defined", "sql", Value::Null))
+            .await
+            .unwrap();
+    }
+
+    fn list_policy_names(&self, collection: &str) -> Vec<String> {
+        let found = self.state.local().unwrap().collection(collection).unwrap();
+        found.policies.iter().map(|policy| policy.name.clone()).collect()
+    }
+
+    async fn list_upgrade_findings(&self) -> Vec<String> {
+        let report = self.get("/admin/advisors").await.json();
+        let items = report["items"].as_array().unwrap().iter();
+        let describe = |it: &Value| {
+            format!("{}: {}", it["kind"].as_str().unwrap(), it["object"].as_str().unwrap())
+        };
+        let mut findings: Vec<_> =
+            items.map(describe).filter(|it| it.starts_with("policy_")).collect();
+        findings.sort();
+        findings
+    }
+}
+
+fn remove_typed_records(record: &mut SqlTableSchema) {
+    record.declaration = None;
+    record.identities.clear();
+    record.translation = None;
+}
+
+fn break_policy(record: &mut SqlTableSchema) {
+    remove_typed_records(record);
+    record.source = record.source.replace("n = 1", "n = removed_function()");
+}
+
+fn lower_version(record: &mut SqlTableSchema) {
+    let translation = record.translation.as_mut().unwrap();
+    translation.translator_version = 0;
+    translation.policies = json!([{ "name": "p" }, { "name": "any name" }]).to_string().into();
+}
+
+fn open_policy(name: &str, role: &str) -> Value {
+    json!({ "name": name, "operation": "select", "roles": [role], "using": {} })
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_leader_upgrades_records_and_reports_what_it_finds() {
+    let api = TestApi::start().await;
+    let parts = [open_policy("p", "anon"), open_policy("p 2", "authenticated")];
+    api.create_older_table("split", remove_typed_records, &parts).await;
+    let native = [open_policy("p 2", "anon"), open_policy("q", "anon")];
+    api.create_older_table("unclear", remove_typed_records, &native).await;
+    api.create_older_table("versioned", lower_version, &[open_policy("any name", "anon")]).await;
+    api.create_older_table("unbound", break_policy, &[]).await;
+
+    crate::routes::admin::start_sql_upgrades(&api.state);
+    let is_outdated = |found: &Arc<aerodb_proto::Collection>| {
+        found.sql_table.as_ref().is_some_and(|it| aerodb_ddl::is_table_outdated(&found.name, it))
+    };
+    let upgraded = async {
+        while api.state.catalog().iter().any(is_outdated) {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    timeout(PATIENCE, upgraded).await.unwrap();
+    assert_eq!(
+        api.list_upgrade_findings().await,
+        [
+            r#"policy_owner_unknown: policy "p 2" on unclear"#,
+            r#"policy_translation_changed: policy "any name" on versioned"#,
+            r#"policy_translation_changed: policy "p 2" on split"#,
+            r#"policy_translation_changed: policy "p" on split"#,
+            r#"policy_translation_kept: policy "p" on unbound"#,
+        ]
+    );
+    assert!(api.get("/admin/audit").await.json().to_string().contains("sql_upgraded"));
+
+    api.run_sql("alter table unbound add note text; create table other (id int)").await;
+    for table in ["split", "versioned", "unbound"] {
+        assert_eq!(api.list_policy_names(table), ["p"], "{table}");
+    }
+    api.run_sql("revoke all on unbound from anon, authenticated; drop policy p on unclear").await;
+    assert!(api.list_policy_names("unbound").is_empty());
+    assert_eq!(api.list_policy_names("unclear"), ["p 2", "q"]);
+    api.end().await;
+}

@@ -77,7 +77,9 @@ pub(super) fn list_changed_code(before: &Derivation, after: &Derivation) -> BTre
         list_different_keys(&old.composite_types, &new.composite_types),
     ];
     let mut names: BTreeSet<_> = keys.iter().flatten().map(|key| NameHash::of(&key.1)).collect();
-    if old.file_policies != new.file_policies {
+    let has_same_triggers =
+        BTreeSet::from_iter(&old.service_triggers) == BTreeSet::from_iter(&new.service_triggers);
+    if old.file_policies != new.file_policies || !has_same_triggers {
         names.insert(NameHash::of(FILES_TABLE));
     }
     if old.functions != new.functions {
@@ -97,7 +99,7 @@ fn index_functions(model: &DefinitionModel) -> BTreeMap<&str, &SqlFunctionSource
     model.functions.iter().map(|function| (function.source.as_str(), function)).collect()
 }
 
-fn list_triggers<'m>(model: &'m DefinitionModel, collection: &str) -> &'m [String] {
+pub(super) fn list_triggers<'m>(model: &'m DefinitionModel, collection: &str) -> &'m [String] {
     model.triggers.get(collection).map_or(&[], Vec::as_slice)
 }
 
@@ -177,8 +179,8 @@ fn has_same_environment(before: &DefinitionModel, after: &DefinitionModel) -> bo
         file_policies: _,
         functions: _,
         triggers: _,
-        // No derivation depends on these.
         service_triggers: _,
+        // No derivation depends on these.
         identities: _,
     } = before;
     let mut types = list_different_keys(enums, &after.enums);

@@ -20,7 +20,7 @@ use super::model::{DefinitionModel, ObjectKey, name_collection};
 use super::translate::{TranslationScope, translate_tables};
 use crate::definitions::{COLLECTIONS_MAX, REFERRERS_MAX, order_collections};
 use crate::{CollectionPlan, PlanNote};
-use differences::TableDifferences;
+use differences::{TableDifferences, list_triggers};
 use names::{NameGraph, NameHash};
 
 const FILES_COLLECTION: &str = "_objects";
@@ -120,11 +120,15 @@ impl Derivation {
         let model = &self.model;
         let graph = NameGraph::new(model, &self.compiled);
         let missing = model.tables.keys().filter(|key| !self.tables.contains_key(*key));
-        let inputs: BTreeMap<_, _> = missing.map(|key| (key, graph.list_inputs(&key.1))).collect();
+        let inputs: BTreeMap<_, _> = missing
+            .map(|key| {
+                (key, graph.list_inputs(&key.1, list_triggers(model, &name_collection(key))))
+            })
+            .collect();
         let mut needed: BTreeSet<NameHash> = inputs.values().flatten().copied().collect();
         let has_files = self.file_inputs.is_empty();
         if has_files {
-            self.file_inputs = graph.list_inputs(names::FILES_TABLE);
+            self.file_inputs = graph.list_inputs(names::FILES_TABLE, &model.service_triggers);
             needed.extend(&self.file_inputs);
         }
         let scope = TranslationScope {

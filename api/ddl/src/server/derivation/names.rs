@@ -43,11 +43,12 @@ fn split_words(source: &str) -> impl Iterator<Item = &[u8]> {
 /// The SQL behind each name of a table, view or function.
 pub(super) struct NameGraph<'m> {
     sources: BTreeMap<NameHash, Vec<&'m str>>,
+    volatile_functions: BTreeSet<NameHash>,
 }
 
 impl<'m> NameGraph<'m> {
     pub(super) fn new(model: &'m DefinitionModel, compiled: &'m SqlSchema) -> Self {
-        let mut graph = Self { sources: BTreeMap::new() };
+        let mut graph = Self { sources: BTreeMap::new(), volatile_functions: BTreeSet::new() };
         for ((_, name), table) in &model.tables {
             let conditions = table.indexes.iter().filter_map(|index| index.condition.as_deref());
             graph.add(name, list_conditions(&table.policies).chain(conditions));
@@ -58,6 +59,9 @@ impl<'m> NameGraph<'m> {
         }
         for function in compiled.catalog().functions() {
             graph.add(function.name().1, [function.source()]);
+            if !function.is_stable() {
+                graph.volatile_functions.insert(NameHash::of(function.name().1));
+            }
         }
         for ((_, name), domain) in &model.domains {
             graph.add(name, domain.checks.iter().map(|check| check.expression.as_str()));
@@ -70,10 +74,19 @@ impl<'m> NameGraph<'m> {
     }
 
     /// The name `table`, and all that can be reached from it.
-    pub(super) fn list_inputs(&self, table: &str) -> BTreeSet<NameHash> {
-        // Any source can contain a name that has no ASCII word.
-        let mut pending = vec![NameHash::of(table), NameHash::of("")];
+    pub(super) fn list_inputs(&self, table: &str, triggers: &[String]) -> BTreeSet<NameHash> {
         let mut inputs = BTreeSet::new();
+        // Any source can contain a name that has no ASCII word.
+        self.follow(vec![NameHash::of(table), NameHash::of("")], &mut inputs);
+        // A volatile function can read what the table's triggers write.
+        if !inputs.is_disjoint(&self.volatile_functions) {
+            let words = triggers.iter().flat_map(|source| split_words(source));
+            self.follow(words.map(NameHash::of_word).collect(), &mut inputs);
+        }
+        inputs
+    }
+
+    fn follow(&self, mut pending: Vec<NameHash>, inputs: &mut BTreeSet<NameHash>) {
         while let Some(name) = pending.pop() {
             if !inputs.insert(name) {
                 continue;
@@ -85,7 +98,6 @@ impl<'m> NameGraph<'m> {
                 pending.extend(escaped.map(NameHash::of));
             }
         }
-        inputs
     }
 }
 

@@ -36,6 +36,9 @@ const STATEMENTS: &[&str] = &[
        'select exists (select 1 from $t where team = wanted and who = auth.uid())'",
     "create or replace function $f(wanted int) returns boolean language sql as 'select $g(wanted)'",
     "alter function $f security definer",
+    "alter function $f volatile",
+    "create or replace function touch() returns trigger language plpgsql as
+       'begin delete from $t; return new; end'",
     "revoke execute on function $f from public, $r",
     "grant execute on function $f to $r",
     "revoke select on $t from $r",

@@ -55,7 +55,7 @@ pub struct LogicalQuery {
     pub tables: Vec<LogicalTable>,
     /// The conjuncts of `ON` and `WHERE`.
     pub conditions: Vec<LogicalExpr>,
-    /// The first column. Without tables, it can be a call that returns a set.
+    /// The only column. Without tables, it can be a call that returns a set.
     pub output: LogicalExpr,
     /// Whether it returns only some of its rows, but at least one if there are any.
     pub is_limited: bool,

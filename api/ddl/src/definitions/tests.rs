@@ -421,7 +421,7 @@ fn conditions_hold_for_the_same_documents() {
                 "id": { "$in": listed("team_id") } } } } }),
         ),
         (
-            "exists (select 1 from members m, teams t where t.id = m.team_id \
+            "exists (select * from members m, teams t where t.id = m.team_id \
              and t.id = todos.team_id and m.user_id = auth.uid())",
             json!({ "team_id": { "$in": { "$from": "teams", "field": "id", "where": {
                 "id": { "$in": listed("team_id") } } } } }),

@@ -83,7 +83,8 @@ impl<'p> LogicalConverter<'p> {
         } else {
             self.add_rows(input, &mut query)?;
         }
-        if let Some(output) = output.or(outputs.first()) {
+        let only_output = if let [only] = &outputs[..] { Some(only) } else { None };
+        if let Some(output) = output.or(only_output) {
             query.output = self.convert(output);
         }
         Ok(query)

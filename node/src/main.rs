@@ -20,5 +20,6 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 fn main() -> ExitCode {
     shared::os::record_binary_path();
     shared::tls::install();
+    aerodb_ddl::install_system_catalog();
     cli::main()
 }

@@ -49,7 +49,7 @@ pub use server::{
 };
 pub use server::{
     FullVacuum, NativePredicate, SchemaAdvisor, SchemaFinding, ViewExposure, describe_remainder,
-    read_full_vacuum,
+    install_system_catalog, read_full_vacuum,
 };
 pub use tables::{
     AccessRestriction, DatabaseSchema, DomainType, ForeignKey, IntegerForm, PolicyStatement,

@@ -143,6 +143,10 @@ pub(crate) fn find_overloads(name: &str) -> Option<&'static [BuiltInFunction]> {
     INSTALLED.get()?.functions.find(name)
 }
 
+pub(crate) fn list_overloads() -> impl Iterator<Item = (&'static str, &'static BuiltInFunction)> {
+    INSTALLED.get().into_iter().flat_map(|installed| installed.functions.list())
+}
+
 pub(crate) fn read_setting(name: &str) -> Option<String> {
     INSTALLED.get()?.library.read_setting(name).map(str::to_owned)
 }

@@ -4,6 +4,7 @@
 //! result is a list of plain definitions and data statements. Statements about rows cannot run yet,
 //! so they are added to that list ([`deferral`], [`statements`]).
 
+mod bucket_table;
 mod deferral;
 mod host;
 mod statements;

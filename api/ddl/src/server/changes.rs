@@ -214,6 +214,8 @@ fn describe_wanted(
     }
     if old.stored.is_below_level_10 {
         refuse_level_10_forms(&reader.model)?;
+        let (model, compiled) = reader.compile_model()?;
+        super::catalog_views::refuse_catalog_uses(model, compiled.catalog())?;
     }
     if old.stored.is_below_level_9 {
         reader.collect_routines();

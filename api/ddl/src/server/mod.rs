@@ -88,6 +88,7 @@ pub use adoption::{
     read_source,
 };
 pub use blocks::{BlockContext, RowSampler};
+pub use catalog_views::install_system_catalog;
 pub use codec::{decode_translation, encode_translation};
 pub use export::{
     DeclaredTable, DumpPlan, DumpedSequence, DumpedTable, NativeRestriction, SchemaDiff,

@@ -89,6 +89,7 @@ pub(super) struct DefinitionReader {
 
 impl DefinitionReader {
     pub(super) fn new(model: DefinitionModel) -> Self {
+        super::catalog_views::install_system_catalog();
         Self {
             model,
             compiled: None,

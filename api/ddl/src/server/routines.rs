@@ -342,13 +342,3 @@ fn replace_option(source: &str, kind: &str, option: &str) -> SqlResult<String> {
     let altered = format!("{}\n{option} {}", replaced.trim_end(), &source[cursor.offset()..]);
     Ok(altered.trim_end().to_owned())
 }
-
-/// The schemas of a function's `SET search_path`.
-pub(super) fn list_search_path(source: &str) -> Vec<String> {
-    let tokens = tokenize(source);
-    let options = TokenCursor(&tokens).positions().filter_map(|tokens| {
-        read_option(&mut StatementCursor { text: source, tokens })
-            .filter(|(kind, _)| *kind == "search_path")
-    });
-    options.flat_map(|(_, option)| tokenize(option)).skip(3).map(|token| token.text).collect()
-}

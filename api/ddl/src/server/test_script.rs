@@ -6,7 +6,6 @@
 use aerodb_sql::SqlResult;
 use aerodb_sql::names::apply_edits;
 
-use super::catalog_views::{replace_catalog_names, uses_catalog};
 use super::cursor::{StatementCursor, refuse};
 use super::render::{quote_key, quote_string};
 use super::script::{ScriptStatement, StatementKind, classify_script, find_block_body};
@@ -82,8 +81,6 @@ pub enum TestAction {
         /// Whether it does more than call functions with `PERFORM`.
         has_queries: bool,
     },
-    /// A query that reads the catalog.
-    Inspect(String),
 }
 
 /// The includes of `script`, except for those in strings and comments.
@@ -207,36 +204,9 @@ fn read_action(
                 let has_queries = body.iter().any(|token| words.iter().any(|word| token.is(word)));
                 TestAction::RunBlock { body: sql[range].to_owned(), has_queries }
             }
-            None if reads_catalog(&tokens, library) => {
-                TestAction::Inspect(rewrite_catalog_queries(&sql))
-            }
             None => TestAction::Run(sql),
         },
     }))
-}
-
-fn is_catalog_query(sql: &[SqlToken]) -> bool {
-    let cursor = TokenCursor(sql);
-    // The planner's catalog has a table for `storage.buckets` too, but not with its rows.
-    let is_query = cursor.starts_with("select") || cursor.starts_with("with");
-    is_query && uses_catalog(cursor) && !cursor.contains("buckets")
-}
-
-/// The planner adapts a statement to its catalog, but not the queries in its strings.
-fn rewrite_catalog_queries(sql: &str) -> String {
-    let strings = tokenize(sql).into_iter().filter(|token| token.kind == TokenKind::Literal);
-    let edits = strings
-        .filter(|string| is_catalog_query(&tokenize(&string.text)))
-        .map(|query| (query.offset..query.end, quote_string(&replace_catalog_names(&query.text))));
-    apply_edits(sql, edits.collect())
-}
-
-fn reads_catalog(tokens: &[SqlToken], library: &TestLibrary) -> bool {
-    is_catalog_query(tokens)
-        || TokenCursor(tokens).literals().any(|sql| is_catalog_query(&tokenize(sql)))
-        || (0..tokens.len())
-            .filter_map(|at| find_call(tokens, at))
-            .any(|(_, name)| library.catalog_functions.iter().any(|known| known == name))
 }
 
 /// Reads a `SET` or `RESET` of the role or of a custom setting, and returns the call for it.
@@ -375,10 +345,7 @@ mod tests {
             ("select row_eq('q', row(1, 2))", run("select tap.\"row_eq\"('q', (row(1, 2))::text)")),
             ("set local role anon", run("select tap.set_config('role', 'anon', true)")),
             ("set \"a.b\" to 'it''s'", run("select tap.set_config('a.b', 'it''s', true)")),
-            (
-                "select extensions.has_pk('t')",
-                TestAction::Inspect("select tap.\"has_pk\"('t', ('t')::text)".to_owned()),
-            ),
+            ("select extensions.has_pk('t')", run("select tap.\"has_pk\"('t', ('t')::text)")),
             (
                 "do $x$ begin reset role; end $x$",
                 TestAction::RunBlock {

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use aerodb_engine::sql::SqlSchema;
 use aerodb_proto::{SqlColumnSource, SqlTableSchema};
 use aerodb_sql::names::list_row_references;
+use aerodb_sql::system::SystemCatalog;
 use aerodb_sql::{
     QueryResult, ScanPage, ScanRequest, SqlCaller, SqlError, SqlHost, SqlLimits, SqlMeter,
     SqlResult, SqlSession, SqlStatement, SqlValue,
@@ -50,8 +51,10 @@ pub(super) fn check_storage(model: &DefinitionModel, table: &ModelTable) -> SqlR
             return Err(refuse(&format!("the column name \"{name}\""), NAME_RULE));
         }
         let base = super::render::render_type(model.resolve_type(&column.column_type));
-        if base.trim_end_matches("[]") == "regclass" {
-            return Err(refuse("a column of type regclass", "Use text."));
+        if base.starts_with("reg")
+            && aerodb_sql::ScalarExpression::parse_type(&base).is_ok_and(|it| it.has_object_names())
+        {
+            return Err(refuse(&format!("a column of type {base}"), "Use text."));
         }
         if base == "citext" && table.primary_key.contains(&column.name) {
             return Err(refuse("retyping a primary key to citext", "Drop the key first."));
@@ -328,6 +331,11 @@ impl SqlHost for EmptyHost {
 
     fn authorize_definer(&self) -> SqlResult<()> {
         Ok(())
+    }
+
+    fn open_system_catalog(&mut self) -> SqlResult<std::sync::Arc<dyn SystemCatalog>> {
+        self.is_volatile = true;
+        Ok(std::sync::Arc::new(super::catalog_views::EmptyCatalog))
     }
 
     fn set_definer(&mut self, _is_definer: bool) {}

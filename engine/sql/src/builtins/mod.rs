@@ -282,6 +282,10 @@ impl FunctionRegistry {
         registry
     }
 
+    pub(crate) fn list(&self) -> impl Iterator<Item = (&str, &BuiltInFunction)> {
+        self.0.iter().flat_map(|(name, all)| all.iter().map(move |it| (name.as_str(), it)))
+    }
+
     pub(crate) fn find(&self, name: &str) -> Option<&[BuiltInFunction]> {
         self.0.get(name).map(Vec::as_slice)
     }
@@ -432,7 +436,7 @@ static REGISTRY: LazyLock<FunctionRegistry> = LazyLock::new(|| {
 
 /// Every overload, with its name.
 pub(crate) fn list_overloads() -> impl Iterator<Item = (&'static str, &'static BuiltInFunction)> {
-    REGISTRY.0.iter().flat_map(|(name, all)| all.iter().map(move |it| (name.as_str(), it)))
+    REGISTRY.list()
 }
 
 pub(crate) fn find_overloads(name: &str) -> &'static [BuiltInFunction] {

@@ -15,6 +15,10 @@ pub struct BuiltInSignature {
     pub result: String,
     /// Whether it returns a set.
     pub returns_set: bool,
+    /// Whether a null argument gives null.
+    pub is_strict: bool,
+    /// Whether calls with the same arguments can differ within a statement.
+    pub is_volatile: bool,
     /// The value of `pg_proc.prokind`.
     pub kind: &'static str,
 }
@@ -31,12 +35,13 @@ fn name_type(pattern: &TypePattern) -> String {
 /// Lists the built-in functions, without operators.
 pub fn list_built_in_signatures() -> Vec<BuiltInSignature> {
     let mut signatures = Vec::new();
-    for (registered, function) in list_overloads() {
+    for (registered, function) in list_overloads().chain(crate::system::list_overloads()) {
         if !registered.starts_with(char::is_alphabetic) || registered.contains(' ') {
             continue;
         }
         // An app cannot override this function, although it belongs to an extension.
-        let is_extension = function.is_extension || registered == "uuid_generate_v4";
+        let is_extension = registered == "uuid_generate_v4"
+            || (function.is_extension && !matches!(function.body, FunctionBody::System(_)));
         let default_schema = if is_extension { "extensions" } else { "pg_catalog" };
         let (schema, name) = registered.split_once('.').unwrap_or((default_schema, registered));
         let all = &function.parameters;
@@ -54,6 +59,8 @@ pub fn list_built_in_signatures() -> Vec<BuiltInSignature> {
                 parameters: parameters.collect(),
                 result: name_type(&function.result),
                 returns_set: function.returns_set,
+                is_strict: function.is_strict,
+                is_volatile: function.is_volatile,
                 kind: match function.body {
                     FunctionBody::Scalar(_) | FunctionBody::System(_) => "f",
                     FunctionBody::Aggregate(_) => "a",

@@ -101,8 +101,8 @@ pub(super) struct QuerySql {
 impl McpTool for QuerySql {
     const NAME: &'static str = "query_sql";
     const DESCRIPTION: &'static str = "Runs read-only SQL, in a subset of PostgreSQL's dialect, \
-        bypassing row-level security. Statements and functions that can write are refused. There \
-        is no information_schema; use list_sql_definitions.";
+        bypassing row-level security. Statements and functions that can write are refused. It can \
+        read pg_catalog and information_schema.";
 
     async fn run(self, client: &ClusterClient) -> anyhow::Result<ToolOutput> {
         let body = json!({ "sql": self.sql, "as_user": self.as_user, "read_only": true });

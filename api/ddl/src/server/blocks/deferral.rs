@@ -9,7 +9,7 @@ use std::ops::Range;
 
 use aerodb_sql::SqlResult;
 
-use super::super::catalog_views::{is_name_type, uses_catalog};
+use super::super::catalog_views::uses_catalog;
 use super::super::cursor::{StatementCursor, exceed};
 use crate::definitions::tokens::{SqlToken, TokenCursor, tokenize};
 
@@ -150,8 +150,6 @@ fn list_live(list: &[BlockNode], mut live: NameSet) -> NameSet {
 struct BlockReader<'t> {
     cursor: StatementCursor<'t>,
     functions: &'t KnownFunctions,
-    /// Replacements of the types that the interpreter lacks.
-    edits: Vec<(Range<usize>, String)>,
 }
 
 impl<'t> BlockReader<'t> {
@@ -221,11 +219,6 @@ impl<'t> BlockReader<'t> {
             }
             self.cursor.read_name()?;
             self.cursor.eat("constant");
-            let start = self.cursor.tokens.0.first().map_or(0, |token| token.offset);
-            self.cursor.eat("pg_catalog .");
-            if let Some(token) = self.cursor.tokens.0.first().filter(|it| is_name_type(it)) {
-                self.edits.push((start..token.end, "text".to_owned()));
-            }
             self.read_fragment(node, ";");
             self.cursor.expect(";")?;
         }
@@ -380,14 +373,14 @@ impl<'n> BlockDivider<'n> {
 /// Replaces the parts of `body` that concern rows. Lines keep their numbers.
 pub(super) fn divide_block(body: &str, functions: &KnownFunctions) -> SqlResult<DividedBlock> {
     let tokens = tokenize(body);
-    let mut reader =
-        BlockReader { cursor: StatementCursor::new(body, &tokens), functions, edits: Vec::new() };
+    let mut reader = BlockReader { cursor: StatementCursor::new(body, &tokens), functions };
     if reader.cursor.eat("# variable_conflict") {
         reader.cursor.read_name()?;
     }
     let (block, mut divider) = (reader.read_statement(0)?, BlockDivider::default());
     divider.divide_node(&block, &NameSet::new(), true);
-    let (mut edits, mut divided) = (reader.edits, DividedBlock::default());
+    let mut edits: Vec<(Range<usize>, String)> = Vec::new();
+    let mut divided = DividedBlock::default();
     let mut unknown = BTreeSet::new();
     for (index, (part, handlers)) in divider.parts.iter().enumerate() {
         let range = part[0].range.start..part[part.len() - 1].range.end;
@@ -410,7 +403,6 @@ pub(super) fn divide_block(body: &str, functions: &KnownFunctions) -> SqlResult<
     edits.sort_by_key(|(range, _)| range.start);
     let mut copied = 0;
     for (range, replacement) in edits {
-        // A type inside a part is replaced with the part.
         let Some((kept, replaced)) = body.get(copied..range.start).zip(body.get(range.clone()))
         else {
             continue;

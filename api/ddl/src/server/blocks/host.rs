@@ -1,21 +1,22 @@
-//! The interpreter's host while a block is planned. It has the catalog views and the buckets.
+//! The interpreter's host while a block is planned. It has the system catalog and the buckets.
 //! Other tables have their rows from before the migration, or none, so whatever a block derives
 //! from them is verified when the migration reaches it.
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
+use std::sync::{Arc, Mutex, PoisonError};
 
+use aerodb_sql::system::SystemCatalog;
 use aerodb_sql::{
-    BlockQuery, ErrorKind, FieldUse, QueryResult, RowOperation, RowType, ScanCondition,
-    ScanOperator, ScanPage, ScanRequest, ScanTest, SqlCaller, SqlCatalog, SqlError, SqlHost,
-    SqlLimits, SqlMeter, SqlResult, SqlSession, SqlTable, SqlType, SqlValue, StoredRow, TableField,
+    BlockQuery, ErrorKind, FieldUse, QueryResult, RowOperation, RowType, ScanPage, ScanRequest,
+    SqlCaller, SqlCatalog, SqlError, SqlHost, SqlLimits, SqlMeter, SqlResult, SqlSession, SqlTable,
+    SqlType, SqlValue, StoredRow, sqlstate,
 };
 use sha2::{Digest, Sha256};
 
 use super::super::catalog_views::{
-    ApproximateTexts, BUCKETS, add_catalog_objects, check_dependency_query, is_catalog_table,
-    is_definition_column, load_bare_catalog, replace_catalog_names, uses_catalog,
+    ApproximateTexts, CatalogSnapshot, ScannedTexts, may_read_source, names_buckets, uses_catalog,
 };
 use super::super::cursor::{advise, exceed, refuse};
 use super::super::materialized_views::split_creation;
@@ -25,9 +26,10 @@ use super::super::reader::DefinitionReader;
 use super::super::render::quote_key;
 use super::super::script::{StatementKind, classify_script, find_definition_block};
 use super::BlockContext;
+use super::bucket_table::{BUCKET_TABLE, is_bucket_table};
 use super::deferral::{DividedBlock, MARKER};
 use super::statements::{insert_parameters, quote_text, render_scan, render_statements};
-use super::text_uses::{ScannedTexts, check_text_uses};
+use super::text_uses::check_text_uses;
 use crate::definitions::tokens::{TokenCursor, tokenize};
 
 /// The work of a block's control flow, and of each of its queries.
@@ -37,8 +39,6 @@ const BLOCK_LIMITS: SqlLimits =
 const STEPS_PER_PLANNER_STEP: u64 = 64;
 /// The planner's steps for parsing one query.
 const QUERY_STEPS: usize = 16;
-/// The rows of a view that a scan filters in one step of the interpreter.
-const VIEW_ROWS_PER_STEP: usize = 8;
 /// The scans of one query that are verified separately. Further ones verify their whole table.
 const NARROWED_SCANS_MAX: usize = 16;
 /// The nesting of blocks that execute blocks.
@@ -69,13 +69,14 @@ pub(super) struct BlockHost<'h> {
     /// The running blocks, innermost last.
     blocks: Vec<Rc<DividedBlock>>,
     savepoints: Vec<BlockSavepoint>,
-    /// The current definitions with the views, and rows by table, until the next definition.
+    /// The current definitions, their system catalog, and rows by table, until the next definition.
     catalog: Option<Rc<SqlCatalog>>,
-    view_rows: BTreeMap<String, Vec<Vec<SqlValue>>>,
+    system_catalog: Option<Arc<CatalogSnapshot>>,
+    sampled_rows: BTreeMap<String, Vec<Vec<SqlValue>>>,
     /// The strings so far that PostgreSQL would print differently.
     approximations: ApproximateTexts,
     /// Those that the running query has read.
-    scanned_texts: ScannedTexts,
+    scanned_texts: Arc<Mutex<ScannedTexts>>,
     /// Whether the leader can repeat the running query.
     is_repeatable: bool,
     /// The scans of tables that the running query has made, each as a query.
@@ -136,9 +137,10 @@ impl<'h> BlockHost<'h> {
             blocks: Vec::new(),
             savepoints: Vec::new(),
             catalog: None,
-            view_rows: BTreeMap::new(),
+            system_catalog: None,
+            sampled_rows: BTreeMap::new(),
             approximations: ApproximateTexts::new(),
-            scanned_texts: ScannedTexts::new(),
+            scanned_texts: Arc::default(),
             is_repeatable: false,
             assumed_scans: BTreeSet::new(),
             is_volatile: Cell::new(false),
@@ -168,7 +170,8 @@ impl<'h> BlockHost<'h> {
         if let Some(catalog) = &self.catalog {
             return Ok(catalog.clone());
         }
-        let mut catalog = add_catalog_objects(self.reader.compile()?.catalog().clone())?;
+        let mut catalog = self.reader.compile()?.catalog().clone();
+        catalog.replace_table(BUCKET_TABLE.clone())?;
         if let Some(command) = &self.reader.firing_command {
             catalog = catalog.with_system_function(&command.render_commands_function())?;
         }
@@ -239,7 +242,7 @@ impl<'h> BlockHost<'h> {
         drop(session);
         self.reader.spend(steps.unwrap_or(usize::MAX / 2))?;
         result.map_err(|mut error| {
-            // The position is one in the rewritten query, and not in the block.
+            // The position is one in the query, and not in the block.
             error.position = None;
             if error.code == "25006" { refuse_mixed_write() } else { error }
         })
@@ -247,12 +250,12 @@ impl<'h> BlockHost<'h> {
 
     /// Most queries name nothing of the app, and so need not wait for its definitions to compile.
     fn run_query(&mut self, query: &BlockQuery<'_>, source: &str) -> SqlResult<QueryResult> {
-        // The bare catalog would return null for a setting of the database.
+        // An empty catalog would return null for a setting of the database.
         let model = &self.reader.model;
         let has_settings = !model.database_settings.is_empty()
             || (model.postgres_rules && source.contains("current_setting"));
         if self.catalog.is_none() && !has_settings {
-            match self.run_in(load_bare_catalog()?, query, source) {
+            match self.run_in(&SqlCatalog::default(), query, source) {
                 Err(error) if UNKNOWN_NAME_CODES.contains(&error.code.as_str()) => {}
                 result => return result,
             }
@@ -315,7 +318,7 @@ impl<'h> BlockHost<'h> {
             values.collect::<Vec<_>>()
         };
         let key = quote_key(&(definition.schema.clone(), definition.name.clone()));
-        let rows = self.view_rows.entry(key);
+        let rows = self.sampled_rows.entry(key);
         let rows = rows.or_insert_with(|| sampler(definition).into_iter().map(parse_row).collect());
         rows.iter().map(|row| StoredRow { key: "".into(), values: row.clone() }).collect()
     }
@@ -324,10 +327,6 @@ impl<'h> BlockHost<'h> {
         let context = self.context.as_ref().ok_or_else(require_migration)?;
         Ok(context.buckets.iter().map(|(id, settings)| buckets::build_row(id, settings)).collect())
     }
-}
-
-fn is_bucket_table(table: &SqlTable) -> bool {
-    table.definition.name == BUCKETS && is_catalog_table(table)
 }
 
 impl SqlHost for BlockHost<'_> {
@@ -343,16 +342,18 @@ impl SqlHost for BlockHost<'_> {
             return build_result(Some(false));
         }
         let (tokens, effect_count) = (TokenCursor(&tokens), self.effects.len());
-        check_dependency_query(tokens)?;
         let is_write = !tokens.starts_with("select") && !list_write_targets(source).is_empty();
-        if is_write && !uses_catalog(tokens) {
+        let needs_planner =
+            names_buckets(tokens) || (uses_catalog(tokens) && may_read_source(tokens));
+        if is_write && !needs_planner {
             self.defer_write(query, tokens)?;
             return build_result(None);
         }
         self.is_repeatable = !is_write && !uses_catalog(tokens);
         let was_repeatable = self.is_repeatable;
-        let result = self.run_query(query, &replace_catalog_names(source));
-        let scanned = std::mem::take(&mut self.scanned_texts);
+        let result = self.run_query(query, source);
+        let scanned =
+            std::mem::take(&mut *self.scanned_texts.lock().unwrap_or_else(PoisonError::into_inner));
         if let Ok(result) = &result {
             check_text_uses(query, result, scanned, &mut self.approximations)?;
         }
@@ -365,9 +366,9 @@ impl SqlHost for BlockHost<'_> {
         }
         // A missing column of a view is a missing feature, which no handler may hide.
         result.map_err(|error| match error.code.as_str() {
-            "42703" | "42P01" if is_about_views(&error, tokens) => {
+            sqlstate::UNDEFINED_COLUMN if uses_catalog(tokens) => {
                 let what = format!("this query of the catalog ({})", error.message);
-                refuse(&what, "Use the views and columns that the guide to SQL migrations lists.")
+                refuse(&what, "Use the views and columns that the SQL reference lists.")
             }
             _ => error,
         })
@@ -383,7 +384,8 @@ impl SqlHost for BlockHost<'_> {
             } else if statement.kind == StatementKind::Definition {
                 self.save_state()?;
                 self.catalog = None;
-                self.view_rows.clear();
+                self.system_catalog = None;
+                self.sampled_rows.clear();
                 self.reader.apply(text).map_err(|error| classify_failure(error, text))?;
                 self.add_effect(text.to_owned())?;
             } else {
@@ -404,7 +406,8 @@ impl SqlHost for BlockHost<'_> {
         (self.reader.model, self.reader.has_new_routines, self.reader.is_stale) =
             (model, false, true);
         self.catalog = None;
-        self.view_rows.clear();
+        self.system_catalog = None;
+        self.sampled_rows.clear();
         if let Some((context, saved)) = self.context.as_mut().zip(saved) {
             context.buckets = saved.buckets;
         }
@@ -445,54 +448,28 @@ impl SqlHost for BlockHost<'_> {
     fn set_definer(&mut self, _is_definer: bool) {}
 
     fn scan(&mut self, request: &ScanRequest<'_>, meter: &mut SqlMeter) -> SqlResult<ScanPage> {
-        let (table, name) = (request.table, &request.table.definition.name);
-        if !is_catalog_table(table) {
-            let is_narrowed = self.assumed_scans.len() < NARROWED_SCANS_MAX;
-            let conditions = if is_narrowed { request.conditions } else { &[] };
-            self.assumed_scans.insert(render_scan(request, conditions));
-            let rows = self.sample_rows(table);
-            rows.iter().try_for_each(|row| meter.count_read(SqlValue::count_bytes(&row.values)))?;
-            return Ok(ScanPage { rows, ..ScanPage::default() });
-        }
-        if is_bucket_table(table) {
+        if is_bucket_table(request.table) {
             return Ok(ScanPage { rows: self.list_buckets()?, ..ScanPage::default() });
         }
-        if !self.view_rows.contains_key(name) {
-            let rows = self.reader.list_view_rows(table, &mut self.approximations)?;
-            self.view_rows.insert(name.clone(), rows);
-        }
-        let all = &self.view_rows[name];
-        meter.spend(all.len().div_ceil(VIEW_ROWS_PER_STEP))?;
-        let columns = &table.definition.columns;
-        let has_text: Vec<_> = columns.iter().map(|it| is_definition_column(&it.name)).collect();
-        let can_match = |row: &&Vec<SqlValue>| {
-            request.conditions.iter().all(|it| match it {
-                ScanCondition::Test(ScanTest {
-                    field: TableField::Column(at),
-                    functions: [],
-                    operator: ScanOperator::Equal,
-                    value: value @ SqlValue::Text(_),
-                }) => has_text[*at] || row[*at] == *value,
-                _ => true,
-            })
-        };
-        let rows: Vec<_> = all.iter().filter(can_match).collect();
-        for (at, column) in columns.iter().enumerate() {
-            if !has_text[at] || request.columns.is_some_and(|read| !read[at]) {
-                continue;
-            }
-            for row in &rows {
-                if let SqlValue::Text(text) = &row[at]
-                    && let Some(approximate) = self.approximations.get(&**text)
-                {
-                    let texts = self.scanned_texts.entry(column.name.clone()).or_default();
-                    texts.insert(text.to_string(), approximate.clone());
-                }
-            }
-        }
-        let rows =
-            rows.into_iter().map(|row| StoredRow { key: "".into(), values: row.clone() }).collect();
+        let is_narrowed = self.assumed_scans.len() < NARROWED_SCANS_MAX;
+        let conditions = if is_narrowed { request.conditions } else { &[] };
+        self.assumed_scans.insert(render_scan(request, conditions));
+        let rows = self.sample_rows(request.table);
+        rows.iter().try_for_each(|row| meter.count_read(SqlValue::count_bytes(&row.values)))?;
         Ok(ScanPage { rows, ..ScanPage::default() })
+    }
+
+    fn open_system_catalog(&mut self) -> SqlResult<Arc<dyn SystemCatalog>> {
+        if let Some(snapshot) = &self.system_catalog {
+            return Ok(snapshot.clone());
+        }
+        self.reader.collect_routines();
+        self.reader.spend(self.reader.measure_model())?;
+        let (model, compiled) = self.reader.compile_model()?;
+        let snapshot = CatalogSnapshot::new(model.clone(), compiled);
+        let snapshot = Arc::new(snapshot.with_observer(self.scanned_texts.clone()));
+        self.system_catalog = Some(snapshot.clone());
+        Ok(snapshot)
     }
 
     fn read_row(&mut self, _table: &SqlTable, key: &str) -> SqlResult<Option<StoredRow>> {
@@ -546,10 +523,4 @@ impl SqlHost for BlockHost<'_> {
         warning.into_iter().for_each(|message| self.reader.notify("warning", message));
         Ok(())
     }
-}
-
-/// Whether an unknown name is one of the catalog, and not a table that a cast looked up.
-fn is_about_views(error: &SqlError, tokens: TokenCursor<'_>) -> bool {
-    super::super::catalog_views::names_missing_view(tokens)
-        || (error.code == "42703" && uses_catalog(tokens))
 }

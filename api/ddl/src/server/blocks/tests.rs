@@ -96,7 +96,7 @@ fn a_function_is_patched_through_its_definition() {
         "do $$ declare source text := pg_get_functiondef('add_up(int, text)'::regprocedure);
         begin execute replace(source, 'select a', 'select a + 1'); end $$";
     cluster.list_statements(script);
-    assert!(cluster.0.definitions.functions[0].source.ends_with("'select a + 1'"));
+    assert!(cluster.0.definitions.functions[0].source.ends_with("$select a + 1$function$"));
 }
 
 #[test]
@@ -261,7 +261,7 @@ fn temporary_functions_last_until_the_end_of_their_file() {
 }
 
 #[test]
-fn pg_depend_serves_only_to_leave_out_the_members_of_extensions() {
+fn pg_depend_lists_the_members_of_extensions() {
     let build = |condition: &str| {
         format!(
             "do $$ declare f text; begin
@@ -276,7 +276,7 @@ fn pg_depend_serves_only_to_leave_out_the_members_of_extensions() {
     let mut cluster = TestCluster::create();
     let statements = cluster.list_statements(&build("d.deptype = 'e'"));
     assert_eq!(statements, ["revoke all on function add_up(integer,text) from authenticated"]);
-    assert_eq!(cluster.migrate(&build("d.deptype = 'n'")).unwrap_err().code, "0A000");
+    assert!(cluster.list_statements(&build("d.deptype in ('e', 'n')")).is_empty());
 }
 
 #[test]
@@ -420,4 +420,21 @@ fn a_block_cannot_depend_on_the_spelling_of_approximate_text() {
          end $$",
     );
     assert_eq!(statements.len(), 1, "{statements:?}");
+}
+
+#[test]
+fn a_function_cannot_hide_a_test_of_approximate_text() {
+    let script = "create policy named on teams using (title = 'core');
+        create function is_broad() returns boolean language sql
+          as $$ select exists (select from pg_policies where qual like '%::text%') $$;
+        do $$ begin if is_broad() then drop policy named on teams; end if; end $$";
+    let error = TestCluster::create().migrate(script).unwrap_err();
+    assert!(error.message.contains("prints differently"), "{error}");
+}
+
+#[test]
+fn a_write_that_reads_the_catalog_runs_on_the_leader() {
+    let mut cluster = TestCluster::create();
+    let write = "insert into teams select 1, policyname from pg_policies";
+    assert_eq!(cluster.list_statements(write), [write]);
 }

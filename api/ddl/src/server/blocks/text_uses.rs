@@ -3,28 +3,24 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
-use std::rc::Rc;
+use std::sync::Arc;
 
 use aerodb_sql::{BlockQuery, MeteredDialect, QueryResult, SqlError, SqlResult, SqlValue};
 use sqlparser::ast::{BinaryOperator, Expr, Select, SelectItem, Visit, Visitor};
 use sqlparser::parser::Parser;
 
 use crate::definitions::sql::{name_of, table_name};
-use crate::server::catalog_views::{ApproximateText, ApproximateTexts, TextPattern};
+use crate::server::catalog_views::{
+    ApproximateText, ApproximateTexts, DEFINITION_COLUMN, ScannedTexts, TextPattern,
+    prints_definition,
+};
 use crate::server::cursor::refuse;
 
 /// A query is visited once more for each level of aliases, up to this many times.
 const PASSES_MAX: usize = 8;
-/// The functions that return the column `definition` of the planner's objects.
-const DEFINITION_FUNCTIONS: [&str; 4] =
-    ["pg_get_constraintdef", "pg_get_indexdef", "pg_get_triggerdef", "pg_get_viewdef"];
 /// The functions whose results contain their arguments.
 const COPYING_FUNCTIONS: &str = "array array_agg array_append array_to_string btrim coalesce \
-    concat concat_ws format left max min pg_get_expr quote_literal quote_nullable string_agg \
-    unnest";
-
-/// The approximate strings that a query has read, by the name of their column.
-pub(super) type ScannedTexts = BTreeMap<String, ApproximateTexts>;
+    concat concat_ws format left max min quote_literal quote_nullable string_agg unnest";
 
 /// What is known about the value of an expression.
 #[derive(Clone, Default)]
@@ -160,10 +156,9 @@ impl TextTracer {
             Expr::Nested(_) | Expr::Cast { .. } => operands.first().cloned(),
             Expr::Subquery(_) => Some(Operand::merge(&self.outputs)),
             Expr::IsNull(_) | Expr::IsNotNull(_) | Expr::Exists { .. } => Some(Operand::default()),
-            Expr::Function(function)
-                if DEFINITION_FUNCTIONS.contains(&table_name(&function.name).1.as_str()) =>
-            {
-                Some(self.look_up("definition"))
+            Expr::Function(function) if prints_definition(&table_name(&function.name).1) => {
+                // `pg_get_expr` can return its argument.
+                Some(Operand::merge(&[self.look_up(DEFINITION_COLUMN), Operand::merge(operands)]))
             }
             _ if operands.iter().all(|it| it.texts.is_empty()) => {
                 Some(Operand::from_constants(fold_constants(expr, operands)))
@@ -280,6 +275,9 @@ pub(super) fn check_text_uses(
     scanned: ScannedTexts,
     known: &mut ApproximateTexts,
 ) -> SqlResult<()> {
+    for text in scanned.values().flat_map(BTreeMap::values) {
+        text.merge_into(known);
+    }
     if known.is_empty() {
         return Ok(());
     }
@@ -324,7 +322,7 @@ fn add_derived_texts(outputs: &[Operand], result: &QueryResult, known: &mut Appr
         if !names.is_empty() {
             let added_names = Vec::from_iter(names).join(" ");
             let derived = ApproximateText { text: text.to_string(), added_names };
-            known.insert(text.to_string(), Rc::new(derived));
+            known.insert(text.to_string(), Arc::new(derived));
         }
     }
 }

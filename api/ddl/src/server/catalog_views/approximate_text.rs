@@ -4,7 +4,7 @@
 //! and respells some syntax.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::rc::Rc;
+use std::sync::Arc;
 
 /// The words that PostgreSQL can add to any expression.
 const ADDED_WORDS: &str = "all and any array as or bigint boolean character double integer \
@@ -15,7 +15,11 @@ const RESPELLED_WORDS: &str = "as asc between bool cast char decimal extensions 
     public similar some timestamptz to varchar";
 
 /// The approximate strings that the catalog has produced.
-pub(in crate::server) type ApproximateTexts = BTreeMap<String, Rc<ApproximateText>>;
+pub(in crate::server) type ApproximateTexts = BTreeMap<String, Arc<ApproximateText>>;
+/// The approximate strings that a query has read, by the name of their column.
+pub(in crate::server) type ScannedTexts = BTreeMap<String, ApproximateTexts>;
+/// The column under which the results of functions such as `pg_get_indexdef` are recorded.
+pub(in crate::server) const DEFINITION_COLUMN: &str = "definition";
 
 pub(in crate::server) struct ApproximateText {
     pub(in crate::server) text: String,
@@ -94,6 +98,15 @@ fn is_preserved(fragment: &str) -> bool {
 }
 
 impl ApproximateText {
+    /// Adds it to `texts`, where another object can have the same text.
+    pub(in crate::server) fn merge_into(self: &Arc<Self>, texts: &mut ApproximateTexts) {
+        let known = texts.entry(self.text.clone()).or_insert_with(|| self.clone());
+        if !known.added_names.contains(self.added_names.as_str()) {
+            let added_names = format!("{} {}", known.added_names, self.added_names);
+            *known = Arc::new(Self { text: self.text.clone(), added_names });
+        }
+    }
+
     /// Whether `other` has a word that neither this text nor PostgreSQL's contains.
     fn lacks_word_of(&self, other: &str) -> bool {
         let possible = format!("{} {} {ADDED_WORDS}", self.text.to_lowercase(), self.added_names);

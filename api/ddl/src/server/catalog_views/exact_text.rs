@@ -4,7 +4,7 @@ use sqlparser::ast::{BinaryOperator, Expr, InTarget, UnaryOperator, Value};
 
 use crate::definitions::sql::{bare, name_of, parse_expression, type_text};
 use crate::server::model::ModelColumn;
-use crate::server::render::{quote_name, render_type};
+use crate::server::render::{quote_name, quote_string, render_type};
 
 /// The nesting of operators that is printed.
 const DEPTH_MAX: usize = 32;
@@ -41,8 +41,37 @@ pub(super) fn print_condition(source: &str, columns: &[ModelColumn]) -> Option<S
     print_as(&parse_expression(source).ok()?, "boolean", columns, 0)
 }
 
-pub(super) fn print_default(source: &str, column: &ModelColumn) -> Option<String> {
-    print_as(&parse_expression(source).ok()?, &name_type(column), &[], 0)
+/// `type_name` is the printed type of the column, without its length or precision.
+pub(super) fn print_default(source: &str, type_name: &str, is_enum: bool) -> Option<String> {
+    let parsed = parse_expression(source).ok()?;
+    let value = match bare(&parsed) {
+        Expr::Cast { expr, data_type, .. }
+            if type_text(data_type).trim_start_matches("public.") == type_name
+                && matches!(&**expr, Expr::Value(it) if !matches!(it.value, Value::Number(..))) =>
+        {
+            &**expr
+        }
+        other => other,
+    };
+    let Expr::Value(literal) = value else {
+        let keyword = source.to_uppercase();
+        if matches!(keyword.as_str(), "CURRENT_DATE" | "CURRENT_TIMESTAMP") {
+            return Some(keyword);
+        }
+        // PostgreSQL does not show the cast to the type of the column.
+        return Some(print_typed(value, &[], 0)?.text);
+    };
+    match &literal.value {
+        Value::Null => Some(format!("NULL::{type_name}")),
+        Value::SingleQuotedString(text) => {
+            let is_unchanged = is_enum
+                || matches!(type_name, "text" | "character varying" | "json")
+                || (type_name == "jsonb" && matches!(text.as_str(), "{}" | "[]"))
+                || (type_name.ends_with("[]") && text == "{}");
+            is_unchanged.then(|| format!("{}::{type_name}", quote_string(text)))
+        }
+        _ => Some(print_typed(value, &[], 0)?.text),
+    }
 }
 
 fn print_as(expr: &Expr, wanted: &str, columns: &[ModelColumn], depth: usize) -> Option<String> {

@@ -78,8 +78,6 @@ begin
       || 'has_table_privilege or has_schema_privilege';
   elsif assertion = 'has_extension' and a[1] is not null then
     return 'the schema of an extension is not recorded: omit it';
-  elsif assertion = 'function_returns' and a[4] ~* '\yrecord$' then
-    return 'the catalog does not distinguish row types from record';
   elsif assertion ~ '^(has_|policy_|trigger_is)' or assertion ~ 'trigger' and a[1] = 'auth'
     or assertion = 'policies_are' and tap.find_relation(a[1], a[2]) is not null then
     -- The object exists, or only the project defines such objects.

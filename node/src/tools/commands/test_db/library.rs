@@ -41,7 +41,7 @@ impl CatalogAssertion {
         self.names.iter().zip(["", "not "]).map(move |(name, negation)| {
             format!(
                 "create function tap.{name}(kinds text, variadic given text[]) returns text
-                 language plpgsql as $$
+                 language plpgsql security definer as $$
                  declare
                    a text[] := tap.complete_arguments('{name}', {parameters}, kinds, given);
                    doubt text := tap.find_doubt('{name}', a);

@@ -156,9 +156,7 @@ impl TestSuite<'_> {
                         Ok(results) => report.add_results(line, &results),
                         Err(error) => return Ok(report.abort(line, format!("{error:#}"))),
                     }
-                    if !matches!(action, TestAction::Inspect(_)) {
-                        transaction.as_mut().unwrap_or(&mut self.committed).push(action);
-                    }
+                    transaction.as_mut().unwrap_or(&mut self.committed).push(action);
                 }
             }
         }

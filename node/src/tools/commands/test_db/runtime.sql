@@ -175,13 +175,13 @@ create function tap.is_same_set(have text[], want text) returns boolean language
   $$ select have @> tap.list_names(want) and have <@ tap.list_names(want) $$;
 
 -- Without a `wanted` schema, those on Supabase's search path count.
-create function tap.is_in_schema(space text, wanted text) returns boolean language sql as
-  $$ select coalesce(space = wanted, space in ('public', 'extensions', 'pg_catalog')) $$;
+create function tap.is_in_schema(space oid, wanted text) returns boolean language sql as $$
+  select coalesce(nspname = wanted, nspname in ('public', 'extensions', 'pg_catalog'))
+  from pg_namespace where oid = space
+$$;
 
-create function tap.find_relation(space text, relation text) returns text language plpgsql as $$
-begin
-  return (select oid from pg_class where relnamespace = space and relname = relation);
-end $$;
+create function tap.find_relation(space text, relation text) returns oid language sql stable as
+  $$ select to_regclass(quote_ident(space) || '.' || quote_ident(relation))::oid $$;
 
 -- The columns of each constraint of one kind.
 create function tap.list_keys(space text, relation text, kind text) returns setof text
@@ -193,17 +193,21 @@ begin
     from pg_constraint where conrelid = tap.find_relation(space, relation) and contype = kind;
 end $$;
 
-create function tap.spell_type(written text) returns text language sql as $$
-  select substring(aerodb_spell('(' || regexp_replace(regexp_replace(written,
-    '(?i)varchar|character varying', 'varying'), '(?i)^timestamp$',
-    'timestamp without time zone') || ')') from '^\((.*)\)$')
+-- A definition without quotes, needless spaces and the schema `public`.
+create function tap.spell(written text) returns text language sql as $$
+  select regexp_replace(regexp_replace(replace(written, '"', ''),
+    '(^|[(, ])public\.', '\1', 'g'), ' *([(,)]) *', '\1', 'g')
 $$;
 
-create function tap.list_functions(space text, routine text, types text) returns setof text
+-- The length or precision in the name of a type.
+create function tap.find_modifier(written text) returns text language sql as
+  $$ select coalesce(substring(replace(written, ' ', '') from '\(.*\)'), '') $$;
+
+create function tap.list_functions(space text, routine text, types text) returns setof oid
 language plpgsql as $$
 begin
   return query select oid from pg_proc
     where proname = routine and tap.is_in_schema(pronamespace, space)
-    and (types is null or aerodb_spell('(' || proargtypes || ')')
-      = aerodb_spell('(' || array_to_string(tap.list_names(types), ',') || ')'));
+    and (types is null or array(select unnest(proargtypes))
+      = array(select to_regtype(listed)::oid from unnest(tap.list_names(types)) listed));
 end $$;

@@ -17,10 +17,6 @@ use crate::tools::postgres_rules::{DEFINITIONS, read_json};
 
 /// How long one statement may take.
 const STATEMENT_TIME: Duration = Duration::from_secs(120);
-/// The SQLSTATE with which a block that reads the catalog returns its rows.
-const ROWS_SQLSTATE: &str = "TAP00";
-/// The message of an error is truncated after 4 KiB.
-const PIECE_BYTES: usize = 4_000;
 /// The settings that have one claim each.
 const CLAIM_PREFIX: &str = "request.jwt.claim.";
 
@@ -87,7 +83,6 @@ impl TestSession {
                 self.has_helpers = true;
             }
             TestAction::Define(sql) => self.define(sql).await?,
-            TestAction::Inspect(query) => return self.inspect(query).await,
             TestAction::Run(sql) => return self.run_as_role(sql).await,
             TestAction::RunBlock { body, has_queries } => {
                 let function = "function tap.run_block()";
@@ -132,33 +127,6 @@ impl TestSession {
                 apply_script(&self.client, sql).await
             }
             sent => Ok(sent.map(drop)?),
-        }
-    }
-
-    /// The catalog exists only while a block is planned. Such a block returns no rows, so they come
-    /// in the message of an error, piece by piece.
-    async fn inspect(&self, query: &str) -> anyhow::Result<String> {
-        let mut rows = String::new();
-        loop {
-            let block = format!(
-                "do $tap_block$ begin raise exception using errcode = '{ROWS_SQLSTATE}', message = \
-                 (select substr(regexp_replace(coalesce(string_agg(tap_row::text, ' '), ''), \
-                 '[^ -~]', '', 'g'), {}, {PIECE_BYTES}) from ({query}\n) tap_row \
-                 where exists (select 1 from pg_namespace)); end $tap_block$",
-                rows.len() + 1
-            );
-            let error = self.send_sql(&block).await.err().context("the query has not run")?;
-            let piece = match (read_sqlstate(&error), error.problem()) {
-                (Some(ROWS_SQLSTATE), Some(problem)) => problem.body["sql"]["message"].as_str(),
-                (Some("55000"), _) => {
-                    anyhow::bail!("a statement cannot read both the catalog and rows")
-                }
-                _ => return Err(error.into()),
-            };
-            rows.extend(piece);
-            if piece.is_none_or(|piece| piece.len() < PIECE_BYTES) {
-                return Ok(rows);
-            }
         }
     }
 

@@ -419,4 +419,5 @@ async fn no_route_reveals_a_hidden_primary_key() {
     let mut join = everything("m");
     join["access_token"] = node.user.as_ref().unwrap().1.as_str().into();
     assert_eq!(node.served.client("").await.join("members", join).await["status"], "error");
+    node.served.end().await;
 }

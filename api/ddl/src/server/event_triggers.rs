@@ -84,7 +84,7 @@ impl DefinitionReader {
         self.find_event_trigger_body(&function)?;
         // Any other error can be the function's own verdict on the table.
         if !self.is_reading_files
-            && let Err(error) = self.probe_event_function(&function)
+            && let Err(error) = self.probe_event_function(&function, "public")
             && error.kind == ErrorKind::Unsupported
         {
             return Err(error);
@@ -206,11 +206,15 @@ impl DefinitionReader {
         (!self.model.has_relation(&table)).then_some(TableCreation { tag, table })
     }
 
-    /// Runs `function` for a new table in a copy of the definitions, and returns whether it enables
-    /// row-level security.
-    pub(super) fn probe_event_function(&mut self, function: &ObjectKey) -> SqlResult<bool> {
+    /// Runs `function` for a new table of `schema` in a copy of the definitions, and returns
+    /// whether it enables row-level security.
+    pub(super) fn probe_event_function(
+        &mut self,
+        function: &ObjectKey,
+        schema: &str,
+    ) -> SqlResult<bool> {
         self.spend(self.measure_model())?;
-        let locate = |name: &str| ("public".to_owned(), name.to_owned());
+        let locate = |name: &str| (schema.to_owned(), name.to_owned());
         let is_taken = |name: &str| self.model.has_relation(&locate(name));
         let table = locate(&choose_name("event_trigger", "", "probe", is_taken));
         let mut copy = self.clone();
@@ -256,6 +260,18 @@ impl DefinitionReader {
                 format!("in event trigger function {}: {}", describe_key(function), error.message);
             error
         })
+    }
+
+    /// Keeps an event trigger from catching the error of a name that PostgreSQL may have. These
+    /// functions often ignore all errors, which would leave the table unprotected.
+    pub(super) fn escalate_in_event_trigger(&self, error: SqlError) -> SqlError {
+        let unknown_names =
+            [sqlstate::UNDEFINED_COLUMN, sqlstate::UNDEFINED_FUNCTION, sqlstate::UNDEFINED_OBJECT];
+        if self.firing_command.is_none() || !unknown_names.contains(&error.code.as_str()) {
+            return error;
+        }
+        let what = format!("this query ({})", error.message);
+        refuse(&what, "Use only the functions and columns that the SQL reference lists.")
     }
 
     fn find_event_trigger_body(&mut self, key: &ObjectKey) -> SqlResult<String> {

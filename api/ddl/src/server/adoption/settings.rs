@@ -3,6 +3,7 @@
 use aerodb_sql::SqlResult;
 
 use crate::DatabaseSchema;
+use crate::definitions::names::is_app_schema;
 use crate::server::api_settings::{SCHEMAS, render_api_setting};
 use crate::server::blocks::is_defining;
 use crate::server::reader::DefinitionReader;
@@ -49,10 +50,17 @@ pub(super) fn secure_new_tables(reader: &mut DefinitionReader) {
     let Ok(compiled) = reader.compile() else { return };
     let functions = compiled.catalog().functions().filter(|it| it.event_trigger_body().is_some());
     let functions: Vec<_> = functions.cloned().collect();
+    let mut schemas = reader.model.schemas.clone();
+    schemas.insert("public".to_owned());
+    schemas.retain(|schema| is_app_schema(schema));
     for function in functions {
-        let (schema, name) = function.name();
-        let result = reader.probe_event_function(&(schema.to_owned(), name.to_owned()));
-        reader.model.api_settings.secures_new_tables |=
-            result.unwrap_or_else(|_| is_defining(function.source()));
+        let key = (function.name().0.to_owned(), function.name().1.to_owned());
+        for schema in &schemas {
+            let result = reader.probe_event_function(&key, schema);
+            if result.unwrap_or_else(|_| is_defining(function.source())) {
+                reader.model.api_settings.secures_new_tables = true;
+                return;
+            }
+        }
     }
 }

@@ -261,7 +261,8 @@ impl<'h> BlockHost<'h> {
             }
         }
         let catalog = self.load_catalog()?;
-        self.run_in(&catalog, query, source)
+        let result = self.run_in(&catalog, query, source);
+        result.map_err(|error| self.reader.escalate_in_event_trigger(error))
     }
 
     /// Adds a statement that fails unless the query has the result that it has now. If the leader

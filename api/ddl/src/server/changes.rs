@@ -268,7 +268,11 @@ fn describe_wanted(
         SqlDefinitions { source: render_definitions(model), ..describe_definitions(model) };
     // The order of triggers and functions means nothing, and must not look like a change.
     definitions.service_triggers.sort();
-    super::owner_roles::check_owner_roles(&definitions.owner_roles, &compiled)?;
+    super::owner_roles::check_owner_roles(
+        &definitions.owner_roles,
+        &old.stored.definitions.owner_roles,
+        &compiled,
+    )?;
     let wanted = WantedState { derivation, records, definitions };
     check_sources(old, &wanted)?;
     Ok(wanted)

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use aerodb_engine::filter::PREDICATE_BYTES_MAX;
 use aerodb_engine::sql::{OBJECTS_COLLECTION, SqlSchema};
 use aerodb_proto::{SqlOwnerGrant, SqlOwnerRole};
-use aerodb_sql::SqlResult;
+use aerodb_sql::{RowCondition, SqlResult};
 
 use super::cursor::{exceed, refuse};
 use super::model::{DefinitionModel, ModelTable, name_collection};
@@ -129,8 +129,12 @@ impl DefinitionModel {
     }
 }
 
-/// Refuses what the engine could not enforce for `roles`.
-pub(super) fn check_owner_roles(roles: &[SqlOwnerRole], compiled: &SqlSchema) -> SqlResult<()> {
+/// Refuses what the engine could not enforce for `roles`, which replace `stored`.
+pub(super) fn check_owner_roles(
+    roles: &[SqlOwnerRole],
+    stored: &[SqlOwnerRole],
+    compiled: &SqlSchema,
+) -> SqlResult<()> {
     if roles.len() > OWNER_ROLES_MAX {
         return Err(exceed("owner_roles_max", OWNER_ROLES_MAX));
     }
@@ -143,6 +147,17 @@ pub(super) fn check_owner_roles(roles: &[SqlOwnerRole], compiled: &SqlSchema) ->
                 grant.collection
             );
             return Err(refuse(&what, "Move their conditions into functions."));
+        }
+        let is_new = |grant: &&SqlOwnerGrant| !stored.iter().any(|it| it.grants.contains(grant));
+        for grant in grants.iter().filter(is_new) {
+            bind_conditions(grant, compiled).map_err(|mut error| {
+                error.position = None;
+                error.message = format!(
+                    "in the policies on {} for the function owner {name}: {}",
+                    grant.collection, error.message
+                );
+                error
+            })?;
         }
         // PostgreSQL would raise an error instead of filtering rows.
         let mut functions = compiled.catalog().functions();
@@ -157,6 +172,15 @@ pub(super) fn check_owner_roles(roles: &[SqlOwnerRole], compiled: &SqlSchema) ->
             );
             return Err(refuse(&what, "Remove the setting, or give the role BYPASSRLS."));
         }
+    }
+    Ok(())
+}
+
+/// A policy of an earlier version can have a translation although it does not bind.
+fn bind_conditions(grant: &SqlOwnerGrant, compiled: &SqlSchema) -> SqlResult<()> {
+    let table = compiled.tables().find(|table| table.collection == grant.collection);
+    for condition in [&grant.using, &grant.check].into_iter().filter(|it| !it.is_empty()) {
+        RowCondition::bind(compiled.catalog(), table.map(|it| &*it.table), condition)?;
     }
     Ok(())
 }

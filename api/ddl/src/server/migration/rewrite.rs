@@ -6,7 +6,7 @@ use aerodb_proto::{SqlCheck, SqlColumn, SqlColumnSource, SqlTableSchema};
 use aerodb_sql::names::{apply_edits, list_row_references};
 use aerodb_sql::{SourcePosition, SqlError, SqlResult, sqlstate};
 
-use super::super::column_edits::follow_column;
+use super::super::column_edits::{follow_column, reads_column};
 use super::super::cursor::StatementCursor;
 use super::super::foreign_keys::render_violation;
 use super::super::model::{DefinitionModel, ModelTable, ObjectKey, name_collection};
@@ -121,7 +121,11 @@ impl TableState {
         let select_rows =
             |condition: &str| format!("(select {condition} from (select {items}) {alias})");
         let mut actions = Vec::new();
+        let valid = self.list_valid_checks();
         for check in &self.record.checks {
+            if valid.contains(&check) && !reads_column(&check.expression, &column.name) {
+                continue;
+            }
             let expression = requalify(&check.expression, &alias);
             actions.push(self.verify_check(&check.name, &expression, select_rows));
         }

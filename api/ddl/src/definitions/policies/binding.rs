@@ -8,6 +8,7 @@ use aerodb_sql::{SqlCatalog, SqlFunction};
 
 use super::facts::DatabaseFacts;
 use super::source_catalog::SourceCatalog;
+use crate::definitions::routines::may_execute;
 use crate::{Routine, TableSchema};
 
 /// The size of a function that the server inlines.
@@ -30,6 +31,12 @@ impl DatabaseFacts<'_> {
         }
         let unknown = self.source_catalog().unknown_routines.iter();
         unknown.filter(|routine| routine.name.1 == name).collect()
+    }
+
+    /// Whether `role` can execute `function`, by a grant or as its owner.
+    pub(super) fn may_call(&self, function: &SqlFunction, role: &str) -> bool {
+        let is_held = |owner: &str| may_execute(self.schema, &[owner.to_owned()].into(), role);
+        may_execute(self.schema, function.grantees(), role) || function.owner().is_some_and(is_held)
     }
 
     pub(super) fn bind_condition(&self, table: &TableSchema, source: &str) -> Rc<LogicalSource> {

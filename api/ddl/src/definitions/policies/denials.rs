@@ -173,7 +173,7 @@ impl DenialSearch<'_> {
         };
         for function in &source.uses.functions {
             let (schema, name) = function.name();
-            if !may_execute(facts.schema, function.grantees(), role) {
+            if !facts.may_call(function, role) {
                 return Some(lacks_execute(name));
             }
             // A body fails only if it runs, which the interpreter finds out.

@@ -6,9 +6,10 @@ use serde_json::Value;
 use sqlparser::ast::{BinaryOperator, Expr, visit_expressions};
 
 use super::facts::{CallerClass, DatabaseFacts};
+use super::syntax::arguments;
 use super::translator::{FilterTranslator, FilterUse};
 use crate::TableSchema;
-use crate::definitions::sql::bare;
+use crate::definitions::sql::{bare, type_text};
 
 /// Returns `None` if the index has no filter.
 pub(in crate::definitions) fn translate_index_condition(
@@ -36,6 +37,11 @@ fn find_unfiltered_form(expr: &Expr) -> ControlFlow<()> {
             op: BinaryOperator::AtArrow | BinaryOperator::PGOverlap, right, ..
         } => {
             matches!(bare(right), Expr::Value(_))
+        }
+        // Of all calls, only `coalesce` has a filter, and its fallback had to be a plain literal.
+        Expr::Function(call) => {
+            let fallback = arguments(call).and_then(|mut all| all.pop()).map(bare);
+            matches!(fallback, Some(Expr::Cast { data_type, .. }) if type_text(data_type) != "text")
         }
         _ => false,
     };

@@ -8,6 +8,7 @@ use sqlparser::ast::{
 };
 use sqlparser::parser::Parser;
 
+use crate::definitions::names::is_app_schema;
 use crate::definitions::sql::{bare, name_of, table_name, text_of};
 use crate::definitions::tokens::without_comments;
 
@@ -86,8 +87,12 @@ pub(in crate::definitions) struct QueryFunction {
     pub(in crate::definitions) query: Query,
 }
 
-/// A set-returning function as a query, if it is one.
+/// A function as a query, if it is one.
 pub(in crate::definitions) fn query_function(create: CreateFunction) -> Option<QueryFunction> {
+    let (schema, _) = table_name(&create.name);
+    if !is_app_schema(&schema) {
+        return None;
+    }
     let language = create.language.as_ref().map(name_of);
     let query = match create.function_body? {
         CreateFunctionBody::AsBeforeOptions { body, .. }

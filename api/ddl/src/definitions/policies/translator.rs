@@ -11,7 +11,6 @@ use super::facts::{CallerClass, DatabaseFacts, Obstacle};
 use super::formula::Formula;
 use super::values::FilterValue;
 use crate::TableSchema;
-use crate::definitions::routines::may_execute;
 
 /// How deep functions and the policies of other tables are followed.
 pub(super) const DEPTH_MAX: usize = 4;
@@ -133,7 +132,7 @@ impl<'s> FilterTranslator<'s> {
         let body = self.facts.bind_body(function, self.search_path.as_deref());
         let body = body.ok_or(Obstacle::NOT_INLINED)?;
         let role = self.caller.role();
-        if !self.is_definer && !may_execute(self.facts.schema, function.grantees(), role) {
+        if !self.is_definer && !self.facts.may_call(function, role) {
             return Err(Obstacle::new("these callers may not execute this function"));
         }
         let arguments = self.read_values(arguments)?;

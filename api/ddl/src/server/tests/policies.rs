@@ -94,6 +94,7 @@ fn partial_indexes_keep_the_filters_of_released_versions() {
         ("score > 1.0", json!({ "score": { "$gt": 1.0 } })),
         ("is_open is not true", json!({ "is_open": { "$ne": true } })),
         ("is_open is distinct from true", Value::Null),
+        ("coalesce(title, 'a'::varchar) = 'b'", Value::Null),
         ("title = any ('{a,b}')", Value::Null),
     ] {
         let docs = plan_docs(&format!("create index on docs (team) where {condition}"));

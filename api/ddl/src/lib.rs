@@ -21,7 +21,9 @@ pub use definitions::{
     is_app_schema, plan_project,
 };
 pub use lexer::SqlLexer;
-pub use plan::{BucketPlan, CollectionPlan, NoteKind, PlanNote, ProjectPlan};
+pub use plan::{
+    BucketPlan, CollectionPlan, NoteCause, NoteKind, NoteSubject, PlanNote, ProjectPlan,
+};
 pub use server::{
     AccessOptions, AdoptionPlan, IdCounter, KeyCheck, SourceDatabase, SourceKind, plan_adoption,
     read_source,

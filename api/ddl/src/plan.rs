@@ -1,6 +1,8 @@
 //! What a project becomes: definitions as the API takes them, and notes about what differs.
 
-use serde::Serialize;
+use std::fmt;
+
+use serde::{Serialize, Serializer};
 use serde_json::{Map, Value};
 
 /// A whole project in AeroDB's terms, before anything is written.
@@ -74,8 +76,11 @@ pub struct BucketPlan {
 pub struct PlanNote {
     /// How much it matters.
     pub kind: NoteKind,
+    /// Why it is noted. Code decides by this and by the subject, never by the text.
+    #[serde(skip)]
+    pub cause: NoteCause,
     /// What it is about, such as `policy "team members"` or `column price`.
-    pub subject: String,
+    pub subject: NoteSubject,
     /// Where it stands, such as `schema.sql:120`; empty if it has no place.
     pub place: String,
     /// What is different, or why it cannot come.
@@ -86,9 +91,21 @@ pub struct PlanNote {
 
 impl PlanNote {
     /// A note without a place or advice.
-    pub fn new(kind: NoteKind, subject: impl Into<String>, text: impl Into<String>) -> Self {
+    pub fn new(kind: NoteKind, subject: impl Into<NoteSubject>, text: impl Into<String>) -> Self {
         let (place, advice) = (String::new(), String::new());
-        Self { kind, subject: subject.into(), place, text: text.into(), advice }
+        Self {
+            kind,
+            cause: NoteCause::Other,
+            subject: subject.into(),
+            place,
+            text: text.into(),
+            advice,
+        }
+    }
+
+    /// The same note, with its cause.
+    pub fn because(self, cause: NoteCause) -> Self {
+        Self { cause, ..self }
     }
 
     /// The same note, with its location in the source.
@@ -114,4 +131,98 @@ pub enum NoteKind {
     Missing,
     /// The source's format cannot show whether it is complete or intact.
     Unverified,
+}
+
+/// Why something is noted.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum NoteCause {
+    /// Operations are denied to callers.
+    AccessDenied,
+    /// A table without row-level security is open to the roles that have grants.
+    RowSecurityOff,
+    /// Document IDs are derived from several columns.
+    DerivedIds,
+    /// A PostGIS column is stored as a string.
+    GeometryAsText,
+    /// No query can use an index.
+    UnusedIndex,
+    /// Something else that does not affect the app's behavior.
+    Informational,
+    /// Anything else.
+    Other,
+}
+
+/// What a note is about, with its name. It is serialized as it is displayed.
+#[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
+pub enum NoteSubject {
+    /// A schema.
+    Schema(String),
+    /// A table, with its schema.
+    Table(String),
+    /// A column.
+    Column(String),
+    /// An index that is not unique.
+    Index(String),
+    /// A unique index or constraint.
+    UniqueIndex(String),
+    /// A constraint that a generated trigger enforces.
+    RowConstraint(String),
+    /// A foreign key.
+    ForeignKey(String),
+    /// One policy.
+    Policy(String),
+    /// All policies of this table.
+    Policies(String),
+    /// The users that have this role.
+    RoleUsers(String),
+    /// An extension.
+    Extension(String),
+    /// A job of `pg_cron`.
+    Job(String),
+    /// An auth hook, or its function.
+    AuthHook(String),
+    /// The privileges of the whole source.
+    Grants,
+    /// A description that is only displayed.
+    Other(String),
+}
+
+impl fmt::Display for NoteSubject {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Schema(name) => write!(f, "schema {name}"),
+            Self::Table(name) => write!(f, "table {name}"),
+            Self::Column(name) => write!(f, "column {name}"),
+            Self::Index(name) => write!(f, "index {name}"),
+            Self::UniqueIndex(name) => write!(f, "unique index {name}"),
+            Self::RowConstraint(name) => write!(f, "constraint {name}"),
+            Self::ForeignKey(name) => write!(f, "foreign key {name}"),
+            Self::Policy(name) => write!(f, "policy {name:?}"),
+            Self::Policies(name) => write!(f, "policies of {name}"),
+            Self::RoleUsers(name) => write!(f, "users with the role {name:?}"),
+            Self::Extension(name) => write!(f, "extension {name}"),
+            Self::Job(name) => write!(f, "job {name}"),
+            Self::AuthHook(name) => write!(f, "auth hook {name}"),
+            Self::Grants => f.write_str("grants"),
+            Self::Other(description) => f.write_str(description),
+        }
+    }
+}
+
+impl Serialize for NoteSubject {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(self)
+    }
+}
+
+impl From<String> for NoteSubject {
+    fn from(description: String) -> Self {
+        Self::Other(description)
+    }
+}
+
+impl From<&str> for NoteSubject {
+    fn from(description: &str) -> Self {
+        Self::Other(description.to_owned())
+    }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::plan::PlanNote;
+use crate::plan::{NoteSubject, PlanNote};
 
 /// The operations on rows that policies and grants distinguish.
 pub const ROW_OPERATIONS: [&str; 4] = ["select", "insert", "update", "delete"];
@@ -200,7 +200,7 @@ pub struct AccessRestriction {
     /// The role that it affects; `None` for all callers.
     pub role: Option<String>,
     /// What it is, such as `trigger keep_role`.
-    pub subject: String,
+    pub subject: NoteSubject,
     /// How it restricts access.
     pub reason: String,
     /// What to do about it.

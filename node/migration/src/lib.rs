@@ -15,8 +15,8 @@ mod storable;
 use std::io::Read;
 
 pub use aerodb_ddl::{
-    AdoptionPlan, BucketPlan, CollectionPlan, IdCounter, NoteKind, PlanNote, ProjectPlan,
-    is_app_schema,
+    AdoptionPlan, BucketPlan, CollectionPlan, IdCounter, NoteCause, NoteKind, NoteSubject,
+    PlanNote, ProjectPlan, is_app_schema,
 };
 pub use error::SourceError;
 pub use record::{SourceDocument, SourceFile, SourceIdentity, SourceUser};

@@ -9,7 +9,7 @@ use super::indexes::indexes;
 use super::names::{RowKey, base_type, id_name};
 use super::policies::{DatabaseFacts, open_table, policies, restricted_access};
 use super::sql::readable;
-use crate::plan::{CollectionPlan, NoteKind, PlanNote};
+use crate::plan::{CollectionPlan, NoteCause, NoteKind, NoteSubject, PlanNote};
 use crate::{TableCheck, TableColumn, TableSchema};
 
 fn define_fields<'f>(
@@ -195,25 +195,33 @@ impl<'s> FieldDefinitions<'s> {
     fn about_type(&mut self, column: &TableColumn) {
         let base = base_type(&column.sql_type, self.facts.schema);
         let name = base.rsplit('.').next().unwrap_or(base);
-        let (text, advice) = match name.split('(').next().unwrap_or_default() {
-            "citext" => ("comparisons become case-sensitive", "store the values in lowercase"),
+        let (cause, text, advice) = match name.split('(').next().unwrap_or_default() {
+            "citext" => (
+                NoteCause::Other,
+                "comparisons become case-sensitive",
+                "store the values in lowercase",
+            ),
             "tsvector" => (
+                NoteCause::Other,
                 "the column is stored as a string; full-text search uses a text index on the \
                  source fields instead",
                 "create a text index with `aerodb index create COLLECTION --text FIELDS`",
             ),
             "vector" | "halfvec" | "sparsevec" => (
+                NoteCause::Other,
                 "the column is stored as a string, which a vector index can read",
                 "create a vector index with `aerodb index create COLLECTION --vector \
                  FIELD:DIMENSIONS`",
             ),
             "geometry" | "geography" => (
+                NoteCause::GeometryAsText,
                 "the column is stored as a string, which a geospatial index cannot read",
                 "store points as `[longitude, latitude]`, and create an index with `--geo`",
             ),
             _ => return,
         };
-        self.note(column, NoteKind::Differs, text, advice);
+        let note = PlanNote::new(NoteKind::Differs, NoteSubject::Column(column.name.clone()), text);
+        self.notes.push(note.because(cause).at(&self.table.place).advise(advice));
     }
 
     fn check(&mut self, check: &TableCheck, columns: &[CollectionColumn]) {
@@ -232,7 +240,8 @@ impl<'s> FieldDefinitions<'s> {
         self.lost_checks.push(check.clone());
         self.notes.push(PlanNote {
             kind: NoteKind::Missing,
-            subject: format!("check {}", check.name),
+            cause: NoteCause::Other,
+            subject: format!("check {}", check.name).into(),
             place: check.place.clone(),
             text: format!(
                 "the constraint cannot be expressed in a JSON Schema: {}",
@@ -246,6 +255,8 @@ impl<'s> FieldDefinitions<'s> {
         let id = self.table.columns.iter().zip(columns).find(|(_, field)| field.name == "id");
         let key = RowKey::of(self.table);
         let default = id.and_then(|(column, _)| column.default.as_deref()).unwrap_or_default();
+        let has_derived_ids = matches!(key, RowKey::Absent | RowKey::Several);
+        let cause = if has_derived_ids { NoteCause::DerivedIds } else { NoteCause::Other };
         let (kind, text, advice) = match (key, id) {
             (RowKey::Absent, _) => (
                 NoteKind::Differs,
@@ -273,7 +284,7 @@ impl<'s> FieldDefinitions<'s> {
             ),
             _ => return,
         };
-        self.notes.push(about(self.table, kind, &text, advice));
+        self.notes.push(about(self.table, kind, &text, advice).because(cause));
     }
 
     fn finish(self) -> (Map<String, Value>, Vec<PlanNote>) {
@@ -300,7 +311,8 @@ impl<'s> FieldDefinitions<'s> {
     fn note(&mut self, column: &TableColumn, kind: NoteKind, text: &str, advice: &str) {
         self.notes.push(PlanNote {
             kind,
-            subject: format!("column {}", column.name),
+            cause: NoteCause::Other,
+            subject: NoteSubject::Column(column.name.clone()),
             place: self.table.place.clone(),
             text: text.to_owned(),
             advice: advice.to_owned(),
@@ -311,7 +323,8 @@ impl<'s> FieldDefinitions<'s> {
 fn about(table: &TableSchema, kind: NoteKind, text: &str, advice: &str) -> PlanNote {
     PlanNote {
         kind,
-        subject: format!("table {}.{}", table.schema, table.name),
+        cause: NoteCause::Other,
+        subject: NoteSubject::Table(format!("{}.{}", table.schema, table.name)),
         place: table.place.clone(),
         text: text.to_owned(),
         advice: advice.to_owned(),

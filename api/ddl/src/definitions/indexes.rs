@@ -10,7 +10,7 @@ use super::names::{RowKey, base_type, free_name};
 use super::policies::{DatabaseFacts, translate_index_condition};
 use super::references::lacks_reference;
 use super::sql::{bare, name_of, parse_expression, readable, text_of, uncast};
-use crate::plan::{NoteKind, PlanNote};
+use crate::plan::{NoteCause, NoteKind, NoteSubject, PlanNote};
 use crate::{ForeignKey, TableIndex, TableSchema};
 
 /// Fields of an index at most.
@@ -347,10 +347,15 @@ fn lost_expression(index: &TableIndex, column: &str) -> IndexOutcome {
 }
 
 fn note(index: &TableIndex, kind: NoteKind, text: &str, advice: &str) -> PlanNote {
-    let what = if index.unique { "unique index" } else { "index" };
+    let name = index.name.clone();
     PlanNote {
         kind,
-        subject: format!("{what} {}", index.name),
+        cause: NoteCause::Other,
+        subject: if index.unique {
+            NoteSubject::UniqueIndex(name)
+        } else {
+            NoteSubject::Index(name)
+        },
         place: index.place.clone(),
         text: text.to_owned(),
         advice: advice.to_owned(),

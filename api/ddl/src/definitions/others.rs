@@ -14,7 +14,7 @@ use super::queries::stored_query;
 use super::routines::raises_error;
 use super::sql::{readable, table_name, type_text};
 use super::tokens::{TokenCursor, beginning, tokenize, without_comments};
-use crate::plan::{NoteKind, PlanNote};
+use crate::plan::{NoteCause, NoteKind, PlanNote};
 use crate::{DatabaseSchema, SqlStatement};
 
 /// Extensions that need no counterpart, because what they do is there or is not missed.
@@ -72,7 +72,8 @@ pub(super) fn others(facts: &DatabaseFacts<'_>) -> (Vec<PlanNote>, Vec<(String, 
         };
         notes.extend(described.map(|(subject, text, advice)| PlanNote {
             kind,
-            subject,
+            cause: NoteCause::Other,
+            subject: subject.into(),
             place: source.place.clone(),
             text: text.to_owned(),
             advice: advice.to_owned(),

@@ -12,7 +12,7 @@ use super::policies::{
     user_roles,
 };
 use super::references::{ReferencePlan, references};
-use crate::plan::{CollectionPlan, NoteKind, PlanNote, ProjectPlan};
+use crate::plan::{CollectionPlan, NoteCause, NoteKind, NoteSubject, PlanNote, ProjectPlan};
 use crate::{AccessRestriction, DatabaseSchema, TableSchema};
 
 /// Collections of a cluster at most.
@@ -76,7 +76,8 @@ pub(crate) fn plan_tables(
     if facts.collections.len() > COLLECTIONS_MAX {
         plan.notes.push(PlanNote {
             kind: NoteKind::Missing,
-            subject: "collections".to_owned(),
+            cause: NoteCause::Other,
+            subject: "collections".into(),
             place: String::new(),
             text: format!(
                 "{} tables exceed the limit of {COLLECTIONS_MAX} collections per cluster",
@@ -103,7 +104,8 @@ pub(crate) fn plan_tables(
             (of @ ("storage" | "realtime" | "auth"), name) if !table.policies.is_empty() => {
                 plan.notes.push(PlanNote {
                     kind: NoteKind::Missing,
-                    subject: format!("policies of {of}.{name}"),
+                    cause: NoteCause::Other,
+                    subject: NoteSubject::Policies(format!("{of}.{name}")),
                     place: table.place.clone(),
                     text: "these policies are not migrated, because AeroDB has its own access \
                          rules for this service"

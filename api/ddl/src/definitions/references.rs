@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::names::{RowKey, collection_of, collections, field_of, is_app_table};
-use crate::plan::{NoteKind, PlanNote};
+use crate::plan::{NoteCause, NoteKind, NoteSubject, PlanNote};
 use crate::{DatabaseSchema, ForeignKey, IntegerForm, TableSchema};
 
 /// The references of one collection.
@@ -174,7 +174,8 @@ fn note(
 ) -> PlanNote {
     PlanNote {
         kind,
-        subject: format!("foreign key {}", key.name),
+        cause: NoteCause::Other,
+        subject: NoteSubject::ForeignKey(key.name.clone()),
         place: table.place.clone(),
         text: text.to_owned(),
         advice: advice.to_owned(),

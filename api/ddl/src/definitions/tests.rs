@@ -56,8 +56,10 @@ alter table todos force row level security";
         body
     };
     let notes = todos.notes.iter().chain(&plan.notes);
-    let note =
-        notes.filter(|note| note.subject == "policy \"p\"").map(|note| note.text.clone()).next();
+    let note = notes
+        .filter(|note| note.subject.to_string() == "policy \"p\"")
+        .map(|note| note.text.clone())
+        .next();
     (todos.policies.iter().map(body).collect(), note.unwrap_or_default())
 }
 
@@ -120,12 +122,12 @@ fn tables_of_a_dump_become_collections() {
     let members = collection(&plan, "members");
     assert_eq!(members.indexes[0]["name"], "members_pkey");
     assert_eq!(collection(&plan, "codes").definition["id_name"], "Code");
-    let notes: Vec<_> = todos.notes.iter().map(|note| note.subject.as_str()).collect();
+    let notes: Vec<_> = todos.notes.iter().map(|note| note.subject.to_string()).collect();
     assert_eq!(notes, ["column total"]);
     assert!(
         collection(&plan, "logs").notes.iter().any(|note| note.text.contains("SECURITY IS OFF"))
     );
-    let others: Vec<_> = plan.notes.iter().map(|note| note.subject.as_str()).collect();
+    let others: Vec<_> = plan.notes.iter().map(|note| note.subject.to_string()).collect();
     assert_eq!(
         others,
         ["function is_admin", "view or function open_todos", "trigger touch on todos"]
@@ -261,7 +263,8 @@ fn notes_say_what_stands_in_the_place_of_code() {
         assert!(notes.contains(wanted), "{statements}: {notes}");
     }
     let plan = project();
-    let admin = plan.notes.iter().find(|note| note.subject == "function is_admin").unwrap();
+    let admin =
+        plan.notes.iter().find(|note| note.subject.to_string() == "function is_admin").unwrap();
     assert!(admin.text.contains("inlined into the policies"), "{admin:?}");
 }
 
@@ -329,7 +332,8 @@ fn policies_of_a_dump_keep_their_meaning() {
             json!({ "name": "mail 3", "operation": "select", "roles": user, "using": { "name": "$auth.email" } }),
         ]
     );
-    let lost = teams.notes.iter().find(|note| note.subject == "policy \"unlike\"").unwrap();
+    let lost =
+        teams.notes.iter().find(|note| note.subject.to_string() == "policy \"unlike\"").unwrap();
     assert!(lost.text.contains("created_at") && lost.place.starts_with("schema.sql:"), "{lost:?}");
     assert_eq!(
         plan.file_policies,
@@ -706,7 +710,7 @@ fn a_part_that_cannot_be_read_does_not_take_its_table_along() {
         schema.tables[0].columns.iter().map(|column| column.name.as_str()).collect();
     assert_eq!(columns, ["id", "a, (b", "what", "name"]);
     let notes = &schema.tables[0].notes;
-    assert!(matches!(&notes[..], [only] if only.subject == "column what"), "{notes:?}");
+    assert!(matches!(&notes[..], [only] if only.subject.to_string() == "column what"), "{notes:?}");
 }
 
 #[test]
@@ -753,5 +757,8 @@ drop policy if exists \"read\" on articles",
     assert_eq!(articles.references[0]["on_delete"], "cascade");
     assert!(articles.policies.is_empty());
     let note = &plan.notes[0];
-    assert!(note.subject.contains("broken") && note.place == "schema.sql:21", "{note:?}");
+    assert!(
+        note.subject.to_string().contains("broken") && note.place == "schema.sql:21",
+        "{note:?}"
+    );
 }

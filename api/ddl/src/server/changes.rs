@@ -9,7 +9,7 @@ use aerodb_sql::SqlError;
 use super::cursor::{advise, exceed, refuse};
 use super::derivation::{Derivation, NativePlan};
 use super::foreign_keys::check_key_targets;
-use super::index_forms::{SERVES_NO_QUERY, choose_forms};
+use super::index_forms::choose_forms;
 use super::load::{load_native, read_sources};
 use super::model::{
     API_ROLES, ModelTable, ObjectKey, StatementOrigin, describe_key, name_collection,
@@ -29,7 +29,7 @@ use super::validate::{
 };
 use super::{CollectionChange, DefinitionError, DefinitionPlan, SqlFile, StoredCatalog};
 use crate::tables::ConstraintTiming;
-use crate::{NoteKind, PlanNote};
+use crate::{NoteCause, NoteKind, NoteSubject, PlanNote};
 
 /// The size of all rendered definitions, besides functions and triggers.
 const SOURCES_BYTES_MAX: usize = 4 << 20;
@@ -361,8 +361,10 @@ fn list_changed_notes<'p>(
     let mut changed = Vec::new();
     for (table, note) in list_notes(new) {
         // These describe the import of rows; `list_table_notices` replaces them.
-        let is_about_rows =
-            ["table ", "column ", "schema "].iter().any(|it| note.subject.starts_with(it));
+        let is_about_rows = matches!(
+            note.subject,
+            NoteSubject::Table(_) | NoteSubject::Column(_) | NoteSubject::Schema(_)
+        );
         let is_known = known.contains(&(table, &note.subject, &note.text));
         if !(is_about_rows || (is_known && note.place.is_empty())) {
             changed.push((table, note, is_known));
@@ -384,7 +386,7 @@ pub(super) fn list_refusals<'p>(
     let mut refusals = Vec::new();
     for (table, note, _) in list_changed_notes(old, new) {
         // An index that is not unique cannot change a result.
-        if note.kind == NoteKind::Missing && !note.subject.starts_with("index ") {
+        if note.kind == NoteKind::Missing && !matches!(note.subject, NoteSubject::Index(_)) {
             let subject = describe_subject(table, note);
             let mut error = refuse(&subject, "Use the SQL that functions support.");
             error.message = format!("{}: {}", error.message, note.text);
@@ -409,7 +411,7 @@ fn review_notes(
         if note.kind == NoteKind::Missing {
             reader.notify("warning", format!("{subject} is not built: {text}; {}", note.advice));
         } else {
-            let level = if text.starts_with(SERVES_NO_QUERY) { "warning" } else { "notice" };
+            let level = if note.cause == NoteCause::UnusedIndex { "warning" } else { "notice" };
             reader.notify(level, format!("{subject}: {text}"));
         }
     }

@@ -13,7 +13,7 @@ use super::reader::DefinitionReader;
 use super::render::render_type;
 use super::stored_state::StoredState;
 use crate::definitions::split_computed_column;
-use crate::{NoteKind, PlanNote, ProjectPlan, TableIndex};
+use crate::{NoteCause, NoteKind, NoteSubject, PlanNote, ProjectPlan, TableIndex};
 
 /// The operator classes that mark a key in a stored source.
 pub(super) const FORM_CLASSES: [&str; 4] =
@@ -138,7 +138,7 @@ pub(super) fn apply_forms(
 }
 
 /// The start of the note about an index that no query can use.
-pub(super) const SERVES_NO_QUERY: &str = "it will serve no query";
+const SERVES_NO_QUERY: &str = "it will serve no query";
 
 /// Notes the indexes whose first column cannot be looked up, or that the primary key replaces.
 pub(super) fn note_unused(model: &DefinitionModel, catalog: &SqlCatalog, plan: &mut ProjectPlan) {
@@ -151,8 +151,9 @@ pub(super) fn note_unused(model: &DefinitionModel, catalog: &SqlCatalog, plan: &
             if index.keys.iter().skip(1).any(|it| table.primary_key == [it.source.as_str()]) {
                 let text =
                     format!("{SERVES_NO_QUERY}, because it has the primary key; omit UNIQUE");
-                let subject = format!("index {}", index.name);
-                collection.notes.push(PlanNote::new(NoteKind::Differs, subject, text));
+                let subject = NoteSubject::Index(index.name.clone());
+                let note = PlanNote::new(NoteKind::Differs, subject, text);
+                collection.notes.push(note.because(NoteCause::UnusedIndex));
             }
         }
         // A partial index can serve a query by its condition alone.
@@ -168,8 +169,9 @@ pub(super) fn note_unused(model: &DefinitionModel, catalog: &SqlCatalog, plan: &
                     "{SERVES_NO_QUERY}, because values of type {name} cannot be looked up; index a \
                      generated column of another type"
                 );
-                let subject = format!("index {}", index.name);
-                collection.notes.push(PlanNote::new(NoteKind::Differs, subject, text));
+                let subject = NoteSubject::Index(index.name.clone());
+                let note = PlanNote::new(NoteKind::Differs, subject, text);
+                collection.notes.push(note.because(NoteCause::UnusedIndex));
             }
         }
     }

@@ -12,7 +12,7 @@ use super::model::{DefinitionModel, ModelIndex, ModelTable, ObjectKey, name_coll
 use super::render::{quote_always, quote_key, quote_string, render_type};
 use crate::definitions::names::{free_name, name_field};
 use crate::tables::ConstraintTiming;
-use crate::{CollectionPlan, NoteKind, ProjectPlan};
+use crate::{CollectionPlan, NoteKind, NoteSubject, ProjectPlan};
 
 /// The schema of the generated functions. No statement can create an object in it.
 const FUNCTION_SCHEMA: &str = "pg_constraints";
@@ -20,8 +20,6 @@ const FUNCTION_SCHEMA: &str = "pg_constraints";
 const OTHER_ROW: &str = "aerodb_other";
 /// The indexes and references of a collection.
 const INDEXES_MAX: usize = 64;
-/// The subject of the note that marks an index for a trigger, before the index's name.
-const TRIGGER_SUBJECT: &str = "constraint ";
 
 /// Whether the source of a function or a trigger is a generated one.
 pub(super) fn is_generated(source: &str) -> bool {
@@ -52,7 +50,7 @@ pub(super) fn adapt_constraints(model: &DefinitionModel, plan: &mut ProjectPlan)
             continue;
         };
         for index in &table.indexes {
-            let subject = format!("unique index {}", index.name);
+            let subject = NoteSubject::UniqueIndex(index.name.clone());
             let lost = collection.notes.extract_if(.., |note| note.subject == subject).count();
             let mut needs_trigger = lost > 0 || lacks_native_form(model, table, index);
             if !needs_trigger && index.is_unique && index.has_equal_nulls {
@@ -69,7 +67,7 @@ pub(super) fn adapt_constraints(model: &DefinitionModel, plan: &mut ProjectPlan)
                     (index.timing != ConstraintTiming::Immediate)
                         .then_some("; it is never deferred"),
                 );
-                let subject = format!("{TRIGGER_SUBJECT}{}", index.name);
+                let subject = NoteSubject::RowConstraint(index.name.clone());
                 collection.notes.push(crate::PlanNote::new(NoteKind::Differs, subject, text));
             }
         }
@@ -134,7 +132,9 @@ pub(super) fn list_triggered<'m>(
 ) -> Vec<RowConstraint<'m>> {
     let is_noted = |index: &&ModelIndex| {
         let mut subjects = collection.notes.iter().map(|note| &note.subject);
-        subjects.any(|subject| subject.strip_prefix(TRIGGER_SUBJECT) == Some(&index.name))
+        subjects.any(
+            |subject| matches!(subject, NoteSubject::RowConstraint(name) if *name == index.name),
+        )
     };
     table.indexes.iter().filter(is_noted).map(|index| RowConstraint { key, table, index }).collect()
 }

@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 use super::model::{
     DefinitionModel, ElementType, ModelColumn, ModelIndex, ModelTable, ValueSource, name_collection,
 };
+use crate::NoteSubject;
 use crate::ProjectPlan;
 use crate::definitions::names::free_name;
 use crate::definitions::tokens::{SqlToken, TokenCursor, TokenKind, tokenize};
@@ -27,7 +28,7 @@ pub(super) fn add_search_indexes(model: &DefinitionModel, plan: &mut ProjectPlan
             else {
                 continue;
             };
-            collection.notes.retain(|note| note.subject != format!("index {}", index.name));
+            collection.notes.retain(|note| note.subject != NoteSubject::Index(index.name.clone()));
             if collection.indexes.iter().all(|known| known[kind] != definition) {
                 let is_taken = |name: &str| collection.indexes.iter().any(|it| it["name"] == name);
                 let mut body = json!({ "name": free_name(&index.name, is_taken) });

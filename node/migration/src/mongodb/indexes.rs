@@ -6,7 +6,7 @@ use serde_json::{Map, Value, json};
 
 use super::metadata::{IndexMetadata, is_set, number_of, plain_value};
 use crate::storable::{collection_name, field_path, members_of, new_name};
-use crate::{NoteKind, PlanNote};
+use crate::{NoteCause, NoteKind, PlanNote};
 
 /// Fields that an index can have.
 const FIELDS_MAX: usize = 8;
@@ -49,7 +49,8 @@ pub(super) fn indexes(
         let mut note = |kind, text: &str, advice: &str| {
             notes.push(PlanNote {
                 kind,
-                subject: format!("index `{}`", index.name),
+                cause: NoteCause::Other,
+                subject: format!("index `{}`", index.name).into(),
                 place: place.to_owned(),
                 text: text.to_owned(),
                 advice: advice.to_owned(),

@@ -14,7 +14,7 @@ use super::metadata::is_set;
 use super::validator::schema;
 use super::{MongoCollection, MongoProject};
 use crate::storable::ConversionLog;
-use crate::{BucketPlan, CollectionPlan, NoteKind, PlanNote, ProjectPlan, SourceError};
+use crate::{BucketPlan, CollectionPlan, NoteCause, NoteKind, PlanNote, ProjectPlan, SourceError};
 
 /// Ids that several documents would have, and that a note names.
 const SHARED_NAMED_MAX: usize = 5;
@@ -47,7 +47,8 @@ pub(super) fn plan(project: &mut MongoProject) -> Result<ProjectPlan, SourceErro
         let mut note = |kind, text: String| {
             notes.push(PlanNote {
                 kind,
-                subject: format!("bucket `{}`", bucket.target),
+                cause: NoteCause::Other,
+                subject: format!("bucket `{}`", bucket.target).into(),
                 place: bucket.files.place.clone(),
                 text,
                 advice: String::new(),
@@ -118,7 +119,8 @@ fn collection_plan(collection: &mut MongoCollection) -> Result<CollectionPlan, S
     let mut note = |subject: &str, text: String, advice: &str| {
         notes.push(PlanNote {
             kind: NoteKind::Differs,
-            subject: subject.to_owned(),
+            cause: NoteCause::Other,
+            subject: subject.into(),
             place: dumped.place.clone(),
             text,
             advice: advice.to_owned(),
@@ -194,7 +196,8 @@ fn shared_note(shared: &BTreeMap<String, BTreeSet<String>>, place: &str) -> Opti
     }
     Some(PlanNote {
         kind: NoteKind::Missing,
-        subject: "values of `_id`".to_owned(),
+        cause: NoteCause::Other,
+        subject: "values of `_id`".into(),
         place: place.to_owned(),
         text: format!(
             "IDs are converted to strings, and {} would be shared by multiple documents \
@@ -234,7 +237,8 @@ fn other_kind(collection: &MongoCollection) -> Option<PlanNote> {
     };
     Some(PlanNote {
         kind: NoteKind::Missing,
-        subject: format!("collection `{}`", dumped.name),
+        cause: NoteCause::Other,
+        subject: format!("collection `{}`", dumped.name).into(),
         place: dumped.place.clone(),
         text,
         advice,

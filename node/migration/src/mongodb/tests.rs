@@ -79,7 +79,7 @@ fn every_bson_type_is_converted() {
     let plan = open(folder.path()).unwrap().plan().unwrap();
     let collection = &plan.collections[0];
     assert_eq!((&*collection.name, collection.documents), ("all_types", Some(1)));
-    let notes: Vec<&str> = collection.notes.iter().map(|note| note.subject.as_str()).collect();
+    let notes: Vec<String> = collection.notes.iter().map(|note| note.subject.to_string()).collect();
     let expected = [
         "decimal numbers",
         "field `$id`",
@@ -119,7 +119,9 @@ fn ids_become_texts() {
         ]
     );
     let plan = open(folder.path()).unwrap().plan().unwrap();
-    assert!(!plan.collections[0].notes.iter().any(|note| note.subject == "values of `_id`"));
+    assert!(
+        !plan.collections[0].notes.iter().any(|note| note.subject.to_string() == "values of `_id`")
+    );
 }
 
 #[test]
@@ -131,7 +133,8 @@ fn documents_that_would_share_an_id_are_told() {
     let folder = dump(&[("a.bson", &content)]);
     let mut project = open(folder.path()).unwrap();
     let plan = project.plan().unwrap();
-    let note = plan.collections[0].notes.iter().find(|note| note.subject == "values of `_id`");
+    let note =
+        plan.collections[0].notes.iter().find(|note| note.subject.to_string() == "values of `_id`");
     assert!(note.unwrap().text.contains(r#"("5" and 5)"#), "{note:?}");
     let documents: Vec<_> = project.documents("a").unwrap().collect();
     let [Ok(_), Err(error), Ok(other), Ok(_)] = &documents[..] else { panic!("{documents:?}") };
@@ -200,7 +203,11 @@ fn every_format_of_mongodump_is_read() {
         let found: Vec<_> =
             plan.collections.iter().map(|one| (one.name.as_str(), one.documents)).collect();
         assert_eq!(found, [("empty", Some(0)), ("orders", Some(5)), ("payments", Some(1))]);
-        assert_eq!(plan.notes.iter().any(|note| note.subject == "oplog"), has_oplog, "{name}");
+        assert_eq!(
+            plan.notes.iter().any(|note| note.subject.to_string() == "oplog"),
+            has_oplog,
+            "{name}"
+        );
         let is_unverified = plan.notes.iter().any(|note| note.kind == NoteKind::Unverified);
         assert_ne!(is_unverified, is_verified, "{name}");
     }
@@ -249,9 +256,7 @@ fn views_and_time_series_stay_behind() {
         ("system.views.bson", b""),
     ]);
     let plan = open(folder.path()).unwrap().plan().unwrap();
-    let notes: Vec<&str> = plan.notes.iter().map(|note| note.subject.as_str()).collect();
-    assert_eq!(
-        (plan.collections.len(), notes),
-        (0, vec!["collection `best`", "collection `weather`", "dump"])
-    );
+    let notes: Vec<String> = plan.notes.iter().map(|note| note.subject.to_string()).collect();
+    assert!(plan.collections.is_empty());
+    assert_eq!(notes, ["collection `best`", "collection `weather`", "dump"]);
 }

@@ -5,7 +5,7 @@ use std::fs;
 use std::io::ErrorKind;
 use std::path::Path;
 
-use crate::{CollectionPlan, NoteKind, PlanNote, SourceError};
+use crate::{CollectionPlan, NoteCause, NoteKind, PlanNote, SourceError};
 
 /// Words in the name of a hook, and the operations that it is called for.
 const EVENTS: [(&str, &[&str]); 7] = [
@@ -100,7 +100,8 @@ pub(super) fn close_guarded(plan: &mut CollectionPlan, id: &str, hooks: &[GuardH
         plan.policies.retain(|policy| !hook.operations.iter().any(|it| policy["operation"] == *it));
         plan.notes.push(PlanNote {
             kind: NoteKind::Missing,
-            subject: format!("hook {}", hook.name),
+            cause: NoteCause::Other,
+            subject: format!("hook {}", hook.name).into(),
             place: hook.place.clone(),
             text: format!(
                 "the hook can reject or alter requests and is not migrated, so no policy allows \

@@ -7,7 +7,7 @@ use serde_json::{Map, Value, json};
 use super::collections::ProjectCollection;
 use super::fields::{FieldKind, ProjectField};
 use crate::storable::{collection_name, new_name};
-use crate::{NoteKind, PlanNote};
+use crate::{NoteCause, NoteKind, PlanNote};
 
 /// Fields that an index can have.
 const FIELDS_MAX: usize = 8;
@@ -28,7 +28,8 @@ pub(super) fn indexes(collection: &ProjectCollection, notes: &mut Vec<PlanNote>)
             Ok(None) => {}
             Err(text) => notes.push(PlanNote {
                 kind: NoteKind::Missing,
-                subject: format!("index `{statement}`"),
+                cause: NoteCause::Other,
+                subject: format!("index `{statement}`").into(),
                 place: format!("data.db: {}", collection.name),
                 text,
                 advice: String::new(),
@@ -98,7 +99,8 @@ fn definition(
     if index.is_unique && ignores_case {
         notes.push(PlanNote {
             kind: NoteKind::Differs,
-            subject: format!("index `{}`", index.name),
+            cause: NoteCause::Other,
+            subject: format!("index `{}`", index.name).into(),
             place: format!("data.db: {}", collection.name),
             text: "the index is case-sensitive, so `Ann` and `ann` are different values".to_owned(),
             advice: "store these values in lowercase".to_owned(),

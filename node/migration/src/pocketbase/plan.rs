@@ -14,7 +14,7 @@ use super::rules::policies;
 use super::schema::definition;
 use super::users::{count_users, user_notes};
 use crate::storable::ConversionLog;
-use crate::{BucketPlan, CollectionPlan, NoteKind, PlanNote, ProjectPlan, SourceError};
+use crate::{BucketPlan, CollectionPlan, NoteCause, NoteKind, PlanNote, ProjectPlan, SourceError};
 
 /// Missing files that a note names at most.
 const FILES_NAMED_MAX: usize = 10;
@@ -118,7 +118,8 @@ fn note(
 ) -> PlanNote {
     PlanNote {
         kind,
-        subject: subject.to_owned(),
+        cause: NoteCause::Other,
+        subject: subject.into(),
         place: format!("data.db: {}", collection.name),
         text: text.to_owned(),
         advice: advice.to_owned(),
@@ -145,7 +146,8 @@ fn rule_notes(project: &PocketBaseProject) -> Vec<PlanNote> {
     let mut add = |subject: &str, text: String, advice: &str| {
         notes.push(PlanNote {
             kind: NoteKind::Differs,
-            subject: subject.to_owned(),
+            cause: NoteCause::Other,
+            subject: subject.into(),
             place: "data.db: _collections".to_owned(),
             text,
             advice: advice.to_owned(),
@@ -199,7 +201,8 @@ fn buckets(
     }
     let missing = (missing > 0).then(|| PlanNote {
         kind: NoteKind::Missing,
-        subject: "files".to_owned(),
+        cause: NoteCause::Other,
+        subject: "files".into(),
         place: project.files.path().display().to_string(),
         text: format!(
             "{missing} files referenced by records are missing, for example {}",

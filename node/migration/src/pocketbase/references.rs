@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use super::collections::{CollectionKind, ProjectCollection};
 use super::database::{ProjectDatabase, quoted_name};
 use super::fields::{FieldKind, ProjectField};
-use crate::{NoteKind, PlanNote, SourceError};
+use crate::{NoteCause, NoteKind, PlanNote, SourceError};
 
 /// References that a collection can have.
 const REFERENCES_MAX: usize = 32;
@@ -27,7 +27,8 @@ pub(super) fn references(
         let mut note = |kind, text: String, advice: &str| {
             notes.push(PlanNote {
                 kind,
-                subject: format!("relation `{}`", field.name),
+                cause: NoteCause::Other,
+                subject: format!("relation `{}`", field.name).into(),
                 place: format!("data.db: {}", collection.name),
                 text,
                 advice: advice.to_owned(),

@@ -7,7 +7,7 @@ use serde_json::{Map, Value, json};
 use super::collections::ProjectCollection;
 use super::fields::{FieldKind, ProjectField};
 use super::files::bucket_of;
-use crate::{NoteKind, PlanNote};
+use crate::{NoteCause, NoteKind, PlanNote};
 
 /// Members of the definition of a collection: `schema` and `defaults`. `misfits` counts, by field,
 /// documents that do not fit what PocketBase says of new ones.
@@ -23,7 +23,8 @@ pub(super) fn definition(
         if let Some(count) = misfits.get(&field.name) {
             notes.push(PlanNote {
                 kind: NoteKind::Differs,
-                subject: format!("field `{}`", field.name),
+                cause: NoteCause::Other,
+                subject: format!("field `{}`", field.name).into(),
                 place: format!("data.db: {}", collection.name),
                 text: format!(
                     "{count} documents violate the field's constraints, so the constraints are \

@@ -155,7 +155,7 @@ fn project(version: &VersionTables) -> TempDir {
 
 fn notes(plan: &ProjectPlan) -> Vec<String> {
     let of_collections = plan.collections.iter().flat_map(|collection| &collection.notes);
-    of_collections.chain(&plan.notes).map(|note| note.subject.clone()).collect()
+    of_collections.chain(&plan.notes).map(|note| note.subject.to_string()).collect()
 }
 
 #[test]

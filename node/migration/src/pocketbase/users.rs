@@ -9,7 +9,7 @@ use super::database::{ProjectDatabase, quoted_name};
 use super::documents::{text_of, time_of};
 use super::rows::TableRows;
 use super::rules::{SignInRule, UserRoles};
-use crate::{NoteKind, PlanNote, RecordStream, SourceError, SourceIdentity, SourceUser};
+use crate::{NoteCause, NoteKind, PlanNote, RecordStream, SourceError, SourceIdentity, SourceUser};
 
 /// Addresses that a note names at most.
 const ADDRESSES_MAX: usize = 20;
@@ -177,7 +177,14 @@ pub(super) fn user_notes(
     let mut notes = Vec::new();
     let mut note = |kind, subject: &str, text: String, advice: &str| {
         let (subject, advice) = (subject.to_owned(), advice.to_owned());
-        notes.push(PlanNote { kind, subject, place: "data.db".to_owned(), text, advice });
+        notes.push(PlanNote {
+            kind,
+            cause: NoteCause::Other,
+            subject: subject.into(),
+            place: "data.db".to_owned(),
+            text,
+            advice,
+        });
     };
     note_addresses(database, collections)?;
     let others = auth_collections(collections).map(|collection| {

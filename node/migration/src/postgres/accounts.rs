@@ -9,7 +9,7 @@ use serde_json::{Map, Value};
 use crate::postgres::documents::date_time;
 use crate::postgres::table_reader::{NamedRow, TableReader};
 use crate::providers::describe_providers;
-use crate::{NoteKind, PlanNote, SourceError, SourceIdentity, SourceUser};
+use crate::{NoteCause, NoteKind, PlanNote, SourceError, SourceIdentity, SourceUser};
 
 /// Identities that are the user's own address or number, and no account elsewhere.
 const OWN_PROVIDERS: [&str; 2] = ["email", "phone"];
@@ -42,7 +42,8 @@ pub(crate) fn count_users(
     if deleted > 0 {
         notes.push(PlanNote {
             kind: NoteKind::Missing,
-            subject: "deleted users".to_owned(),
+            cause: NoteCause::Other,
+            subject: "deleted users".into(),
             place: String::new(),
             text: format!("{deleted} soft-deleted users are not migrated"),
             advice: String::new(),

@@ -7,7 +7,7 @@ use serde_json::{Map, Value, json};
 use crate::postgres::accounts::{object, time};
 use crate::postgres::documents::{ArrayItem, array_items};
 use crate::postgres::table_reader::{NamedRow, TableReader};
-use crate::{BucketPlan, NoteKind, PlanNote, RecordStream, SourceError, SourceFile};
+use crate::{BucketPlan, NoteCause, NoteKind, PlanNote, RecordStream, SourceError, SourceFile};
 
 /// The buckets, with what they hold.
 pub(crate) fn bucket_plans(
@@ -22,7 +22,8 @@ pub(crate) fn bucket_plans(
         if kind.is_some_and(|kind| kind != "STANDARD") {
             notes.push(PlanNote {
                 kind: NoteKind::Missing,
-                subject: format!("bucket {id}"),
+                cause: NoteCause::Other,
+                subject: format!("bucket {id}").into(),
                 place: String::new(),
                 text: "the bucket is not migrated, because it contains analytics or vector tables \
                      instead of files"

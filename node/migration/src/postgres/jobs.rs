@@ -3,10 +3,8 @@
 use aerodb_ddl::AdoptionPlan;
 
 use crate::postgres::table_reader::{NamedRow, TableReader};
-use crate::{NoteKind, PlanNote, SourceError};
+use crate::{NoteCause, NoteKind, NoteSubject, PlanNote, SourceError};
 
-/// The subject of the note about a source that has the extension.
-const EXTENSION: &str = "extension pg_cron";
 /// The roles whose rights a job has in AeroDB.
 const OWNERS: [&str; 2] = ["postgres", "supabase_admin"];
 /// The database of a Supabase project. A job for another one must not run on the migrated tables.
@@ -47,15 +45,16 @@ fn quote_string(text: &str) -> String {
 /// Adds the active jobs to `adoption`, and a note about each job.
 pub(crate) fn add_jobs(mut rows: TableReader<'_>, adoption: &mut AdoptionPlan) {
     let notes = &mut adoption.plan.notes;
+    let extension = NoteSubject::Extension("pg_cron".to_owned());
     if !rows.is_there() {
-        for note in notes.iter_mut().filter(|note| note.subject == EXTENSION) {
+        for note in notes.iter_mut().filter(|note| note.subject == extension) {
             "the source lacks the rows of cron.job, so its jobs are unknown"
                 .clone_into(&mut note.text);
             "add the output of `pg_dump --data-only --table cron.job`".clone_into(&mut note.advice);
         }
         return;
     }
-    notes.retain(|note| note.subject != EXTENSION);
+    notes.retain(|note| note.subject != extension);
     let mut seen = std::collections::BTreeSet::new();
     while let Some(read) = rows.next_named(read_job) {
         let job = match read {
@@ -66,7 +65,7 @@ pub(crate) fn add_jobs(mut rows: TableReader<'_>, adoption: &mut AdoptionPlan) {
                 continue;
             }
         };
-        let subject = format!("job {}", job.name);
+        let subject = NoteSubject::Job(job.name.clone());
         // Several dumps can contain the same job.
         if !seen.insert([&job.name, &job.role, &job.database, &job.command].map(String::clone)) {
             continue;
@@ -83,6 +82,7 @@ pub(crate) fn add_jobs(mut rows: TableReader<'_>, adoption: &mut AdoptionPlan) {
                 subject,
                 "it is skipped without effect: it is inactive",
             )
+            .because(NoteCause::Informational)
         } else if job.database != DATABASE {
             let text = format!("it runs in the database {}, not in {DATABASE}", job.database);
             PlanNote::new(NoteKind::Missing, subject, text)
@@ -94,6 +94,7 @@ pub(crate) fn add_jobs(mut rows: TableReader<'_>, adoption: &mut AdoptionPlan) {
             let text = "it is scheduled once all rows are in place, and also keeps running in the \
                         source";
             PlanNote::new(NoteKind::Differs, subject, text)
+                .because(NoteCause::Informational)
                 .advise("until the cutover, call `cron.unschedule` on one side if it must run once")
         } else {
             let text = format!("it runs as {}, but would get the rights of postgres", job.role);

@@ -21,8 +21,8 @@ use crate::postgres::table_reader::TableReader;
 use crate::postgres::{TableSchema, plan_project};
 use crate::storable::ConversionLog;
 use crate::{
-    NoteKind, PlanNote, ProjectPlan, RecordStream, SourceDocument, SourceError, SourceFile,
-    SourceProject, SourceUser,
+    NoteCause, NoteKind, PlanNote, ProjectPlan, RecordStream, SourceDocument, SourceError,
+    SourceFile, SourceProject, SourceUser,
 };
 
 /// Schemas whose rows are users and files, or belong to services of Supabase.
@@ -131,7 +131,8 @@ impl PostgresProject {
             }
             notes.push(PlanNote {
                 kind: NoteKind::Missing,
-                subject: format!("table {table_schema}.{name}"),
+                cause: NoteCause::Other,
+                subject: format!("table {table_schema}.{name}").into(),
                 place,
                 text,
                 advice: advice.to_owned(),

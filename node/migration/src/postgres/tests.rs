@@ -114,7 +114,7 @@ fn every_format_of_pg_dump_18_is_read() {
         assert_eq!(found, BTreeMap::from(expected), "{name}");
         let subjects = |kind: NoteKind| -> Vec<String> {
             let notes = plan.notes.iter().filter(|note| note.kind == kind);
-            notes.map(|note| note.subject.clone()).collect()
+            notes.map(|note| note.subject.to_string()).collect()
         };
         assert_eq!(subjects(NoteKind::Missing), ["large objects"], "{name}");
         assert_eq!(subjects(NoteKind::Unverified).len(), usize::from(!has_checksum), "{name}");
@@ -336,7 +336,8 @@ fn tables_are_closed_where_a_dump_has_grants_for_others() {
             found.unwrap().policies.len()
         };
         assert_eq!((count("t"), count("u")), (policies, 0), "{script}");
-        let found: Vec<_> = plan.notes.iter().filter(|note| note.subject == "grants").collect();
+        let found: Vec<_> =
+            plan.notes.iter().filter(|note| note.subject.to_string() == "grants").collect();
         assert_eq!(found.len(), notes, "{script}");
         assert!(found.iter().all(|note| note.text.ends_with("another schema: u")), "{found:?}");
         let about_tables = plan.collections.iter().map(|collection| collection.notes.len());
@@ -357,7 +358,11 @@ fn roles_of_users_are_known_to_policies() {
     assert_eq!(plan.collections[0].policies[0]["using"], wanted);
     for role in ["suspended", "admin"] {
         let subject = format!("users with the role {role:?}");
-        assert!(plan.notes.iter().any(|note| note.subject == subject), "{:?}", plan.notes);
+        assert!(
+            plan.notes.iter().any(|note| note.subject.to_string() == subject),
+            "{:?}",
+            plan.notes
+        );
     }
 }
 
@@ -401,7 +406,7 @@ fn rows_in_several_files_are_noted() {
     let plan = project.plan().unwrap();
     let noted: Vec<_> =
         plan.notes.iter().filter(|note| note.text.contains("another file")).collect();
-    assert_eq!((noted.len(), &noted[0].subject[..]), (8, "table auth.identities"));
+    assert_eq!((noted.len(), noted[0].subject.to_string().as_str()), (8, "table auth.identities"));
     let mut project = open_dump(&[fixture("schema.sql"), fixture("data.sql")]).unwrap();
     assert!(!project.plan().unwrap().notes.iter().any(|note| note.text.contains("another file")));
 }
@@ -430,7 +435,7 @@ fn users_and_files_are_read() {
     assert_eq!((plan.users, plan.buckets.len()), (Some(2), 2));
     assert_eq!((plan.buckets[0].files, plan.buckets[0].bytes), (Some(1), Some(42)));
     assert_eq!(plan.buckets[0].definition["allowed_mime_types"][1], "image/jpeg");
-    assert!(plan.notes.iter().any(|note| note.subject == "deleted users"));
+    assert!(plan.notes.iter().any(|note| note.subject.to_string() == "deleted users"));
 
     let users: Vec<_> = project.users().unwrap().map(Result::unwrap).collect();
     assert_eq!(users.len(), 2);
@@ -471,8 +476,9 @@ ALTER USER guest RESET ALL;
     let mut project = open_dump(&[path]).unwrap();
     for plan in [project.plan().unwrap(), project.plan_sql(&[]).unwrap().unwrap().plan] {
         let missing = plan.notes.iter().filter(|note| note.kind == NoteKind::Missing);
-        let settings: Vec<_> =
-            missing.filter_map(|note| note.subject.strip_prefix("setting ")).collect();
+        let settings: Vec<_> = missing
+            .filter_map(|note| note.subject.to_string().strip_prefix("setting ").map(str::to_owned))
+            .collect();
         let expected = [
             "app.tier of role anon",
             "app.settings.key of the database",

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Display;
 
-use crate::{NoteKind, PlanNote};
+use crate::{NoteCause, NoteKind, PlanNote};
 
 /// Changes that are told apart; documents may have any number of different names.
 const CHANGES_MAX: usize = 100;
@@ -56,7 +56,8 @@ impl ConversionLog {
     pub(crate) fn into_notes(self) -> Vec<PlanNote> {
         let note = |((subject, text), change): ((String, &str), CountedChange)| PlanNote {
             kind: NoteKind::Differs,
-            subject,
+            cause: NoteCause::Other,
+            subject: subject.into(),
             place: change.place,
             text: match change.count {
                 1 => format!("{text} (once)"),

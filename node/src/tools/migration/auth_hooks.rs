@@ -1,6 +1,6 @@
 //! Sets the auth hooks that the project's `config.toml` enables under `[auth.hook]`.
 
-use aerodb_migration::{NoteKind, PlanNote};
+use aerodb_migration::{NoteKind, NoteSubject, PlanNote};
 use serde_json::{Value, json};
 
 use super::result::{MoveResult, one_line};
@@ -35,11 +35,15 @@ pub(super) fn list_hooks(config: &SupabaseConfig, functions: &[&str]) -> Vec<Hoo
 pub(super) fn revise_notes(hooks: &[HookConfig], notes: &mut Vec<PlanNote>) {
     for HookConfig { name, uri, .. } in hooks {
         if let Some(path) = uri.strip_prefix("pg-functions://") {
-            let subject = format!("auth hook {}", path.rsplit('/').next().unwrap_or(path));
+            let subject = NoteSubject::AuthHook(path.rsplit('/').next().unwrap_or(path).to_owned());
             notes.retain(|note| note.subject != subject);
         }
         if !SUPPORTED_HOOKS.contains(&name.as_str()) {
-            notes.push(PlanNote::new(NoteKind::Missing, format!("auth hook {name}"), UNSUPPORTED));
+            notes.push(PlanNote::new(
+                NoteKind::Missing,
+                NoteSubject::AuthHook(name.clone()),
+                UNSUPPORTED,
+            ));
         }
     }
 }
@@ -130,10 +134,12 @@ mod tests {
             enabled = true
             uri = "pg-functions://postgres/public/limit_attempts"
         "#;
-        let note = |name| PlanNote::new(NoteKind::Missing, format!("auth hook {name}"), "");
+        let note = |name: &str| {
+            PlanNote::new(NoteKind::Missing, NoteSubject::AuthHook(name.to_owned()), "")
+        };
         let mut notes = vec![note("add_rank"), note("limit_attempts"), note("unlisted")];
         revise_notes(&parse_hooks(config, &[]), &mut notes);
-        let subjects: Vec<&str> = notes.iter().map(|note| note.subject.as_str()).collect();
+        let subjects: Vec<String> = notes.iter().map(|note| note.subject.to_string()).collect();
         assert_eq!(subjects, ["auth hook unlisted", "auth hook after_user_created"]);
     }
 

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use aerodb_migration::{NoteKind, PlanNote, ProjectPlan};
+use aerodb_migration::{NoteCause, NoteKind, PlanNote, ProjectPlan};
 use serde_json::json;
 
 use super::ProjectMove;
@@ -62,7 +62,10 @@ pub(super) async fn describe_config(
     if !config.unapplied.minor.is_empty() {
         let text =
             format!("the cluster's own settings replace {}", config.unapplied.minor.join(", "));
-        notes.push(PlanNote::new(NoteKind::Differs, config.file_name, text));
+        notes.push(
+            PlanNote::new(NoteKind::Differs, config.file_name, text)
+                .because(NoteCause::Informational),
+        );
     }
     if let Some(client) = client {
         let mut changes = ConfigChanges::new(config, client, rules);

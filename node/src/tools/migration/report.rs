@@ -107,8 +107,9 @@ fn how_it_comes(collection: &CollectionPlan) -> String {
 }
 
 fn line(collection: &str, note: &PlanNote) -> String {
-    let subject = [collection, &note.subject];
-    let subject: Vec<&str> = subject.into_iter().filter(|part| !part.is_empty()).collect();
+    let subject = note.subject.to_string();
+    let subject: Vec<&str> =
+        [collection, &subject].into_iter().filter(|part| !part.is_empty()).collect();
     let mut line = format!("  {}: {}", subject.join(", "), note.text);
     if !note.place.is_empty() {
         line.push_str(&format!(" ({})", note.place));
@@ -127,6 +128,7 @@ mod tests {
     fn report_names_each_difference_with_its_place() {
         let note = |kind, subject: &str| PlanNote {
             kind,
+            cause: aerodb_migration::NoteCause::Other,
             subject: subject.into(),
             place: "schema.sql:7".into(),
             text: "is not the same".into(),

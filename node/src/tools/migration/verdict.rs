@@ -1,23 +1,10 @@
 //! Whether an app that used PostgreSQL runs unchanged after its migration.
 
-use aerodb_migration::{NoteKind, PlanNote, ProjectPlan};
+use aerodb_migration::{NoteCause, NoteKind, NoteSubject, PlanNote, ProjectPlan};
 use serde::Serialize;
 
 use super::cluster::PlanConflict;
 use super::result::MoveResult;
-
-/// Prefixes of notes that do not affect the app's behavior.
-const HARMLESS_NOTES: [&str; 9] = [
-    "ROW-LEVEL SECURITY IS OFF",
-    "document IDs are derived from",
-    "it is exposed:",
-    "it is scheduled once all rows are in place",
-    "it is skipped without effect",
-    "the table has no primary key",
-    "the app's callers have no privileges on the table",
-    "the cluster's own settings replace",
-    "the policies are created as native policies",
-];
 
 /// The conclusion of a report.
 #[derive(Debug, Serialize)]
@@ -28,13 +15,15 @@ pub(super) struct MoveVerdict {
 }
 
 fn needs_work(note: &PlanNote) -> bool {
-    // The source denies the same operations. Other denials are `Missing`.
-    let is_denied_alike = note.kind == NoteKind::Differs && note.text.contains(" denied to ");
+    let is_harmless = match note.cause {
+        NoteCause::Informational | NoteCause::RowSecurityOff | NoteCause::DerivedIds => true,
+        // The source denies the same operations. Other denials are `Missing`.
+        NoteCause::AccessDenied => note.kind == NoteKind::Differs,
+        NoteCause::GeometryAsText | NoteCause::UnusedIndex | NoteCause::Other => false,
+    };
     // An index that is not unique cannot change a result.
-    note.kind != NoteKind::Unverified
-        && !is_denied_alike
-        && !note.subject.starts_with("index ")
-        && !HARMLESS_NOTES.iter().any(|start| note.text.starts_with(start))
+    let is_plain_index = matches!(note.subject, NoteSubject::Index(_));
+    note.kind != NoteKind::Unverified && !is_harmless && !is_plain_index
 }
 
 impl MoveVerdict {
@@ -51,7 +40,7 @@ impl MoveVerdict {
             }
         }
         for note in plan.notes.iter().filter(|note| needs_work(note)) {
-            verdict.add(note.subject.clone());
+            verdict.add(note.subject.to_string());
         }
         for conflict in conflicts {
             verdict.add(format!("{}, conflict with existing data", conflict.name));

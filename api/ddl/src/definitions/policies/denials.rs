@@ -12,7 +12,7 @@ use super::grants::TableAccess;
 use super::recursion::{find_recursion, list_conditions, list_sides};
 use super::translator::DEPTH_MAX;
 use crate::definitions::routines::{may_execute, may_use_schema};
-use crate::{AccessRestriction, PolicyStatement, ROW_OPERATIONS, TableSchema};
+use crate::{AccessRestriction, NoteSubject, PolicyStatement, ROW_OPERATIONS, TableSchema};
 
 /// Operations that PostgreSQL fails for a role because of a table's policies.
 pub(super) struct PolicyFailure {
@@ -50,13 +50,19 @@ pub(super) fn list_policy_failures(
             let name = &at.name;
             let reason = format!("the subqueries of the policies of {name} lead back to it");
             let message = format!("infinite recursion detected in policy for relation \"{name}\"");
-            ("recursive policies".to_owned(), &table.place, reason, RECURSIVE, message)
+            (NoteSubject::from("recursive policies"), &table.place, reason, RECURSIVE, message)
         } else if access.has_privilege(role, operation)
             && let Some((policy, missing)) = search.find_first(table, operation)
         {
             let message = format!("permission denied for {}", missing.object);
             is_function_denial = missing.is_on_function;
-            (format!("policy {:?}", policy.name), &policy.place, missing.reason, DENIED, message)
+            (
+                NoteSubject::Policy(policy.name.clone()),
+                &policy.place,
+                missing.reason,
+                DENIED,
+                message,
+            )
         } else {
             continue;
         };

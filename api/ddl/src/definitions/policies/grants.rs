@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::denials::PolicyFailure;
 use super::{DatabaseFacts, PolicyRule};
 use crate::definitions::names::is_app_table;
-use crate::plan::{NoteKind, PlanNote};
+use crate::plan::{NoteCause, NoteKind, NoteSubject, PlanNote};
 use crate::{AccessRestriction, DatabaseSchema, ROW_OPERATIONS, TableGrant, TableSchema};
 
 /// Roles of callers in Supabase.
@@ -249,10 +249,18 @@ pub(in crate::definitions) fn open_table(
              \"granted\"",
         )
     };
-    let subject = format!("table {}.{}", table.schema, table.name);
+    let cause = if open.is_empty() { NoteCause::Other } else { NoteCause::RowSecurityOff };
+    let subject = NoteSubject::Table(format!("{}.{}", table.schema, table.name));
     (
         bodies,
-        PlanNote { kind, subject, place: table.place.clone(), text, advice: advice.to_owned() },
+        PlanNote {
+            kind,
+            cause,
+            subject,
+            place: table.place.clone(),
+            text,
+            advice: advice.to_owned(),
+        },
     )
 }
 
@@ -260,7 +268,7 @@ pub(in crate::definitions) fn open_table(
 pub(in crate::definitions) fn absent_grants(facts: &DatabaseFacts<'_>) -> PlanNote {
     if facts.schema.has_no_default_grants {
         let text = "the dump contains no grants, so the app's callers get no privileges";
-        return PlanNote::new(NoteKind::Missing, "grants", text)
+        return PlanNote::new(NoteKind::Missing, NoteSubject::Grants, text)
             .advise("dump without `--no-privileges`, or run GRANT with `aerodb sql` afterwards");
     }
     let is_closed = |table: &TableSchema| {
@@ -282,7 +290,8 @@ pub(in crate::definitions) fn absent_grants(facts: &DatabaseFacts<'_>) -> PlanNo
          `pg_dump` without `--no-privileges`, `--no-acl` and `-x`";
     PlanNote {
         kind: NoteKind::Differs,
-        subject: "grants".to_owned(),
+        cause: NoteCause::Other,
+        subject: NoteSubject::Grants,
         place: String::new(),
         text,
         advice: advice.to_owned(),

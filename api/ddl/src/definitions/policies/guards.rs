@@ -12,8 +12,8 @@ use crate::definitions::names::is_app_schema;
 use crate::definitions::routines::{called_bodies, depends_on_caller, raises_error};
 use crate::definitions::tokens::{SqlToken, TokenCursor, tokenize, without_comments};
 use crate::{
-    AccessRestriction, DatabaseSchema, ROW_OPERATIONS, SqlStatement, TableCheck, TableSchema,
-    TableTrigger, TriggerAction,
+    AccessRestriction, DatabaseSchema, NoteSubject, ROW_OPERATIONS, SqlStatement, TableCheck,
+    TableSchema, TableTrigger, TriggerAction,
 };
 
 /// Trigger functions of PostgreSQL and its extensions that restrict nothing.
@@ -62,7 +62,7 @@ pub(super) fn guard_triggers(
     let mut restrictions: Vec<AccessRestriction> = Vec::new();
     for trigger in table.triggers.iter().filter(|trigger| !trigger.is_disabled) {
         let kind = if trigger.action == TriggerAction::Instead { "rule" } else { "trigger" };
-        let subject = format!("{kind} {}", trigger.name);
+        let subject = NoteSubject::Other(format!("{kind} {}", trigger.name));
         for operation in &trigger.operations {
             let Some(effect) = guard_effect(facts, table, trigger, operation) else { continue };
             let reason = format!("{effect}, but it is not migrated");
@@ -105,7 +105,7 @@ fn guard_added_write(table: &TableSchema, source: &SqlStatement) -> Option<Acces
     (can_fail && target.0 == table.schema && target.1 == table.name).then(|| AccessRestriction {
         operations: ROW_OPERATIONS.into_iter().filter(|it| events.contains(it)).collect(),
         role: None,
-        subject: format!("rule {name}"),
+        subject: format!("rule {name}").into(),
         reason: "the rule can reject the write, but it is not migrated".to_owned(),
         advice: "replace the rule with a trigger".to_owned(),
         place: source.place.clone(),
@@ -146,7 +146,7 @@ pub(super) fn guard_checks(
     let restrict = |check: &TableCheck, reason: &str| AccessRestriction {
         operations: vec!["insert", "update"],
         role: None,
-        subject: format!("check {}", check.name),
+        subject: format!("check {}", check.name).into(),
         reason: reason.to_owned(),
         advice: "write a policy whose `check` enforces the same rule".to_owned(),
         place: check.place.clone(),

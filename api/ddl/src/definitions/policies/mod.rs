@@ -55,7 +55,7 @@ use predicates::PolicyTranslation;
 use updates::readable_updates;
 use visibility::is_for;
 
-use crate::plan::{NoteKind, PlanNote};
+use crate::plan::{NoteCause, NoteKind, NoteSubject, PlanNote};
 use crate::{DatabaseSchema, PolicyStatement, ROW_OPERATIONS, TableSchema};
 
 /// What to do about a statement of a migration file that is skipped.
@@ -158,7 +158,8 @@ pub(super) fn policies(
     {
         notes.push(PlanNote {
             kind: NoteKind::Differs,
-            subject: format!("policies of {}", table.name),
+            cause: NoteCause::Informational,
+            subject: NoteSubject::Policies(table.name.clone()),
             place: table.place.clone(),
             text: "the app's callers have no privileges on the table, so its policies allow no \
                  access"
@@ -173,7 +174,8 @@ pub(super) fn policies(
         );
         notes.push(PlanNote {
             kind: NoteKind::Missing,
-            subject: format!("policies of {}", table.name),
+            cause: NoteCause::Other,
+            subject: NoteSubject::Policies(table.name.clone()),
             place: table.place.clone(),
             text,
             advice: "merge policies for the same operation".to_owned(),
@@ -252,7 +254,8 @@ pub(super) fn user_roles(schema: &DatabaseSchema) -> (BTreeSet<String>, Vec<Plan
     let mut note = |role: &str, text: &str, advice: &str| {
         notes.push(PlanNote {
             kind: NoteKind::Differs,
-            subject: format!("users with the role {role:?}"),
+            cause: NoteCause::Other,
+            subject: NoteSubject::RoleUsers(role.to_owned()),
             place: String::new(),
             text: text.to_owned(),
             advice: advice.to_owned(),
@@ -481,7 +484,8 @@ fn describe_callers(role: &str) -> String {
 fn note(policy: &PolicyStatement, text: &str, advice: &str) -> PlanNote {
     PlanNote {
         kind: NoteKind::Missing,
-        subject: format!("policy {:?}", policy.name),
+        cause: NoteCause::Other,
+        subject: NoteSubject::Policy(policy.name.clone()),
         place: policy.place.clone(),
         text: text.to_owned(),
         advice: advice.to_owned(),

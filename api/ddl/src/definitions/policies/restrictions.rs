@@ -8,7 +8,7 @@ use super::{DatabaseFacts, describe_callers};
 use crate::definitions::names::{is_app_schema, is_app_table};
 use crate::definitions::routines::{find_routines, may_use_schema, raises_error};
 use crate::definitions::tokens::{TokenCursor, tokenize};
-use crate::plan::{NoteKind, PlanNote};
+use crate::plan::{NoteCause, NoteKind, NoteSubject, PlanNote};
 use crate::{AccessRestriction, DatabaseSchema, ROW_OPERATIONS, TableSchema};
 
 /// What policies may open on a table, and a note for each restriction that keeps something closed.
@@ -50,7 +50,7 @@ pub(in crate::definitions) fn restricted_access(
     let kind = if schema.runs_in_server { NoteKind::Differs } else { NoteKind::Missing };
     let restricted = access.restrictions.iter().map(|restriction| {
         // Nobody can name a table in an unexposed schema without `USAGE`, in PostgreSQL either.
-        let is_usage = access.is_unexposed && restriction.subject.starts_with("schema ");
+        let is_usage = access.is_unexposed && matches!(restriction.subject, NoteSubject::Schema(_));
         note(restriction, if is_usage { NoteKind::Differs } else { kind })
     });
     let mirrored = failures.iter().map(|failure| &failure.restriction);
@@ -79,6 +79,7 @@ fn note(restriction: &AccessRestriction, kind: NoteKind) -> PlanNote {
     let callers = restriction.role.as_deref().map_or("the app's callers".into(), describe_callers);
     PlanNote {
         kind,
+        cause: NoteCause::AccessDenied,
         subject: restriction.subject.clone(),
         place: restriction.place.clone(),
         text: format!("{}, so {operations} denied to {callers}", restriction.reason),
@@ -90,7 +91,7 @@ fn of_schema(table: &TableSchema, reason: String, advice: &str) -> AccessRestric
     AccessRestriction {
         operations: ROW_OPERATIONS.to_vec(),
         role: None,
-        subject: format!("schema {}", table.schema),
+        subject: NoteSubject::Schema(table.schema.clone()),
         reason,
         advice: advice.to_owned(),
         place: table.place.clone(),
@@ -130,7 +131,7 @@ fn hidden_keys(table: &TableSchema, access: &TableAccess) -> Vec<AccessRestricti
         .map(|role| AccessRestriction {
             operations: vec!["select"],
             role: Some(role.to_owned()),
-            subject: "column privileges".to_owned(),
+            subject: "column privileges".into(),
             reason: format!("`{role}` can select some columns, but not the primary key"),
             advice: "grant select on the primary key, or read the table through a view".to_owned(),
             place: table.place.clone(),
@@ -146,7 +147,7 @@ fn pre_request_check(table: &TableSchema, schema: &DatabaseSchema) -> Option<Acc
     (!is_known || raises_error(schema, &call)).then(|| AccessRestriction {
         operations: ROW_OPERATIONS.to_vec(),
         role: None,
-        subject: format!("function {}", setting.text),
+        subject: format!("function {}", setting.text).into(),
         reason: "`pgrst.db_pre_request` may run this function before each request, and the \
                  function can reject requests"
             .to_owned(),

@@ -39,8 +39,8 @@ fn adopt(more: &[&str]) -> AdoptionPlan {
     plan_adoption(&source, &plan_project(&source.schema, String::new()), &[]).unwrap()
 }
 
-fn list_subjects(adoption: &AdoptionPlan) -> Vec<&str> {
-    adoption.plan.notes.iter().map(|note| note.subject.as_str()).collect()
+fn list_subjects(adoption: &AdoptionPlan) -> Vec<String> {
+    adoption.plan.notes.iter().map(|note| note.subject.to_string()).collect()
 }
 
 #[test]
@@ -179,5 +179,5 @@ fn a_foreign_key_to_storage_is_left_out() {
         ADD CONSTRAINT photo FOREIGN KEY (skipper) REFERENCES storage.objects(id);"]);
     assert!(!adoption.script.contains("photo"), "{}", adoption.script);
     let notes = &find_collection(&adoption.plan, "boats").unwrap().notes;
-    assert!(notes.iter().any(|note| note.subject == "constraint photo"), "{notes:?}");
+    assert!(notes.iter().any(|note| note.subject.to_string() == "constraint photo"), "{notes:?}");
 }

@@ -20,41 +20,32 @@ use crate::server::{
     DefinitionPlan, StoredCatalog, StoredCollection, list_write_targets, run_guarded,
 };
 use crate::{
-    CollectionPlan, DatabaseSchema, NoteKind, PlanNote, ProjectPlan, TableSchema, TriggerAction,
+    CollectionPlan, DatabaseSchema, NoteCause, NoteKind, NoteSubject, PlanNote, ProjectPlan,
+    TableSchema, TriggerAction,
 };
 
 const REWRITE: &str = "rewrite it in the supported SQL, and create it with `aerodb sql`";
-/// How the notes about a collection and its fields start that are also true of a SQL table.
-const TRUE_OF_TABLES: [&str; 4] = [
-    "ROW-LEVEL SECURITY IS OFF",
-    "document IDs are derived from",
-    "the column is stored as a string, which a geospatial",
-    "the table has no primary key",
-];
-
-/// Whether a note describes an [`AccessRestriction`](crate::AccessRestriction).
-fn closes_access(note: &PlanNote) -> bool {
-    note.text.contains(" denied to ")
-}
 
 /// A dump lacks the values of generated columns, but the server computes them.
 fn is_about_generated_column(table: &TableSchema, note: &PlanNote) -> bool {
     let mut generated = table.columns.iter().filter(|column| column.generated);
-    generated.any(|column| note.subject == format!("column {}", column.name))
+    generated.any(|column| note.subject == NoteSubject::Column(column.name.clone()))
 }
 
 /// Whether a note of the server's translation describes how `table` differs from the source.
 fn is_difference(schema: &DatabaseSchema, table: &TableSchema, note: &PlanNote) -> bool {
-    match note.subject.split(' ').next() {
-        _ if note.subject == "column privileges" => true,
-        Some("table" | "column") => TRUE_OF_TABLES.iter().any(|it| note.text.starts_with(it)),
-        Some("schema") => {
+    match note.subject {
+        NoteSubject::Table(_) | NoteSubject::Column(_) => matches!(
+            note.cause,
+            NoteCause::RowSecurityOff | NoteCause::DerivedIds | NoteCause::GeometryAsText
+        ),
+        NoteSubject::Schema(_) => {
             table.schema != "public"
                 && !schema.exposed_schemas.contains(&table.schema)
                 && schema.served_schemas.iter().flatten().any(|name| *name == table.schema)
         }
         // PostgreSQL denies the same operations.
-        _ => !closes_access(note),
+        _ => note.cause != NoteCause::AccessDenied,
     }
 }
 
@@ -70,9 +61,11 @@ pub(super) fn describe_part(source: &SourceDatabase, part: &SkippedPart) -> Opti
     };
     let advice = error.hint.as_deref().filter(|_| part.cause.is_none());
     let (mut kind, mut advice) = (NoteKind::Missing, advice.unwrap_or(REWRITE));
+    let mut cause = NoteCause::Other;
     let text = match subject.kind {
         ObjectKind::Extension | ObjectKind::Inert => {
             (kind, advice) = (NoteKind::Differs, "");
+            cause = NoteCause::Informational;
             format!("it is skipped without effect: {reason}")
         }
         ObjectKind::Code => {
@@ -97,7 +90,15 @@ pub(super) fn describe_part(source: &SourceDatabase, part: &SkippedPart) -> Opti
         ObjectKind::Policy => format!("it allows nothing: {reason}"),
         _ => reason,
     };
-    let note = PlanNote::new(kind, part.describe(), text);
+    let name = subject.name.clone();
+    let described = match subject.kind {
+        ObjectKind::Extension => NoteSubject::Extension(name),
+        ObjectKind::Index if !name.is_empty() && subject.action != StatementAction::SetOwner => {
+            NoteSubject::Index(name)
+        }
+        _ => NoteSubject::Other(part.describe()),
+    };
+    let note = PlanNote::new(kind, described, text).because(cause);
     Some(note.at(source.find_place(part.origin)).advise(advice))
 }
 
@@ -105,7 +106,8 @@ pub(super) fn describe_closure(source: &SourceDatabase, closure: &AccessClosure)
     let AccessClosure { key, operations, reason, origin } = closure;
     let verb = if operations.len() == 1 { "is" } else { "are" };
     let text = format!("{reason}, so {} {verb} denied to the app's callers", operations.join(", "));
-    let note = PlanNote::new(NoteKind::Missing, format!("privileges on {}", key.1), text);
+    let note = PlanNote::new(NoteKind::Missing, format!("privileges on {}", key.1), text)
+        .because(NoteCause::AccessDenied);
     let advice = "once the same rules apply here, restore the privileges with `aerodb sql`";
     note.at(origin.map_or("", |origin| source.find_place(origin))).advise(advice)
 }
@@ -148,7 +150,11 @@ impl AdoptionPlanner<'_> {
             let notes = translated.into_iter().flat_map(|it| it.notes.clone());
             let notes = notes.filter(|note| is_difference(&self.source.schema, table, note));
             let notes = notes.map(|note| {
-                let kind = if closes_access(&note) { NoteKind::Missing } else { note.kind };
+                let kind = if note.cause == NoteCause::AccessDenied {
+                    NoteKind::Missing
+                } else {
+                    note.kind
+                };
                 PlanNote { kind, ..note.at(&table.place) }
             });
             collection.notes = notes.collect();
@@ -157,7 +163,7 @@ impl AdoptionPlanner<'_> {
         }
         let appended = plan.notes.split_off(self.native.notes.len().min(plan.notes.len()));
         plan.notes
-            .retain(|it| it.subject == "grants" || it.subject.starts_with("users with the role"));
+            .retain(|it| matches!(it.subject, NoteSubject::Grants | NoteSubject::RoleUsers(_)));
         plan.file_policies.clone_from(&defined.file_policies_after);
         plan.file_notes.clear();
         plan.queries.clear();
@@ -334,12 +340,17 @@ impl AdoptionPlanner<'_> {
         let schema = &self.source.schema;
         if self.lenient.reader.model.extensions.contains("pg_cron") {
             let text = "scheduled jobs are not migrated";
-            notes.push(PlanNote::new(NoteKind::Missing, "extension pg_cron", text));
+            notes.push(PlanNote::new(
+                NoteKind::Missing,
+                NoteSubject::Extension("pg_cron".to_owned()),
+                text,
+            ));
         }
         for name in defined.definitions.iter().flat_map(|it| &it.exposed_schemas) {
             let text = "it is exposed: `/rest/v1` serves it under its grants and policies, and \
                         other routes name its tables `schema_table`";
-            notes.push(PlanNote::new(NoteKind::Differs, format!("schema {name}"), text));
+            let note = PlanNote::new(NoteKind::Differs, NoteSubject::Schema(name.clone()), text);
+            notes.push(note.because(NoteCause::Informational));
         }
         let lacks_memberships = schema.fails_closed && schema.memberships.is_empty();
         for role in schema.user_roles.iter().filter(|it| lacks_memberships && is_policy_role(it)) {
@@ -349,14 +360,18 @@ impl AdoptionPlanner<'_> {
                  authenticator`",
                 quote_name(role)
             );
-            let subject = format!("users with the role {role:?}");
+            let subject = NoteSubject::RoleUsers(role.clone());
             notes.push(PlanNote::new(NoteKind::Missing, subject, text).advise(&advice));
         }
         let reader = &self.lenient.reader;
         if let Some(compiled) = &reader.compiled
             && let Some((_, Some(text))) = render_channel_function(&reader.model, compiled)
         {
-            let note = PlanNote::new(NoteKind::Missing, "policies of realtime.messages", text);
+            let note = PlanNote::new(
+                NoteKind::Missing,
+                NoteSubject::Policies("realtime.messages".to_owned()),
+                text,
+            );
             notes.push(note.advise(REWRITE));
         }
         unenforced::describe_unenforced(self.source, notes);

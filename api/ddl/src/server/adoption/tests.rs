@@ -232,7 +232,10 @@ alter role authenticator set pgrst.db_schemas = 'public, api'
 create function api.one() returns int language sql as 'select 1'";
     let notes = adopt(&[DOCS, code], &[]).plan.notes;
     for subject in ["rule log", "trigger screen", "function one"] {
-        assert!(notes.iter().any(|note| note.subject.starts_with(subject)), "{subject}: {notes:?}");
+        assert!(
+            notes.iter().any(|note| note.subject.to_string().starts_with(subject)),
+            "{subject}: {notes:?}"
+        );
     }
 }
 
@@ -330,7 +333,10 @@ create policy everything on docs to authenticated using (true)";
     assert!(refuses_updates(&adoption) && !allows_updates(&adoption, "docs"));
     let notes = &find_collection(&adoption.plan, "docs").unwrap().notes;
     for subject in ["column path", "check docs_owner_check", "column title"] {
-        assert!(notes.iter().any(|note| note.subject == subject), "{subject}: {notes:?}");
+        assert!(
+            notes.iter().any(|note| note.subject.to_string() == subject),
+            "{subject}: {notes:?}"
+        );
     }
 }
 
@@ -374,7 +380,7 @@ fn a_policy_keeps_its_filter_and_calls_an_overloaded_helper() {
     let using = json!({ "holder": "$auth.uid", "$sql": "is_lead('lead'::grade)" });
     assert_eq!(list_policies(&adoption, "cards")[0]["using"], using);
     let notes = &adoption.plan.collections[0].notes;
-    assert!(notes.iter().all(|note| !note.subject.starts_with("polic")), "{notes:?}");
+    assert!(notes.iter().all(|note| !note.subject.to_string().starts_with("polic")), "{notes:?}");
 }
 
 #[test]

@@ -4,7 +4,7 @@ use super::SourceDatabase;
 use crate::definitions::names::is_app_schema;
 use crate::definitions::tokens::{TokenCursor, tokenize};
 use crate::server::lenient::StatementSubject;
-use crate::{DatabaseSchema, NoteKind, PlanNote};
+use crate::{DatabaseSchema, NoteKind, NoteSubject, PlanNote};
 
 /// Adds a note for each such statement in `source`, unless `notes` has one with its subject.
 pub(super) fn describe_unenforced(source: &SourceDatabase, notes: &mut Vec<PlanNote>) {
@@ -34,8 +34,11 @@ pub(super) fn describe_auth_hooks(schema: &DatabaseSchema, notes: &mut Vec<PlanN
             let text = "this function looks like an Auth hook, but no config.toml enables it, so it \
                         will not change claims or reject a sign-up or sign-in";
             let place = &function.source.place;
-            let note =
-                PlanNote::new(NoteKind::Missing, format!("auth hook {}", function.name.1), text);
+            let note = PlanNote::new(
+                NoteKind::Missing,
+                NoteSubject::AuthHook(function.name.1.clone()),
+                text,
+            );
             notes.push(
                 note.at(place)
                     .advise("if the project uses it, add it to `hooks` in the auth settings"),
@@ -83,6 +86,7 @@ fn describe_service_policy(
     };
     let text = "these policies open nothing, because AeroDB has its own access rules for this \
                 service";
-    let note = PlanNote::new(NoteKind::Missing, format!("policies of {schema}.{table}"), text);
+    let note =
+        PlanNote::new(NoteKind::Missing, NoteSubject::Policies(format!("{schema}.{table}")), text);
     Some(note.advise(advice))
 }

@@ -6,6 +6,7 @@ use aerodb_engine::sql::SqlSchema;
 use aerodb_sql::{SqlError, SqlResult};
 
 use super::{LenientReader, ObjectKind, StatementSubject};
+use crate::NoteSubject;
 use crate::server::changes::{list_refusals, plan_changes};
 use crate::server::derivation::Derivation;
 use crate::server::foreign_keys::check_key_targets;
@@ -217,18 +218,21 @@ impl LenientReader {
             let is_it = |key: &ObjectKey| format!("{}.{}", key.0, key.1) == source;
             let refused = policies.extract_if(.., |(key, policy)| {
                 is_it(key)
-                    && (note.subject == format!("policy {:?}", policy.name)
-                        || note.subject == format!("policies of {}", key.1))
+                    && (note.subject == NoteSubject::Policy(policy.name.clone())
+                        || note.subject == NoteSubject::Policies(key.1.clone()))
             });
             for (key, policy) in refused {
                 self.skip_policy(&key, &policy, error.clone());
             }
             let mut tables = self.reader.model.tables.iter_mut();
             let Some((key, table)) = tables.find(|(key, _)| is_it(key)) else { continue };
-            let is_named = |kind: &str, name: &str| note.subject == format!("{kind} {name}");
-            let indexes = table.indexes.extract_if(.., |it| is_named("unique index", &it.name));
+            let indexes = table
+                .indexes
+                .extract_if(.., |it| note.subject == NoteSubject::UniqueIndex(it.name.clone()));
             let mut names: Vec<_> = indexes.map(|it| it.name).collect();
-            let keys = table.foreign_keys.extract_if(.., |it| is_named("foreign key", &it.name));
+            let keys = table
+                .foreign_keys
+                .extract_if(.., |it| note.subject == NoteSubject::ForeignKey(it.name.clone()));
             names.extend(keys.map(|it| it.name));
             let key = key.clone();
             for name in names {

@@ -21,7 +21,7 @@ use serde_json::{Value, json};
 
 use super::collections::{CollectionKind, ProjectCollection};
 use super::fields::{FieldKind, ProjectField};
-use crate::{NoteKind, PlanNote};
+use crate::{NoteCause, NoteKind, PlanNote};
 use comparison::empty_test;
 use translation::RulePolicies;
 
@@ -115,7 +115,8 @@ pub(super) fn policies(
     let mut note = |kind, subject: &str, text: &str, advice: &str| {
         notes.push(PlanNote {
             kind,
-            subject: subject.to_owned(),
+            cause: NoteCause::Other,
+            subject: subject.into(),
             place: format!("data.db: {}", collection.name),
             text: text.to_owned(),
             advice: advice.to_owned(),

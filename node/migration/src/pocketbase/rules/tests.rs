@@ -53,7 +53,7 @@ fn translated(rules: CollectionRules) -> (Vec<Value>, Vec<String>) {
     let roles = UserRoles::of(&collections);
     let mut notes = Vec::new();
     let policies = policies(&collections, &collections[3], &roles, &mut notes);
-    (policies, notes.into_iter().map(|note| note.subject).collect())
+    (policies, notes.into_iter().map(|note| note.subject.to_string()).collect())
 }
 
 #[track_caller]
@@ -171,7 +171,7 @@ fn policies_leave_hidden_fields_as_they_are() {
     let policies = policies(&collections, &collections[0], &UserRoles::default(), &mut notes);
     let check = json!({ "title": { "$nin": ["", null] }, "approved": { "$in": [false, null] } });
     assert_eq!((policies.len(), &policies[0]["check"]), (1, &check));
-    assert_eq!(notes[0].subject, "update rule");
+    assert_eq!(notes[0].subject.to_string(), "update rule");
 }
 
 #[test]

@@ -7,7 +7,7 @@ use crate::postgres::rows::{RowPart, RowSource};
 use crate::postgres::table_reader::TableReader;
 use crate::postgres::{DatabaseSchema, TableSchema};
 use crate::storable::ConversionLog;
-use crate::{NoteKind, PlanNote};
+use crate::{NoteCause, NoteKind, NoteSubject, PlanNote};
 
 /// What `infinity`, `Infinity` and `NaN` have in them.
 const INFINITE_WORDS: [&[u8]; 2] = [b"nfinity", b"NaN"];
@@ -48,7 +48,8 @@ pub(crate) fn changed_values(
     for column in table.columns.iter().filter(|column| column.generated && has_rows) {
         notes.push(PlanNote {
             kind: NoteKind::Missing,
-            subject: format!("column {}", column.name),
+            cause: NoteCause::Other,
+            subject: NoteSubject::Column(column.name.clone()),
             place: table.place.clone(),
             text: "dumps do not include the values of generated columns".to_owned(),
             advice: "migrate from the database's connection string, or set the values in the app"
@@ -67,7 +68,7 @@ pub(crate) fn describe_unchecked_values(
     let columns = table.columns.iter();
     let columns = columns.filter(|it| may_change(it.sql_type.trim_end_matches("[]"), schema));
     let notes = columns.map(|column| {
-        let note = PlanNote::new(NoteKind::Differs, format!("column {}", column.name), text);
+        let note = PlanNote::new(NoteKind::Differs, NoteSubject::Column(column.name.clone()), text);
         note.at(&table.place).advise("migrate from a dump to see which values change")
     });
     notes.collect()
@@ -86,7 +87,8 @@ fn unknown_columns(table: &TableSchema, parts: &[RowPart]) -> Vec<PlanNote> {
     }
     let note = |(name, place): (&String, String)| PlanNote {
         kind: NoteKind::Missing,
-        subject: format!("column {name}"),
+        cause: NoteCause::Other,
+        subject: NoteSubject::Column(name.clone()),
         place,
         text: "the column is not migrated, because it does not appear in any parsed table \
              definition"
@@ -120,7 +122,7 @@ mod tests {
         let source = read_source(statements, SourceKind::Files, &AccessOptions::default());
         let schema = source.unwrap().schema;
         let notes = describe_unchecked_values(&schema.tables[0], &schema);
-        let subjects: Vec<_> = notes.iter().map(|note| note.subject.as_str()).collect();
+        let subjects: Vec<_> = notes.iter().map(|note| note.subject.to_string()).collect();
         assert_eq!(subjects, ["column a"]);
     }
 }

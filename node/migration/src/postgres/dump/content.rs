@@ -6,7 +6,7 @@ use aerodb_ddl::describe_custom_settings;
 
 use crate::postgres::SqlStatement;
 use crate::postgres::rows::{RowPart, TableRows};
-use crate::{NoteKind, PlanNote, SourceError};
+use crate::{NoteCause, NoteKind, PlanNote, SourceError};
 
 /// The definitions and rows of one database.
 #[derive(Debug, Default)]
@@ -49,7 +49,8 @@ impl DumpContent {
                 let place = parts.first().map(|part| format!("{}{}", part.place, part.first));
                 self.notes.push(PlanNote {
                     kind: NoteKind::Differs,
-                    subject,
+                    cause: NoteCause::Other,
+                    subject: subject.into(),
                     place: place.unwrap_or_default(),
                     text:
                         "another file also contains rows for this table; rows from both files are \

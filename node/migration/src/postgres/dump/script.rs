@@ -11,7 +11,7 @@ use crate::postgres::dump::input::no_dump;
 use crate::postgres::dump::settings::ScriptSettings;
 use crate::postgres::dump::{DumpContent, InputFile};
 use crate::postgres::rows::{RowFormat, RowPart, RowSource, read_line, skip_copy_rows};
-use crate::{NoteKind, PlanNote, SourceError};
+use crate::{NoteCause, NoteKind, PlanNote, SourceError};
 use aerodb_ddl::{InsertStart, RowTarget, SqlLexer, copy_target, insert_start};
 
 /// The longest statement other than rows: functions with whole programs in them have megabytes.
@@ -187,7 +187,8 @@ impl ScriptReader {
         if statement.is_query && !text.to_ascii_lowercase().ends_with("default values") {
             self.content.notes.push(PlanNote {
                 kind: NoteKind::Missing,
-                subject: "an INSERT".to_owned(),
+                cause: NoteCause::Other,
+                subject: "an INSERT".into(),
                 place: place.clone(),
                 text: "the statement's rows are not literal values and are not migrated".to_owned(),
                 advice: "load the file into a database, then migrate from its connection string"
@@ -285,7 +286,8 @@ impl ScriptReader {
         if [Some(UTF_16LE), Some(UTF_16BE)].contains(&self.file.encoding) {
             self.content.notes.push(PlanNote {
                 kind: NoteKind::Differs,
-                subject: "texts".to_owned(),
+                cause: NoteCause::Other,
+                subject: "texts".into(),
                 place: self.file.name.clone(),
                 text: "the file looks like output of `>` in Windows PowerShell, which can corrupt \
                      non-ASCII characters"

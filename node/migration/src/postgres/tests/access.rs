@@ -99,7 +99,7 @@ fn restrictions_on_files_keep_their_operations_closed() {
         create trigger own before delete on storage.objects execute function storage.protect();";
     let plan = plan(sql, &[]);
     assert_eq!(open_operations(&plan.file_policies, "authenticated"), "select update delete");
-    assert_eq!(plan.file_notes[0].subject, "trigger quota");
+    assert_eq!(plan.file_notes[0].subject.to_string(), "trigger quota");
 }
 
 #[test]

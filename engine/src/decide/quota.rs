@@ -51,7 +51,9 @@ pub(super) fn check_staged_writes(overlay: &mut Overlay, op: &Op) -> Result<(), 
     if !overlay.sizes.has_quotas || matches!(op, Op::Expire(_)) {
         return Ok(());
     }
-    let written_by_sql = overlay.sql.take_written_collections();
+    let written_by_sql = overlay.sql.take_written_collections().into_iter();
+    let written_by_sql: Vec<String> =
+        written_by_sql.filter_map(|id| Some(overlay.catalog().by_id(id)?.name.clone())).collect();
     for name in written_collections(op).into_iter().chain(written_by_sql.iter().map(String::as_str))
     {
         let found = overlay.catalog().get(name).map(|found| (found.id, found.quota_bytes));

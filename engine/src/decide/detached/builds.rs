@@ -74,7 +74,8 @@ fn complete_table(
     if validation == RowValidation::Performed {
         let has_constraint = has_schema
             || building.iter().any(|index| index.definition.unique || index.reference().is_some());
-        if !has_constraint && overlay.count_applied(id)? > PLAIN_BUILD_ROWS_MAX {
+        let is_loaded = overlay.detached.as_ref().is_some_and(|it| it.loaded_tables.contains(&id));
+        if !has_constraint && !is_loaded && overlay.count_applied(id)? > PLAIN_BUILD_ROWS_MAX {
             return Ok(());
         }
         overlay.load_rows(&table)?;

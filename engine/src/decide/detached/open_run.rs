@@ -54,7 +54,7 @@ struct StepContext {
 impl StepContext {
     /// Calls `run` with the work budget of one step.
     fn write<T>(&mut self, run: impl FnOnce(&mut OverlayWriter<'_>) -> T) -> T {
-        run(&mut OverlayWriter {
+        let mut writer = OverlayWriter {
             overlay: &mut self.decider.overlay,
             stamp: self.stamp,
             limits: &self.decider.limits,
@@ -64,7 +64,9 @@ impl StepContext {
             guard: None,
             // The commit takes the snapshot.
             snapshot_first: false,
-        })
+        };
+        writer.allow_work_for(writer.overlay.staged_count());
+        run(&mut writer)
     }
 
     fn may_be_large(&self) -> bool {

@@ -83,7 +83,7 @@ pub(super) struct SqlState {
     /// The caller as SQL sees it.
     caller: OnceCell<SqlCaller>,
     /// The collections in which SQL inserted or updated rows, for their quotas.
-    written_collections: BTreeSet<String>,
+    written_collections: BTreeSet<u32>,
     /// What SQL has read in collections that audit reads, by their names.
     pub(super) audited_reads: BTreeMap<String, DocumentReads>,
     /// The users that SQL has created or deleted, or whose credentials it has changed.
@@ -132,7 +132,7 @@ impl SqlState {
         self.budget.rows += rows as u64;
     }
 
-    pub(super) fn take_written_collections(&mut self) -> BTreeSet<String> {
+    pub(super) fn take_written_collections(&mut self) -> BTreeSet<u32> {
         std::mem::take(&mut self.written_collections)
     }
 

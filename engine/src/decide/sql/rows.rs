@@ -405,9 +405,8 @@ impl OverlayHost<'_, '_> {
             }
             other => other,
         })?;
-        let written = &mut self.writer.overlay.sql.written_collections;
-        if !self.statement.writes.is_cascading && !written.contains(&target.name) {
-            written.insert(target.name);
+        if !self.statement.writes.is_cascading {
+            self.writer.overlay.sql.written_collections.insert(target.id);
         }
         if indexes > 0 {
             let change = RowChange::Written { before: replaced };

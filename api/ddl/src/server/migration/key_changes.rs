@@ -122,7 +122,7 @@ impl MigrationPlanner<'_, '_> {
         self.inputs.populated.insert(name_collection(&new.key));
         let updates = change.list_sequence_updates();
         if !updates.is_empty() {
-            self.push(position, StepAction::Run(updates));
+            self.push_internal(position, StepAction::Run(updates));
         }
         for action in new.verify_constraints(Some(old)) {
             self.push(position, action);

@@ -48,6 +48,10 @@ pub struct MigrationStep {
     pub line: u64,
     /// What it does.
     pub action: StepAction,
+    /// The planner wrote the statements of this `Run` or `Load`, so they run as the owner even in a
+    /// transaction that has set a role.
+    #[serde(skip)]
+    pub is_internal: bool,
 }
 
 /// What a step does.
@@ -195,6 +199,9 @@ impl MigrationPlanner<'_, '_> {
             return Err(found.locate_error(refuse("ROLLBACK in a migration", "Remove it.")));
         }
         statements.iter().try_for_each(ScriptStatement::check_transaction_options)?;
+        if self.inputs.is_transaction {
+            transaction::check_reset_all(&statements)?;
+        }
         self.replica_sections = ReplicaSections::extract(&mut statements);
         if !self.inputs.is_transaction {
             self.skip_service_rows(&mut statements)?;
@@ -218,6 +225,7 @@ impl MigrationPlanner<'_, '_> {
         for group in groups {
             if group[0].kind == StatementKind::Definition {
                 self.plan_definitions(group)?;
+                self.plan_resets(group);
             } else if self.replica_sections.contains(group[0].position) {
                 self.plan_load(group)?;
             } else {
@@ -239,7 +247,7 @@ impl MigrationPlanner<'_, '_> {
         {
             let (line, statements) = (steps[at].line, Vec::new());
             let action = StepAction::Define { statements, is_rewrite: true, temporary: None };
-            steps.insert(at, MigrationStep { line, action });
+            steps.insert(at, MigrationStep { line, action, is_internal: false });
         }
         let steps = &self.planned.steps;
         // The last step opens access, so constraints must be enforced before it.
@@ -295,7 +303,11 @@ impl MigrationPlanner<'_, '_> {
     }
 
     fn push(&mut self, position: SourcePosition, action: StepAction) {
-        self.planned.steps.push(MigrationStep { line: position.line, action });
+        self.planned.steps.push(MigrationStep { line: position.line, action, is_internal: false });
+    }
+
+    fn push_internal(&mut self, position: SourcePosition, action: StepAction) {
+        self.planned.steps.push(MigrationStep { line: position.line, action, is_internal: true });
     }
 
     /// Adds a definition that is part of a rewrite.

@@ -273,7 +273,9 @@ impl MigrationPlanner<'_, '_> {
         let model = &derivation.model;
         reader.apply(&text)?;
         if StatementCursor::new(&text, &tokenize(&text)).is_at("alter domain") {
-            let collections = rewrites.iter().map(|(name, _)| name).chain([&collection]);
+            // A table that is empty now can have rows when the steps run.
+            let changes = plan.collections.iter().filter(|it| it.requires_empty.is_some());
+            let collections = changes.map(|change| &change.name);
             for action in list_domain_actions(text, collections, model, &reader.model) {
                 self.push(position, action);
             }

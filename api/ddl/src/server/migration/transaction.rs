@@ -1,8 +1,47 @@
-//! Plans the data statements of a `BEGIN` block. Unlike those of a file, they are never divided into
-//! batches, so that each keeps its result and fires its statement triggers once.
+//! Plans what differs when steps share one transaction. Settings outlast a definition, and the data
+//! statements of a `BEGIN` block are never divided into batches, so that each keeps its result and
+//! fires its statement triggers once.
 
+use aerodb_sql::{SqlResult, is_identity_setting};
+
+use super::super::cursor::{StatementCursor, refuse};
+use super::super::database_settings::is_custom_setting;
+use super::super::render::quote_string;
 use super::super::{ScriptStatement, StatementKind};
 use super::{MigrationPlanner, StepAction};
+use crate::definitions::tokens::tokenize;
+
+/// The setting that a `SET` or `RESET` names. The reader accepts only the default values of those
+/// that `set_config` can change, so both statements reset them.
+fn read_setting_name(statement: &ScriptStatement<'_>) -> Option<String> {
+    let is_setting = matches!(statement.command.as_str(), "SET" | "RESET");
+    let tokens = is_setting.then(|| tokenize(statement.text))?;
+    let mut cursor = StatementCursor::new(statement.text, &tokens);
+    if cursor.eat("reset session authorization") {
+        return Some("role".to_owned());
+    }
+    cursor.eat_any(&["set local", "set session", "set", "reset"])?;
+    if cursor.eat("time zone") {
+        return Some("timezone".to_owned());
+    }
+    let mut parts = vec![cursor.tokens.name()?.to_lowercase()];
+    while cursor.eat(".") {
+        parts.push(cursor.tokens.name()?.to_lowercase());
+    }
+    Some(parts.join("."))
+}
+
+/// Refuses `RESET ALL` where it would have to undo the `set_config` of an earlier statement.
+pub(super) fn check_reset_all(statements: &[ScriptStatement<'_>]) -> SqlResult<()> {
+    let mut later = statements.iter().skip_while(|it| it.kind != StatementKind::Data);
+    match later.find(|it| read_setting_name(it).as_deref() == Some("all")) {
+        Some(reset) => {
+            let error = refuse("RESET ALL after a data statement", "Reset each setting by name.");
+            Err(reset.locate_error(error))
+        }
+        None => Ok(()),
+    }
+}
 
 /// Makes every `SET CONSTRAINTS` run, because it also applies to writes after a definition.
 pub(super) fn keep_constraint_modes(statements: &mut [ScriptStatement<'_>]) {
@@ -12,6 +51,26 @@ pub(super) fn keep_constraint_modes(statements: &mut [ScriptStatement<'_>]) {
 }
 
 impl MigrationPlanner<'_, '_> {
+    /// Adds a step for each of `definitions` that resets what an earlier step may have set.
+    pub(super) fn plan_resets(&mut self, definitions: &[ScriptStatement<'_>]) {
+        if self.planned.steps.iter().all(|it| matches!(it.action, StepAction::Define { .. })) {
+            return;
+        }
+        for statement in definitions {
+            let Some(name) = read_setting_name(statement) else { continue };
+            let value = match name.as_str() {
+                // A file that sets an identity has no data statements after its next definition.
+                name if is_identity_setting(name) && !self.inputs.is_transaction => continue,
+                "role" => "none",
+                "timezone" => "UTC",
+                name if is_identity_setting(name) || is_custom_setting(name) => "",
+                _ => continue,
+            };
+            let reset = format!("select set_config({}, '{value}', false)", quote_string(&name));
+            self.push(statement.position, StepAction::Run(vec![reset]));
+        }
+    }
+
     /// Adds `statement` as a step of its own. Through functions and triggers, it can fill or empty
     /// any table.
     pub(super) fn plan_verbatim(&mut self, statement: &ScriptStatement<'_>) {

@@ -62,7 +62,7 @@ impl MigrationPlanner<'_, '_> {
             let is_free = |key| list_referencing(model, key).iter().all(|it| !pending.contains(it));
             let next = pending.iter().position(is_free);
             if next.is_none() && self.inputs.is_transaction {
-                self.push(statement.position, delete_together(&pending));
+                self.push_internal(statement.position, delete_together(&pending));
             }
             let key = pending.remove(next.unwrap_or(0));
             let collection = name_collection(&key);
@@ -124,7 +124,7 @@ impl MigrationPlanner<'_, '_> {
             } else {
                 let name = quote_string(&quote_key(key));
                 let statement = format!("select setval({name}, {}, false)", sequence.start);
-                self.push(position, StepAction::Run(vec![statement]));
+                self.push_internal(position, StepAction::Run(vec![statement]));
             }
         }
         Ok(())

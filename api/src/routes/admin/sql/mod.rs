@@ -315,11 +315,14 @@ impl ScriptRunner<'_> {
                 tokio::time::sleep(changes::RETRY_STEP * (attempts - 1)).await;
                 continue;
             }
-            if migrations::exceeds_limit(&problem) {
-                // Without data statements, the rows can be validated in the background instead.
-                if statements.iter().all(OwnedStatement::is_definition) {
-                    return self.apply_definitions(transaction, response).await;
-                }
+            let is_too_large = migrations::exceeds_limit(&problem);
+            // Without data statements, the rows can be validated in the background instead.
+            if (is_too_large || problem.code() == Code::RateLimited)
+                && statements.iter().all(OwnedStatement::is_definition)
+            {
+                return self.apply_definitions(transaction, response).await;
+            }
+            if is_too_large {
                 problem = problem.advising("`aerodb sql --batched` runs larger changes in steps");
             }
             return Err(ScriptFailure::of_data(problem, transaction));
@@ -352,7 +355,7 @@ impl ScriptRunner<'_> {
             let plan = script.plan(&state, &view, &mut stored::read_catalog(&view), inputs)?;
             let planned = PlannedTransaction::build(&state, &view, &plan.steps)
                 .map_err(|problem| script.attribute(problem))?;
-            Ok((planned, plan.summary.notices))
+            Ok((planned, [plan.summary.notices, builds::list_unenforced(&view)].concat()))
         })
         .await?;
         let statements = &self.script.statements[transaction.statements.clone()];

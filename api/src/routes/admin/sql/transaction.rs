@@ -87,6 +87,7 @@ impl<'a> TransactionBuilder<'a> {
             StepAction::Run(statements) | StepAction::Load(statements) => SqlStatementStep {
                 statements: statements.clone(),
                 skips_triggers: matches!(step.action, StepAction::Load(_)),
+                is_internal: step.is_internal,
                 ..Default::default()
             },
             StepAction::Write { rows, head, fires_triggers } => SqlStatementStep {

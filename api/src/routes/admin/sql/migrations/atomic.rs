@@ -39,10 +39,7 @@ pub(super) enum AtomicOutcome {
 }
 
 /// Fails with the reason why the file needs steps, whatever rows there are.
-fn check_contents(plan: &MigrationPlan, feature_level: u32) -> Result<(), String> {
-    if feature_level < proto::FEATURE_LEVEL_10 {
-        return Err("that needs feature level 10".to_owned());
-    }
+fn check_contents(plan: &MigrationPlan) -> Result<(), String> {
     if plan.requests_steps {
         return Err(format!("it has the line `{NO_TRANSACTION}`"));
     }
@@ -66,8 +63,12 @@ fn may_touch_rows(plan: &MigrationPlan) -> bool {
         || originals.any(|(name, script)| name != stored::DEFINITIONS_FILE && script.is_some())
 }
 
-/// Fails if a table of the file has an earlier build. Steps wait for it, and report its failure.
+/// Fails during an upgrade, or if a table of the file has an earlier build. Steps wait for that
+/// build, and report its failure.
 fn check_settled(view: &StateView, plan: &MigrationPlan) -> Result<(), String> {
+    if view.feature_level() < proto::FEATURE_LEVEL_10 {
+        return Err("the cluster has not reached feature level 10".to_owned());
+    }
     let mut tables = plan.originals.keys().filter_map(|name| view.collection(name));
     match tables.find(|table| !matches!(builds::is_building(table), Ok(false))) {
         Some(table) => {
@@ -82,7 +83,7 @@ pub(super) fn describe_atomicity(
     plan: &MigrationPlan,
     view: &StateView,
 ) -> MigrationAtomicity {
-    let contents = check_contents(plan, view.feature_level());
+    let contents = check_contents(plan);
     let (is_atomic, remark) = match check_settled(view, plan).and(contents) {
         Ok(()) if may_touch_rows(plan) => {
             (true, Some("if its rows fit into one transaction".to_owned()))
@@ -101,7 +102,7 @@ impl MigrationRunner<'_> {
         plan: &Arc<MigrationPlan>,
         progress: &MigrationProgress,
     ) -> Result<AtomicOutcome, Problem> {
-        if check_contents(plan, view.feature_level()).is_err() {
+        if check_contents(plan).is_err() {
             return Ok(AtomicOutcome::NeedsSteps);
         }
         if let Err(reason) = check_settled(view, plan) {

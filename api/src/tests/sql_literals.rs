@@ -35,6 +35,17 @@ const REVEALING_PATHS: &[&str] = &[
     "/admin/collections/notes/policies",
     "/admin/collections/_objects/policies",
 ];
+/// The same for the system catalog.
+const CATALOG_QUERIES: &[&str] = &[
+    "select * from pg_policies",
+    "select * from pg_indexes",
+    "select * from pg_views where schemaname = 'public'",
+    "select * from information_schema.columns where table_name = 'notes'",
+    "select *, pg_get_constraintdef(oid) from pg_constraint",
+    "select *, pg_get_functiondef(oid) from pg_proc where proname in ('peek', 'stamp')",
+    "select encode(tgargs, 'escape'), pg_get_triggerdef(oid) from pg_trigger",
+    "select 'hush' from pg_policies where qual = '(topic = ''hush''::text)'",
+];
 
 async fn start_migration(api: &TestApi, version: &str, sql: &str) -> TestResponse {
     let file = json!({ "version": version, "name": "notes", "sql": sql });
@@ -84,6 +95,14 @@ async fn assert_literals_are_hidden(api: &TestApi) {
         for (role, token) in [("support", &support), ("viewer", &viewer), ("read-only", &key)] {
             let response = api.ask("GET", &path, Some(token.as_str()), "").await;
             assert!(!has_marker(&response), "{role} {path}: {response:?}");
+        }
+    }
+
+    for sql in CATALOG_QUERIES {
+        for (token, is_shown) in [(&developer, true), (&key, false)] {
+            let query = json!({ "sql": sql });
+            let result = api.done("POST", "/admin/sql", Some(token.as_str()), &query).await;
+            assert_eq!(result.to_string().contains(MARKER), is_shown, "{sql}: {result}");
         }
     }
 

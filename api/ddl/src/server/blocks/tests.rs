@@ -144,6 +144,8 @@ fn handlers_undo_definitions_and_never_hide_missing_features() {
     assert_eq!(statements, ["create schema handled"]);
     let script = "do $$ begin perform relpages from pg_class; exception when others then end $$";
     assert_eq!(cluster.migrate(script).unwrap_err().code, "0A000");
+    let unrecorded = script.replace("relpages", "relforcerowsecurity");
+    assert_eq!(cluster.migrate(&unrecorded).unwrap_err().code, "0A000");
 }
 
 #[test]

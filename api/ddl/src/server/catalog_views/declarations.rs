@@ -50,6 +50,8 @@ pub(super) struct SystemColumn {
     pub(super) is_subject: bool,
     /// It has source text or a comment.
     pub(super) is_source: bool,
+    /// The clause that sets it is accepted, but not stored.
+    pub(super) is_unrecorded: bool,
 }
 
 static RELATIONS: LazyLock<BTreeMap<&str, SystemRelation>> = LazyLock::new(|| {
@@ -92,7 +94,7 @@ fn parse_relation(entry: &'static str, view_oid: Oid) -> SystemRelation {
 }
 
 fn parse_column(word: &'static str) -> SystemColumn {
-    let mut parts = word.trim_start_matches(['@', '!']).split('=');
+    let mut parts = word.trim_start_matches(['@', '!', '?']).split('=');
     let declared = parts.next().unwrap_or_default();
     let (name, type_name) = declared.split_once(':').unwrap_or((declared, "text"));
     let column_type = ScalarExpression::parse_type(type_name).expect("a built-in type");
@@ -108,6 +110,7 @@ fn parse_column(word: &'static str) -> SystemColumn {
         default,
         is_subject: word.starts_with('@'),
         is_source: word.starts_with('!'),
+        is_unrecorded: word.starts_with('?'),
     }
 }
 

@@ -81,8 +81,13 @@ pub(super) fn build_vector<T: Into<Cell>>(items: impl IntoIterator<Item = T>) ->
 pub(in crate::server) enum RowSubject {
     Unrestricted,
     OwnerOnly,
+    /// The role to which the row grants a privilege.
+    Grantee(Oid),
     Relation(Oid),
-    Column { relation: Oid, number: i32 },
+    Column {
+        relation: Oid,
+        number: i32,
+    },
     Routine(Oid),
     Schema(Oid),
 }

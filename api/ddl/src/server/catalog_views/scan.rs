@@ -17,6 +17,7 @@ use super::rows::build_rows;
 use super::snapshot::CatalogSnapshot;
 use super::source_access::{authorize_source, redact_value};
 use super::texts::with_printer_stack;
+use crate::server::cursor::refuse;
 
 /// The steps for checking a client's privileges on the subject of a row.
 const VISIBILITY_STEPS: usize = 32;
@@ -164,6 +165,13 @@ pub(super) fn read_page(
     for (position, column) in relation.columns.iter().enumerate() {
         if column.is_source && is_read(request, position) {
             authorize_source(access, &format!("{}.{}", relation.name, column.name))?;
+        }
+        if column.is_unrecorded
+            && request.columns.is_some_and(|read| read[position])
+            && catalog.is_in_planner()
+        {
+            let what = format!("a migration that depends on {}.{}", relation.name, column.name);
+            return Err(refuse(&what, "Its value is not recorded. Remove the test."));
         }
     }
     let tests = list_key_tests(request);

@@ -57,6 +57,10 @@ impl CatalogSnapshot {
         }
     }
 
+    pub(super) fn is_in_planner(&self) -> bool {
+        self.scanned_texts.is_some()
+    }
+
     /// Records in `texts` what queries read that PostgreSQL would print differently.
     pub(in crate::server) fn with_observer(self, texts: Arc<Mutex<ScannedTexts>>) -> Self {
         Self { scanned_texts: Some(texts), ..self }

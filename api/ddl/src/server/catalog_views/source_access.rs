@@ -59,7 +59,7 @@ impl CatalogSnapshot {
 
     /// Fails in the planner, which cannot follow approximate text through the body of a function.
     pub(super) fn check_untraced_read(&self, subject: &str) -> SqlResult<()> {
-        if self.scanned_texts.is_none() {
+        if !self.is_in_planner() {
             return Ok(());
         }
         let what = format!(

@@ -8,7 +8,7 @@ use crate::definitions::tokens::tokenize;
 use crate::server::catalog_views::declarations::Oid;
 use crate::server::catalog_views::objects::{TypeUse, print_name};
 use crate::server::catalog_views::row_set::Cell;
-use crate::server::cursor::StatementCursor;
+use crate::server::cursor::{StatementCursor, refuse};
 use crate::server::render::quote_name;
 
 /// The name of each type, the name of its lookup function, and their signature.
@@ -45,6 +45,9 @@ impl FunctionCall<'_> {
         if cursor.eat(".") {
             (self.authorize_schema)(&name)?;
             schema = Some(std::mem::replace(&mut name, cursor.read_name().unwrap_or_default()));
+        }
+        if cursor.is_at(".") {
+            return Err(refuse("a name with a database", "Write schema.name."));
         }
         let found = match (class, schema.as_deref()) {
             (ObjectClass::Type, _) => catalog.parse_type(written, self.path).map(|it| it.oid),

@@ -80,6 +80,10 @@ impl CatalogSnapshot {
         }
         let mut grants = grant_all(&[OWNER, SERVICE_ROLE], &TABLE_PRIVILEGES);
         if let Some(table) = self.find_table(relation) {
+            // Outside `public`, the service key needs a grant.
+            if relation.schema() != "public" {
+                grants.retain(|(role, _)| role != SERVICE_ROLE);
+            }
             grants.extend(table.grants.iter().cloned());
         } else if let Some(view) = self.find_view(relation) {
             grants.extend(list_view_grants(view));
@@ -175,6 +179,13 @@ impl CatalogSnapshot {
     pub(in crate::server) fn can_see(&self, role: &str, subject: RowSubject) -> bool {
         let grants = match subject {
             RowSubject::Unrestricted => return true,
+            RowSubject::Grantee(oid) => {
+                return self
+                    .model
+                    .list_grantees(role)
+                    .iter()
+                    .any(|it| self.find_role_oid(it) == oid);
+            }
             RowSubject::OwnerOnly => None,
             RowSubject::Relation(oid) => {
                 self.relations().get(oid).map(|it| self.list_covering_grants(it, None))

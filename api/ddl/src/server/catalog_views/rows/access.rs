@@ -2,7 +2,7 @@
 
 use crate::PolicyStatement;
 use crate::server::catalog_views::objects::{Grant, OWNER, RelationEntry, is_superuser};
-use crate::server::catalog_views::row_set::RowSet;
+use crate::server::catalog_views::row_set::{RowSet, RowSubject};
 use crate::server::catalog_views::snapshot::CatalogSnapshot;
 use crate::server::model::PartKind;
 
@@ -101,7 +101,8 @@ pub(super) fn add_named_policies(
 }
 
 /// Adds a row of `information_schema` for a grant, without its object.
-pub(super) fn add_grant((role, privilege): &Grant, rows: &mut RowSet) {
+pub(super) fn add_grant(catalog: &CatalogSnapshot, (role, privilege): &Grant, rows: &mut RowSet) {
+    rows.subject = RowSubject::Grantee(catalog.find_role_oid(role));
     add_row!(rows, {
         grantee: if role == "public" { "PUBLIC" } else { role.as_str() },
         privilege_type: privilege.to_uppercase(),
@@ -118,7 +119,7 @@ pub(super) fn add_table_grants(
         return;
     }
     for grant in catalog.list_relation_grants(relation) {
-        add_grant(&grant, rows);
+        add_grant(catalog, &grant, rows);
         set_columns!(rows, {
             table_schema: relation.schema(),
             table_name: relation.name(),
@@ -139,7 +140,7 @@ pub(super) fn add_column_grants(
     whole.retain(|(_, privilege)| COLUMN_PRIVILEGES.contains(privilege));
     for column in catalog.list_columns(relation) {
         for grant in whole.union(&catalog.list_column_grants(relation, Some(&column.name))) {
-            add_grant(grant, rows);
+            add_grant(catalog, grant, rows);
             set_columns!(rows, {
                 table_schema: relation.schema(),
                 table_name: relation.name(),

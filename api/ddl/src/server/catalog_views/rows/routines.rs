@@ -128,9 +128,8 @@ pub(super) fn add_parameters(catalog: &CatalogSnapshot, rows: &mut RowSet) {
 
 pub(super) fn add_routine_grants(catalog: &CatalogSnapshot, rows: &mut RowSet) {
     for routine in catalog.routines().iter() {
-        rows.subject = RowSubject::Routine(routine.oid);
         for grant in catalog.list_routine_grants(routine) {
-            add_grant(&grant, rows);
+            add_grant(catalog, &grant, rows);
             set_specific_name(routine, rows);
             set_columns!(rows, { routine_schema: &routine.key.0, routine_name: &routine.key.1 });
         }

@@ -127,6 +127,7 @@ async fn the_leader_upgrades_records_and_reports_what_it_finds() {
     assert!(api.get("/admin/audit").await.json().to_string().contains("sql_upgraded"));
 
     api.run_sql("alter table unbound add note text; create table other (id int)").await;
+    api.run_sql("alter table other rename id to number").await;
     for table in ["split", "versioned", "unbound"] {
         assert_eq!(api.list_policy_names(table), ["p"], "{table}");
     }

@@ -12,11 +12,11 @@ use serde_json::Value;
 
 use super::codec::{decode_translation, encode_translation};
 use super::derivation::Derivation;
-use super::model::{DefinitionModel, ModelTable, ObjectKey, name_collection};
+use super::model::{DefinitionModel, ModelTable, ObjectKey};
 use super::stored_state::StoredState;
 use super::table_changes::CollectionOrigins;
 use super::typed_records::{RecordEncoder, has_shared_objects};
-use crate::{CollectionPlan, PolicyStatement};
+use crate::{CollectionPlan, NoteKind, NoteSubject, PlanNote, PolicyStatement};
 
 /// The collection whose policies `storage.objects` has.
 pub(super) const OBJECTS: &str = "_objects";
@@ -50,7 +50,7 @@ impl RecordedChange<'_> {
         let mut owned = OwnedDefinitions {
             before: BTreeMap::new(),
             kept: BTreeMap::new(),
-            warnings: Vec::new(),
+            warnings: self.list_unrecorded_losses(),
             file_policies_before: old.plan.file_policies.clone(),
             file_policies_after: wanted.plan.file_policies.clone(),
         };
@@ -82,6 +82,30 @@ impl RecordedChange<'_> {
         Ok(owned)
     }
 
+    /// Before its upgrade, a changed table cannot keep the translation of an earlier release.
+    fn list_unrecorded_losses(&self) -> Vec<String> {
+        let mut warnings = Vec::new();
+        for (key, table) in self.wanted.model.tables.iter().filter(|(_, it)| it.origin.is_some()) {
+            if let Some(derived) = self.wanted.tables.get(key)
+                && table.policies.iter().any(|it| is_untranslated(it, &derived.plan.notes))
+                && self
+                    .old
+                    .find_record(&derived.plan.name)
+                    .is_some_and(|it| it.translation.is_none())
+            {
+                warnings.push(warn_of_untranslated(&derived.plan.name));
+            }
+        }
+        warnings
+    }
+
+    /// Whether the change cannot affect what the policies of `collection` mean.
+    fn can_keep(&self, collection: &str) -> bool {
+        let table = self.old.tables.iter().find(|(_, table)| table.plan.name == collection);
+        table.is_some_and(|(key, _)| self.old.shares_table(self.wanted, key))
+            || has_same_access(&self.old.model, &self.wanted.model)
+    }
+
     /// The translation that replaces the `recorded` one.
     fn record(
         &self,
@@ -96,15 +120,12 @@ impl RecordedChange<'_> {
         let before = decode_translation(stored_name, recorded)?;
         let mut findings = recorded.findings.clone();
         let mut after = derived;
-        if is_kept(recorded) && has_same_access(&self.old.model, &self.wanted.model) {
+        if is_kept(recorded) && self.can_keep(stored_name) {
             let kept = CollectionPlan { policies: before.policies.clone(), ..derived.clone() };
             after = owned.kept.entry(derived.name.clone()).or_insert(kept);
         } else {
             if is_kept(recorded) {
-                owned.warnings.push(format!(
-                    "the policies of {stored_name} no longer keep the translation of an earlier \
-                     release; those that this release cannot translate admit no rows"
-                ));
+                owned.warnings.push(warn_of_untranslated(stored_name));
             }
             findings.retain(|finding| match finding.outcome() {
                 SqlUpgradeOutcome::Changed => before.policies == derived.policies,
@@ -127,25 +148,39 @@ fn is_kept(translation: &SqlTranslation) -> bool {
     translation.findings.iter().any(|finding| finding.outcome() == SqlUpgradeOutcome::Kept)
 }
 
-/// Makes the policies of project files count as stored if they are unchanged and keep an earlier
-/// translation. As new ones, they would be refused.
+/// Whether the `notes` of its table say that `policy` has no native form.
+pub(super) fn is_untranslated(policy: &PolicyStatement, notes: &[PlanNote]) -> bool {
+    notes.iter().filter(|note| note.kind == NoteKind::Missing).any(|note| match &note.subject {
+        NoteSubject::Policy(name) => *name == policy.name,
+        NoteSubject::Policies(_) => true,
+        _ => false,
+    })
+}
+
+fn warn_of_untranslated(collection: &str) -> String {
+    format!(
+        "the policies of {collection} no longer keep the translation of an earlier release; those \
+         that this release cannot translate admit no rows"
+    )
+}
+
+/// Makes the policies of project files count as stored if they are unchanged and already have no
+/// translation. As new ones, they would be refused, and block deploys, restores and reverts.
 pub(super) fn accept_kept_policies(old: &StoredState<'_>, model: &mut DefinitionModel) {
-    let accept = |policies: &mut [PolicyStatement], stored: &[PolicyStatement]| {
-        for policy in policies {
-            if stored.contains(&remove_place(policy)) {
-                policy.place.clear();
+    let accept =
+        |policies: &mut [PolicyStatement], stored: &[PolicyStatement], notes: &[PlanNote]| {
+            for policy in policies {
+                if is_untranslated(policy, notes) && stored.contains(&remove_place(policy)) {
+                    policy.place.clear();
+                }
             }
-        }
-    };
+        };
     for (key, table) in &mut model.tables {
-        let record = old.find_record(&name_collection(key));
-        if record.and_then(|it| it.translation.as_deref()).is_some_and(is_kept) {
-            accept(&mut table.policies, old.model.list_policies_on(key));
+        if let Some(derived) = old.tables.get(key) {
+            accept(&mut table.policies, old.model.list_policies_on(key), &derived.plan.notes);
         }
     }
-    if old.stored.definitions.file_translation.as_deref().is_some_and(is_kept) {
-        accept(&mut model.file_policies, &old.model.file_policies);
-    }
+    accept(&mut model.file_policies, &old.model.file_policies, &old.plan.file_notes);
 }
 
 fn remove_place(policy: &PolicyStatement) -> PolicyStatement {

@@ -7,22 +7,18 @@ use std::collections::BTreeMap;
 
 use aerodb_proto::{SqlDefinitions, SqlTableSchema, SqlTranslation};
 use aerodb_sql::SqlResult;
+use serde_json::Value;
 
 pub use policy_owners::{InferredOwners, infer_policy_owners};
 
 use super::codec::{TRANSLATOR_VERSION, decode_translation};
 use super::load::find_table_key;
-use super::model::format_origin;
-use super::ownership::{OBJECTS, describe_files};
+use super::ownership::{OBJECTS, describe_files, is_untranslated};
 use super::stored_state::StoredState;
 use super::table_changes::remove_notes;
-use super::translate::translate_model;
 use super::typed_records::{RecordEncoder, has_shared_objects};
 use super::{StoredCatalog, run_guarded};
-use crate::{CollectionPlan, NoteKind, PlanNote, PolicyStatement};
-
-/// The statement that notes about a whole table are attributed to. Its policies follow.
-const TABLE_ORIGIN: usize = 0;
+use crate::{CollectionPlan, PlanNote, PolicyStatement};
 
 /// The outdated records, with their declarations and identities. They still have their former
 /// translations, because the new ones depend on the policies that are in force.
@@ -43,6 +39,28 @@ pub struct NewTranslation {
     pub plan: CollectionPlan,
     /// The SQL policies that it cannot translate.
     pub untranslated: Vec<String>,
+    has_only_untranslated: bool,
+}
+
+impl NewTranslation {
+    fn new(plan: CollectionPlan, policies: &[PolicyStatement], notes: &[PlanNote]) -> Self {
+        let untranslated = policies.iter().filter(|policy| is_untranslated(policy, notes));
+        let untranslated: Vec<_> = untranslated.map(|policy| policy.name.clone()).collect();
+        let has_only_untranslated = !policies.is_empty() && untranslated.len() == policies.len();
+        Self { plan, untranslated, has_only_untranslated }
+    }
+
+    /// The new form, with those of the policies `in_force` that depend on an untranslated one.
+    pub fn merge(&self, in_force: &[Value]) -> CollectionPlan {
+        let is_kept = |policy: &&Value| {
+            let name = policy["name"].as_str().unwrap_or_default();
+            self.has_only_untranslated
+                || self.untranslated.iter().any(|source| policy_owners::depends_on(name, source))
+        };
+        let translated = self.plan.policies.iter().filter(|policy| !is_kept(policy));
+        let policies = translated.chain(in_force.iter().filter(is_kept)).cloned().collect();
+        CollectionPlan { policies, ..self.plan.clone() }
+    }
 }
 
 fn is_outdated(translation: Option<&SqlTranslation>) -> bool {
@@ -66,57 +84,33 @@ pub fn plan_upgrade(stored: &StoredCatalog) -> SqlResult<CatalogUpgrade> {
 }
 
 fn upgrade_records(old: &StoredState<'_>) -> SqlResult<CatalogUpgrade> {
-    let mut model = old.model.clone();
-    number_policies(&mut model.file_policies);
-    for table in model.tables.values_mut() {
-        table.origin = Some(TABLE_ORIGIN);
-        number_policies(&mut table.policies);
-    }
-    let translated = translate_model(&model, &old.compiled);
-    let encoder = RecordEncoder::new(&model, old.compiled.catalog(), model.tables.keys());
+    let model = &old.model;
+    let encoder = RecordEncoder::new(model, old.compiled.catalog(), model.tables.keys());
     let mut definitions = old.stored.definitions.clone();
     let mut tables = Vec::new();
-    for mut plan in translated.collections {
+    for derived in &old.plan.collections {
+        let mut plan = remove_notes(derived);
         let record = old.find_record(&plan.name).filter(|it| is_table_outdated(&plan.name, it));
         let Some(mut record) = record.cloned() else { continue };
         let Some(key) = find_table_key(&plan.name, &record) else { continue };
         encoder.complete_table(&key, &mut record)?;
-        let untranslated = list_untranslated(model.list_policies_on(&key), &plan, &plan.notes);
         if let Some(recorded) = &record.translation {
             // Indexes stay as they were built, until a statement changes the table.
             let built = decode_translation(&plan.name, recorded)?;
             plan = CollectionPlan { policies: plan.policies, ..built };
         }
-        tables.push((record, NewTranslation { plan, untranslated }));
+        tables.push((
+            record,
+            NewTranslation::new(plan, model.list_policies_on(&key), &derived.notes),
+        ));
     }
     let files = are_definitions_outdated(&definitions).then(|| {
-        let plan = describe_files(translated.file_policies);
-        let untranslated = list_untranslated(&model.file_policies, &plan, &translated.file_notes);
-        NewTranslation { plan, untranslated }
+        let plan = describe_files(old.plan.file_policies.clone());
+        NewTranslation::new(plan, &model.file_policies, &old.plan.file_notes)
     });
     encoder.complete_definitions(&mut definitions)?;
     definitions.closed_access = old.list_closed_access();
     Ok(CatalogUpgrade { tables, definitions, files })
-}
-
-/// Gives each policy a place, which the notes about it then have too.
-fn number_policies(policies: &mut [PolicyStatement]) {
-    for (policy, origin) in policies.iter_mut().zip(TABLE_ORIGIN + 1..) {
-        policy.place = format_origin(Some(origin));
-    }
-}
-
-fn list_untranslated(
-    policies: &[PolicyStatement],
-    plan: &CollectionPlan,
-    notes: &[PlanNote],
-) -> Vec<String> {
-    let is_missing =
-        |place: &str| notes.iter().any(|it| it.kind == NoteKind::Missing && it.place == place);
-    // A table that exceeds the limit of native policies gets none.
-    let lacks_all = plan.policies.is_empty() && is_missing(&format_origin(Some(TABLE_ORIGIN)));
-    let untranslated = policies.iter().filter(|policy| lacks_all || is_missing(&policy.place));
-    untranslated.map(|policy| policy.name.clone()).collect()
 }
 
 /// What SQL owns in each collection that it created, and in `_objects`. Only records that have not

@@ -17,9 +17,10 @@ use crate::server::ownership::OBJECTS;
 use crate::server::{StoredCatalog, run_guarded};
 
 const NAME_BYTES_MAX: usize = 64;
+/// It is derived from all policies for `SELECT`.
+const READABLE_POLICY: &str = "changed documents stay readable";
 /// The restrictive policies that belong to no single SQL policy.
-const FIXED_NAMES: [&str; 3] =
-    ["changed documents stay readable", UNEXPOSED_POLICY, HIDDEN_KEY_POLICY];
+const FIXED_NAMES: [&str; 3] = [READABLE_POLICY, UNEXPOSED_POLICY, HIDDEN_KEY_POLICY];
 
 /// The native policies that have generated names, but are not in the current translation.
 #[derive(Debug, Default, PartialEq)]
@@ -53,6 +54,10 @@ pub fn infer_policy_owners(
         } else if is_table_rule(policy) {
             // A native `aerodb move` gives the policies of files the same names.
             table.is_some()
+        } else if !policy.restrictive && live.iter().any(|it| it.name == HIDDEN_KEY_POLICY) {
+            // Release 0.2.0 derives fewer policies for such a table, so `DROP POLICY` on one of its
+            // nodes leaves those behind that an upgraded node has written.
+            false
         } else {
             continue;
         };
@@ -89,6 +94,11 @@ fn find_part_number(base: &str, name: &str) -> Option<u8> {
     let number = name.rsplit_once(' ')?.1.parse::<u8>().ok().filter(|number| *number > 1)?;
     let suffix = format!(" {number}");
     (name.strip_suffix(&suffix)? == shorten(base, NAME_BYTES_MAX - suffix.len())).then_some(number)
+}
+
+/// Whether the generated policy `name` can be derived from the SQL policy `source`.
+pub(super) fn depends_on(name: &str, source: &str) -> bool {
+    [source, READABLE_POLICY].iter().any(|base| find_part_number(base, name).is_some())
 }
 
 fn can_generate(source: &PolicyStatement, policy: &Policy) -> bool {
@@ -131,7 +141,29 @@ fn is_former_part(
         other.operation == policy.operation
             && other.roles.iter().any(|it| policy.roles.contains(it))
     });
-    policy.roles.iter().all(is_target) && !is_unchanged && (!is_alternative || current.is_empty())
+    // Only a condition on the caller's claims was split into alternatives.
+    let has_claims = reads_claims(policy) || earlier.iter().copied().any(reads_claims);
+    let is_open = policy.using[..] == *b"{}" && policy.check.is_empty();
+    let is_plausible = !is_alternative || current.is_empty() || (has_claims && !is_open);
+    policy.roles.iter().all(is_target) && !is_unchanged && is_plausible
+}
+
+fn reads_claims(policy: &Policy) -> bool {
+    let filters = [&policy.using, &policy.check];
+    filters
+        .into_iter()
+        .any(|json| serde_json::from_slice::<Value>(json).is_ok_and(|it| has_variable(&it)))
+}
+
+fn has_variable(filter: &Value) -> bool {
+    match filter {
+        Value::String(operand) => operand.starts_with("$auth."),
+        Value::Array(items) => items.iter().any(has_variable),
+        Value::Object(members) => {
+            members.iter().any(|(name, it)| name.starts_with("$auth.") || has_variable(it))
+        }
+        _ => false,
+    }
 }
 
 fn is_same_rule(policy: &Policy, derived: &Value) -> bool {

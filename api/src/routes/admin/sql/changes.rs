@@ -19,7 +19,7 @@ use super::builds::{StartedBuilds, list_unenforced};
 use super::columns::{RemappedTable, ReplacedNames};
 use super::errors::{OBJECT, sql_problem};
 pub(in crate::routes::admin) use super::ownership::OBJECTS;
-use super::ownership::list_owned_policies;
+use super::ownership::{changes_file_policies, list_owned_policies};
 use super::undo::DefinitionUndo;
 use super::{native, run_planner, stored};
 use aerodb_api_core::caller::Caller;
@@ -246,7 +246,7 @@ pub(super) fn list_changes(
         first
             .push(Change::RenameCollections(proto::RenameCollections { new_names: names.renamed }));
     }
-    if plan.file_policies_before != plan.file_policies_after {
+    if changes_file_policies(view, plan)? {
         let live = super::super::policies::policies(view, OBJECTS)?;
         let owned = list_owned_policies(view, OBJECTS, &plan.file_policies_before)?;
         let own = native::remove_policies(policies::file(&live)?, &owned);

@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 
 use aerodb_ddl::{
-    CollectionPlan, InferredOwners, StoredCatalog, StoredCollection, decode_translation,
-    infer_policy_owners,
+    CollectionPlan, DefinitionPlan, InferredOwners, StoredCatalog, StoredCollection,
+    decode_translation, infer_policy_owners,
 };
 use aerodb_engine::StateView;
 use aerodb_proto as proto;
@@ -72,6 +72,27 @@ pub(super) fn list_owned_policies(
     let former = infer_unrecorded(view, collection, derived)?.former;
     let former = former.into_iter().map(|name| json!({ "name": name }));
     Ok(derived.iter().cloned().chain(former).collect())
+}
+
+/// Whether `plan` changes the native policies of files. Before the upgrade, it can also drop a SQL
+/// policy that only an earlier release has translated to any.
+pub(super) fn changes_file_policies(
+    view: &StateView,
+    plan: &DefinitionPlan,
+) -> Result<bool, Problem> {
+    let derived = &plan.file_policies_before;
+    if *derived != plan.file_policies_after {
+        return Ok(true);
+    }
+    let Some(definitions) = &plan.definitions else { return Ok(false) };
+    let former = infer_unrecorded(view, OBJECTS, derived)?.former;
+    if former.is_empty() {
+        return Ok(false);
+    }
+    let wanted = StoredCatalog { definitions: definitions.clone(), ..StoredCatalog::default() };
+    let live = find_collection(view, OBJECTS)?;
+    let remaining = infer_policy_owners(&wanted, OBJECTS, derived, &live.policies);
+    Ok(remaining.map_err(|error| convert_error(&error))?.former != former)
 }
 
 /// What SQL owns in each collection of `view`, whose definitions are `catalog`. Use it only to

@@ -7,8 +7,8 @@ mod definitions;
 mod policies;
 mod queries;
 mod readiness;
-pub(super) mod translations;
-mod unused_indexes;
+mod translations;
+pub(super) mod unused_indexes;
 
 use aerodb_engine::StateView;
 use aerodb_raft::ReadConsistency;

@@ -37,7 +37,7 @@ fn describe_findings(collection: &Collection, translation: &SqlTranslation) -> V
             SqlUpgradeOutcome::Kept => (
                 AdvisorKind::PolicyTranslationKept,
                 AdvisorSeverity::Warning,
-                "This release cannot translate this SQL policy, so the table keeps the policies \
+                "This release cannot translate this SQL policy, so it keeps the translation \
                  of the earlier release. After a change that can affect access, this one admits \
                  no rows. Replace it with ALTER POLICY.",
             ),

@@ -109,18 +109,18 @@ fn plan_step(
     let in_force = policies::file(&owned)?.as_array().cloned().unwrap_or_default();
     let kept = CollectionPlan { policies: in_force, ..new.plan.clone() };
     let keep = |causes: &[String]| build(&kept, list_findings(SqlUpgradeOutcome::Kept, causes));
-    if !new.untranslated.is_empty() {
-        return Ok(UpgradeStep { command: keep(&new.untranslated), fallback: None });
-    }
-    let wanted = native::add_policies(policies::file(&added)?, &new.plan.policies);
+    let merged = new.merge(&kept.policies);
+    let wanted = native::add_policies(policies::file(&added)?, &merged.policies);
     let Ok(wanted) = wanted.and_then(|file| policies::read(&file, state)) else {
-        let names = new.plan.policies.iter().filter_map(|policy| policy["name"].as_str());
+        let names = merged.policies.iter().filter_map(|policy| policy["name"].as_str());
         let names: Vec<_> = names.map(str::to_owned).collect();
         return Ok(UpgradeStep { command: keep(&names), fallback: None });
     };
     let changes = policies::changes(name, &live.policies, &wanted)?;
     let changed: Vec<_> = changes.iter().filter_map(name_changed_policy).collect();
-    let command = build(&new.plan, list_findings(SqlUpgradeOutcome::Changed, &changed));
+    let mut findings = list_findings(SqlUpgradeOutcome::Changed, &changed);
+    findings.extend(list_findings(SqlUpgradeOutcome::Kept, &new.untranslated));
+    let command = build(&merged, findings);
     let fallback = (!changes.is_empty()).then(|| keep(&changed));
     Ok(UpgradeStep { command: UpgradeCommand { changes, ..command }, fallback })
 }

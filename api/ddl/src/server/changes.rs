@@ -271,7 +271,7 @@ fn describe_wanted(
     super::owner_roles::check_owner_roles(
         &definitions.owner_roles,
         &old.stored.definitions.owner_roles,
-        &compiled,
+        &derivation.compiled,
     )?;
     let wanted = WantedState { derivation, records, definitions };
     check_sources(old, &wanted)?;

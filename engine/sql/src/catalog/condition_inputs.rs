@@ -5,9 +5,8 @@
 
 use std::collections::BTreeSet;
 
-use super::call_analysis::summarize;
-use super::{ObjectKey, SqlCatalog};
-use crate::syntax::tree::QualifiedName;
+use super::SqlCatalog;
+use super::own_writes::can_mean;
 use crate::view::find_program;
 use crate::{SqlResult, SqlStatement, builtins};
 
@@ -34,10 +33,6 @@ pub struct ConditionInputs {
     pub reads_time: bool,
 }
 
-fn can_name(name: &QualifiedName, key: &ObjectKey) -> bool {
-    name.name == key.1 && name.schema.as_ref().is_none_or(|schema| *schema == key.0)
-}
-
 impl SqlCatalog {
     /// The inputs of the expression `source`. If they are unknown, they include everything.
     pub fn find_condition_inputs(&self, source: &str) -> ConditionInputs {
@@ -50,28 +45,18 @@ impl SqlCatalog {
     /// Returns `None` if the condition reaches dynamic SQL.
     fn trace_condition(&self, source: &str) -> SqlResult<Option<ConditionInputs>> {
         let statement = SqlStatement::parse(&format!("select ({source}\n)"))?;
+        let reach = self.follow_names(vec![&find_program(&statement)?.summary]);
+        if reach.is_dynamic {
+            return Ok(None);
+        }
         let mut inputs = ConditionInputs::default();
-        let mut seen_calls = BTreeSet::new();
-        let mut seen_relations = BTreeSet::new();
-        let mut pending = vec![&find_program(&statement)?.summary];
-        while let Some(summary) = pending.pop() {
-            if summary.is_dynamic {
-                return Ok(None);
-            }
-            for name in summary.calls.iter().filter(|name| seen_calls.insert(*name)) {
-                inputs.reads_time |=
-                    CLOCK_FUNCTIONS.contains(&name.name.as_str()) && builtins::is_function(name);
-                for (_, overloads) in self.functions.iter().filter(|(key, _)| can_name(name, key)) {
-                    pending.extend(overloads.iter().flat_map(|it| summarize(&it.syntax)));
-                }
-            }
-            for name in summary.relations.iter().filter(|name| seen_relations.insert(*name)) {
-                let tables = self.tables.iter().filter(|(key, _)| can_name(name, key));
-                inputs.tables.extend(tables.map(|(_, table)| table.definition.id));
-                for (_, view) in self.views.iter().filter(|(key, _)| can_name(name, key)) {
-                    pending.push(&find_program(&view.query)?.summary);
-                }
-            }
+        for name in reach.calls {
+            inputs.reads_time |=
+                CLOCK_FUNCTIONS.contains(&name.name.as_str()) && builtins::is_function(name);
+        }
+        for name in reach.relations {
+            let tables = self.tables.iter().filter(|(key, _)| can_mean(name, key));
+            inputs.tables.extend(tables.map(|(_, table)| table.definition.id));
         }
         Ok(Some(inputs))
     }

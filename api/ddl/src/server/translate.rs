@@ -30,13 +30,6 @@ pub(super) struct TranslationScope<'m> {
     pub(super) has_files: bool,
 }
 
-/// The native form of all tables and of the policies of files.
-pub(super) fn translate_model(model: &DefinitionModel, compiled: &SqlSchema) -> ProjectPlan {
-    let described: BTreeSet<_> = model.tables.keys().collect();
-    let scope = TranslationScope { translated: described.clone(), described, has_files: true };
-    translate_tables(model, compiled, &scope)
-}
-
 /// The native form of the tables in `scope`.
 pub(super) fn translate_tables(
     model: &DefinitionModel,

@@ -27,7 +27,7 @@ use super::table_changes::{
 use super::validate::{
     bind_expressions, check_storage, refuse_level_9_forms, refuse_level_10_forms, run_probe,
 };
-use super::{CollectionChange, DefinitionError, DefinitionPlan, SqlFile, StoredCatalog};
+use super::{CollectionChange, DefinitionError, DefinitionPlan, SqlFile};
 use crate::tables::ConstraintTiming;
 use crate::{NoteCause, NoteKind, NoteSubject, PlanNote};
 

@@ -183,6 +183,12 @@ impl DefinitionReader {
         let creation = self.read_table_creation(text);
         self.apply_plain(text)?;
         let Some(creation) = creation else { return Ok(()) };
+        if self.firing_command.is_some() {
+            return Err(refuse(
+                "CREATE TABLE in an event trigger",
+                "Create the table in a migration.",
+            ));
+        }
         for trigger in self.model.event_triggers.clone() {
             if !trigger.is_disabled && trigger.tags.iter().any(|tag| tag == creation.tag) {
                 self.run_event_function(&name_function(&trigger), &creation)?;
@@ -193,8 +199,9 @@ impl DefinitionReader {
 
     /// The command of `text`, if it creates a table and can fire a trigger.
     fn read_table_creation(&self, text: &str) -> Option<TableCreation> {
+        let has_triggers = !self.model.event_triggers.is_empty() || self.firing_command.is_some();
         // Stored definitions and project files already include the effects of triggers.
-        if self.model.event_triggers.is_empty() || self.is_loading() || self.is_reading_files {
+        if !has_triggers || self.is_loading() || self.is_reading_files {
             return None;
         }
         let tokens = tokenize(text);
@@ -231,12 +238,6 @@ impl DefinitionReader {
         function: &ObjectKey,
         creation: &TableCreation,
     ) -> SqlResult<()> {
-        if self.firing_command.is_some() {
-            return Err(refuse(
-                "CREATE TABLE in an event trigger",
-                "Create the table in a migration.",
-            ));
-        }
         let body = self.find_event_trigger_body(function)?;
         let has_semicolon = tokenize(&body).last().is_some_and(|token| token.is(";"));
         let block = format!(

@@ -11,18 +11,15 @@ const REPORTS: &str = "create role reporter;
     create policy north on sales to reporter using (region = 'north');
     grant select (id) on sales to reporter;
     create function has_sale(wanted int) returns boolean language sql stable security definer
-      as 'select exists (select 1 from sales where id = wanted)';
-    create table memos (sale int);
-    alter table memos enable row level security;
-    create policy known on memos for select using (has_sale(sale));";
+      as 'select exists (select 1 from sales where id = wanted)';";
 const TRANSFER: &str = "alter function has_sale owner to reporter;";
 
 #[test]
 fn a_policy_does_not_inline_the_function_of_a_custom_role() {
     let mut stored = StoredCatalog::default();
-    assert!(list_policies(&apply(&mut stored, REPORTS), "memos").contains("$from"));
-    let plan = apply(&mut stored, TRANSFER);
-    assert!(!list_policies(&plan, "memos").contains("$from"));
+    assert!(list_policies(&apply(&mut stored, NOTES), "notes").contains("$from"));
+    let plan = apply(&mut stored, "create role clerk; alter function is_member owner to clerk");
+    assert!(!list_policies(&plan, "notes").contains("$from"));
     assert!(aerodb_engine::levels::check_definitions(9, plan.definitions.as_ref()).is_err());
 }
 

@@ -46,7 +46,9 @@ fn restrict_rows(
     };
     let mut policies: Vec<_> = policies.iter().filter(applies).collect();
     policies.sort_by(|left, right| left.name.cmp(&right.name));
-    if grant.operation != "insert" {
+    if grant.operation == "insert" {
+        "true".clone_into(&mut grant.using);
+    } else {
         grant.using = combine_conditions(&policies, |it| it.using.as_ref());
     }
     if matches!(grant.operation.as_str(), "insert" | "update") {

@@ -30,6 +30,8 @@ pub(super) struct StoredField {
 enum FieldContent {
     /// Strings that are equal only if their bytes are.
     PlainText,
+    /// UUIDs in their canonical form.
+    Uuid,
     /// The name of a file, whose folders are fields too.
     FileName,
     /// Numbers that are stored with all digits.
@@ -41,7 +43,10 @@ enum FieldContent {
 
 impl StoredField {
     pub(super) fn is_plain_text(&self) -> bool {
-        matches!(self.content, FieldContent::PlainText | FieldContent::FileName)
+        matches!(
+            self.content,
+            FieldContent::PlainText | FieldContent::Uuid | FieldContent::FileName
+        )
     }
 
     pub(super) fn is_array(&self) -> bool {
@@ -90,7 +95,8 @@ impl FilterTranslator<'_> {
         let field = self.facts.cache.columns.find_or(key, list_fields).get(position)?.clone();
         let element = base_type(column.sql_type.trim_end_matches("[]"), schema);
         let content = match element.split_once('(').map_or(element, |(name, _)| name) {
-            "text" | "uuid" | "name" | "character varying" => FieldContent::PlainText,
+            "uuid" => FieldContent::Uuid,
+            "text" | "name" | "character varying" => FieldContent::PlainText,
             "numeric" if !column.is_inexact => FieldContent::Decimal,
             "real" => FieldContent::Real,
             _ if labels(element, schema).is_some() => FieldContent::PlainText,
@@ -113,13 +119,14 @@ impl FilterTranslator<'_> {
         }
         let cast = cast.for_elements();
         match (cast.source.base(), cast.target) {
-            (Uuid | Enum(_), Text)
+            // A field that is not plain text stays incomparable.
+            (Uuid | Enum(_) | Citext | SqlType::Structured(StructuredType::Char(_)), Text)
             | (Int2 | Int4 | Int8, Int4 | Int8 | Numeric(None))
             | (Float4, Float8) => true,
-            // These casts can fail, round, or change which values are equal.
-            (Text, Uuid | Enum(_))
-            | (Citext | SqlType::Structured(StructuredType::Char(_)), Text)
-            | (Numeric(_) | Float4 | Float8, Numeric(None) | Float8) => !self.is_exact(),
+            // These casts can fail or round.
+            (Text, Uuid | Enum(_)) | (Numeric(_) | Float4 | Float8, Numeric(None) | Float8) => {
+                !self.is_exact()
+            }
             _ => false,
         }
     }
@@ -141,6 +148,10 @@ impl FilterTranslator<'_> {
         };
         let text = constant.to_string();
         match (kind, constant) {
+            (_, SqlValue::Text(_)) if field.content == FieldContent::Uuid => {
+                let canonical = SqlValue::parse(&text, &SqlType::Uuid).ok()?.to_string();
+                (canonical == text).then(|| json!(text))
+            }
             (_, SqlValue::Text(_) | SqlValue::Uuid(_) | SqlValue::Enum(..)) if is_text => {
                 Some(json!(self.escape(&text)))
             }

@@ -8,7 +8,7 @@ use super::SERVICE_ROLES;
 use super::facts::Obstacle;
 use super::fields::StoredField;
 use super::formula::{FieldCondition, Formula, about_roles};
-use super::translator::FilterTranslator;
+use super::translator::{FilterTranslator, FilterUse};
 use super::values::FilterValue::{self, Constant, Field, Flag, List, Metadata, Null, Variable};
 use super::values::{PolicyVariable, VariableKind};
 use crate::definitions::columns::ColumnKind;
@@ -47,6 +47,13 @@ impl FilterTranslator<'_> {
                 if is_equality && std::mem::discriminant(left) == std::mem::discriminant(right) =>
             {
                 Ok(Formula::constant((left == right) == is_equal))
+            }
+            (Constant(SqlValue::Text(text)), Constant(label @ SqlValue::Enum(..)))
+            | (Constant(label @ SqlValue::Enum(..)), Constant(SqlValue::Text(text)))
+                if is_equality =>
+            {
+                let label = label.to_string();
+                Ok(Formula::constant((label.as_str() == &**text) == is_equal))
             }
             (Field(field), Constant(_) | Variable(_)) if field.row == self.tested_row => {
                 let value = self.encode(field, right).ok_or(INCOMPARABLE)?;
@@ -184,6 +191,14 @@ impl FilterTranslator<'_> {
         match (left, operator, right) {
             (_, "~~", _) => self.test_pattern(left, right, wanted),
             (_, "!~~", _) => self.test_pattern(left, right, !wanted),
+            // `LIKE` on `citext`. The filter is case-sensitive, so its negation matches too much.
+            (Field(field), "~~*" | "!~~*", _) if !field.is_plain_text() => {
+                let must_match = (operator == "~~*") == wanted;
+                if self.usage != FilterUse::Index && (!must_match || self.is_negated) {
+                    return Err(UNKNOWN_OPERATOR);
+                }
+                self.test_pattern(left, right, must_match)
+            }
             _ if !wanted => Err(UNKNOWN_OPERATOR),
             (Null, "?", _) | (_, "?", Null) => Ok(Formula::NEVER),
             (Metadata(name), "?", Constant(SqlValue::Text(text))) => {

@@ -31,7 +31,14 @@ pub(in crate::definitions) fn translate_index_condition(
 /// a filter would rebuild the index, and change which queries it serves.
 fn find_unfiltered_form(expr: &Expr) -> ControlFlow<()> {
     let is_unfiltered = match expr {
-        Expr::IsDistinctFrom(..) | Expr::IsNotDistinctFrom(..) | Expr::TypedString { .. } => true,
+        Expr::IsDistinctFrom(..)
+        | Expr::IsNotDistinctFrom(..)
+        | Expr::TypedString { .. }
+        | Expr::ILike { .. }
+        | Expr::BinaryOp {
+            op: BinaryOperator::PGILikeMatch | BinaryOperator::PGNotILikeMatch,
+            ..
+        } => true,
         Expr::AnyOp { right, .. }
         | Expr::BinaryOp {
             op: BinaryOperator::AtArrow | BinaryOperator::PGOverlap, right, ..

@@ -161,6 +161,17 @@ impl FilterTranslator<'_> {
                 number @ FilterValue::Constant(SqlValue::Int(_) | SqlValue::Numeric(_)),
                 SqlType::Float4 | SqlType::Float8,
             ) if self.usage == FilterUse::Index => Some(number),
+            (FilterValue::Constant(SqlValue::Int(number)), SqlType::Numeric(Some(_)))
+                if self.usage == FilterUse::Index =>
+            {
+                Some(FilterValue::Constant(SqlValue::Int(number)))
+            }
+            // As in released versions, a role that is no label of an enum differs from all labels.
+            (FilterValue::Constant(SqlValue::Text(role)), SqlType::Enum(_))
+                if &*role == self.caller.role() =>
+            {
+                Some(FilterValue::Constant(SqlValue::Text(role)))
+            }
             (FilterValue::Constant(value), _) => cast.apply(value).map(FilterValue::from_constant),
             (FilterValue::List(items), SqlType::Array(_)) => {
                 let cast = cast.for_elements();

@@ -20,7 +20,7 @@ fn plan_docs(script: &str) -> crate::CollectionPlan {
 
 fn translate(definitions: &str, condition: &str) -> Value {
     let policy = format!("create policy p on docs for select to authenticated using ({condition})");
-    json!(plan_docs(&format!("{definitions} {policy}")).policies)[0]["using"].take()
+    json!(plan_docs(&format!("{definitions} {policy}")).policies)[0]["using"].clone()
 }
 
 fn look_up_team(collection: &str) -> Value {
@@ -55,6 +55,7 @@ fn conditions_that_a_filter_would_change_become_predicates() {
         "team not in (select own_team())",
         "team in (select team from members where who = auth.uid() for update)",
         "score <= 0.1",
+        "owner::text = 'AAAAAAAA-0000-0000-0000-000000000000'",
     ] {
         assert!(translate(functions, condition)["$sql"].is_string(), "{condition}");
     }

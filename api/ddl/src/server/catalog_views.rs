@@ -12,6 +12,7 @@ mod feature_level;
 mod functions;
 mod objects;
 mod provider;
+mod quoting;
 mod row_set;
 mod rows;
 mod scan;

@@ -339,6 +339,7 @@ fn the_catalog_lists_the_objects_of_the_platform() {
         "exists (select 1 from pg_attribute where attrelid = 'titles'::regclass)",
         "exists (select 1 from pg_policies where schemaname = 'realtime')",
         "to_regtype('teams') is not null",
+        "to_regclass('storage.objects')::text = 'storage.objects'",
     ] {
         cluster.assert_true(condition);
     }

@@ -19,10 +19,11 @@ const TABLE_ID_OFFSET: u32 = 1 << 31;
 
 /// The version of PostgreSQL whose catalog this is.
 pub(super) const SERVER_VERSION: &str = "15.0";
-pub(super) const SETTINGS: [(&str, &str); 10] = [
+pub(super) const SETTINGS: [(&str, &str); 11] = [
     ("DateStyle", "ISO, MDY"),
     ("IntervalStyle", "postgres"),
     ("client_encoding", "UTF8"),
+    ("default_table_access_method", "heap"),
     ("integer_datetimes", "on"),
     ("max_identifier_length", "63"),
     ("max_index_keys", "32"),

@@ -2,9 +2,10 @@
 
 use sqlparser::ast::{BinaryOperator, Expr, InTarget, UnaryOperator, Value};
 
+use super::quoting::quote_name;
 use crate::definitions::sql::{bare, name_of, parse_expression, type_text};
 use crate::server::model::ModelColumn;
-use crate::server::render::{quote_name, quote_string, render_type};
+use crate::server::render::{quote_string, render_type};
 
 /// The nesting of operators that is printed.
 const DEPTH_MAX: usize = 32;

@@ -5,10 +5,10 @@ use aerodb_sql::{ObjectClass, SqlResult, SqlValue};
 use super::{FunctionBody, FunctionCall, FunctionTable};
 use crate::server::catalog_views::approximate_text::DEFINITION_COLUMN;
 use crate::server::catalog_views::objects::{ArgumentList, ObjectAddress, RelationKind};
+use crate::server::catalog_views::quoting::{quote_key, quote_name};
 use crate::server::catalog_views::row_set::Cell;
 use crate::server::catalog_views::source_access::COMMENT_COLUMN;
 use crate::server::catalog_views::texts::{PrintedText, TextStyle};
-use crate::server::render::{quote_key, quote_name};
 use crate::server::rules::RULE_PREFIX;
 
 const BY_OID: &str = "oid -> text";
@@ -61,6 +61,12 @@ fn print_arguments(call: &FunctionCall<'_>, list: ArgumentList) -> SqlResult<Cel
     Ok(routine.map(|it| call.catalog.print_arguments(it, list, call.path)).into())
 }
 
+fn print_standard_body(call: &FunctionCall<'_>) -> Option<PrintedText> {
+    let routine = call.catalog.routines().get(call.oid(0))?;
+    let body = call.catalog.read_header(routine).standard_body.clone()?;
+    Some(call.catalog.mark_approximate(&routine.key, body))
+}
+
 fn find_comment(call: &FunctionCall<'_>) -> SqlResult<Cell> {
     let comments = call.catalog.comments();
     let oid = call.oid(0);
@@ -110,6 +116,7 @@ fn register_sources(table: &mut FunctionTable) {
             Ok(view.and_then(|view| call.catalog.print_view(view)).into())
         },
     );
+    add("pg_get_function_sqlbody", BY_OID, |call| Ok(print_standard_body(call).into()));
     add("pg_get_functiondef", BY_OID, |call| {
         let routine = call.catalog.routines().get(call.oid(0));
         Ok(routine.map(|it| call.catalog.print_routine(it, call.path)).into())

@@ -7,9 +7,9 @@ use super::{FunctionCall, FunctionTable};
 use crate::definitions::tokens::tokenize;
 use crate::server::catalog_views::declarations::Oid;
 use crate::server::catalog_views::objects::{TypeUse, print_name};
+use crate::server::catalog_views::quoting::quote_name;
 use crate::server::catalog_views::row_set::Cell;
 use crate::server::cursor::{StatementCursor, refuse};
-use crate::server::render::quote_name;
 
 /// The name of each type, the name of its lookup function, and their signature.
 const LOOKUPS: [(&str, &str, &str); 6] = [
@@ -178,6 +178,10 @@ pub(super) fn register(table: &mut FunctionTable) {
     table.add("pg_table_is_visible", "oid -> bool", |call| {
         let relation = call.catalog.relations().get(call.oid(0));
         Ok(relation.map(|it| call.catalog.is_relation_visible(it, call.path)).into())
+    });
+    // All collations are in `pg_catalog`.
+    table.add("pg_collation_is_visible", "oid -> bool", |call| {
+        Ok((call.oid(0) != 0).then_some(true).into())
     });
     table.add("pg_type_is_visible", "oid -> bool", |call| {
         let entry = call.catalog.types().get(call.oid(0));

@@ -7,11 +7,11 @@ use aerodb_sql::names::list_row_references;
 use super::{RelationEntry, SearchPath};
 use crate::ForeignKey;
 use crate::server::catalog_views::declarations::Oid;
+use crate::server::catalog_views::quoting::list_names;
 use crate::server::catalog_views::snapshot::CatalogSnapshot;
 use crate::server::catalog_views::texts::{PrintedText, TextStyle};
 use crate::server::model::{ModelCheck, ModelIndex, ObjectKey, ObjectName, ObjectPart, PartKind};
 use crate::server::partitions::BOUNDS_CHECK;
-use crate::server::render::list_names;
 use crate::tables::ConstraintTiming;
 
 pub(in crate::server) enum ConstraintKind {

@@ -4,10 +4,10 @@ use aerodb_sql::{IndexKind, TableField};
 
 use super::{RelationEntry, SearchPath, derive_oid};
 use crate::server::catalog_views::declarations::Oid;
+use crate::server::catalog_views::quoting::{list_names, quote_key, quote_name};
 use crate::server::catalog_views::snapshot::CatalogSnapshot;
 use crate::server::catalog_views::texts::{PrintedText, TextStyle};
 use crate::server::model::{IndexKey, ModelIndex};
-use crate::server::render::{list_names, quote_key, quote_name};
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::server) struct OperatorClass {

@@ -6,10 +6,10 @@ use aerodb_sql::MATERIALIZED_SCHEMA;
 
 use super::derive_oid;
 use crate::server::catalog_views::declarations::{INFORMATION_SCHEMA, Oid, PG_CATALOG};
+use crate::server::catalog_views::quoting::{quote_key, quote_name};
 use crate::server::catalog_views::snapshot::CatalogSnapshot;
 use crate::server::model::{ObjectKey, ObjectName};
 use crate::server::queues::QUEUE_EXTENSION;
-use crate::server::render::{quote_key, quote_name};
 
 /// The schemas that a function sets, or `None` for the default.
 pub(in crate::server) type SearchPath<'p> = Option<&'p [String]>;

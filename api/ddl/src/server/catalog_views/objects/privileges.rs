@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::namespaces::{CLOSED_SCHEMAS, OPEN_SCHEMAS, OWNER};
 use super::{RelationEntry, RelationKind, RoutineEntry};
 use crate::ROW_OPERATIONS;
+use crate::server::catalog_views::quoting::quote_name;
 use crate::server::catalog_views::row_set::RowSubject;
 use crate::server::catalog_views::snapshot::CatalogSnapshot;
 use crate::server::model::is_key;
-use crate::server::render::quote_name;
 use crate::server::sequence_grants::list_default_grants;
 use crate::server::views::list_view_grants;
 

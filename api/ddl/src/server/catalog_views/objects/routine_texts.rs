@@ -2,9 +2,10 @@
 
 use super::routine_headers::{ParameterMode, RoutineHeader};
 use super::{RoutineEntry, SearchPath, TypeUse, print_name};
+use crate::server::catalog_views::quoting::{quote_key, quote_name};
 use crate::server::catalog_views::snapshot::CatalogSnapshot;
 use crate::server::catalog_views::texts::PrintedText;
-use crate::server::render::{quote_key, quote_name, quote_string};
+use crate::server::render::quote_string;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(in crate::server) enum ArgumentList {

@@ -7,11 +7,12 @@ use aerodb_sql::SqlResult;
 use super::{RelationEntry, SearchPath, derive_oid, print_name};
 use crate::definitions::tokens::tokenize;
 use crate::server::catalog_views::declarations::Oid;
+use crate::server::catalog_views::quoting::{list_names, quote_key, quote_name};
 use crate::server::catalog_views::snapshot::CatalogSnapshot;
 use crate::server::catalog_views::texts::{PrintedText, TextStyle};
 use crate::server::cursor::StatementCursor;
 use crate::server::model::{ObjectKey, PartKind, is_key};
-use crate::server::render::{list_names, quote_key, quote_name, quote_string};
+use crate::server::render::quote_string;
 use crate::server::row_constraints::is_generated;
 use crate::server::triggers::read_plain_trigger;
 

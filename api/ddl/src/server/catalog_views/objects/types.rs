@@ -2,6 +2,8 @@
 
 use std::sync::LazyLock;
 
+use aerodb_sql::SqlType;
+
 use super::{Directory, derive_oid};
 use crate::definitions::names::EXTENSIONS_SCHEMA;
 use crate::server::catalog_views::declarations::{Oid, PG_CATALOG};
@@ -88,6 +90,15 @@ static BUILT_IN_TYPES: LazyLock<Vec<TypeEntry>> = LazyLock::new(|| {
     include_str!("built_in_types.txt").lines().filter_map(TypeEntry::parse).collect()
 });
 
+fn contains_type(used: &SqlType, name: &str) -> bool {
+    match used {
+        SqlType::Array(element) => contains_type(element, name),
+        SqlType::Row(row) => row.fields().iter().any(|(_, field)| contains_type(field, name)),
+        SqlType::Citext | SqlType::Vector(_) => used.to_string() == name,
+        _ => false,
+    }
+}
+
 impl CatalogSnapshot {
     pub(in crate::server) fn types(&self) -> &Directory<TypeEntry> {
         self.types.get_or_init(|| {
@@ -149,7 +160,8 @@ impl CatalogSnapshot {
                 let element = &self.model.resolve_type(&column.column_type).element;
                 matches!(element, ElementType::BuiltIn(used) if used.starts_with(name))
             })
-            || inputs.any(|(_, input, _)| input.to_string().trim_end_matches("[]") == name)
+            || inputs.any(|(_, input, _)| contains_type(input, name))
+            || self.compiled.functions().any(|function| contains_type(function.result_type(), name))
     }
 
     /// The base type of a domain, or any other type itself.

@@ -3,7 +3,7 @@
 use super::relations::is_updatable;
 use super::sequences::describe_sequence;
 use super::types::set_type_columns;
-use crate::server::catalog_views::objects::{RelationEntry, print_acl};
+use crate::server::catalog_views::objects::{RelationEntry, RelationKind, print_acl};
 use crate::server::catalog_views::row_set::{RowSet, RowSubject};
 use crate::server::catalog_views::snapshot::CatalogSnapshot;
 use crate::server::model::ValueSource;
@@ -29,7 +29,7 @@ pub(super) fn add_attributes(
             attndims: i32::from(base.element != 0 && relation.kind.is_table()),
             atttypmod: column.column_type.modifier,
             attstorage: base.storage,
-            attnotnull: column.is_not_null,
+            attnotnull: column.is_not_null || relation.kind == RelationKind::Sequence,
             atthasdef: column.has_expression(),
             attidentity: identity,
             attgenerated: if column.is_generated() { "s" } else { "" },

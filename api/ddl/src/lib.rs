@@ -30,9 +30,9 @@ pub use server::{
 };
 pub use server::{
     AccessSnapshot, CollectionChange, CollectionOrigins, DefinitionError, DefinitionPlan,
-    EarlyRestrictions, POSTGRES_RULES_ON, PlannerCache, ScriptStatement, SqlFile, StatementKind,
-    StoredCatalog, StoredCollection, classify_script, list_early_restrictions, plan_earlier_files,
-    plan_files, plan_statements, render_definitions_file, render_table_file,
+    EarlyRestrictions, POSTGRES_RULES_ON, PlannerCache, ScriptStatement, Shared, SqlFile,
+    StatementKind, StoredCatalog, StoredCollection, classify_script, list_early_restrictions,
+    plan_earlier_files, plan_files, plan_statements, render_definitions_file, render_table_file,
 };
 pub use server::{
     BlockContext, CatalogExposure, CheckReport, MigrationBucket, MigrationInputs, MigrationStep,

@@ -199,7 +199,9 @@ fn describe_wanted(
 ) -> Result<WantedState, DefinitionError> {
     for table in reader.model.tables.values_mut() {
         // The order in which `source` lists them decides which of two equal indexes is created.
-        table.indexes.sort_by_key(|index| !index.is_constraint);
+        if !table.indexes.is_sorted_by_key(|index| !index.is_constraint) {
+            table.indexes.sort_by_key(|index| !index.is_constraint);
+        }
     }
     let is_affected =
         |revalidates_all: bool, table: &ModelTable| revalidates_all || table.origin.is_some();
@@ -224,6 +226,7 @@ fn describe_wanted(
         reader.model.schema_usage.retain(|(_, role)| role != "service_role");
         let mut had_deferral = false;
         for table in reader.model.tables.values_mut() {
+            let table = &mut **table;
             table.indexes.iter_mut().for_each(|index| index.included.clear());
             let indexes = table.indexes.iter_mut().map(|it| &mut it.timing);
             for timing in indexes.chain(table.foreign_keys.iter_mut().map(|it| &mut it.timing)) {
@@ -345,8 +348,13 @@ fn check_sources(old: &StoredState<'_>, wanted: &WantedState) -> Result<(), Defi
     Err(refuse(what, "Use plain names and standard string literals.").into())
 }
 
-fn list_notes(plan: &NativePlan) -> impl Iterator<Item = (&str, &PlanNote)> {
-    let tables = plan.collections.iter();
+/// The notes of `plan`, except those of the tables that it shares with `other`.
+fn list_notes<'p>(
+    plan: &'p NativePlan,
+    other: &NativePlan,
+) -> impl Iterator<Item = (&'p str, &'p PlanNote)> + use<'p> {
+    let shared: BTreeSet<_> = other.collections.iter().map(Arc::as_ptr).collect();
+    let tables = plan.collections.iter().filter(move |it| !shared.contains(&Arc::as_ptr(it)));
     let tables = tables.flat_map(|it| it.notes.iter().map(move |note| (it.source.as_str(), note)));
     let files = plan.file_notes.iter().map(|note| ("storage.objects", note));
     tables.chain(files).chain(plan.notes.iter().map(|note| ("", note)))
@@ -357,9 +365,10 @@ fn list_changed_notes<'p>(
     old: &NativePlan,
     new: &'p NativePlan,
 ) -> Vec<(&'p str, &'p PlanNote, bool)> {
-    let known: BTreeSet<_> = list_notes(old).map(|(at, it)| (at, &it.subject, &it.text)).collect();
+    let known: BTreeSet<_> =
+        list_notes(old, new).map(|(at, it)| (at, &it.subject, &it.text)).collect();
     let mut changed = Vec::new();
-    for (table, note) in list_notes(new) {
+    for (table, note) in list_notes(new, old) {
         // These describe the import of rows; `list_table_notices` replaces them.
         let is_about_rows = matches!(
             note.subject,

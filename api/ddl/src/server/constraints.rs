@@ -45,6 +45,7 @@ impl DefinitionReader {
             None => return Err(cursor.refuse_next("Remove this clause.")),
         }
         let (timing, table) = (read_timing(cursor), self.edit_table(key, USE_COLLECTION_API)?);
+        let table = &mut **table;
         match (kind, table.indexes.last_mut(), table.foreign_keys.last_mut()) {
             (Some("unique" | "exclude"), Some(index), _) => index.timing = timing,
             (Some("references" | "foreign key"), _, Some(added)) => added.timing = timing,
@@ -121,7 +122,8 @@ impl DefinitionReader {
         let table = self.edit_table(key, USE_INDEX_API)?;
         index.list_columns().try_for_each(|column| table.require_column(column).map(drop))?;
         index.included.iter().try_for_each(|column| table.require_column(column).map(drop))?;
-        table.indexes.push(ModelIndex { origin: table.origin, ..index });
+        let origin = table.origin;
+        table.indexes.push(ModelIndex { origin, ..index });
         Ok(())
     }
 

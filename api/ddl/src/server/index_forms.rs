@@ -4,11 +4,13 @@
 //! keep its translation. A key has one of these forms only if its source names an operator class or
 //! a collation, which sources written below feature level 9 never do.
 
+use std::collections::BTreeSet;
+
 use aerodb_engine::sql::is_indexable;
 use aerodb_sql::{SqlCatalog, SqlResult};
 
 use super::cursor::StatementCursor;
-use super::model::{DefinitionModel, IndexKey, ModelIndex, ModelTable, name_collection};
+use super::model::{DefinitionModel, IndexKey, ModelIndex, ModelTable, ObjectKey, name_collection};
 use super::reader::DefinitionReader;
 use super::render::render_type;
 use super::stored_state::StoredState;
@@ -141,8 +143,13 @@ pub(super) fn apply_forms(
 const SERVES_NO_QUERY: &str = "it will serve no query";
 
 /// Notes the indexes whose first column cannot be looked up, or that the primary key replaces.
-pub(super) fn note_unused(model: &DefinitionModel, catalog: &SqlCatalog, plan: &mut ProjectPlan) {
-    for (key, table) in &model.tables {
+pub(super) fn note_unused(
+    model: &DefinitionModel,
+    catalog: &SqlCatalog,
+    tables: &BTreeSet<&ObjectKey>,
+    plan: &mut ProjectPlan,
+) {
+    for (key, table) in tables.iter().filter_map(|key| model.tables.get_key_value(*key)) {
         let name = name_collection(key);
         let Some(collection) = plan.collections.iter_mut().find(|it| it.name == name) else {
             continue;

@@ -1,6 +1,8 @@
 //! Loads stored definitions, and reads scripts whose order means nothing: project files, and the
 //! `source` of records from below feature level 10.
 
+use std::collections::BTreeMap;
+
 use aerodb_proto::SqlTableSchema;
 
 use super::codec::{decode_identities, decode_shared, decode_table};
@@ -150,13 +152,32 @@ pub(super) fn load_native(stored: &StoredCatalog) -> DefinitionModel {
 
 /// Decodes the typed records, and imports the definitions that have none.
 pub(super) fn load_stored(stored: &StoredCatalog) -> Result<DefinitionModel, DefinitionError> {
+    load_similar(stored, None)
+}
+
+/// A catalog, and the model that was loaded from it.
+#[derive(Clone, Copy)]
+pub(super) struct LoadedCatalog<'c> {
+    pub(super) stored: &'c StoredCatalog,
+    pub(super) model: &'c DefinitionModel,
+}
+
+/// Like [`load_stored`], but shares the tables whose records `earlier` has too.
+pub(super) fn load_similar(
+    stored: &StoredCatalog,
+    earlier: Option<LoadedCatalog<'_>>,
+) -> Result<DefinitionModel, DefinitionError> {
+    let known = earlier.into_iter().flat_map(|earlier| &earlier.stored.collections);
+    let known: BTreeMap<_, _> = known.map(|collection| (&collection.name, collection)).collect();
     let definitions = &stored.definitions;
     let mut model = match &definitions.declaration {
         Some(declaration) => decode_shared(definitions, declaration)?,
         None => DefinitionModel::new(),
     };
     let mut tables = Vec::new();
-    for StoredCollection { name, table, has_integer_ids } in &stored.collections {
+    let mut decoded_in = Vec::new();
+    for collection in &stored.collections {
+        let StoredCollection { name, table, has_integer_ids } = &**collection;
         let found = table.as_ref().and_then(|it| Some((find_table_key(name, it)?, it)));
         if found.is_none() {
             model.native_collections.insert(name.clone(), *has_integer_ids);
@@ -167,7 +188,11 @@ pub(super) fn load_stored(stored: &StoredCatalog) -> Result<DefinitionModel, Def
             let triggers = record.triggers.iter().filter(|source| !is_generated(source));
             model.triggers.insert(name.clone(), triggers.cloned().collect());
         }
-        tables.extend(found);
+        if let Some(found) = found {
+            tables.push(found);
+            let is_unchanged = known.get(name) == Some(&collection);
+            decoded_in.push(if is_unchanged { earlier.map(|it| it.model) } else { None });
+        }
     }
     let untyped: Vec<_> = tables.iter().filter(|(_, it)| it.declaration.is_none()).collect();
     if !untyped.is_empty() || (definitions.declaration.is_none() && !definitions.source.is_empty())
@@ -181,12 +206,13 @@ pub(super) fn load_stored(stored: &StoredCatalog) -> Result<DefinitionModel, Def
         }
     }
     add_routines(&mut model, stored);
-    decode_identities(&mut model.identities, &definitions.identities)?;
-    for (key, record) in tables {
+    decode_identities(&mut model.identities, &definitions.identities, None)?;
+    for ((key, record), earlier) in tables.into_iter().zip(decoded_in) {
         if let Some(declaration) = &record.declaration {
-            decode_table(&mut model, key, declaration)?;
+            decode_table(&mut model, key, declaration, earlier)?;
         }
-        decode_identities(&mut model.identities, &record.identities)?;
+        let identities = earlier.map(|earlier| &*earlier.identities);
+        decode_identities(&mut model.identities, &record.identities, identities)?;
     }
     Ok(model)
 }

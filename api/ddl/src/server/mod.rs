@@ -101,6 +101,7 @@ pub use migration::{
     RowSelection, SqlDiagnostic, StepAction, TemporaryColumn, check_migrations, list_write_targets,
     plan_migration,
 };
+pub use model::Shared;
 pub use postgres_rules::POSTGRES_RULES_ON;
 pub use render::{render_definitions_file, render_table_file};
 pub use restrictions::{AccessSnapshot, EarlyRestrictions, list_early_restrictions};
@@ -131,7 +132,7 @@ pub struct StoredCatalog {
     /// Those that belong to no collection.
     pub definitions: SqlDefinitions,
     /// All user collections, including those that SQL did not create.
-    pub collections: Vec<StoredCollection>,
+    pub collections: Vec<Shared<StoredCollection>>,
     /// Whether new indexes must have forms that nodes at feature level 8 can maintain, and column
     /// changes must rewrite the rows.
     pub is_below_level_9: bool,
@@ -302,7 +303,7 @@ pub fn apply_plan(stored: &StoredCatalog, plan: &DefinitionPlan) -> StoredCatalo
             None => former.is_some_and(|former| former.has_integer_ids),
         };
         let (name, table) = (change.name.clone(), change.table.clone());
-        collections.push(StoredCollection { name, table, has_integer_ids });
+        collections.push(StoredCollection { name, table, has_integer_ids }.into());
     }
     let definitions = plan.definitions.as_ref().unwrap_or(&stored.definitions).clone();
     StoredCatalog { definitions, collections, cache: stored.cache.clone(), ..*stored }

@@ -3,6 +3,7 @@
 mod identities;
 mod identity_changes;
 mod objects;
+mod shared;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,6 +15,7 @@ use aerodb_sql::{SqlError, SqlResult};
 pub(super) use identities::{
     CatalogIdentities, ObjectIdentity, ObjectName, ObjectPart, PartIdentity, PartKind,
 };
+pub use shared::Shared;
 
 use crate::definitions::names::{EXTENSIONS_SCHEMA, free_name, is_app_schema};
 use crate::definitions::tokens::tokenize;
@@ -85,10 +87,10 @@ pub(super) struct DefinitionModel {
     pub(super) service_policies: BTreeMap<ObjectKey, Vec<PolicyStatement>>,
     pub(super) functions: Vec<SqlFunctionSource>,
     /// `CREATE TRIGGER` statements by collection.
-    pub(super) triggers: BTreeMap<String, Vec<String>>,
+    pub(super) triggers: Shared<BTreeMap<String, Vec<String>>>,
     pub(super) service_triggers: Vec<String>,
     /// IDs and comments. New objects have no IDs here yet; see [`Self::list_identities`].
-    pub(super) identities: CatalogIdentities,
+    pub(super) identities: Shared<CatalogIdentities>,
     /// Sorted by name, which is the firing order.
     pub(super) event_triggers: Vec<SqlEventTrigger>,
 }
@@ -128,8 +130,10 @@ pub(super) struct ModelSequence {
     pub(super) grants: Option<BTreeSet<(String, &'static str)>>,
 }
 
+pub(super) type ModelTable = Shared<TableDeclaration>;
+
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct ModelTable {
+pub(super) struct TableDeclaration {
     pub(super) columns: Vec<ModelColumn>,
     pub(super) primary_key: Vec<String>,
     pub(super) primary_key_name: String,
@@ -348,7 +352,7 @@ impl ModelIndex {
     }
 }
 
-impl ModelTable {
+impl TableDeclaration {
     pub(super) fn find_column(&self, name: &str) -> Option<&ModelColumn> {
         self.columns.iter().find(|column| column.name == name)
     }

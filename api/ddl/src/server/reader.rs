@@ -9,7 +9,9 @@ use aerodb_sql::{SqlError, SqlResult, is_tuning_setting};
 use super::cursor::{StatementCursor, advise, exceed, refuse};
 use super::database_settings::{is_custom_setting, read_setting_name};
 use super::derivation::Derivation;
-use super::model::{DefinitionModel, ModelTable, ObjectKey, StatementOrigin, describe_key, is_key};
+use super::model::{
+    DefinitionModel, ModelTable, ObjectKey, Shared, StatementOrigin, describe_key, is_key,
+};
 use super::script::{
     START, advance_position, clears_search_path, find_definition_block, shift_error,
 };
@@ -63,7 +65,7 @@ const INERT_EXTENSIONS: &[&str] =
 pub(super) struct DefinitionReader {
     pub(super) model: DefinitionModel,
     /// The interpreter's catalog.
-    pub(super) compiled: Option<SqlSchema>,
+    pub(super) compiled: Option<Shared<SqlSchema>>,
     /// A derivation of similar definitions, whose unchanged tables `compiled` shares.
     pub(super) earlier: Option<Arc<Derivation>>,
     /// `compiled` has newer functions or triggers than `model`.

@@ -36,6 +36,7 @@ impl DefinitionReader {
     fn set_column_name(&mut self, key: &ObjectKey, from: String, to: String) -> SqlResult<()> {
         let table = self.edit_table(key, USE_COLLECTION_API)?;
         table.require_column(&from)?.name.clone_from(&to);
+        let table = &mut **table;
         for columns in [&mut table.inexact_columns, &mut table.rewritten_columns] {
             if columns.remove(&from) {
                 columns.insert(to.clone());

@@ -8,7 +8,7 @@ use aerodb_sql::{ErrorKind, SqlError, SqlFunction, SqlResult, SqlStatement, sqls
 
 use super::cursor::{StatementCursor, advise, refuse};
 use super::derivation::list_collections;
-use super::model::{DefinitionModel, ObjectKey, describe_key, name_collection};
+use super::model::{DefinitionModel, ObjectKey, Shared, describe_key, name_collection};
 use super::reader::{DefinitionReader, read_owner};
 use super::records::describe_definitions;
 use super::type_changes::read_new_key;
@@ -52,17 +52,19 @@ impl DefinitionReader {
             (definitions.functions, definitions.service_triggers);
         let names = model.tables.keys().map(name_collection);
         let names = names.chain(model.native_collections.keys().cloned());
-        model.triggers =
+        *model.triggers =
             names.map(|name| (name.clone(), compiled.trigger_sources(&name))).collect();
     }
 
     /// The interpreter's catalog for the current definitions.
-    pub(super) fn compile(&mut self) -> SqlResult<&mut SqlSchema> {
+    pub(super) fn compile(&mut self) -> SqlResult<&mut Shared<SqlSchema>> {
         self.compile_model().map(|(_, compiled)| compiled)
     }
 
     /// The current definitions, and their catalog.
-    pub(super) fn compile_model(&mut self) -> SqlResult<(&DefinitionModel, &mut SqlSchema)> {
+    pub(super) fn compile_model(
+        &mut self,
+    ) -> SqlResult<(&DefinitionModel, &mut Shared<SqlSchema>)> {
         if self.is_stale || self.compiled.is_none() {
             self.collect_routines();
             self.spend(self.measure_model())?;
@@ -74,8 +76,9 @@ impl DefinitionReader {
             previous => SqlSchema::compile(
                 list_collections(&self.model, earlier).iter().map(Arc::as_ref),
                 &describe_definitions(&self.model),
-                previous.as_ref().or(earlier.map(|earlier| &earlier.compiled)),
-            ),
+                previous.as_deref().or(earlier.map(|earlier| &*earlier.compiled)),
+            )
+            .into(),
         };
         Ok((&self.model, self.compiled.insert(compiled)))
     }

@@ -4,6 +4,8 @@
 //! serializable, so no conflict can escape it. The triggers and their functions exist only in the
 //! stored records, never in the model or in project files.
 
+use std::collections::BTreeSet;
+
 use aerodb_proto::SqlFunctionSource;
 use aerodb_sql::names::{apply_edits, list_row_references};
 use serde_json::{Value, json};
@@ -43,8 +45,12 @@ pub(super) fn lacks_native_form(
 }
 
 /// Replaces the notes about constraints without a native form, and completes `NULLS NOT DISTINCT`.
-pub(super) fn adapt_constraints(model: &DefinitionModel, plan: &mut ProjectPlan) {
-    for (key, table) in &model.tables {
+pub(super) fn adapt_constraints(
+    model: &DefinitionModel,
+    tables: &BTreeSet<&ObjectKey>,
+    plan: &mut ProjectPlan,
+) {
+    for (key, table) in tables.iter().filter_map(|key| model.tables.get_key_value(*key)) {
         let name = name_collection(key);
         let Some(collection) = plan.collections.iter_mut().find(|it| it.name == name) else {
             continue;

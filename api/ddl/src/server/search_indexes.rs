@@ -1,10 +1,13 @@
 //! Translates `hnsw`, `ivfflat` and `gin` indexes into vector and text indexes.
 
+use std::collections::BTreeSet;
+
 use aerodb_engine::search::text::{TextAnalysis, TextLanguage};
 use serde_json::{Value, json};
 
 use super::model::{
-    DefinitionModel, ElementType, ModelColumn, ModelIndex, ModelTable, ValueSource, name_collection,
+    DefinitionModel, ElementType, ModelColumn, ModelIndex, ModelTable, ObjectKey, ValueSource,
+    name_collection,
 };
 use crate::NoteSubject;
 use crate::ProjectPlan;
@@ -17,8 +20,12 @@ const DIMENSIONS_MAX: u32 = 4_096;
 const DEFAULT_LANGUAGE: &str = "english";
 
 /// Adds the search indexes to `plan`, in place of the notes that they have no equivalent.
-pub(super) fn add_search_indexes(model: &DefinitionModel, plan: &mut ProjectPlan) {
-    for (key, table) in &model.tables {
+pub(super) fn add_search_indexes(
+    model: &DefinitionModel,
+    tables: &BTreeSet<&ObjectKey>,
+    plan: &mut ProjectPlan,
+) {
+    for (key, table) in tables.iter().filter_map(|key| model.tables.get_key_value(*key)) {
         let name = name_collection(key);
         let Some(collection) = plan.collections.iter_mut().find(|it| it.name == name) else {
             continue;

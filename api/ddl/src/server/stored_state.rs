@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use aerodb_proto::SqlTableSchema;
 
 use super::derivation::Derivation;
-use super::load::load_stored;
+use super::load::{LoadedCatalog, load_similar};
 use super::reader::DefinitionReader;
 use super::{DefinitionError, StoredCatalog};
 
@@ -50,12 +50,14 @@ pub(super) struct StoredState<'s> {
 impl<'s> StoredState<'s> {
     pub(super) fn load(stored: &'s StoredCatalog) -> Result<Self, DefinitionError> {
         let CachedDerivations { loaded, latest } = stored.cache.lock().clone();
-        if let Some((known, derivation)) = loaded
-            && is_same_catalog(&known, stored)
+        if let Some((known, derivation)) = &loaded
+            && is_same_catalog(known, stored)
         {
-            return Ok(Self { stored, derivation });
+            return Ok(Self { stored, derivation: derivation.clone() });
         }
-        let mut reader = DefinitionReader::new(load_stored(stored)?);
+        let earlier =
+            loaded.as_ref().map(|(stored, it)| LoadedCatalog { stored, model: &it.model });
+        let mut reader = DefinitionReader::new(load_similar(stored, earlier)?);
         reader.earlier = latest;
         let derivation = Arc::new(reader.into_derivation()?);
         let known = Arc::new(StoredCatalog { cache: PlannerCache::default(), ..stored.clone() });
@@ -89,7 +91,7 @@ impl Deref for StoredState<'_> {
 
 impl DefinitionReader {
     fn into_derivation(mut self) -> Result<Derivation, DefinitionError> {
-        let compiled = std::mem::take(self.compile()?);
+        let compiled = self.compile()?.clone();
         Ok(Derivation::new(self.model, compiled, self.earlier.as_deref()))
     }
 }

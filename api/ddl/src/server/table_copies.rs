@@ -54,7 +54,7 @@ impl DefinitionReader {
         let source = self.model.tables.get(&from).filter(|_| from != *key);
         let source = source.ok_or_else(|| report_missing_relation(&from))?.clone();
         self.spend(source.columns.len() + source.indexes.len())?;
-        for mut column in source.columns {
+        for mut column in source.columns.clone() {
             self.require_new_column(key, &column.name)?;
             column.stored_form = None;
             column.source = match column.source {
@@ -73,15 +73,15 @@ impl DefinitionReader {
             self.edit_table(key, USE_COLLECTION_API)?.columns.push(column);
         }
         if included.contains("constraints") {
-            let checks = source.checks.into_iter().filter(|check| check.name != BOUNDS_CHECK);
+            let checks = source.checks.iter().filter(|check| check.name != BOUNDS_CHECK).cloned();
             self.edit_table(key, USE_COLLECTION_API)?.checks.extend(checks);
         }
         if included.contains("indexes") && !source.primary_key.is_empty() {
             let name = self.choose_relation_name(key, "", "pkey");
             let table = self.edit_table(key, USE_COLLECTION_API)?;
-            (table.primary_key, table.primary_key_name) = (source.primary_key, name);
+            (table.primary_key, table.primary_key_name) = (source.primary_key.clone(), name);
         }
-        for mut index in source.indexes.into_iter().filter(|_| included.contains("indexes")) {
+        for mut index in source.indexes.iter().filter(|_| included.contains("indexes")).cloned() {
             (index.name, index.origin) = (self.name_index(key, &index), self.origin);
             self.edit_table(key, USE_COLLECTION_API)?.indexes.push(index);
         }

@@ -7,7 +7,9 @@ use aerodb_sql::names::{CatalogObject, ObjectRename};
 use aerodb_sql::{SqlError, SqlResult};
 
 use super::cursor::{StatementCursor, refuse};
-use super::model::{ModelColumn, ModelTable, ObjectKey, ObjectName, ValueSource, name_collection};
+use super::model::{
+    ModelColumn, ModelTable, ObjectKey, ObjectName, TableDeclaration, ValueSource, name_collection,
+};
 use super::reader::{
     DefinitionReader, read_owner, report_duplicate_relation, report_missing_relation,
 };
@@ -29,7 +31,7 @@ impl DefinitionReader {
         self.check_table_name(&former)?;
         let table = self.edit_table(key, USE_COLLECTION_API)?;
         let to_plain = |it: &ModelColumn| ModelColumn { source: ValueSource::Plain, ..it.clone() };
-        let rows = ModelTable {
+        let rows = ModelTable::from(TableDeclaration {
             columns: table.columns.iter().map(to_plain).collect(),
             primary_key: table.primary_key.clone(),
             primary_key_name: format!("{FORMER_TABLE}_pkey"),
@@ -40,8 +42,8 @@ impl DefinitionReader {
             origin: table.origin,
             is_new: true,
             stored_key: (!table.is_new).then(|| key.clone()),
-            ..ModelTable::default()
-        };
+            ..TableDeclaration::default()
+        });
         table.is_new = true;
         self.model.tables.insert(former, rows);
         self.renamed_collections.push(name_collection(key));
@@ -156,6 +158,7 @@ impl DefinitionReader {
         else {
             return Err(SqlError::new("42809", format!("\"{}\" is not an index", key.1)));
         };
+        let table = &mut **table;
         let names = table.indexes.iter_mut().map(|index| &mut index.name);
         let names = names.chain([&mut table.primary_key_name]);
         names.filter(|name| **name == key.1).for_each(|name| name.clone_from(&to.1));
@@ -183,6 +186,7 @@ impl DefinitionReader {
         if table.has_constraint(&to) || (is_taken && table.has_index(&from)) {
             return Err(SqlError::new("42710", format!("the name \"{to}\" is already in use")));
         }
+        let table = &mut **table;
         let indexes = table.indexes.iter_mut().filter(|index| index.is_constraint);
         let names = indexes
             .map(|index| &mut index.name)

@@ -7,8 +7,8 @@ use super::column_edits::ColumnEdit;
 use super::cursor::{StatementCursor, advise, exceed, refuse};
 use super::dependencies::DefinitionKind;
 use super::model::{
-    ColumnType, ElementType, ModelColumn, ModelTable, ObjectKey, ValueSource, describe_key,
-    name_collection,
+    ColumnType, ElementType, ModelColumn, ModelTable, ObjectKey, TableDeclaration, ValueSource,
+    describe_key, name_collection,
 };
 use super::postgres_rules::read_storage_parameters;
 use super::reader::{
@@ -57,13 +57,13 @@ impl DefinitionReader {
         let defaults = self.model.list_defaults(&key.0).into_iter();
         let defaults = defaults.filter(|(role, _)| key.0 != "public" || role != "service_role");
         let grants = defaults.filter(|(_, privilege)| *privilege != "execute").collect();
-        let table = ModelTable {
+        let table = ModelTable::from(TableDeclaration {
             grants,
             has_row_security: self.model.api_settings.secures_new_tables,
             origin: self.origin,
             is_new: true,
             ..Default::default()
-        };
+        });
         self.model.tables.insert(key.clone(), table);
         self.is_stale = true;
         if let Some(columns) = copied {
@@ -100,8 +100,8 @@ impl DefinitionReader {
         }
         if !self.is_loading() && !self.is_reading_files {
             // As in PostgreSQL, a unique constraint that repeats the primary key has no effect.
-            let ModelTable { indexes, primary_key, .. } =
-                self.edit_table(&key, USE_COLLECTION_API)?;
+            let TableDeclaration { indexes, primary_key, .. } =
+                &mut **self.edit_table(&key, USE_COLLECTION_API)?;
             indexes.retain(|it| {
                 !(it.is_unique && it.is_constraint && it.list_columns().eq(primary_key.iter()))
             });

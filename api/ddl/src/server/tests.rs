@@ -67,11 +67,17 @@ fn apply(stored: &mut StoredCatalog, script: &str) -> DefinitionPlan {
         let is_native = change.before.is_none() && change.after.is_none();
         stored.collections.retain(|collection| collection.name != change.name);
         if is_native || change.after.is_some() {
-            stored.collections.push(StoredCollection {
-                name: change.name.clone(),
-                table: change.table.clone(),
-                has_integer_ids: change.after.iter().any(|it| it.definition.contains_key("ids")),
-            });
+            stored.collections.push(
+                StoredCollection {
+                    name: change.name.clone(),
+                    table: change.table.clone(),
+                    has_integer_ids: change
+                        .after
+                        .iter()
+                        .any(|it| it.definition.contains_key("ids")),
+                }
+                .into(),
+            );
         }
     }
     if let Some(definitions) = &plan.definitions {
@@ -83,7 +89,7 @@ fn apply(stored: &mut StoredCatalog, script: &str) -> DefinitionPlan {
 
 /// The tables of [`NOTES`], and the native collection `events`.
 fn create_catalog() -> (StoredCatalog, DefinitionPlan) {
-    let events = StoredCollection { name: "events".to_owned(), ..Default::default() };
+    let events = StoredCollection { name: "events".to_owned(), ..Default::default() }.into();
     let mut stored = StoredCatalog { collections: vec![events], ..Default::default() };
     let plan = apply(&mut stored, NOTES);
     (stored, plan)

@@ -45,9 +45,9 @@ pub(super) fn translate_tables(
     if model.postgres_rules {
         super::role_access::exclude_custom_roles(&mut plan);
     }
-    super::search_indexes::add_search_indexes(model, &mut plan);
-    adapt_constraints(model, &mut plan);
-    note_unused(model, compiled.catalog(), &mut plan);
+    super::search_indexes::add_search_indexes(model, &scope.translated, &mut plan);
+    adapt_constraints(model, &scope.translated, &mut plan);
+    note_unused(model, compiled.catalog(), &scope.translated, &mut plan);
     for collection in &mut plan.collections {
         // The interpreter checks `NOT NULL`, after BEFORE triggers and with its SQLSTATE.
         if let Some(Value::Object(schema)) = collection.definition.get_mut("schema") {

@@ -177,10 +177,9 @@ impl AdoptionPlanner<'_> {
         self.close_guarded_writes()?;
         self.close_view_writes(is_below_level_9)?;
         let native = self.list_native();
-        catalog.collections.extend(native.iter().map(|(name, has_integer_ids)| StoredCollection {
-            name: name.clone(),
-            table: None,
-            has_integer_ids: *has_integer_ids,
+        catalog.collections.extend(native.iter().map(|(name, has_integer_ids)| {
+            StoredCollection { name: name.clone(), table: None, has_integer_ids: *has_integer_ids }
+                .into()
         }));
         let script = self.render_script(&catalog)?;
         let defined = plan_statements(&catalog, &classify_script(&script)?)?;

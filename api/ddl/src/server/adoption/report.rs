@@ -122,11 +122,16 @@ impl AdoptionPlanner<'_> {
         mut catalog: StoredCatalog,
     ) -> SqlResult<ProjectPlan> {
         catalog.definitions = defined.definitions.clone().unwrap_or_default();
-        catalog.collections.extend(defined.collections.iter().map(|change| StoredCollection {
-            name: change.name.clone(),
-            table: change.table.clone(),
-            has_integer_ids:
-                change.after.as_ref().is_some_and(|it| it.definition.contains_key("ids")),
+        catalog.collections.extend(defined.collections.iter().map(|change| {
+            StoredCollection {
+                name: change.name.clone(),
+                table: change.table.clone(),
+                has_integer_ids: change
+                    .after
+                    .as_ref()
+                    .is_some_and(|it| it.definition.contains_key("ids")),
+            }
+            .into()
         }));
         let installed =
             run_guarded(|| StoredState::load(&catalog)).map_err(|failure| failure.error)?;

@@ -34,10 +34,13 @@ impl TestCluster {
             let mut after = before.clone();
             for change in &plan.collections {
                 after.collections.retain(|it| it.name != change.name);
-                after.collections.extend(change.after.as_ref().map(|it| StoredCollection {
-                    name: change.name.clone(),
-                    table: change.table.clone(),
-                    has_integer_ids: it.definition.contains_key("ids"),
+                after.collections.extend(change.after.as_ref().map(|it| {
+                    StoredCollection {
+                        name: change.name.clone(),
+                        table: change.table.clone(),
+                        has_integer_ids: it.definition.contains_key("ids"),
+                    }
+                    .into()
                 }));
             }
             after.definitions = plan.definitions.clone().unwrap_or(after.definitions);

@@ -46,10 +46,13 @@ impl SystemLibrary for DefinitionProvider {
 
 impl CatalogProvider for DefinitionProvider {
     fn describe(&self, sources: &CatalogSources<'_>) -> SqlResult<Arc<dyn SystemCatalog>> {
-        let collections = sources.collections.iter().map(|collection| StoredCollection {
-            name: collection.name.clone(),
-            table: collection.sql_table.as_deref().cloned(),
-            has_integer_ids: collection.integer_ids,
+        let collections = sources.collections.iter().map(|collection| {
+            StoredCollection {
+                name: collection.name.clone(),
+                table: collection.sql_table.as_deref().cloned(),
+                has_integer_ids: collection.integer_ids,
+            }
+            .into()
         });
         let stored = StoredCatalog {
             definitions: sources.definitions.clone(),

@@ -55,6 +55,7 @@ pub(in crate::server) fn encode_identity(
 pub(in crate::server) fn decode_identities(
     identities: &mut CatalogIdentities,
     records: &[SqlObjectIdentity],
+    already_decoded: Option<&CatalogIdentities>,
 ) -> SqlResult<()> {
     for SqlObjectIdentity { kind, name, inputs, parts, last_column_number } in records {
         let key = decode_name(name.as_ref())?;
@@ -67,6 +68,10 @@ pub(in crate::server) fn decode_identities(
                 ObjectName::Function { key, inputs: inputs.iter().map(decode_input).collect() }
             }
         };
+        if let Some(identity) = already_decoded.and_then(|known| known.objects.get(&object)) {
+            identities.objects.insert(object, identity.clone());
+            continue;
+        }
         let mut decoded = BTreeMap::new();
         for SqlPartIdentity { kind, name, id, comment, comment_target: _ } in parts {
             let kind = PartKind::try_from(*kind).map_err(|_| report_invalid("kind"))?;

@@ -148,8 +148,8 @@ pub(in crate::server) fn decode_shared(
         event_triggers: Vec::new(),
         tables: BTreeMap::new(),
         native_collections: BTreeMap::new(),
-        triggers: BTreeMap::new(),
-        identities: CatalogIdentities::default(),
+        triggers: BTreeMap::new().into(),
+        identities: CatalogIdentities::default().into(),
     })
 }
 

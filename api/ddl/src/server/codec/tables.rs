@@ -17,7 +17,8 @@ use super::elements::{
 };
 use crate::server::column_grants::ColumnGrants;
 use crate::server::model::{
-    DefinitionModel, IndexKey, ModelColumn, ModelIndex, ModelTable, ObjectKey, ValueSource,
+    DefinitionModel, IndexKey, ModelColumn, ModelIndex, ModelTable, ObjectKey, TableDeclaration,
+    ValueSource,
 };
 use crate::server::partition_bounds::PartitionBound;
 use crate::server::partitions::TablePartitioning;
@@ -30,7 +31,7 @@ pub(in crate::server) fn encode_table(
     key: &ObjectKey,
     table: &ModelTable,
 ) -> SqlTableDeclaration {
-    let ModelTable {
+    let TableDeclaration {
         columns,
         primary_key,
         primary_key_name,
@@ -53,7 +54,7 @@ pub(in crate::server) fn encode_table(
         stored_key: _,
         column_edits: _,
         rewritten_columns: _,
-    } = table;
+    } = &**table;
     let column_grants = column_grants.iter().map(|((role, privilege), columns)| SqlColumnGrant {
         role: role.clone(),
         privilege: (*privilege).to_owned(),
@@ -83,6 +84,7 @@ pub(in crate::server) fn decode_table(
     model: &mut DefinitionModel,
     key: ObjectKey,
     record: &SqlTableDeclaration,
+    already_decoded: Option<&DefinitionModel>,
 ) -> SqlResult<()> {
     let SqlTableDeclaration {
         columns,
@@ -101,13 +103,18 @@ pub(in crate::server) fn decode_table(
         column_grants,
         sequences,
     } = record;
+    model.sequences.extend(decode_sequences(sequences, Some(&key))?);
+    if let Some(table) = already_decoded.and_then(|known| known.tables.get(&key)) {
+        model.tables.insert(key, table.clone());
+        return Ok(());
+    }
     let mut granted_columns = BTreeMap::new();
     for SqlColumnGrant { role, privilege, columns } in column_grants {
         let holder = (role.clone(), decode_privilege(privilege)?);
         granted_columns.insert(holder, columns.iter().cloned().collect());
     }
     let inexact = columns.iter().filter(|column| column.is_inexact);
-    let table = ModelTable {
+    let table = ModelTable::from(TableDeclaration {
         columns: columns.iter().map(decode_column).collect::<SqlResult<_>>()?,
         primary_key: primary_key.clone(),
         primary_key_name: primary_key_name.clone(),
@@ -128,8 +135,7 @@ pub(in crate::server) fn decode_table(
         stored_key: None,
         column_edits: Vec::new(),
         rewritten_columns: BTreeSet::new(),
-    };
-    model.sequences.extend(decode_sequences(sequences, Some(&key))?);
+    });
     model.tables.insert(key, table);
     Ok(())
 }

@@ -133,10 +133,20 @@ fn list_different_keys<'m, K: Ord, V: PartialEq>(
     let mut different = BTreeSet::new();
     let mut others = after.iter().peekable();
     for (key, value) in before {
-        while let Some((added, _)) = others.next_if(|(other, _)| *other < key) {
-            different.insert(added);
+        let mut is_same = false;
+        while let Some(&(other, other_value)) = others.peek() {
+            let order = other.cmp(key);
+            if order.is_gt() {
+                break;
+            }
+            others.next();
+            if order.is_eq() {
+                is_same = other_value == value;
+                break;
+            }
+            different.insert(other);
         }
-        if others.next_if(|(other, _)| *other == key).is_none_or(|(_, other)| other != value) {
+        if !is_same {
             different.insert(key);
         }
     }

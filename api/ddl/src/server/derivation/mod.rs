@@ -16,7 +16,7 @@ use serde_json::Value;
 
 pub(super) use collections::list_collections;
 
-use super::model::{DefinitionModel, ObjectKey, name_collection};
+use super::model::{DefinitionModel, ObjectKey, Shared, name_collection};
 use super::translate::{TranslationScope, translate_tables};
 use crate::definitions::{COLLECTIONS_MAX, REFERRERS_MAX, order_collections};
 use crate::{CollectionPlan, PlanNote};
@@ -28,7 +28,7 @@ const FILES_COLLECTION: &str = "_objects";
 /// A model with everything that is derived from it.
 pub(super) struct Derivation {
     pub(super) model: DefinitionModel,
-    pub(super) compiled: SqlSchema,
+    pub(super) compiled: Shared<SqlSchema>,
     pub(super) plan: NativePlan,
     pub(super) tables: BTreeMap<ObjectKey, Arc<DerivedTable>>,
     /// The names on which the policies of files can depend.
@@ -60,7 +60,11 @@ pub(super) struct DerivedTable {
 
 impl Derivation {
     /// `compiled` is the compiled form of `model`.
-    pub(super) fn new(model: DefinitionModel, compiled: SqlSchema, earlier: Option<&Self>) -> Self {
+    pub(super) fn new(
+        model: DefinitionModel,
+        compiled: Shared<SqlSchema>,
+        earlier: Option<&Self>,
+    ) -> Self {
         let mut derivation = Self {
             model,
             compiled,

@@ -34,6 +34,7 @@ pub use platform::render_attempt;
 pub use relationships::{TableRelationship, list_relationships};
 pub use remainder::describe_remainder;
 
+use super::model::Shared;
 use super::model::{DefinitionModel, name_collection};
 use super::reader::DefinitionReader;
 use super::{StoredCatalog, load, run_guarded};
@@ -45,7 +46,7 @@ fn load_model(stored: &StoredCatalog) -> SqlResult<DefinitionModel> {
 }
 
 /// The schema in which the names of the stored definitions are bound.
-fn compile_schema(stored: &StoredCatalog) -> SqlResult<SqlSchema> {
+fn compile_schema(stored: &StoredCatalog) -> SqlResult<Shared<SqlSchema>> {
     run_guarded(|| {
         let mut reader = DefinitionReader::new(load::load_stored(stored)?);
         Ok(reader.compile()?.clone())

@@ -11,7 +11,9 @@ use crate::server::changes::{list_refusals, plan_changes};
 use crate::server::derivation::Derivation;
 use crate::server::foreign_keys::check_key_targets;
 use crate::server::index_forms::choose_forms;
-use crate::server::model::{DefinitionModel, ModelTable, ObjectKey, ValueSource, name_collection};
+use crate::server::model::{
+    DefinitionModel, ModelTable, ObjectKey, Shared, ValueSource, name_collection,
+};
 use crate::server::reader::DefinitionReader;
 use crate::server::records::describe_table;
 use crate::server::render::quote_key;
@@ -209,7 +211,7 @@ impl LenientReader {
     }
 
     /// Removes the policies, unique indexes and foreign keys that have no native form.
-    fn remove_untranslated(&mut self, old: &StoredState<'_>, compiled: &SqlSchema) {
+    fn remove_untranslated(&mut self, old: &StoredState<'_>, compiled: &Shared<SqlSchema>) {
         let mut model = self.copy_settled().model;
         choose_forms(old, &mut model, true);
         let plan = Derivation::new(model, compiled.clone(), Some(&old.derivation)).plan;

@@ -34,7 +34,7 @@ impl DefinitionModel {
             let parts = self.list_parts(&object, Some(catalog));
             wanted.push((object, parts));
         }
-        let mut identities = self.identities.clone();
+        let mut identities = CatalogIdentities::clone(&self.identities);
         identities.assign_ids(&wanted);
         identities
     }

@@ -145,7 +145,9 @@ impl SqlPlanner<'_> {
                 && content[MARKER] != true
             {
                 let (name, has_integer_ids) = (name.to_owned(), content["ids"] == "integer");
-                catalog.collections.push(StoredCollection { name, table: None, has_integer_ids });
+                catalog
+                    .collections
+                    .push(StoredCollection { name, table: None, has_integer_ids }.into());
             }
         }
         catalog

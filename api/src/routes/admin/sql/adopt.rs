@@ -60,7 +60,9 @@ impl SqlAdoption {
         for (name, has_integer_ids) in self.native_collections.iter().filter(|_| self.dry_run) {
             if catalog.collections.iter().all(|found| found.name != *name) {
                 let (name, has_integer_ids) = (name.clone(), *has_integer_ids);
-                catalog.collections.push(StoredCollection { name, table: None, has_integer_ids });
+                catalog
+                    .collections
+                    .push(StoredCollection { name, table: None, has_integer_ids }.into());
             }
         }
         let statements = classify_script(&self.sql).map_err(|error| convert_error(&error))?;

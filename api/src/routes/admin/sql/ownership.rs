@@ -55,7 +55,7 @@ pub(super) fn infer_unrecorded(
     });
     let catalog = StoredCatalog {
         definitions: view.sql_definitions(),
-        collections: table.into_iter().collect(),
+        collections: table.into_iter().map(Into::into).collect(),
         ..StoredCatalog::default()
     };
     infer_policy_owners(&catalog, collection, derived, &live.policies)

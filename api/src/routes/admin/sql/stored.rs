@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 
 pub(in crate::routes::admin) use aerodb_ddl::apply_plan;
 use aerodb_ddl::{
-    CollectionChange, CollectionPlan, DefinitionPlan, PlannerCache, StoredCatalog,
+    CollectionChange, CollectionPlan, DefinitionPlan, PlannerCache, Shared, StoredCatalog,
     StoredCollection, render_definitions_file, render_table_file,
 };
 use aerodb_engine::sql::SqlSchema;
@@ -41,10 +41,13 @@ pub(in crate::routes::admin) fn check_plan_level(
 
 /// The definitions and user collections in `view`.
 pub(in crate::routes) fn read_catalog(view: &StateView) -> StoredCatalog {
-    let collections = view.collections().into_iter().map(|collection| StoredCollection {
-        name: collection.name.clone(),
-        table: collection.sql_table.as_deref().cloned(),
-        has_integer_ids: collection.integer_ids,
+    let collections = view.collections().into_iter().map(|collection| {
+        StoredCollection {
+            name: collection.name.clone(),
+            table: collection.sql_table.as_deref().cloned(),
+            has_integer_ids: collection.integer_ids,
+        }
+        .into()
     });
     StoredCatalog {
         definitions: view.sql_definitions(),
@@ -71,7 +74,7 @@ pub(in crate::routes::admin) fn compile_catalog(
     stored: &StoredCatalog,
     view: &StateView,
 ) -> SqlSchema {
-    let describe = |(found, id): (&StoredCollection, u32)| proto::Collection {
+    let describe = |(found, id): (&Shared<StoredCollection>, u32)| proto::Collection {
         id,
         name: found.name.clone(),
         sql_table: found.table.clone().map(Box::new),

@@ -8,8 +8,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use aerodb_ddl::{
-    CollectionChange, DefinitionPlan, SqlFile, StoredCatalog, StoredCollection, TemporaryColumn,
-    classify_script, plan_earlier_files, plan_statements,
+    CollectionChange, DefinitionPlan, SqlFile, StoredCatalog, TemporaryColumn, classify_script,
+    plan_earlier_files, plan_statements,
 };
 use aerodb_engine::StateView;
 use aerodb_engine::prepare::SystemCollection;
@@ -88,7 +88,8 @@ fn add_unchanged_tables(
     plan: &mut DefinitionPlan,
     is_needed: impl Fn(&str) -> bool,
 ) -> Result<(), Problem> {
-    let missing = catalog.collections.iter().filter(|StoredCollection { name, .. }| {
+    let missing = catalog.collections.iter().filter(|collection| {
+        let name = &collection.name;
         is_needed(name)
             && plan.collections.iter().all(|change| change.name != *name)
             && !stored::is_renamed(plan, name)

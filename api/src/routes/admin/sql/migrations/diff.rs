@@ -66,7 +66,7 @@ impl ReplayedFiles {
         let mut catalog =
             StoredCatalog { definitions: SqlDefinitions::default(), ..current.clone() };
         // Files can refer to schemaless collections, but do not create them.
-        catalog.collections.retain(is_schemaless);
+        catalog.collections.retain(|collection| is_schemaless(collection));
         catalog.collections.iter_mut().for_each(|collection| collection.table = None);
         let mut replayed = Self { catalog, inputs: MigrationInputs::default() };
         replayed.inputs.blocks.now_micros = current.now_micros;

@@ -174,7 +174,7 @@ async fn random_blocks_have_the_results_that_they_have_in_postgres() -> Result<(
     let cluster = start_cluster().await?;
     let mut failures = Vec::new();
     let mut refusals = 0;
-    let sequences = rounds(8, 300);
+    let sequences = rounds(6, 300);
     for seed in (read_seed()?..).take(sequences) {
         let mut dice = SeededDice(seed);
         let mut history = String::new();

@@ -1,6 +1,6 @@
 //! `TRUNCATE`, as deletions in batches that fire no triggers.
 
-use aerodb_sql::{SourcePosition, SqlResult};
+use aerodb_sql::{SourcePosition, SqlError, SqlResult, sqlstate};
 
 use super::super::ScriptStatement;
 use super::super::cursor::{StatementCursor, refuse};
@@ -73,6 +73,12 @@ impl MigrationPlanner<'_, '_> {
                 }
             }
             let Some(table) = model.tables.get(&key) else {
+                let exists = model.views.contains_key(&key)
+                    || self.catalog.collections.iter().any(|found| found.name == collection);
+                if key.0 == "public" && !exists {
+                    let message = format!("relation \"{}\" does not exist", key.1);
+                    return Err(SqlError::new(sqlstate::UNDEFINED_TABLE, message));
+                }
                 return Err(refuse(&format!("TRUNCATE of {}", describe_key(&key)), ALTERNATIVE));
             };
             if self.inputs.populated.contains(&collection) {

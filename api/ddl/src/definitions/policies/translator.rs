@@ -133,7 +133,7 @@ impl<'s> FilterTranslator<'s> {
         let body = body.ok_or(Obstacle::NOT_INLINED)?;
         let role = self.caller.role();
         if !self.is_definer && !self.facts.may_call(function, role) {
-            return Err(Obstacle::new("these callers may not execute this function"));
+            return Err(Obstacle::new("these callers may not execute a function that it calls"));
         }
         let arguments = self.read_values(arguments)?;
         if self.is_exact() && function.is_strict() && arguments.iter().any(FilterValue::may_be_null)

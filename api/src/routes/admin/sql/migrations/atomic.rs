@@ -125,7 +125,10 @@ impl MigrationRunner<'_> {
             }
             // An attempt that timed out cannot commit once the steps have started, because that
             // changes the ledger.
-            Err(problem) if exceeds_limit(&problem) || is_too_slow(&problem) => {
+            Err(problem) if is_too_slow(&problem) => {
+                Ok(AtomicOutcome::Prevented("one transaction did not finish in time".to_owned()))
+            }
+            Err(problem) if exceeds_limit(&problem) => {
                 let reason = format!("it does not fit into one transaction ({})", problem.detail());
                 Ok(AtomicOutcome::Prevented(reason))
             }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use aerodb_engine::field_access::HIDDEN_KEY_POLICY;
 use aerodb_proto::{SqlDefinitions, SqlTableSchema};
 use aerodb_sql::SqlError;
 
@@ -102,6 +103,9 @@ pub(super) fn plan_changes(
     }
     let (mut collections, mut notices) = (Vec::new(), Vec::new());
     for (WantedTable { key, table, .. }, change) in changes {
+        if old.stored.is_below_level_10 {
+            refuse_hidden_key(&change).map_err(attribute(table.origin))?;
+        }
         let known = comparison.find_stored(change.stored_name());
         let known = known.filter(|_| change.before.is_some() && !change.is_recreated);
         let known = known.map(|(key, it)| (it, old.model.is_exposed(&key.0)));
@@ -146,6 +150,20 @@ pub(super) fn plan_changes(
         file_policies_after: owned.file_policies_after,
         notices: reader.notices,
     })
+}
+
+/// Older nodes derive no `SELECT` policy for a role that cannot read the primary key, so their
+/// `DROP POLICY` would leave one in force that this node has written.
+fn refuse_hidden_key(change: &CollectionChange) -> Result<(), SqlError> {
+    let mut policies = change.after.iter().flat_map(|after| &after.policies);
+    if policies.all(|policy| policy["name"] != HIDDEN_KEY_POLICY) {
+        return Ok(());
+    }
+    let what = format!(
+        "changing table {}, whose column grants omit its primary key, below feature level 10",
+        change.name
+    );
+    Err(refuse(&what, "Finish the upgrade of all nodes."))
 }
 
 /// Adds the triggers that enforce constraints to the records. Returns, for each table with a new

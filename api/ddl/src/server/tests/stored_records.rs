@@ -160,3 +160,15 @@ fn dumps_and_diffs_have_comments() {
     apply(&mut plain, &removal);
     assert!(!render_files(&plain).contains("comment on "), "{removal}");
 }
+
+#[test]
+fn a_hidden_primary_key_needs_feature_level_10() {
+    let mut stored = StoredCatalog { is_below_level_10: true, ..StoredCatalog::default() };
+    apply(&mut stored, "create table people (id int primary key, handle text)");
+    let script = "revoke all on people from anon; grant select (handle) on people to anon";
+    let error = try_plan(&stored, script).unwrap_err().error;
+    assert!(error.message.contains("below feature level 10"), "{error}");
+
+    stored.is_below_level_10 = false;
+    apply(&mut stored, script);
+}

@@ -18,7 +18,11 @@ pub(super) fn describe_auth_grants(model: &DefinitionModel) -> Vec<SqlAuthGrant>
     let usage = model.schema_usage.iter().filter(|(_, role)| grantees.contains(role.as_str()));
     let schemas: BTreeSet<_> = usage.map(|(schema, _)| schema).collect();
     for (key, table) in &model.tables {
-        if !model.postgres_rules || !schemas.contains(&key.0) {
+        let mut holders = table.grants.iter().chain(table.column_grants.list_holders());
+        if !model.postgres_rules
+            || !holders.any(|(role, _)| GRANTEES.contains(&role.as_str()))
+            || !schemas.contains(&key.0)
+        {
             continue;
         }
         for operation in ROW_OPERATIONS {

@@ -145,6 +145,8 @@ impl DefinitionModel {
         &mut self,
         mut is_wanted: impl FnMut(DefinitionKind, &str) -> bool,
     ) -> Vec<Definition> {
+        // A visit copies every table. The originals stay shared, and so are cheap to compare.
+        let tables = self.tables.clone();
         let mut found = Vec::new();
         self.visit_definitions(&mut |kind, parent, name, source| {
             if is_wanted(kind, source) {
@@ -156,6 +158,7 @@ impl DefinitionModel {
                 });
             }
         });
+        self.tables = tables;
         found
     }
 

@@ -111,7 +111,8 @@ impl Obstacle {
     /// A limit of lookups.
     pub(super) const fn in_lookup(reason: &'static str) -> Self {
         Self::new(reason).advise(
-            "store the data that the policy needs in that collection, or check access in a function",
+            "store the data that the policy needs in that collection, or check access in a \
+             function",
         )
     }
 

@@ -1,5 +1,5 @@
-//! Reads unbound syntax trees: to cut a condition into the sources of predicates, and for the checks
-//! and stored queries that `aerodb move` creates where SQL is not installed.
+//! Reads unbound syntax trees: to cut a condition into the sources of predicates, and for the
+//! checks and stored queries that `aerodb move` creates where SQL is not installed.
 
 use aerodb_sql::MeteredDialect;
 use sqlparser::ast::{

@@ -375,9 +375,9 @@ fn adopt_cards(condition: &str) -> AdoptionPlan {
 }
 
 #[test]
-fn a_policy_keeps_its_filter_and_calls_an_overloaded_helper() {
+fn a_policy_keeps_its_filter_and_inlines_an_overloaded_helper() {
     let adoption = adopt_cards("holder = auth.uid() and is_lead('lead'::grade)");
-    let using = json!({ "holder": "$auth.uid", "$sql": "is_lead('lead'::grade)" });
+    let using = json!({ "holder": "$auth.uid" });
     assert_eq!(list_policies(&adoption, "cards")[0]["using"], using);
     let notes = &adoption.plan.collections[0].notes;
     assert!(notes.iter().all(|note| !note.subject.to_string().starts_with("polic")), "{notes:?}");

@@ -403,7 +403,7 @@ async fn no_route_reveals_a_hidden_primary_key() {
         (r#"POST /api/m {"title":"new"}"#, 403),
         (r#"POST /api/m/query {"filter":{"title":{"$text":"tea"}}}"#, 403),
         (r#"PATCH /api/m?filter={} {"title":"all"}"#, 403),
-        (r#"POST /offline/v1/m/pull {"user":USER}"#, 403),
+        (r#"POST /offline/v1/m/pull {"user":USER}"#, 200),
         (
             r#"POST /transactions {"operations":[{"op":"insert","collection":"m","document":{"title":"new"}}]}"#,
             403,

@@ -124,8 +124,8 @@ impl ViewWrite {
         }
     }
 
-    /// The list of `RETURNING` for a table, whose other columns can be hidden. `None` if the response
-    /// needs whole rows. `prefix` qualifies a column.
+    /// The list of `RETURNING` for a table, whose other columns can be hidden. `None` if the
+    /// response needs whole rows. `prefix` qualifies a column.
     fn list_returned_columns(&self, source: &RowSource, prefix: &str) -> Option<String> {
         let order = split_order(self.asked.rows.order.as_deref().unwrap_or_default()).ok()?;
         let mut paths: Vec<&str> = order.iter().map(|key| key.path.as_str()).collect();

@@ -44,8 +44,8 @@ pub(super) fn apply_settings(
     reader.apply(&render_exposure(schema))
 }
 
-/// Turns `aerodb.auto_enable_rls` on if an event trigger function enables row-level security, or has
-/// definitions but cannot run here.
+/// Turns `aerodb.auto_enable_rls` on if an event trigger function enables row-level security, or
+/// has definitions but cannot run here.
 pub(super) fn secure_new_tables(reader: &mut DefinitionReader) {
     let Ok(compiled) = reader.compile() else { return };
     let functions = compiled.catalog().functions().filter(|it| it.event_trigger_body().is_some());

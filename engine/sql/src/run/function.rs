@@ -114,7 +114,9 @@ impl SqlSession<'_> {
         let is_system_schema =
             |schema: &&String| ["pg_catalog", "pg_temp"].contains(&schema.as_str());
         let is_default = path.iter().filter(|schema| !is_system_schema(schema)).eq(["public"]);
-        (!is_default).then(|| syntax.clone())
+        let mut after_public = path.iter().skip_while(|schema| *schema != "public");
+        let hides_built_ins = after_public.any(|schema| schema == "pg_catalog");
+        (!is_default || hides_built_ins).then(|| syntax.clone())
     }
 
     /// Fails unless the current role may call `function`.

@@ -390,8 +390,11 @@ impl CollectionPolicies {
         if policy.definition.restrictive {
             return !self.has_permissive_policy(principal, operation);
         }
-        self.all.iter().any(allows_all_documents)
-            && !list_predicates(policy.template(side)).into_iter().any(can_have_subquery)
+        // A policy whose predicates are all on its other side can be the one that matches.
+        let predicates = list_predicates(policy.template(side));
+        !predicates.is_empty()
+            && self.all.iter().any(allows_all_documents)
+            && !predicates.into_iter().any(can_have_subquery)
     }
 
     /// The predicates that decide what `principal` can read.

@@ -307,6 +307,12 @@ impl DefinitionReader {
         let objects = tables.iter().chain(&views).chain(&sequences).chain(&types).map(describe_key);
         let dependents = objects.chain(functions.iter().cloned()).collect();
         self.report_dependents(&format!("schema {name}"), dependents, cascades)?;
+        // These go with their tables, so one that does not bind must not hold up a function.
+        for key in &tables {
+            if let Some(table) = self.model.tables.get_mut(key) {
+                table.policies.clear();
+            }
+        }
         for signature in functions {
             self.drop_functions(&format!("drop function if exists {signature} cascade"), true)?;
         }

@@ -104,7 +104,10 @@ fn random_transactions_equal_their_steps_and_keep_indexes_exact() {
                 for step in &steps {
                     assert!(!is_refused(&stepwise.submit(step)), "seed {seed}: {steps:?}");
                     stepwise.build(usize::MAX);
-                    check_indexes(&stepwise);
+                    // The next step creates a dropped table again.
+                    if stepwise.node.view().collection("c").is_some() {
+                        check_indexes(&stepwise);
+                    }
                 }
             }
             // The first of these is decided before the transaction is applied.

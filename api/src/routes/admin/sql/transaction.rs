@@ -23,8 +23,8 @@ use super::errors::{STATEMENT, STEP_LINE, sql_problem};
 use super::{changes, migrations};
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::state::ApiState;
-use aerodb_api_http::error::Problem;
 use aerodb_api_http::error::convert::refusal_problem;
+use aerodb_api_http::error::{Code, Problem};
 
 /// The command for a list of steps.
 #[derive(Default)]
@@ -42,6 +42,7 @@ struct ResultOrigin {
     line: u64,
     /// Whether the planner wrote its statement, so that positions in it mean nothing to the caller.
     is_internal: bool,
+    is_definition: bool,
     /// The message for a definition that finds rows in a table which must be empty.
     requires_empty: Option<String>,
 }
@@ -110,8 +111,12 @@ impl<'a> TransactionBuilder<'a> {
                 }
             }
         };
-        let origin =
-            ResultOrigin { line: step.line, is_internal: run.is_internal, requires_empty: None };
+        let origin = ResultOrigin {
+            line: step.line,
+            is_internal: run.is_internal,
+            is_definition: false,
+            requires_empty: None,
+        };
         self.planned.origins.extend(std::iter::repeat_n(origin, run.statements.len()));
         self.push(Action::Run(run));
         Ok(())
@@ -156,7 +161,12 @@ impl<'a> TransactionBuilder<'a> {
             plan.collections.iter().filter_map(|it| it.requires_empty.as_deref()).collect();
         // With several such tables, only the leader's message tells which one has rows.
         let requires_empty = (reasons.len() == 1).then(|| reasons.concat());
-        self.planned.origins.push(ResultOrigin { line, is_internal: true, requires_empty });
+        self.planned.origins.push(ResultOrigin {
+            line,
+            is_internal: true,
+            is_definition: true,
+            requires_empty,
+        });
         self.latest = Some((change.clone(), line));
         self.push(Action::Define(change));
         Ok(())
@@ -231,10 +241,24 @@ fn locate(mut problem: Problem, origins: &[ResultOrigin]) -> Problem {
     {
         problem = sql_problem(not_empty, message.clone());
     }
+    if origin.is_definition {
+        problem = convert_violation(problem);
+    }
     if origin.is_internal {
         problem = clear_position(problem);
     }
     problem.with(STEP_LINE, origin.line)
+}
+
+/// Gives a violated new constraint the error code that it has outside a transaction.
+fn convert_violation(problem: Problem) -> Problem {
+    let Some(failure) = problem.sql().cloned() else { return problem };
+    let code = match failure.sqlstate.as_str() {
+        sqlstate::UNIQUE_VIOLATION => Code::IndexFailed,
+        sqlstate::FOREIGN_KEY_VIOLATION => Code::ReferenceFailed,
+        _ => return problem,
+    };
+    Problem::new(code, problem.detail()).with_sql(failure)
 }
 
 fn clear_position(problem: Problem) -> Problem {

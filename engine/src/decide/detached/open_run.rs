@@ -1,7 +1,8 @@
 //! A detached run between its steps: a private overlay on a snapshot.
 //!
 //! An ordinary large write is a single step. A SQL transaction has any number, each with data
-//! statements or definitions. After a step has failed, the run can only be finished with that error.
+//! statements or definitions. After a step has failed, the run can only be finished with that
+//! error.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -100,7 +100,8 @@ impl Overlay {
             })
         });
         self.forget_changed_keys();
-        // The commit may have staged a snapshot. It goes last, because `index_changes` is by position.
+        // The commit may have staged a snapshot. It goes last, because `index_changes` is by
+        // position.
         let earlier = std::mem::replace(&mut self.staged, writes.documents);
         self.staged.extend(earlier);
         self.staged_collections.extend(writes.collections);

@@ -1,5 +1,5 @@
-//! Plans a script's transaction that mixes definitions and data statements, such as a `BEGIN` block.
-//! The migration planner divides it into steps, which identify their statements by line.
+//! Plans a script's transaction that mixes definitions and data statements, such as a `BEGIN`
+//! block. The migration planner divides it into steps, which identify their statements by line.
 
 use std::sync::Arc;
 

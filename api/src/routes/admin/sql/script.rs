@@ -254,7 +254,8 @@ impl CheckedScript {
                         changes::check_plan(state, view, catalog, &plan).map(|()| plan)
                     })
                     .and_then(|plan| {
-                        // A script that reshapes a table must not stop halfway for lack of a rewrite.
+                        // A script that reshapes a table must not stop halfway for lack of a
+                        // rewrite.
                         if has_changed_rows {
                             changes::check_all_empty(view, &plan)?;
                         }

@@ -104,10 +104,7 @@ fn random_transactions_equal_their_steps_and_keep_indexes_exact() {
                 for step in &steps {
                     assert!(!is_refused(&stepwise.submit(step)), "seed {seed}: {steps:?}");
                     stepwise.build(usize::MAX);
-                    // The next step creates a dropped table again.
-                    if stepwise.node.view().collection("c").is_some() {
-                        check_indexes(&stepwise);
-                    }
+                    check_indexes(&stepwise);
                 }
             }
             // The first of these is decided before the transaction is applied.

@@ -1,10 +1,25 @@
-//! Each layer of the engine imports only the layers below it. Tests may import any layer.
+//! Each layer of the engine and of the DDL planner imports only the layers below it. Tests may
+//! import any layer.
 
 use std::path::{Path, PathBuf};
 
 /// From the lowest to the highest.
-const LAYERS: [&str; 9] =
+const ENGINE_LAYERS: [&str; 9] =
     ["base", "storage", "document", "catalog", "prepare", "query", "apply", "engine", "decide"];
+
+const DDL_LAYERS: [&str; 11] = [
+    "syntax",
+    "model",
+    "rendering",
+    "translation",
+    "derivation",
+    "system_catalog",
+    "commands",
+    "planning",
+    "migration",
+    "export",
+    "adoption",
+];
 
 /// The files below `directory` that are not tests, each with its depth in the module tree.
 fn list_sources(directory: &Path, depth: usize) -> Vec<(PathBuf, usize)> {
@@ -13,6 +28,9 @@ fn list_sources(directory: &Path, depth: usize) -> Vec<(PathBuf, usize)> {
     let list = |path: PathBuf| {
         if path.is_dir() {
             return list_sources(&path, depth + 1);
+        }
+        if path.extension().is_none_or(|extension| extension != "rs") {
+            return Vec::new();
         }
         let depth = depth + usize::from(!path.ends_with("mod.rs"));
         vec![(path, depth)]
@@ -34,20 +52,24 @@ fn list_imports(code: &str, depth: usize) -> Vec<&str> {
 
 #[test]
 fn layers_import_only_lower_layers() {
-    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
+    check_layers("src", &ENGINE_LAYERS, &["lib.rs", "fuzzing.rs", "testing"]);
+    check_layers("../api/ddl/src", &DDL_LAYERS, &["lib.rs", "tests"]);
+}
+
+fn check_layers(directory: &str, layers: &[&str], other_entries: &[&str]) {
+    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join(directory);
     for entry in std::fs::read_dir(&source).unwrap() {
         let name = entry.unwrap().file_name().into_string().unwrap();
-        let is_known =
-            LAYERS.iter().chain(&["lib.rs", "fuzzing.rs", "testing"]).any(|it| *it == name);
+        let is_known = layers.iter().chain(other_entries).any(|it| *it == name);
         assert!(is_known, "move {name} into a layer");
     }
     let mut violations = Vec::new();
-    for (position, layer) in LAYERS.iter().enumerate() {
+    for (position, layer) in layers.iter().enumerate() {
         for (path, depth) in list_sources(&source.join(layer), 1) {
             let code = std::fs::read_to_string(&path).unwrap();
             for import in list_imports(&code, depth) {
                 // The root's re-exports would hide a layer. Only the `planted!` macro must use one.
-                if import != "planted" && !LAYERS[..=position].contains(&import) {
+                if import != "planted" && !layers[..=position].contains(&import) {
                     violations.push(format!("{}: crate::{import}", path.display()));
                 }
             }

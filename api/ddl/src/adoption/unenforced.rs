@@ -1,0 +1,93 @@
+//! Reports the statements that the server accepts without their effect.
+
+use super::source::SourceDatabase;
+use crate::model::names::is_app_schema;
+use crate::model::plan::{NoteKind, NoteSubject, PlanNote};
+use crate::model::source_schema::DatabaseSchema;
+use crate::planning::lenient::StatementSubject;
+use crate::syntax::tokens::{TokenCursor, tokenize};
+
+/// Adds a note for each such statement in `source`, unless `notes` has one with its subject.
+pub(super) fn describe_unenforced(source: &SourceDatabase, notes: &mut Vec<PlanNote>) {
+    for statement in &source.statements {
+        let tokens = tokenize(&statement.text);
+        let cursor = TokenCursor(&tokens);
+        let note = describe_deferral(cursor)
+            .or_else(|| describe_foreign_table(cursor))
+            .or_else(|| describe_service_policy(cursor, source.schema.fails_closed));
+        if let Some(note) = note
+            && notes.iter().all(|known| known.subject != note.subject)
+        {
+            notes.push(note.at(&statement.place));
+        }
+    }
+}
+
+/// Adds a note for each function that looks like an Auth hook: Supabase Auth can execute it, and it
+/// takes one JSON event.
+pub(super) fn describe_auth_hooks(schema: &DatabaseSchema, notes: &mut Vec<PlanNote>) {
+    for function in schema.routines.iter().filter(|it| is_app_schema(&it.name.0)) {
+        let parameters = StatementSubject::read(&function.source.text).name;
+        let takes_event = function.arguments == 1 && parameters.contains("json");
+        let is_hook = function.executors.contains("supabase_auth_admin")
+            || function.name.1 == "custom_access_token_hook";
+        if takes_event && is_hook {
+            let text = "this function looks like an Auth hook, but no config.toml enables it, so it \
+                        will not change claims or reject a sign-up or sign-in";
+            let place = &function.source.place;
+            let note = PlanNote::new(
+                NoteKind::Missing,
+                NoteSubject::AuthHook(function.name.1.clone()),
+                text,
+            );
+            notes.push(
+                note.at(place)
+                    .advise("if the project uses it, add it to `hooks` in the auth settings"),
+            );
+        }
+    }
+}
+
+fn describe_deferral(mut cursor: TokenCursor<'_>) -> Option<PlanNote> {
+    cursor.eat_any(&["alter table", "create table", "create unlogged table"]).then_some(())?;
+    cursor.eat_any(&["if not exists", "if exists"]);
+    cursor.eat("only");
+    let (schema, table) = cursor.qualified_name()?.resolve();
+    (is_app_schema(&schema) && cursor.contains("initially deferred")).then_some(())?;
+    (cursor.contains("primary key") || cursor.contains("exclude")).then_some(())?;
+    let subject = format!("deferred constraints of {schema}.{table}");
+    let text = "primary keys and exclusion constraints are checked after each statement";
+    let note = PlanNote::new(NoteKind::Differs, subject, text);
+    Some(note.advise("order the writes so that each one is valid"))
+}
+
+fn describe_foreign_table(mut cursor: TokenCursor<'_>) -> Option<PlanNote> {
+    cursor.eat("create foreign table").then_some(())?;
+    cursor.eat("if not exists");
+    let (schema, table) = cursor.qualified_name()?.resolve();
+    let subject = format!("foreign table {schema}.{table}");
+    let note = PlanNote::new(NoteKind::Missing, subject, "it is defined, but using it fails");
+    Some(note.advise("call the remote service from an Edge Function"))
+}
+
+fn describe_service_policy(
+    mut cursor: TokenCursor<'_>,
+    has_postgres_rules: bool,
+) -> Option<PlanNote> {
+    cursor.eat("create policy").then_some(())?;
+    cursor.take_until(&["on"]);
+    cursor.eat("on");
+    let (schema, table) = cursor.qualified_name()?.resolve();
+    let advice = match (schema.as_str(), table.as_str()) {
+        ("storage", "objects") => return None,
+        ("realtime", "messages") if has_postgres_rules => return None,
+        ("realtime", _) => "set policies on the collection `_messages`",
+        ("auth" | "storage", _) => "use the service key, or a security definer function",
+        _ => return None,
+    };
+    let text = "these policies open nothing, because AeroDB has its own access rules for this \
+                service";
+    let note =
+        PlanNote::new(NoteKind::Missing, NoteSubject::Policies(format!("{schema}.{table}")), text);
+    Some(note.advise(advice))
+}

@@ -1,0 +1,528 @@
+//! The interpreter's host while a block is planned. It has the system catalog and the buckets.
+//! Other tables have their rows from before the migration, or none, so whatever a block derives
+//! from them is verified when the migration reaches it.
+
+use std::cell::Cell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use aerodb_sql::system::SystemCatalog;
+use aerodb_sql::{
+    BlockQuery, ErrorKind, FieldUse, QueryResult, RowOperation, RowType, ScanPage, ScanRequest,
+    SqlCaller, SqlCatalog, SqlError, SqlHost, SqlLimits, SqlMeter, SqlResult, SqlSession, SqlTable,
+    SqlType, SqlValue, StoredRow, sqlstate,
+};
+use sha2::{Digest, Sha256};
+
+use super::BlockContext;
+use super::bucket_table::{BUCKET_TABLE, is_bucket_table};
+use super::deferral::{DividedBlock, MARKER};
+use super::statements::{insert_parameters, quote_text, render_scan, render_statements};
+use super::text_uses::check_text_uses;
+use crate::commands::buckets::{build_row, write_row};
+use crate::commands::data_statements::{check_statement, list_write_targets};
+use crate::commands::materialized_views::split_creation;
+use crate::commands::reader::DefinitionReader;
+use crate::commands::script::{StatementKind, classify_script, find_definition_block};
+use crate::model::DefinitionModel;
+use crate::rendering::quote_key;
+use crate::syntax::cursor::{advise, exceed, refuse};
+use crate::syntax::tokens::{TokenCursor, tokenize};
+use crate::system_catalog::{
+    ApproximateTexts, CatalogSnapshot, ScannedTexts, may_read_source, names_buckets, uses_catalog,
+};
+
+/// The work of a block's control flow, and of each of its queries.
+const BLOCK_LIMITS: SqlLimits =
+    SqlLimits { steps_max: 20_000_000, written_rows_max: 1_000, ..SqlLimits::READING };
+/// The steps of the interpreter that count as one step of the planner.
+const STEPS_PER_PLANNER_STEP: u64 = 64;
+/// The planner's steps for parsing one query.
+const QUERY_STEPS: usize = 16;
+/// The scans of one query that are verified separately. Further ones verify their whole table.
+const NARROWED_SCANS_MAX: usize = 16;
+/// The nesting of blocks that execute blocks.
+const EXECUTE_DEPTH_MAX: usize = 8;
+/// The size of the statements that one block produces.
+const EXPANSION_BYTES_MAX: usize = 8 << 20;
+/// The errors of a name that only the app's definitions can have.
+const UNKNOWN_NAME_CODES: [&str; 4] = ["42P01", "42704", "42883", "3F000"];
+pub(super) const WRONG_ASSUMPTION: &str = "raise exception 'the definitions of this DO block depend on rows, \
+    which differ from those that it was planned for' using errcode = '0A000', hint = 'Move the definitions out \
+    of the condition or loop that reads the rows.';";
+
+/// What a handler returns to.
+#[derive(Default)]
+struct BlockSavepoint {
+    effect_count: usize,
+    /// Saved before the first change, because most savepoints see none.
+    state: Option<Rc<(DefinitionModel, Option<BlockContext>)>>,
+}
+
+pub(super) struct BlockHost<'h> {
+    reader: &'h mut DefinitionReader,
+    /// `None` outside a migration.
+    context: Option<&'h mut BlockContext>,
+    /// The definitions and data statements so far.
+    pub(super) effects: Vec<String>,
+    effect_bytes: usize,
+    /// The running blocks, innermost last.
+    blocks: Vec<Rc<DividedBlock>>,
+    savepoints: Vec<BlockSavepoint>,
+    /// The current definitions, their system catalog, and rows by table, until the next definition.
+    catalog: Option<Rc<SqlCatalog>>,
+    system_catalog: Option<Arc<CatalogSnapshot>>,
+    sampled_rows: BTreeMap<String, Vec<Vec<SqlValue>>>,
+    /// The strings so far that PostgreSQL would print differently.
+    approximations: ApproximateTexts,
+    /// Those that the running query has read.
+    scanned_texts: Arc<Mutex<ScannedTexts>>,
+    /// Whether the leader can repeat the running query.
+    is_repeatable: bool,
+    /// The scans of tables that the running query has made, each as a query.
+    assumed_scans: BTreeSet<String>,
+    /// Whether the running query has read the clock or drawn random bytes.
+    is_volatile: Cell<bool>,
+    caller: SqlCaller,
+}
+
+/// `aerodb sql` runs a script as a migration when it fails with this SQLSTATE.
+fn require_migration() -> SqlError {
+    let error = SqlError::new("55000", "this DO block needs rows, buckets or the current time");
+    let hint = "Run it with `aerodb sql` or `aerodb migration up`, which apply it in steps.";
+    advise(error, hint).with_kind(ErrorKind::Unsupported)
+}
+
+fn refuse_mixed_write() -> SqlError {
+    let what = "a write in a statement that also reads the catalog or executes definitions";
+    refuse(what, "Read the catalog into a variable, and write in another statement.")
+}
+
+/// The error of a definition, as a block receives it. PostgreSQL may accept syntax that the planner
+/// rejects, so a handler that caught such an error could silently skip a constraint or a policy.
+fn classify_failure(mut error: SqlError, definition: &str) -> SqlError {
+    // PostgreSQL has no `IF NOT EXISTS` for these.
+    const INVALID: [&str; 4] = [
+        "constraint if not exists",
+        "policy if not exists",
+        "trigger if not exists",
+        "type if not exists",
+    ];
+    error.position = None;
+    let tokens = tokenize(definition);
+    let is_invalid = INVALID.iter().any(|phrase| TokenCursor(&tokens).contains(phrase));
+    if error.code == "42601" && !is_invalid {
+        return error.with_kind(ErrorKind::Unsupported);
+    }
+    error
+}
+
+fn build_result(value: Option<bool>) -> SqlResult<QueryResult> {
+    let row_type =
+        RowType::new(value.iter().map(|_| ("result".to_owned(), SqlType::Bool)).collect())?;
+    let rows: Vec<_> = value.into_iter().map(|it| vec![SqlValue::Bool(it)]).collect();
+    Ok(QueryResult { row_type, row_count: u64::from(value.is_some()), rows })
+}
+
+impl<'h> BlockHost<'h> {
+    pub(super) fn new(
+        reader: &'h mut DefinitionReader,
+        context: Option<&'h mut BlockContext>,
+    ) -> Self {
+        Self {
+            reader,
+            context,
+            effects: Vec::new(),
+            effect_bytes: 0,
+            blocks: Vec::new(),
+            savepoints: Vec::new(),
+            catalog: None,
+            system_catalog: None,
+            sampled_rows: BTreeMap::new(),
+            approximations: ApproximateTexts::new(),
+            scanned_texts: Arc::default(),
+            is_repeatable: false,
+            assumed_scans: BTreeSet::new(),
+            is_volatile: Cell::new(false),
+            caller: SqlCaller { role: "postgres".to_owned(), claims: None, is_owner: true },
+        }
+    }
+
+    pub(super) fn run_body(&mut self, body: &str) -> SqlResult<()> {
+        let divided = self.reader.divide_block(body)?;
+        self.run_divided(divided)
+    }
+
+    pub(super) fn run_divided(&mut self, block: DividedBlock) -> SqlResult<()> {
+        if self.blocks.len() >= EXECUTE_DEPTH_MAX {
+            return Err(exceed("execute_depth_max", EXECUTE_DEPTH_MAX));
+        }
+        // Only the types of variables are resolved in this catalog.
+
+        let (block, full) = (Rc::new(block), self.load_catalog()?);
+        self.blocks.push(block.clone());
+        let result = SqlSession::new(&full, self, BLOCK_LIMITS).run_delegated(&block.body);
+        self.blocks.pop();
+        result
+    }
+
+    fn load_catalog(&mut self) -> SqlResult<Rc<SqlCatalog>> {
+        if let Some(catalog) = &self.catalog {
+            return Ok(catalog.clone());
+        }
+        let mut catalog = self.reader.compile()?.catalog().clone();
+        catalog.replace_table(BUCKET_TABLE.clone())?;
+        if let Some(command) = &self.reader.firing_command {
+            catalog = catalog.with_system_function(&command.render_commands_function())?;
+        }
+        Ok(self.catalog.insert(Rc::new(catalog)).clone())
+    }
+
+    /// Completes the savepoints before the definitions or buckets change.
+    fn save_state(&mut self) -> SqlResult<()> {
+        // The outermost one is the statement's own. If it fails, the whole plan is discarded.
+        if self.savepoints.iter().skip(1).any(|it| it.state.is_none()) {
+            self.reader.collect_routines();
+            self.reader.spend(self.reader.measure_model())?;
+            let state = Rc::new((self.reader.model.clone(), self.context.as_deref().cloned()));
+            for savepoint in self.savepoints.iter_mut().skip(1) {
+                savepoint.state.get_or_insert_with(|| state.clone());
+            }
+        }
+        Ok(())
+    }
+
+    fn add_effect(&mut self, statement: String) -> SqlResult<()> {
+        self.effect_bytes += statement.len();
+        if self.effect_bytes > EXPANSION_BYTES_MAX {
+            return Err(exceed("expansion_bytes_max", EXPANSION_BYTES_MAX));
+        }
+        self.effects.push(statement);
+        Ok(())
+    }
+
+    /// Adds data statements. Unknown names fail now, so that a handler can catch the error.
+    fn defer(&mut self, statements: Vec<String>) -> SqlResult<()> {
+        let context = self.context.as_mut().ok_or_else(require_migration)?;
+        context.written_tables.extend(statements.iter().flat_map(|it| list_write_targets(it)));
+        for statement in statements {
+            check_statement(self.reader.compile()?, &statement).map_err(|mut error| {
+                error.position = None;
+                error
+            })?;
+            self.add_effect(statement)?;
+        }
+        Ok(())
+    }
+
+    /// Defers a write that `EXECUTE` computed, or whose row count the block uses later.
+    fn defer_write(&mut self, query: &BlockQuery<'_>, tokens: TokenCursor<'_>) -> SqlResult<()> {
+        if tokens.contains("returning") {
+            let what = "RETURNING a value on which definitions depend";
+            return Err(refuse(what, "Write the rows and the definitions in separate blocks."));
+        }
+        let variables = query.variables();
+        let mut statements = vec![insert_parameters(query.source(), &variables) + ";"];
+        let body = tokenize(self.blocks.last().map_or("", |block| &block.body));
+        if body.iter().any(|token| token.is("found") || token.is("row_count")) {
+            statements.push(format!("if found then {WRONG_ASSUMPTION} end if;"));
+        }
+        self.defer(render_statements(&statements, &variables))
+    }
+
+    fn run_in(
+        &mut self,
+        catalog: &SqlCatalog,
+        query: &BlockQuery<'_>,
+        source: &str,
+    ) -> SqlResult<QueryResult> {
+        let mut session = SqlSession::new(catalog, self, BLOCK_LIMITS);
+        let result = query.run(&mut session, source);
+        let steps = usize::try_from(session.meter().steps() / STEPS_PER_PLANNER_STEP);
+        drop(session);
+        self.reader.spend(steps.unwrap_or(usize::MAX / 2))?;
+        result.map_err(|mut error| {
+            // The position is one in the query, and not in the block.
+            error.position = None;
+            if error.code == "25006" { refuse_mixed_write() } else { error }
+        })
+    }
+
+    /// Most queries name nothing of the app, and so need not wait for its definitions to compile.
+    fn run_query(&mut self, query: &BlockQuery<'_>, source: &str) -> SqlResult<QueryResult> {
+        // An empty catalog would return null for a setting of the database.
+        let model = &self.reader.model;
+        let has_settings = !model.database_settings.is_empty()
+            || (model.postgres_rules && source.contains("current_setting"));
+        if self.catalog.is_none() && !has_settings {
+            match self.run_in(&SqlCatalog::default(), query, source) {
+                Err(error) if UNKNOWN_NAME_CODES.contains(&error.code.as_str()) => {}
+                result => return result,
+            }
+        }
+        let catalog = self.load_catalog()?;
+        let result = self.run_in(&catalog, query, source);
+        result.map_err(|error| self.reader.escalate_in_event_trigger(error))
+    }
+
+    /// Adds a statement that fails unless the query has the result that it has now. If the leader
+    /// cannot repeat the query, the statement verifies the rows that the query has read.
+    fn verify_assumption(&mut self, query: &BlockQuery<'_>, is_repeatable: bool) -> SqlResult<()> {
+        let scans = std::mem::take(&mut self.assumed_scans);
+        let variables = query.variables();
+        let mut conditions = Vec::new();
+        if is_repeatable {
+            let source = insert_parameters(query.source(), &variables);
+            let digest = format!(
+                "select coalesce(string_agg(aerodb_row::text, ','), '') from ({source}) aerodb_row"
+            );
+            conditions.push(self.render_change_test(query, &digest)?);
+        } else {
+            self.is_repeatable = false;
+            for scan in scans {
+                let digest = format!(
+                    "select md5(coalesce(string_agg(aerodb_row::text, ',' \
+                     order by aerodb_row::text), '')) from ({scan}) aerodb_row"
+                );
+                conditions.push(self.render_change_test(query, &digest)?);
+            }
+        }
+        let statement = format!("if {} then {WRONG_ASSUMPTION} end if;", conditions.join(" or "));
+        self.defer(render_statements(&[statement], &variables))
+    }
+
+    /// A condition that holds if the query `digest` returns another string than it does now.
+    fn render_change_test(&mut self, query: &BlockQuery<'_>, digest: &str) -> SqlResult<String> {
+        let expected = self.run_query(query, digest)?.rows.concat();
+        let expected = expected.first().map(ToString::to_string).unwrap_or_default();
+        self.assumed_scans.clear();
+        Ok(format!("({digest}) <> {}", quote_text(&expected)))
+    }
+
+    fn sample_rows(&mut self, table: &SqlTable) -> Vec<StoredRow> {
+        // A name with a placeholder of `format` can be that of any table.
+        let is_own =
+            |name: &String| name.contains('%') || name.eq_ignore_ascii_case(&table.definition.name);
+        // A sample lacks undeclared fields, which the verification of a scan would not notice.
+        if table.definition.is_schemaless && !self.is_repeatable {
+            return Vec::new();
+        }
+        let context = self.context.as_ref().filter(|it| !it.written_tables.iter().any(is_own));
+        let sampler = context.and_then(|context| context.sampler.as_ref());
+        let Some(sampler) = sampler else { return Vec::new() };
+        let (definition, fields) = (&table.definition, table.row_type.fields());
+        let parse_row = |row: Vec<Option<String>>| {
+            let texts = row.into_iter().chain(std::iter::repeat(None));
+            let values = texts.zip(fields).map(|(text, (_, field_type))| {
+                text.and_then(|it| SqlValue::parse(&it, field_type).ok()).unwrap_or_default()
+            });
+            values.collect::<Vec<_>>()
+        };
+        let key = quote_key(&(definition.schema.clone(), definition.name.clone()));
+        let rows = self.sampled_rows.entry(key);
+        let rows = rows.or_insert_with(|| sampler(definition).into_iter().map(parse_row).collect());
+        rows.iter().map(|row| StoredRow { key: "".into(), values: row.clone() }).collect()
+    }
+
+    fn list_buckets(&self) -> SqlResult<Vec<StoredRow>> {
+        let context = self.context.as_ref().ok_or_else(require_migration)?;
+        Ok(context.buckets.iter().map(|(id, settings)| build_row(id, settings)).collect())
+    }
+}
+
+impl SqlHost for BlockHost<'_> {
+    fn run_block_query(&mut self, query: &BlockQuery<'_>) -> SqlResult<QueryResult> {
+        let (source, tokens) = (query.source(), tokenize(query.source()));
+        self.reader.spend(QUERY_STEPS + tokens.len() / 8)?;
+        if let [_, marker, _, index, _] = &tokens[..]
+            && marker.is(MARKER)
+            && let Some(block) = self.blocks.last().cloned()
+            && let Some(part) = index.text.parse().ok().and_then(|at: usize| block.parts.get(at))
+        {
+            self.defer(render_statements(part, &query.variables()))?;
+            return build_result(Some(false));
+        }
+        let (tokens, effect_count) = (TokenCursor(&tokens), self.effects.len());
+        let is_write = !tokens.starts_with("select") && !list_write_targets(source).is_empty();
+        let needs_planner =
+            names_buckets(tokens) || (uses_catalog(tokens) && may_read_source(tokens));
+        if is_write && !needs_planner {
+            self.defer_write(query, tokens)?;
+            return build_result(None);
+        }
+        self.is_repeatable = !is_write && !uses_catalog(tokens);
+        let was_repeatable = self.is_repeatable;
+        let result = self.run_query(query, source);
+        let scanned =
+            std::mem::take(&mut *self.scanned_texts.lock().unwrap_or_else(PoisonError::into_inner));
+        if let Ok(result) = &result {
+            check_text_uses(query, result, scanned, &mut self.approximations)?;
+        }
+        if self.is_volatile.take() && self.context.is_none() {
+            return Err(require_migration());
+        }
+        if !self.assumed_scans.is_empty() {
+            let is_pure = was_repeatable && self.effects.len() == effect_count && result.is_ok();
+            self.verify_assumption(query, is_pure)?;
+        }
+        // A missing column of a view is a missing feature, which no handler may hide.
+        result.map_err(|error| match error.code.as_str() {
+            sqlstate::UNDEFINED_COLUMN if uses_catalog(tokens) => {
+                let what = format!("this query of the catalog ({})", error.message);
+                refuse(&what, "Use the views and columns that the SQL reference lists.")
+            }
+            _ => error,
+        })
+    }
+
+    fn apply_definition(&mut self, source: &str) -> SqlResult<()> {
+        for statement in classify_script(source)? {
+            let text = statement.text;
+            if let Some(body) = find_definition_block(text) {
+                self.run_body(&text[body])?;
+            } else if let Some(both) = split_creation(text) {
+                self.apply_definition(&both.join("; "))?;
+            } else if statement.kind == StatementKind::Definition {
+                self.save_state()?;
+                self.catalog = None;
+                self.system_catalog = None;
+                self.sampled_rows.clear();
+                self.reader.apply(text).map_err(|error| classify_failure(error, text))?;
+                self.add_effect(text.to_owned())?;
+            } else {
+                self.defer(vec![text.to_owned()])?;
+            }
+        }
+        Ok(())
+    }
+
+    fn open_savepoint(&mut self) {
+        self.savepoints.push(BlockSavepoint { effect_count: self.effects.len(), state: None });
+    }
+
+    fn close_savepoint(&mut self, is_kept: bool) {
+        let Some(savepoint) = self.savepoints.pop().filter(|_| !is_kept) else { return };
+        self.effects.truncate(savepoint.effect_count);
+        let Some((model, saved)) = savepoint.state.map(Rc::unwrap_or_clone) else { return };
+        (self.reader.model, self.reader.has_new_routines, self.reader.is_stale) =
+            (model, false, true);
+        self.catalog = None;
+        self.system_catalog = None;
+        self.sampled_rows.clear();
+        if let Some((context, saved)) = self.context.as_mut().zip(saved) {
+            context.buckets = saved.buckets;
+        }
+    }
+
+    fn report_notice(&mut self, level: &str, message: &str) {
+        self.reader.notify(level, message.to_owned());
+    }
+
+    fn now_micros(&self) -> i64 {
+        self.is_volatile.set(true);
+        self.context.as_ref().map_or(0, |context| context.now_micros)
+    }
+
+    fn fill_random(&mut self, bytes: &mut [u8]) {
+        self.is_volatile.set(true);
+        let Some(context) = &mut self.context else { return };
+        for chunk in bytes.chunks_mut(context.seed.len()) {
+            let derive = |purpose: u8| Sha256::digest([&context.seed[..], &[purpose]].concat());
+            let (output, next) = (derive(0), derive(1));
+            chunk.copy_from_slice(&output[..chunk.len()]);
+            context.seed.copy_from_slice(&next);
+        }
+    }
+
+    fn caller(&self) -> &SqlCaller {
+        &self.caller
+    }
+
+    fn authorize_definer(&self) -> SqlResult<()> {
+        Ok(())
+    }
+
+    fn authorize_fields(&self, _uses: &[FieldUse]) -> SqlResult<()> {
+        Ok(())
+    }
+
+    fn set_definer(&mut self, _is_definer: bool) {}
+
+    fn scan(&mut self, request: &ScanRequest<'_>, meter: &mut SqlMeter) -> SqlResult<ScanPage> {
+        if is_bucket_table(request.table) {
+            return Ok(ScanPage { rows: self.list_buckets()?, ..ScanPage::default() });
+        }
+        let is_narrowed = self.assumed_scans.len() < NARROWED_SCANS_MAX;
+        let conditions = if is_narrowed { request.conditions } else { &[] };
+        self.assumed_scans.insert(render_scan(request, conditions));
+        let rows = self.sample_rows(request.table);
+        rows.iter().try_for_each(|row| meter.count_read(SqlValue::count_bytes(&row.values)))?;
+        Ok(ScanPage { rows, ..ScanPage::default() })
+    }
+
+    fn open_system_catalog(&mut self) -> SqlResult<Arc<dyn SystemCatalog>> {
+        if let Some(snapshot) = &self.system_catalog {
+            return Ok(snapshot.clone());
+        }
+        self.reader.collect_routines();
+        self.reader.spend(self.reader.measure_model())?;
+        let (model, compiled) = self.reader.compile_model()?;
+        let snapshot = CatalogSnapshot::new(model.clone(), compiled);
+        let snapshot = Arc::new(snapshot.with_observer(self.scanned_texts.clone()));
+        self.system_catalog = Some(snapshot.clone());
+        Ok(snapshot)
+    }
+
+    fn read_row(&mut self, _table: &SqlTable, key: &str) -> SqlResult<Option<StoredRow>> {
+        Ok(self.list_buckets()?.into_iter().find(|row| *row.key == *key))
+    }
+
+    fn find_conflict(
+        &mut self,
+        table: &SqlTable,
+        index: usize,
+        values: &[SqlValue],
+        _meter: &mut SqlMeter,
+    ) -> SqlResult<Option<StoredRow>> {
+        is_bucket_table(table).then_some(()).ok_or_else(refuse_mixed_write)?;
+        // The two unique indexes are on the first two columns.
+        Ok(self.list_buckets()?.into_iter().find(|row| row.values[index] == values[index]))
+    }
+
+    fn authorize_conflict(
+        &mut self,
+        _table: &SqlTable,
+        _row: &StoredRow,
+        _meter: &mut SqlMeter,
+    ) -> SqlResult<()> {
+        Ok(())
+    }
+
+    fn authorize_write(
+        &mut self,
+        _table: &SqlTable,
+        _operation: RowOperation,
+        _values: &[SqlValue],
+        _is_returned: bool,
+        _meter: &mut SqlMeter,
+    ) -> SqlResult<()> {
+        Ok(())
+    }
+
+    fn write_row(
+        &mut self,
+        table: &SqlTable,
+        old: Option<&StoredRow>,
+        new: Option<&mut [SqlValue]>,
+        _meter: &mut SqlMeter,
+    ) -> SqlResult<()> {
+        is_bucket_table(table).then_some(()).ok_or_else(refuse_mixed_write)?;
+        self.save_state()?;
+        let context = self.context.as_mut().ok_or_else(require_migration)?;
+        let old = old.map(|row| &*row.key);
+        let warning = write_row(&mut context.buckets, old, new.as_deref())?;
+        warning.into_iter().for_each(|message| self.reader.notify("warning", message));
+        Ok(())
+    }
+}

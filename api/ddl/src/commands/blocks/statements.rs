@@ -1,0 +1,124 @@
+//! Writes the statements that a block leaves to the leader, with the values of its variables.
+
+use aerodb_sql::{
+    ScanCondition, ScanOperator, ScanRequest, ScanTest, SqlType, SqlValue, TableField,
+};
+
+use crate::rendering::quote_always;
+use crate::syntax::tokens::{SqlToken, TokenCursor, tokenize};
+
+/// The variables of a block, innermost first, or the unnamed parameters of `EXECUTE`.
+pub(super) type BlockVariables<'v> = [(&'v str, &'v SqlValue, &'v SqlType)];
+
+pub(super) fn quote_text(text: &str) -> String {
+    format!("'{}'", text.replace('\'', "''"))
+}
+
+fn render_type(value_type: &SqlType) -> String {
+    if *value_type == SqlType::Unknown { "text".to_owned() } else { value_type.to_string() }
+}
+
+fn render_value(value: &SqlValue, value_type: &SqlType) -> String {
+    let literal = if value.is_null() { "null".to_owned() } else { quote_text(&value.to_string()) };
+    format!("({literal}::{})", render_type(value_type))
+}
+
+/// Replaces `$1`, `$2` and so on.
+pub(super) fn insert_parameters(source: &str, variables: &BlockVariables<'_>) -> String {
+    let (mut replaced, mut copied) = (String::new(), 0);
+    for token in tokenize(source) {
+        let number = source[token.offset..token.end].strip_prefix('$');
+        let index = number.and_then(|it| it.parse::<usize>().ok()?.checked_sub(1));
+        if let Some(("", value, value_type)) = index.and_then(|at| variables.get(at)) {
+            replaced.extend([&source[copied..token.offset], &render_value(value, value_type)]);
+            copied = token.end;
+        }
+    }
+    replaced + &source[copied..]
+}
+
+/// A query for the columns that a scan reads, of at least the rows that meet `conditions`.
+pub(super) fn render_scan(request: &ScanRequest<'_>, conditions: &[ScanCondition<'_>]) -> String {
+    let table = &request.table.definition;
+    let name_column = |at: usize| format!("aerodb_scan.{}", quote_always(&table.columns[at].name));
+    let mut columns = vec!["1 as aerodb_present".to_owned()];
+    let is_read = |at: &usize| request.columns.is_none_or(|read| read[*at]);
+    columns.extend((0..table.columns.len()).filter(is_read).map(name_column));
+    let mut tests = vec!["true".to_owned()];
+    for condition in conditions {
+        if let ScanCondition::Test(ScanTest {
+            field: TableField::Column(at),
+            functions: [],
+            operator: ScanOperator::Equal,
+            value: SqlValue::Text(value),
+        }) = condition
+            && *at < table.columns.len()
+        {
+            tests.push(format!("{} = {}", name_column(*at), quote_text(value)));
+        }
+    }
+    format!(
+        "select {} from {}.{} aerodb_scan where {}",
+        columns.join(", "),
+        quote_always(&table.schema),
+        quote_always(&table.name),
+        tests.join(" and ")
+    )
+}
+
+/// A `DO` block with this body.
+pub(super) fn quote_block(body: &str) -> String {
+    let mut tags = (0_u32..).map(|number| format!("$block{number}$"));
+    let tag = tags.find(|tag| !body.contains(tag)).unwrap_or_default();
+    format!("do {tag} {body}\n{tag}")
+}
+
+/// Top-level statements that have the effect of `statements`, which end with semicolons.
+pub(super) fn render_statements(
+    statements: &[String],
+    variables: &BlockVariables<'_>,
+) -> Vec<String> {
+    let body = statements.join("\n");
+    let tokens = tokenize(&body);
+    let mut names: Vec<_> = tokens.iter().filter_map(SqlToken::name).collect();
+    let (mut declarations, mut assignments) = (String::new(), String::new());
+    for (name, value, value_type) in variables {
+        // An inner variable hides outer ones of the same name.
+        let count = names.len();
+        names.retain(|it| it != name);
+        if names.len() == count {
+            continue;
+        }
+        let quoted = quote_always(name);
+        match value_type {
+            SqlType::Bool if *name == "found" => {
+                assignments += &format!("found := {};", render_value(value, value_type));
+            }
+            SqlType::Record => declarations += &format!("{quoted} record;"),
+            SqlType::Row(row_type) => {
+                let values = if let SqlValue::Row(_, values) = value { &values[..] } else { &[] };
+                let fields =
+                    row_type.fields().iter().enumerate().map(|(at, (field, field_type))| {
+                        let value =
+                            render_value(values.get(at).unwrap_or(&SqlValue::Null), field_type);
+                        format!("{value} as {}", quote_always(field))
+                    });
+                let fields = fields.collect::<Vec<_>>().join(", ");
+                declarations += &format!("{quoted} record;");
+                assignments.insert_str(0, &format!("select {fields} into {quoted};"));
+            }
+            _ => {
+                let (declared, value) = (render_type(value_type), render_value(value, value_type));
+                declarations += &format!("{quoted} {declared} := {value};");
+            }
+        }
+    }
+    // Outside a block, updates and deletions can run in batches.
+    let is_plain = |it: &String| {
+        TokenCursor(&tokenize(it)).eat_any(&["insert", "update", "delete", "truncate"])
+    };
+    if declarations.is_empty() && assignments.is_empty() && statements.iter().all(is_plain) {
+        return statements.iter().map(|it| it.trim_end_matches(';').to_owned()).collect();
+    }
+    vec![quote_block(&format!("declare {declarations} begin {assignments} {body}\nend"))]
+}

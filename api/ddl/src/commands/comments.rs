@@ -1,0 +1,172 @@
+//! `COMMENT ON`. Comments are stored from feature level 10.
+
+use aerodb_sql::{SqlError, SqlResult, SqlValue, sqlstate};
+
+use super::reader::DefinitionReader;
+use crate::derivation::validate::evaluate_constant;
+use crate::model::names::is_app_schema;
+use crate::model::{ObjectName, ObjectPart, PartKind, report_missing_relation};
+use crate::syntax::cursor::{StatementCursor, exceed};
+use crate::syntax::names::ObjectKey;
+use crate::syntax::signatures::read_signature;
+use crate::syntax::tokens::{SqlToken, TokenKind};
+
+/// The size of one comment.
+const COMMENT_BYTES_MAX: usize = 64 << 10;
+
+type CommentTarget = (ObjectName, ObjectPart);
+
+impl DefinitionReader {
+    /// Reads what follows `COMMENT ON`. Migrations also comment on objects that AeroDB skips or
+    /// provides itself, so most unknown objects cause only a notice.
+    pub(super) fn set_comment(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
+        let mut head = *cursor;
+        let subject = cursor.take_until(&["is"]);
+        cursor.expect("is")?;
+        let comment = self.read_comment(cursor)?;
+        if comment.len() > COMMENT_BYTES_MAX {
+            return Err(exceed("comment_bytes_max", COMMENT_BYTES_MAX));
+        }
+        match self.read_comment_target(&mut head)? {
+            Some((object, part)) if self.can_store_comment(&object, &part)? => {
+                self.model.identities.edit(&object).parts.entry(part).or_default().comment =
+                    comment;
+                if let ObjectName::Relation(key) = &object {
+                    let owner = self.model.sequences.get(key).and_then(|it| it.owner.as_ref());
+                    let key = owner.map_or(key, |(table, _)| table);
+                    if let Some(table) = self.model.tables.get_mut(key) {
+                        table.origin = self.origin;
+                    }
+                }
+            }
+            _ => self.notify("notice", format!("the comment on {subject} is not stored")),
+        }
+        Ok(())
+    }
+
+    /// An empty string removes the comment, as `NULL` does.
+    fn read_comment(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<String> {
+        if cursor.eat("null") {
+            return Ok(String::new());
+        }
+        let start = *cursor;
+        let tokens = start.tokens.0;
+        let source = cursor.take_until(&[]);
+        if tokens.last().is_none_or(|token| token.kind != TokenKind::Literal) {
+            return Err(start.reject("a string or NULL"));
+        }
+        let is_plain = |token: &SqlToken| {
+            token.kind == TokenKind::Literal && start.text[token.offset..].starts_with(['\'', '$'])
+        };
+        if tokens.iter().all(is_plain) {
+            return Ok(tokens.iter().map(|token| token.text.as_str()).collect());
+        }
+        // Only the interpreter decodes all escape sequences.
+        match evaluate_constant(self.compile()?, &format!("select ({source})::text"), 0) {
+            Some(SqlValue::Text(comment)) => Ok(comment.to_string()),
+            _ => Err(start.reject("a string or NULL")),
+        }
+    }
+
+    fn read_comment_target(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+    ) -> SqlResult<Option<CommentTarget>> {
+        for (word, kind) in [
+            ("constraint", PartKind::Constraint),
+            ("policy", PartKind::Policy),
+            ("trigger", PartKind::Trigger),
+        ] {
+            if cursor.eat(word) {
+                let part = ObjectPart::new(kind, &cursor.read_name()?);
+                cursor.expect("on")?;
+                // A table or a schema can be named `domain`.
+                let is_domain =
+                    !cursor.is_at("domain is") && !cursor.is_at("domain .") && cursor.eat("domain");
+                let key = cursor.read_key()?;
+                let object =
+                    if is_domain { ObjectName::Type(key) } else { ObjectName::Relation(key) };
+                return Ok(Some((object, part)));
+            }
+        }
+        let object = if cursor.eat("column") {
+            return self.read_commented_column(cursor).map(Some);
+        } else if cursor.eat("index") {
+            return Ok(self.find_commented_index(&cursor.read_key()?));
+        } else if cursor.eat("table") {
+            let key = cursor.read_key()?;
+            if !self.has_table(&key) && is_app_schema(&key.0) {
+                return Err(report_missing_relation(&key));
+            }
+            ObjectName::Relation(key)
+        } else if cursor.eat_any(&["view", "materialized view", "sequence"]).is_some() {
+            ObjectName::Relation(cursor.read_key()?)
+        } else if cursor.eat_any(&["type", "domain"]).is_some() {
+            ObjectName::Type(cursor.read_key()?)
+        } else if cursor.eat("schema") {
+            ObjectName::Schema(cursor.read_name()?)
+        } else if cursor.eat("role") {
+            ObjectName::Role(cursor.read_name()?)
+        } else if cursor.eat_any(&["function", "procedure", "routine"]).is_some() {
+            let Ok(function) = self.select_function(read_signature(cursor)?) else {
+                return Ok(None);
+            };
+            self.compile()?.catalog().identify_function(&function).into()
+        } else {
+            return Ok(None);
+        };
+        Ok(Some((object, ObjectPart::WHOLE)))
+    }
+
+    fn read_commented_column(&self, cursor: &mut StatementCursor<'_>) -> SqlResult<CommentTarget> {
+        let (first, second) = cursor.read_key()?;
+        let (key, column) = if cursor.eat(".") {
+            ((first, second), cursor.read_name()?)
+        } else {
+            (("public".to_owned(), first), second)
+        };
+        let is_missing =
+            self.model.tables.get(&key).is_some_and(|it| it.find_column(&column).is_none());
+        // Project files with outdated comments were valid while comments were not stored.
+        if is_missing && !self.is_reading_files {
+            let message = format!("column \"{column}\" of relation \"{}\" does not exist", key.1);
+            return Err(SqlError::new(sqlstate::UNDEFINED_COLUMN, message));
+        }
+        Ok((self.model.name_column_parent(&key), ObjectPart::new(PartKind::Column, &column)))
+    }
+
+    fn find_commented_index(&self, (schema, name): &ObjectKey) -> Option<CommentTarget> {
+        let mut tables = self.model.tables.iter();
+        let (key, _) = tables.find(|(key, table)| key.0 == *schema && table.has_index(name))?;
+        Some((ObjectName::Relation(key.clone()), ObjectPart::new(PartKind::Index, name)))
+    }
+
+    /// Whether the app's SQL has defined the part.
+    fn can_store_comment(&mut self, object: &ObjectName, part: &ObjectPart) -> SqlResult<bool> {
+        if let ObjectName::Relation(key) = object {
+            let is_definable = matches!(part.kind, PartKind::Policy | PartKind::Trigger);
+            if self.model.is_native(key) || (self.model.is_service_relation(key) && !is_definable) {
+                return Ok(false);
+            }
+        }
+        if !self.model.has_object(object, None) {
+            return Ok(false);
+        }
+        if self.model.list_parts(object, None).contains(part) {
+            return Ok(true);
+        }
+        let (model, compiled) = self.compile_model()?;
+        Ok(model.list_parts(object, Some(compiled.catalog())).contains(part))
+    }
+
+    /// Removes the comments of what a `DROP` statement has removed.
+    pub(super) fn forget_dropped_comments(&mut self) -> SqlResult<()> {
+        if self.model.has_routine_comments() {
+            self.compile()?;
+            self.model.forget_dropped(self.compiled.as_ref().map(|compiled| compiled.catalog()));
+        } else {
+            self.model.forget_dropped(None);
+        }
+        Ok(())
+    }
+}

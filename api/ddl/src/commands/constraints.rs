@@ -1,0 +1,541 @@
+//! Constraints and indexes.
+
+use aerodb_sql::names::list_row_references;
+use aerodb_sql::{SqlError, SqlResult};
+
+use super::reader::DefinitionReader;
+use super::tables::{USE_COLLECTION_API, is_linguistic, read_row_expression};
+use crate::derivation::validate::is_id_name;
+use crate::model::source_schema::{ConstraintTiming, ForeignKey};
+use crate::model::{
+    IndexKey, ModelCheck, ModelIndex, choose_name, describe_key, report_duplicate_relation,
+    report_missing_relation,
+};
+use crate::rendering::render_type;
+use crate::syntax::cursor::{StatementCursor, exceed};
+use crate::syntax::names::ObjectKey;
+use crate::syntax::tokens::{TokenKind, tokenize};
+
+/// The constraints and indexes of one table or domain.
+pub(super) const CONSTRAINTS_MAX: usize = 256;
+/// The columns of one key or index, as in PostgreSQL.
+const KEY_COLUMNS_MAX: usize = 32;
+const USE_INDEX_API: &str = "Use `aerodb index create`, or POST /admin/collections/NAME/indexes.";
+
+impl DefinitionReader {
+    /// Reads a constraint of the table, or of one `column`.
+    pub(crate) fn add_constraint(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        key: &ObjectKey,
+        column: Option<&str>,
+    ) -> SqlResult<()> {
+        self.check_constraint_count(key)?;
+        let name = cursor.eat("constraint").then(|| cursor.read_name()).transpose()?;
+        let table = self.edit_table(key, USE_COLLECTION_API)?;
+        if let Some(name) = name.as_ref().filter(|name| table.has_constraint(name)) {
+            let message =
+                format!("constraint \"{name}\" for relation \"{}\" already exists", key.1);
+            return Err(SqlError::new("42710", message));
+        }
+        let reference = if column.is_some() { "references" } else { "foreign key" };
+        let kind = cursor.eat_any(&["primary key", "unique", "check", "exclude", reference]);
+        match kind {
+            Some("check") => self.add_check(cursor, key, name)?,
+            Some(kind @ ("primary key" | "unique")) => {
+                self.add_key(cursor, key, (name, column), kind == "primary key")?;
+            }
+            Some("exclude") => self.add_exclusion(cursor, key, name)?,
+            Some(_) => self.add_foreign_key(cursor, key, (name, column))?,
+            None => return Err(cursor.refuse_next("Remove this clause.")),
+        }
+        let (timing, table) = (read_timing(cursor), self.edit_table(key, USE_COLLECTION_API)?);
+        let table = &mut **table;
+        match (kind, table.indexes.last_mut(), table.foreign_keys.last_mut()) {
+            (Some("unique" | "exclude"), Some(index), _) => index.timing = timing,
+            (Some("references" | "foreign key"), _, Some(added)) => added.timing = timing,
+            _ if timing == ConstraintTiming::Immediate => {}
+            _ => {
+                let message =
+                    format!("the primary key of table {} cannot be deferred", describe_key(key));
+                self.notify("warning", message);
+            }
+        }
+        // Existing rows are always checked against a foreign key.
+        cursor.eat("not valid");
+        Ok(())
+    }
+
+    /// Reads what follows `ALTER` in `ALTER CONSTRAINT`.
+    pub(super) fn alter_constraint(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        key: &ObjectKey,
+    ) -> SqlResult<()> {
+        cursor.expect("constraint")?;
+        let name = cursor.read_name()?;
+        let table = self.edit_table(key, USE_COLLECTION_API)?;
+        if !table.has_constraint(&name) {
+            return Err(report_missing_constraint(&name, key));
+        }
+        let Some(altered) = table.foreign_keys.iter_mut().find(|it| it.name == name) else {
+            return Err(SqlError::new(
+                "42809",
+                format!("constraint \"{name}\" is not a foreign key"),
+            ));
+        };
+        altered.timing = read_timing(cursor);
+        Ok(())
+    }
+
+    fn add_exclusion(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        key: &ObjectKey,
+        name: Option<String>,
+    ) -> SqlResult<()> {
+        let method = cursor.eat("using").then(|| cursor.read_name()).transpose()?;
+        let elements = cursor.read_group(|cursor| {
+            let key = read_index_key(cursor)?;
+            cursor.expect("with")?;
+            let operator = cursor.eat_any(&["=", "& &"]);
+            let operator = operator.ok_or_else(|| cursor.reject("the operator = or &&"))?;
+            Ok((key, operator.replace(' ', "")))
+        })?;
+        read_index_options(cursor)?;
+        let condition = cursor.eat("where").then(|| cursor.read_enclosed()).transpose()?;
+        let (keys, operators) = elements.into_iter().unzip();
+        let method = method.unwrap_or_else(|| "btree".to_owned());
+        let index = ModelIndex { keys, operators, method, condition, ..Default::default() };
+        self.add_index(key, name, ModelIndex { is_constraint: true, ..index })
+    }
+
+    /// Adds an index, under a generated name if it has none.
+    fn add_index(
+        &mut self,
+        key: &ObjectKey,
+        name: Option<String>,
+        mut index: ModelIndex,
+    ) -> SqlResult<()> {
+        if index.keys.len().max(index.included.len()) > KEY_COLUMNS_MAX {
+            return Err(exceed("key_columns_max", KEY_COLUMNS_MAX));
+        }
+        index.name = match name {
+            Some(name) => self.claim_index_name(key, name)?,
+            None => self.name_index(key, &index),
+        };
+        let table = self.edit_table(key, USE_INDEX_API)?;
+        index.list_columns().try_for_each(|column| table.require_column(column).map(drop))?;
+        index.included.iter().try_for_each(|column| table.require_column(column).map(drop))?;
+        let origin = table.origin;
+        table.indexes.push(ModelIndex { origin, ..index });
+        Ok(())
+    }
+
+    /// The name that PostgreSQL generates for an index.
+    pub(super) fn name_index(&self, key: &ObjectKey, index: &ModelIndex) -> String {
+        let name_key = |key: &IndexKey| match &tokenize(&key.source)[..] {
+            _ if !key.is_expression => key.source.clone(),
+            [function, open, .., close]
+                if function.kind == TokenKind::Word && open.is("(") && close.is(")") =>
+            {
+                function.text.clone()
+            }
+            _ => "expr".to_owned(),
+        };
+        let parts: Vec<_> = index.keys.iter().map(name_key).collect();
+        let label = match (index.is_constraint, index.is_unique) {
+            (false, _) => "idx",
+            (true, true) => "key",
+            (true, false) => "excl",
+        };
+        self.choose_relation_name(key, &parts.join("_"), label)
+    }
+
+    fn check_constraint_count(&mut self, key: &ObjectKey) -> SqlResult<()> {
+        self.spend_search()?;
+        let table = self.edit_table(key, USE_INDEX_API)?;
+        if table.indexes.len() + table.checks.len() + table.foreign_keys.len() >= CONSTRAINTS_MAX {
+            return Err(exceed("constraints_max", CONSTRAINTS_MAX));
+        }
+        Ok(())
+    }
+
+    fn add_check(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        key: &ObjectKey,
+        name: Option<String>,
+    ) -> SqlResult<()> {
+        let expression = read_row_expression(cursor)?;
+        cursor.eat("no inherit");
+        let table = self.edit_table(key, USE_COLLECTION_API)?;
+        let name = name.unwrap_or_else(|| {
+            let references = list_row_references(&expression).into_iter().flatten();
+            let names: std::collections::BTreeSet<_> = references.map(|it| it.name).collect();
+            let mut used = table.columns.iter().filter(|it| names.contains(it.name.as_str()));
+            let column = match (used.next(), used.next()) {
+                (Some(only), None) => only.name.as_str(),
+                _ => "",
+            };
+            choose_name(&key.1, column, "check", |name| table.has_constraint(name))
+        });
+        table.checks.push(ModelCheck { name, expression, is_unvalidated: cursor.eat("not valid") });
+        Ok(())
+    }
+
+    /// Reads the column list of a table constraint, or takes the column of a column constraint.
+    fn read_columns(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        key: &ObjectKey,
+        column: Option<&str>,
+    ) -> SqlResult<Vec<String>> {
+        let names = match column {
+            Some(column) => vec![column.to_owned()],
+            None => cursor.read_group(StatementCursor::read_name)?,
+        };
+        if names.len() > KEY_COLUMNS_MAX {
+            return Err(exceed("key_columns_max", KEY_COLUMNS_MAX));
+        }
+        let table = self.edit_table(key, USE_COLLECTION_API)?;
+        names.iter().try_for_each(|name| table.require_column(name).map(drop))?;
+        Ok(names)
+    }
+
+    fn add_key(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        key: &ObjectKey,
+        (mut name, column): (Option<String>, Option<&str>),
+        is_primary: bool,
+    ) -> SqlResult<()> {
+        let mut has_equal_nulls = read_null_treatment(cursor);
+        let columns = if cursor.eat("using index") {
+            let index = cursor.read_name()?;
+            let taken = self.take_unique_index(key, &index)?;
+            name.get_or_insert(index);
+            has_equal_nulls = taken.has_equal_nulls;
+            taken.keys.into_iter().map(|key| key.source).collect()
+        } else {
+            self.read_columns(cursor, key, column)?
+        };
+        read_index_options(cursor)?;
+        let known = self.model.tables.get(key).into_iter().flat_map(|table| &table.columns);
+        let ignores_case = known
+            .filter(|it| columns.contains(&it.name))
+            .any(|it| render_type(self.model.resolve_type(&it.column_type)) == "citext");
+        if is_primary {
+            name.get_or_insert_with(|| self.choose_relation_name(key, "", "pkey"));
+            self.prepare_primary_key(key, &columns)?;
+        }
+        let lacks_id_name = matches!(&columns[..], [only] if !is_id_name(only));
+        if !is_primary || ignores_case || lacks_id_name {
+            let keys = columns.into_iter().map(|source| IndexKey { source, ..Default::default() });
+            let index = ModelIndex {
+                keys: keys.collect(),
+                is_unique: true,
+                has_equal_nulls,
+                is_constraint: true,
+                is_primary,
+                method: "btree".to_owned(),
+                ..ModelIndex::default()
+            };
+            return self.add_index(key, name, index);
+        }
+        let name = self.claim_index_name(key, name.unwrap_or_default())?;
+        let table = self.edit_table(key, USE_COLLECTION_API)?;
+        (table.primary_key, table.primary_key_name) = (columns, name);
+        Ok(())
+    }
+
+    /// Makes the columns of a new primary key `NOT NULL`, unless the table has a key.
+    fn prepare_primary_key(&mut self, key: &ObjectKey, columns: &[String]) -> SqlResult<()> {
+        let table = self.edit_table(key, USE_COLLECTION_API)?;
+        if !table.primary_key.is_empty() || table.indexes.iter().any(|it| it.is_primary) {
+            let message = format!("multiple primary keys for table \"{}\" are not allowed", key.1);
+            return Err(SqlError::new("42P16", message));
+        }
+        for column in &mut table.columns {
+            column.is_not_null |= columns.contains(&column.name);
+        }
+        self.is_stale = true;
+        Ok(())
+    }
+
+    /// Removes the index of `USING INDEX`, and returns it.
+    fn take_unique_index(&mut self, key: &ObjectKey, name: &str) -> SqlResult<ModelIndex> {
+        let table = self.edit_table(key, USE_COLLECTION_API)?;
+        let Some(at) = table.indexes.iter().position(|index| index.name == name) else {
+            return Err(SqlError::new("42704", format!("index \"{name}\" does not exist")));
+        };
+        let index = table.indexes.remove(at);
+        let is_plain = index.keys.iter().all(|it| !it.is_expression && !it.is_descending);
+        if !index.is_unique || index.is_constraint || index.condition.is_some() || !is_plain {
+            let message =
+                format!("index \"{name}\" cannot back a primary key or unique constraint");
+            return Err(SqlError::new("42809", message));
+        }
+        Ok(index)
+    }
+
+    fn claim_index_name(&self, table: &ObjectKey, name: String) -> SqlResult<String> {
+        let key = (table.0.clone(), name);
+        if !self.is_loading() && self.model.has_relation(&key) {
+            Err(report_duplicate_relation(&key))
+        } else {
+            Ok(key.1)
+        }
+    }
+
+    pub(super) fn choose_relation_name(
+        &self,
+        table: &ObjectKey,
+        columns: &str,
+        label: &str,
+    ) -> String {
+        choose_name(&table.1, columns, label, |name| {
+            self.model.has_relation(&(table.0.clone(), name.to_owned()))
+                || self.model.tables.get(table).is_some_and(|it| it.has_constraint(name))
+        })
+    }
+
+    /// The target is checked after the last statement, so that files can be in any order.
+    fn add_foreign_key(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        key: &ObjectKey,
+        (name, column): (Option<String>, Option<&str>),
+    ) -> SqlResult<()> {
+        let columns = self.read_columns(cursor, key, column)?;
+        if column.is_none() {
+            cursor.expect("references")?;
+        }
+        let target = cursor.read_key()?;
+        let referred = cursor.is_at("(").then(|| cursor.read_group(StatementCursor::read_name));
+        let referred = referred.transpose()?.unwrap_or_else(|| {
+            let indexes = self.model.tables.get(&target).into_iter().flat_map(|it| &it.indexes);
+            let keys = indexes.filter(|it| it.is_primary).flat_map(|it| &it.keys);
+            keys.map(|it| it.source.clone()).collect()
+        });
+        if columns.len() > 1 && cursor.is_at("match full") {
+            return Err(cursor.refuse_next("Check that all of the columns or none are null."));
+        }
+        cursor.eat_any(&["match simple", "match full"]);
+        let (mut on_delete, mut on_update) = ("no action", "no action");
+        let mut assigned_on_delete = Vec::new();
+        while let Some(event) = cursor.eat_any(&["on delete", "on update"]) {
+            let action =
+                cursor.eat_any(&["no action", "restrict", "cascade", "set null", "set default"]);
+            let action = action.ok_or_else(|| cursor.reject("a referential action"))?;
+            if event == "on delete" {
+                if action.starts_with("set") && cursor.is_at("(") {
+                    assigned_on_delete = read_assigned_columns(cursor, &columns)?;
+                }
+                on_delete = action;
+            } else {
+                on_update = action;
+            }
+        }
+        let table = self.edit_table(key, USE_COLLECTION_API)?;
+        let stem = columns.join("_");
+        let name = name
+            .unwrap_or_else(|| choose_name(&key.1, &stem, "fkey", |it| table.has_constraint(it)));
+        let (on_delete, on_update) = (on_delete.to_owned(), on_update.to_owned());
+        table.foreign_keys.push(ForeignKey {
+            name,
+            columns,
+            table: target,
+            referred,
+            on_delete,
+            on_update,
+            assigned_on_delete,
+            timing: ConstraintTiming::Immediate,
+        });
+        Ok(())
+    }
+
+    pub(super) fn validate_constraint(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        key: &ObjectKey,
+    ) -> SqlResult<()> {
+        let (name, table) = (cursor.read_name()?, self.edit_table(key, USE_COLLECTION_API)?);
+        for check in table.checks.iter_mut().filter(|check| check.name == name) {
+            check.is_unvalidated = false;
+        }
+        if table.has_constraint(&name) {
+            Ok(())
+        } else {
+            Err(report_missing_constraint(&name, key))
+        }
+    }
+
+    pub(super) fn drop_constraint(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        key: &ObjectKey,
+    ) -> SqlResult<()> {
+        let (is_optional, name) = (cursor.eat("if exists"), cursor.read_name()?);
+        let cascades = cursor.read_cascade();
+        let table = self.edit_table(key, USE_COLLECTION_API)?;
+        if !table.has_constraint(&name) {
+            return self.fail_unless(is_optional, report_missing_constraint(&name, key));
+        }
+        table.checks.retain(|check| check.name != name);
+        table.foreign_keys.retain(|foreign_key| foreign_key.name != name);
+        let indexes =
+            table.indexes.extract_if(.., |it| it.is_constraint && it.name == name).count();
+        if table.primary_key_name == name {
+            self.drop_primary_key(key, cascades)?;
+        } else if indexes > 0 {
+            self.drop_unique_users(key, &format!("constraint {name}"), cascades)?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn create_index(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        is_unique: bool,
+    ) -> SqlResult<()> {
+        cursor.eat("concurrently");
+        let is_optional = cursor.eat("if not exists");
+        let name = (!cursor.is_at("on")).then(|| cursor.read_name()).transpose()?;
+        cursor.expect("on")?;
+        cursor.eat("only");
+        let key = cursor.read_key()?;
+        self.check_constraint_count(&key)?;
+        let method = cursor.eat("using").then(|| cursor.read_name()).transpose()?;
+        let keys = cursor.read_group(read_index_key)?;
+        let included = if cursor.eat("include") {
+            cursor.read_group(StatementCursor::read_name)?
+        } else {
+            Vec::new()
+        };
+        let has_equal_nulls = read_index_options(cursor)?;
+        let condition = cursor.eat("where").then(|| cursor.read_expression(&[])).transpose()?;
+        let method = method.unwrap_or_else(|| "btree".to_owned());
+        let index = ModelIndex { keys, is_unique, method, condition, ..Default::default() };
+        match self.add_index(&key, name, ModelIndex { has_equal_nulls, included, ..index }) {
+            Err(error) if error.code == "42P07" => self.fail_unless(is_optional, error),
+            result => result,
+        }
+    }
+
+    pub(super) fn drop_index(
+        &mut self,
+        key: &ObjectKey,
+        is_optional: bool,
+        cascades: bool,
+    ) -> SqlResult<()> {
+        let mut tables = self.model.tables.iter_mut();
+        let Some((owner, table)) = tables.find(|(at, it)| at.0 == key.0 && it.has_index(&key.1))
+        else {
+            let mut error = report_missing_relation(key);
+            error.code = "42704".to_owned();
+            return self.fail_unless(is_optional, error);
+        };
+        if table.has_constraint(&key.1) {
+            let message = format!("cannot drop index {} because a constraint requires it", key.1);
+            return Err(SqlError::new("2BP01", message));
+        }
+        table.indexes.retain(|index| index.name != key.1);
+        table.origin = self.origin;
+        let owner = owner.clone();
+        self.drop_unique_users(&owner, &format!("index {}", key.1), cascades)
+    }
+}
+
+fn report_missing_constraint(name: &str, table: &ObjectKey) -> SqlError {
+    let table = describe_key(table);
+    SqlError::new("42704", format!("constraint \"{name}\" of relation \"{table}\" does not exist"))
+}
+
+fn read_index_key(cursor: &mut StatementCursor<'_>) -> SqlResult<IndexKey> {
+    let mut ahead = *cursor;
+    let is_call = ahead.read_key().is_ok() && ahead.is_at("(");
+    let (source, is_expression) = if cursor.is_at("(") {
+        (cursor.read_enclosed()?, true)
+    } else if is_call {
+        ahead.take_group()?;
+        let length = cursor.tokens.0.len() - ahead.tokens.0.len();
+        let mut call = StatementCursor::new(cursor.text, &cursor.tokens.0[..length]);
+        *cursor = ahead;
+        (call.read_expression(&[])?, true)
+    } else {
+        (cursor.read_name()?, false)
+    };
+    let is_collated = cursor.eat("collate") && is_linguistic(&cursor.read_key()?.1);
+    let mut operator_class = String::new();
+    // Collations, operator classes and the order of nulls only decide which queries use the index.
+    if ![",", ")", "asc", "desc", "nulls", "with"].iter().any(|word| cursor.is_at(word)) {
+        operator_class = cursor.read_key()?.1;
+        cursor.is_at("(").then(|| cursor.take_group()).transpose()?;
+    }
+    let is_descending = cursor.eat_any(&["asc", "desc"]) == Some("desc");
+    cursor.eat_any(&["nulls first", "nulls last"]);
+    Ok(IndexKey { source, is_expression, is_descending, operator_class, is_collated })
+}
+
+/// Returns whether nulls are equal to each other.
+fn read_null_treatment(cursor: &mut StatementCursor<'_>) -> bool {
+    cursor.eat_any(&["nulls not distinct", "nulls distinct"]) == Some("nulls not distinct")
+}
+
+/// Skips the options that only tune PostgreSQL. Returns whether nulls are equal to each other.
+fn read_index_options(cursor: &mut StatementCursor<'_>) -> SqlResult<bool> {
+    if cursor.eat("include") {
+        cursor.take_group()?;
+    }
+    let has_equal_nulls = read_null_treatment(cursor);
+    if cursor.eat("with") {
+        cursor.take_group()?;
+    }
+    cursor.eat_any(&["tablespace pg_default", "using index tablespace pg_default"]);
+    Ok(has_equal_nulls)
+}
+
+fn read_timing(cursor: &mut StatementCursor<'_>) -> ConstraintTiming {
+    let clauses = ["not deferrable", "deferrable", "initially immediate", "initially deferred"];
+    let clauses: Vec<_> = std::iter::from_fn(|| cursor.eat_any(&clauses)).collect();
+    if clauses.contains(&"initially deferred") {
+        ConstraintTiming::Deferred
+    } else if clauses.contains(&"deferrable") {
+        ConstraintTiming::Deferrable
+    } else {
+        ConstraintTiming::Immediate
+    }
+}
+
+/// Reads the column list of `ON DELETE SET`. The result is empty if it has the whole `key`.
+fn read_assigned_columns(
+    cursor: &mut StatementCursor<'_>,
+    key: &[String],
+) -> SqlResult<Vec<String>> {
+    let names = cursor.read_group(StatementCursor::read_name)?;
+    if let Some(name) = names.iter().find(|name| !key.contains(name)) {
+        let message = format!("column \"{name}\" of ON DELETE SET must be part of the foreign key");
+        return Err(SqlError::new("42P10", message));
+    }
+    Ok(if key.iter().all(|name| names.contains(name)) { Vec::new() } else { names })
+}
+
+impl DefinitionReader {
+    /// `REINDEX INDEX` and `REINDEX TABLE` give indexes the forms that new ones get.
+    pub(crate) fn reindex(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
+        cursor.is_at("(").then(|| cursor.take_group()).transpose()?;
+        if cursor.eat_any(&["index", "table"]).is_some() {
+            cursor.eat("concurrently");
+            let (schema, name) = cursor.read_key()?;
+            for (key, table) in self.model.tables.iter_mut().filter(|(key, _)| key.0 == schema) {
+                for index in table.indexes.iter_mut().filter(|it| key.1 == name || it.name == name)
+                {
+                    index.origin = self.origin;
+                }
+            }
+        }
+        cursor.take_until(&[]);
+        Ok(())
+    }
+}

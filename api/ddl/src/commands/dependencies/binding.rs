@@ -1,0 +1,195 @@
+//! Binds the definitions that a change of one object can affect.
+
+use aerodb_sql::names::{BoundNames, CatalogObject};
+use aerodb_sql::{ExpressionContext, SqlCatalog, SqlError, SqlFunction, SqlResult, sqlstate};
+
+use super::definitions::{Definition, DefinitionKind};
+use crate::commands::reader::DefinitionReader;
+use crate::model::DefinitionModel;
+use crate::rendering::render_type;
+use crate::syntax::cursor::advise;
+use crate::syntax::tokens::{SqlToken, TokenKind, tokenize};
+
+/// The bytes of source that count as one step when they are searched, and when they are bound.
+const SEARCHED_BYTES_PER_STEP: usize = 1024;
+const BOUND_BYTES_PER_STEP: usize = 16;
+
+/// A definition, and what its names refer to.
+pub(super) struct BoundDefinition {
+    pub(super) definition: Definition,
+    pub(super) names: SqlResult<BoundNames>,
+}
+
+impl Definition {
+    pub(crate) fn find_function<'c>(&self, catalog: &'c SqlCatalog) -> Option<&'c SqlFunction> {
+        catalog.functions().find(|function| function.source() == self.source).map(|it| &**it)
+    }
+
+    /// Resolves its names. `catalog` is the compiled form of `model`.
+    pub(crate) fn bind(
+        &self,
+        model: &DefinitionModel,
+        catalog: &SqlCatalog,
+    ) -> SqlResult<BoundNames> {
+        let report_invalid =
+            || SqlError::new(sqlstate::UNDEFINED_OBJECT, "it needs an object that does not exist");
+        let column = model.tables.get(&self.parent).and_then(|it| it.find_column(&self.name));
+        let column_type = || column.map(|column| render_type(&column.column_type));
+        let base_type = || model.domains.get(&self.parent).map(|domain| render_type(&domain.base));
+        let mut context = ExpressionContext::default();
+        match self.kind {
+            DefinitionKind::View => return catalog.bind_query_names(&self.source),
+            DefinitionKind::Function => {
+                let function = self.find_function(catalog).ok_or_else(report_invalid)?;
+                return catalog.bind_function_names(function);
+            }
+            DefinitionKind::Trigger => {
+                let trigger = catalog.all_triggers().find(|it| it.source() == self.source);
+                return catalog.bind_trigger_names(trigger.ok_or_else(report_invalid)?);
+            }
+            DefinitionKind::Default => context.result_type = column_type(),
+            DefinitionKind::DomainDefault => context.result_type = base_type(),
+            DefinitionKind::DomainCheck => context.value_type = base_type(),
+            DefinitionKind::Generated => {
+                context.table = Some(self.parent.clone());
+                context.result_type = column_type();
+            }
+            DefinitionKind::Policy
+            | DefinitionKind::Check
+            | DefinitionKind::Index
+            | DefinitionKind::PartitionKey => context.table = Some(self.parent.clone()),
+        }
+        catalog.bind_expression_names(&self.source, &context)
+    }
+
+    /// For a definition that does not bind: fails unless its source rules out a use of `object`.
+    pub(super) fn require_unrelated(
+        &self,
+        object: &CatalogObject,
+        cause: &SqlError,
+    ) -> SqlResult<()> {
+        let is_in_scope = match object {
+            CatalogObject::Column { relation, .. } => {
+                self.parent == *relation || can_name(&self.source, &relation.1)
+            }
+            _ => true,
+        };
+        if !is_in_scope || !can_name(&self.source, object.name()) {
+            return Ok(());
+        }
+        let message = format!(
+            "cannot change {object} because {} may depend on it, but is invalid: {}",
+            self.describe(),
+            cause.message
+        );
+        let error = SqlError::new(sqlstate::DEPENDENT_OBJECTS_STILL_EXIST, message);
+        Err(advise(error, "Correct or drop that definition first."))
+    }
+}
+
+/// Whether `source` can contain the name or label `name`. This only saves the work of binding
+/// everything: it must never miss a use, and the binder discards the false matches.
+fn can_name(source: &str, name: &str) -> bool {
+    // Quotes and backslashes are written with escapes.
+    let plain = name.split(['"', '\'', '\\']).max_by_key(|part| part.len()).unwrap_or_default();
+    if !source.to_ascii_lowercase().contains(&plain.to_ascii_lowercase()) {
+        return false;
+    }
+    let tokens = tokenize(source);
+    let lowercase = plain.to_lowercase();
+    tokens.iter().enumerate().any(|(index, token)| match token.kind {
+        TokenKind::Quoted => token.text == name,
+        // The tokenizer keeps `a%b` together, for the placeholders of `format`.
+        TokenKind::Word => token.text.split('%').any(|word| word == lowercase),
+        // A string after `AS` is the body of a function, which has no dependencies.
+        TokenKind::Literal if index > 0 && tokens[index - 1].is("as") => false,
+        TokenKind::Literal => contains_word(&token.text.to_lowercase(), &lowercase),
+        TokenKind::Symbol => false,
+    })
+}
+
+fn contains_word(text: &str, word: &str) -> bool {
+    text.match_indices(word).any(|(start, _)| {
+        !text[..start].ends_with(char::is_alphanumeric)
+            && !text[start + word.len()..].starts_with(char::is_alphanumeric)
+    })
+}
+
+/// Whether `source` can read columns without naming them.
+fn can_imply_columns(source: &str) -> bool {
+    let starts_item = |token: &SqlToken| {
+        ["select", "distinct", "all", "returning", ",", ".", ")"].iter().any(|it| token.is(it))
+    };
+    let has_star = source.contains('*')
+        && tokenize(source).windows(2).any(|pair| pair[1].is("*") && starts_item(&pair[0]));
+    has_star || can_name(source, "natural")
+}
+
+impl DefinitionReader {
+    /// Binds each definition that can refer to one of `objects`, or to another object of that name.
+    pub(super) fn bind_candidates(
+        &mut self,
+        objects: &[CatalogObject],
+    ) -> SqlResult<Vec<BoundDefinition>> {
+        self.collect_routines();
+        let has_column = objects.iter().any(|it| matches!(it, CatalogObject::Column { .. }));
+        let mut searched_bytes = 0;
+        let mut definitions = self.model.list_definitions(|_, source| {
+            searched_bytes += source.len() * objects.len();
+            objects.iter().any(|object| can_name(source, object.name()))
+                || has_column && can_imply_columns(source)
+        });
+        self.spend(searched_bytes / SEARCHED_BYTES_PER_STEP)?;
+        definitions.sort();
+        definitions.dedup();
+        let mut bound = Vec::new();
+        for definition in definitions {
+            let names = self.bind_definition(&definition)?;
+            bound.push(BoundDefinition { definition, names });
+        }
+        Ok(bound)
+    }
+
+    /// The outer error ends the statement. The inner one says why the definition does not bind.
+    pub(super) fn bind_definition(
+        &mut self,
+        definition: &Definition,
+    ) -> SqlResult<SqlResult<BoundNames>> {
+        self.spend(definition.source.len() / BOUND_BYTES_PER_STEP)?;
+        let (model, compiled) = self.compile_model()?;
+        Ok(definition.bind(model, compiled.catalog()))
+    }
+
+    /// The definitions that depend on `object`, except those that belong to one of `ignored`.
+    pub(crate) fn list_dependents(
+        &mut self,
+        object: &CatalogObject,
+        ignored: &[CatalogObject],
+    ) -> SqlResult<Vec<Definition>> {
+        let mut named = vec![object.clone()];
+        // An alias or an `INSERT` can use the columns of a table by position.
+        if let CatalogObject::Column { relation, .. } = object {
+            named.push(CatalogObject::Relation(relation.clone()));
+        }
+        let mut dependents = Vec::new();
+        for BoundDefinition { definition, names } in self.bind_candidates(&named)? {
+            if ignored.iter().any(|object| definition.belongs_to(object)) {
+                continue;
+            }
+            if definition.kind == DefinitionKind::Function {
+                let catalog = self.compile()?.catalog();
+                let own = definition.find_function(catalog).map(|it| catalog.identify_function(it));
+                // A function whose signature is invalid cannot be called, so it needs nothing.
+                if own.is_none_or(|own| ignored.contains(&own)) {
+                    continue;
+                }
+            }
+            match names {
+                Ok(names) if names.depends_on(object) => dependents.push(definition),
+                Ok(_) => {}
+                Err(cause) => definition.require_unrelated(object, &cause)?,
+            }
+        }
+        Ok(dependents)
+    }
+}

@@ -1,0 +1,116 @@
+//! Drops objects together with what depends on them. All dependents are found before the model
+//! changes, because their names would no longer resolve afterwards.
+
+use std::collections::BTreeSet;
+
+use aerodb_sql::SqlResult;
+use aerodb_sql::names::CatalogObject;
+
+use super::definitions::{Definition, DefinitionKind};
+use crate::commands::reader::DefinitionReader;
+use crate::model::describe_key;
+use crate::syntax::names::ObjectKey;
+
+/// Everything that one `DROP` removes.
+#[derive(Default)]
+struct DropSet {
+    objects: Vec<CatalogObject>,
+    definitions: BTreeSet<Definition>,
+    /// Descriptions of what only `CASCADE` drops.
+    cascaded: Vec<String>,
+    /// Descriptions of what prevents the drop even with `CASCADE`.
+    blockers: Vec<String>,
+}
+
+impl DropSet {
+    fn add_object(&mut self, object: CatalogObject, description: String) {
+        if !self.objects.contains(&object) {
+            self.objects.push(object);
+            self.cascaded.push(description);
+        }
+    }
+}
+
+impl DefinitionReader {
+    /// Drops `objects`, which errors call `subject`. The caller removes the functions among them.
+    pub(crate) fn drop_with_dependents(
+        &mut self,
+        objects: Vec<CatalogObject>,
+        subject: &str,
+        cascades: bool,
+    ) -> SqlResult<()> {
+        let mut set = DropSet { objects, ..DropSet::default() };
+        let mut visited = 0;
+        while let Some(object) = set.objects.get(visited).cloned() {
+            visited += 1;
+            if let CatalogObject::Type(key) = &object {
+                self.add_typed_objects(key, &mut set);
+            }
+            for definition in self.list_dependents(&object, &set.objects)? {
+                self.add_dependent(definition, &object, &mut set)?;
+            }
+        }
+        self.report_dependents(subject, set.blockers, false)?;
+        for definition in &set.definitions {
+            self.model.remove_definition(definition);
+            self.is_stale = true;
+        }
+        let mut dependents = self.remove_objects(&set.objects, cascades)?;
+        dependents.extend(set.cascaded);
+        self.report_dependents(subject, dependents, cascades)
+    }
+
+    /// Adds the columns and domains that have the type `key`.
+    fn add_typed_objects(&self, key: &ObjectKey, set: &mut DropSet) {
+        for (name, domain) in &self.model.domains {
+            if domain.base.named() == Some(key) {
+                let description = format!("domain {}", describe_key(name));
+                set.add_object(CatalogObject::Type(name.clone()), description);
+            }
+        }
+        for (name, table) in &self.model.tables {
+            for column in table.columns.iter().filter(|it| it.column_type.named() == Some(key)) {
+                let description = format!("column {} of table {}", column.name, describe_key(name));
+                set.add_object(CatalogObject::column(name, &column.name), description);
+            }
+        }
+    }
+
+    /// Adds a definition that depends on `dropped`.
+    fn add_dependent(
+        &mut self,
+        definition: Definition,
+        dropped: &CatalogObject,
+        set: &mut DropSet,
+    ) -> SqlResult<()> {
+        let description = definition.describe();
+        let parent = &definition.parent;
+        let is_own_column =
+            matches!(dropped, CatalogObject::Column { relation, .. } if relation == parent);
+        match definition.kind {
+            DefinitionKind::Check | DefinitionKind::Index if is_own_column => {}
+            DefinitionKind::PartitionKey | DefinitionKind::DomainDefault => {
+                set.blockers.push(description);
+            }
+            DefinitionKind::Generated => {
+                set.add_object(CatalogObject::column(parent, &definition.name), description);
+            }
+            DefinitionKind::View => match self.model.find_materialized_view(parent) {
+                Some(table) => {
+                    let description = format!("materialized view {}", describe_key(table));
+                    set.add_object(CatalogObject::Relation(table.clone()), description);
+                }
+                None => set.add_object(CatalogObject::Relation(parent.clone()), description),
+            },
+            DefinitionKind::Function => {
+                let catalog = self.compile()?.catalog();
+                if let Some(function) = definition.find_function(catalog) {
+                    set.add_object(catalog.identify_function(function), description);
+                }
+            }
+            _ => set.cascaded.push(description),
+        }
+        set.definitions.insert(definition);
+        Ok(())
+    }
+}

@@ -1,0 +1,211 @@
+//! Makes definitions follow a rename, and keeps a new column or overload from capturing their
+//! names.
+//!
+//! A definition stays as its author wrote it for as long as that has the same meaning. Otherwise it
+//! is pinned: `org_id` becomes `"invoices".org_id`, and `f(id)` becomes `f((id)::bigint)`. If no
+//! rewrite restores the meaning, the change is refused.
+
+use std::collections::BTreeMap;
+
+use aerodb_sql::names::{BoundNames, CatalogObject, ObjectRename};
+use aerodb_sql::{ErrorKind, SqlResult};
+
+use super::binding::BoundDefinition;
+use super::definitions::{Definition, DefinitionKind};
+use crate::commands::reader::DefinitionReader;
+use crate::model::column_edits::ColumnEdit;
+use crate::syntax::cursor::refuse;
+
+/// A definition whose meaning must survive a change.
+struct PreservedDefinition {
+    /// As it is currently stored.
+    definition: Definition,
+    /// Its names before the change.
+    names: BoundNames,
+    /// Its source with only the renamed object replaced.
+    plain: String,
+    /// The same, with the names pinned that the change can capture.
+    pinned: String,
+}
+
+/// Which rewrite of a definition is tried.
+#[derive(Clone, Copy)]
+enum Rewrite {
+    Plain,
+    Pinned,
+}
+
+impl DefinitionReader {
+    /// Runs `create`, which adds the columns or the overload in `added`.
+    pub(crate) fn add_objects(
+        &mut self,
+        added: &[CatalogObject],
+        create: impl FnOnce(&mut Self) -> SqlResult<()>,
+    ) -> SqlResult<()> {
+        // Stored sources and project files describe one final state, in no particular order.
+        if added.is_empty() || self.is_loading() || self.is_reading_files {
+            return create(self);
+        }
+        let mut preserved = Vec::new();
+        for BoundDefinition { definition, names } in self.bind_candidates(added)? {
+            match names {
+                // A script can name an object before it creates it.
+                Ok(names) if added.iter().any(|it| names.lacks(it.name())) => {}
+                Ok(names) => preserved.push(self.prepare_rewrites(definition, names, added, None)?),
+                // A policy that becomes a native filter is in force although it does not bind.
+                Err(cause) if cause.kind == ErrorKind::Unsupported => {
+                    added.iter().try_for_each(|it| definition.require_unrelated(it, &cause))?;
+                }
+                Err(_) => {}
+            }
+        }
+        create(self)?;
+        self.restore_meaning(preserved, None, &format!("adding {}", added[0]))
+    }
+
+    /// Runs `update`, which gives the object its new name in the model, but edits no stored SQL.
+    pub(crate) fn rename_object(
+        &mut self,
+        rename: &ObjectRename,
+        update: impl FnOnce(&mut Self) -> SqlResult<()>,
+    ) -> SqlResult<()> {
+        let objects = [rename.from.clone(), rename.to.clone()];
+        let mut preserved = Vec::new();
+        for BoundDefinition { definition, names } in self.bind_candidates(&objects)? {
+            match names {
+                Ok(names) if names.lacks(rename.to.name()) && !names.depends_on(&rename.from) => {}
+                Ok(names) => {
+                    preserved.push(self.prepare_rewrites(
+                        definition,
+                        names,
+                        &objects,
+                        Some(rename),
+                    )?);
+                }
+                Err(cause) => definition.require_unrelated(&rename.from, &cause)?,
+            }
+        }
+        update(self)?;
+        self.model.rename_identity(rename);
+        self.is_stale = true;
+        self.revalidates_all = true;
+        self.restore_meaning(preserved, Some(rename), &format!("renaming {}", rename.from))
+    }
+
+    fn prepare_rewrites(
+        &mut self,
+        mut definition: Definition,
+        names: BoundNames,
+        objects: &[CatalogObject],
+        rename: Option<&ObjectRename>,
+    ) -> SqlResult<PreservedDefinition> {
+        let contested: Vec<_> = objects.iter().map(|object| object.name().to_owned()).collect();
+        let mut plain = definition.source.clone();
+        let mut pinned = names.pin(&plain, &contested)?;
+        if let Some(rename) = rename {
+            plain = names.rename(&plain, rename)?;
+            pinned = match self.bind_pinned(&definition, &pinned) {
+                Some(pinned_names) => pinned_names.rename(&pinned, rename)?,
+                None => plain.clone(),
+            };
+            definition.follow(rename);
+        }
+        Ok(PreservedDefinition { definition, names, plain, pinned })
+    }
+
+    /// Binds another source for `definition`. `None` if it is the same, or invalid.
+    fn bind_pinned(&mut self, definition: &Definition, source: &str) -> Option<BoundNames> {
+        if source == definition.source {
+            return None;
+        }
+        let pinned = Definition { source: source.to_owned(), ..definition.clone() };
+        let (model, compiled) = self.compile_model().ok()?;
+        if matches!(pinned.kind, DefinitionKind::Function | DefinitionKind::Trigger) {
+            return pinned.bind(model, &compiled.catalog().with_routine(source).ok()?).ok();
+        }
+        pinned.bind(model, compiled.catalog()).ok()
+    }
+
+    fn restore_meaning(
+        &mut self,
+        mut pending: Vec<PreservedDefinition>,
+        rename: Option<&ObjectRename>,
+        action: &str,
+    ) -> SqlResult<()> {
+        for rewrite in [Rewrite::Plain, Rewrite::Pinned] {
+            for entry in self.store_rewrites(std::mem::take(&mut pending), rewrite, rename) {
+                let later = self.bind_definition(&entry.definition)?;
+                if !later.is_ok_and(|later| entry.names.has_same_meaning(&later, rename)) {
+                    pending.push(entry);
+                }
+            }
+        }
+        let Some(changed) = pending.first() else { return Ok(()) };
+        let subject = changed.definition.describe();
+        let what = format!("{action}, which would change the meaning of {subject},");
+        Err(refuse(&what, "Drop that first, and create it again afterwards."))
+    }
+
+    /// Stores one rewrite of each entry. Returns the entries that the change has not replaced.
+    fn store_rewrites(
+        &mut self,
+        entries: Vec<PreservedDefinition>,
+        rewrite: Rewrite,
+        rename: Option<&ObjectRename>,
+    ) -> Vec<PreservedDefinition> {
+        if entries.is_empty() {
+            return entries;
+        }
+        self.collect_routines();
+        let choose = |entry: &PreservedDefinition| match rewrite {
+            Rewrite::Plain => entry.plain.clone(),
+            Rewrite::Pinned => entry.pinned.clone(),
+        };
+        let mut by_source = BTreeMap::<&str, Vec<usize>>::new();
+        for (index, entry) in entries.iter().enumerate() {
+            by_source.entry(&entry.definition.source).or_default().push(index);
+        }
+        let mut is_stored = vec![false; entries.len()];
+        self.model.visit_definitions(&mut |kind, parent, name, source| {
+            for &index in by_source.get(source.as_str()).into_iter().flatten() {
+                let known = &entries[index].definition;
+                if known.kind == kind && known.parent == *parent && known.name == name {
+                    *source = choose(&entries[index]);
+                    is_stored[index] = true;
+                }
+            }
+        });
+        // `ColumnEdit::Rename` already describes the edits for a table's own column.
+        let renamed_table = rename.and_then(|rename| match &rename.from {
+            CatalogObject::Column { relation, .. } => Some(relation),
+            _ => None,
+        });
+        let mut stored = Vec::new();
+        for (mut entry, is_stored) in entries.into_iter().zip(is_stored) {
+            if !is_stored {
+                continue;
+            }
+            let source = choose(&entry);
+            if source != entry.definition.source {
+                self.is_stale = true;
+                if renamed_table != Some(&entry.definition.parent) {
+                    self.record_rewording(&entry.definition, &source);
+                }
+                entry.definition.source = source;
+            }
+            stored.push(entry);
+        }
+        stored
+    }
+
+    /// Records that a constraint only has a new source, so that its rows need no validation.
+    fn record_rewording(&mut self, definition: &Definition, source: &str) {
+        use DefinitionKind::{Check, Generated, Index};
+        if matches!(definition.kind, Check | Generated | Index)
+            && let Some(table) = self.model.tables.get_mut(&definition.parent)
+        {
+            let from = definition.source.clone();
+            table.column_edits.push(ColumnEdit::Reword { from, to: source.to_owned() });
+        }
+    }
+}

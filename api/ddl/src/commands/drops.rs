@@ -1,0 +1,336 @@
+//! `DROP`. The objects that depend on a dropped one are found in `dependencies`.
+
+use aerodb_sql::names::CatalogObject;
+use aerodb_sql::{SqlError, SqlResult};
+
+use super::reader::{DefinitionReader, refuse_object};
+use super::tables::USE_COLLECTION_API;
+use super::types::report_missing_type;
+use crate::derivation::foreign_keys::is_unique;
+use crate::model::column_edits::ColumnEdit;
+use crate::model::source_schema::ForeignKey;
+use crate::model::{describe_key, name_collection, report_missing_relation};
+use crate::syntax::cursor::{StatementCursor, advise};
+use crate::syntax::names::ObjectKey;
+use crate::syntax::signatures::find_signature;
+use crate::syntax::tokens::TokenCursor;
+
+impl DefinitionReader {
+    pub(super) fn drop_objects(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
+        if cursor.is_at("trigger") {
+            return self.define_routine(cursor);
+        }
+        if cursor.eat("rule") {
+            return self.drop_rule(cursor);
+        }
+        if cursor.eat_any(&["role", "user"]).is_some() {
+            return self.drop_roles(cursor);
+        }
+        if cursor.eat("publication") {
+            return self.drop_publications(cursor);
+        }
+        if cursor.eat("event trigger") {
+            return self.drop_event_triggers(cursor);
+        }
+        // Statistics are not stored.
+        if cursor.eat("statistics") {
+            cursor.take_until(&[]);
+            return Ok(());
+        }
+        if cursor.eat_any(&["function", "procedure"]).is_some() {
+            let cascades = cursor.tokens.0.last().is_some_and(|last| last.is("cascade"));
+            cursor.tokens = TokenCursor(&[]);
+            return self.drop_functions(cursor.text, cascades);
+        }
+        if cursor.eat("policy") {
+            return self.drop_policy(cursor);
+        }
+        let kinds = [
+            "table",
+            "index concurrently",
+            "index",
+            "type",
+            "domain",
+            "sequence",
+            "schema",
+            "extension",
+            "view",
+            "materialized view",
+        ];
+        let kind = cursor.eat_any(&kinds).ok_or_else(|| refuse_object(cursor))?;
+        let is_optional = cursor.eat("if exists");
+        let keys = cursor.read_list(StatementCursor::read_key)?;
+        let cascades = cursor.read_cascade();
+        if kind == "table" {
+            return self.drop_tables(&keys, is_optional, cascades);
+        }
+        if kind == "materialized view" {
+            return self.drop_materialized_views(&keys, is_optional, cascades);
+        }
+        if kind == "view" {
+            return self.drop_views(&keys, is_optional, cascades);
+        }
+        for key in &keys {
+            self.spend_search()?;
+            match kind {
+                "type" | "domain" => self.drop_type(key, is_optional, cascades)?,
+                "sequence" => self.drop_sequence(key, is_optional, cascades)?,
+                "schema" => self.drop_schema(&key.1, is_optional, cascades)?,
+                "extension" => {
+                    self.model.extensions.remove(&key.1);
+                    self.notify("notice", "built-in functions stay available".to_owned());
+                }
+                _ => self.drop_index(key, is_optional, cascades)?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Fails if objects depended on the dropped one, unless the statement has `CASCADE`.
+    pub(super) fn report_dependents(
+        &mut self,
+        object: &str,
+        dependents: Vec<String>,
+        cascades: bool,
+    ) -> SqlResult<()> {
+        if let Some(first) = dependents.first().filter(|_| !cascades) {
+            let message = format!("cannot drop {object} because {first} depends on it");
+            return Err(advise(
+                SqlError::new("2BP01", message),
+                "Drop the dependent object first.",
+            ));
+        }
+        for dependent in dependents {
+            self.notify("notice", format!("drop cascades to {dependent}"));
+        }
+        Ok(())
+    }
+
+    /// Removes the dependent ones of the foreign keys that reference a table, and describes them.
+    fn remove_references(
+        &mut self,
+        target: &ObjectKey,
+        is_dependent: impl Fn(&ForeignKey) -> bool,
+    ) -> Vec<String> {
+        let mut removed = Vec::new();
+        for (key, table) in &mut self.model.tables {
+            let dependents =
+                table.foreign_keys.extract_if(.., |it| it.table == *target && is_dependent(it));
+            removed
+                .extend(dependents.map(|it| format!("constraint {} on table {}", it.name, key.1)));
+        }
+        removed
+    }
+
+    pub(super) fn drop_tables(
+        &mut self,
+        keys: &[ObjectKey],
+        is_optional: bool,
+        cascades: bool,
+    ) -> SqlResult<()> {
+        self.collect_routines();
+        let mut dropped = Vec::new();
+        let mut tables = Vec::new();
+        for key in keys {
+            if !self.drop_partition(key)? {
+                tables.push(key);
+            }
+        }
+        for key in tables {
+            if !self.has_table(key) {
+                self.fail_unless(is_optional, report_missing_relation(key))?;
+                continue;
+            }
+            self.edit_table(key, "Use `aerodb collection`, or DELETE /admin/collections/NAME.")?;
+            dropped.push(key);
+        }
+        self.drop_relations("table", &dropped, cascades)
+    }
+
+    /// Drops existing tables or views, which errors call `kind`.
+    pub(super) fn drop_relations(
+        &mut self,
+        kind: &str,
+        keys: &[&ObjectKey],
+        cascades: bool,
+    ) -> SqlResult<()> {
+        let names: Vec<_> = keys.iter().map(|key| describe_key(key)).collect();
+        let objects = keys.iter().map(|key| CatalogObject::Relation((*key).clone())).collect();
+        self.drop_with_dependents(objects, &format!("{kind} {}", names.join(", ")), cascades)
+    }
+
+    /// Removes relations, types and columns from the model, with the foreign keys and fields that
+    /// need them, and describes those.
+    pub(super) fn remove_objects(
+        &mut self,
+        objects: &[CatalogObject],
+        cascades: bool,
+    ) -> SqlResult<Vec<String>> {
+        let mut dependents = Vec::new();
+        for object in objects {
+            match object {
+                CatalogObject::Relation(key) => self.remove_relation(key)?,
+                CatalogObject::Type(key) => {
+                    self.model.enums.remove(key);
+                    self.model.domains.remove(key);
+                    self.model.composite_types.remove(key);
+                    self.revalidates_all = true;
+                }
+                CatalogObject::Column { relation, name }
+                    if self.model.tables.contains_key(relation) =>
+                {
+                    dependents.extend(self.remove_column(relation, name, cascades)?)
+                }
+                _ => continue,
+            }
+            self.is_stale = true;
+        }
+        // Tables that are dropped together can reference each other.
+        for object in objects {
+            if let CatalogObject::Relation(key) | CatalogObject::Type(key) = object {
+                dependents.extend(self.remove_references(key, |_| true));
+                dependents.extend(self.remove_typed_fields(key));
+            }
+        }
+        Ok(dependents)
+    }
+
+    fn remove_relation(&mut self, key: &ObjectKey) -> SqlResult<()> {
+        if self.model.views.remove(key).is_some() {
+            return self.remove_view_triggers(key);
+        }
+        if let Some(view) = self.model.find_query_view(key) {
+            self.model.views.remove(&view);
+        }
+        self.model.tables.remove(key);
+        self.model.triggers.remove(&name_collection(key));
+        self.drop_owned_sequences(key, None);
+        Ok(())
+    }
+
+    pub(super) fn drop_primary_key(&mut self, key: &ObjectKey, cascades: bool) -> SqlResult<()> {
+        let table = self.edit_table(key, USE_COLLECTION_API)?;
+        let columns = std::mem::take(&mut table.primary_key);
+        let object = format!("constraint {}", std::mem::take(&mut table.primary_key_name));
+        self.is_stale = true;
+        let dependents =
+            self.remove_references(key, |it| it.referred.is_empty() || it.referred == columns);
+        self.report_dependents(&object, dependents, cascades)
+    }
+
+    /// Removes the foreign keys that needed the dropped unique index or constraint `name`.
+    pub(super) fn drop_unique_users(
+        &mut self,
+        key: &ObjectKey,
+        name: &str,
+        cascades: bool,
+    ) -> SqlResult<()> {
+        let Some(table) = self.model.tables.get(key).cloned() else { return Ok(()) };
+        self.spend(table.columns.len())?;
+        let dependents = self.remove_references(key, |it| {
+            !it.referred.is_empty() && !is_unique(&table, &it.referred)
+        });
+        self.report_dependents(name, dependents, cascades)
+    }
+
+    pub(super) fn drop_column(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        key: &ObjectKey,
+    ) -> SqlResult<()> {
+        cursor.eat("column");
+        let (is_optional, name) = (cursor.eat("if exists"), cursor.read_name()?);
+        let cascades = cursor.read_cascade();
+        match self.edit_table(key, USE_COLLECTION_API)?.require_column(&name).map(drop) {
+            Ok(()) => {
+                let subject = format!("column {name} of table {}", describe_key(key));
+                self.drop_with_dependents(
+                    vec![CatalogObject::column(key, &name)],
+                    &subject,
+                    cascades,
+                )
+            }
+            Err(error) => self.fail_unless(is_optional, error),
+        }
+    }
+
+    /// Describes the foreign keys that referenced the column.
+    fn remove_column(
+        &mut self,
+        key: &ObjectKey,
+        name: &str,
+        cascades: bool,
+    ) -> SqlResult<Vec<String>> {
+        self.spend_search()?;
+        let dependents = self.remove_references(key, |it| it.referred.iter().any(|it| it == name));
+        self.model.forget_column(key, name);
+        let table = self.edit_table(key, USE_COLLECTION_API)?;
+        table.columns.retain(|column| column.name != name);
+        table.column_grants.rename_column(name, None);
+        table.inexact_columns.remove(name);
+        table.column_edits.push(ColumnEdit::Drop(name.to_owned()));
+        table.foreign_keys.retain(|key| key.columns.iter().all(|column| column != name));
+        table.indexes.retain(|index| {
+            index.list_columns().all(|it| it != name) && index.included.iter().all(|it| it != name)
+        });
+        if table.primary_key.iter().any(|column| column == name) {
+            self.drop_primary_key(key, cascades)?;
+        }
+        self.drop_owned_sequences(key, Some(name));
+        Ok(dependents)
+    }
+
+    fn drop_type(&mut self, key: &ObjectKey, is_optional: bool, cascades: bool) -> SqlResult<()> {
+        if !self.model.has_type(key) {
+            return self.fail_unless(is_optional, report_missing_type(key));
+        }
+        let subject = format!("type {}", describe_key(key));
+        self.drop_with_dependents(vec![CatalogObject::Type(key.clone())], &subject, cascades)
+    }
+
+    fn drop_schema(&mut self, name: &str, is_optional: bool, cascades: bool) -> SqlResult<()> {
+        if let Err(error) = self.require_known_schema(name) {
+            return self.fail_unless(is_optional, error);
+        }
+        self.is_public_dropped |= name == "public";
+        if !self.model.schemas.remove(name) && name != "public" {
+            return Err(SqlError::new("42501", format!("schema {name} cannot be dropped")));
+        }
+        let functions = self.compile()?.catalog().functions().filter(|it| it.name().0 == name);
+        let functions: Vec<_> = functions.map(|it| find_signature(it.source())).collect();
+        let model = &self.model;
+        let select = |keys: Vec<&ObjectKey>| -> Vec<ObjectKey> {
+            keys.into_iter().filter(|key| key.0 == name).cloned().collect()
+        };
+        let tables = select(model.tables.keys().collect());
+        let sequences = select(model.sequences.keys().collect());
+        let types = model.composite_types.keys().chain(model.domains.keys());
+        let types = select(types.chain(model.enums.keys()).collect());
+        let views = select(model.views.keys().collect());
+        let objects = tables.iter().chain(&views).chain(&sequences).chain(&types).map(describe_key);
+        let dependents = objects.chain(functions.iter().cloned()).collect();
+        self.report_dependents(&format!("schema {name}"), dependents, cascades)?;
+        // These go with their tables, so one that does not bind must not hold up a function.
+        for key in &tables {
+            if let Some(table) = self.model.tables.get_mut(key) {
+                table.policies.clear();
+            }
+        }
+        for signature in functions {
+            self.drop_functions(&format!("drop function if exists {signature} cascade"), true)?;
+        }
+        self.drop_views(&views, true, true)?;
+        // A materialized view may have been dropped with a view or function.
+        self.drop_tables(&tables, true, true)?;
+        for key in &sequences {
+            if self.model.sequences.contains_key(key) {
+                self.drop_sequence(key, false, true)?;
+            }
+        }
+        types.iter().try_for_each(|key| self.drop_type(key, true, true))?;
+        self.model.schema_usage.retain(|(schema, _)| schema != name);
+        self.model.default_privileges.retain(|(schema, ..)| schema != name);
+        self.model.sequence_defaults.retain(|(schema, ..)| schema != name);
+        Ok(())
+    }
+}

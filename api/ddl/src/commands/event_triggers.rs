@@ -1,0 +1,304 @@
+//! Event triggers on the creation of tables, such as the one that enables row-level security.
+//!
+//! The planner runs a trigger's function as a block after each `CREATE TABLE`, so the definitions
+//! that it executes are part of the same change. It cannot use rows, the clock or random values.
+
+use aerodb_proto::SqlEventTrigger;
+use aerodb_sql::{ErrorKind, SqlError, SqlResult, sqlstate};
+
+use super::reader::{DefinitionReader, read_owner};
+use crate::model::names::is_app_schema;
+use crate::model::{choose_name, describe_key};
+use crate::rendering::{quote_key, quote_string};
+use crate::syntax::cursor::{StatementCursor, advise, exceed, refuse};
+use crate::syntax::names::ObjectKey;
+use crate::syntax::tokens::tokenize;
+
+/// The event triggers of a database.
+const EVENT_TRIGGERS_MAX: usize = 16;
+const CREATE_TABLE: &str = "CREATE TABLE";
+const CREATE_TABLE_AS: &str = "CREATE TABLE AS";
+/// The commands that a trigger can name. `SELECT INTO` itself is refused.
+const TABLE_TAGS: [&str; 3] = [CREATE_TABLE, CREATE_TABLE_AS, "SELECT INTO"];
+const SUPPORTED_EVENTS: &str = "Use ON ddl_command_end WHEN TAG IN ('CREATE TABLE', 'CREATE TABLE \
+    AS'). For other commands, run the function's statements in each migration.";
+
+/// A command that creates a table.
+#[derive(Clone)]
+pub(crate) struct TableCreation {
+    tag: &'static str,
+    table: ObjectKey,
+}
+
+impl TableCreation {
+    /// The definition of `pg_event_trigger_ddl_commands()` while the command's triggers run.
+    pub(super) fn render_commands_function(&self) -> String {
+        let schema = quote_string(&self.table.0);
+        let name = quote_string(&self.table.1);
+        let relation = quote_string(&quote_key(&self.table));
+        let query = format!(
+            "select 'pg_catalog.pg_class'::regclass::oid, {relation}::regclass::oid, 0, '{}', \
+             'table', {schema}, pg_catalog.format('%I.%I', {schema}, {name}), false",
+            self.tag
+        );
+        format!(
+            "create function pg_event_trigger_ddl_commands() returns table (classid oid, \
+             objid oid, objsubid int, command_tag text, object_type text, schema_name text, \
+             object_identity text, in_extension boolean) language sql stable as {}",
+            quote_string(&query)
+        )
+    }
+}
+
+fn name_function(trigger: &SqlEventTrigger) -> ObjectKey {
+    (trigger.function_schema.clone(), trigger.function_name.clone())
+}
+
+impl DefinitionReader {
+    /// Reads what follows `CREATE EVENT TRIGGER`.
+    pub(super) fn create_event_trigger(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+    ) -> SqlResult<()> {
+        let name = cursor.read_name()?;
+        cursor.expect("on")?;
+        let event = cursor.read_name()?;
+        if event != "ddl_command_end" {
+            return Err(refuse(&format!("an event trigger on {event}"), SUPPORTED_EVENTS));
+        }
+        if !cursor.eat("when tag in") {
+            return Err(refuse("an event trigger for all commands", SUPPORTED_EVENTS));
+        }
+        let tags = cursor.read_group(|cursor| Ok(cursor.read_string()?.to_uppercase()))?;
+        if let Some(tag) = tags.iter().find(|tag| !TABLE_TAGS.contains(&tag.as_str())) {
+            return Err(refuse(&format!("an event trigger for {tag}"), SUPPORTED_EVENTS));
+        }
+        if !cursor.eat("execute procedure") {
+            cursor.expect("execute function")?;
+        }
+        let function = cursor.read_key()?;
+        cursor.expect("( )")?;
+        self.require_new_event_trigger(&name)?;
+        if self.model.event_triggers.len() >= EVENT_TRIGGERS_MAX {
+            return Err(exceed("event_triggers_max", EVENT_TRIGGERS_MAX));
+        }
+        self.find_event_trigger_body(&function)?;
+        // Any other error can be the function's own verdict on the table.
+        if !self.is_reading_files
+            && let Err(error) = self.probe_event_function(&function, "public")
+            && error.kind == ErrorKind::Unsupported
+        {
+            return Err(error);
+        }
+        let (function_schema, function_name) = function;
+        let triggers = &mut self.model.event_triggers;
+        triggers.push(SqlEventTrigger {
+            name,
+            function_schema,
+            function_name,
+            tags,
+            is_disabled: false,
+        });
+        triggers.sort_by(|left, right| left.name.cmp(&right.name));
+        Ok(())
+    }
+
+    /// Reads what follows `ALTER EVENT TRIGGER`.
+    pub(super) fn alter_event_trigger(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+    ) -> SqlResult<()> {
+        let position = self.find_event_trigger(&cursor.read_name()?)?;
+        if let Some(state) = cursor.eat_any(&["disable", "enable always", "enable"]) {
+            self.model.event_triggers[position].is_disabled = state == "disable";
+        } else if cursor.eat("rename to") {
+            let name = cursor.read_name()?;
+            self.require_new_event_trigger(&name)?;
+            self.model.event_triggers[position].name = name;
+            self.model.event_triggers.sort_by(|left, right| left.name.cmp(&right.name));
+        } else {
+            read_owner(cursor)?;
+        }
+        Ok(())
+    }
+
+    /// Reads what follows `DROP EVENT TRIGGER`.
+    pub(super) fn drop_event_triggers(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+    ) -> SqlResult<()> {
+        let is_optional = cursor.eat("if exists");
+        for name in cursor.read_list(StatementCursor::read_name)? {
+            match self.find_event_trigger(&name) {
+                Ok(position) => drop(self.model.event_triggers.remove(position)),
+                Err(error) => self.fail_unless(is_optional, error)?,
+            }
+        }
+        cursor.read_cascade();
+        Ok(())
+    }
+
+    /// Drops the triggers that execute `function`, which is being dropped.
+    pub(super) fn drop_dependent_event_triggers(
+        &mut self,
+        function: &ObjectKey,
+        cascades: bool,
+    ) -> SqlResult<()> {
+        let dependents =
+            self.model.event_triggers.iter().filter(|it| name_function(it) == *function);
+        let dependents = dependents.map(|it| format!("event trigger {}", it.name)).collect();
+        self.report_dependents(
+            &format!("function {}()", describe_key(function)),
+            dependents,
+            cascades,
+        )?;
+        self.model.event_triggers.retain(|trigger| name_function(trigger) != *function);
+        Ok(())
+    }
+
+    pub(super) fn rename_event_function(&mut self, from: &ObjectKey, to: &ObjectKey) {
+        for trigger in self.model.event_triggers.iter_mut().filter(|it| name_function(it) == *from)
+        {
+            trigger.function_schema.clone_from(&to.0);
+            trigger.function_name.clone_from(&to.1);
+        }
+    }
+
+    fn find_event_trigger(&self, name: &str) -> SqlResult<usize> {
+        self.model.event_triggers.iter().position(|trigger| trigger.name == name).ok_or_else(|| {
+            let message = format!("event trigger \"{name}\" does not exist");
+            SqlError::new(sqlstate::UNDEFINED_OBJECT, message)
+        })
+    }
+
+    fn require_new_event_trigger(&self, name: &str) -> SqlResult<()> {
+        if self.find_event_trigger(name).is_err() {
+            return Ok(());
+        }
+        let message = format!("event trigger \"{name}\" already exists");
+        Err(SqlError::new(sqlstate::DUPLICATE_OBJECT, message))
+    }
+
+    /// Applies a statement other than a block, and fires its event triggers.
+    pub(super) fn apply_with_event_triggers(&mut self, text: &str) -> SqlResult<()> {
+        let creation = self.read_table_creation(text);
+        self.apply_plain(text)?;
+        let Some(creation) = creation else { return Ok(()) };
+        if self.firing_command.is_some() {
+            return Err(refuse(
+                "CREATE TABLE in an event trigger",
+                "Create the table in a migration.",
+            ));
+        }
+        for trigger in self.model.event_triggers.clone() {
+            if !trigger.is_disabled && trigger.tags.iter().any(|tag| tag == creation.tag) {
+                self.run_event_function(&name_function(&trigger), &creation)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The command of `text`, if it creates a table and can fire a trigger.
+    fn read_table_creation(&self, text: &str) -> Option<TableCreation> {
+        let has_triggers = !self.model.event_triggers.is_empty() || self.firing_command.is_some();
+        // Stored definitions and project files already include the effects of triggers.
+        if !has_triggers || self.is_loading() || self.is_reading_files {
+            return None;
+        }
+        let tokens = tokenize(text);
+        let mut cursor = StatementCursor::new(text, &tokens);
+        cursor.eat_any(&["create table", "create unlogged table"])?;
+        cursor.eat("if not exists");
+        let table = cursor.read_key().ok()?;
+        let tag = if cursor.is_at("as") { CREATE_TABLE_AS } else { CREATE_TABLE };
+        (!self.model.has_relation(&table)).then_some(TableCreation { tag, table })
+    }
+
+    /// Runs `function` for a new table of `schema` in a copy of the definitions, and returns
+    /// whether it enables row-level security.
+    pub(crate) fn probe_event_function(
+        &mut self,
+        function: &ObjectKey,
+        schema: &str,
+    ) -> SqlResult<bool> {
+        self.spend(self.measure_model())?;
+        let locate = |name: &str| (schema.to_owned(), name.to_owned());
+        let is_taken = |name: &str| self.model.has_relation(&locate(name));
+        let table = locate(&choose_name("event_trigger", "", "probe", is_taken));
+        let mut copy = self.clone();
+        copy.apply_plain(&format!("create table {} (id uuid primary key)", quote_key(&table)))?;
+        let creation = TableCreation { tag: CREATE_TABLE, table };
+        let result = copy.run_event_function(function, &creation);
+        self.steps = copy.steps;
+        result?;
+        Ok(copy.model.tables.get(&creation.table).is_some_and(|table| table.has_row_security))
+    }
+
+    fn run_event_function(
+        &mut self,
+        function: &ObjectKey,
+        creation: &TableCreation,
+    ) -> SqlResult<()> {
+        let body = self.find_event_trigger_body(function)?;
+        let has_semicolon = tokenize(&body).last().is_some_and(|token| token.is(";"));
+        let block = format!(
+            "declare tg_event text := 'ddl_command_end'; tg_tag text := '{}'; begin {body}\n{} end",
+            creation.tag,
+            if has_semicolon { "" } else { ";" },
+        );
+        self.firing_command = Some(creation.clone());
+        let result = self.apply_block(&block);
+        self.firing_command = None;
+        result.map_err(|mut error| {
+            // The block has asked for a migration, which cannot give a trigger rows either.
+            if error.code == sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE
+                && error.kind == ErrorKind::Unsupported
+            {
+                let what = "an event trigger that uses rows, the clock or random values";
+                error = refuse(what, "Let it only read the catalog and execute definitions.");
+            }
+            error.position = None;
+            error.message =
+                format!("in event trigger function {}: {}", describe_key(function), error.message);
+            error
+        })
+    }
+
+    /// Keeps an event trigger from catching the error of a name that PostgreSQL may have. These
+    /// functions often ignore all errors, which would leave the table unprotected.
+    pub(super) fn escalate_in_event_trigger(&self, error: SqlError) -> SqlError {
+        let unknown_names =
+            [sqlstate::UNDEFINED_COLUMN, sqlstate::UNDEFINED_FUNCTION, sqlstate::UNDEFINED_OBJECT];
+        if self.firing_command.is_none() || !unknown_names.contains(&error.code.as_str()) {
+            return error;
+        }
+        let what = format!("this query ({})", error.message);
+        refuse(&what, "Use only the functions and columns that the SQL reference lists.")
+    }
+
+    fn find_event_trigger_body(&mut self, key: &ObjectKey) -> SqlResult<String> {
+        let name = describe_key(key);
+        let overloads = self.compile()?.catalog().list_overloads(&key.0, &key.1);
+        let Some(function) = overloads.iter().find(|it| it.inputs().next().is_none()) else {
+            let message = format!("function {name}() does not exist");
+            let error = SqlError::new(sqlstate::UNDEFINED_FUNCTION, message);
+            return Err(advise(error, "Create the function before its event trigger."));
+        };
+        let Some(body) = function.event_trigger_body() else {
+            let message = format!("function {name} must return type event_trigger");
+            return Err(SqlError::new(sqlstate::INVALID_OBJECT_DEFINITION, message));
+        };
+        if let Some(role) = function.acting_role() {
+            let what = format!("an event trigger that runs as the role {role}");
+            return Err(refuse(&what, "Give its function to postgres."));
+        }
+        let mut path = function.search_path().into_iter().flatten();
+        let is_default =
+            |schema: &str| matches!(schema, "" | "$user" | "public") || !is_app_schema(schema);
+        if let Some(schema) = path.find(|schema| !is_default(schema)) {
+            let what = format!("an event trigger with the schema {schema} on its search path");
+            return Err(refuse(&what, "Qualify the names in its function instead."));
+        }
+        Ok(body.to_owned())
+    }
+}

@@ -1,0 +1,497 @@
+//! `GRANT`, `REVOKE` and `ALTER DEFAULT PRIVILEGES`.
+
+use std::collections::BTreeSet;
+
+use aerodb_engine::sql::AUTH_SERVICE_ROLE;
+use aerodb_sql::{SqlError, SqlResult};
+
+use super::reader::DefinitionReader;
+use crate::model::names::{EXTENSIONS_SCHEMA, is_app_schema};
+use crate::model::roles::is_internal_role;
+use crate::model::sequence_grants::SEQUENCE_PRIVILEGES;
+use crate::model::source_schema::{COLUMN_OPERATIONS, ROW_OPERATIONS};
+use crate::model::{API_ROLES, CHANNEL_OPERATIONS, ModelTable, is_key, report_missing_relation};
+use crate::syntax::cursor::{StatementCursor, exceed, refuse};
+use crate::syntax::names::ObjectKey;
+
+/// The roles in one statement.
+const ROLES_MAX: usize = 64;
+pub(crate) const SERVICE_ROLE_WARNING: &str = "REVOKE from service_role is not enforced for \
+    views, columns, the schema public and its tables, or in SQL scripts; for other schemas, it \
+    needs aerodb.postgres_rules";
+const PRIVILEGES: [&str; 16] = [
+    "all privileges",
+    "all",
+    "select",
+    "insert",
+    "update",
+    "delete",
+    "truncate",
+    "references",
+    "trigger",
+    "maintain",
+    "usage",
+    "create",
+    "execute",
+    "connect",
+    "temporary",
+    "temp",
+];
+
+/// The privileges and roles of a statement.
+struct PrivilegeChange {
+    privileges: Vec<&'static str>,
+    /// The privileges on single columns, each with its column.
+    columns: Vec<(&'static str, String)>,
+    roles: Vec<String>,
+    is_granted: bool,
+}
+
+impl PrivilegeChange {
+    /// Reads the statement up to its objects.
+    fn read(cursor: &mut StatementCursor<'_>, is_granted: bool) -> SqlResult<Self> {
+        let mut columns = Vec::new();
+        let privileges = cursor.read_list(|cursor| {
+            let alternative = "Grant privileges on objects directly to each role.";
+            let privilege = cursor.eat_any(&PRIVILEGES);
+            let privilege = privilege.ok_or_else(|| cursor.refuse_next(alternative))?;
+            if !cursor.is_at("(") {
+                return Ok(Some(privilege));
+            }
+            let is_known = COLUMN_OPERATIONS.contains(&privilege) || privilege == "references";
+            if !is_known && !privilege.starts_with("all") {
+                let message = format!("invalid privilege type {privilege} for column");
+                return Err(cursor.locate(SqlError::new("0LP01", message)));
+            }
+            let names = cursor.read_group(StatementCursor::read_name)?;
+            columns.extend(names.into_iter().map(|name| (privilege, name)));
+            Ok(None)
+        })?;
+        let privileges = privileges.into_iter().flatten().collect();
+        cursor.expect("on")?;
+        Ok(Self { privileges, columns, roles: Vec::new(), is_granted })
+    }
+
+    /// Reads the rest of the statement. Of Supabase's internal roles, only that of the auth service
+    /// ever runs SQL.
+    fn read_grantees(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        keeps_auth_role: bool,
+    ) -> SqlResult<()> {
+        cursor.expect(if self.is_granted { "to" } else { "from" })?;
+        self.roles = read_roles(cursor)?;
+        self.roles.retain(|role| {
+            !is_internal_role(role) || (keeps_auth_role && role == AUTH_SERVICE_ROLE)
+        });
+        cursor.eat_any(&["with grant option", "cascade", "restrict"]);
+        Ok(())
+    }
+
+    fn includes(&self, privilege: &str) -> bool {
+        self.privileges.iter().any(|it| *it == privilege || it.starts_with("all"))
+    }
+
+    /// The pairs of a role and an operation on rows.
+    fn list_table_grants(&self) -> Vec<(String, &'static str)> {
+        let operations = ROW_OPERATIONS.into_iter().filter(|operation| self.includes(operation));
+        let roles = || self.roles.iter().filter(|role| *role != "service_role");
+        operations.flat_map(|operation| roles().map(move |it| (it.clone(), operation))).collect()
+    }
+
+    /// The same pairs for `service_role`, which are tracked only for tables outside `public`.
+    fn list_service_grants(&self, schema: &str) -> Vec<(String, &'static str)> {
+        let is_tracked = schema != "public" && self.roles.iter().any(|role| role == "service_role");
+        let operations = ROW_OPERATIONS.into_iter().filter(|it| is_tracked && self.includes(it));
+        operations.map(|operation| ("service_role".to_owned(), operation)).collect()
+    }
+
+    fn list_sequence_grants(&self) -> Vec<(String, &'static str)> {
+        let mut entries = Vec::new();
+        for role in self.roles.iter().filter(|role| *role != "service_role") {
+            let privileges = SEQUENCE_PRIVILEGES.into_iter().filter(|it| self.includes(it));
+            entries.extend(privileges.map(|privilege| (role.clone(), privilege)));
+        }
+        entries
+    }
+
+    /// Changes the privileges on the columns of `table`.
+    fn apply_to_columns(&self, table: &mut ModelTable) -> SqlResult<()> {
+        if !self.is_granted {
+            table.column_grants.revoke_all(&self.list_table_grants());
+        }
+        for (privilege, column) in &self.columns {
+            table.require_column(column)?;
+            let operations = COLUMN_OPERATIONS.into_iter();
+            for operation in operations.filter(|it| it == privilege || privilege.starts_with("all"))
+            {
+                for role in self.roles.iter().filter(|role| *role != "service_role") {
+                    table.column_grants.change((role.clone(), operation), column, self.is_granted);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Refuses columns in a statement about other objects than existing tables.
+    fn refuse_columns(&self) -> SqlResult<()> {
+        if self.columns.is_empty() {
+            return Ok(());
+        }
+        Err(SqlError::new("0LP01", "column privileges are only valid for relations"))
+    }
+
+    fn apply<T: Ord>(&self, granted: &mut BTreeSet<T>, entries: impl IntoIterator<Item = T>) {
+        for entry in entries {
+            if self.is_granted {
+                granted.insert(entry);
+            } else {
+                granted.remove(&entry);
+            }
+        }
+    }
+}
+
+impl DefinitionReader {
+    pub(super) fn change_privileges(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        is_granted: bool,
+    ) -> SqlResult<()> {
+        let preposition = if is_granted { "to" } else { "from" };
+        let mut ahead = *cursor;
+        if read_roles(&mut ahead).is_ok() && ahead.is_at(preposition) {
+            return self.read_membership(cursor, is_granted);
+        }
+        let mut change = PrivilegeChange::read(cursor, is_granted)?;
+        if !is_granted {
+            self.review_revocation(*cursor, &change)?;
+        }
+        let mut routine = *cursor;
+        if routine.eat_any(&["function", "procedure", "routine"]).is_some() {
+            let key = routine.read_key()?;
+            // Dumps also grant each function that an extension has created in `public`. Every role
+            // can execute those that are built in.
+            let is_foreign = (!is_app_schema(&key.0) || !self.model.extensions.is_empty())
+                && !self.compile()?.has_function(&key.0, &key.1);
+            if routine.is_at("(") {
+                routine.take_group()?;
+            }
+            if is_granted && is_foreign && !routine.is_at(",") {
+                cursor.take_until(&[]);
+                let message = "grants on functions that no statement has defined are skipped";
+                self.notify("notice", message.to_owned());
+                return Ok(());
+            }
+            return self.define_routine(cursor);
+        }
+        if routine.eat_any(&["all functions", "all procedures", "all routines"]).is_some() {
+            return self.define_routine(cursor);
+        }
+        let kinds = [
+            "all tables in schema",
+            "all sequences in schema",
+            "database",
+            "schema",
+            "sequence",
+            "type",
+            "domain",
+            "table",
+        ];
+        let kind = cursor.eat_any(&kinds).unwrap_or("table");
+        let mut objects = cursor.read_list(StatementCursor::read_key)?;
+        change.read_grantees(cursor, self.model.postgres_rules)?;
+        if !["table", "all tables in schema"].contains(&kind) {
+            change.refuse_columns()?;
+        }
+        // Clients neither connect to a database nor create objects in it.
+        if kind == "database" {
+            return Ok(());
+        }
+        self.skip_service_objects(&mut objects, kind, &change)?;
+        if kind.ends_with("schema") {
+            objects.iter().try_for_each(|(_, schema)| self.require_known_schema(schema))?;
+        }
+        match kind {
+            "schema" => return self.change_schema_usage(&objects, &change),
+            "all tables in schema" => {
+                objects = [self.list_tables(&objects), self.list_views(&objects)].concat();
+            }
+            // The statement names only Supabase's internal roles, and often its internal tables.
+            "table" if change.roles.is_empty() => return Ok(()),
+            "table" => {
+                self.change_sequence_privileges(&change, |key| objects.contains(key))?;
+                objects.retain(|key| !self.model.sequences.contains_key(key));
+                objects.retain(|key| self.model.find_parent(key).is_none());
+            }
+            "sequence" => {
+                if let Some(key) = objects.iter().find(|it| !self.model.sequences.contains_key(*it))
+                {
+                    return Err(report_missing_relation(key));
+                }
+                return self.change_sequence_privileges(&change, |key| objects.contains(key));
+            }
+            "all sequences in schema" => {
+                let is_named = |key: &ObjectKey| objects.iter().any(|(_, schema)| *schema == key.0);
+                return self.change_sequence_privileges(&change, is_named);
+            }
+            // `USAGE` on a type is needed only to define objects, which clients cannot do.
+            _ => return Ok(()),
+        }
+        let grants = change.list_table_grants();
+        let entries = grants.len() + change.columns.len() * (1 + change.roles.len());
+        self.spend(objects.len() * (1 + entries) / 8)?;
+        self.change_view_privileges(&mut objects, &grants, is_granted, !change.columns.is_empty())?;
+        for key in &objects {
+            let table = self.edit_table(key, "Control access to it with `aerodb policy`.")?;
+            change.apply(&mut table.grants, grants.iter().cloned());
+            change.apply(&mut table.grants, change.list_service_grants(&key.0));
+            change.apply_to_columns(table)?;
+        }
+        Ok(())
+    }
+
+    /// Reports the parts of a `REVOKE` that are not enforced. `cursor` is at its objects.
+    fn review_revocation(
+        &mut self,
+        mut cursor: StatementCursor<'_>,
+        change: &PrivilegeChange,
+    ) -> SqlResult<()> {
+        let kind = cursor.eat_any(&["schema", "all functions in schema", "all routines in schema"]);
+        let mut schemas = Vec::new();
+        if kind.is_some() {
+            schemas = cursor.read_list(StatementCursor::read_name)?;
+        } else {
+            cursor.take_until(&["from"]);
+        }
+        cursor.expect("from")?;
+        let roles = read_roles(&mut cursor)?;
+        let names = |role: &str| roles.iter().any(|it| it == role);
+        if names("service_role") {
+            self.warn_of_service_role();
+        }
+        if !schemas.iter().any(|name| name == EXTENSIONS_SCHEMA || name == "net") {
+            return Ok(());
+        }
+        // Supabase grants `USAGE` to each role, and PostgreSQL grants `EXECUTE` to `public`.
+        let names_clients = names("anon") || names("authenticated");
+        let closes = if kind == Some("schema") {
+            change.includes("usage") && names_clients
+        } else {
+            names_clients || names("public")
+        };
+        if closes && self.model.postgres_rules {
+            let alternative = "Revoke EXECUTE on your own functions that call them.";
+            return Err(refuse("revoking access to the functions of extensions", alternative));
+        }
+        let message = "REVOKE is not enforced for the functions of extensions; revoke EXECUTE on \
+                       the functions that call them";
+        self.notify("warning", message.to_owned());
+        Ok(())
+    }
+
+    fn change_sequence_privileges(
+        &mut self,
+        change: &PrivilegeChange,
+        is_named: impl Fn(&ObjectKey) -> bool,
+    ) -> SqlResult<()> {
+        let entries = change.list_sequence_grants();
+        let mut changed = 0;
+        for (_, sequence) in self.model.sequences.iter_mut().filter(|(key, _)| is_named(key)) {
+            sequence.change_grants(|grants| change.apply(grants, entries.iter().cloned()));
+            changed += entries.len();
+        }
+        if changed > 0 {
+            self.warn_of_unenforced(change);
+        }
+        self.spend(changed / 8)
+    }
+
+    /// Removes Supabase's own schemas or their tables from `objects`. Except on
+    /// `realtime.messages`, their privileges are fixed: callers have all of them on files, subject
+    /// to policies, and none on other tables.
+    fn skip_service_objects(
+        &mut self,
+        objects: &mut Vec<ObjectKey>,
+        kind: &str,
+        change: &PrivilegeChange,
+    ) -> SqlResult<()> {
+        let are_schemas = kind.ends_with("schema");
+        let names_callers =
+            change.roles.iter().any(|role| role != "service_role" && role != AUTH_SERVICE_ROLE);
+        let is_skipped = |key: &mut ObjectKey| match kind {
+            "schema" => !is_app_schema(&key.1),
+            _ if are_schemas => !is_app_schema(&key.1) && key.1 != EXTENSIONS_SCHEMA,
+            _ => self.model.is_service_relation(key),
+        };
+        let skipped: Vec<_> = objects.extract_if(.., is_skipped).collect();
+        for key in skipped.iter().filter(|_| names_callers) {
+            if is_key(key, "realtime", "messages") || (are_schemas && key.1 == "realtime") {
+                self.change_channel_privileges(kind, change);
+                continue;
+            }
+            let is_files = is_key(key, "storage", "objects") || are_schemas && key.1 == "storage";
+            if is_files && kind.contains("table") {
+                let mut grants = change.list_table_grants();
+                grants.retain(|(role, _)| !API_ROLES.contains(&role.as_str()));
+                change.apply(&mut self.model.file_grants, grants);
+            }
+            if is_files && !change.is_granted {
+                let has_access = |role: &String| matches!(role.as_str(), "anon" | "authenticated");
+                if change.roles.iter().any(has_access)
+                    && (change.includes("usage") || !change.list_table_grants().is_empty())
+                {
+                    let what = "revoking access to storage.objects from anon or authenticated";
+                    return Err(refuse(what, "Create a restrictive policy on storage.objects."));
+                }
+                let message = "no privileges on storage were revoked; control access with policies";
+                self.notify("warning", message.to_owned());
+            } else if !is_files && change.is_granted && !are_schemas {
+                let message = format!(
+                    "no privileges on {}.{} were granted; read it in a security definer function",
+                    key.0, key.1
+                );
+                self.notify("warning", message);
+            }
+        }
+        self.spend(objects.len() / 8)
+    }
+
+    /// Applies a statement about `realtime.messages` or its schema.
+    fn change_channel_privileges(&mut self, kind: &str, change: &PrivilegeChange) {
+        if matches!(kind, "table" | "all tables in schema") {
+            let mut grants = change.list_table_grants();
+            grants.retain(|(role, operation)| {
+                API_ROLES.contains(&role.as_str()) && CHANNEL_OPERATIONS.contains(operation)
+            });
+            change.apply(&mut self.model.channel_grants, grants);
+        }
+        let is_ignored = if change.is_granted {
+            let is_custom = |role: &String| !API_ROLES.contains(&role.as_str());
+            kind == "table" && (!change.columns.is_empty() || change.roles.iter().any(is_custom))
+        } else {
+            kind == "schema" && change.includes("usage")
+        };
+        if is_ignored {
+            let message = "private channels follow only the privileges of anon, authenticated and \
+                           public on the whole table realtime.messages; grant or revoke those";
+            self.notify("warning", message.to_owned());
+        }
+    }
+
+    fn warn_of_service_role(&mut self) {
+        self.notify("warning", SERVICE_ROLE_WARNING.to_owned());
+    }
+
+    fn warn_of_unenforced(&mut self, change: &PrivilegeChange) {
+        if !change.is_granted && !change.roles.is_empty() && !self.model.postgres_rules {
+            let message = "REVOKE on sequences is not enforced without aerodb.postgres_rules";
+            self.notify("warning", message.to_owned());
+        }
+    }
+
+    pub(super) fn warn_of_native_collections(&mut self) {
+        if !self.model.native_collections.is_empty() {
+            let message = "privileges do not apply to collections that SQL did not create; their \
+                           policies control access";
+            self.notify("warning", message.to_owned());
+        }
+    }
+
+    /// The tables of `ALL TABLES IN SCHEMA`.
+    fn list_tables(&mut self, schemas: &[ObjectKey]) -> Vec<ObjectKey> {
+        let schemas: BTreeSet<_> = schemas.iter().map(|(_, schema)| schema.as_str()).collect();
+        if schemas.contains("public") {
+            self.warn_of_native_collections();
+        }
+        self.model.tables.keys().filter(|key| schemas.contains(key.0.as_str())).cloned().collect()
+    }
+
+    fn change_schema_usage(
+        &mut self,
+        schemas: &[ObjectKey],
+        change: &PrivilegeChange,
+    ) -> SqlResult<()> {
+        self.spend(schemas.len() * change.roles.len())?;
+        for (_, schema) in schemas.iter().filter(|_| change.includes("usage")) {
+            let roles =
+                change.roles.iter().filter(|it| *it != "service_role" || schema != "public");
+            change
+                .apply(&mut self.model.schema_usage, roles.map(|it| (schema.clone(), it.clone())));
+            if schema == "public" && !change.is_granted {
+                self.warn_of_native_collections();
+            }
+        }
+        self.is_stale = true;
+        Ok(())
+    }
+
+    pub(super) fn alter_default_privileges(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+    ) -> SqlResult<()> {
+        let (mut schemas, mut applies) = (vec![String::new()], true);
+        while let Some(option) = cursor.eat_any(&["for role", "for user", "in schema"]) {
+            if option == "in schema" {
+                schemas = cursor.read_list(StatementCursor::read_name)?;
+                schemas.iter().try_for_each(|schema| self.require_known_schema(schema))?;
+            } else {
+                // No other role creates objects.
+                applies = read_roles(cursor)?.iter().any(|role| role == "postgres");
+            }
+        }
+        let verb = cursor.eat_any(&["grant", "revoke"]);
+        let verb = verb.ok_or_else(|| cursor.reject("GRANT or REVOKE"))?;
+        let mut change = PrivilegeChange::read(cursor, verb == "grant")?;
+        change.refuse_columns()?;
+        let kind = cursor.eat_any(&["tables", "functions", "routines", "sequences", "types"]);
+        let kind = kind.ok_or_else(|| cursor.refuse_next("Grant on each object."))?;
+        change.read_grantees(cursor, self.model.postgres_rules)?;
+        if verb == "revoke" && change.roles.iter().any(|role| role == "service_role") {
+            self.warn_of_service_role();
+        }
+        // A table's or function's file resets these roles, and so cannot depend on the defaults.
+        let others = change.roles.extract_if(.., |role| !API_ROLES.contains(&role.as_str()));
+        for role in others.filter(|_| verb == "grant").collect::<Vec<_>>() {
+            let message =
+                format!("default privileges for {role} have no effect; grant each object");
+            self.notify("warning", message);
+        }
+        let grants = match kind {
+            "tables" => change.list_table_grants(),
+            "functions" | "routines" if change.includes("execute") => {
+                change.roles.iter().map(|role| (role.clone(), "execute")).collect()
+            }
+            "sequences" => {
+                self.warn_of_unenforced(&change);
+                change.list_sequence_grants()
+            }
+            _ => Vec::new(),
+        };
+        self.spend(schemas.len() * grants.len())?;
+        for schema in schemas.iter().filter(|schema| applies && is_app_schema(schema)) {
+            let entries = grants.iter().map(|(role, it)| (schema.clone(), role.clone(), *it));
+            if kind == "sequences" {
+                change.apply(&mut self.model.sequence_defaults, entries);
+                continue;
+            }
+            change.apply(&mut self.model.default_privileges, entries);
+            if kind == "tables" {
+                let grants = change.list_service_grants(schema).into_iter();
+                let entries = grants.map(|(role, it)| (schema.clone(), role, it));
+                change.apply(&mut self.model.default_privileges, entries);
+            }
+        }
+        Ok(())
+    }
+}
+
+pub(super) fn read_roles(cursor: &mut StatementCursor<'_>) -> SqlResult<Vec<String>> {
+    let roles = cursor.read_list(|cursor| {
+        match cursor.eat_any(&["current_user", "current_role", "session_user"]) {
+            Some(_) => Ok("postgres".to_owned()),
+            None => cursor.read_name(),
+        }
+    })?;
+    if roles.len() > ROLES_MAX { Err(exceed("roles_max", ROLES_MAX)) } else { Ok(roles) }
+}

@@ -1,0 +1,114 @@
+//! Materialized views. Each becomes a table for its rows, a view for its query, and a trigger that
+//! names that view and refuses every write besides those of `REFRESH`.
+
+use aerodb_sql::{MATERIALIZED_SCHEMA, SqlError, SqlResult};
+
+use super::reader::DefinitionReader;
+use super::tables::USE_COLLECTION_API;
+use crate::model::materialized_views::GUARD_FUNCTION;
+use crate::model::{
+    DefinitionModel, choose_name, describe_key, report_duplicate_relation, report_missing_relation,
+};
+use crate::rendering::{quote_key, quote_string};
+use crate::syntax::cursor::{StatementCursor, refuse};
+use crate::syntax::names::ObjectKey;
+use crate::syntax::tokens::tokenize;
+
+/// Ends a definition that a `REFRESH` follows. No other one is accepted, because a policy or guard
+/// would take the empty table for the query's result.
+const REFRESH_FOLLOWS: &str = "aerodb refresh follows";
+const DATA_CLAUSES: [&str; 2] = ["with no data", "with data"];
+
+/// Splits `CREATE MATERIALIZED VIEW` into its definition and the statement that fills it.
+pub(super) fn split_creation(text: &str) -> Option<[String; 2]> {
+    let tokens = tokenize(text);
+    let mut cursor = StatementCursor::new(text, &tokens);
+    cursor.expect("create materialized view").ok()?;
+    (!cursor.tokens.contains(REFRESH_FOLLOWS)).then_some(())?;
+    let mut ahead = cursor;
+    let is_optional = ahead.eat("if not exists");
+    let name = quote_key(&ahead.read_key().ok()?);
+    let definition = cursor.take_until(&DATA_CLAUSES);
+    let data = cursor.eat_any(&DATA_CLAUSES).unwrap_or("with data");
+    let mut refresh = format!("refresh materialized view {name} {data}");
+    refresh.extend(is_optional.then_some(" aerodb if new"));
+    cursor
+        .is_done()
+        .then(|| [format!("create materialized view {definition} {REFRESH_FOLLOWS}"), refresh])
+}
+
+impl DefinitionModel {
+    /// The materialized view whose query is in `view`.
+    pub(super) fn find_materialized_view(&self, view: &ObjectKey) -> Option<&ObjectKey> {
+        if view.0 != MATERIALIZED_SCHEMA {
+            return None;
+        }
+        self.tables.keys().find(|key| self.find_query_view(key).as_ref() == Some(view))
+    }
+}
+
+impl DefinitionReader {
+    /// Reads what follows `CREATE MATERIALIZED VIEW`.
+    pub(super) fn create_materialized_view(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+    ) -> SqlResult<()> {
+        if !cursor.tokens.contains(REFRESH_FOLLOWS) {
+            let alternative = "Create it in a migration, or with `aerodb sql`.";
+            return Err(refuse("creating a materialized view here", alternative));
+        }
+        let (is_optional, key) = (cursor.eat("if not exists"), cursor.read_key()?);
+        let columns = cursor.is_at("(").then(|| cursor.take_group()).transpose()?;
+        let columns = columns.map(|names| format!("({names})")).unwrap_or_default();
+        if cursor.eat("with") {
+            cursor.take_group()?;
+        }
+        cursor.eat("tablespace pg_default");
+        cursor.expect("as")?;
+        let query = cursor.take_until(&[REFRESH_FOLLOWS]);
+        cursor.expect(REFRESH_FOLLOWS)?;
+        if self.model.has_relation(&key) {
+            return self.fail_unless(is_optional, report_duplicate_relation(&key));
+        }
+        let locate = |name: &str| (MATERIALIZED_SCHEMA.to_owned(), name.to_owned());
+        let name = choose_name(&key.1, "", "query", |it| self.model.has_relation(&locate(it)));
+        let (table, view) = (quote_key(&key), quote_key(&locate(&name)));
+        self.is_stale |= self.model.schemas.insert(MATERIALIZED_SCHEMA.to_owned());
+        for statement in [
+            format!("create view {view} {columns} with (security_invoker = on) as {query}"),
+            format!("create table {table} as select * from {view} with no data"),
+            format!(
+                "create trigger \"!materialized view\" before insert or update or delete \
+                 on {table} for each row execute function {GUARD_FUNCTION}({})",
+                quote_string(&name)
+            ),
+        ] {
+            self.apply_plain(&statement).map_err(|mut error| {
+                error.position = None;
+                error
+            })?;
+        }
+        // A materialized view cannot have policies, so `auto_enable_rls` would close it for good.
+        self.edit_table(&key, USE_COLLECTION_API)?.has_row_security = false;
+        Ok(())
+    }
+
+    pub(super) fn drop_materialized_views(
+        &mut self,
+        keys: &[ObjectKey],
+        is_optional: bool,
+        cascades: bool,
+    ) -> SqlResult<()> {
+        self.collect_routines();
+        for key in keys.iter().filter(|key| self.model.find_query_view(key).is_none()) {
+            if self.model.has_relation(key) {
+                let message = format!("\"{}\" is not a materialized view", describe_key(key));
+                return Err(SqlError::new("42809", message));
+            }
+            if !is_optional {
+                return Err(report_missing_relation(key));
+            }
+        }
+        self.drop_tables(keys, is_optional, cascades)
+    }
+}

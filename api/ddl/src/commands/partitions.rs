@@ -1,0 +1,268 @@
+//! Partitioned tables, which are stored as one table. A partition is only a name: no query can use
+//! it, so its privileges and policies have nothing to protect.
+
+use aerodb_sql::{SqlError, SqlResult};
+
+use super::partition_bounds::render_condition;
+use super::reader::{DefinitionReader, read_owner};
+use super::tables::USE_COLLECTION_API;
+use crate::derivation::partitions::USE_PARENT;
+use crate::model::partitions::{BOUNDS_CHECK, PartitionBound, TablePartitioning};
+use crate::model::{
+    DefinitionModel, ModelCheck, ModelTable, describe_key, name_collection,
+    report_duplicate_relation, report_missing_relation,
+};
+use crate::rendering::quote_key;
+use crate::syntax::cursor::{StatementCursor, exceed, refuse};
+use crate::syntax::names::ObjectKey;
+
+/// The partitions of one table.
+const PARTITIONS_MAX: usize = 1_024;
+/// The actions of `ALTER TABLE` that concern only the direct use of a partition.
+const INERT_ACTIONS: [&str; 6] = [
+    "enable row level security",
+    "disable row level security",
+    "force row level security",
+    "no force row level security",
+    "replica identity full",
+    "replica identity default",
+];
+
+impl ModelTable {
+    /// The check keeps its position, so that the table's source reads back in the same order.
+    fn update_bounds_check(&mut self) {
+        let Some(expression) =
+            self.partitioning.as_ref().and_then(|it| render_condition(&it.key, it.bounds.values()))
+        else {
+            self.checks.retain(|check| check.name != BOUNDS_CHECK);
+            return;
+        };
+        let check = ModelCheck { name: BOUNDS_CHECK.to_owned(), expression, is_unvalidated: true };
+        match self.checks.iter_mut().find(|check| check.name == BOUNDS_CHECK) {
+            Some(known) => *known = check,
+            None => self.checks.push(check),
+        }
+    }
+}
+
+impl DefinitionModel {
+    /// The table that has the partition `key`.
+    pub(super) fn find_parent(&self, key: &ObjectKey) -> Option<ObjectKey> {
+        self.tables.iter().find(|(_, it)| it.has_partition(key)).map(|(parent, _)| parent.clone())
+    }
+}
+
+impl DefinitionReader {
+    /// Reads what follows `PARTITION BY`.
+    pub(super) fn read_partitioning(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        table: &ObjectKey,
+    ) -> SqlResult<()> {
+        let method = cursor.eat_any(&["hash", "list", "range"]);
+        let method = method.ok_or_else(|| cursor.reject("HASH, LIST or RANGE"))?;
+        let key = cursor.read_enclosed()?;
+        let edited = self.edit_table(table, USE_COLLECTION_API)?;
+        edited.partitioning = Some(TablePartitioning { method, key, ..Default::default() });
+        edited.update_bounds_check();
+        let mut message = format!(
+            "table {} is stored as one table, so queries cannot name its partitions",
+            describe_key(table)
+        );
+        // Ranges are usually added by a scheduled function, which cannot define anything here.
+        let advice = "; functions cannot add any, so give later rows a DEFAULT partition";
+        message.extend((method == "range").then_some(advice));
+        self.notify("warning", message);
+        Ok(())
+    }
+
+    /// Applies a statement about a partition. Returns whether it is one.
+    pub(super) fn apply_partition_statement(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+    ) -> SqlResult<bool> {
+        let verbs = [
+            "create table",
+            "create unlogged table",
+            "alter table",
+            "alter index",
+            "create index",
+            "create unique index",
+            "create policy",
+            "alter policy",
+            "drop policy",
+            "create trigger",
+            "comment",
+        ];
+        let mut ahead = *cursor;
+        let is_applied = match ahead.eat_any(&verbs) {
+            Some("create table" | "create unlogged table") => self.create_partition(&mut ahead)?,
+            Some("alter table") => self.alter_partitions(&mut ahead)?,
+            Some("alter index") => {
+                ahead.take_until(&[]);
+                cursor.tokens.contains("attach partition")
+            }
+            Some(verb) => self.accept_partition_object(&mut ahead, verb)?,
+            None => false,
+        };
+        if is_applied {
+            *cursor = ahead;
+        }
+        Ok(is_applied)
+    }
+
+    fn edit_partitioning(&mut self, parent: &ObjectKey) -> SqlResult<&mut TablePartitioning> {
+        self.edit_table(parent, USE_COLLECTION_API)?.partitioning.as_mut().ok_or_else(|| {
+            SqlError::new("42P17", format!("table \"{}\" is not partitioned", parent.1))
+        })
+    }
+
+    fn create_partition(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<bool> {
+        let (is_optional, key) = (cursor.eat("if not exists"), cursor.read_key()?);
+        if !cursor.eat("partition of") {
+            return Ok(false);
+        }
+        self.require_own_schema(&key.0)?;
+        if self.model.has_relation(&key) {
+            cursor.take_until(&[]);
+            self.fail_unless(is_optional, report_duplicate_relation(&key))?;
+            return Ok(true);
+        }
+        let parent = cursor.read_key()?;
+        if cursor.is_at("(") {
+            return Err(cursor.locate(refuse("a constraint of only one partition", USE_PARENT)));
+        }
+        self.add_partition(cursor, &parent, key).map(|()| true)
+    }
+
+    /// Reads the bound of a new partition.
+    fn add_partition(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        parent: &ObjectKey,
+        key: ObjectKey,
+    ) -> SqlResult<()> {
+        let partitioning = self.edit_partitioning(parent)?;
+        let bound = PartitionBound::read(cursor, partitioning.method)?;
+        if partitioning.bounds.values().any(|known| known.overlaps(&bound)) {
+            let message = format!("partition \"{}\" would overlap another partition", key.1);
+            return Err(SqlError::new("42P17", message));
+        }
+        if partitioning.bounds.len() >= PARTITIONS_MAX {
+            return Err(exceed("partitions_max", PARTITIONS_MAX));
+        }
+        partitioning.bounds.insert(key, bound);
+        let steps = partitioning.bounds.len() / 16;
+        self.edit_table(parent, USE_COLLECTION_API)?.update_bounds_check();
+        self.is_stale = true;
+        self.spend(steps)
+    }
+
+    /// Reads what follows `ALTER TABLE`, if it attaches or changes a partition.
+    fn alter_partitions(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<bool> {
+        cursor.eat("if exists");
+        cursor.eat("only");
+        let key = cursor.read_key()?;
+        if cursor.eat("attach partition") {
+            return self.attach_partition(cursor, &key).map(|()| true);
+        }
+        let Some(parent) = self.model.find_parent(&key) else { return Ok(false) };
+        if cursor.is_at("owner to") {
+            read_owner(cursor)?;
+        } else if cursor.eat_any(&INERT_ACTIONS).is_none() {
+            let start = *cursor;
+            if cursor.eat("add constraint") {
+                cursor.read_name()?;
+            } else {
+                cursor.eat("add");
+            }
+            if cursor.eat_any(&["primary key", "unique"]).is_none() {
+                return Err(start.refuse_next(USE_PARENT));
+            }
+            let columns = cursor.read_group(StatementCursor::read_name)?;
+            self.edit_partitioning(&parent)?.unique_keys.push(columns);
+        }
+        Ok(true)
+    }
+
+    /// Replaces a new table by a partition. The parent must enforce everything that the table did.
+    fn attach_partition(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        parent: &ObjectKey,
+    ) -> SqlResult<()> {
+        let key = cursor.read_key()?;
+        self.edit_partitioning(parent)?;
+        self.collect_routines();
+        let model = &self.model;
+        let find =
+            |key: &ObjectKey| model.tables.get(key).ok_or_else(|| report_missing_relation(key));
+        let (whole, part) = (find(parent)?, find(&key)?);
+        if !part.is_unstored() || part.partitioning.is_some() {
+            let what =
+                "attaching a table that is partitioned, or that an earlier transaction created,";
+            return Err(refuse(what, "Use CREATE TABLE ... PARTITION OF, and insert the rows."));
+        }
+        let has_same_columns = part.columns.len() == whole.columns.len()
+            && part.columns.iter().all(|column| {
+                whole
+                    .find_column(&column.name)
+                    .is_some_and(|it| it.column_type == column.column_type)
+            });
+        if !has_same_columns {
+            let message = format!("table \"{}\" has other columns than \"{}\"", key.1, parent.1);
+            return Err(SqlError::new("42804", message));
+        }
+        let is_shared =
+            |check: &ModelCheck| whole.checks.iter().any(|it| it.expression == check.expression);
+        let unique = part.indexes.iter().filter(|index| index.restricts_rows());
+        if !part.checks.iter().all(is_shared)
+            || !part.foreign_keys.is_empty()
+            || unique.clone().any(|it| !it.is_unique || it.keys.iter().any(|key| key.is_expression))
+            || model.triggers.get(&name_collection(&key)).is_some_and(|all| !all.is_empty())
+        {
+            return Err(refuse("a constraint or trigger of only one partition", USE_PARENT));
+        }
+        let mut keys: Vec<Vec<String>> =
+            unique.map(|index| index.list_columns().map(str::to_owned).collect()).collect();
+        keys.extend((!part.primary_key.is_empty()).then(|| part.primary_key.clone()));
+        self.apply_plain(&format!("drop table {}", quote_key(&key)))?;
+        self.edit_partitioning(parent)?.unique_keys.extend(keys);
+        self.add_partition(cursor, parent, key)
+    }
+
+    /// Reads the statement of an index, policy, trigger or comment, if it is on a partition.
+    fn accept_partition_object(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        verb: &str,
+    ) -> SqlResult<bool> {
+        if !cursor.is_at("on") {
+            cursor.take_until(&["on"]);
+        }
+        cursor.eat_any(&["on only", "on table", "on"]);
+        let parent = cursor.read_key().ok().and_then(|key| self.model.find_parent(&key));
+        let Some(parent) = parent else { return Ok(false) };
+        match verb {
+            "create trigger" => return Err(refuse("a trigger of only one partition", USE_PARENT)),
+            "create unique index" => {
+                cursor.eat("using btree");
+                let columns = cursor.read_group(StatementCursor::read_name)?;
+                self.edit_partitioning(&parent)?.unique_keys.push(columns);
+            }
+            _ => drop(cursor.take_until(&[])),
+        }
+        Ok(true)
+    }
+
+    /// Drops `key` if it is a partition, and returns whether it is one.
+    pub(super) fn drop_partition(&mut self, key: &ObjectKey) -> SqlResult<bool> {
+        let Some(parent) = self.model.find_parent(key) else { return Ok(false) };
+        let partitioning = self.edit_partitioning(&parent)?;
+        partitioning.bounds.remove(key);
+        partitioning.has_dropped = true;
+        self.edit_table(&parent, USE_COLLECTION_API)?.update_bounds_check();
+        self.is_stale = true;
+        Ok(true)
+    }
+}

@@ -1,0 +1,151 @@
+//! `CREATE`, `ALTER` and `DROP POLICY`.
+
+use aerodb_sql::{ErrorKind, SqlError, SqlResult, SqlStatement};
+
+use super::grants::read_roles;
+use super::reader::DefinitionReader;
+use crate::model::extensions::QUEUE_EXTENSION;
+use crate::model::names::is_app_schema;
+use crate::model::source_schema::PolicyStatement;
+use crate::model::{ObjectName, PartKind, describe_key, format_origin, is_key};
+use crate::syntax::cursor::{StatementCursor, exceed};
+use crate::syntax::names::ObjectKey;
+
+/// The SQL policies of one table. The translation limits the native policies that they become.
+const TABLE_POLICIES_MAX: usize = 256;
+
+impl DefinitionReader {
+    fn edit_policies(&mut self, key: &ObjectKey) -> SqlResult<&mut Vec<PolicyStatement>> {
+        if is_key(key, "storage", "objects") {
+            return Ok(&mut self.model.file_policies);
+        }
+        // Earlier versions stored policies for queues, which did not exist.
+        let is_orphan = self.is_loading() && key.0 == QUEUE_EXTENSION && !self.has_table(key);
+        if self.model.is_service_relation(key) || is_orphan {
+            return Ok(self.model.service_policies.entry(key.clone()).or_default());
+        }
+        let alternative = "Use `aerodb policy`, or /admin/collections/NAME/policies.";
+        Ok(&mut self.edit_table(key, alternative)?.policies)
+    }
+
+    pub(super) fn create_policy(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
+        let (name, key) = read_policy_name(cursor)?;
+        let kind = cursor.eat_any(&["as permissive", "as restrictive"]);
+        let operation = if cursor.eat("for") {
+            let operation = cursor.eat_any(&["all", "select", "insert", "update", "delete"]);
+            operation.ok_or_else(|| cursor.reject("ALL, SELECT, INSERT, UPDATE or DELETE"))?
+        } else {
+            "all"
+        };
+        let mut policy = PolicyStatement {
+            name,
+            operation: operation.to_owned(),
+            restrictive: kind == Some("as restrictive"),
+            place: format_origin(self.origin),
+            ..PolicyStatement::default()
+        };
+        read_policy_clauses(cursor, &mut policy)?;
+        let policies = self.edit_policies(&key)?;
+        require_free_name(policies, &policy.name, &key)?;
+        if policies.len() >= TABLE_POLICIES_MAX {
+            return Err(exceed("table_policies_max", TABLE_POLICIES_MAX));
+        }
+        policies.push(policy);
+        let is_for_channels = is_key(&key, "realtime", "messages");
+        let lists_buckets = is_key(&key, "storage", "buckets") && operation == "select";
+        let is_applied = (is_for_channels || lists_buckets) && self.model.postgres_rules;
+        if self.model.service_policies.contains_key(&key) && !is_applied {
+            let alternative = if is_for_channels {
+                "turn on aerodb.postgres_rules, or use policies on the collection _messages"
+            } else if is_key(&key, "storage", "buckets") {
+                "only reads apply, and only under aerodb.postgres_rules"
+            } else {
+                "only operators and the service key can use that table"
+            };
+            let message = format!("policies on {} open nothing: {alternative}", describe_key(&key));
+            self.notify("warning", message);
+        }
+        Ok(())
+    }
+
+    pub(super) fn alter_policy(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
+        let ((name, key), place) = (read_policy_name(cursor)?, format_origin(self.origin));
+        let policies = self.edit_policies(&key)?;
+        let at = policies.iter().position(|policy| policy.name == name);
+        let at = at.ok_or_else(|| report_missing_policy(&name, &key))?;
+        policies[at].place = place;
+        if !cursor.eat("rename to") {
+            return read_policy_clauses(cursor, &mut policies[at]);
+        }
+        let name = cursor.read_name()?;
+        require_free_name(policies, &name, &key)?;
+        let former = std::mem::replace(&mut policies[at].name, name.clone());
+        self.model.rename_part(&ObjectName::Relation(key), PartKind::Policy, &former, &name);
+        Ok(())
+    }
+
+    pub(super) fn drop_policy(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
+        let (is_optional, (name, key)) = (cursor.eat("if exists"), read_policy_name(cursor)?);
+        cursor.read_cascade();
+        let dropped = if is_optional && !self.has_table(&key) && is_app_schema(&key.0) {
+            None
+        } else {
+            self.edit_policies(&key)?.extract_if(.., |policy| policy.name == name).next()
+        };
+        match dropped {
+            Some(_) => Ok(()),
+            None => self.fail_unless(is_optional, report_missing_policy(&name, &key)),
+        }
+    }
+}
+
+fn read_policy_name(cursor: &mut StatementCursor<'_>) -> SqlResult<(String, ObjectKey)> {
+    let name = cursor.read_name()?;
+    cursor.expect("on")?;
+    Ok((name, cursor.read_key()?))
+}
+
+fn read_policy_clauses(
+    cursor: &mut StatementCursor<'_>,
+    policy: &mut PolicyStatement,
+) -> SqlResult<()> {
+    if cursor.eat("to") {
+        policy.roles = read_roles(cursor)?;
+    }
+    if cursor.is_at("using") && policy.operation == "insert" {
+        return Err(cursor.reject("WITH CHECK, the only condition of an INSERT policy"));
+    }
+    if cursor.eat("using") {
+        policy.using = Some(read_condition(cursor)?);
+    }
+    if cursor.is_at("with check") && matches!(policy.operation.as_str(), "select" | "delete") {
+        return Err(cursor.reject("USING, the only condition of a SELECT or DELETE policy"));
+    }
+    if cursor.eat("with check") {
+        policy.check = Some(read_condition(cursor)?);
+    }
+    Ok(())
+}
+
+/// The interpreter need not support a condition that becomes a filter. Its parser still checks the
+/// syntax, and bounds the nesting and backtracking before the translation parses it again.
+fn read_condition(cursor: &mut StatementCursor<'_>) -> SqlResult<String> {
+    let (start, condition) = (*cursor, cursor.take_group()?);
+    match SqlStatement::parse(&format!("select ({condition})")) {
+        Err(error) if error.kind != ErrorKind::Unsupported => Err(start.locate(error)),
+        _ => Ok(condition.to_owned()),
+    }
+}
+
+fn require_free_name(policies: &[PolicyStatement], name: &str, key: &ObjectKey) -> SqlResult<()> {
+    if policies.iter().all(|policy| policy.name != name) {
+        return Ok(());
+    }
+    let table = describe_key(key);
+    Err(SqlError::new("42710", format!("policy \"{name}\" for table \"{table}\" already exists")))
+}
+
+fn report_missing_policy(name: &str, key: &ObjectKey) -> SqlError {
+    let table = describe_key(key);
+    SqlError::new("42704", format!("policy \"{name}\" for table \"{table}\" does not exist"))
+}

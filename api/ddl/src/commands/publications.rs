@@ -1,0 +1,146 @@
+//! The publication `supabase_realtime`, which lists the tables that realtime serves to clients
+//! under PostgreSQL's rules. Other publications have no subscribers, and are not stored.
+
+use aerodb_sql::{SqlError, SqlResult};
+
+use super::reader::{DefinitionReader, read_owner};
+use crate::model::publications::{PUBLICATION, PUBLISHED_OPERATIONS, RealtimePublication};
+use crate::model::{DefinitionModel, describe_key, report_missing_relation};
+use crate::rendering::quote_name;
+use crate::syntax::cursor::{StatementCursor, refuse};
+
+impl RealtimePublication {
+    /// Its statement, unless it is as in a new project.
+    pub(crate) fn render(&self) -> Option<String> {
+        let schemas: Vec<_> = self.schemas.iter().map(|name| quote_name(name)).collect();
+        let tables = if self.has_all_tables {
+            " for all tables".to_owned()
+        } else if schemas.is_empty() {
+            String::new()
+        } else {
+            format!(" for tables in schema {}", schemas.join(", "))
+        };
+        let operations = self.list_operations().join(", ");
+        (*self != Self::default()).then(|| {
+            format!("create publication {PUBLICATION}{tables} with (publish = '{operations}')")
+        })
+    }
+}
+
+impl DefinitionModel {
+    fn unpublish_tables(&mut self) {
+        self.publication.has_all_tables = false;
+        self.publication.schemas.clear();
+        self.tables.values_mut().for_each(|table| table.is_published = false);
+    }
+}
+
+impl DefinitionReader {
+    pub(super) fn create_publication(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
+        if cursor.read_name()? != PUBLICATION {
+            cursor.take_until(&[]);
+            return Ok(());
+        }
+        if cursor.eat("for all tables") {
+            self.model.publication.has_all_tables = true;
+        } else if cursor.eat("for") {
+            self.read_published_tables(cursor, true)?;
+        }
+        if cursor.eat("with") { self.read_publication_options(cursor) } else { Ok(()) }
+    }
+
+    pub(super) fn alter_publication(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
+        let is_realtime = cursor.read_name()? == PUBLICATION;
+        let Some(action) = cursor.eat_any(&["add", "set", "drop"]) else {
+            return read_owner(cursor);
+        };
+        if !is_realtime {
+            cursor.take_until(&[]);
+            return Ok(());
+        }
+        if action != "add" && !self.model.postgres_rules {
+            let message = "without aerodb.postgres_rules, realtime serves every table to the \
+                           callers that its policies allow";
+            self.notify("warning", message.to_owned());
+        }
+        if action == "set" && cursor.is_at("(") {
+            return self.read_publication_options(cursor);
+        }
+        if action == "set" {
+            self.model.unpublish_tables();
+        }
+        self.read_published_tables(cursor, action != "drop")
+    }
+
+    pub(super) fn drop_publications(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
+        cursor.eat("if exists");
+        if cursor.read_list(StatementCursor::read_name)?.iter().any(|name| name == PUBLICATION) {
+            self.model.unpublish_tables();
+            self.model.publication.withheld.clear();
+        }
+        cursor.read_cascade();
+        Ok(())
+    }
+
+    fn read_published_tables(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        is_added: bool,
+    ) -> SqlResult<()> {
+        let mut kind = "table";
+        let items = cursor.read_list(|cursor| {
+            kind = cursor.eat_any(&["tables in schema", "table"]).unwrap_or(kind);
+            if kind == "table" {
+                return self.read_published_table(cursor, is_added);
+            }
+            let (schemas, name) = (&mut self.model.publication.schemas, cursor.read_name()?);
+            schemas.remove(&name);
+            schemas.extend(is_added.then_some(name));
+            Ok(())
+        });
+        items.map(drop)
+    }
+
+    fn read_published_table(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        is_added: bool,
+    ) -> SqlResult<()> {
+        cursor.eat("only");
+        let key = cursor.read_key()?;
+        if !self.has_table(&key) {
+            return Err(report_missing_relation(&key));
+        }
+        let is_partial = cursor.is_at("(") || cursor.is_at("where");
+        if is_partial && self.model.postgres_rules {
+            let what = "a publication with a column list or a row filter";
+            return Err(cursor.locate(refuse(what, "Use column privileges and policies.")));
+        }
+        if is_partial {
+            cursor.take_until(&[",", "with"]);
+            let message = "realtime ignores the column lists and row filters of publications";
+            self.notify("warning", message.to_owned());
+        } else if let Some(table) = self.model.tables.get_mut(&key) {
+            table.is_published = is_added;
+        }
+        if !is_added && self.model.postgres_rules && self.model.is_published(&key) {
+            let name = describe_key(&key);
+            let message = format!("{PUBLICATION} publishes all tables of the schema of {name}");
+            return Err(SqlError::new("55000", message));
+        }
+        Ok(())
+    }
+
+    fn read_publication_options(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
+        let options = cursor.read_group(|cursor| {
+            let name = cursor.read_name()?;
+            let value = if cursor.eat("=") { cursor.take_until(&[","]) } else { "" }.to_lowercase();
+            if name == "publish" {
+                let withheld = PUBLISHED_OPERATIONS.into_iter().filter(|it| !value.contains(it));
+                self.model.publication.withheld = withheld.collect();
+            }
+            Ok(())
+        });
+        options.map(drop)
+    }
+}

@@ -1,0 +1,479 @@
+//! Applies statements to the model, with PostgreSQL's errors.
+
+use std::sync::Arc;
+
+use aerodb_engine::sql::SqlSchema;
+use aerodb_proto::SqlNotice;
+use aerodb_sql::{SqlError, SqlResult, is_tuning_setting};
+
+use super::database_settings::read_setting_name;
+use super::script::{clears_search_path, find_definition_block, shift_error};
+use crate::derivation::Derivation;
+use crate::model::extensions::{BUILT_IN_EXTENSIONS, QUEUE_EXTENSION};
+use crate::model::names::{EXTENSIONS_SCHEMA, is_app_schema};
+use crate::model::{
+    DefinitionModel, ModelTable, Shared, StatementOrigin, describe_key, is_key,
+    report_missing_relation,
+};
+use crate::syntax::cursor::{START, StatementCursor, advance_position, advise, exceed, refuse};
+use crate::syntax::names::ObjectKey;
+use crate::syntax::signatures::TEMPORARY_SCHEMA;
+use crate::syntax::tokens::tokenize;
+use crate::syntax::vacuum::read_full_vacuum;
+use crate::translation::custom_settings::is_custom_setting;
+
+/// The size of one statement.
+const STATEMENT_BYTES_MAX: usize = 1 << 20;
+/// The work for one list of statements. A step visits one column, function or table.
+const DEFINITION_STEPS_MAX: usize = 5_000_000;
+/// The notices of one plan.
+const NOTICES_MAX: usize = 200;
+
+/// Further settings that a script can change, because they cannot change what a definition means.
+const INERT_SETTINGS: [&str; 6] = [
+    "check_function_bodies",
+    "default_table_access_method",
+    "default_tablespace",
+    "default_with_oids",
+    "row_security",
+    "xmloption",
+];
+/// Further extensions that do nothing until SQL names their functions or types, which fails.
+const ABSENT_EXTENSIONS: &str = "autoinc cube dblink earthdistance fuzzystrmatch hstore hypopg \
+    index_advisor insert_username intarray ltree pg_buffercache pg_prewarm pg_repack \
+    pg_stat_monitor pg_tle pgaudit pgmq pgroonga pgtap plpgsql_check postgis postgres_fdw rum \
+    tablefunc timescaledb tsm_system_rows wrappers";
+/// Dumps and migrations create these whether or not the app uses them. They do nothing until SQL
+/// names their functions or types, which fails.
+const INERT_EXTENSIONS: &[&str] =
+    &["btree_gin", "btree_gist", "http", "pg_graphql", "pg_stat_statements", "pgsodium"];
+
+#[derive(Clone)]
+pub(crate) struct DefinitionReader {
+    pub(crate) model: DefinitionModel,
+    /// The interpreter's catalog.
+    pub(crate) compiled: Option<Shared<SqlSchema>>,
+    /// A derivation of similar definitions, whose unchanged tables `compiled` shares.
+    pub(crate) earlier: Option<Arc<Derivation>>,
+    /// `compiled` has newer functions or triggers than `model`.
+    pub(crate) has_new_routines: bool,
+    /// A table or type has changed since `compiled` was built.
+    pub(crate) is_stale: bool,
+    pub(crate) origin: StatementOrigin,
+    pub(crate) notices: Vec<SqlNotice>,
+    /// Something was dropped or retyped that an unchanged table may depend on.
+    pub(crate) revalidates_all: bool,
+    /// The stored sequences that were dropped.
+    pub(crate) dropped_sequences: Vec<ObjectKey>,
+    /// The former collections of renamed tables.
+    pub(crate) renamed_collections: Vec<String>,
+    /// `DROP SCHEMA public` has emptied it, and it has not been created again.
+    pub(crate) is_public_dropped: bool,
+    /// The statements come from project files, which list every constraint inside its table.
+    pub(crate) is_reading_files: bool,
+    /// The command whose event trigger is running.
+    pub(crate) firing_command: Option<super::event_triggers::TableCreation>,
+    pub(crate) steps: usize,
+}
+
+impl DefinitionReader {
+    pub(crate) fn new(model: DefinitionModel) -> Self {
+        Self {
+            model,
+            compiled: None,
+            earlier: None,
+            has_new_routines: false,
+            is_stale: false,
+            origin: None,
+            notices: Vec::new(),
+            revalidates_all: false,
+            dropped_sequences: Vec::new(),
+            renamed_collections: Vec::new(),
+            is_public_dropped: false,
+            is_reading_files: false,
+            firing_command: None,
+            steps: 0,
+        }
+    }
+
+    /// Whether stored definitions are being read. A table that returns from a snapshot may have
+    /// outlived its schema or types, and must still load so that a statement can repair it.
+    pub(super) fn is_loading(&self) -> bool {
+        self.origin.is_none()
+    }
+
+    pub(crate) fn spend(&mut self, steps: usize) -> SqlResult<()> {
+        self.steps += steps;
+        if self.steps > DEFINITION_STEPS_MAX {
+            return Err(exceed("definition_steps_max", DEFINITION_STEPS_MAX));
+        }
+        Ok(())
+    }
+
+    /// Counts a search through all relations.
+    pub(super) fn spend_search(&mut self) -> SqlResult<()> {
+        let indexes: usize = self.model.tables.values().map(|it| 1 + it.indexes.len()).sum();
+        self.spend(1 + (indexes + self.model.sequences.len()) / 64)
+    }
+
+    pub(crate) fn notify(&mut self, level: &str, message: String) {
+        let notice = SqlNotice { level: level.to_owned(), message };
+        if self.notices.len() < NOTICES_MAX && !self.notices.contains(&notice) {
+            self.notices.push(notice);
+        }
+    }
+
+    /// Fails, or only reports the error if the statement has `IF [NOT] EXISTS`.
+    pub(super) fn fail_unless(&mut self, is_optional: bool, error: SqlError) -> SqlResult<()> {
+        if !is_optional {
+            return Err(error);
+        }
+        self.notify("notice", format!("{}, skipping", error.message));
+        Ok(())
+    }
+
+    /// Applies one statement. The position of an error is relative to `text`.
+    pub(crate) fn apply(&mut self, text: &str) -> SqlResult<()> {
+        if text.len() > STATEMENT_BYTES_MAX {
+            return Err(exceed("statement_bytes_max", STATEMENT_BYTES_MAX));
+        }
+        match find_definition_block(text) {
+            Some(body) => self
+                .apply_block(&text[body.clone()])
+                .map_err(|error| shift_error(error, advance_position(START, &text[..body.start]))),
+            None => self.apply_with_event_triggers(text),
+        }
+    }
+
+    pub(super) fn apply_plain(&mut self, text: &str) -> SqlResult<()> {
+        self.spend_search()?;
+        let tokens = tokenize(text);
+        let cursor = &mut StatementCursor::new(text, &tokens);
+        if clears_search_path(cursor.tokens) {
+            return Ok(());
+        }
+        if self.apply_foreign_statement(cursor)? || self.apply_partition_statement(cursor)? {
+            return cursor.expect_end();
+        }
+        let verbs = [
+            "create",
+            "alter",
+            "drop",
+            "grant",
+            "revoke",
+            "comment on",
+            "set constraints",
+            "set",
+            "reset",
+            "analyze",
+            "vacuum",
+            "reindex",
+            "lock",
+        ];
+        match cursor.eat_any(&verbs) {
+            Some("create") => self.create_object(cursor)?,
+            Some("alter") => {
+                self.alter_object(cursor)?;
+                self.model.forget_dropped(None);
+            }
+            Some("drop") => {
+                self.drop_objects(cursor)?;
+                self.forget_dropped_comments()?;
+            }
+            Some("comment on") => self.set_comment(cursor)?,
+            Some("reindex") => self.reindex(cursor)?,
+            Some("vacuum") if read_full_vacuum(text)?.is_some() => {
+                let message = "VACUUM FULL has no effect in a migration or block; run it by itself";
+                self.notify("warning", message.to_owned());
+                cursor.take_until(&[]);
+            }
+            Some("set") => {
+                self.report_planner_setting(*cursor);
+                accept_setting(cursor)?;
+            }
+            Some(verb @ ("grant" | "revoke")) => self.change_privileges(cursor, verb == "grant")?,
+            Some(_) => drop(cursor.take_until(&[])),
+            // PostgREST reloads its schema cache on this signal. Definitions apply at once here.
+            None if cursor.eat("notify pgrst") => drop(cursor.take_until(&[])),
+            None => return Err(cursor.refuse_next("Only definitions are allowed here.")),
+        }
+        cursor.expect_end()
+    }
+
+    fn create_object(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
+        let replaces = cursor.eat("or replace");
+        if cursor.eat_any(&["function", "procedure"]).is_some() {
+            return self.create_function(cursor);
+        }
+        if cursor.eat("view") {
+            return self.create_view(cursor, replaces);
+        }
+        if cursor.eat("recursive view") {
+            return self.create_recursive_view(cursor, replaces);
+        }
+        if cursor.is_at("trigger") || cursor.is_at("constraint trigger") {
+            return self.create_trigger(cursor);
+        }
+        if cursor.is_at("rule") {
+            return self.create_rule(cursor);
+        }
+        let kinds = [
+            "table",
+            "unlogged table",
+            "index",
+            "unique index",
+            "policy",
+            "type",
+            "domain",
+            "sequence",
+            "schema",
+            "extension",
+            "role",
+            "user",
+            "publication",
+            "statistics",
+            "event trigger",
+            "materialized view",
+        ];
+        match if replaces { None } else { cursor.eat_any(&kinds) } {
+            Some("table" | "unlogged table") => self.create_table(cursor),
+            Some("materialized view") => self.create_materialized_view(cursor),
+            Some("policy") => self.create_policy(cursor),
+            Some("type") => self.create_type(cursor),
+            Some("domain") => self.create_domain(cursor),
+            Some("sequence") => self.create_sequence(cursor),
+            Some("schema") => self.create_schema(cursor),
+            Some("extension") => self.accept_extension(cursor),
+            Some("role" | "user") => self.create_role(cursor),
+            Some("event trigger") => self.create_event_trigger(cursor),
+            Some("publication") => self.create_publication(cursor),
+            Some("statistics") => {
+                cursor.take_until(&[]);
+                Ok(())
+            }
+            Some(kind) => self.create_index(cursor, kind != "index"),
+            None => Err(refuse_object(cursor)),
+        }
+    }
+
+    fn alter_object(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
+        let kinds = [
+            "table",
+            "policy",
+            "type",
+            "domain",
+            "sequence",
+            "function",
+            "schema",
+            "default privileges",
+            "publication",
+            "view",
+            "index",
+            "trigger",
+            "procedure",
+            "routine",
+            "role",
+            "user",
+            "database",
+            "event trigger",
+            "extension",
+            "materialized view",
+        ];
+        match cursor.eat_any(&kinds) {
+            Some("table" | "materialized view") => self.alter_table(cursor),
+            Some("view") => self.alter_view(cursor),
+            Some("policy") => self.alter_policy(cursor),
+            Some("type") => self.alter_type(cursor),
+            Some("domain") => self.alter_domain(cursor),
+            Some("sequence") => self.alter_sequence(cursor),
+            Some("function" | "procedure" | "routine") => self.alter_function(cursor),
+            Some("index") => self.alter_index(cursor),
+            Some("trigger") => self.rename_trigger(cursor),
+            Some("role" | "user") => self.alter_role(cursor),
+            Some("event trigger") => self.alter_event_trigger(cursor),
+            Some("database") => self.alter_database(cursor),
+            // Built-in functions are in every schema and have one version.
+            Some("extension") => {
+                cursor.take_until(&[]);
+                Ok(())
+            }
+            Some("default privileges") => self.alter_default_privileges(cursor),
+            Some("schema") => {
+                self.require_known_schema(&cursor.read_name()?)?;
+                read_owner(cursor)
+            }
+            Some(_) => self.alter_publication(cursor),
+            None => Err(refuse_object(cursor)),
+        }
+    }
+
+    fn create_schema(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
+        let (is_optional, name) = (cursor.eat("if not exists"), cursor.read_name()?);
+        if cursor.eat("authorization") {
+            read_owner_role(cursor)?;
+        }
+        if name == "public" && std::mem::take(&mut self.is_public_dropped) {
+            return Ok(());
+        }
+        if name != TEMPORARY_SCHEMA && self.require_known_schema(&name).is_ok() {
+            let error = SqlError::new("42P06", format!("schema \"{name}\" already exists"));
+            return self.fail_unless(is_optional, error);
+        }
+        self.model.schemas.insert(name);
+        Ok(())
+    }
+
+    /// Fails unless the schema is the app's or one of Supabase's.
+    pub(super) fn require_known_schema(&self, name: &str) -> SqlResult<()> {
+        if name == "public" || !is_app_schema(name) || self.model.schemas.contains(name) {
+            return Ok(());
+        }
+        Err(SqlError::new("3F000", format!("schema \"{name}\" does not exist")))
+    }
+
+    /// Fails unless objects can be created in the schema.
+    pub(super) fn require_own_schema(&self, name: &str) -> SqlResult<()> {
+        if !is_app_schema(name) {
+            let error = SqlError::new("42501", format!("permission denied for schema {name}"));
+            return Err(advise(error, "Use public, or create a schema."));
+        }
+        if self.is_loading() { Ok(()) } else { self.require_known_schema(name) }
+    }
+
+    /// Fails unless tables and sequences can be created in the schema.
+    pub(super) fn require_table_schema(&self, name: &str) -> SqlResult<()> {
+        if name == EXTENSIONS_SCHEMA { Ok(()) } else { self.require_own_schema(name) }
+    }
+
+    /// Whether SQL can name this table, whoever created it.
+    pub(crate) fn has_table(&self, key: &ObjectKey) -> bool {
+        self.model.tables.contains_key(key)
+            || self.model.is_native(key)
+            || is_key(key, "auth", "users")
+            || is_key(key, "storage", "objects")
+    }
+
+    /// A table that SQL created, which the statement is about to change. `alternative` says how
+    /// to make the same change to a native collection.
+    pub(crate) fn edit_table(
+        &mut self,
+        key: &ObjectKey,
+        alternative: &str,
+    ) -> SqlResult<&mut ModelTable> {
+        let name = describe_key(key);
+        if self.model.is_native(key) {
+            let what = format!("this statement on \"{name}\", which SQL did not create,");
+            return Err(refuse(&what, alternative));
+        }
+        if self.model.is_service_relation(key) {
+            let alternative = "Only triggers on auth.users and storage.objects, and policies on \
+                               storage.objects, can be defined in Supabase's schemas.";
+            return Err(refuse(&format!("this statement on {name}"), alternative));
+        }
+        let table = self.model.tables.get_mut(key).ok_or_else(|| report_missing_relation(key))?;
+        table.origin = self.origin;
+        Ok(table)
+    }
+
+    /// Every dump sets timeouts and the level of messages, so those get no notice.
+    fn report_planner_setting(&mut self, mut cursor: StatementCursor<'_>) {
+        cursor.eat_any(&["local", "session"]);
+        let name = read_setting_name(&mut cursor).unwrap_or_default();
+        if is_tuning_setting(&name) && !name.ends_with("timeout") && !name.ends_with("messages") {
+            self.notify("notice", format!("the setting {name} has no effect"));
+        }
+    }
+
+    fn accept_extension(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
+        cursor.eat("if not exists");
+        let name = cursor.read_name()?;
+        // Earlier versions stored the name and installed nothing.
+        if name == QUEUE_EXTENSION && !self.is_loading() {
+            cursor.take_until(&[]);
+            return self.install_queues();
+        }
+        let is_absent = ABSENT_EXTENSIONS.split(' ').any(|known| known == name);
+        if is_absent || INERT_EXTENSIONS.contains(&name.as_str()) {
+            let message = format!(
+                "extension {name} is not installed: its functions and types do not exist, so SQL \
+                 that uses them fails"
+            );
+            self.notify("warning", message);
+        } else if !BUILT_IN_EXTENSIONS.contains(&name.as_str()) {
+            let alternative =
+                format!("Remove it. Built in are {}.", BUILT_IN_EXTENSIONS.join(", "));
+            return Err(refuse(&format!("extension \"{name}\""), &alternative));
+        }
+        self.model.extensions.insert(name);
+        // The schema and the version do not matter for built-in functions.
+        cursor.take_until(&[]);
+        Ok(())
+    }
+}
+
+/// Refuses a kind of object.
+pub(super) fn refuse_object(cursor: &StatementCursor<'_>) -> SqlError {
+    let is_any = |kinds: &[&str]| kinds.iter().any(|kind| cursor.is_at(kind));
+    cursor.refuse_next(if is_any(&["aggregate", "operator", "cast"]) {
+        "Use a function."
+    } else if is_any(&["rule"]) {
+        "Drop the rule and create it again."
+    } else if is_any(&["temp", "temporary"]) {
+        "Use a CTE, or run the script with `aerodb migration`."
+    } else {
+        "Define tables, views, indexes, policies, types, sequences, functions or triggers."
+    })
+}
+
+/// Reads `OWNER TO`, the only change that remains possible at this point.
+pub(crate) fn read_owner(cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
+    if !cursor.eat("owner to") {
+        return Err(cursor.refuse_next("Drop the object and create it again."));
+    }
+    read_owner_role(cursor)
+}
+
+/// Accepts only the database owner. Another one would gain privileges and bypass policies.
+fn read_owner_role(cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
+    let (start, role) = (*cursor, cursor.read_name()?);
+    let owners =
+        ["postgres", "supabase_admin", "pg_database_owner", "current_user", "session_user"];
+    if owners.contains(&role.as_str()) {
+        return Ok(());
+    }
+    Err(start.locate(refuse(
+        &format!("the owner {role}"),
+        "Only functions can have another owner than postgres.",
+    )))
+}
+
+pub(super) fn accept_setting(cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
+    cursor.eat_any(&["local", "session"]);
+    let start = *cursor;
+    let name = if cursor.eat("time zone") { "timezone".into() } else { read_setting_name(cursor)? };
+    cursor.eat_any(&["to", "="]);
+    let values = cursor.tokens.0.iter().flat_map(|token| token.text.split(','));
+    let values: Vec<_> = values.map(|value| value.trim().to_lowercase()).collect();
+    let allowed: &[&str] = match name.as_str() {
+        "search_path" => &["", "$user", "default", "extensions", "pg_catalog", "pg_temp", "public"],
+        "client_encoding" => &["utf8"],
+        "standard_conforming_strings" => &["on"],
+        "timezone" => &["utc", "default"],
+        "role" => &["postgres", "none"],
+        "session_replication_role" => &["origin", "default"],
+        _ => &[],
+    };
+    let is_default = !allowed.is_empty() && values.iter().all(|it| allowed.contains(&it.as_str()));
+    if !is_default && !is_tuning_setting(&name) && !INERT_SETTINGS.contains(&name.as_str()) {
+        let alternative = if name == "search_path" {
+            "Remove it, and qualify names that are not in public."
+        } else if is_custom_setting(&name) {
+            "Keep the value in a table, or call set_config in the function that reads it."
+        } else {
+            "Remove it; this setting cannot be changed."
+        };
+        return Err(start.locate(refuse(&format!("this SET {name}"), alternative)));
+    }
+    cursor.take_until(&[]);
+    Ok(())
+}

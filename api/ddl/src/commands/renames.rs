@@ -1,0 +1,69 @@
+//! `ALTER TABLE ... RENAME COLUMN`.
+
+use aerodb_sql::names::{CatalogObject, ObjectRename};
+use aerodb_sql::{SqlError, SqlResult};
+
+use super::reader::DefinitionReader;
+use super::tables::USE_COLLECTION_API;
+use crate::model::column_edits::ColumnEdit;
+use crate::syntax::cursor::StatementCursor;
+use crate::syntax::names::ObjectKey;
+
+impl DefinitionReader {
+    /// Reads what follows `RENAME`.
+    pub(crate) fn rename_column(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        key: &ObjectKey,
+    ) -> SqlResult<()> {
+        cursor.eat("column");
+        let from = cursor.read_name()?;
+        cursor.expect("to")?;
+        let to = cursor.read_name()?;
+        let table = self.edit_table(key, USE_COLLECTION_API)?;
+        table.require_column(&from)?;
+        if table.find_column(&to).is_some() {
+            return Err(SqlError::new("42701", format!("column \"{to}\" already exists")));
+        }
+        let rename = ObjectRename {
+            from: CatalogObject::column(key, &from),
+            to: CatalogObject::column(key, &to),
+        };
+        self.rename_object(&rename, |reader| reader.set_column_name(key, from, to))
+    }
+
+    /// Renames a column in its table, and in the keys and sequences that list it.
+    fn set_column_name(&mut self, key: &ObjectKey, from: String, to: String) -> SqlResult<()> {
+        let table = self.edit_table(key, USE_COLLECTION_API)?;
+        table.require_column(&from)?.name.clone_from(&to);
+        let table = &mut **table;
+        for columns in [&mut table.inexact_columns, &mut table.rewritten_columns] {
+            if columns.remove(&from) {
+                columns.insert(to.clone());
+            }
+        }
+        table.column_edits.push(ColumnEdit::Rename { from: from.clone(), to: to.clone() });
+        table.column_grants.rename_column(&from, Some(&to));
+        let rename = |name: &mut String| {
+            if *name == from {
+                name.clone_from(&to);
+            }
+        };
+        table.primary_key.iter_mut().for_each(rename);
+        table
+            .foreign_keys
+            .iter_mut()
+            .flat_map(|it| it.columns.iter_mut().chain(&mut it.assigned_on_delete))
+            .for_each(rename);
+        for index in &mut table.indexes {
+            index.included.iter_mut().for_each(rename);
+            let columns = index.keys.iter_mut().filter(|part| !part.is_expression);
+            columns.map(|part| &mut part.source).for_each(rename);
+        }
+        let references = self.model.tables.values_mut().flat_map(|it| &mut it.foreign_keys);
+        references.filter(|it| it.table == *key).flat_map(|it| &mut it.referred).for_each(rename);
+        let owners = self.model.sequences.values_mut().filter_map(|it| it.owner.as_mut());
+        owners.filter(|it| it.0 == *key).map(|it| &mut it.1).for_each(rename);
+        Ok(())
+    }
+}

@@ -1,0 +1,199 @@
+//! Roles, their memberships, and the settings of roles and databases.
+
+use aerodb_sql::{SqlError, SqlResult};
+
+use super::grants::read_roles;
+use super::reader::{DefinitionReader, accept_setting};
+use crate::model::API_ROLES;
+use crate::model::roles::{is_built_in, is_internal_role};
+use crate::rendering::settings::ROLE_SETTINGS;
+use crate::syntax::cursor::{StatementCursor, exceed, refuse};
+
+/// The roles that statements can create.
+const CREATED_ROLES_MAX: usize = 1_000;
+/// The memberships of all roles.
+const MEMBERSHIPS_MAX: usize = 1_000;
+
+impl DefinitionReader {
+    pub(crate) fn create_role(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
+        let name = cursor.read_name()?;
+        if is_built_in(&name) || self.model.roles.contains(&name) {
+            return Err(SqlError::new("42710", format!("role \"{name}\" already exists")));
+        }
+        if self.model.roles.len() >= CREATED_ROLES_MAX {
+            return Err(exceed("created_roles_max", CREATED_ROLES_MAX));
+        }
+        self.read_role_options(cursor, &name)?;
+        self.model.roles.insert(name);
+        Ok(())
+    }
+
+    pub(super) fn alter_role(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
+        let name = cursor.read_name()?;
+        if cursor.eat("in database") {
+            cursor.read_name()?;
+        }
+        if name == "authenticator" && self.read_api_setting(cursor, &ROLE_SETTINGS)? {
+            return Ok(());
+        }
+        if cursor.is_at("set") || cursor.is_at("reset") {
+            self.read_timeout(*cursor, &name)?;
+            return read_stored_setting(cursor);
+        }
+        if API_ROLES.contains(&name.as_str()) {
+            return Err(cursor.refuse_next("Change privileges and policies instead."));
+        }
+        self.read_role_options(cursor, &name)
+    }
+
+    fn read_role_options(&mut self, cursor: &mut StatementCursor<'_>, name: &str) -> SqlResult<()> {
+        const INERT: [&str; 9] = [
+            "with",
+            "nologin",
+            "nosuperuser",
+            "createdb",
+            "nocreatedb",
+            "createrole",
+            "nocreaterole",
+            "noreplication",
+            "password null",
+        ];
+        while !cursor.is_done() {
+            if cursor.eat_any(&["encrypted password", "valid until"]).is_some()
+                || !cursor.is_at("password null") && cursor.eat("password")
+            {
+                cursor.read_string()?;
+            } else if let Some(option) = cursor.eat_any(&["inherit", "noinherit"]) {
+                self.model.non_inheriting_roles.remove(name);
+                if option == "noinherit" && !is_built_in(name) {
+                    self.model.non_inheriting_roles.insert(name.to_owned());
+                }
+            } else if cursor.eat("in role") {
+                for role in read_roles(cursor)? {
+                    self.change_membership(&role, name, true)?;
+                }
+            } else if name == "postgres" && self.model.postgres_rules && cursor.is_at("nobypassrls")
+            {
+                return Err(cursor.refuse_next("Use security invoker functions and views."));
+            } else if cursor.eat("nobypassrls") {
+                self.model.bypassing_roles.remove(name);
+            } else if !is_built_in(name) && cursor.eat("bypassrls") {
+                self.model.bypassing_roles.insert(name.to_owned());
+                let message = format!(
+                    "BYPASSRLS has no effect on {name}, except in the functions that it owns"
+                );
+                self.notify("warning", message);
+            } else if cursor.eat("connection limit") {
+                cursor.read_integer()?;
+            } else if let Some(option) = cursor.eat_any(&["login", "replication", "bypassrls"]) {
+                self.notify(
+                    "warning",
+                    format!("{} has no effect on {name}", option.to_uppercase()),
+                );
+            } else if cursor.eat_any(&INERT).is_none() {
+                return Err(cursor.refuse_next("Remove this option."));
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn drop_roles(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
+        let is_optional = cursor.eat("if exists");
+        self.collect_routines();
+        for name in read_roles(cursor)? {
+            let mut tables = self.model.tables.values();
+            let user = tables.find(|table| {
+                table.grants.iter().any(|grant| grant.0 == name)
+                    || table.policies.iter().any(|policy| policy.roles.contains(&name))
+            });
+            let owns_function =
+                self.model.functions.iter().any(|it| it.owner.as_ref() == Some(&name));
+            if user.is_some() || owns_function || is_built_in(&name) {
+                let message = format!("role \"{name}\" cannot be dropped: objects depend on it");
+                return Err(SqlError::new("2BP01", message));
+            }
+            self.model.memberships.retain(|(role, member)| *role != name && *member != name);
+            self.model.non_inheriting_roles.remove(&name);
+            self.model.bypassing_roles.remove(&name);
+            self.model.assumable_roles.remove(&name);
+            self.model.file_grants.retain(|(role, _)| *role != name);
+            if !self.model.roles.remove(&name) {
+                let error = SqlError::new("42704", format!("role \"{name}\" does not exist"));
+                self.fail_unless(is_optional, error)?;
+            }
+            self.model.statement_timeouts_ms.remove(&name);
+        }
+        Ok(())
+    }
+
+    /// Reads `GRANT role TO member` or its `REVOKE`.
+    pub(crate) fn read_membership(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        is_granted: bool,
+    ) -> SqlResult<()> {
+        let (start, roles) = (*cursor, read_roles(cursor)?);
+        cursor.expect(if is_granted { "to" } else { "from" })?;
+        for member in read_roles(cursor)? {
+            for role in &roles {
+                self.change_membership(role, &member, is_granted).map_err(|it| start.locate(it))?;
+            }
+        }
+        cursor.eat_any(&["with admin option", "cascade", "restrict"]);
+        Ok(())
+    }
+
+    fn change_membership(&mut self, role: &str, member: &str, is_granted: bool) -> SqlResult<()> {
+        let is_default = matches!(role, "anon" | "authenticated");
+        let is_for_clients = is_default || !is_built_in(role) && !role.starts_with("pg_");
+        let has_rules = self.model.postgres_rules;
+        if member == "authenticator" && is_granted {
+            self.model.revoked_roles.remove(role);
+            if is_for_clients && !is_default {
+                self.model.assumable_roles.insert(role.to_owned());
+            }
+            if self.model.assumable_roles.len() > CREATED_ROLES_MAX {
+                return Err(exceed("created_roles_max", CREATED_ROLES_MAX));
+            }
+        } else if member == "authenticator" {
+            self.model.assumable_roles.remove(role);
+            self.model.revoked_roles.extend(is_default.then(|| role.to_owned()));
+            if is_default || (is_for_clients && has_rules) {
+                self.warn_of_native_collections();
+            } else {
+                let unless = if is_for_clients { " without aerodb.postgres_rules" } else { "" };
+                let message = format!("revoking {role} from authenticator has no effect{unless}");
+                self.notify("warning", message);
+            }
+        }
+        if is_internal_role(member) {
+            return Ok(());
+        }
+        if is_built_in(member) || !is_for_clients {
+            let alternative = "Grant privileges on objects directly to each role.";
+            return Err(refuse("this role membership", alternative));
+        }
+        // Without PostgreSQL's rules, every custom role is a member of just this role.
+        let is_implied = is_granted && role == "authenticated";
+        if !has_rules && !is_implied {
+            return Err(refuse("this role membership", "Turn aerodb.postgres_rules on."));
+        }
+        let membership = (role.to_owned(), member.to_owned());
+        self.model.memberships.remove(&membership);
+        self.model.memberships.extend(is_granted.then_some(membership));
+        if self.model.memberships.len() > MEMBERSHIPS_MAX {
+            return Err(exceed("memberships_max", MEMBERSHIPS_MAX));
+        }
+        Ok(())
+    }
+}
+
+/// Reads the `SET` or `RESET` of `ALTER ROLE` and `ALTER DATABASE`.
+pub(super) fn read_stored_setting(cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
+    if cursor.eat("reset") {
+        cursor.take_until(&[]);
+        return Ok(());
+    }
+    cursor.expect("set")?;
+    accept_setting(cursor)
+}

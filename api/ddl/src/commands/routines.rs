@@ -1,0 +1,317 @@
+//! Functions, triggers and their privileges, which the interpreter's catalog keeps.
+
+use std::sync::Arc;
+
+use aerodb_engine::sql::SqlSchema;
+use aerodb_sql::names::{CatalogObject, ObjectRename};
+use aerodb_sql::{ErrorKind, SqlError, SqlFunction, SqlResult, SqlStatement, sqlstate};
+
+use super::reader::{DefinitionReader, read_owner};
+use super::type_changes::read_new_key;
+use crate::derivation::list_collections;
+use crate::derivation::records::describe_definitions;
+use crate::model::{DefinitionModel, Shared, describe_key, name_collection};
+use crate::syntax::cursor::{StatementCursor, advise, refuse};
+use crate::syntax::names::ObjectKey;
+use crate::syntax::signatures::{CREATE_VERBS, TEMPORARY_SCHEMA, read_signature, slice_between};
+use crate::syntax::tokens::{TokenCursor, tokenize};
+
+/// The kind of the options that need not replace an earlier one.
+const ADDED_OPTION: &str = "other";
+
+impl DefinitionReader {
+    /// The steps that one pass over all definitions takes.
+    pub(super) fn measure_model(&self) -> usize {
+        let model = &self.model;
+        let policies = model.tables.values().flat_map(|table| &table.policies);
+        let conditions = policies.chain(&model.file_policies).flat_map(|it| [&it.using, &it.check]);
+        let tables = model.tables.values();
+        let checks = tables.clone().flat_map(|table| &table.checks).map(|it| &it.expression);
+        let functions = model.functions.iter().map(|function| &function.source);
+        let sources = conditions.flatten().chain(checks).chain(functions);
+        sources.map(|source| 1 + source.len() / 1024).sum::<usize>()
+            + tables.map(|table| 1 + table.columns.len()).sum::<usize>()
+            + model.enums.values().map(|labels| 1 + labels.len() / 16).sum::<usize>()
+            + model.views.values().map(|view| 4 + view.query.len() / 64).sum::<usize>()
+            + model.native_collections.len()
+    }
+
+    /// Copies new functions and triggers from the catalog to the model.
+    pub(crate) fn collect_routines(&mut self) {
+        let has_new = std::mem::take(&mut self.has_new_routines);
+        let Some(compiled) = self.compiled.as_ref().filter(|_| has_new) else { return };
+        let (definitions, model) = (compiled.definitions(), &mut self.model);
+        (model.functions, model.service_triggers) =
+            (definitions.functions, definitions.service_triggers);
+        let names = model.tables.keys().map(name_collection);
+        let names = names.chain(model.native_collections.keys().cloned());
+        *model.triggers =
+            names.map(|name| (name.clone(), compiled.trigger_sources(&name))).collect();
+    }
+
+    /// The interpreter's catalog for the current definitions.
+    pub(crate) fn compile(&mut self) -> SqlResult<&mut Shared<SqlSchema>> {
+        self.compile_model().map(|(_, compiled)| compiled)
+    }
+
+    /// The current definitions, and their catalog.
+    pub(crate) fn compile_model(
+        &mut self,
+    ) -> SqlResult<(&DefinitionModel, &mut Shared<SqlSchema>)> {
+        if self.is_stale || self.compiled.is_none() {
+            self.collect_routines();
+            self.spend(self.measure_model())?;
+        }
+        let is_stale = std::mem::take(&mut self.is_stale);
+        let earlier = self.earlier.as_deref();
+        let compiled = match self.compiled.take() {
+            Some(compiled) if !is_stale => compiled,
+            previous => SqlSchema::compile(
+                list_collections(&self.model, earlier).iter().map(Arc::as_ref),
+                &describe_definitions(&self.model),
+                previous.as_deref().or(earlier.map(|earlier| &*earlier.compiled)),
+            )
+            .into(),
+        };
+        Ok((&self.model, self.compiled.insert(compiled)))
+    }
+
+    pub(crate) fn define(&mut self, source: &str) -> SqlResult<()> {
+        let compiled = self.compile()?;
+        compiled.define(source)?;
+        let count = compiled.catalog().functions().count();
+        self.has_new_routines = true;
+        self.spend(count / 4)
+    }
+
+    /// Passes the whole statement to the interpreter's catalog.
+    pub(super) fn define_routine(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
+        cursor.tokens = TokenCursor(&[]);
+        self.define(cursor.text)
+    }
+
+    pub(super) fn create_function(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
+        let (schema, name) = cursor.read_key()?;
+        if matches!(schema.as_str(), "auth" | "storage") {
+            // Older projects keep the helpers of their policies there. The API never exposes them.
+            self.refuse_service_trigger_function(cursor.text)?;
+        } else if schema != TEMPORARY_SCHEMA {
+            self.require_own_schema(&schema)?;
+        } else if !self.model.schemas.contains(&schema) {
+            // `aerodb sql` runs a script as a migration when it fails with this SQLSTATE.
+            let error = SqlError::new("55000", "a temporary function needs a migration");
+            let hint = "Create it outside any block, with `aerodb sql` or `aerodb migration up`.";
+            return Err(advise(error, hint).with_kind(ErrorKind::Unsupported));
+        }
+        let defaults = self.model.list_defaults(&schema).into_iter();
+        let roles = defaults.filter(|(_, privilege)| *privilege == "execute").map(|(role, _)| role);
+        let grantees = roles.collect();
+        let overload = self.find_new_overload(&name, cursor.text)?;
+        self.revalidates_all |= overload.is_some();
+        self.add_objects(overload.as_slice(), |reader| {
+            reader.compile()?.set_default_grantees(grantees);
+            reader.define_routine(cursor)
+        })
+    }
+
+    /// Triggers that call a function of a service's schema are taken for the service's own.
+    fn refuse_service_trigger_function(&mut self, source: &str) -> SqlResult<()> {
+        let extended = self.compile()?.catalog().with_routine(source)?;
+        let created = extended.functions().find(|it| it.source() == source && it.is_trigger());
+        let Some((schema, name)) = created.map(|function| function.name()) else { return Ok(()) };
+        let mut error = refuse(
+            &format!("the trigger function {schema}.{name}"),
+            "Create it in public or in your own schema. If it is one of Supabase's, remove it.",
+        );
+        error.message += &format!(": trigger functions in {schema} belong to that service");
+        Err(error)
+    }
+
+    /// The function that `source` creates, if it is new and competes with another one for `name`.
+    fn find_new_overload(&mut self, name: &str, source: &str) -> SqlResult<Option<CatalogObject>> {
+        let catalog = self.compile()?.catalog();
+        if !catalog.is_function_name(name) {
+            return Ok(None);
+        }
+        // Defining it reports the error.
+        let Ok(extended) = catalog.with_routine(source) else { return Ok(None) };
+        if extended.functions().count() == catalog.functions().count() {
+            return Ok(None);
+        }
+        let created = extended.functions().find(|function| function.source() == source);
+        Ok(created.map(|function| extended.identify_function(function)))
+    }
+
+    /// Applies `DROP FUNCTION`.
+    pub(super) fn drop_functions(&mut self, statement: &str, cascades: bool) -> SqlResult<()> {
+        let catalog = self.compile()?.catalog();
+        // Defining it reports the error, unless it drops a function whose signature is invalid.
+        let functions =
+            catalog.list_dropped_functions(&SqlStatement::parse(statement)?).unwrap_or_default();
+        let objects: Vec<_> =
+            functions.iter().map(|function| catalog.identify_function(function)).collect();
+        let subjects: Vec<_> = objects.iter().map(CatalogObject::to_string).collect();
+        for (function, object) in functions.iter().zip(&objects) {
+            if function.event_trigger_body().is_some() {
+                self.drop_dependent_event_triggers(object.key(), cascades)?;
+            }
+        }
+        self.drop_with_dependents(objects, &subjects.join(", "), cascades)?;
+        self.revalidates_all = true;
+        self.define(statement)
+    }
+
+    /// Changes a function's name or options, by rewriting its source.
+    pub(super) fn alter_function(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
+        let mut name = *cursor;
+        let key = name.read_key()?;
+        let function = self.select_function(read_signature(cursor)?)?;
+        let mut source = function.source().to_owned();
+        if cursor.is_at("owner to") {
+            return self.change_function_owner(cursor, &function);
+        }
+        if let Some(to) = read_new_key(cursor, &key)? {
+            return self.rename_function(&function, &to);
+        }
+        while !cursor.is_done() {
+            let Some((kind, option)) = read_option(cursor) else {
+                return Err(cursor.refuse_next("Use CREATE OR REPLACE FUNCTION."));
+            };
+            self.spend(source.len() / 64)?;
+            source = replace_option(&source, kind, option)?;
+        }
+        self.define(&source).map_err(|error| cursor.locate(error))
+    }
+
+    /// Reads `OWNER TO`.
+    fn change_function_owner(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        function: &SqlFunction,
+    ) -> SqlResult<()> {
+        let mut ahead = *cursor;
+        ahead.expect("owner to")?;
+        let owner = self.model.roles.get(&ahead.read_name()?).cloned();
+        if owner.is_some() {
+            *cursor = ahead;
+        } else {
+            let hint = "A function can belong to postgres, or to a role from CREATE ROLE.";
+            read_owner(cursor).map_err(|error| advise(error, hint))?;
+        }
+        if owner.as_deref() == function.owner() {
+            return Ok(());
+        }
+        self.collect_routines();
+        for stored in self.model.functions.iter_mut().filter(|it| it.source == function.source()) {
+            // As in PostgreSQL, the former owner keeps no privilege.
+            stored.grantees.retain(|role| Some(role.as_str()) != function.owner());
+            stored.owner.clone_from(&owner);
+        }
+        self.is_stale = true;
+        Ok(())
+    }
+
+    fn rename_function(&mut self, function: &SqlFunction, new_key: &ObjectKey) -> SqlResult<()> {
+        self.require_own_schema(&new_key.0)?;
+        let catalog = self.compile()?.catalog();
+        let from = catalog.identify_function(function);
+        let mut to = from.clone();
+        if let CatalogObject::Function { key, .. } = &mut to {
+            key.clone_from(new_key);
+        }
+        let overloads = catalog.list_overloads(&new_key.0, &new_key.1);
+        if overloads.iter().any(|overload| catalog.identify_function(overload) == to) {
+            let message = format!("function {} already exists", describe_key(new_key));
+            return Err(SqlError::new(sqlstate::DUPLICATE_FUNCTION, message));
+        }
+        // The function's own source names it, and is rewritten like those of its callers.
+        let rename = ObjectRename { from, to };
+        self.rename_object(&rename, |_| Ok(()))?;
+        if function.event_trigger_body().is_some() {
+            self.rename_event_function(rename.from.key(), new_key);
+        }
+        Ok(())
+    }
+
+    /// The function that a signature selects, as it would for `DROP`.
+    pub(super) fn select_function(&mut self, signature: &str) -> SqlResult<Arc<SqlFunction>> {
+        let statement = SqlStatement::parse(&format!("drop function {signature}"))?;
+        let selected = self.compile()?.catalog().list_dropped_functions(&statement)?.pop();
+        selected.ok_or_else(|| {
+            SqlError::new(
+                sqlstate::UNDEFINED_FUNCTION,
+                format!("function {signature} does not exist"),
+            )
+        })
+    }
+}
+
+/// Reads an option that `ALTER FUNCTION` can change, and returns its kind and its source.
+fn read_option<'t>(cursor: &mut StatementCursor<'t>) -> Option<(&'static str, &'t str)> {
+    let (start, mut ahead) = (*cursor, *cursor);
+    let read_value = |cursor: &mut StatementCursor<'_>| {
+        let number = cursor.read_integer().map(|it| it.to_string());
+        number.or_else(|_| cursor.read_string()).or_else(|_| cursor.read_name())
+    };
+    let kind = if ahead.eat_any(&["security definer", "security invoker"]).is_some() {
+        "security"
+    } else if ahead.eat_any(&["immutable", "stable", "volatile"]).is_some() {
+        "volatility"
+    } else if ahead
+        .eat_any(&["strict", "returns null on null input", "called on null input"])
+        .is_some()
+    {
+        "strictness"
+    } else if ahead.eat("reset") {
+        let setting = ahead.eat_any(&["search_path", "timezone", "all"])?;
+        *cursor = ahead;
+        return Some((setting, ""));
+    } else if ahead.eat("set") {
+        let name = ahead.read_key().ok()?.1;
+        if !ahead.eat("from current") {
+            ahead.eat_any(&["to", "="])?;
+            ahead.read_list(read_value).ok()?;
+        }
+        match name.as_str() {
+            "search_path" => "search_path",
+            other if other.eq_ignore_ascii_case("timezone") => "timezone",
+            _ => ADDED_OPTION,
+        }
+    } else if ahead.eat_any(&["cost", "rows", "parallel"]).is_some() {
+        read_value(&mut ahead).ok()?;
+        ADDED_OPTION
+    } else {
+        ahead.eat_any(&["leakproof", "not leakproof"])?;
+        ADDED_OPTION
+    };
+    *cursor = ahead;
+    Some((kind, slice_between(start, cursor)))
+}
+
+fn replace_option(source: &str, kind: &str, option: &str) -> SqlResult<String> {
+    let tokens = tokenize(source);
+    let mut cursor = StatementCursor::new(source, &tokens);
+    let verb = cursor.eat_any(&CREATE_VERBS).unwrap_or_default();
+    let object = verb.rsplit(' ').next().unwrap_or_default();
+    let (mut replaced, mut copied) = (format!("create or replace {object} "), cursor.offset());
+    let is_replaced = |found: &str| match kind {
+        "all" => matches!(found, "search_path" | "timezone"),
+        _ => found == kind && kind != ADDED_OPTION,
+    };
+    read_signature(&mut cursor)?;
+    while !cursor.is_done() && !cursor.is_at("return") && !cursor.is_at("begin atomic") {
+        let start = cursor.offset();
+        match read_option(&mut cursor) {
+            Some((found, _)) if is_replaced(found) => {
+                replaced.push_str(&source[copied..start]);
+                copied = cursor.offset();
+            }
+            Some(_) => {}
+            None if cursor.is_at("(") => drop(cursor.take_group()?),
+            None => cursor.tokens.0 = &cursor.tokens.0[1..],
+        }
+    }
+    replaced.push_str(&source[copied..cursor.offset()]);
+    let altered = format!("{}\n{option} {}", replaced.trim_end(), &source[cursor.offset()..]);
+    Ok(altered.trim_end().to_owned())
+}

@@ -1,0 +1,177 @@
+//! Splits a script into statements and classifies them.
+
+use aerodb_sql::{SourcePosition, SqlError, SqlResult, split_script};
+
+use super::blocks::has_definitions;
+use crate::syntax::cursor::{START, advance_position, refuse};
+use crate::syntax::tokens::{TokenCursor, tokenize};
+use crate::system_catalog::uses_catalog;
+
+/// The words of `BEGIN` that a serializable read-write transaction satisfies.
+const CONTROL_WORDS: &str = "begin start transaction work isolation level serializable repeatable \
+                             read committed uncommitted write not deferrable ,";
+
+/// What runs a statement.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StatementKind {
+    /// DDL, a session setting, or a `DO` block that has DDL or reads the catalog.
+    Definition,
+    /// Any other statement, which the interpreter runs or refuses.
+    Data,
+    /// `BEGIN` or `START TRANSACTION`.
+    Begin,
+    /// `COMMIT` or `END`.
+    Commit,
+    /// `ROLLBACK` or `ABORT`.
+    Rollback,
+}
+
+/// One statement of a script.
+#[derive(Clone, Debug)]
+pub struct ScriptStatement<'s> {
+    /// Its source, without the semicolon.
+    pub text: &'s str,
+    /// Where it starts in the script.
+    pub position: SourcePosition,
+    /// What runs it.
+    pub kind: StatementKind,
+    /// PostgreSQL's command tag, such as `CREATE TABLE`.
+    pub command: String,
+}
+
+impl ScriptStatement<'_> {
+    /// Converts the position of an error in this statement to a position in the script.
+    pub fn locate_error(&self, error: SqlError) -> SqlError {
+        shift_error(error, self.position)
+    }
+
+    pub(crate) fn sets_constraints(&self) -> bool {
+        self.command == "SET" && TokenCursor(&tokenize(self.text)).eat("set constraints")
+    }
+
+    /// Whether it is `TRUNCATE`, which the planner turns into deletions.
+    pub fn is_truncation(&self) -> bool {
+        self.command == "TRUNCATE"
+    }
+
+    /// Refuses a `BEGIN` with an option that would not be enforced, such as `READ ONLY`.
+    pub fn check_transaction_options(&self) -> SqlResult<()> {
+        let is_plain = |text: &str| {
+            tokenize(text).iter().all(|token| CONTROL_WORDS.split(' ').any(|word| token.is(word)))
+        };
+        if self.kind != StatementKind::Begin || is_plain(self.text) {
+            return Ok(());
+        }
+        let alternative =
+            "Omit it. Transactions are serializable; to forbid writes, use read_only.";
+        Err(self.locate_error(refuse("this transaction option", alternative)))
+    }
+}
+
+/// Converts the position of an error in a fragment that starts at `origin`.
+pub(super) fn shift_error(mut error: SqlError, origin: SourcePosition) -> SqlError {
+    let inner = error.position.unwrap_or(START);
+    let indent = if inner.line <= 1 { origin.column.saturating_sub(1) } else { 0 };
+    let line = origin.line + inner.line.saturating_sub(1);
+    error.position = Some(SourcePosition { line, column: inner.column + indent });
+    error
+}
+
+/// The statements of a script.
+pub fn classify_script(script: &str) -> SqlResult<Vec<ScriptStatement<'_>>> {
+    let (mut offset, mut position) = (0, START);
+    let statements = split_script(script)?.into_iter().map(|text| {
+        let start = text.as_ptr().addr() - script.as_ptr().addr();
+        position = advance_position(position, &script[offset..start]);
+        offset = start;
+        let (kind, command) = classify_statement(text);
+        ScriptStatement { text, position, kind, command: command.to_uppercase() }
+    });
+    Ok(classify_constraint_modes(statements.collect()))
+}
+
+/// `SET CONSTRAINTS` belongs to the writes around it. Among definitions, it has nothing to defer.
+pub(crate) fn classify_constraint_modes(
+    mut statements: Vec<ScriptStatement<'_>>,
+) -> Vec<ScriptStatement<'_>> {
+    for at in (0..statements.len()).rev() {
+        let mut neighbors = statements.iter().take(at + 2).skip(at.saturating_sub(1));
+        if statements[at].sets_constraints() && neighbors.any(|it| it.kind == StatementKind::Data) {
+            statements[at].kind = StatementKind::Data;
+        }
+    }
+    statements
+}
+
+/// The definition and the data statement that stand for a statement which does both.
+pub fn split_mixed_statement(text: &str) -> Option<[String; 2]> {
+    super::materialized_views::split_creation(text)
+        .or_else(|| super::queues::split_queue_call(text))
+}
+
+pub(crate) fn classify_statement(text: &str) -> (StatementKind, String) {
+    use StatementKind::{Begin, Commit, Data, Definition, Rollback};
+    let tokens = tokenize(text);
+    let mut cursor = TokenCursor(&tokens);
+    let verb = cursor.name().unwrap_or("select");
+    // `ROLLBACK TO` and `COMMIT AND CHAIN` do not simply end the transaction.
+    let is_bare = cursor.0.iter().all(|token| token.is("work") || token.is("transaction"));
+    let (kind, command) = match verb {
+        "create" | "alter" | "drop" => {
+            cursor.eat("or replace");
+            cursor.eat_any(&["unique", "recursive", "unlogged", "temporary", "temp"]);
+            let object = if cursor.eat("default privileges") {
+                "default privileges"
+            } else if cursor.eat("event trigger") {
+                "event trigger"
+            } else {
+                cursor.name().unwrap_or_default()
+            };
+            return (Definition, format!("{verb} {object}"));
+        }
+        "grant" | "revoke" | "comment" | "set" | "reset" | "notify" | "analyze" => {
+            (Definition, verb)
+        }
+        "vacuum" | "reindex" | "lock" => (Definition, verb),
+        "do" if find_definition_block(text).is_some() => (Definition, verb),
+        "select" if clears_search_path(TokenCursor(&tokens)) => (Definition, verb),
+        "begin" | "start" => (Begin, "begin"),
+        "commit" | "end" if is_bare => (Commit, "commit"),
+        "rollback" | "abort" if is_bare => (Rollback, "rollback"),
+        "with" => {
+            cursor.take_until(&["select", "insert", "update", "delete"]);
+            (Data, cursor.name().unwrap_or("select"))
+        }
+        "values" | "table" => (Data, "select"),
+        _ => (Data, verb),
+    };
+    (kind, command.to_owned())
+}
+
+/// Whether it is the statement with which `pg_dump` clears the search path.
+pub(super) fn clears_search_path(mut statement: TokenCursor<'_>) -> bool {
+    statement.eat("select pg_catalog . set_config (")
+        && statement.0.len() == 6
+        && statement.literals().eq(["search_path", ""])
+}
+
+/// The byte range of a `DO` block's dollar-quoted body, if it has a definition or reads the
+/// catalog.
+pub(super) fn find_definition_block(text: &str) -> Option<std::ops::Range<usize>> {
+    let range = find_block_body(text)?;
+    let body = tokenize(&text[range.clone()]);
+    (has_definitions(TokenCursor(&body)) || uses_catalog(TokenCursor(&body))).then_some(range)
+}
+
+/// The byte range of a `DO` block's dollar-quoted body.
+pub(crate) fn find_block_body(text: &str) -> Option<std::ops::Range<usize>> {
+    let tokens = tokenize(text);
+    let mut cursor = TokenCursor(&tokens);
+    cursor.eat_any(&["do language plpgsql", "do"]).then_some(())?;
+    let (quoted, rest) = cursor.0.split_first()?;
+    let mut rest = TokenCursor(rest);
+    rest.eat("language plpgsql");
+    let start = quoted.offset + 2 + text[quoted.offset..].strip_prefix('$')?.find('$')?;
+    let range = start..start + quoted.text.len();
+    (rest.0.is_empty() && text.get(range.clone()).is_some()).then_some(range)
+}

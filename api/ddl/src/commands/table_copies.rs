@@ -1,0 +1,316 @@
+//! Tables whose columns come from another table or from a query, and temporary tables.
+
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+
+use aerodb_sql::names::apply_edits;
+use aerodb_sql::{SqlResult, SqlType};
+
+use super::materialized_views::split_creation;
+use super::reader::DefinitionReader;
+use super::script::{classify_script, find_block_body};
+use super::tables::USE_COLLECTION_API;
+use crate::derivation::validate::run_probe;
+use crate::model::partitions::BOUNDS_CHECK;
+use crate::model::{ModelColumn, ValueSource, is_key, report_missing_relation};
+use crate::rendering::{quote_key, quote_name, quote_string};
+use crate::syntax::cursor::{StatementCursor, refuse};
+use crate::syntax::names::ObjectKey;
+use crate::syntax::signatures::{CREATE_VERBS, TEMPORARY_SCHEMA};
+use crate::syntax::tokens::tokenize;
+
+/// The ways to write the start of a temporary table's definition, after `CREATE`.
+const TEMPORARY: [&str; 2] = ["temporary table", "temp table"];
+const DATA_CLAUSES: [&str; 2] = ["with no data", "with data"];
+const COMMIT_CLAUSES: [&str; 2] = ["on commit drop", "on commit preserve rows"];
+
+impl DefinitionReader {
+    /// Reads what follows `LIKE` in the definition of the table `key`.
+    pub(super) fn copy_columns(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        key: &ObjectKey,
+    ) -> SqlResult<()> {
+        const OPTIONS: [&str; 10] = [
+            "all",
+            "defaults",
+            "constraints",
+            "indexes",
+            "identity",
+            "generated",
+            "comments",
+            "storage",
+            "statistics",
+            "compression",
+        ];
+        let (from, mut included) = (cursor.read_key()?, BTreeSet::<&str>::new());
+        while let Some(verb) = cursor.eat_any(&["including", "excluding"]) {
+            let option = cursor.eat_any(&OPTIONS).ok_or_else(|| cursor.reject("an option"))?;
+            let options = OPTIONS.into_iter().filter(|it| option == "all" || *it == option);
+            for option in options {
+                included.remove(option);
+                included.extend((verb == "including").then_some(option));
+            }
+        }
+        let source = self.model.tables.get(&from).filter(|_| from != *key);
+        let source = source.ok_or_else(|| report_missing_relation(&from))?.clone();
+        self.spend(source.columns.len() + source.indexes.len())?;
+        for mut column in source.columns.clone() {
+            self.require_new_column(key, &column.name)?;
+            column.stored_form = None;
+            column.source = match column.source {
+                ValueSource::Identity { is_always, .. } if included.contains("identity") => {
+                    let sequence = self.add_owned_sequence(key, &column.name)?;
+                    ValueSource::Identity { sequence, is_always }
+                }
+                kept @ ValueSource::Generated(_) if included.contains("generated") => kept,
+                kept @ (ValueSource::Default(_) | ValueSource::Sequence(_))
+                    if included.contains("defaults") =>
+                {
+                    kept
+                }
+                _ => ValueSource::Plain,
+            };
+            self.edit_table(key, USE_COLLECTION_API)?.columns.push(column);
+        }
+        if included.contains("constraints") {
+            let checks = source.checks.iter().filter(|check| check.name != BOUNDS_CHECK).cloned();
+            self.edit_table(key, USE_COLLECTION_API)?.checks.extend(checks);
+        }
+        if included.contains("indexes") && !source.primary_key.is_empty() {
+            let name = self.choose_relation_name(key, "", "pkey");
+            let table = self.edit_table(key, USE_COLLECTION_API)?;
+            (table.primary_key, table.primary_key_name) = (source.primary_key.clone(), name);
+        }
+        for mut index in source.indexes.iter().filter(|_| included.contains("indexes")).cloned() {
+            (index.name, index.origin) = (self.name_index(key, &index), self.origin);
+            self.edit_table(key, USE_COLLECTION_API)?.indexes.push(index);
+        }
+        self.is_stale = true;
+        Ok(())
+    }
+
+    /// Reads what follows `CREATE TABLE name AS`, and returns the columns.
+    pub(super) fn read_query_columns(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+    ) -> SqlResult<Vec<ModelColumn>> {
+        let (start, query) = (*cursor, cursor.take_until(&DATA_CLAUSES));
+        if !cursor.eat("with no data") {
+            let alternative = "Add WITH NO DATA and an INSERT, or run it with `aerodb migration`.";
+            return Err(start.locate(refuse("CREATE TABLE AS with data here", alternative)));
+        }
+        let probe = format!("select * from ({}) copied limit 0", spell_query(query));
+        let result = run_probe(self.compile()?, &probe).map_err(|error| start.locate(error))?;
+        let describe = |(name, column_type): &(String, SqlType)| {
+            let written = spell_type(column_type);
+            let tokens = tokenize(&written);
+            let column_type = self.read_type(&mut StatementCursor::new(&written, &tokens));
+            let column_type = column_type.map_err(|error| start.locate(error))?;
+            let (name, source) = (name.clone(), ValueSource::Plain);
+            Ok(ModelColumn { name, column_type, is_not_null: false, source, stored_form: None })
+        };
+        result.row_type.fields().iter().map(describe).collect()
+    }
+}
+
+fn spell_type(column_type: &SqlType) -> String {
+    match column_type {
+        SqlType::Unknown => "text".to_owned(),
+        SqlType::Dynamic => "jsonb".to_owned(),
+        SqlType::Numeric(Some((precision, scale))) => format!("numeric({precision},{scale})"),
+        SqlType::RoundedTimestamp { has_zone: false, digits } => format!("timestamp({digits})"),
+        SqlType::RoundedTimestamp { has_zone: true, digits } => format!("timestamptz({digits})"),
+        SqlType::Varchar(length) => format!("varchar({length})"),
+        SqlType::Structured(aerodb_sql::StructuredType::Char(length)) => {
+            length.map_or("text".to_owned(), |length| format!("char({length})"))
+        }
+        SqlType::Vector(Some(dimensions)) => format!("vector({dimensions})"),
+        SqlType::Enum(labels) => quote_name(&labels.name),
+        SqlType::Array(element) => spell_type(element) + "[]",
+        other => other.to_string(),
+    }
+}
+
+/// A query on one line, without comments, and with `TABLE name` written as a `SELECT`.
+fn spell_query(query: &str) -> String {
+    let (mut line, mut copied) = (String::new(), 0);
+    for token in tokenize(query) {
+        line.extend((token.offset > copied).then_some(' '));
+        let is_table = copied == 0 && token.is("table");
+        line.push_str(if is_table { "select * from" } else { &query[token.offset..token.end] });
+        copied = token.end;
+    }
+    line
+}
+
+/// Replaces the statements of a migration that both define and write by ordinary ones, on the same
+/// lines. A temporary table becomes an ordinary one without privileges, which is dropped at the
+/// end. So is the schema of temporary functions.
+pub(crate) fn expand_script(script: &str) -> SqlResult<Cow<'_, str>> {
+    let (mut edits, mut temporary) = (Vec::new(), BTreeSet::new());
+    let mut has_temporary_functions = false;
+    for statement in classify_script(script)? {
+        let expanded = match statement.command.as_str() {
+            "CREATE TABLE" => expand_table(statement.text, &mut temporary),
+            "CREATE MATERIALIZED" => split_creation(statement.text).map(|both| both.join("; ")),
+            "ALTER SEQUENCE" => expand_restart(statement.text),
+            "SELECT" => expand_hypertable(statement.text),
+            "DELETE" => expand_file_deletion(statement.text),
+            "CREATE FUNCTION" | "CREATE PROCEDURE" if is_temporary_function(statement.text) => {
+                has_temporary_functions = true;
+                Some(format!("create schema if not exists {TEMPORARY_SCHEMA}; {}", statement.text))
+            }
+            "ALTER TABLE" | "DROP TABLE" => {
+                let tokens = tokenize(statement.text);
+                let cursor = StatementCursor::new(statement.text, &tokens);
+                let renamed = release_names(cursor, &mut temporary);
+                temporary.extend(renamed);
+                None
+            }
+            "DO" => {
+                release_block_names(statement.text, &mut temporary);
+                None
+            }
+            _ => None,
+        };
+        let Some(expanded) = expanded else { continue };
+        let start = statement.text.as_ptr().addr() - script.as_ptr().addr();
+        let lines = statement.text.lines().count().saturating_sub(expanded.lines().count());
+        edits.push((start..start + statement.text.len(), expanded + &"\n".repeat(lines)));
+    }
+    if edits.is_empty() {
+        return Ok(Cow::Borrowed(script));
+    }
+    let drops = temporary.iter().map(|name| format!("\n;drop table if exists {name} cascade"));
+    let mut expanded = apply_edits(script, edits);
+    if has_temporary_functions {
+        expanded += &format!("\n;drop schema {TEMPORARY_SCHEMA} cascade");
+    }
+    Ok(Cow::Owned(expanded + &drops.collect::<String>()))
+}
+
+fn is_temporary_function(text: &str) -> bool {
+    let tokens = tokenize(text);
+    let mut cursor = StatementCursor::new(text, &tokens);
+    cursor.eat_any(&CREATE_VERBS);
+    cursor.read_key().is_ok_and(|(schema, _)| schema == TEMPORARY_SCHEMA)
+}
+
+/// Stops tracking the names that a statement drops or renames, since a permanent table can take
+/// them afterwards. Returns the new name of a renamed temporary table.
+fn release_names(
+    mut cursor: StatementCursor<'_>,
+    temporary: &mut BTreeSet<String>,
+) -> Option<String> {
+    let verb = cursor.eat_any(&["drop table", "alter table"])?;
+    cursor.eat("if exists");
+    cursor.eat("only");
+    let keys = cursor.read_list(StatementCursor::read_key).ok()?;
+    cursor.eat("*");
+    let action = cursor.eat_any(&["rename to", "set schema"]);
+    if verb == "alter table" && action.is_none() {
+        return None;
+    }
+    let mut was_temporary = false;
+    for key in &keys {
+        was_temporary |= temporary.remove(&quote_key(key));
+    }
+    let (action, (schema, name)) = (action?, keys.into_iter().next()?);
+    let target = cursor.read_name().ok()?;
+    let renamed = if action == "rename to" { (schema, target) } else { (target, name) };
+    let renamed = quote_key(&renamed);
+    temporary.remove(&renamed);
+    was_temporary.then_some(renamed)
+}
+
+/// The statements of a `DO` block may not run, so no name that they affect is dropped at the end.
+/// At worst, a temporary table remains, without privileges.
+fn release_block_names(text: &str, temporary: &mut BTreeSet<String>) {
+    let Some(range) = find_block_body(text) else { return };
+    let body = &text[range];
+    let tokens = tokenize(body);
+    for start in 0..tokens.len() {
+        release_names(StatementCursor::new(body, &tokens[start..]), temporary);
+    }
+}
+
+fn expand_table(text: &str, temporary: &mut BTreeSet<String>) -> Option<String> {
+    let tokens = tokenize(text);
+    let mut cursor = StatementCursor::new(text, &tokens);
+    cursor.expect("create").ok()?;
+    let is_temporary = cursor.eat_any(&TEMPORARY).is_some();
+    cursor.eat_any(&["table", "unlogged table"]);
+    let (mut is_optional, key) = (cursor.eat("if not exists"), cursor.read_key().ok()?);
+    let (name, columns) = (quote_key(&key), cursor.is_at("(").then(|| cursor.take_group()));
+    let columns = columns.transpose().ok()?;
+    if !is_temporary {
+        temporary.remove(&name);
+    }
+    cursor.eat_any(&COMMIT_CLAUSES);
+    let query = cursor.eat("as").then(|| spell_query(cursor.take_until(&DATA_CLAUSES)));
+    let has_data = cursor.eat_any(&DATA_CLAUSES) != Some("with no data");
+    let definition = match (columns, &query) {
+        (Some(columns), None) if is_temporary => format!("({columns})"),
+        (None, Some(query)) => format!("as {query} with no data"),
+        _ => return None,
+    };
+    cursor.is_done().then_some(())?;
+    // The end of the script must not drop a permanent table of the same name.
+    is_optional &= !is_temporary || !temporary.insert(name.clone());
+    temporary.extend(is_temporary.then(|| name.clone()));
+    let condition = if is_optional { "if not exists " } else { "" };
+    let mut expanded = format!("create table {condition}{name} {definition}");
+    if is_temporary {
+        expanded += &format!("; revoke all on table {name} from public, anon, authenticated");
+    }
+    if let Some(query) = query.filter(|_| has_data) {
+        // The rows must not be added to a table that already exists.
+        (!is_optional).then_some(())?;
+        expanded += &format!("; insert into {name} select * from ({query}) copied");
+    }
+    Some(expanded)
+}
+
+fn expand_restart(text: &str) -> Option<String> {
+    let tokens = tokenize(text);
+    let mut cursor = StatementCursor::new(text, &tokens);
+    cursor.expect("alter sequence").ok()?;
+    let name = quote_string(&quote_key(&cursor.read_key().ok()?));
+    cursor.eat_any(&["restart with", "restart"])?;
+    let value = cursor.read_integer().ok()?;
+    cursor.is_done().then(|| format!("select setval({name}, {value}, false)"))
+}
+
+/// Only the storage API can delete a file with its content, so the statement must match none.
+fn expand_file_deletion(text: &str) -> Option<String> {
+    let tokens = tokenize(text);
+    let mut cursor = StatementCursor::new(text, &tokens);
+    cursor.expect("delete from").ok()?;
+    let start = cursor.offset();
+    let is_plain = !cursor.tokens.contains("using") && !cursor.tokens.contains("returning");
+    (is_plain && is_key(&cursor.read_key().ok()?, "storage", "objects")).then_some(())?;
+    let body = format!(
+        "begin if exists (select 1 from {}) then raise exception \
+         'deleting existing files with SQL is not supported' using errcode = '0A000', \
+         hint = 'Delete them through the storage API first.'; end if; end",
+        spell_query(&text[start..])
+    );
+    Some(format!("do {}", quote_string(&body)))
+}
+
+/// A hypertable stays one table. All that a query can notice is that its time cannot be null.
+fn expand_hypertable(text: &str) -> Option<String> {
+    let tokens = tokenize(text);
+    let mut cursor = StatementCursor::new(text, &tokens);
+    cursor.eat_any(&["select * from", "select"])?;
+    (cursor.read_key().ok()?.1 == "create_hypertable" && cursor.eat("(")).then_some(())?;
+    let table = cursor.read_string().ok()?;
+    cursor.eat_any(&[", by_range (", ","])?;
+    let column = quote_name(&cursor.read_string().ok()?);
+    cursor.take_until(&[]);
+    while cursor.eat(")") {}
+    let parts = tokenize(&table);
+    let table = quote_key(&StatementCursor::new(&table, &parts).read_key().ok()?);
+    cursor.is_done().then(|| format!("alter table {table} alter column {column} set not null"))
+}

@@ -1,0 +1,201 @@
+//! The renaming of tables, constraints, indexes and sequences.
+//!
+//! Below feature level 9, a renamed table's collection is dropped and a new one is created, so the
+//! table must be empty.
+
+use aerodb_sql::names::{CatalogObject, ObjectRename};
+use aerodb_sql::{SqlError, SqlResult};
+
+use super::reader::{DefinitionReader, read_owner};
+use super::tables::USE_COLLECTION_API;
+use crate::derivation::records::is_id_counter;
+use crate::model::{
+    ModelColumn, ModelTable, ObjectName, TableDeclaration, ValueSource, name_collection,
+    report_duplicate_relation, report_missing_relation,
+};
+use crate::syntax::cursor::{StatementCursor, refuse};
+use crate::syntax::names::ObjectKey;
+
+/// The table that holds the rows of another one while a migration changes its primary key.
+pub(crate) const FORMER_TABLE: &str = "aerodb_former";
+/// The action of `ALTER TABLE` with which a migration moves the rows there.
+pub(crate) const SET_ASIDE: &str = "aerodb set rows aside";
+
+impl DefinitionReader {
+    /// Leaves the table `key` empty. Its collection becomes a table that clients cannot access.
+    pub(super) fn set_rows_aside(&mut self, key: &ObjectKey) -> SqlResult<()> {
+        let former = (key.0.clone(), FORMER_TABLE.to_owned());
+        if self.model.has_relation(&former) {
+            return Err(report_duplicate_relation(&former));
+        }
+        self.check_table_name(&former)?;
+        let table = self.edit_table(key, USE_COLLECTION_API)?;
+        let to_plain = |it: &ModelColumn| ModelColumn { source: ValueSource::Plain, ..it.clone() };
+        let rows = ModelTable::from(TableDeclaration {
+            columns: table.columns.iter().map(to_plain).collect(),
+            primary_key: table.primary_key.clone(),
+            primary_key_name: format!("{FORMER_TABLE}_pkey"),
+            // They determine how their columns are stored, and deletes must still cascade.
+            foreign_keys: table.foreign_keys.clone(),
+            inexact_columns: std::mem::take(&mut table.inexact_columns),
+            has_row_security: true,
+            origin: table.origin,
+            is_new: true,
+            stored_key: (!table.is_new).then(|| key.clone()),
+            ..TableDeclaration::default()
+        });
+        table.is_new = true;
+        self.model.tables.insert(former, rows);
+        self.renamed_collections.push(name_collection(key));
+        self.is_stale = true;
+        Ok(())
+    }
+
+    pub(super) fn rename_table(&mut self, from: &ObjectKey, to: &ObjectKey) -> SqlResult<()> {
+        self.require_table_schema(&to.0)?;
+        if self.model.has_relation(to) {
+            return Err(report_duplicate_relation(to));
+        }
+        let rename = ObjectRename {
+            from: CatalogObject::Relation(from.clone()),
+            to: CatalogObject::Relation(to.clone()),
+        };
+        self.rename_object(&rename, |reader| reader.move_table(from, to))
+    }
+
+    fn move_table(&mut self, from: &ObjectKey, to: &ObjectKey) -> SqlResult<()> {
+        self.model.follow_type(from, to);
+        let Some(mut table) = self.model.tables.remove(from) else { return Ok(()) };
+        self.check_table_name(to)?;
+        if !std::mem::replace(&mut table.is_new, true) {
+            table.stored_key = Some(from.clone());
+        }
+        self.model.tables.insert(to.clone(), table);
+        let keys = self.model.tables.values_mut().flat_map(|it| &mut it.foreign_keys);
+        keys.filter(|key| key.table == *from).for_each(|key| key.table.clone_from(to));
+        let mut owned = Vec::new();
+        for (key, sequence) in &mut self.model.sequences {
+            if let Some(owner) = sequence.owner.as_mut().filter(|owner| owner.0 == *from) {
+                owner.0.clone_from(to);
+                owned.push(key.clone());
+            }
+        }
+        // A sequence is always in the schema of the table that owns it.
+        for key in owned.into_iter().filter(|key| key.0 != to.0) {
+            self.rename_sequence(&key, (to.0.clone(), key.1.clone()))?;
+        }
+        let triggers = self.model.triggers.remove(&name_collection(from)).unwrap_or_default();
+        self.model.triggers.insert(name_collection(to), triggers);
+        self.renamed_collections.push(name_collection(from));
+        Ok(())
+    }
+
+    /// Reads `RENAME TO` or `OWNER TO` of a sequence.
+    pub(super) fn change_sequence_name(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        key: &ObjectKey,
+    ) -> SqlResult<()> {
+        if !cursor.eat("rename to") {
+            return read_owner(cursor);
+        }
+        self.rename_sequence(key, (key.0.clone(), cursor.read_name()?))
+    }
+
+    fn rename_sequence(&mut self, from: &ObjectKey, to: ObjectKey) -> SqlResult<()> {
+        if self.model.has_relation(&to) {
+            return Err(report_duplicate_relation(&to));
+        }
+        // The last value of any other sequence is stored under its name.
+        if !is_id_counter(&self.model, from) {
+            let what = format!("renaming or moving sequence {}", from.1);
+            return Err(refuse(&what, "Create another sequence, and call setval."));
+        }
+        for table in self.model.tables.values_mut() {
+            for column in table.columns.iter_mut().filter(|it| it.source.sequence() == Some(from)) {
+                if let ValueSource::Sequence(sequence) | ValueSource::Identity { sequence, .. } =
+                    &mut column.source
+                {
+                    sequence.clone_from(&to);
+                }
+            }
+        }
+        self.model
+            .move_identity(&ObjectName::Relation(from.clone()), ObjectName::Relation(to.clone()));
+        let sequence = self.model.sequences.remove(from);
+        self.model.sequences.extend(sequence.map(|it| (to, it)));
+        Ok(())
+    }
+
+    /// Reads what follows `ALTER INDEX`.
+    pub(super) fn alter_index(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
+        let (is_optional, key) = (cursor.eat("if exists"), cursor.read_key()?);
+        if self.model.has_relation(&key) {
+            return self.change_index(cursor, &key);
+        }
+        cursor.take_until(&[]);
+        self.fail_unless(is_optional, report_missing_relation(&key))
+    }
+
+    /// Reads the action of `ALTER INDEX`, or of `ALTER TABLE` on an index.
+    pub(super) fn change_index(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        key: &ObjectKey,
+    ) -> SqlResult<()> {
+        if cursor.eat_any(&["set", "reset"]).is_some() {
+            return cursor.take_group().map(drop);
+        }
+        if !cursor.eat("rename to") {
+            return read_owner(cursor);
+        }
+        let to = (key.0.clone(), cursor.read_name()?);
+        if self.model.has_relation(&to) {
+            return Err(report_duplicate_relation(&to));
+        }
+        let mut tables = self.model.tables.iter_mut();
+        let Some((parent, table)) = tables.find(|(at, it)| at.0 == key.0 && it.has_index(&key.1))
+        else {
+            return Err(SqlError::new("42809", format!("\"{}\" is not an index", key.1)));
+        };
+        let table = &mut **table;
+        let names = table.indexes.iter_mut().map(|index| &mut index.name);
+        let names = names.chain([&mut table.primary_key_name]);
+        names.filter(|name| **name == key.1).for_each(|name| name.clone_from(&to.1));
+        (table.origin, self.is_stale) = (self.origin, true);
+        let parent = parent.clone();
+        self.model.rename_key_parts(&parent, &key.1, &to.1);
+        Ok(())
+    }
+
+    /// Reads what follows `RENAME CONSTRAINT`.
+    pub(super) fn rename_constraint(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        key: &ObjectKey,
+    ) -> SqlResult<()> {
+        let from = cursor.read_name()?;
+        cursor.expect("to")?;
+        let to = cursor.read_name()?;
+        let is_taken = self.model.has_relation(&(key.0.clone(), to.clone()));
+        let table = self.edit_table(key, USE_COLLECTION_API)?;
+        if !table.has_constraint(&from) {
+            let message = format!("constraint \"{from}\" for table \"{}\" does not exist", key.1);
+            return Err(SqlError::new("42704", message));
+        }
+        if table.has_constraint(&to) || (is_taken && table.has_index(&from)) {
+            return Err(SqlError::new("42710", format!("the name \"{to}\" is already in use")));
+        }
+        let table = &mut **table;
+        let indexes = table.indexes.iter_mut().filter(|index| index.is_constraint);
+        let names = indexes
+            .map(|index| &mut index.name)
+            .chain(table.checks.iter_mut().map(|check| &mut check.name))
+            .chain(table.foreign_keys.iter_mut().map(|key| &mut key.name))
+            .chain([&mut table.primary_key_name]);
+        names.filter(|name| **name == from).for_each(|name| name.clone_from(&to));
+        self.model.rename_key_parts(key, &from, &to);
+        self.is_stale = true;
+        Ok(())
+    }
+}

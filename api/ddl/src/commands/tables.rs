@@ -1,0 +1,560 @@
+//! `CREATE TABLE` and `ALTER TABLE`.
+
+use aerodb_sql::names::CatalogObject;
+use aerodb_sql::{SqlError, SqlResult, sqlstate};
+
+use super::dependencies::DefinitionKind;
+use super::postgres_rules::read_storage_parameters;
+use super::reader::{DefinitionReader, read_owner};
+use super::type_changes::read_new_key;
+use crate::derivation::records::describe_column;
+use crate::model::column_edits::ColumnEdit;
+use crate::model::names::is_app_schema;
+use crate::model::{
+    ColumnType, ElementType, ModelColumn, ModelTable, TableDeclaration, ValueSource, describe_key,
+    name_collection, report_duplicate_relation, report_missing_relation,
+};
+use crate::syntax::cursor::{StatementCursor, advise, exceed, refuse};
+use crate::syntax::names::ObjectKey;
+use crate::syntax::tokens::tokenize;
+use crate::translation::COLLECTIONS_MAX;
+
+/// The columns of one table, as in PostgreSQL.
+const COLUMNS_MAX: usize = 1_600;
+/// What ends a column's type or default.
+pub(crate) const COLUMN_OPTIONS: [&str; 14] = [
+    ",",
+    "not null",
+    "null",
+    "default",
+    "primary",
+    "unique",
+    "check",
+    "references",
+    "constraint",
+    "generated",
+    "collate",
+    "using",
+    "storage",
+    "compression",
+];
+const TABLE_CONSTRAINTS: [&str; 7] =
+    ["constraint", "primary key", "unique", "check", "foreign key", "exclude using", "exclude ("];
+pub(super) const USE_COLLECTION_API: &str =
+    "Change the collection with `aerodb collection` or /admin/collections.";
+
+impl DefinitionReader {
+    pub(super) fn create_table(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
+        let (is_optional, key) = (cursor.eat("if not exists"), cursor.read_key()?);
+        self.require_table_schema(&key.0)?;
+        if self.model.has_relation(&key) {
+            cursor.take_until(&[]);
+            return self.fail_unless(is_optional, report_duplicate_relation(&key));
+        }
+        self.check_table_name(&key)?;
+        let copied = cursor.eat("as").then(|| self.read_query_columns(cursor)).transpose()?;
+        let defaults = self.model.list_defaults(&key.0).into_iter();
+        let defaults = defaults.filter(|(role, _)| key.0 != "public" || role != "service_role");
+        let grants = defaults.filter(|(_, privilege)| *privilege != "execute").collect();
+        let table = ModelTable::from(TableDeclaration {
+            grants,
+            has_row_security: self.model.api_settings.secures_new_tables,
+            origin: self.origin,
+            is_new: true,
+            ..Default::default()
+        });
+        self.model.tables.insert(key.clone(), table);
+        self.is_stale = true;
+        if let Some(columns) = copied {
+            for column in columns {
+                self.require_new_column(&key, &column.name)?;
+                self.edit_table(&key, USE_COLLECTION_API)?.columns.push(column);
+            }
+            return Ok(());
+        }
+        if !cursor.eat("(") {
+            return Err(cursor.refuse_next("List the columns."));
+        }
+        // A constraint can precede the columns that it names.
+        let mut constraints = Vec::new();
+        if !cursor.is_at(")") {
+            cursor.read_list(|cursor| {
+                if cursor.eat("like") {
+                    return self.copy_columns(cursor, &key);
+                }
+                if !TABLE_CONSTRAINTS.iter().any(|word| cursor.is_at(word)) {
+                    return self.add_column(cursor, &key);
+                }
+                constraints.push(*cursor);
+                cursor.take_until(&[","]);
+                Ok(())
+            })?;
+        }
+        cursor.expect(")")?;
+        for mut constraint in constraints {
+            self.add_constraint(&mut constraint, &key, None)?;
+            if !constraint.is_at(",") && !constraint.is_at(")") {
+                return Err(constraint.refuse_next("Remove this clause."));
+            }
+        }
+        if !self.is_loading() && !self.is_reading_files {
+            // As in PostgreSQL, a unique constraint that repeats the primary key has no effect.
+            let TableDeclaration { indexes, primary_key, .. } =
+                &mut **self.edit_table(&key, USE_COLLECTION_API)?;
+            indexes.retain(|it| {
+                !(it.is_unique && it.is_constraint && it.list_columns().eq(primary_key.iter()))
+            });
+        }
+        if cursor.eat("partition by") {
+            self.read_partitioning(cursor, &key)?;
+        }
+        if cursor.eat("with") {
+            self.apply_storage_parameters(cursor, &key, true)?;
+        }
+        cursor.eat("tablespace pg_default");
+        Ok(())
+    }
+
+    fn apply_storage_parameters(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        key: &ObjectKey,
+        is_set: bool,
+    ) -> SqlResult<()> {
+        let table = self.edit_table(key, USE_COLLECTION_API)?;
+        for name in read_storage_parameters(cursor, table, is_set)? {
+            self.notify("notice", format!("the storage parameter {name} has no effect"));
+        }
+        Ok(())
+    }
+
+    pub(super) fn check_table_name(&self, key: &ObjectKey) -> SqlResult<()> {
+        let (model, collection) = (&self.model, name_collection(key));
+        if model.tables.len() + model.native_collections.len() >= COLLECTIONS_MAX {
+            return Err(exceed("collections_max", COLLECTIONS_MAX));
+        }
+        if model.has_type(key) {
+            return Err(SqlError::new("42710", format!("type \"{}\" already exists", key.1)));
+        }
+        if model.native_collections.contains_key(&collection)
+            || model.tables.keys().any(|other| name_collection(other) == collection)
+        {
+            let error = SqlError::new("42P07", format!("collection {collection} already exists"));
+            return Err(advise(
+                error,
+                "Rename the table: its collection would have the same name.",
+            ));
+        }
+        Ok(())
+    }
+
+    /// Fails unless a column of this name can be added.
+    pub(super) fn require_new_column(&mut self, key: &ObjectKey, name: &str) -> SqlResult<()> {
+        let table = self.edit_table(key, USE_COLLECTION_API)?;
+        if table.find_column(name).is_some() {
+            return Err(report_duplicate_column(name, key));
+        }
+        if table.columns.len() >= COLUMNS_MAX {
+            return Err(exceed("columns_max", COLUMNS_MAX));
+        }
+        Ok(())
+    }
+
+    fn add_column(&mut self, cursor: &mut StatementCursor<'_>, key: &ObjectKey) -> SqlResult<()> {
+        let (start, name) = (*cursor, cursor.read_name()?);
+        self.require_new_column(key, &name).map_err(|error| start.locate(error))?;
+        let (column_type, source) = match read_serial_type(cursor) {
+            Some(integer) => (integer, ValueSource::Sequence(self.add_owned_sequence(key, &name)?)),
+            None => (self.read_type(cursor)?, ValueSource::Plain),
+        };
+        let is_not_null = source != ValueSource::Plain;
+        let column =
+            ModelColumn { name: name.clone(), column_type, is_not_null, source, stored_form: None };
+        self.edit_table(key, USE_COLLECTION_API)?.columns.push(column);
+        self.is_stale = true;
+        while !cursor.is_done() && !cursor.is_at(",") && !cursor.is_at(")") {
+            if read_collation(cursor)? {
+                continue;
+            }
+            if cursor.eat_any(&["storage", "compression"]).is_some() {
+                cursor.read_name()?;
+                continue;
+            }
+            let mut unnamed = *cursor;
+            if unnamed.eat("constraint") {
+                unnamed.read_name()?;
+            }
+            let Some(option) = unnamed.eat_any(&["not null", "null", "default", "generated"])
+            else {
+                self.add_constraint(cursor, key, Some(&name))?;
+                continue;
+            };
+            let start = std::mem::replace(cursor, unnamed);
+            let source = match option {
+                "default" => read_default(cursor)?,
+                "generated" => self.read_generated(cursor, key, &name)?,
+                _ => {
+                    self.edit_column(key, &name)?.is_not_null |= option == "not null";
+                    continue;
+                }
+            };
+            let column = self.edit_column(key, &name)?;
+            if std::mem::replace(&mut column.source, source) != ValueSource::Plain {
+                let message = format!("multiple default values specified for column \"{name}\"");
+                return Err(start.locate(SqlError::new("42601", message)));
+            }
+        }
+        Ok(())
+    }
+
+    /// Records the definition with which the table's last column was added.
+    fn record_added_column(&mut self, key: &ObjectKey) -> SqlResult<()> {
+        let table = self.model.tables.get(key);
+        let added = table.and_then(|it| Some(describe_column(&self.model, it, it.columns.last()?)));
+        self.edit_table(key, USE_COLLECTION_API)?.column_edits.extend(added.map(ColumnEdit::Add));
+        Ok(())
+    }
+
+    fn edit_column(&mut self, key: &ObjectKey, name: &str) -> SqlResult<&mut ModelColumn> {
+        self.edit_table(key, USE_COLLECTION_API)?.require_column(name)
+    }
+
+    /// Reads what follows `GENERATED`.
+    fn read_generated(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        key: &ObjectKey,
+        name: &str,
+    ) -> SqlResult<ValueSource> {
+        let Some(kind) = cursor.eat_any(&["always as identity", "by default as identity"]) else {
+            cursor.expect("always as")?;
+            let expression = read_row_expression(cursor)?;
+            cursor.expect("stored")?;
+            return Ok(ValueSource::Generated(expression));
+        };
+        let column = self.edit_column(key, name)?;
+        if !column.column_type.is_integer() {
+            let message = "identity column type must be smallint, integer, or bigint";
+            return Err(SqlError::new("22023", message));
+        }
+        column.is_not_null = true;
+        let sequence = self.read_identity_sequence(cursor, key, name)?;
+        Ok(ValueSource::Identity { sequence, is_always: kind.starts_with("always") })
+    }
+
+    pub(super) fn alter_table(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
+        let is_optional = cursor.eat("if exists");
+        cursor.eat("only");
+        let key = cursor.read_key()?;
+        if self.model.views.contains_key(&key) {
+            return self.change_view(cursor, &key);
+        }
+        if self.model.sequences.contains_key(&key) {
+            return self.change_sequence_name(cursor, &key);
+        }
+        if self.model.has_relation(&key) && !self.has_table(&key) {
+            return self.change_index(cursor, &key);
+        }
+        if !self.has_table(&key) && is_app_schema(&key.0) {
+            cursor.take_until(&[]);
+            return self.fail_unless(is_optional, report_missing_relation(&key));
+        }
+        cursor.read_list(|cursor| self.apply_table_action(cursor, &key)).map(drop)
+    }
+
+    fn apply_table_action(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        key: &ObjectKey,
+    ) -> SqlResult<()> {
+        self.spend_search()?;
+        // The owner bypasses row-level security even if it is forced, as in Supabase.
+        let inert = [
+            "force row level security",
+            "no force row level security",
+            "set logged",
+            "set unlogged",
+            "set without cluster",
+        ];
+        let is_always_secured = self.model.is_native(key) || self.model.is_service_relation(key);
+        if cursor.eat_any(&inert).is_some()
+            || (is_always_secured && cursor.eat("enable row level security"))
+        {
+            return Ok(());
+        }
+        if cursor.eat("replica identity") {
+            let kind = cursor.eat_any(&["full", "default", "nothing", "using index"]);
+            let kind =
+                kind.ok_or_else(|| cursor.reject("FULL, DEFAULT, NOTHING or USING INDEX"))?;
+            if let Some(table) = self.model.tables.get_mut(key) {
+                table.has_full_identity = kind == "full";
+            }
+            return if kind == "using index" { cursor.read_name().map(drop) } else { Ok(()) };
+        }
+        if cursor.eat("cluster on") {
+            return cursor.read_name().map(drop);
+        }
+        let switches = ["enable trigger", "enable always trigger", "disable trigger"];
+        if let Some(switch) = cursor.eat_any(&switches) {
+            return self.switch_triggers(cursor, key, switch.starts_with("enable"));
+        }
+        if let Some(switch) = cursor.eat_any(&["enable rule", "enable always rule", "disable rule"])
+        {
+            return self.switch_rule(cursor, key, switch.starts_with("enable"));
+        }
+        if cursor.eat(super::table_renames::SET_ASIDE) {
+            return self.set_rows_aside(key);
+        }
+        if cursor.is_at("owner to") {
+            return read_owner(cursor);
+        }
+        let mut ahead = *cursor;
+        if !is_app_schema(&key.0)
+            && ahead.eat_any(&["add column if not exists", "add if not exists"]).is_some()
+        {
+            let name = ahead.read_name()?;
+            let known = self.compile()?.catalog().table(&key.0, &key.1);
+            if known.is_some_and(|it| it.row_type.find(&name).is_some()) {
+                cursor.take_until(&[","]);
+                return self.fail_unless(true, report_duplicate_column(&name, key));
+            }
+        }
+        let table = self.edit_table(key, USE_COLLECTION_API)?;
+        if let Some(switch) =
+            cursor.eat_any(&["enable row level security", "disable row level security"])
+        {
+            table.has_row_security = switch.starts_with("enable");
+            return Ok(());
+        }
+        if cursor.is_at("set (") || cursor.is_at("reset (") {
+            let is_set = cursor.read_name()? == "set";
+            return self.apply_storage_parameters(cursor, key, is_set);
+        }
+        match cursor.eat_any(&["add", "drop constraint", "drop", "alter", "validate constraint"]) {
+            Some("add") if TABLE_CONSTRAINTS.iter().any(|word| cursor.is_at(word)) => {
+                self.add_constraint(cursor, key, None)
+            }
+            Some("add") => {
+                cursor.eat("column");
+                let is_optional = cursor.eat("if not exists");
+                let mut ahead = *cursor;
+                let name = ahead.read_name()?;
+                if table.find_column(&name).is_none() {
+                    let added = [CatalogObject::column(key, &name)];
+                    self.add_objects(&added, |reader| reader.add_column(cursor, key))?;
+                    return self.record_added_column(key);
+                }
+                cursor.take_until(&[","]);
+                self.fail_unless(is_optional, report_duplicate_column(&name, key))
+            }
+            Some("drop constraint") => self.drop_constraint(cursor, key),
+            Some("drop") => self.drop_column(cursor, key),
+            Some("alter") if cursor.is_at("constraint") => self.alter_constraint(cursor, key),
+            Some("alter") => self.alter_column(cursor, key),
+            Some(_) => self.validate_constraint(cursor, key),
+            None if cursor.is_at("rename constraint") => {
+                cursor.expect("rename constraint")?;
+                self.rename_constraint(cursor, key)
+            }
+            None if cursor.is_at("rename") && !cursor.is_at("rename to") => {
+                cursor.expect("rename")?;
+                self.rename_column(cursor, key)
+            }
+            None => match read_new_key(cursor, key)? {
+                Some(to) => self.rename_table(key, &to),
+                None => Err(cursor.refuse_next("Remove this action.")),
+            },
+        }
+    }
+
+    /// Fails if a definition was bound to the column's current type. As in PostgreSQL, only checks
+    /// and indexes are bound again for the new one.
+    pub(super) fn check_retype(&mut self, key: &ObjectKey, name: &str) -> SqlResult<()> {
+        let column = CatalogObject::column(key, name);
+        for dependent in self.list_dependents(&column, &[])? {
+            if !matches!(dependent.kind, DefinitionKind::Check | DefinitionKind::Index) {
+                let message = format!(
+                    "cannot alter the type of {column} because {} uses it",
+                    dependent.describe()
+                );
+                let error = SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, message);
+                return Err(advise(error, "Drop that first, and create it again afterwards."));
+            }
+        }
+        Ok(())
+    }
+
+    fn alter_column(&mut self, cursor: &mut StatementCursor<'_>, key: &ObjectKey) -> SqlResult<()> {
+        cursor.eat("column");
+        let name = cursor.read_name()?;
+        if self.apply_stored_form(cursor, key, &name)? {
+            return Ok(());
+        }
+        let is_in_key = self.edit_table(key, USE_COLLECTION_API)?.primary_key.contains(&name);
+        let column = self.edit_column(key, &name)?;
+        let is_identity = matches!(column.source, ValueSource::Identity { .. });
+        let is_computed = is_identity || matches!(column.source, ValueSource::Generated(_));
+        let actions = [
+            "set not null",
+            "drop not null",
+            "set default",
+            "drop default",
+            "add generated",
+            "drop identity",
+            "drop expression",
+            "set generated always",
+            "set generated by default",
+            "set statistics",
+            "set storage",
+            "set compression",
+            "set data type",
+            "type",
+        ];
+        let fail = |code, problem| Err(SqlError::new(code, format!("column \"{name}\" {problem}")));
+        match cursor.eat_any(&actions) {
+            Some("drop not null") if is_in_key => return fail("42P16", "is in a primary key"),
+            Some("drop not null") if is_identity => return fail("42601", "is an identity column"),
+            Some("set not null") => column.is_not_null = true,
+            Some("drop not null") => column.is_not_null = false,
+            Some("set default" | "drop default") if is_computed => {
+                return fail("42601", "is an identity or generated column");
+            }
+            Some("set default") => column.source = read_default(cursor)?,
+            Some("drop default") => column.source = ValueSource::Plain,
+            Some("add generated") if column.source != ValueSource::Plain => {
+                return fail("55000", "already has a default value");
+            }
+            Some("add generated") => {
+                let source = self.read_generated(cursor, key, &name)?;
+                self.edit_column(key, &name)?.source = source;
+            }
+            Some("drop identity") => {
+                if !cursor.eat("if exists") && !is_identity {
+                    return fail("55000", "is not an identity column");
+                }
+                if is_identity {
+                    column.source = ValueSource::Plain;
+                    self.drop_owned_sequences(key, Some(&name));
+                }
+            }
+            Some("drop expression") => {
+                let is_generated = is_computed && !is_identity;
+                if !cursor.eat("if exists") && !is_generated {
+                    return fail("55000", "is not a stored generated column");
+                }
+                if is_generated {
+                    column.source = ValueSource::Plain;
+                }
+            }
+            Some(action @ ("set generated always" | "set generated by default")) => {
+                let ValueSource::Identity { is_always, .. } = &mut column.source else {
+                    return fail("55000", "is not an identity column");
+                };
+                *is_always = action.ends_with("always");
+            }
+            Some("set statistics" | "set storage" | "set compression") => {
+                cursor.take_until(&[","]);
+            }
+            Some(_) => {
+                let column_type = self.read_type(cursor)?;
+                // Restating the type of an inexact column only changes how it is stored.
+                let table = self.edit_table(key, USE_COLLECTION_API)?;
+                if !table.inexact_columns.contains(&name)
+                    || table.require_column(&name)?.column_type != column_type
+                {
+                    self.check_retype(key, &name)?;
+                }
+                self.edit_column(key, &name)?.column_type = column_type;
+                self.edit_table(key, USE_COLLECTION_API)?.inexact_columns.remove(&name);
+                (self.is_stale, self.revalidates_all) = (true, true);
+                read_collation(cursor)?;
+                if cursor.eat("using") {
+                    cursor.read_expression(&[","])?;
+                    self.edit_table(key, USE_COLLECTION_API)?.rewritten_columns.insert(name);
+                }
+            }
+            None => return Err(cursor.refuse_next("Drop the column and add it again.")),
+        }
+        self.is_stale = true;
+        Ok(())
+    }
+}
+
+fn report_duplicate_column(name: &str, table: &ObjectKey) -> SqlError {
+    let table = describe_key(table);
+    SqlError::new("42701", format!("column \"{name}\" of relation \"{table}\" already exists"))
+}
+
+/// Whether the collation `name` has the order of all text.
+pub(super) fn is_linguistic(name: &str) -> bool {
+    matches!(name.split(['-', '_', '.']).next(), Some("default" | "en" | "und" | "unicode"))
+}
+
+/// Reads a `COLLATE` clause, if there is one. It must name the order that all text has.
+fn read_collation(cursor: &mut StatementCursor<'_>) -> SqlResult<bool> {
+    let start = *cursor;
+    if !cursor.eat("collate") {
+        return Ok(false);
+    }
+    let name = cursor.read_key()?.1;
+    if is_linguistic(&name) {
+        return Ok(true);
+    }
+    let alternative = "Remove it: text sorts by the Unicode root collation, as English does.";
+    Err(start.locate(refuse(&format!("the collation \"{name}\""), alternative)))
+}
+
+fn read_serial_type(cursor: &mut StatementCursor<'_>) -> Option<ColumnType> {
+    let mut ahead = *cursor;
+    let integer = match ahead.tokens.name()? {
+        "smallserial" | "serial2" => "smallint",
+        "serial" | "serial4" => "integer",
+        "bigserial" | "serial8" => "bigint",
+        _ => return None,
+    };
+    *cursor = ahead;
+    Some(ColumnType { element: ElementType::BuiltIn(integer.to_owned()), is_array: false })
+}
+
+fn read_default(cursor: &mut StatementCursor<'_>) -> SqlResult<ValueSource> {
+    let mut ahead = *cursor;
+    if let Some(sequence) = find_sequence(ahead.take_until(&COLUMN_OPTIONS)) {
+        *cursor = ahead;
+        return Ok(ValueSource::Sequence(sequence));
+    }
+    let expression = cursor.read_expression(&COLUMN_OPTIONS)?;
+    reject_subquery(&expression)?;
+    if expression.eq_ignore_ascii_case("null") {
+        return Ok(ValueSource::Plain);
+    }
+    Ok(ValueSource::Default(expression))
+}
+
+/// The sequence of an expression that is just a call of `nextval`.
+fn find_sequence(expression: &str) -> Option<ObjectKey> {
+    let tokens = tokenize(expression);
+    let mut call = StatementCursor::new(expression, &tokens);
+    (call.read_name().ok()? == "nextval" && call.eat("(")).then_some(())?;
+    let name = call.read_string().ok()?;
+    if call.eat(": :") {
+        call.read_name().ok()?;
+    }
+    (call.eat(")") && call.is_done()).then_some(())?;
+    let tokens = tokenize(&name);
+    let mut name = StatementCursor::new(&name, &tokens);
+    name.read_key().ok().filter(|_| name.is_done())
+}
+
+/// Reads the expression of a check or a generated column.
+pub(super) fn read_row_expression(cursor: &mut StatementCursor<'_>) -> SqlResult<String> {
+    let (start, expression) = (*cursor, cursor.read_enclosed()?);
+    reject_subquery(&expression).map_err(|error| start.locate(error))?;
+    Ok(expression)
+}
+
+fn reject_subquery(expression: &str) -> SqlResult<()> {
+    if tokenize(expression).iter().any(|token| token.is("select")) {
+        return Err(refuse("a subquery in a default, check or generated column", "Use a trigger."));
+    }
+    Ok(())
+}

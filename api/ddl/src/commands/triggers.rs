@@ -1,0 +1,149 @@
+//! Changes to triggers, which are stored as their `CREATE TRIGGER` statements.
+
+use aerodb_sql::names::apply_edits;
+use aerodb_sql::{SqlError, SqlResult, SqlStatement};
+
+use super::reader::DefinitionReader;
+use crate::model::{ObjectName, PartKind, is_key, name_collection, report_missing_relation};
+use crate::rendering::quote_name;
+use crate::syntax::cursor::{StatementCursor, refuse};
+use crate::syntax::names::ObjectKey;
+use crate::syntax::triggers::{RULE_PREFIX, TriggerParts, switch_trigger};
+
+fn report_missing_trigger(name: &str, table: &ObjectKey) -> SqlError {
+    SqlError::new("42704", format!("trigger \"{name}\" for table \"{}\" does not exist", table.1))
+}
+
+/// Refuses a trigger on a table whose service writes it without running SQL.
+fn check_service_table(schema: &str, table: &str) -> SqlResult<()> {
+    let alternative = match (schema, table) {
+        ("auth", "users" | "identities" | "mfa_factors") | ("storage", "objects") => return Ok(()),
+        ("auth", _) => {
+            "Use a trigger on auth.users, whose last_sign_in_at changes at each sign-in, or on \
+             auth.identities or auth.mfa_factors."
+        }
+        ("storage", _) => "Use a trigger on storage.objects, and configure buckets in migrations.",
+        _ => return Ok(()),
+    };
+    let mut error = refuse(&format!("a trigger on {schema}.{table}"), alternative);
+    error.message += &format!(": the {schema} service would never fire it");
+    Err(error)
+}
+
+impl DefinitionReader {
+    /// Skips the triggers of Supabase's own services, which schema diffs often include.
+    pub(crate) fn create_trigger(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
+        let statement = SqlStatement::parse(cursor.text)?;
+        let Some((target, function)) = statement.created_name().zip(statement.trigger_function())
+        else {
+            return self.define_routine(cursor);
+        };
+        // An app cannot define trigger functions in these schemas.
+        if matches!(target.schema.as_str(), "storage" | "realtime")
+            && function.schema == target.schema
+        {
+            cursor.take_until(&[]);
+            let message = format!(
+                "the triggers of Supabase's own services are skipped: {}.{}() does not run",
+                function.schema, function.name
+            );
+            self.notify("notice", message);
+            return Ok(());
+        }
+        check_service_table(&target.schema, &target.name)?;
+        self.define_routine(cursor)
+    }
+
+    /// Replaces each trigger of a table by what `edit` returns, or drops it for `None`.
+    fn edit_triggers(
+        &mut self,
+        key: &ObjectKey,
+        mut edit: impl FnMut(&str, &TriggerParts) -> SqlResult<Option<String>>,
+    ) -> SqlResult<()> {
+        self.collect_routines();
+        self.is_stale = true;
+        let sources = if is_key(key, "auth", "users") || is_key(key, "storage", "objects") {
+            &mut self.model.service_triggers
+        } else {
+            self.model.triggers.entry(name_collection(key)).or_default()
+        };
+        let mut edited = Vec::new();
+        for source in sources.iter() {
+            let parts = TriggerParts::read(source)?;
+            edited.extend(if parts.table == *key {
+                edit(source, &parts)?
+            } else {
+                Some(source.clone())
+            });
+        }
+        *sources = edited;
+        Ok(())
+    }
+
+    /// Reads what follows `ENABLE TRIGGER` or `DISABLE TRIGGER`.
+    pub(super) fn switch_triggers(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        key: &ObjectKey,
+        is_enabled: bool,
+    ) -> SqlResult<()> {
+        let is_all = cursor.eat_any(&["all", "user"]).is_some();
+        let name = (!is_all).then(|| cursor.read_name()).transpose()?;
+        self.switch_named_triggers(key, name, is_enabled)
+    }
+
+    /// Enables or disables one trigger, or without a name all that do not stand for rules.
+    pub(super) fn switch_named_triggers(
+        &mut self,
+        key: &ObjectKey,
+        name: Option<String>,
+        is_enabled: bool,
+    ) -> SqlResult<()> {
+        let mut is_found = false;
+        self.edit_triggers(key, |source, parts| {
+            let is_rule = parts.name.starts_with(RULE_PREFIX);
+            if name.as_ref().map_or(is_rule, |name| *name != parts.name) {
+                return Ok(Some(source.to_owned()));
+            }
+            is_found = true;
+            switch_trigger(source, parts, is_enabled).map(Some)
+        })?;
+        name.filter(|_| !is_found).map_or(Ok(()), |name| Err(report_missing_trigger(&name, key)))
+    }
+
+    /// Reads what follows `ALTER TRIGGER`.
+    pub(super) fn rename_trigger(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
+        let from = cursor.read_name()?;
+        cursor.expect("on")?;
+        let key = cursor.read_key()?;
+        cursor.expect("rename to")?;
+        let (to, mut is_found) = (cursor.read_name()?, false);
+        if !self.has_table(&key) {
+            return Err(report_missing_relation(&key));
+        }
+        self.edit_triggers(&key, |source, parts| {
+            if parts.name == to {
+                let message = format!("trigger \"{to}\" for relation \"{}\" already exists", key.1);
+                return Err(SqlError::new("42710", message));
+            }
+            is_found |= parts.name == from;
+            let edit = (parts.name_bytes.clone(), quote_name(&to) + " ");
+            let edits = if parts.name == from { vec![edit] } else { Vec::new() };
+            Ok(Some(apply_edits(source, edits)))
+        })?;
+        if !is_found {
+            return Err(report_missing_trigger(&from, &key));
+        }
+        self.model.rename_part(&ObjectName::Relation(key), PartKind::Trigger, &from, &to);
+        Ok(())
+    }
+
+    pub(super) fn remove_view_triggers(&mut self, view: &ObjectKey) -> SqlResult<()> {
+        for source in std::mem::take(&mut self.model.service_triggers) {
+            if TriggerParts::read(&source)?.table != *view {
+                self.model.service_triggers.push(source);
+            }
+        }
+        Ok(())
+    }
+}

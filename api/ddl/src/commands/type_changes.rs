@@ -1,0 +1,112 @@
+//! The renaming of types and of enum labels.
+
+use aerodb_sql::names::{CatalogObject, ObjectRename};
+use aerodb_sql::{SqlError, SqlResult};
+
+use super::reader::{DefinitionReader, read_owner};
+use super::types::report_duplicate_label;
+use crate::model::{DefinitionModel, ElementType, ModelColumn};
+use crate::syntax::cursor::{StatementCursor, refuse};
+use crate::syntax::names::ObjectKey;
+
+/// Reads `RENAME TO` or `SET SCHEMA`, if one is next, and returns the new name of `key`.
+pub(crate) fn read_new_key(
+    cursor: &mut StatementCursor<'_>,
+    key: &ObjectKey,
+) -> SqlResult<Option<ObjectKey>> {
+    Ok(match cursor.eat_any(&["rename to", "set schema"]) {
+        Some("rename to") => Some((key.0.clone(), cursor.read_name()?)),
+        Some(_) => Some((cursor.read_name()?, key.1.clone())),
+        None => None,
+    })
+}
+
+impl DefinitionReader {
+    pub(super) fn change_type(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        key: &ObjectKey,
+    ) -> SqlResult<()> {
+        if let Some(to) = read_new_key(cursor, key)? {
+            return self.rename_type(key, &to);
+        }
+        if !self.model.enums.contains_key(key) || !cursor.eat("rename value") {
+            return read_owner(cursor);
+        }
+        let from = cursor.read_string()?;
+        cursor.expect("to")?;
+        self.rename_label(key, &from, &cursor.read_string()?)
+    }
+
+    fn rename_type(&mut self, from: &ObjectKey, to: &ObjectKey) -> SqlResult<()> {
+        self.require_free_type_name(to)?;
+        let rename = ObjectRename {
+            from: CatalogObject::Type(from.clone()),
+            to: CatalogObject::Type(to.clone()),
+        };
+        self.rename_object(&rename, |reader| {
+            let model = &mut reader.model;
+            let labels = model.enums.remove(from);
+            model.enums.extend(labels.map(|it| (to.clone(), it)));
+            let domain = model.domains.remove(from);
+            model.domains.extend(domain.map(|it| (to.clone(), it)));
+            let fields = model.composite_types.remove(from);
+            model.composite_types.extend(fields.map(|it| (to.clone(), it)));
+            model.follow_type(from, to);
+            Ok(())
+        })
+    }
+
+    fn rename_label(&mut self, key: &ObjectKey, from: &str, to: &str) -> SqlResult<()> {
+        let labels = self.model.enums.get(key).map_or(&[][..], Vec::as_slice);
+        let Some(at) = labels.iter().position(|label| label == from) else {
+            let message = format!("\"{from}\" is not an existing enum label");
+            return Err(SqlError::new("22023", message));
+        };
+        if labels.iter().any(|label| label == to) {
+            return Err(report_duplicate_label(to));
+        }
+        if self.model.is_stored_in_composite(key) {
+            let what = "renaming a label that a column of a composite type can contain";
+            return Err(refuse(what, "Add the new label, and update the rows."));
+        }
+        let identify =
+            |label: &str| CatalogObject::Label { enum_type: key.clone(), label: label.to_owned() };
+        let rename = ObjectRename { from: identify(from), to: identify(to) };
+        self.rename_object(&rename, |reader| {
+            reader.model.mark_rewritten_columns(key);
+            if let Some(labels) = reader.model.enums.get_mut(key) {
+                to.clone_into(&mut labels[at]);
+            }
+            Ok(())
+        })
+    }
+}
+
+impl DefinitionModel {
+    /// Updates the columns, domains and fields that have a renamed type or row type.
+    pub(super) fn follow_type(&mut self, from: &ObjectKey, to: &ObjectKey) {
+        let columns = self.tables.values_mut().flat_map(|table| &mut table.columns);
+        let types = columns
+            .map(|column| &mut column.column_type)
+            .chain(self.domains.values_mut().flat_map(|it| [&mut it.base, &mut it.base_array]))
+            .chain(self.composite_types.values_mut().flatten().map(|field| &mut field.1));
+        for used in types.filter(|it| it.named() == Some(from)) {
+            used.element = ElementType::Named(to.clone());
+        }
+    }
+
+    /// Marks the columns of the enum `key` for a rewrite, because rows store the label itself.
+    fn mark_rewritten_columns(&mut self, key: &ObjectKey) {
+        let is_typed =
+            |column: &&ModelColumn| self.resolve_type(&column.column_type).named() == Some(key);
+        let typed: Vec<Vec<_>> = self
+            .tables
+            .values()
+            .map(|table| table.columns.iter().filter(is_typed).map(|it| it.name.clone()).collect())
+            .collect();
+        for (table, columns) in self.tables.values_mut().zip(typed) {
+            table.rewritten_columns.extend(columns);
+        }
+    }
+}

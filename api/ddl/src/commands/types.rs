@@ -1,0 +1,208 @@
+//! Column types, enums and domains.
+
+use std::collections::BTreeSet;
+
+use aerodb_sql::{SqlCatalog, SqlError, SqlResult, SqlStatement, SqlType};
+use sqlparser::dialect::PostgreSqlDialect;
+use sqlparser::parser::Parser;
+
+use super::reader::DefinitionReader;
+use super::tables::COLUMN_OPTIONS;
+use crate::model::{ColumnType, ElementType, ModelDomain, describe_key};
+use crate::syntax::cursor::{StatementCursor, exceed, refuse};
+use crate::syntax::names::ObjectKey;
+use crate::translation::sql::type_text;
+
+/// The labels of one enum.
+const LABELS_MAX: usize = 10_000;
+/// Types as they are rendered. Every plan reads all stored columns, so these skip the parsers.
+const COMMON_TYPES: [&str; 9] = [
+    "bigint",
+    "boolean",
+    "date",
+    "integer",
+    "jsonb",
+    "numeric",
+    "text",
+    "timestamp with time zone",
+    "uuid",
+];
+
+impl DefinitionReader {
+    pub(super) fn read_type(&self, cursor: &mut StatementCursor<'_>) -> SqlResult<ColumnType> {
+        self.read_any_type(cursor, false)
+    }
+
+    /// Only the field of a composite type can have the row type of a table.
+    pub(super) fn read_any_type(
+        &self,
+        cursor: &mut StatementCursor<'_>,
+        is_field: bool,
+    ) -> SqlResult<ColumnType> {
+        let (mut element, start) = (*cursor, *cursor);
+        let written = cursor.take_until(&COLUMN_OPTIONS);
+        if COMMON_TYPES.contains(&written) {
+            let element = ElementType::BuiltIn(written.to_owned());
+            return Ok(ColumnType { element, is_array: false });
+        }
+        // The interpreter refuses the types and modifiers that it lacks, with an alternative.
+        SqlStatement::parse(&format!("drop function f(in a {written})"))
+            .map_err(|error| start.locate(error))?;
+        let mut name = start;
+        let key = name.read_key()?;
+        let stops: Vec<_> = COLUMN_OPTIONS.into_iter().chain(["[", "array"]).collect();
+        let element = element.take_until(&stops);
+        let is_array = element.len() < written.len();
+        let parser = Parser::new(&PostgreSqlDialect {}).try_with_sql(element);
+        let printed = parser.and_then(|mut it| it.parse_data_type()).map(|it| type_text(&it));
+        let element = match printed {
+            Ok(_) if key.1 == "tsvector" => ElementType::BuiltIn(key.1),
+            Ok(_) if key.1 == "citext" => ElementType::BuiltIn(key.1),
+            Ok(_) if key.1 == "vector" => {
+                let dimensions = name.eat("(").then(|| name.read_integer()).transpose()?;
+                let dimensions = dimensions.map(|count| format!("({count})")).unwrap_or_default();
+                ElementType::BuiltIn(format!("vector{dimensions}"))
+            }
+            Ok(printed) if printed.starts_with("timestamp with") && name.is_at("(") => {
+                name.expect("(")?;
+                let short = if printed.contains("without") { "timestamp" } else { "timestamptz" };
+                let digits = name.read_integer()?;
+                let rounded = format!("{short}({digits})");
+                ElementType::BuiltIn(if digits == 6 { printed } else { rounded })
+            }
+            Ok(printed) if !printed.contains('.') && is_built_in(&printed) => {
+                ElementType::BuiltIn(printed)
+            }
+            _ if !is_field
+                && self
+                    .model
+                    .list_contained_types(&key)
+                    .iter()
+                    .any(|it| **it != key && self.model.tables.contains_key(*it)) =>
+            {
+                return Err(start.locate(refuse(
+                    "a table's row type inside a column or a domain",
+                    "Use jsonb.",
+                )));
+            }
+            _ if is_array && self.model.domains.get(&key).is_some_and(|it| it.base.is_array) => {
+                return Err(
+                    start.locate(refuse("an array of a domain over an array", "Use jsonb."))
+                );
+            }
+            _ if is_field && self.model.tables.contains_key(&key) => ElementType::Named(key),
+            _ if self.model.has_type(&key) || self.is_loading() => ElementType::Named(key),
+            _ => return Err(start.locate(report_missing_type(&key))),
+        };
+        Ok(ColumnType { element, is_array })
+    }
+
+    fn read_new_type_name(&self, cursor: &mut StatementCursor<'_>) -> SqlResult<ObjectKey> {
+        let key = cursor.read_key()?;
+        self.require_free_type_name(&key).map(|()| key)
+    }
+
+    pub(super) fn require_free_type_name(&self, key: &ObjectKey) -> SqlResult<()> {
+        self.require_own_schema(&key.0)?;
+        if self.model.has_type(key) || self.has_table(key) {
+            return Err(SqlError::new("42710", format!("type \"{}\" already exists", key.1)));
+        }
+        Ok(())
+    }
+
+    pub(super) fn create_type(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
+        let key = self.read_new_type_name(cursor)?;
+        if cursor.is_at("as (") {
+            return self.create_composite_type(cursor, key);
+        }
+        if !cursor.eat("as enum") {
+            return Err(cursor.refuse_next("Use an enum, a composite type or a domain."));
+        }
+        let labels = if cursor.eat("( )") {
+            Vec::new()
+        } else {
+            cursor.read_group(StatementCursor::read_string)?
+        };
+        if labels.len() > LABELS_MAX {
+            return Err(exceed("labels_max", LABELS_MAX));
+        }
+        let mut seen = BTreeSet::new();
+        if let Some(label) = labels.iter().find(|label| !seen.insert(*label)) {
+            return Err(report_duplicate_label(label));
+        }
+        self.model.enums.insert(key, labels);
+        self.is_stale = true;
+        Ok(())
+    }
+
+    pub(super) fn alter_type(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
+        let key = cursor.read_key()?;
+        if !self.model.has_type(&key) {
+            return Err(report_missing_type(&key));
+        }
+        if self.model.composite_types.contains_key(&key)
+            && cursor.tokens.0.get(1).is_some_and(|it| it.is("attribute"))
+        {
+            return self.alter_composite_type(cursor, key);
+        }
+        let labels = self.model.enums.get_mut(&key).filter(|_| cursor.eat("add value"));
+        let Some(labels) = labels else { return self.change_type(cursor, &key) };
+        let (is_optional, label) = (cursor.eat("if not exists"), cursor.read_string()?);
+        let mut position = labels.len();
+        if let Some(side) = cursor.eat_any(&["before", "after"]) {
+            let neighbor = cursor.read_string()?;
+            let Some(at) = labels.iter().position(|known| *known == neighbor) else {
+                let message = format!("\"{neighbor}\" is not an existing enum label");
+                return Err(SqlError::new("22023", message));
+            };
+            position = at + usize::from(side == "after");
+        }
+        if labels.contains(&label) {
+            return self.fail_unless(is_optional, report_duplicate_label(&label));
+        }
+        if labels.len() >= LABELS_MAX {
+            return Err(exceed("labels_max", LABELS_MAX));
+        }
+        labels.insert(position, label);
+        self.is_stale = true;
+        Ok(())
+    }
+
+    pub(super) fn create_domain(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
+        let key = self.read_new_type_name(cursor)?;
+        cursor.eat("as");
+        let base = self.read_type(cursor)?;
+        if self.model.find_domain(&base).is_some() {
+            return Err(refuse("a domain over a domain", "Repeat its base type and its checks."));
+        }
+        let base_array = ColumnType { is_array: true, ..base.clone() };
+        let mut domain =
+            ModelDomain { base, base_array, is_not_null: false, default: None, checks: Vec::new() };
+        while !cursor.is_done() {
+            let name = cursor.eat("constraint").then(|| cursor.read_name()).transpose()?;
+            match cursor.eat_any(&["not null", "null", "default", "check"]) {
+                Some("default") => domain.default = Some(cursor.read_expression(&COLUMN_OPTIONS)?),
+                Some("check") => domain.add_check(cursor, &key, name)?,
+                Some(option) => domain.is_not_null = option == "not null",
+                None => return Err(cursor.refuse_next("Remove this clause.")),
+            }
+        }
+        self.model.domains.insert(key, domain);
+        self.is_stale = true;
+        Ok(())
+    }
+}
+
+/// `sqlparser` also knows the types of other databases, whose names an app can use for its own.
+fn is_built_in(printed: &str) -> bool {
+    let parsed = SqlCatalog::default().parse_type(printed);
+    parsed.is_ok_and(|it| !matches!(it, SqlType::Void | SqlType::Record | SqlType::Unknown))
+}
+
+pub(super) fn report_missing_type(key: &ObjectKey) -> SqlError {
+    SqlError::new("42704", format!("type \"{}\" does not exist", describe_key(key)))
+}
+
+pub(super) fn report_duplicate_label(label: &str) -> SqlError {
+    SqlError::new("42710", format!("enum label \"{label}\" already exists"))
+}

@@ -1,0 +1,289 @@
+//! `CREATE`, `ALTER` and `DROP VIEW`, and the privileges on views.
+
+use aerodb_proto::SqlViewSource;
+use aerodb_sql::names::{CatalogObject, ObjectRename};
+use aerodb_sql::{SqlError, SqlResult, sqlstate};
+
+use super::reader::{DefinitionReader, read_owner};
+use super::script::shift_error;
+use super::type_changes::read_new_key;
+use crate::model::view_grants::change_grants;
+use crate::model::{describe_key, report_duplicate_relation, report_missing_relation};
+use crate::rendering::{quote_key, quote_name};
+use crate::syntax::cursor::{START, StatementCursor, advance_position, advise, exceed, refuse};
+use crate::syntax::names::ObjectKey;
+
+/// The views of a cluster.
+const VIEWS_MAX: usize = 1_000;
+/// They mean the same, because a view that reads another view cannot be written.
+const CHECK_OPTIONS: [&str; 3] =
+    ["with check option", "with local check option", "with cascaded check option"];
+
+/// Reads a list of options, and sets or resets them in `view`.
+fn read_options(
+    cursor: &mut StatementCursor<'_>,
+    view: &mut SqlViewSource,
+    is_set: bool,
+) -> SqlResult<()> {
+    let options = cursor.read_group(|cursor| {
+        let (start, name) = (*cursor, cursor.read_name()?);
+        let value = if cursor.eat("=") { cursor.take_until(&[","]) } else { "true" };
+        let value = value.trim_matches(['\'', '"']).to_ascii_lowercase();
+        match (name.as_str(), value.as_str()) {
+            ("security_invoker", "true" | "t" | "on" | "yes" | "y" | "1") => {
+                view.is_invoker = is_set
+            }
+            ("security_invoker", "false" | "f" | "off" | "no" | "n" | "0") => {
+                view.is_invoker = false
+            }
+            ("check_option", _) => view.has_check_option = is_set,
+            // Every definer view is a barrier.
+            ("security_barrier", _) => {}
+            _ => {
+                let message = format!("invalid view option {name} = {value}");
+                let error = SqlError::new("22023", message);
+                return Err(start.locate(advise(error, "Set security_invoker to on or off.")));
+            }
+        }
+        Ok(())
+    });
+    options.map(drop)
+}
+
+fn report_other_kind(key: &ObjectKey) -> SqlError {
+    SqlError::new("42809", format!("\"{}\" is not a view", describe_key(key)))
+}
+
+impl DefinitionReader {
+    /// Reads what follows `CREATE [OR REPLACE] VIEW`.
+    pub(super) fn create_view(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        replaces: bool,
+    ) -> SqlResult<()> {
+        let key = cursor.read_key()?;
+        self.require_own_schema(&key.0)?;
+        let columns = cursor.is_at("(").then(|| cursor.read_group(StatementCursor::read_name));
+        let columns = columns.transpose()?.unwrap_or_default();
+        let (schema, name) = key.clone();
+        let mut view = SqlViewSource { schema, name, columns, ..SqlViewSource::default() };
+        if cursor.eat("with") {
+            read_options(cursor, &mut view, true)?;
+        }
+        cursor.expect("as")?;
+        let position = advance_position(START, &cursor.text[..cursor.offset()]);
+        let written = cursor.take_until(&CHECK_OPTIONS);
+        view.has_check_option |= cursor.eat_any(&CHECK_OPTIONS).is_some();
+        cursor.expect_end()?;
+
+        let existing = self.model.views.get(&key).filter(|_| replaces).cloned();
+        if existing.is_none() && self.model.has_relation(&key) {
+            return Err(if replaces {
+                report_other_kind(&key)
+            } else {
+                report_duplicate_relation(&key)
+            });
+        }
+        if existing.is_none() && self.model.views.len() >= VIEWS_MAX {
+            return Err(exceed("views_max", VIEWS_MAX));
+        }
+        self.spend(written.len() / 16)?;
+        let pinned = self.compile()?.catalog().pin_view_query(written);
+        view.query = pinned.map_err(|error| shift_error(error, position))?;
+        if let Some(existing) = existing {
+            (view.grantees, view.write_grants) = (existing.grantees, existing.write_grants);
+            let added = self.list_added_columns(&key, &view)?;
+            return self.add_objects(&added, |reader| reader.replace_view(&key, view));
+        }
+        let mut defaults = self.model.list_defaults(&key.0);
+        defaults.retain(|(role, privilege)| role != "service_role" && *privilege != "execute");
+        change_grants(&mut view, &defaults, true);
+        self.compile()?.add_view(&view).map_err(|mut error| {
+            error.position = None;
+            error
+        })?;
+        if !view.is_invoker && key.0 == "public" {
+            let message = format!(
+                "view {} has no security_invoker, so the roles that can read it bypass the \
+                 row-level security of its tables",
+                key.1
+            );
+            self.notify("warning", message);
+        }
+        self.model.views.insert(key, view);
+        Ok(())
+    }
+
+    /// Reads what follows `CREATE [OR REPLACE] RECURSIVE VIEW`, which is short for a recursive CTE.
+    pub(super) fn create_recursive_view(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        replaces: bool,
+    ) -> SqlResult<()> {
+        let (key, columns) = (cursor.read_key()?, cursor.take_group()?);
+        let options = cursor.eat("with").then(|| cursor.take_group()).transpose()?;
+        let options = options.map(|it| format!("with ({it})")).unwrap_or_default();
+        cursor.expect("as")?;
+        let (name, query) = (quote_name(&key.1), cursor.take_until(&[]));
+        let statement = format!(
+            "create {}view {} {options} as with recursive {name} ({columns}) as ({query}) \
+             select {columns} from {name}",
+            if replaces { "or replace " } else { "" },
+            quote_key(&key)
+        );
+        self.apply_plain(&statement).map_err(|mut error| {
+            error.position = None;
+            error
+        })
+    }
+
+    /// The columns that the view `key` gains when `view` replaces it.
+    fn list_added_columns(
+        &mut self,
+        key: &ObjectKey,
+        view: &SqlViewSource,
+    ) -> SqlResult<Vec<CatalogObject>> {
+        let catalog = self.compile()?.catalog();
+        let known = catalog.view(&key.0, &key.1).map_or(0, |it| it.row_type.fields().len());
+        let query = catalog.bind_query_names(&view.query)?;
+        let names = view.columns.iter().chain(query.outputs().iter().skip(view.columns.len()));
+        Ok(names.skip(known).map(|name| CatalogObject::column(key, name)).collect())
+    }
+
+    /// As in PostgreSQL, a replacement can only add columns at the end.
+    fn replace_view(&mut self, key: &ObjectKey, view: SqlViewSource) -> SqlResult<()> {
+        let before = self.compile()?.catalog().view(&key.0, &key.1).cloned();
+        self.model.views.insert(key.clone(), view);
+        self.is_stale = true;
+        let compiled = self.compile()?;
+        let Some(after) = compiled.catalog().view(&key.0, &key.1) else {
+            // The query was valid before, so a missing relation means that it reads itself.
+            let problem = compiled.find_view_problem(&key.0, &key.1);
+            let mut error = problem.filter(|it| it.code != "42P01").cloned().unwrap_or_else(|| {
+                SqlError::new("42P17", format!("view \"{}\" would read itself", key.1))
+            });
+            error.position = None;
+            return Err(error);
+        };
+        if before.is_some_and(|it| !after.row_type.fields().starts_with(it.row_type.fields())) {
+            let message = format!("cannot drop, rename or retype the columns of view {}", key.1);
+            return Err(advise(SqlError::new("42P16", message), "Drop the view and create it."));
+        }
+        Ok(())
+    }
+
+    /// Reads what follows `ALTER VIEW`.
+    pub(super) fn alter_view(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
+        let (is_optional, key) = (cursor.eat("if exists"), cursor.read_key()?);
+        if self.model.views.contains_key(&key) {
+            return self.change_view(cursor, &key);
+        }
+        cursor.take_until(&[]);
+        self.skip_missing_view(&key, is_optional)
+    }
+
+    fn skip_missing_view(&mut self, key: &ObjectKey, is_optional: bool) -> SqlResult<()> {
+        if self.model.has_relation(key) {
+            return Err(report_other_kind(key));
+        }
+        self.fail_unless(is_optional, report_missing_relation(key))
+    }
+
+    /// Reads the action of `ALTER VIEW`, or of `ALTER TABLE` on a view.
+    pub(super) fn change_view(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        key: &ObjectKey,
+    ) -> SqlResult<()> {
+        let mut view = self.model.views.get(key).ok_or_else(|| report_other_kind(key))?.clone();
+        let mut rename = None;
+        if cursor.is_at("set (") || cursor.is_at("reset (") {
+            let is_set = cursor.read_name()? == "set";
+            read_options(cursor, &mut view, is_set)?;
+        } else if let Some(renamed) = read_new_key(cursor, key)? {
+            self.require_own_schema(&renamed.0)?;
+            if self.model.has_relation(&renamed) {
+                return Err(report_duplicate_relation(&renamed));
+            }
+            rename = Some(ObjectRename {
+                from: CatalogObject::Relation(key.clone()),
+                to: CatalogObject::Relation(renamed.clone()),
+            });
+            (view.schema, view.name) = renamed;
+        } else if cursor.eat_any(&["rename column", "rename"]).is_some() {
+            let from = cursor.read_name()?;
+            cursor.expect("to")?;
+            let compiled = self.compile()?.catalog().view(&key.0, &key.1);
+            let fields = compiled.into_iter().flat_map(|it| it.row_type.fields());
+            view.columns = fields.map(|(name, _)| name.clone()).collect();
+            let to = cursor.read_name()?;
+            if view.columns.contains(&to) {
+                let message = format!("column \"{to}\" already exists");
+                return Err(SqlError::new(sqlstate::DUPLICATE_COLUMN, message));
+            }
+            let missing = || SqlError::new("42703", format!("column \"{from}\" does not exist"));
+            let column = view.columns.iter_mut().find(|it| **it == from).ok_or_else(missing)?;
+            rename = Some(ObjectRename {
+                from: CatalogObject::column(key, &from),
+                to: CatalogObject::column(key, &to),
+            });
+            *column = to;
+        } else {
+            return read_owner(cursor);
+        }
+        let store = |reader: &mut Self| {
+            reader.model.views.remove(key);
+            reader.model.views.insert((view.schema.clone(), view.name.clone()), view);
+            reader.is_stale = true;
+            Ok(())
+        };
+        match rename {
+            Some(rename) => self.rename_object(&rename, store),
+            None => store(self),
+        }
+    }
+
+    pub(super) fn drop_views(
+        &mut self,
+        keys: &[ObjectKey],
+        is_optional: bool,
+        cascades: bool,
+    ) -> SqlResult<()> {
+        let mut dropped = Vec::new();
+        for key in keys {
+            if self.model.views.contains_key(key) {
+                dropped.push(key);
+            } else {
+                self.skip_missing_view(key, is_optional)?;
+            }
+        }
+        self.drop_relations("view", &dropped, cascades)
+    }
+
+    /// The views in the schemas of `ALL TABLES IN SCHEMA`.
+    pub(super) fn list_views(&self, schemas: &[ObjectKey]) -> Vec<ObjectKey> {
+        let is_listed = |key: &&ObjectKey| schemas.iter().any(|(_, schema)| *schema == key.0);
+        self.model.views.keys().filter(is_listed).cloned().collect()
+    }
+
+    /// Grants or revokes the use of the views among `objects`, and removes them from that list.
+    /// `grants` are pairs of a role and an operation.
+    pub(super) fn change_view_privileges(
+        &mut self,
+        objects: &mut Vec<ObjectKey>,
+        grants: &[(String, &'static str)],
+        is_granted: bool,
+        names_columns: bool,
+    ) -> SqlResult<()> {
+        if names_columns && objects.iter().any(|key| self.model.views.contains_key(key)) {
+            let alternative = "Create a view that has only these columns.";
+            return Err(refuse("a privilege on the columns of a view", alternative));
+        }
+        objects.retain(|key| {
+            let Some(view) = self.model.views.get_mut(key) else { return true };
+            change_grants(view, grants, is_granted);
+            false
+        });
+        Ok(())
+    }
+}

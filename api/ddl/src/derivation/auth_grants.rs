@@ -1,0 +1,84 @@
+//! The table privileges of `supabase_auth_admin`, the role of triggers on the `auth` tables under
+//! PostgreSQL's rules. No client has this role, so it gets no native policies.
+
+use std::collections::BTreeSet;
+
+use aerodb_engine::sql::AUTH_SERVICE_ROLE;
+use aerodb_proto::SqlAuthGrant;
+
+use crate::model::source_schema::ROW_OPERATIONS;
+use crate::model::view_grants::change_grants;
+use crate::model::{DefinitionModel, ModelTable, name_collection};
+
+/// The role is `NOINHERIT`, so memberships do not count.
+const GRANTEES: [&str; 2] = [AUTH_SERVICE_ROLE, "public"];
+
+pub(super) fn describe_auth_grants(model: &DefinitionModel) -> Vec<SqlAuthGrant> {
+    let (mut grants, grantees) = (Vec::new(), BTreeSet::from(GRANTEES));
+    let usage = model.schema_usage.iter().filter(|(_, role)| grantees.contains(role.as_str()));
+    let schemas: BTreeSet<_> = usage.map(|(schema, _)| schema).collect();
+    for (key, table) in &model.tables {
+        let mut holders = table.grants.iter().chain(table.column_grants.list_holders());
+        if !model.postgres_rules
+            || !holders.any(|(role, _)| GRANTEES.contains(&role.as_str()))
+            || !schemas.contains(&key.0)
+        {
+            continue;
+        }
+        for operation in ROW_OPERATIONS {
+            let is_held = |it: &(String, &str)| it.1 == operation && grantees.contains(&*it.0);
+            let is_whole = table.grants.iter().any(is_held);
+            if (is_whole || table.column_grants.list_holders().any(is_held))
+                && (operation != "insert" || model.can_use_id_counter(key, &grantees))
+            {
+                grants.push(SqlAuthGrant {
+                    collection: name_collection(key),
+                    operation: operation.to_owned(),
+                    admits_rows: evaluate_policies(table, operation).filter(|_| is_whole),
+                });
+            }
+        }
+    }
+    grants
+}
+
+/// Without PostgreSQL's rules, the reader skips grants to the role, so none may be stored.
+pub(crate) fn remove_auth_grants(model: &mut DefinitionModel) {
+    let all = ROW_OPERATIONS.map(|operation| (AUTH_SERVICE_ROLE.to_owned(), operation));
+    for table in model.tables.values_mut() {
+        table.grants.retain(|grant| !all.contains(grant));
+        table.column_grants.revoke_all(&all);
+    }
+    for view in model.views.values_mut() {
+        change_grants(view, &all, false);
+    }
+    for sequence in model.sequences.values_mut() {
+        sequence.change_grants(|grants| grants.retain(|(role, _)| role != AUTH_SERVICE_ROLE));
+    }
+    model.file_grants.retain(|grant| !all.contains(grant));
+    model.schema_usage.retain(|(_, role)| role != AUTH_SERVICE_ROLE);
+}
+
+/// Whether the policies admit all rows or none, or `None` if that depends on a condition.
+fn evaluate_policies(table: &ModelTable, operation: &str) -> Option<bool> {
+    if !table.has_row_security {
+        return Some(true);
+    }
+    let (mut has_permissive, mut is_open, mut is_restricted) = (false, false, false);
+    for policy in &table.policies {
+        let is_for_role =
+            policy.roles.is_empty() || policy.roles.iter().any(|it| GRANTEES.contains(&&**it));
+        if !is_for_role || !["all", operation].contains(&policy.operation.as_str()) {
+            continue;
+        }
+        let (using, check) = (policy.using.as_ref(), policy.check.as_ref());
+        let is_true =
+            |it: Option<&String>| it.is_some_and(|it| it.trim().eq_ignore_ascii_case("true"));
+        let admits_all = (operation == "insert" || is_true(using))
+            && (["select", "delete"].contains(&operation) || is_true(check.or(using)));
+        has_permissive |= !policy.restrictive;
+        is_open |= !policy.restrictive && admits_all;
+        is_restricted |= policy.restrictive && !admits_all;
+    }
+    if has_permissive { (is_open && !is_restricted).then_some(true) } else { Some(false) }
+}

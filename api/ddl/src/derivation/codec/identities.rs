@@ -1,0 +1,96 @@
+//! The IDs and comments of objects.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use aerodb_proto::{SqlObjectIdentity, SqlObjectKind, SqlPartIdentity, SqlTypeName};
+use aerodb_sql::SqlResult;
+use aerodb_sql::names::InputType;
+
+use super::elements::{decode_name, encode_name, report_invalid};
+use crate::model::{
+    CatalogIdentities, ObjectIdentity, ObjectName, ObjectPart, PartIdentity, PartKind,
+};
+
+/// Encodes the `existing` parts of an object. `render_target` names one in `COMMENT ON`.
+pub(crate) fn encode_identity(
+    object: &ObjectName,
+    identity: &ObjectIdentity,
+    existing: &[ObjectPart],
+    render_target: impl Fn(&ObjectPart) -> SqlResult<String>,
+) -> SqlResult<SqlObjectIdentity> {
+    let ObjectIdentity { parts, last_column_number } = identity;
+    let mut records = Vec::new();
+    for (part, PartIdentity { id, comment }) in parts {
+        if existing.contains(part) {
+            records.push(SqlPartIdentity {
+                kind: part.kind.into(),
+                name: part.name.clone(),
+                id: *id,
+                comment: comment.clone(),
+                comment_target: if comment.is_empty() {
+                    String::new()
+                } else {
+                    render_target(part)?
+                },
+            });
+        }
+    }
+    let (kind, key, inputs) = match object.clone() {
+        ObjectName::Schema(name) => (SqlObjectKind::Schema, (String::new(), name), Vec::new()),
+        ObjectName::Role(name) => (SqlObjectKind::Role, (String::new(), name), Vec::new()),
+        ObjectName::Relation(key) => (SqlObjectKind::Relation, key, Vec::new()),
+        ObjectName::Type(key) => (SqlObjectKind::Type, key, Vec::new()),
+        ObjectName::Function { key, inputs } => (SqlObjectKind::Function, key, inputs),
+    };
+    Ok(SqlObjectIdentity {
+        kind: kind.into(),
+        name: Some(encode_name(&key)),
+        inputs: inputs.into_iter().map(encode_input).collect(),
+        parts: records,
+        last_column_number: *last_column_number,
+    })
+}
+
+pub(crate) fn decode_identities(
+    identities: &mut CatalogIdentities,
+    records: &[SqlObjectIdentity],
+    already_decoded: Option<&CatalogIdentities>,
+) -> SqlResult<()> {
+    for SqlObjectIdentity { kind, name, inputs, parts, last_column_number } in records {
+        let key = decode_name(name.as_ref())?;
+        let object = match SqlObjectKind::try_from(*kind).map_err(|_| report_invalid("kind"))? {
+            SqlObjectKind::Schema => ObjectName::Schema(key.1),
+            SqlObjectKind::Role => ObjectName::Role(key.1),
+            SqlObjectKind::Relation => ObjectName::Relation(key),
+            SqlObjectKind::Type => ObjectName::Type(key),
+            SqlObjectKind::Function => {
+                ObjectName::Function { key, inputs: inputs.iter().map(decode_input).collect() }
+            }
+        };
+        if let Some(identity) = already_decoded.and_then(|known| known.objects.get(&object)) {
+            identities.objects.insert(object, identity.clone());
+            continue;
+        }
+        let mut decoded = BTreeMap::new();
+        for SqlPartIdentity { kind, name, id, comment, comment_target: _ } in parts {
+            let kind = PartKind::try_from(*kind).map_err(|_| report_invalid("kind"))?;
+            decoded.insert(
+                ObjectPart::new(kind, name),
+                PartIdentity { id: *id, comment: comment.clone() },
+            );
+        }
+        let identity = ObjectIdentity { parts: decoded, last_column_number: *last_column_number };
+        identities.objects.insert(object, Arc::new(identity));
+    }
+    Ok(())
+}
+
+fn encode_input(InputType { element: (schema, name), is_array }: InputType) -> SqlTypeName {
+    SqlTypeName { schema, name, is_array }
+}
+
+fn decode_input(record: &SqlTypeName) -> InputType {
+    let SqlTypeName { schema, name, is_array } = record.clone();
+    InputType { element: (schema, name), is_array }
+}

@@ -1,0 +1,16 @@
+//! Converts between the model and the typed records that the catalog stores from feature level 10.
+//!
+//! Both directions name every field, so that a new one cannot be forgotten. What only the current
+//! statements need, such as their positions, is not stored.
+
+mod elements;
+mod identities;
+mod shared;
+mod tables;
+mod translations;
+
+pub(crate) use identities::{decode_identities, encode_identity};
+pub(crate) use shared::{decode_shared, encode_shared};
+pub(crate) use tables::{decode_index, decode_table, encode_table};
+pub(crate) use translations::TRANSLATOR_VERSION;
+pub use translations::{decode_translation, encode_translation};

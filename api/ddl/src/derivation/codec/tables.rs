@@ -1,0 +1,369 @@
+//! The declaration of a table.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use aerodb_proto::sql_column_declaration::Source;
+use aerodb_proto::sql_partition::{Bound, HashBound, ListBound, RangeBound};
+use aerodb_proto::{
+    SqlColumnDeclaration, SqlColumnGrant, SqlForeignKeyDeclaration, SqlIndexDeclaration,
+    SqlIndexKey, SqlPartition, SqlPartitioning, SqlTableDeclaration, SqlTiming,
+};
+use aerodb_sql::SqlResult;
+
+use super::elements::{
+    decode_check, decode_grants, decode_keyword, decode_name, decode_policy, decode_privilege,
+    decode_sequences, decode_type, encode_check, encode_grants, encode_name, encode_policy,
+    encode_sequences, encode_type,
+};
+use crate::model::column_grants::ColumnGrants;
+use crate::model::partitions::{PartitionBound, TablePartitioning};
+use crate::model::source_schema::{ConstraintTiming, ForeignKey, IntegerForm};
+use crate::model::{
+    DefinitionModel, IndexKey, ModelColumn, ModelIndex, ModelTable, TableDeclaration, ValueSource,
+};
+use crate::rendering::has_meaningful_class;
+use crate::syntax::names::ObjectKey;
+
+pub(crate) fn encode_table(
+    model: &DefinitionModel,
+    key: &ObjectKey,
+    table: &ModelTable,
+) -> SqlTableDeclaration {
+    let TableDeclaration {
+        columns,
+        primary_key,
+        primary_key_name,
+        foreign_keys,
+        indexes,
+        checks,
+        partitioning,
+        has_row_security,
+        is_published,
+        has_full_identity,
+        has_client_history,
+        policies,
+        grants,
+        column_grants: ColumnGrants(column_grants),
+        // Stored with each column.
+        inexact_columns: _,
+        // These describe the current statements.
+        origin: _,
+        is_new: _,
+        stored_key: _,
+        column_edits: _,
+        rewritten_columns: _,
+    } = &**table;
+    let column_grants = column_grants.iter().map(|((role, privilege), columns)| SqlColumnGrant {
+        role: role.clone(),
+        privilege: (*privilege).to_owned(),
+        columns: columns.iter().cloned().collect(),
+    });
+    SqlTableDeclaration {
+        columns: columns.iter().map(|column| encode_column(model, table, column)).collect(),
+        primary_key: primary_key.clone(),
+        primary_key_name: primary_key_name.clone(),
+        foreign_keys: foreign_keys.iter().map(encode_foreign_key).collect(),
+        indexes: indexes.iter().map(encode_index).collect(),
+        checks: checks.iter().map(encode_check).collect(),
+        partitioning: partitioning.as_ref().map(encode_partitioning),
+        has_row_security: *has_row_security,
+        is_published: *is_published,
+        has_full_identity: *has_full_identity,
+        has_client_history: *has_client_history,
+        policies: policies.iter().map(encode_policy).collect(),
+        grants: encode_grants(grants),
+        column_grants: column_grants.collect(),
+        sequences: encode_sequences(&model.sequences, Some(key)),
+    }
+}
+
+/// Adds a table and its sequences to `model`.
+pub(crate) fn decode_table(
+    model: &mut DefinitionModel,
+    key: ObjectKey,
+    record: &SqlTableDeclaration,
+    already_decoded: Option<&DefinitionModel>,
+) -> SqlResult<()> {
+    let SqlTableDeclaration {
+        columns,
+        primary_key,
+        primary_key_name,
+        foreign_keys,
+        indexes,
+        checks,
+        partitioning,
+        has_row_security,
+        is_published,
+        has_full_identity,
+        has_client_history,
+        policies,
+        grants,
+        column_grants,
+        sequences,
+    } = record;
+    model.sequences.extend(decode_sequences(sequences, Some(&key))?);
+    if let Some(table) = already_decoded.and_then(|known| known.tables.get(&key)) {
+        model.tables.insert(key, table.clone());
+        return Ok(());
+    }
+    let mut granted_columns = BTreeMap::new();
+    for SqlColumnGrant { role, privilege, columns } in column_grants {
+        let holder = (role.clone(), decode_privilege(privilege)?);
+        granted_columns.insert(holder, columns.iter().cloned().collect());
+    }
+    let inexact = columns.iter().filter(|column| column.is_inexact);
+    let table = ModelTable::from(TableDeclaration {
+        columns: columns.iter().map(decode_column).collect::<SqlResult<_>>()?,
+        primary_key: primary_key.clone(),
+        primary_key_name: primary_key_name.clone(),
+        foreign_keys: foreign_keys.iter().map(decode_foreign_key).collect::<SqlResult<_>>()?,
+        indexes: indexes.iter().map(decode_index).collect(),
+        checks: checks.iter().map(decode_check).collect(),
+        partitioning: partitioning.as_ref().map(decode_partitioning).transpose()?,
+        has_row_security: *has_row_security,
+        is_published: *is_published,
+        has_full_identity: *has_full_identity,
+        has_client_history: *has_client_history,
+        policies: policies.iter().map(decode_policy).collect(),
+        grants: decode_grants(grants)?,
+        column_grants: ColumnGrants(granted_columns),
+        inexact_columns: inexact.map(|column| column.name.clone()).collect(),
+        origin: None,
+        is_new: false,
+        stored_key: None,
+        column_edits: Vec::new(),
+        rewritten_columns: BTreeSet::new(),
+    });
+    model.tables.insert(key, table);
+    Ok(())
+}
+
+fn encode_column(
+    model: &DefinitionModel,
+    table: &ModelTable,
+    column: &ModelColumn,
+) -> SqlColumnDeclaration {
+    let ModelColumn { name, column_type, is_not_null, source, stored_form: _ } = column;
+    let source = match source {
+        ValueSource::Plain => None,
+        ValueSource::Default(expression) => Some(Source::DefaultExpression(expression.clone())),
+        ValueSource::Generated(expression) => Some(Source::GeneratedExpression(expression.clone())),
+        ValueSource::Sequence(sequence) => Some(Source::NextValue(encode_name(sequence))),
+        ValueSource::Identity { sequence, is_always: true } => {
+            Some(Source::IdentityAlways(encode_name(sequence)))
+        }
+        ValueSource::Identity { sequence, is_always: false } => {
+            Some(Source::IdentityByDefault(encode_name(sequence)))
+        }
+    };
+    SqlColumnDeclaration {
+        name: name.clone(),
+        column_type: Some(encode_type(column_type)),
+        is_not_null: *is_not_null,
+        source,
+        is_stored_as_id: model.find_stored_form(table, column).map(|form| form == IntegerForm::Id),
+        is_inexact: table.inexact_columns.contains(name),
+    }
+}
+
+fn decode_column(record: &SqlColumnDeclaration) -> SqlResult<ModelColumn> {
+    let SqlColumnDeclaration {
+        name,
+        column_type,
+        is_not_null,
+        source,
+        is_stored_as_id,
+        is_inexact: _,
+    } = record;
+    let source = match source {
+        None => ValueSource::Plain,
+        Some(Source::DefaultExpression(expression)) => ValueSource::Default(expression.clone()),
+        Some(Source::GeneratedExpression(expression)) => ValueSource::Generated(expression.clone()),
+        Some(Source::NextValue(sequence)) => ValueSource::Sequence(decode_name(Some(sequence))?),
+        Some(Source::IdentityAlways(sequence)) => {
+            ValueSource::Identity { sequence: decode_name(Some(sequence))?, is_always: true }
+        }
+        Some(Source::IdentityByDefault(sequence)) => {
+            ValueSource::Identity { sequence: decode_name(Some(sequence))?, is_always: false }
+        }
+    };
+    Ok(ModelColumn {
+        name: name.clone(),
+        column_type: decode_type(column_type.as_ref())?,
+        is_not_null: *is_not_null,
+        source,
+        stored_form: is_stored_as_id
+            .map(|is_id| if is_id { IntegerForm::Id } else { IntegerForm::Number }),
+    })
+}
+
+fn encode_timing(timing: ConstraintTiming) -> SqlTiming {
+    match timing {
+        ConstraintTiming::Immediate => SqlTiming::Immediate,
+        ConstraintTiming::Deferrable => SqlTiming::Deferrable,
+        ConstraintTiming::Deferred => SqlTiming::Deferred,
+    }
+}
+
+fn decode_timing(timing: i32) -> ConstraintTiming {
+    match SqlTiming::try_from(timing).unwrap_or_default() {
+        SqlTiming::Immediate => ConstraintTiming::Immediate,
+        SqlTiming::Deferrable => ConstraintTiming::Deferrable,
+        SqlTiming::Deferred => ConstraintTiming::Deferred,
+    }
+}
+
+fn encode_foreign_key(key: &ForeignKey) -> SqlForeignKeyDeclaration {
+    let ForeignKey {
+        name,
+        columns,
+        table,
+        referred,
+        on_delete,
+        on_update,
+        assigned_on_delete,
+        timing,
+    } = key.clone();
+    SqlForeignKeyDeclaration {
+        name,
+        columns,
+        table: Some(encode_name(&table)),
+        referenced: referred,
+        on_delete,
+        on_update,
+        assigned_on_delete,
+        timing: encode_timing(timing).into(),
+    }
+}
+
+fn decode_foreign_key(record: &SqlForeignKeyDeclaration) -> SqlResult<ForeignKey> {
+    let SqlForeignKeyDeclaration {
+        name,
+        columns,
+        table,
+        referenced,
+        on_delete,
+        on_update,
+        assigned_on_delete,
+        timing,
+    } = record.clone();
+    Ok(ForeignKey {
+        name,
+        columns,
+        table: decode_name(table.as_ref())?,
+        referred: referenced,
+        on_delete,
+        on_update,
+        assigned_on_delete,
+        timing: decode_timing(timing),
+    })
+}
+
+fn encode_index(index: &ModelIndex) -> SqlIndexDeclaration {
+    let ModelIndex {
+        name,
+        keys,
+        included,
+        is_unique,
+        has_equal_nulls,
+        operators,
+        is_constraint,
+        timing,
+        is_primary,
+        method,
+        condition,
+        origin: _,
+    } = index.clone();
+    SqlIndexDeclaration {
+        name,
+        keys: keys.into_iter().map(encode_index_key).collect(),
+        included,
+        is_unique,
+        has_equal_nulls,
+        operators,
+        is_constraint,
+        timing: encode_timing(timing).into(),
+        is_primary,
+        method,
+        condition,
+    }
+}
+
+pub(crate) fn decode_index(record: &SqlIndexDeclaration) -> ModelIndex {
+    let SqlIndexDeclaration {
+        name,
+        keys,
+        included,
+        is_unique,
+        has_equal_nulls,
+        operators,
+        is_constraint,
+        timing,
+        is_primary,
+        method,
+        condition,
+    } = record.clone();
+    ModelIndex {
+        name,
+        keys: keys.into_iter().map(decode_index_key).collect(),
+        included,
+        is_unique,
+        has_equal_nulls,
+        operators,
+        is_constraint,
+        timing: decode_timing(timing),
+        is_primary,
+        method,
+        condition,
+        origin: None,
+    }
+}
+
+fn encode_index_key(mut key: IndexKey) -> SqlIndexKey {
+    // Project files omit other classes, and deploying them must change nothing.
+    if !has_meaningful_class(&key) {
+        key.operator_class.clear();
+    }
+    let IndexKey { source, is_expression, is_descending, operator_class, is_collated } = key;
+    SqlIndexKey { source, is_expression, is_descending, operator_class, is_collated }
+}
+
+fn decode_index_key(record: SqlIndexKey) -> IndexKey {
+    let SqlIndexKey { source, is_expression, is_descending, operator_class, is_collated } = record;
+    IndexKey { source, is_expression, is_descending, operator_class, is_collated }
+}
+
+fn encode_partitioning(partitioning: &TablePartitioning) -> SqlPartitioning {
+    let TablePartitioning { method, key, bounds, unique_keys: _, has_dropped: _ } =
+        partitioning.clone();
+    let partitions = bounds.into_iter().map(|(name, bound)| {
+        let bound = match bound {
+            PartitionBound::Default => None,
+            PartitionBound::List(values) => Some(Bound::List(ListBound { values })),
+            PartitionBound::Range { from, to } => Some(Bound::Range(RangeBound { from, to })),
+            PartitionBound::Hash { modulus, remainder } => {
+                Some(Bound::Hash(HashBound { modulus, remainder }))
+            }
+        };
+        SqlPartition { name: Some(encode_name(&name)), bound }
+    });
+    SqlPartitioning { method: method.to_owned(), key, partitions: partitions.collect() }
+}
+
+fn decode_partitioning(record: &SqlPartitioning) -> SqlResult<TablePartitioning> {
+    let SqlPartitioning { method, key, partitions } = record.clone();
+    let mut bounds = BTreeMap::new();
+    for SqlPartition { name, bound } in partitions {
+        let bound = match bound {
+            None => PartitionBound::Default,
+            Some(Bound::List(ListBound { values })) => PartitionBound::List(values),
+            Some(Bound::Range(RangeBound { from, to })) => PartitionBound::Range { from, to },
+            Some(Bound::Hash(HashBound { modulus, remainder })) => {
+                PartitionBound::Hash { modulus, remainder }
+            }
+        };
+        bounds.insert(decode_name(name.as_ref())?, bound);
+    }
+    let method = decode_keyword(&method, &["hash", "list", "range"])?;
+    Ok(TablePartitioning { method, key, bounds, unique_keys: Vec::new(), has_dropped: false })
+}

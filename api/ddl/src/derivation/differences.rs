@@ -1,0 +1,229 @@
+//! Compares two models, to find what has to be derived again.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use aerodb_proto::SqlFunctionSource;
+
+use super::Derivation;
+use super::names::{FILES_TABLE, NameHash};
+use crate::model::{DefinitionModel, ModelTable, name_collection};
+use crate::syntax::names::ObjectKey;
+
+/// The tables that a change affects directly.
+pub(super) struct TableDifferences<'m> {
+    /// Those whose own records can differ.
+    pub(super) stale: BTreeSet<&'m ObjectKey>,
+    /// Those of `stale` that can also differ for the policies that read them.
+    pub(super) changed: BTreeSet<&'m ObjectKey>,
+}
+
+impl<'m> TableDifferences<'m> {
+    /// `None` if the change can affect every table.
+    pub(super) fn find(before: &'m DefinitionModel, after: &'m DefinitionModel) -> Option<Self> {
+        if !has_same_environment(before, after) {
+            return None;
+        }
+        let mut stale = list_different_keys(&before.tables, &after.tables);
+        let mut changed = BTreeSet::new();
+        let mut sequences = list_different_keys(&before.sequences, &after.sequences);
+        let mut changed_keys = BTreeSet::new();
+        for key in stale.clone() {
+            let old = before.tables.get(key);
+            let new = after.tables.get(key);
+            if old.map(remove_history) == new.map(remove_history) {
+                continue;
+            }
+            changed.insert(key);
+            if describe_primary_key(before, key) != describe_primary_key(after, key) {
+                changed_keys.insert(key);
+            }
+            for table in old.into_iter().chain(new) {
+                // A record lists the tables that reference it.
+                stale.extend(table.foreign_keys.iter().map(|foreign_key| &foreign_key.table));
+                // A sequence is an ID counter only while one column uses it.
+                sequences.extend(table.columns.iter().filter_map(|it| it.source.sequence()));
+            }
+        }
+        for key in &sequences {
+            let versions = before.sequences.get(*key).into_iter().chain(after.sequences.get(*key));
+            stale.extend(versions.filter_map(|it| it.owner.as_ref()).map(|(table, _)| table));
+        }
+        let mut triggered = list_different_keys(&before.triggers, &after.triggers);
+        triggered.retain(|name| list_triggers(before, name) != list_triggers(after, name));
+        for (key, table) in &after.tables {
+            if table.foreign_keys.iter().any(|it| changed_keys.contains(&it.table)) {
+                changed.insert(key);
+            }
+            let mut used = table.columns.iter().filter_map(|column| column.source.sequence());
+            if used.any(|sequence| sequences.contains(sequence))
+                || !triggered.is_empty() && triggered.contains(&name_collection(key))
+            {
+                stale.insert(key);
+            }
+        }
+        stale.extend(&changed);
+        Some(Self { stale, changed })
+    }
+}
+
+/// The names of the other objects that differ and that a policy can use.
+pub(super) fn list_changed_code(before: &Derivation, after: &Derivation) -> BTreeSet<NameHash> {
+    let old = &before.model;
+    let new = &after.model;
+    let keys = [
+        list_different_keys(&old.views, &new.views),
+        list_different_keys(&old.sequences, &new.sequences),
+        list_different_keys(&old.enums, &new.enums),
+        list_different_keys(&old.domains, &new.domains),
+        list_different_keys(&old.composite_types, &new.composite_types),
+    ];
+    let mut names: BTreeSet<_> = keys.iter().flatten().map(|key| NameHash::of(&key.1)).collect();
+    let has_same_triggers =
+        BTreeSet::from_iter(&old.service_triggers) == BTreeSet::from_iter(&new.service_triggers);
+    if old.file_policies != new.file_policies || !has_same_triggers {
+        names.insert(NameHash::of(FILES_TABLE));
+    }
+    if old.functions != new.functions {
+        let old_functions = index_functions(old);
+        let new_functions = index_functions(new);
+        let sources = list_different_keys(&old_functions, &new_functions);
+        for derivation in [before, after] {
+            let functions = derivation.compiled.catalog().functions();
+            let changed = functions.filter(|function| sources.contains(&function.source()));
+            names.extend(changed.map(|function| NameHash::of(function.name().1)));
+        }
+    }
+    names
+}
+
+fn index_functions(model: &DefinitionModel) -> BTreeMap<&str, &SqlFunctionSource> {
+    model.functions.iter().map(|function| (function.source.as_str(), function)).collect()
+}
+
+pub(super) fn list_triggers<'m>(model: &'m DefinitionModel, collection: &str) -> &'m [String] {
+    model.triggers.get(collection).map_or(&[], Vec::as_slice)
+}
+
+/// The columns of a table's primary key, and whether it is stored as an integer ID.
+fn describe_primary_key<'m>(
+    model: &'m DefinitionModel,
+    key: &ObjectKey,
+) -> Option<(&'m [String], bool)> {
+    let table = model.tables.get(key)?;
+    Some((&table.primary_key, model.find_integer_id(table).is_some()))
+}
+
+/// A table without the record of what the current statements have done to it.
+fn remove_history(table: &ModelTable) -> ModelTable {
+    let mut table = table.clone();
+    table.origin = None;
+    table.is_new = false;
+    table.stored_key = None;
+    table.column_edits.clear();
+    table.rewritten_columns.clear();
+    table.indexes.iter_mut().for_each(|index| index.origin = None);
+    table.policies.iter_mut().for_each(|policy| policy.place.clear());
+    table
+}
+
+/// The keys that only one map has, or whose values differ.
+fn list_different_keys<'m, K: Ord, V: PartialEq>(
+    before: &'m BTreeMap<K, V>,
+    after: &'m BTreeMap<K, V>,
+) -> BTreeSet<&'m K> {
+    let mut different = BTreeSet::new();
+    let mut others = after.iter().peekable();
+    for (key, value) in before {
+        let mut is_same = false;
+        while let Some(&(other, other_value)) = others.peek() {
+            let order = other.cmp(key);
+            if order.is_gt() {
+                break;
+            }
+            others.next();
+            if order.is_eq() {
+                is_same = other_value == value;
+                break;
+            }
+            different.insert(other);
+        }
+        if !is_same {
+            different.insert(key);
+        }
+    }
+    different.extend(others.map(|(added, _)| added));
+    different
+}
+
+/// Whether the two models agree in everything on which a table depends without naming it.
+fn has_same_environment(before: &DefinitionModel, after: &DefinitionModel) -> bool {
+    let DefinitionModel {
+        schemas,
+        exposed_schemas,
+        api_settings,
+        database_settings,
+        postgres_rules,
+        extensions,
+        roles,
+        memberships,
+        non_inheriting_roles,
+        bypassing_roles,
+        assumable_roles,
+        sequence_defaults,
+        revoked_roles,
+        file_grants,
+        channel_grants,
+        publication,
+        schema_usage,
+        default_privileges,
+        statement_timeouts_ms,
+        native_collections,
+        service_policies,
+        event_triggers,
+        enums,
+        domains,
+        composite_types,
+        // These are compared one by one.
+        sequences: _,
+        tables: _,
+        views: _,
+        file_policies: _,
+        functions: _,
+        triggers: _,
+        service_triggers: _,
+        // No derivation depends on these.
+        identities: _,
+    } = before;
+    let mut types = list_different_keys(enums, &after.enums);
+    types.extend(list_different_keys(domains, &after.domains));
+    types.extend(list_different_keys(composite_types, &after.composite_types));
+    let columns = before.tables.values().flat_map(|table| &table.columns);
+    let mut used_types = columns.filter_map(|column| column.column_type.named());
+    // A restored table can use a type before it exists.
+    let has_only_new_types = types.is_empty()
+        || !types.iter().any(|key| before.has_type(key))
+            && !used_types.any(|key| types.contains(key));
+    has_only_new_types
+        && *schemas == after.schemas
+        && *exposed_schemas == after.exposed_schemas
+        && *api_settings == after.api_settings
+        && *database_settings == after.database_settings
+        && *postgres_rules == after.postgres_rules
+        && *extensions == after.extensions
+        && *roles == after.roles
+        && *memberships == after.memberships
+        && *non_inheriting_roles == after.non_inheriting_roles
+        && *bypassing_roles == after.bypassing_roles
+        && *assumable_roles == after.assumable_roles
+        && *sequence_defaults == after.sequence_defaults
+        && *revoked_roles == after.revoked_roles
+        && *file_grants == after.file_grants
+        && *channel_grants == after.channel_grants
+        && *publication == after.publication
+        && *schema_usage == after.schema_usage
+        && *default_privileges == after.default_privileges
+        && *statement_timeouts_ms == after.statement_timeouts_ms
+        && *native_collections == after.native_collections
+        && *service_policies == after.service_policies
+        && *event_triggers == after.event_triggers
+}

@@ -1,0 +1,232 @@
+//! The foreign keys that SQL enforces: those of several columns or of a column that stores numbers,
+//! those to unique columns or to the tables of services, and the `ON UPDATE` and `SET DEFAULT`
+//! actions of all others.
+
+use aerodb_proto::{SqlForeignKey, SqlKeyAction};
+use aerodb_sql::{SqlError, SqlResult};
+
+use crate::model::source_schema::{ForeignKey, IntegerForm};
+use crate::model::{
+    ColumnType, DefinitionModel, ElementType, ModelTable, ValueSource, describe_key, is_key,
+    name_collection,
+};
+use crate::rendering::{quote_always, quote_key};
+use crate::syntax::cursor::{advise, refuse};
+use crate::syntax::names::ObjectKey;
+
+/// The tables of services that a key can reference, besides `auth.users`: the schema, the name, the
+/// collection and the type of `id`.
+const SERVICE_TARGETS: [(&str, &str, &str, &str); 3] = [
+    ("storage", "objects", "_objects", "uuid"),
+    ("storage", "buckets", "_buckets", "text"),
+    ("vault", "secrets", aerodb_engine::sql::VAULT_SECRETS.name, "uuid"),
+];
+
+/// The collection and the ID type of the service's table that the key references.
+fn find_service_target(key: &ForeignKey) -> Option<(&'static str, &'static str)> {
+    SERVICE_TARGETS.iter().find(|it| is_key(&key.table, it.0, it.1)).map(|it| (it.2, it.3))
+}
+
+/// Whether the key references a file, a bucket or a secret.
+pub(crate) fn is_service_key(key: &ForeignKey) -> bool {
+    find_service_target(key).is_some()
+}
+
+/// Whether a native reference checks the key.
+pub(crate) fn has_reference(model: &DefinitionModel, table: &ModelTable, key: &ForeignKey) -> bool {
+    is_key_to_id(model, key) && !stores_numbers(model, table, key)
+}
+
+fn stores_numbers(model: &DefinitionModel, table: &ModelTable, key: &ForeignKey) -> bool {
+    let mut columns = key.columns.iter().filter_map(|name| table.find_column(name));
+    columns.any(|column| model.find_stored_form(table, column) == Some(IntegerForm::Number))
+}
+
+/// Whether the key references the document ID of a table, a native collection or a user.
+pub(crate) fn is_key_to_id(model: &DefinitionModel, key: &ForeignKey) -> bool {
+    !is_service_key(key)
+        && model.tables.get(&key.table).is_none_or(|target| key.references_id(&target.primary_key))
+}
+
+fn list_referenced<'k>(key: &'k ForeignKey, target: &'k ModelTable) -> &'k [String] {
+    if key.referred.is_empty() { &target.primary_key } else { &key.referred }
+}
+
+fn read_action(action: &str) -> SqlKeyAction {
+    match action {
+        "cascade" => SqlKeyAction::Cascade,
+        "set null" => SqlKeyAction::SetNull,
+        "set default" => SqlKeyAction::SetDefault,
+        _ => SqlKeyAction::Restrict,
+    }
+}
+
+/// The record of a key, unless a native reference does all that it asks for. Only the rows of SQL
+/// tables can change their IDs.
+pub(super) fn describe_foreign_key(
+    model: &DefinitionModel,
+    table: &ModelTable,
+    key: &ForeignKey,
+) -> Option<SqlForeignKey> {
+    let (collection, referenced) = match find_service_target(key) {
+        Some((collection, _)) => (collection.to_owned(), vec!["id".to_owned()]),
+        None => (
+            name_collection(&key.table),
+            list_referenced(key, model.tables.get(&key.table)?).to_vec(),
+        ),
+    };
+    let has_reference = has_reference(model, table, key);
+    let on_update = read_action(&key.on_update);
+    let has_action = on_update != SqlKeyAction::Restrict || key.on_delete == "set default";
+    (!has_reference || has_action).then(|| SqlForeignKey {
+        name: key.name.clone(),
+        columns: key.columns.clone(),
+        collection,
+        referenced,
+        assigned_on_delete: key.assigned_on_delete.clone(),
+        on_delete: read_action(&key.on_delete).into(),
+        on_update: on_update.into(),
+        has_reference,
+    })
+}
+
+/// The collections that have such a record for `target`.
+pub(super) fn list_referrers(model: &DefinitionModel, target: &ObjectKey) -> Vec<String> {
+    let is_recorded = |table: &ModelTable| {
+        let mut keys = table.foreign_keys.iter().filter(|key| key.table == *target);
+        keys.any(|key| describe_foreign_key(model, table, key).is_some())
+    };
+    let tables = model.tables.iter().filter(|(_, table)| is_recorded(table));
+    tables.map(|(key, _)| name_collection(key)).collect()
+}
+
+/// The condition for the rows of the table `alias` that violate a key to `target`.
+pub(crate) fn render_violation(key: &SqlForeignKey, alias: &str, target: &ObjectKey) -> String {
+    let (mut present, mut equal) = (Vec::new(), Vec::new());
+    for (column, referenced) in key.columns.iter().zip(&key.referenced) {
+        let column = format!("{}.{}", quote_always(alias), quote_always(column));
+        present.push(format!("{column} is not null"));
+        equal.push(format!("aerodb_target.{} = {column}", quote_always(referenced)));
+    }
+    format!(
+        "{} and not exists (select 1 from {} aerodb_target where {})",
+        present.join(" and "),
+        quote_key(target),
+        equal.join(" and ")
+    )
+}
+
+/// Checks that the keys of the table `name` match their targets.
+pub(crate) fn check_key_targets(
+    model: &DefinitionModel,
+    name: &ObjectKey,
+    table: &ModelTable,
+) -> SqlResult<()> {
+    for key in &table.foreign_keys {
+        check_key_target(model, table, key).map_err(|mut error| {
+            error.message = format!(
+                "foreign key {} on {}.{} cannot be enforced: {}",
+                key.name, name.0, name.1, error.message
+            );
+            error
+        })?;
+    }
+    Ok(())
+}
+
+fn check_key_target(
+    model: &DefinitionModel,
+    table: &ModelTable,
+    key: &ForeignKey,
+) -> SqlResult<()> {
+    if let Some((_, id_type)) = find_service_target(key) {
+        if !key.references_id(&["id".to_owned()]) {
+            return Err(refuse("a key to this column", "Reference the column id."));
+        }
+        let own = table
+            .find_column(&key.columns[0])
+            .map(|it| name_family(model.resolve_type(&it.column_type)));
+        if own != Some((id_type.to_owned(), false)) {
+            return Err(SqlError::new("42804", format!("its column must have the type {id_type}")));
+        }
+        return Ok(());
+    }
+    let Some(target) = model.tables.get(&key.table) else {
+        if stores_numbers(model, table, key) {
+            let what = "a key from stored numbers to a collection that SQL did not create";
+            return Err(refuse(what, "Add a column with the key, and copy the values."));
+        }
+        if key.on_delete == "set default" {
+            return Err(refuse(
+                "SET DEFAULT for a table that SQL did not create",
+                "Use a trigger.",
+            ));
+        }
+        if model.is_native(&key.table) && !key.references_id(&["id".to_owned()]) {
+            let what = "a key to a field of a collection that SQL did not create";
+            return Err(refuse(what, "Reference its ID."));
+        }
+        return Ok(());
+    };
+    if describe_foreign_key(model, table, key).is_none() {
+        return Ok(());
+    }
+    let referenced = list_referenced(key, target);
+    if referenced.len() != key.columns.len() {
+        let message = "the numbers of referencing and referenced columns differ";
+        return Err(SqlError::new("42830", message));
+    }
+    if !is_unique(target, referenced) {
+        let (columns, target) = (referenced.join(", "), describe_key(&key.table));
+        let error =
+            SqlError::new("42830", format!("no unique constraint matches {target}({columns})"));
+        return Err(advise(error, "Add the unique constraint, or drop the foreign key first."));
+    }
+    let is_assigned =
+        key.on_delete.starts_with("set") || read_action(&key.on_update) != SqlKeyAction::Restrict;
+    for (own, other) in key.columns.iter().zip(referenced) {
+        let Some((own, other)) = table.find_column(own).zip(target.find_column(other)) else {
+            continue;
+        };
+        let types = [own, other].map(|column| model.resolve_type(&column.column_type));
+        if name_family(types[0]) != name_family(types[1]) {
+            let message =
+                format!("columns {} and {} have incompatible types", own.name, other.name);
+            return Err(SqlError::new("42804", message));
+        }
+        if is_assigned && matches!(own.source, ValueSource::Generated(_)) {
+            let message = format!("its action would assign the generated column {}", own.name);
+            return Err(SqlError::new("42601", message));
+        }
+    }
+    Ok(())
+}
+
+/// Whether the primary key or a unique index has exactly these columns, in any order.
+pub(crate) fn is_unique(table: &ModelTable, columns: &[String]) -> bool {
+    let is_same =
+        |key: Vec<&String>| key.len() == columns.len() && key.iter().all(|it| columns.contains(it));
+    is_same(table.primary_key.iter().collect())
+        || table.indexes.iter().any(|index| {
+            index.is_unique
+                && index.condition.is_none()
+                && index.keys.iter().all(|key| !key.is_expression)
+                && is_same(index.keys.iter().map(|key| &key.source).collect())
+        })
+}
+
+/// What types have in common whose values compare without a conversion.
+fn name_family(column_type: &ColumnType) -> (String, bool) {
+    let family = match &column_type.element {
+        ElementType::Named(key) => quote_key(key),
+        ElementType::BuiltIn(name) => match name.split('(').next().unwrap_or_default() {
+            "smallint" | "integer" => "bigint",
+            "character varying" | "name" => "text",
+            "timestamp" => "timestamp without time zone",
+            "timestamptz" => "timestamp with time zone",
+            other => other,
+        }
+        .to_owned(),
+    };
+    (family, column_type.is_array)
+}

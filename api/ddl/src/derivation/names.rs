@@ -1,0 +1,106 @@
+//! The names on which the translation of a table can depend.
+//!
+//! A policy also depends on names that do not resolve yet, and on the bodies of functions, which
+//! are bound late. Every word of the SQL that it can reach therefore counts. A word too many only
+//! repeats a translation.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use aerodb_engine::sql::SqlSchema;
+
+use crate::model::DefinitionModel;
+use crate::model::source_schema::PolicyStatement;
+
+/// The name of `storage.objects` without its schema.
+pub(super) const FILES_TABLE: &str = "objects";
+/// Only this prefix of a word counts, because long names are truncated.
+const WORD_BYTES_MAX: usize = 32;
+
+/// Identifies a name by its first ASCII word, whatever its schema, case and quoting.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct NameHash(u32);
+
+impl NameHash {
+    pub(super) fn of(name: &str) -> Self {
+        Self::of_word(split_words(name).next().unwrap_or_default())
+    }
+
+    fn of_word(word: &[u8]) -> Self {
+        Self(hash_bytes(word.iter().take(WORD_BYTES_MAX).map(u8::to_ascii_lowercase)))
+    }
+}
+
+/// FNV-1a, which is the same in every process.
+pub(super) fn hash_bytes(bytes: impl Iterator<Item = u8>) -> u32 {
+    bytes.fold(0x811c_9dc5, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193))
+}
+
+fn split_words(source: &str) -> impl Iterator<Item = &[u8]> {
+    let is_separator = |byte: &u8| !byte.is_ascii_alphanumeric() && *byte != b'_';
+    source.as_bytes().split(is_separator).filter(|word| !word.is_empty())
+}
+
+/// The SQL behind each name of a table, view or function.
+pub(super) struct NameGraph<'m> {
+    sources: BTreeMap<NameHash, Vec<&'m str>>,
+    volatile_functions: BTreeSet<NameHash>,
+}
+
+impl<'m> NameGraph<'m> {
+    pub(super) fn new(model: &'m DefinitionModel, compiled: &'m SqlSchema) -> Self {
+        let mut graph = Self { sources: BTreeMap::new(), volatile_functions: BTreeSet::new() };
+        for ((_, name), table) in &model.tables {
+            let conditions = table.indexes.iter().filter_map(|index| index.condition.as_deref());
+            graph.add(name, list_conditions(&table.policies).chain(conditions));
+        }
+        graph.add(FILES_TABLE, list_conditions(&model.file_policies));
+        for view in model.views.values() {
+            graph.add(&view.name, [view.query.as_str()]);
+        }
+        for function in compiled.catalog().functions() {
+            graph.add(function.name().1, [function.source()]);
+            if !function.is_stable() {
+                graph.volatile_functions.insert(NameHash::of(function.name().1));
+            }
+        }
+        for ((_, name), domain) in &model.domains {
+            graph.add(name, domain.checks.iter().map(|check| check.expression.as_str()));
+        }
+        graph
+    }
+
+    fn add(&mut self, name: &str, sources: impl IntoIterator<Item = &'m str>) {
+        self.sources.entry(NameHash::of(name)).or_default().extend(sources);
+    }
+
+    /// The name `table`, and all that can be reached from it.
+    pub(super) fn list_inputs(&self, table: &str, triggers: &[String]) -> BTreeSet<NameHash> {
+        let mut inputs = BTreeSet::new();
+        // Any source can contain a name that has no ASCII word.
+        self.follow(vec![NameHash::of(table), NameHash::of("")], &mut inputs);
+        // A volatile function can read what the table's triggers write.
+        if !inputs.is_disjoint(&self.volatile_functions) {
+            let words = triggers.iter().flat_map(|source| split_words(source));
+            self.follow(words.map(NameHash::of_word).collect(), &mut inputs);
+        }
+        inputs
+    }
+
+    fn follow(&self, mut pending: Vec<NameHash>, inputs: &mut BTreeSet<NameHash>) {
+        while let Some(name) = pending.pop() {
+            if !inputs.insert(name) {
+                continue;
+            }
+            for source in self.sources.get(&name).into_iter().flatten() {
+                pending.extend(split_words(source).map(NameHash::of_word));
+                // In an escaped body, a name can follow `\n` directly.
+                let escaped = source.split('\\').skip(1).filter_map(|rest| rest.get(1..));
+                pending.extend(escaped.map(NameHash::of));
+            }
+        }
+    }
+}
+
+fn list_conditions(policies: &[PolicyStatement]) -> impl Iterator<Item = &str> {
+    policies.iter().flat_map(|policy| policy.using.iter().chain(&policy.check)).map(String::as_str)
+}

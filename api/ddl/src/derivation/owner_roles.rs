@@ -1,0 +1,188 @@
+//! Derives the privileges and policies of the custom roles that own `SECURITY DEFINER` functions.
+
+use std::collections::BTreeSet;
+
+use aerodb_engine::filter::PREDICATE_BYTES_MAX;
+use aerodb_engine::sql::{OBJECTS_COLLECTION, SqlSchema};
+use aerodb_proto::{SqlOwnerGrant, SqlOwnerRole};
+use aerodb_sql::{RowCondition, SqlResult};
+
+use crate::model::names::EXTENSIONS_SCHEMA;
+use crate::model::source_schema::{PolicyStatement, ROW_OPERATIONS};
+use crate::model::{DefinitionModel, ModelTable, name_collection};
+use crate::syntax::cursor::{exceed, refuse};
+
+/// The custom roles that can own functions. Each stores a copy of its policies.
+const OWNER_ROLES_MAX: usize = 32;
+
+/// Combines the conditions that `select` takes from `policies`, as PostgreSQL does.
+fn combine_conditions(
+    policies: &[&PolicyStatement],
+    select: fn(&PolicyStatement) -> Option<&String>,
+) -> String {
+    let mut permissive = Vec::new();
+    let mut required = Vec::new();
+    for policy in policies {
+        let list = if policy.restrictive { &mut required } else { &mut permissive };
+        list.extend(select(policy).map(|condition| format!("({condition}\n)")));
+    }
+    if permissive.is_empty() {
+        return "false".to_owned();
+    }
+    required.push(format!("({})", permissive.join(" or ")));
+    required.join(" and ")
+}
+
+/// Limits `grant` to the rows that the policies for `grantees` admit.
+fn restrict_rows(
+    grant: &mut SqlOwnerGrant,
+    policies: &[PolicyStatement],
+    grantees: &BTreeSet<&str>,
+) {
+    let applies = |policy: &&PolicyStatement| {
+        (policy.operation == "all" || policy.operation == grant.operation)
+            && (policy.roles.is_empty()
+                || policy.roles.iter().any(|it| grantees.contains(it.as_str())))
+    };
+    let mut policies: Vec<_> = policies.iter().filter(applies).collect();
+    policies.sort_by(|left, right| left.name.cmp(&right.name));
+    if grant.operation == "insert" {
+        "true".clone_into(&mut grant.using);
+    } else {
+        grant.using = combine_conditions(&policies, |it| it.using.as_ref());
+    }
+    if matches!(grant.operation.as_str(), "insert" | "update") {
+        grant.check = combine_conditions(&policies, |it| it.check.as_ref().or(it.using.as_ref()));
+    }
+}
+
+/// The columns on which `grantees` have `operation`: empty for the whole table, and `None` without
+/// the privilege.
+fn find_granted_columns(
+    table: &ModelTable,
+    operation: &str,
+    grantees: &BTreeSet<&str>,
+) -> Option<Vec<String>> {
+    let is_held = |role: &str, granted: &str| granted == operation && grantees.contains(role);
+    if table.grants.iter().any(|(role, granted)| is_held(role, granted)) {
+        return Some(Vec::new());
+    }
+    let entries = table.column_grants.list_entries();
+    let held = entries.filter(|(role, granted, _)| is_held(role, granted));
+    let columns: Vec<_> = held.map(|(_, _, column)| column.to_owned()).collect();
+    (!columns.is_empty()).then_some(columns)
+}
+
+impl DefinitionModel {
+    pub(super) fn describe_owner_roles(&self) -> Vec<SqlOwnerRole> {
+        let owners: BTreeSet<_> =
+            self.functions.iter().filter_map(|it| it.owner.as_deref()).collect();
+        owners.into_iter().map(|role| self.describe_owner_role(role)).collect()
+    }
+
+    fn describe_owner_role(&self, role: &str) -> SqlOwnerRole {
+        let grantees = self.list_grantees(role);
+        let has_policies = !self.bypassing_roles.contains(role);
+        let usage =
+            self.schema_usage.iter().filter(|(_, holder)| grantees.contains(holder.as_str()));
+        let schemas: BTreeSet<_> =
+            usage.map(|(schema, _)| schema.as_str()).chain([EXTENSIONS_SCHEMA]).collect();
+        let mut grants = Vec::new();
+        for (key, table) in self.tables.iter().filter(|(key, _)| schemas.contains(key.0.as_str())) {
+            for operation in ROW_OPERATIONS {
+                let Some(columns) = find_granted_columns(table, operation, &grantees) else {
+                    continue;
+                };
+                if operation == "insert"
+                    && self.postgres_rules
+                    && !self.can_use_id_counter(key, &grantees)
+                {
+                    continue;
+                }
+                let mut grant = SqlOwnerGrant {
+                    collection: name_collection(key),
+                    operation: operation.to_owned(),
+                    columns,
+                    ..SqlOwnerGrant::default()
+                };
+                if has_policies && table.has_row_security {
+                    restrict_rows(&mut grant, &table.policies, &grantees);
+                }
+                grants.push(grant);
+            }
+        }
+        let reads_files = grantees.iter().any(|&grantee| {
+            matches!(grantee, "anon" | "authenticated")
+                || self.file_grants.contains(&(grantee.to_owned(), "select"))
+        });
+        if reads_files {
+            let mut grant = SqlOwnerGrant {
+                collection: OBJECTS_COLLECTION.to_owned(),
+                operation: "select".to_owned(),
+                ..SqlOwnerGrant::default()
+            };
+            if has_policies {
+                restrict_rows(&mut grant, &self.file_policies, &grantees);
+            }
+            grants.push(grant);
+        }
+        let grantees = grantees.into_iter().map(str::to_owned).collect();
+        SqlOwnerRole { name: role.to_owned(), grantees, grants }
+    }
+}
+
+/// Refuses what the engine could not enforce for `roles`, which replace `stored`.
+pub(crate) fn check_owner_roles(
+    roles: &[SqlOwnerRole],
+    stored: &[SqlOwnerRole],
+    compiled: &SqlSchema,
+) -> SqlResult<()> {
+    if roles.len() > OWNER_ROLES_MAX {
+        return Err(exceed("owner_roles_max", OWNER_ROLES_MAX));
+    }
+    for SqlOwnerRole { name, grants, .. } in roles {
+        let measure = |grant: &SqlOwnerGrant| grant.using.len().max(grant.check.len());
+        if let Some(grant) = grants.iter().find(|grant| measure(grant) > PREDICATE_BYTES_MAX) {
+            let what = format!(
+                "a total of more than {PREDICATE_BYTES_MAX} bytes in the policies on {} for the \
+                 function owner {name}",
+                grant.collection
+            );
+            return Err(refuse(&what, "Move their conditions into functions."));
+        }
+        let is_new = |grant: &&SqlOwnerGrant| !stored.iter().any(|it| it.grants.contains(grant));
+        for grant in grants.iter().filter(is_new) {
+            bind_conditions(grant, compiled).map_err(|mut error| {
+                error.position = None;
+                error.message = format!(
+                    "in the policies on {} for the function owner {name}: {}",
+                    grant.collection, error.message
+                );
+                error
+            })?;
+        }
+        // PostgreSQL would raise an error instead of filtering rows.
+        let mut functions = compiled.catalog().functions();
+        let unfiltered = functions
+            .find(|it| it.disables_row_security() && it.acting_role() == Some(name.as_str()));
+        if let Some(function) = unfiltered
+            && grants.iter().any(|grant| measure(grant) > 0)
+        {
+            let what = format!(
+                "SET row_security = off on function {}, whose owner {name} is subject to policies,",
+                function.name().1
+            );
+            return Err(refuse(&what, "Remove the setting, or give the role BYPASSRLS."));
+        }
+    }
+    Ok(())
+}
+
+/// A policy of an earlier version can have a translation although it does not bind.
+fn bind_conditions(grant: &SqlOwnerGrant, compiled: &SqlSchema) -> SqlResult<()> {
+    let table = compiled.tables().find(|table| table.collection == grant.collection);
+    for condition in [&grant.using, &grant.check].into_iter().filter(|it| !it.is_empty()) {
+        RowCondition::bind(compiled.catalog(), table.map(|it| &*it.table), condition)?;
+    }
+    Ok(())
+}

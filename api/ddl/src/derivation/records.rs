@@ -1,0 +1,382 @@
+//! The catalog records from which the engine compiles tables, types and routines.
+
+use std::collections::BTreeMap;
+
+use aerodb_proto::{
+    SqlCheck, SqlColumn, SqlColumnSource, SqlCompositeType, SqlDeferral, SqlDefinitions, SqlDomain,
+    SqlDomainColumn, SqlEnum, SqlImpliedKey, SqlSchemaUsage, SqlSequence, SqlTableSchema,
+};
+
+use super::foreign_keys::{describe_foreign_key, has_reference, list_referrers};
+use crate::model::names::{free_name, name_field};
+use crate::model::source_schema::{ConstraintTiming, IntegerForm, ROW_OPERATIONS};
+use crate::model::{DefinitionModel, ModelColumn, ModelTable, ValueSource, name_collection};
+use crate::rendering::settings::list_timeouts;
+use crate::rendering::{quote_always, render_next_value, render_type};
+use crate::syntax::names::ObjectKey;
+use crate::syntax::tokens::tokenize;
+
+/// The characters of a field in the name of its reference's index.
+const REFERENCE_FIELD_CHARS_MAX: usize = 48;
+
+/// The record of a native collection, which exists only while it has triggers.
+pub(crate) fn describe_native(model: &DefinitionModel, name: &str) -> Option<SqlTableSchema> {
+    let triggers = model.triggers.get(name).filter(|triggers| !triggers.is_empty())?.clone();
+    Some(SqlTableSchema { triggers, ..SqlTableSchema::default() })
+}
+
+/// The record of the definitions that belong to no collection, without its `source`.
+pub(crate) fn describe_definitions(model: &DefinitionModel) -> SqlDefinitions {
+    let enums = model.enums.iter().map(|((schema, name), labels)| SqlEnum {
+        schema: schema.clone(),
+        name: name.clone(),
+        labels: labels.clone(),
+    });
+    let mut use_counts = BTreeMap::<&ObjectKey, usize>::new();
+    for key in list_sequence_uses(model) {
+        *use_counts.entry(key).or_default() += 1;
+    }
+    let is_counter = |key: &ObjectKey| can_count_ids(model, key) && use_counts.get(key) == Some(&1);
+    let sequences = model.sequences.iter().filter(|(key, _)| !is_counter(key));
+    let sequences = sequences.map(|((schema, name), sequence)| SqlSequence {
+        schema: schema.clone(),
+        name: name.clone(),
+        start: sequence.start,
+        increment: sequence.increment,
+        bounds: sequence.bounds,
+    });
+    let public = "public".to_owned();
+    let is_open = model.schema_usage.contains(&(public.clone(), public.clone()));
+    let schemas = model.schemas.iter().chain((!is_open).then_some(&public)).map(|schema| {
+        let usage = model.schema_usage.iter().filter(|(name, _)| name == schema);
+        let clients = usage.map(|(_, role)| role.clone()).filter(|role| role != "service_role");
+        let grantees =
+            clients.chain(model.can_service_use(schema).then(|| "service_role".to_owned()));
+        SqlSchemaUsage { schema: schema.clone(), grantees: grantees.collect() }
+    });
+    let schemas = schemas.collect();
+    SqlDefinitions {
+        schemas,
+        enums: enums.collect(),
+        statement_timeouts_ms: list_timeouts(model),
+        domains: describe_domains(model),
+        composite_types: describe_composite_types(model),
+        sequences: sequences.collect(),
+        functions: model.functions.clone(),
+        views: model.views.values().cloned().collect(),
+        service_triggers: model.service_triggers.clone(),
+        api_settings: (model.api_settings != Default::default())
+            .then(|| model.api_settings.clone()),
+        exposed_schemas: model.exposed_schemas.iter().cloned().collect(),
+        database_settings: model.database_settings.iter().cloned().collect(),
+        postgres_rules: model.postgres_rules,
+        extensions: model.extensions.iter().filter(|_| model.postgres_rules).cloned().collect(),
+        closed_access: Vec::new(),
+        has_file_policies: !model.file_policies.is_empty(),
+        roles: model.describe_roles(),
+        client_rules: model.describe_client_rules(),
+        auth_grants: super::auth_grants::describe_auth_grants(model),
+        owner_roles: model.describe_owner_roles(),
+        event_triggers: model.event_triggers.clone(),
+        sequence_usage: model.describe_sequence_usage(),
+        unavailable: Default::default(),
+        source: String::new(),
+        declaration: None,
+        identities: Vec::new(),
+        file_translation: None,
+    }
+}
+
+fn describe_domains(model: &DefinitionModel) -> Vec<SqlDomain> {
+    let domains = model.domains.iter().map(|((schema, name), domain)| {
+        let checks = domain.checks.iter().map(|check| SqlCheck {
+            name: check.name.clone(),
+            expression: substitute_value(&check.expression, "value"),
+        });
+        SqlDomain {
+            schema: schema.clone(),
+            name: name.clone(),
+            base_type: render_type(&domain.base),
+            not_null: domain.is_not_null,
+            checks: checks.collect(),
+        }
+    });
+    domains.collect()
+}
+
+fn describe_composite_types(model: &DefinitionModel) -> Vec<SqlCompositeType> {
+    let types = model.order_composite_types().into_iter().map(|((schema, name), fields)| {
+        let fields = fields.iter().map(|(name, field_type)| SqlColumn {
+            name: name.clone(),
+            sql_type: render_type(field_type),
+            ..SqlColumn::default()
+        });
+        SqlCompositeType { schema: schema.clone(), name: name.clone(), fields: fields.collect() }
+    });
+    types.collect()
+}
+
+/// Whether a collection's own counter of integer IDs stands for the sequence.
+pub(crate) fn is_id_counter(model: &DefinitionModel, key: &ObjectKey) -> bool {
+    can_count_ids(model, key) && list_sequence_uses(model).filter(|used| *used == key).count() == 1
+}
+
+/// The sequence of each column that has one.
+fn list_sequence_uses(model: &DefinitionModel) -> impl Iterator<Item = &ObjectKey> {
+    let columns = model.tables.values().flat_map(|table| &table.columns);
+    columns.filter_map(|column| column.source.sequence())
+}
+
+fn can_count_ids(model: &DefinitionModel, key: &ObjectKey) -> bool {
+    let Some(sequence) = model.sequences.get(key) else { return false };
+    let id = sequence.owner.as_ref().and_then(|(table, column)| {
+        model.find_integer_id(model.tables.get(table)?).filter(|id| id.name == *column)
+    });
+    (sequence.start, sequence.increment, sequence.bounds) == (1, 1, None)
+        && id.is_some_and(|id| id.source.sequence() == Some(key))
+}
+
+/// Whether the IDs of a table or native collection are integers.
+pub(crate) fn has_integer_ids(model: &DefinitionModel, key: &ObjectKey) -> bool {
+    match model.tables.get(key) {
+        Some(table) => model.find_integer_id(table).is_some(),
+        None => key.0 == "public" && model.native_collections.get(&key.1) == Some(&true),
+    }
+}
+
+/// The record of a table, without its `source`.
+pub(crate) fn describe_table(
+    model: &DefinitionModel,
+    key: &ObjectKey,
+    table: &ModelTable,
+) -> SqlTableSchema {
+    let is_implied = key.0 == "public" && name_collection(key) == key.1;
+    let (schema, name) = if is_implied { Default::default() } else { key.clone() };
+    let checks = table.checks.iter();
+    let mut checks: Vec<_> = checks
+        .map(|it| SqlCheck { name: it.name.clone(), expression: it.expression.clone() })
+        .collect();
+    checks.extend(table.columns.iter().flat_map(|column| list_domain_checks(model, column)));
+    let key_index = (table.primary_key.len() > 1)
+        .then(|| (free_name(&format!("{}_pkey", key.1), |_| false), &table.primary_key_name));
+    let indexes = table.indexes.iter().map(|it| (free_name(&it.name, |_| false), &it.name));
+    let (mut targets, mut stems) = (BTreeMap::new(), BTreeMap::<_, usize>::new());
+    let references = table.foreign_keys.iter().filter_map(|foreign_key| {
+        if !has_reference(model, table, foreign_key) {
+            return None;
+        }
+        let column = foreign_key.columns.first()?;
+        // A repeated key shares the reference, but PostgREST takes it for another relationship.
+        if let Some(native) = targets.get(&(column, &foreign_key.table)) {
+            let name = &foreign_key.name;
+            return model.postgres_rules.then(|| (format!("{native} {name}"), name));
+        }
+        let field = find_own_field(table, column).unwrap_or_else(|| column.clone());
+        let plain = |it: char| if it.is_ascii_alphanumeric() || it == '-' { it } else { '_' };
+        let stem: String = field.chars().take(REFERENCE_FIELD_CHARS_MAX).map(plain).collect();
+        // The engine numbers further references whose names would be the same.
+        let count = *stems.entry(stem.clone()).and_modify(|count| *count += 1).or_insert(1);
+        let number = if count > 1 { format!("_{count}") } else { String::new() };
+        let native = format!("_ref_{stem}{number}");
+        targets.insert((column, &foreign_key.table), native.clone());
+        Some((native, &foreign_key.name))
+    });
+    let names = indexes.chain(key_index).chain(references).filter(|(native, name)| native != *name);
+    let standalone =
+        table.indexes.iter().filter(|it| model.postgres_rules && it.is_unique && !it.is_constraint);
+    SqlTableSchema {
+        schema,
+        name,
+        columns: table.columns.iter().map(|it| describe_column(model, table, it)).collect(),
+        primary_key: table.primary_key.clone(),
+        checks,
+        triggers: model.triggers.get(&name_collection(key)).cloned().unwrap_or_default(),
+        source: String::new(),
+        constraint_names: names.map(|(native, name)| (native, name.clone())).collect(),
+        primary_key_name: table
+            .indexes
+            .iter()
+            .find(|it| it.is_primary)
+            .map_or(&table.primary_key_name, |it| &it.name)
+            .clone(),
+        foreign_keys: table
+            .foreign_keys
+            .iter()
+            .filter_map(|it| describe_foreign_key(model, table, it))
+            .collect(),
+        standalone_unique_indexes: standalone.map(|it| it.name.clone()).collect(),
+        referenced_by: list_referrers(model, key),
+        deferrable: list_deferrable(table),
+        service_denials: list_service_denials(model, key, table),
+        implied_keys: if model.postgres_rules { list_implied_keys(table) } else { Vec::new() },
+        domain_columns: list_domain_columns(model, table),
+        declaration: None,
+        identities: Vec::new(),
+        translation: None,
+    }
+}
+
+fn list_domain_columns(model: &DefinitionModel, table: &ModelTable) -> Vec<SqlDomainColumn> {
+    let describe = |column: &ModelColumn| {
+        let key = column.column_type.named().filter(|key| model.domains.contains_key(*key))?;
+        let is_generated = matches!(column.source, ValueSource::Generated(_));
+        (model.postgres_rules && !is_generated).then(|| SqlDomainColumn {
+            column: column.name.clone(),
+            domain_schema: key.0.clone(),
+            domain_name: key.1.clone(),
+            is_array: column.column_type.is_array,
+        })
+    };
+    table.columns.iter().filter_map(describe).collect()
+}
+
+/// The unique keys that need no index, because they contain the document ID.
+fn list_implied_keys(table: &ModelTable) -> Vec<SqlImpliedKey> {
+    let [id] = &table.primary_key[..] else { return Vec::new() };
+    let implied = table.indexes.iter().filter(|index| {
+        index.is_unique
+            && !index.has_equal_nulls
+            && index.condition.is_none()
+            && index.timing == ConstraintTiming::Immediate
+            && index.keys.iter().all(|key| !key.is_expression)
+            && index.list_columns().any(|column| column == id)
+    });
+    let described = implied.map(|index| SqlImpliedKey {
+        name: index.name.clone(),
+        other_columns: index.list_columns().filter(|it| it != id).map(str::to_owned).collect(),
+    });
+    described.collect()
+}
+
+fn list_deferrable(table: &ModelTable) -> BTreeMap<String, SqlDeferral> {
+    let indexes = table.indexes.iter().map(|it| (&it.name, it.timing, [false; 2]));
+    let keys = table.foreign_keys.iter().map(|it| {
+        (&it.name, it.timing, [&it.on_delete, &it.on_update].map(|action| action == "restrict"))
+    });
+    let deferrable = indexes.chain(keys).filter(|it| it.1 != ConstraintTiming::Immediate);
+    let described = deferrable.map(|(name, timing, [restricts_delete, restricts_update])| {
+        let is_initially_deferred = timing == ConstraintTiming::Deferred;
+        (name.clone(), SqlDeferral { is_initially_deferred, restricts_delete, restricts_update })
+    });
+    described.collect()
+}
+
+/// The operations that `service_role` has no privilege for. In `public`, it has all of them.
+fn list_service_denials(
+    model: &DefinitionModel,
+    key: &ObjectKey,
+    table: &ModelTable,
+) -> Vec<String> {
+    let mut denials = ROW_OPERATIONS.to_vec();
+    denials.retain(|operation| {
+        let is_held = |role: &str| table.grants.contains(&(role.to_owned(), *operation));
+        let is_granted = key.0 == "public" || is_held("service_role") || is_held("public");
+        !is_granted || !model.can_service_use(&key.0)
+    });
+    denials.into_iter().map(str::to_owned).collect()
+}
+
+/// Whether a value of this type can contain a number that exceeds 64 bits.
+pub(crate) fn holds_decimals(sql_type: &str) -> bool {
+    matches!(sql_type.split(['(', '[']).next(), Some("numeric" | "json" | "jsonb"))
+}
+
+fn is_id(table: &ModelTable, column: &str) -> bool {
+    table.primary_key == [column]
+}
+
+/// The field that stores a column, if it does not have the column's name.
+fn find_own_field(table: &ModelTable, column: &str) -> Option<String> {
+    if is_id(table, column) {
+        Some("id".to_owned())
+    } else {
+        Some(name_field(column)).filter(|field| field != column)
+    }
+}
+
+pub(crate) fn describe_column(
+    model: &DefinitionModel,
+    table: &ModelTable,
+    column: &ModelColumn,
+) -> SqlColumn {
+    let domain = model.find_domain(&column.column_type).filter(|_| !column.column_type.is_array);
+    let (base, is_id) = (model.resolve_type(&column.column_type), is_id(table, &column.name));
+    let next_value = |sequence: &ObjectKey| {
+        let is_native = is_id && is_id_counter(model, sequence);
+        if is_native { String::new() } else { render_next_value(sequence) }
+    };
+    let (source, expression) = match &column.source {
+        ValueSource::Plain => match domain.and_then(|domain| domain.default.clone()) {
+            Some(default) => (SqlColumnSource::Default, default),
+            None => (SqlColumnSource::Plain, String::new()),
+        },
+        ValueSource::Default(expression) => (SqlColumnSource::Default, expression.clone()),
+        ValueSource::Generated(expression) => (SqlColumnSource::Generated, expression.clone()),
+        ValueSource::Identity { sequence, is_always: true } => {
+            (SqlColumnSource::Identity, next_value(sequence))
+        }
+        ValueSource::Identity { sequence, .. } | ValueSource::Sequence(sequence) => {
+            (SqlColumnSource::Default, next_value(sequence))
+        }
+    };
+    let mut targets = table
+        .foreign_keys
+        .iter()
+        .filter(|key| key.columns == [column.name.as_str()] && has_reference(model, table, key));
+    let labels = base.named().and_then(|key| model.enums.get(key));
+    SqlColumn {
+        name: column.name.clone(),
+        sql_type: render_type(base),
+        not_null: column.is_not_null || domain.is_some_and(|domain| domain.is_not_null),
+        source: source.into(),
+        expression,
+        field: find_own_field(table, &column.name).unwrap_or_default(),
+        enum_labels: labels.cloned().unwrap_or_default(),
+        is_exact: (holds_decimals(&render_type(base)) || model.is_composite(base))
+            && !table.inexact_columns.contains(&column.name),
+        stores_integer_id: base.is_integer()
+            && (is_id
+                || model.find_stored_form(table, column) == Some(IntegerForm::Id)
+                || targets.any(|key| has_integer_ids(model, &key.table))),
+    }
+}
+
+/// The checks that a column has because its type is a domain, or an array of one.
+fn list_domain_checks(model: &DefinitionModel, column: &ModelColumn) -> Vec<SqlCheck> {
+    const ELEMENT: &str = "aerodb_element";
+    let Some(domain) = model.find_domain(&column.column_type) else { return Vec::new() };
+    let forbid_elements = |condition: String| {
+        let array = quote_always(&column.name);
+        format!("not exists (select from unnest({array}) {ELEMENT}s({ELEMENT}) where {condition})")
+    };
+    let (is_array, mut checks) = (column.column_type.is_array, Vec::new());
+    // A cast raises the domain's own errors. `unnest` would expand a composite element.
+    let is_composite = model.is_composite(&column.column_type);
+    if is_array && (domain.is_not_null || is_composite) {
+        let (array, domain) = (quote_always(&column.name), render_type(&column.column_type));
+        checks.push(SqlCheck {
+            name: format!("{} elements", column.name),
+            expression: format!("cardinality({array}::{domain}) >= 0"),
+        });
+    }
+    for check in domain.checks.iter().filter(|_| !(is_array && is_composite)) {
+        let expression = if is_array {
+            forbid_elements(format!("not ({})", substitute_value(&check.expression, ELEMENT)))
+        } else {
+            substitute_value(&check.expression, &column.name)
+        };
+        checks.push(SqlCheck { name: check.name.clone(), expression });
+    }
+    checks
+}
+
+/// A domain's check as a check of one column.
+fn substitute_value(expression: &str, column: &str) -> String {
+    let (mut substituted, mut copied) = (String::new(), 0);
+    for token in tokenize(expression).iter().filter(|token| token.is("value")) {
+        substituted.push_str(&expression[copied..token.offset]);
+        substituted.push_str(&quote_always(column));
+        copied = token.end;
+    }
+    substituted + &expression[copied..]
+}

@@ -1,0 +1,286 @@
+//! Exclusion constraints, and the unique indexes that have no native form.
+//!
+//! Each is enforced by a generated AFTER trigger that searches for a conflicting row. Writes are
+//! serializable, so no conflict can escape it. The triggers and their functions exist only in the
+//! stored records, never in the model or in project files.
+
+use std::collections::BTreeSet;
+
+use aerodb_proto::SqlFunctionSource;
+use aerodb_sql::names::{apply_edits, list_row_references};
+use serde_json::{Value, json};
+
+use crate::model::names::{free_name, name_field};
+use crate::model::plan::{CollectionPlan, NoteKind, NoteSubject, PlanNote, ProjectPlan};
+use crate::model::source_schema::ConstraintTiming;
+use crate::model::{DefinitionModel, ModelIndex, ModelTable, name_collection};
+use crate::rendering::{FUNCTION_SCHEMA, quote_always, quote_key, quote_string, render_type};
+use crate::syntax::names::ObjectKey;
+
+/// The alias of the rows that are searched.
+const OTHER_ROW: &str = "aerodb_other";
+/// The indexes and references of a collection.
+const INDEXES_MAX: usize = 64;
+
+/// Whether an index restricts rows in a way that a native index would get wrong.
+pub(crate) fn lacks_native_form(
+    model: &DefinitionModel,
+    table: &ModelTable,
+    index: &ModelIndex,
+) -> bool {
+    let mut columns = index.list_columns().filter_map(|name| table.find_column(name));
+    !index.operators.is_empty()
+        || index.is_unique
+            && columns.any(|it| {
+                model.resolve_type(&it.column_type).is_array || model.is_composite(&it.column_type)
+            })
+}
+
+/// Replaces the notes about constraints without a native form, and completes `NULLS NOT DISTINCT`.
+pub(super) fn adapt_constraints(
+    model: &DefinitionModel,
+    tables: &BTreeSet<&ObjectKey>,
+    plan: &mut ProjectPlan,
+) {
+    for (key, table) in tables.iter().filter_map(|key| model.tables.get_key_value(*key)) {
+        let name = name_collection(key);
+        let Some(collection) = plan.collections.iter_mut().find(|it| it.name == name) else {
+            continue;
+        };
+        for index in &table.indexes {
+            let subject = NoteSubject::UniqueIndex(index.name.clone());
+            let lost = collection.notes.extract_if(.., |note| note.subject == subject).count();
+            let mut needs_trigger = lost > 0 || lacks_native_form(model, table, index);
+            if !needs_trigger && index.is_unique && index.has_equal_nulls {
+                needs_trigger = !compare_nulls(collection, index);
+            } else if !needs_trigger {
+                continue;
+            }
+            add_lookup_index(model, table, index, collection);
+            if needs_trigger {
+                let text = "a trigger enforces it by searching the table, and ON CONFLICT cannot \
+                            use it";
+                let mut text = text.to_owned();
+                text.extend(
+                    (index.timing != ConstraintTiming::Immediate)
+                        .then_some("; it is never deferred"),
+                );
+                let subject = NoteSubject::RowConstraint(index.name.clone());
+                collection.notes.push(PlanNote::new(NoteKind::Differs, subject, text));
+            }
+        }
+    }
+}
+
+/// Makes the native form of `index` compare nulls. Returns false if it has none of its own.
+fn compare_nulls(collection: &mut CollectionPlan, index: &ModelIndex) -> bool {
+    let name = free_name(&index.name, |_| false);
+    let body = collection.indexes.iter_mut().find(|body| body["name"] == name);
+    let Some(Value::Array(fields)) = body.and_then(|body| body.get_mut("fields")) else {
+        return false;
+    };
+    for field in fields {
+        field["path"] = format!("{}.$nulls", field["path"].as_str().unwrap_or_default()).into();
+    }
+    true
+}
+
+/// Indexes the first plain column of a constraint, unless an index already starts with it.
+fn add_lookup_index(
+    model: &DefinitionModel,
+    table: &ModelTable,
+    index: &ModelIndex,
+    collection: &mut CollectionPlan,
+) {
+    const TYPES: [&str; 7] =
+        ["uuid", "bigint", "integer", "smallint", "text", "character varying", "date"];
+    let columns = index.list_columns().filter_map(|name| table.find_column(name));
+    let mut columns = columns.filter(|column| {
+        let name = render_type(model.resolve_type(&column.column_type));
+        column.name != "id"
+            && table.primary_key != [column.name.as_str()]
+            && TYPES.contains(&name.split('(').next().unwrap_or_default())
+            && !name.ends_with("[]")
+    });
+    let Some(path) = columns.next().map(|column| name_field(&column.name)) else { return };
+    let starts = |body: &Value| body["fields"][0]["path"] == path && body["filter"].is_null();
+    if collection.indexes.iter().any(starts)
+        || collection.references.iter().any(|reference| reference["field"] == path)
+        || collection.indexes.len() + collection.references.len() >= INDEXES_MAX
+    {
+        return;
+    }
+    let is_taken = |name: &str| collection.indexes.iter().any(|body| body["name"] == name);
+    let name = free_name(&format!("{}_rows", index.name), is_taken);
+    collection.indexes.push(json!({ "name": name, "fields": [{ "path": path, "order": "asc" }] }));
+}
+
+/// A constraint that a trigger enforces.
+pub(crate) struct RowConstraint<'m> {
+    pub(crate) key: &'m ObjectKey,
+    pub(crate) table: &'m ModelTable,
+    pub(crate) index: &'m ModelIndex,
+}
+
+/// The constraints of a table that [`adapt_constraints`] has left to triggers.
+pub(crate) fn list_triggered<'m>(
+    key: &'m ObjectKey,
+    table: &'m ModelTable,
+    collection: &CollectionPlan,
+) -> Vec<RowConstraint<'m>> {
+    let is_noted = |index: &&ModelIndex| {
+        let mut subjects = collection.notes.iter().map(|note| &note.subject);
+        subjects.any(
+            |subject| matches!(subject, NoteSubject::RowConstraint(name) if *name == index.name),
+        )
+    };
+    table.indexes.iter().filter(is_noted).map(|index| RowConstraint { key, table, index }).collect()
+}
+
+impl RowConstraint<'_> {
+    /// An expression with its columns taken from `row`.
+    fn qualify(&self, expression: &str, row: &str) -> String {
+        let mut edits = Vec::new();
+        // The expression was parsed when it was defined.
+        for reference in list_row_references(expression).into_iter().flatten() {
+            if let Some(qualifier) = reference.qualifier {
+                edits.push((qualifier, row.to_owned()));
+            } else if self.table.find_column(&reference.name).is_some() {
+                edits.push((reference.bytes, format!("{row}.{}", quote_always(&reference.name))));
+            }
+        }
+        format!("({})", apply_edits(expression, edits))
+    }
+
+    fn list_keys(&self, row: &str) -> impl Iterator<Item = String> {
+        self.index.keys.iter().map(move |key| {
+            if key.is_expression {
+                self.qualify(&key.source, row)
+            } else {
+                format!("{row}.{}", quote_always(&key.source))
+            }
+        })
+    }
+
+    fn render_predicate(&self, row: &str) -> String {
+        self.index.condition.as_ref().map_or("true".to_owned(), |it| self.qualify(it, row))
+    }
+
+    /// The condition that `row` conflicts with another row. It also matches itself.
+    fn render_search(&self, row: &str) -> String {
+        let equals = if self.index.has_equal_nulls { "is not distinct from" } else { "=" };
+        let pairs = self.list_keys(OTHER_ROW).zip(self.list_keys(row)).enumerate();
+        let conditions = pairs.map(|(at, (other, own))| {
+            format!(
+                "({other} {} {own})",
+                self.index.operators.get(at).map_or(equals, String::as_str)
+            )
+        });
+        // A key is not evaluated for a row that the predicate excludes.
+        let conditions: Vec<_> =
+            [self.render_predicate(OTHER_ROW)].into_iter().chain(conditions).collect();
+        format!(
+            "(select count(*) from {} {OTHER_ROW} where {}) > 1",
+            quote_key(self.key),
+            conditions.join(" and ")
+        )
+    }
+
+    /// The condition for the rows that violate the constraint, which names them by their table.
+    pub(crate) fn render_violation(&self) -> String {
+        let row = quote_always(&self.key.1);
+        format!("{} and {}", self.render_predicate(&row), self.render_search(&row))
+    }
+
+    /// The SQLSTATE and the message of a violation.
+    pub(super) fn describe_violation(&self) -> (&'static str, String) {
+        let (code, start) = if self.index.is_unique {
+            ("23505", "duplicate key value violates unique")
+        } else {
+            ("23P01", "conflicting key value violates exclusion")
+        };
+        (code, format!("{start} constraint \"{}\"", self.index.name))
+    }
+
+    /// The function and the trigger that enforce the constraint.
+    pub(crate) fn render_trigger(&self) -> (SqlFunctionSource, String) {
+        let name = &self.index.name;
+        let function =
+            format!("{FUNCTION_SCHEMA}.{}", quote_always(&format!("{name}_{}", self.key.0)));
+        let unchanged = self.list_keys("new").zip(self.list_keys("old"));
+        let unchanged: Vec<_> =
+            unchanged.map(|(new, old)| format!("({new} is not distinct from {old})")).collect();
+        let (code, message) = self.describe_violation();
+        let body = format!(
+            "begin
+  if {} is not true then return null; end if;
+  if tg_op = 'UPDATE' then
+    if {} then
+      if {} then return null; end if;
+    end if;
+  end if;
+  if {} then
+    raise exception using errcode = '{code}', message = {}, constraint = {};
+  end if;
+  return null;
+end",
+            self.render_predicate("new"),
+            self.render_predicate("old"),
+            unchanged.join(" and "),
+            self.render_search("new"),
+            quote_string(&message),
+            quote_string(name),
+        );
+        let source = format!(
+            "create function {function}() returns trigger language plpgsql security definer as {}",
+            quote_string(&body)
+        );
+        // Triggers fire in the order of their names, and constraints come first.
+        let trigger = format!(
+            "create trigger {} after insert or update on {} for each row execute function \
+             {function}()",
+            quote_always(&format!("!{name}")),
+            quote_key(self.key)
+        );
+        (SqlFunctionSource { source, grantees: Vec::new(), owner: None }, trigger)
+    }
+}
+
+/// The SQLSTATE, the message and the violating rows of each constraint that the rows of `known`
+/// need not satisfy, except those on plain columns, whose native indexes check them.
+pub(crate) fn list_conflicts(
+    key: &ObjectKey,
+    table: &ModelTable,
+    composites: &[String],
+    known: Option<&ModelTable>,
+) -> Vec<(&'static str, String, String)> {
+    let describe = |table: &ModelTable, index: &ModelIndex| {
+        RowConstraint { key, table, index }.render_violation()
+    };
+    let known = known.iter().flat_map(|it| {
+        it.indexes
+            .iter()
+            .filter(|index| index.restricts_rows())
+            .map(move |index| describe(it, index))
+    });
+    let known: Vec<_> = known.collect();
+    let is_scalar = |name: &str| {
+        table.find_column(name).is_some_and(|column| {
+            !column.column_type.is_array
+                && !composites.contains(&column.name)
+                && render_type(&column.column_type) != "jsonb"
+        })
+    };
+    let is_plain = |index: &ModelIndex| {
+        index.is_unique
+            && !index.has_equal_nulls
+            && index.condition.is_none()
+            && index.list_columns().filter(|name| is_scalar(name)).count() == index.keys.len()
+    };
+    let indexes = table.indexes.iter().filter(|index| index.restricts_rows() && !is_plain(index));
+    let conflicts = indexes.map(|index| {
+        let (code, message) = RowConstraint { key, table, index }.describe_violation();
+        (code, message, describe(table, index))
+    });
+    conflicts.filter(|(.., filter)| !known.contains(filter)).collect()
+}

@@ -1,0 +1,54 @@
+//! Which roles can use each sequence and ID counter.
+
+use std::collections::BTreeSet;
+
+use aerodb_proto::SqlSequenceUsage;
+
+use super::records::is_id_counter;
+use crate::model::{DefinitionModel, ModelSequence, ValueSource};
+use crate::syntax::names::ObjectKey;
+
+/// The privileges of which `nextval` needs one.
+const NEXT_VALUE: &[&str] = &["update", "usage"];
+/// The same for each function.
+const FUNCTIONS: [(&str, &[&str]); 3] =
+    [("currval", &["select", "usage"]), ("nextval", NEXT_VALUE), ("setval", &["update"])];
+
+impl DefinitionModel {
+    pub(super) fn describe_sequence_usage(&self) -> Vec<SqlSequenceUsage> {
+        let mut records = Vec::new();
+        for (key, sequence) in self.sequences.iter().filter(|_| self.postgres_rules) {
+            let grants = sequence.list_grants();
+            let owner = sequence.owner.as_ref();
+            let owner = owner.and_then(|(table, name)| self.tables.get(table)?.find_column(name));
+            let is_identity =
+                owner.is_some_and(|it| matches!(it.source, ValueSource::Identity { .. }));
+            for (function, privileges) in FUNCTIONS {
+                // An identity column needs no privilege.
+                if is_identity && function == "nextval" {
+                    continue;
+                }
+                let held = grants.iter().filter(|(_, privilege)| privileges.contains(privilege));
+                let grantees = held.map(|(role, _)| role.clone()).chain(["scoped_key".to_owned()]);
+                records.push(SqlSequenceUsage {
+                    sequence: format!("{}.{}", key.0, key.1),
+                    function: function.to_owned(),
+                    grantees: grantees.collect(),
+                });
+            }
+        }
+        records
+    }
+
+    /// False if the table has a `serial` key whose sequence none of `grantees` can advance. The
+    /// collection's counter fills such a key, so no call of `nextval` would fail.
+    pub(super) fn can_use_id_counter(&self, table: &ObjectKey, grantees: &BTreeSet<&str>) -> bool {
+        let id = self.tables.get(table).and_then(|table| self.find_integer_id(table));
+        let Some(ValueSource::Sequence(key)) = id.map(|id| &id.source) else { return true };
+        let Some(grants) = self.sequences.get(key).map(ModelSequence::list_grants) else {
+            return true;
+        };
+        grants.iter().any(|(role, it)| grantees.contains(role.as_str()) && NEXT_VALUE.contains(it))
+            || !is_id_counter(self, key)
+    }
+}

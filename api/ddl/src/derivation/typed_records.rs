@@ -1,0 +1,69 @@
+//! Adds declarations and identities to the records of a model.
+
+use aerodb_proto::{SqlDefinitions, SqlObjectIdentity, SqlTableSchema};
+use aerodb_sql::{SqlCatalog, SqlResult};
+
+use super::codec::{encode_identity, encode_shared, encode_table};
+use crate::model::{CatalogIdentities, DefinitionModel, ObjectName};
+use crate::rendering::render_comment_target;
+use crate::syntax::names::ObjectKey;
+
+/// Assigns IDs to the new objects in the records that it completes.
+pub(crate) struct RecordEncoder<'m> {
+    model: &'m DefinitionModel,
+    catalog: &'m SqlCatalog,
+    identities: CatalogIdentities,
+    shared: Vec<ObjectName>,
+}
+
+impl<'m> RecordEncoder<'m> {
+    /// Prepares the shared definitions, and the `tables` whose records will be completed.
+    pub(crate) fn new<'k>(
+        model: &'m DefinitionModel,
+        catalog: &'m SqlCatalog,
+        tables: impl Iterator<Item = &'k ObjectKey>,
+    ) -> Self {
+        let shared = model.list_shared_objects(catalog);
+        let mut objects = shared.clone();
+        objects.extend(tables.flat_map(|key| model.list_table_objects(key)));
+        Self { model, catalog, identities: model.identify_objects(objects, catalog), shared }
+    }
+
+    pub(crate) fn complete_table(
+        &self,
+        key: &ObjectKey,
+        record: &mut SqlTableSchema,
+    ) -> SqlResult<()> {
+        let table = self.model.tables.get(key);
+        record.declaration = table.map(|table| Box::new(encode_table(self.model, key, table)));
+        record.identities = self.encode_identities(&self.model.list_table_objects(key))?;
+        Ok(())
+    }
+
+    pub(crate) fn complete_definitions(&self, record: &mut SqlDefinitions) -> SqlResult<()> {
+        record.declaration =
+            has_shared_objects(record).then(|| Box::new(encode_shared(self.model)));
+        record.identities = self.encode_identities(&self.shared)?;
+        Ok(())
+    }
+
+    fn encode_identities(&self, objects: &[ObjectName]) -> SqlResult<Vec<SqlObjectIdentity>> {
+        let mut records = Vec::new();
+        for object in objects {
+            let Some(identity) = self.identities.objects.get(object) else { continue };
+            let parts = self.model.list_parts(object, Some(self.catalog));
+            records.push(encode_identity(object, identity, &parts, |part| {
+                render_comment_target(self.model, self.catalog, object, part)
+            })?);
+        }
+        Ok(records)
+    }
+}
+
+/// Otherwise the definitions are those of a new project, and need no typed records.
+pub(crate) fn has_shared_objects(definitions: &SqlDefinitions) -> bool {
+    !(definitions.source.is_empty()
+        && definitions.functions.is_empty()
+        && definitions.views.is_empty()
+        && definitions.service_triggers.is_empty())
+}

@@ -1,0 +1,377 @@
+//! Checks of a table that have to wait for the last statement.
+
+use std::collections::BTreeMap;
+
+use aerodb_engine::sql::SqlSchema;
+use aerodb_proto::{SqlColumnSource, SqlTableSchema};
+use aerodb_sql::names::list_row_references;
+use aerodb_sql::system::{SystemCatalog, SystemContext};
+use aerodb_sql::{
+    QueryResult, ScanPage, ScanRequest, SqlCaller, SqlError, SqlHost, SqlLimits, SqlMeter,
+    SqlResult, SqlSession, SqlStatement, SqlType, SqlValue,
+};
+
+use super::foreign_keys::is_service_key;
+use super::records::has_integer_ids;
+use crate::model::names::{EXTENSIONS_SCHEMA, name_field};
+use crate::model::{
+    DefinitionModel, ElementType, ModelColumn, ModelTable, ValueSource, describe_key, is_key,
+    report_missing_relation,
+};
+use crate::rendering::{quote_key, render_type};
+use crate::syntax::cursor::refuse;
+use crate::syntax::names::ObjectKey;
+use crate::syntax::signatures::TEMPORARY_SCHEMA;
+use crate::syntax::tokens::flatten_tokens;
+use crate::syntax::trigger_events::TriggerEvents;
+
+/// The work of one query on a database without rows.
+const PROBE_LIMITS: SqlLimits = SqlLimits { steps_max: 20_000, ..SqlLimits::READING };
+/// The column names that are always valid field names.
+const NAME_RULE: &str = "Use ASCII letters, digits and _, starting with a letter.";
+
+/// Whether rows can show the document ID under this name.
+pub(crate) fn is_id_name(name: &str) -> bool {
+    name.starts_with(|first: char| first.is_ascii_alphabetic())
+        && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
+}
+
+/// Refuses what a collection cannot store as PostgreSQL does.
+pub(crate) fn check_storage(model: &DefinitionModel, table: &ModelTable) -> SqlResult<()> {
+    if table.columns.is_empty() {
+        return Err(refuse("a table without columns", "Drop the table."));
+    }
+    let mut fields = BTreeMap::new();
+    for column in &table.columns {
+        let (name, is_id) = (column.name.as_str(), table.primary_key == [column.name.as_str()]);
+        let field = if is_id { name.to_owned() } else { name_field(name) };
+        if let Some(other) = fields.insert(field.clone(), name) {
+            let what = format!("storing both \"{other}\" and \"{name}\" as the field {field}");
+            return Err(refuse(&what, "Rename one of them."));
+        }
+        if is_id && !is_id_name(name) {
+            return Err(refuse(&format!("the column name \"{name}\""), NAME_RULE));
+        }
+        let base = render_type(model.resolve_type(&column.column_type));
+        if base.starts_with("reg")
+            && aerodb_sql::ScalarExpression::parse_type(&base).is_ok_and(|it| it.has_object_names())
+        {
+            return Err(refuse(&format!("a column of type {base}"), "Use text."));
+        }
+        if base == "citext" && table.primary_key.contains(&column.name) {
+            return Err(refuse("retyping a primary key to citext", "Drop the key first."));
+        }
+        let Some(sequence) = column.source.sequence() else { continue };
+        if !model.sequences.contains_key(sequence) {
+            return Err(report_missing_relation(sequence));
+        }
+    }
+    for column in table.primary_key.iter().filter_map(|name| table.find_column(name)) {
+        if model.is_composite(&column.column_type) {
+            return Err(refuse("a primary key of a composite type", "Use a unique constraint."));
+        }
+        if model.resolve_type(&column.column_type).is_array {
+            let what = format!("a primary key on the array column \"{}\"", column.name);
+            return Err(refuse(&what, "Put the key on a generated text column."));
+        }
+    }
+    table.check_partitions()?;
+    check_foreign_keys(model, table)
+}
+
+/// Refuses the definitions that nodes below feature level 9 cannot read back.
+pub(crate) fn refuse_level_9_forms(model: &DefinitionModel) -> SqlResult<()> {
+    let fields = model.composite_types.values().flatten().map(|field| &field.1);
+    let mut named = fields.clone().filter_map(|it| it.named());
+    let columns = model.tables.values().flat_map(|it| &it.columns).map(|it| &it.column_type);
+    let mut types = fields.chain(columns).chain(model.domains.values().map(|it| &it.base));
+    let has_column = |test: &dyn Fn(&ModelColumn) -> bool| {
+        model.tables.values().flat_map(|it| &it.columns).any(test)
+    };
+    let what = if named.any(|key| !model.enums.contains_key(key)) {
+        "a nested composite type"
+    } else if model.domains.values().any(|it| model.is_composite(&it.base))
+        || has_column(&|it| model.is_composite(&it.column_type))
+    {
+        "a column or domain of a composite type"
+    } else if has_column(&|it| {
+        it.column_type.is_array && model.find_domain(&it.column_type).is_some()
+    }) {
+        "an array of a domain"
+    } else if has_column(&|it| it.name != "id" && name_field(&it.name) != it.name) {
+        "a column name that starts with _ or $, or contains a dot,"
+    } else if types.any(|it| matches!(&it.element, ElementType::BuiltIn(name) if name == "oid")) {
+        "the type oid"
+    } else if model.tables.values().flat_map(|it| &it.foreign_keys).any(is_service_key) {
+        "a foreign key to storage or Vault"
+    } else if model.tables.values().flat_map(|it| &it.foreign_keys).any(|key| {
+        !key.assigned_on_delete.is_empty()
+            || key.on_delete == "set default"
+            || key.on_update == "set default"
+    }) {
+        "SET DEFAULT, or SET NULL with a list of columns,"
+    } else if model.sequences.values().any(|it| it.bounds.is_some()) {
+        "a sequence with CYCLE or MAXVALUE"
+    } else if model.tables.values().flat_map(|it| &it.indexes).any(|it| it.is_primary) {
+        "a primary key of type citext or with a name such as _id"
+    } else if model.functions.iter().any(|it| declares_regclass(&it.source)) {
+        "the type regclass"
+    } else if model.functions.iter().any(|it| {
+        let tokens = flatten_tokens(&it.source);
+        tokens.windows(2).any(|pair| pair[0].is("=") && pair[1].is("pg_context"))
+    }) {
+        "GET DIAGNOSTICS with PG_CONTEXT"
+    } else if model.schemas.contains(TEMPORARY_SCHEMA) {
+        "a temporary function"
+    } else if model.tables.values().any(|table| table.partitioning.is_some()) {
+        "a partitioned table"
+    } else if model.views.keys().any(|key| key.0 == aerodb_sql::MATERIALIZED_SCHEMA) {
+        "a materialized view"
+    } else if model
+        .service_triggers
+        .iter()
+        .any(|source| TriggerEvents::read(source).is_ok_and(|it| it.is_instead))
+    {
+        "an INSTEAD OF trigger"
+    } else {
+        return Ok(());
+    };
+    Err(refuse(&format!("{what} below feature level 9"), "Finish the upgrade of all nodes."))
+}
+
+/// Refuses the definitions that nodes below feature level 10 cannot read back.
+pub(crate) fn refuse_level_10_forms(model: &DefinitionModel) -> SqlResult<()> {
+    let mut columns = model.tables.values().flat_map(|table| &table.columns);
+    let what = if columns.any(|column| column.stored_form.is_some()) {
+        "adding or dropping an integer foreign key on a table with rows (aerodb.stored_as)"
+    } else if !super::service_policies::list_channel_denials(model).is_empty() {
+        "REVOKE on realtime.messages"
+    } else if model.tables.keys().chain(model.sequences.keys()).any(|it| it.0 == EXTENSIONS_SCHEMA)
+    {
+        "a table or sequence in the schema extensions"
+    } else {
+        return Ok(());
+    };
+    Err(refuse(&format!("{what} below feature level 10"), "Finish the upgrade of all nodes."))
+}
+
+/// Earlier versions know the type only as a cast of a literal.
+fn declares_regclass(source: &str) -> bool {
+    let tokens = flatten_tokens(source);
+    tokens.windows(2).any(|pair| pair[1].is("regclass") && !pair[0].is(":"))
+}
+
+fn check_foreign_keys(model: &DefinitionModel, table: &ModelTable) -> SqlResult<()> {
+    for key in &table.foreign_keys {
+        let target = model.tables.get(&key.table);
+        if is_service_key(key) {
+            continue;
+        }
+        if target.is_none() && !model.is_native(&key.table) && !is_key(&key.table, "auth", "users")
+        {
+            return Err(report_missing_relation(&key.table));
+        }
+        if key.referred.is_empty() && target.is_some_and(|it| it.primary_key.is_empty()) {
+            let message = format!("there is no primary key for referenced table {}", key.table.1);
+            return Err(SqlError::new("42830", message));
+        }
+        // `check_key_targets` checks the keys that do not reference an ID.
+        let is_to_id = super::foreign_keys::is_key_to_id(model, key);
+        let ([name], true) = (&key.columns[..], is_to_id) else { continue };
+        let Some(column) = table.find_column(name) else { continue };
+        let column_type = model.resolve_type(&column.column_type);
+        if column_type.is_array || column_type.is_integer() != has_integer_ids(model, &key.table) {
+            let message = format!(
+                "foreign key constraint \"{}\" cannot be implemented: column \"{name}\" and the \
+                 key of {} have incompatible types",
+                key.name,
+                describe_key(&key.table)
+            );
+            return Err(SqlError::new("42804", message));
+        }
+        if key.on_delete == "set null" && matches!(column.source, ValueSource::Generated(_)) {
+            return Err(SqlError::new("42601", "a generated column cannot be set to null"));
+        }
+    }
+    Ok(())
+}
+
+/// Resolves the names and types in a table's expressions. The interpreter would otherwise do so
+/// only at the first write.
+pub(crate) fn bind_expressions(
+    compiled: &SqlSchema,
+    key: &ObjectKey,
+    table: &ModelTable,
+    record: &SqlTableSchema,
+) -> SqlResult<()> {
+    let name = quote_key(key);
+    let bind = |subject: String, query: String| {
+        run_probe(compiled, &query).map(drop).map_err(|mut error| {
+            error.message = format!("{subject} of table {}: {}", describe_key(key), error.message);
+            error.position = None;
+            error
+        })
+    };
+    // The queries return no rows, so they evaluate no expression.
+    for column in record.columns.iter().filter(|column| !column.expression.is_empty()) {
+        let value = format!("({})::{}", column.expression, column.sql_type);
+        let query = if column.source() == SqlColumnSource::Generated {
+            format!("select {value} from {name}")
+        } else {
+            format!("select {value} where false")
+        };
+        bind(format!("column {}", column.name), query)?;
+    }
+    for check in &record.checks {
+        bind(
+            format!("check {}", check.name),
+            format!("select not ({}) from {name}", check.expression),
+        )?;
+    }
+    for index in &table.indexes {
+        let keys = index.keys.iter().filter(|key| key.is_expression).map(|key| &key.source);
+        // An index that the translation does not create may use any function.
+        for expression in keys.chain(&index.condition).filter(|_| index.restricts_rows()) {
+            bind(format!("index {}", index.name), format!("select ({expression}) from {name}"))?;
+        }
+    }
+    if table.origin.is_some() {
+        refuse_whole_rows(key, table)?;
+    }
+    Ok(())
+}
+
+/// A query can name the whole row, but the expressions that a write evaluates see only its columns.
+fn refuse_whole_rows(key: &ObjectKey, table: &ModelTable) -> SqlResult<()> {
+    if table.find_column(&key.1).is_some() {
+        return Ok(());
+    }
+    let mut sources: Vec<_> = table.checks.iter().map(|check| &check.expression).collect();
+    for column in &table.columns {
+        if let ValueSource::Generated(source) = &column.source {
+            sources.push(source);
+        }
+    }
+    for index in table.indexes.iter().filter(|index| index.restricts_rows()) {
+        let expressions = index.keys.iter().filter(|part| part.is_expression);
+        sources.extend(expressions.map(|part| &part.source).chain(&index.condition));
+    }
+    for source in sources {
+        if list_row_references(source)?.iter().any(|reference| reference.name == key.1) {
+            return Err(refuse(&format!("the whole row in {source}"), "Name its columns."));
+        }
+    }
+    Ok(())
+}
+
+/// Runs a query as if all tables were empty.
+pub(crate) fn run_probe(compiled: &SqlSchema, query: &str) -> SqlResult<QueryResult> {
+    run_probe_within(compiled, query, PROBE_LIMITS)
+}
+
+pub(super) fn run_probe_within(
+    compiled: &SqlSchema,
+    query: &str,
+    limits: SqlLimits,
+) -> SqlResult<QueryResult> {
+    EmptyHost::new(0).run(compiled, query, limits)
+}
+
+/// The value of a query. `None` if it fails, reads a table or uses randomness.
+pub(crate) fn evaluate_constant(
+    compiled: &SqlSchema,
+    query: &str,
+    now_micros: i64,
+) -> Option<SqlValue> {
+    let mut host = EmptyHost::new(now_micros);
+    let result = host.run(compiled, query, PROBE_LIMITS).ok()?;
+    result.rows.first()?.first().filter(|_| !host.is_volatile).cloned()
+}
+
+/// A database without rows.
+struct EmptyHost {
+    caller: SqlCaller,
+    now_micros: i64,
+    /// A real database could have given another result.
+    is_volatile: bool,
+}
+
+impl EmptyHost {
+    fn new(now_micros: i64) -> Self {
+        let caller = SqlCaller { role: "postgres".to_owned(), claims: None, is_owner: true };
+        Self { caller, now_micros, is_volatile: false }
+    }
+
+    fn run(
+        &mut self,
+        compiled: &SqlSchema,
+        query: &str,
+        limits: SqlLimits,
+    ) -> SqlResult<QueryResult> {
+        let statement = SqlStatement::parse(query)?;
+        SqlSession::new(compiled.catalog(), self, limits).execute(&statement, &[])
+    }
+}
+
+impl SqlHost for EmptyHost {
+    fn now_micros(&self) -> i64 {
+        self.now_micros
+    }
+
+    fn fill_random(&mut self, bytes: &mut [u8]) {
+        self.is_volatile = true;
+        bytes.fill(0);
+    }
+
+    fn caller(&self) -> &SqlCaller {
+        &self.caller
+    }
+
+    fn authorize_fields(&self, _uses: &[aerodb_sql::FieldUse]) -> SqlResult<()> {
+        Ok(())
+    }
+
+    fn authorize_definer(&self) -> SqlResult<()> {
+        Ok(())
+    }
+
+    fn open_system_catalog(&mut self) -> SqlResult<std::sync::Arc<dyn SystemCatalog>> {
+        self.is_volatile = true;
+        Ok(std::sync::Arc::new(EmptyCatalog))
+    }
+
+    fn set_definer(&mut self, _is_definer: bool) {}
+
+    fn set_function_owner(&mut self, _role: Option<&str>) -> SqlResult<()> {
+        self.is_volatile = true;
+        Ok(())
+    }
+
+    fn scan(&mut self, _request: &ScanRequest<'_>, _meter: &mut SqlMeter) -> SqlResult<ScanPage> {
+        self.is_volatile = true;
+        Ok(ScanPage::default())
+    }
+}
+
+/// A catalog without rows, for queries that run only to check their names and types.
+pub(crate) struct EmptyCatalog;
+
+impl SystemCatalog for EmptyCatalog {
+    fn scan(&self, _: &ScanRequest<'_>, _: &mut SystemContext<'_, '_>) -> SqlResult<ScanPage> {
+        Ok(ScanPage::default())
+    }
+
+    fn estimate_rows(&self, _: &ScanRequest<'_>) -> SqlResult<usize> {
+        Ok(0)
+    }
+
+    fn call(
+        &self,
+        _: &str,
+        _: &[SqlValue],
+        _: &SqlType,
+        _: &mut SystemContext<'_, '_>,
+    ) -> SqlResult<SqlValue> {
+        Ok(SqlValue::Null)
+    }
+}

@@ -1,0 +1,260 @@
+//! Finds definitions that expose data, and writes the SQL that the advisors recommend.
+
+mod policies;
+mod usage;
+mod views;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use aerodb_engine::sql::{MappedTable, SqlSchema};
+use aerodb_sql::{PlanFacts, SqlFunction, SqlResult, SqlType, TableField};
+
+pub use usage::NativePredicate;
+pub use views::ViewExposure;
+
+use super::join_materialized_views;
+use super::routines::describe_function;
+use crate::model::names::free_name;
+use crate::model::{DefinitionModel, describe_key, name_collection};
+use crate::planning::load::load_stored;
+use crate::planning::{StoredCatalog, run_guarded};
+use crate::rendering::{quote_key, quote_name};
+use crate::syntax::names::ObjectKey;
+use usage::{FollowedCalls, SchemaUsage, bind_relation};
+
+/// The roles of anonymous callers and of all users.
+const CLIENT_ROLES: [&str; 2] = ["anon", "authenticated"];
+
+/// An object that has a problem.
+#[derive(Clone, Debug, Default)]
+pub struct SchemaFinding {
+    /// Its quoted name or signature.
+    pub object: String,
+    /// The collection that it belongs to.
+    pub collection: Option<String>,
+    /// The statements that fix the problem, if there is a safe fix.
+    pub sql: Option<String>,
+    /// The policy or view that the usual fix would break.
+    pub needed_by: Option<String>,
+}
+
+/// Examines the stored definitions.
+pub struct SchemaAdvisor<'s> {
+    stored: &'s StoredCatalog,
+    schema: &'s SqlSchema,
+    model: DefinitionModel,
+    /// For each materialized view, the view that holds its query.
+    materialized_queries: BTreeMap<ObjectKey, ObjectKey>,
+    /// What reading each view or materialized view does.
+    view_facts: BTreeMap<ObjectKey, PlanFacts>,
+    usage: SchemaUsage<'s>,
+}
+
+impl<'s> SchemaAdvisor<'s> {
+    /// Reads the definitions. `schema` is their compiled form.
+    pub fn load(
+        stored: &'s StoredCatalog,
+        schema: &'s SqlSchema,
+        predicates: Vec<NativePredicate>,
+    ) -> SqlResult<Self> {
+        let mut model = run_guarded(|| load_stored(stored)).map_err(|failure| failure.error)?;
+        let find_query = |key: &ObjectKey| Some((key.clone(), model.find_query_view(key)?));
+        let materialized_queries = model.tables.keys().filter_map(find_query).collect();
+        join_materialized_views(&mut model);
+        let usage = SchemaUsage::bind(&model, schema.catalog(), predicates);
+        let bind_view = |key: &ObjectKey| (key.clone(), bind_relation(schema.catalog(), key));
+        let view_facts = model.views.keys().map(bind_view).collect();
+        Ok(Self { stored, schema, model, materialized_queries, view_facts, usage })
+    }
+
+    /// Whether `role` can reach an object in `schema` that is granted to `grantee`.
+    fn can_reach(&self, role: &str, schema: &str, grantee: &str) -> bool {
+        let applies = |other: &str| other == role || other == "public";
+        applies(grantee)
+            && self.model.is_exposed(schema)
+            && !self.model.revoked_roles.contains(role)
+            && self.model.schema_usage.iter().any(|(used, user)| used == schema && applies(user))
+    }
+
+    /// The grantees of `SELECT` on all columns of a table or view.
+    fn list_readers(&self, key: &ObjectKey) -> BTreeSet<String> {
+        if let Some(view) = self.schema.catalog().view(&key.0, &key.1) {
+            return view.definition.grantees.clone();
+        }
+        let grants = self.model.tables.get(key).into_iter().flat_map(|table| &table.grants);
+        grants.filter(|(_, operation)| *operation == "select").map(|it| it.0.clone()).collect()
+    }
+
+    fn can_select(&self, key: &ObjectKey, role: &str) -> bool {
+        let readers = self.list_readers(key);
+        readers.contains(role) || readers.contains("public")
+    }
+
+    /// Whether `role` can read a table or view through the API.
+    fn can_request(&self, key: &ObjectKey, role: &str) -> bool {
+        self.list_readers(key).iter().any(|grantee| self.can_reach(role, &key.0, grantee))
+    }
+
+    /// Revokes `privilege` from `roles`. The other roles keep what they had through `PUBLIC`.
+    fn render_revoke(
+        &self,
+        privilege: &str,
+        grantees: &BTreeSet<String>,
+        roles: &[&str],
+    ) -> String {
+        let mut sql = format!("revoke {privilege} from public, {};", roles.join(", "));
+        if grantees.contains("public") {
+            let custom = self.model.roles.iter().map(String::as_str);
+            let all = CLIENT_ROLES.into_iter().chain(["service_role"]).chain(custom);
+            let kept: Vec<_> = all.filter(|role| !roles.contains(role)).map(quote_name).collect();
+            sql += &format!("\ngrant {privilege} to {};", kept.join(", "));
+        }
+        sql
+    }
+
+    /// The tables without row-level security that anonymous callers or all users can access.
+    pub fn list_unprotected_tables(&self) -> Vec<SchemaFinding> {
+        let mut readers = BTreeMap::new();
+        for condition in &self.usage.conditions {
+            let tables = self.usage.list_read_tables(condition);
+            readers.extend(tables.into_iter().map(|table| (table, condition)));
+        }
+        let mut findings = Vec::new();
+        for (key, table) in &self.model.tables {
+            let whole = table.grants.iter().map(|(role, _)| role.as_str());
+            let is_reachable = whole.chain(table.column_grants.list_grantees()).any(|grantee| {
+                CLIENT_ROLES.iter().any(|role| self.can_reach(role, &key.0, grantee))
+            });
+            // A materialized view cannot have row-level security.
+            if is_reachable && !table.has_row_security && !self.model.views.contains_key(key) {
+                let object = quote_key(key);
+                let needed_by = readers.get(key).map(|condition| condition.describe());
+                let enable = format!("alter table {object} enable row level security;");
+                let sql = needed_by.is_none().then_some(enable);
+                let collection = Some(name_collection(key));
+                findings.push(SchemaFinding { object, collection, sql, needed_by });
+            }
+        }
+        findings
+    }
+
+    /// The `SECURITY DEFINER` functions that anonymous callers can call.
+    pub fn list_anonymous_definers(&self) -> SqlResult<Vec<SchemaFinding>> {
+        let catalog = self.schema.catalog();
+        let is_open = |function: &SqlFunction| {
+            function.grantees().iter().any(|it| self.can_reach("anon", function.name().0, it))
+        };
+        // A helper such as `is_admin()` tells callers only about themselves.
+        let is_harmless = |function: &SqlFunction| {
+            function.inputs().next().is_none()
+                && !catalog.can_call_write(function)
+                && catalog.depends_on_caller(function)
+        };
+        let mut dependents = self.list_anonymous_calls();
+        let mut findings = Vec::new();
+        for function in catalog.functions() {
+            if !function.is_definer() || function.is_trigger() || !is_open(function) {
+                continue;
+            }
+            let ("function", described) = describe_function(function.source())? else { continue };
+            let needed_by = dependents.remove(function.source());
+            if needed_by.is_some() && is_harmless(function) {
+                continue;
+            }
+            let object = described.detail;
+            let privilege = format!("execute on function {object}");
+            let revoke = self.render_revoke(&privilege, function.grantees(), &["anon"]);
+            let sql = needed_by.is_none().then_some(revoke);
+            findings.push(SchemaFinding { object, collection: None, sql, needed_by });
+        }
+        Ok(findings)
+    }
+
+    /// The sources of the functions that anonymous callers must be able to execute, each with a
+    /// policy or view that needs it.
+    fn list_anonymous_calls(&self) -> BTreeMap<String, String> {
+        let catalog = self.schema.catalog();
+        let mut dependents = BTreeMap::new();
+        let mut add = |facts: &PlanFacts, dependent: String| {
+            let reached = self.usage.expand(facts, FollowedCalls::Invokers);
+            for function in reached.into_iter().flat_map(|facts| &facts.functions) {
+                dependents.entry(function.source().to_owned()).or_insert_with(|| dependent.clone());
+            }
+        };
+        for condition in self.usage.conditions.iter().filter(|it| it.applies_to("anon")) {
+            add(&condition.facts, condition.describe());
+            if condition.is_for_writes
+                && let Some(table) = catalog.table(&condition.table.0, &condition.table.1)
+            {
+                add(&catalog.inspect_writes(table), condition.describe());
+            }
+        }
+        for (key, facts) in self.view_facts.iter().filter(|(key, _)| self.can_request(key, "anon"))
+        {
+            add(facts, format!("view {}", describe_key(key)));
+        }
+        dependents
+    }
+
+    /// The SQL indexes that enforce nothing and that no query uses. `is_unused` has the native
+    /// indexes, by collection and name.
+    pub fn list_unused_indexes(
+        &self,
+        is_unused: &BTreeMap<(String, String), bool>,
+    ) -> Vec<SchemaFinding> {
+        let mut fixes = Vec::new();
+        for (key, table) in &self.model.tables {
+            let collection = name_collection(key);
+            for index in table.indexes.iter().filter(|index| !index.restricts_rows()) {
+                let own = (collection.clone(), free_name(&index.name, |_| false));
+                // The names of its other native forms, such as a collated one, add a suffix.
+                let mut forms = (is_unused.range(own.clone()..))
+                    .take_while(|(other, _)| other.0 == own.0 && other.1.starts_with(&own.1));
+                if is_unused.contains_key(&own) && forms.all(|(_, is_unused)| *is_unused) {
+                    let object = quote_key(&(key.0.clone(), index.name.clone()));
+                    let sql = Some(format!("drop index {object};"));
+                    fixes.push(SchemaFinding {
+                        object,
+                        collection: Some(collection.clone()),
+                        sql,
+                        needed_by: None,
+                    });
+                }
+            }
+        }
+        fixes
+    }
+
+    /// The statement that creates a native index on `fields`, such as `email.$lower`. `None` if SQL
+    /// does not manage the table, or a field is not a column.
+    pub fn render_index(table: &MappedTable, fields: &[String]) -> Option<String> {
+        let definition = &table.table.definition;
+        if definition.is_schemaless {
+            return None;
+        }
+        let (mut keys, mut method) = (Vec::new(), "");
+        for field in fields {
+            let mut parts = field.split('.');
+            let TableField::Column(at) = table.find_column(parts.next()?)? else { return None };
+            let column = definition.columns.get(at)?;
+            let is_array = matches!(column.column_type, SqlType::Array(_));
+            if fields.len() == 1 && (is_array || field.ends_with(".$substrings")) {
+                method = " using gin";
+            }
+            let mut key = quote_name(&column.name);
+            for part in parts {
+                key = match part {
+                    "$lower" | "$upper" => format!("{}({key})", &part[1..]),
+                    "$trim" => format!("btrim({key})"),
+                    "$collate1" => format!("{key} collate \"default\""),
+                    "$substrings" => format!("{key} gin_trgm_ops"),
+                    "desc" => format!("{key} desc"),
+                    _ => return None,
+                };
+            }
+            keys.push(key);
+        }
+        let name = quote_key(&(definition.schema.clone(), definition.name.clone()));
+        Some(format!("create index on {name}{method} ({});", keys.join(", ")))
+    }
+}

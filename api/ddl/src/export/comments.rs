@@ -1,0 +1,81 @@
+//! The `COMMENT ON` statements of dumps and diffs. They follow all other definitions.
+
+use std::collections::BTreeSet;
+
+use aerodb_sql::{SqlCatalog, SqlResult};
+
+use super::platform::render_attempt;
+use crate::model::{DefinitionModel, ObjectName, ObjectPart, PartKind};
+use crate::rendering::{render_comment, render_comment_target};
+use crate::syntax::names::ObjectKey;
+
+/// Objects, each with the name of a part unless all of it is meant.
+pub(super) type ReplacedParts = BTreeSet<(ObjectKey, Option<String>)>;
+
+fn list_commented(model: &DefinitionModel) -> impl Iterator<Item = (&ObjectName, &ObjectPart)> {
+    let objects = model.identities.objects.iter();
+    objects.flat_map(|(object, it)| it.list_comments().map(move |(part, _)| (object, part)))
+}
+
+/// The statement that gives a part the comment that it has in `model`, if the part exists there.
+fn render_current(
+    model: &DefinitionModel,
+    catalog: &SqlCatalog,
+    object: &ObjectName,
+    part: &ObjectPart,
+) -> SqlResult<Option<String>> {
+    if !model.has_object(object, Some(catalog))
+        || !model.list_parts(object, Some(catalog)).contains(part)
+    {
+        return Ok(None);
+    }
+    let target = render_comment_target(model, catalog, object, part)?;
+    Ok(Some(render_comment(&target, model.identities.find_comment(object, part))))
+}
+
+pub(super) fn dump_comments(
+    model: &DefinitionModel,
+    catalog: &SqlCatalog,
+) -> SqlResult<Vec<String>> {
+    let mut statements = Vec::new();
+    for (object, part) in list_commented(model) {
+        let Some(statement) = render_current(model, catalog, object, part)? else { continue };
+        let is_table = matches!(object, ObjectName::Relation(key)
+            if model.tables.contains_key(key) && !model.views.contains_key(key));
+        if is_table && matches!(part.kind, PartKind::Whole | PartKind::Column) {
+            statements.push(statement);
+        } else {
+            // The dump can omit the object, or another role can own it.
+            statements.push(render_attempt("a comment", &statement));
+        }
+    }
+    Ok(statements)
+}
+
+/// `catalog` is that of `new`. The `replaced` objects, or parts of them, have been dropped and
+/// created again, which removes their comments.
+pub(super) fn diff_comments(
+    old: &DefinitionModel,
+    new: &DefinitionModel,
+    catalog: &SqlCatalog,
+    replaced: &ReplacedParts,
+) -> SqlResult<Vec<String>> {
+    let mut statements = Vec::new();
+    let commented: BTreeSet<_> = list_commented(old).chain(list_commented(new)).collect();
+    for (object, part) in commented {
+        let is_replaced = match object {
+            ObjectName::Relation(key)
+            | ObjectName::Type(key)
+            | ObjectName::Function { key, .. } => {
+                replaced.contains(&(key.clone(), None))
+                    || replaced.contains(&(key.clone(), Some(part.name.clone())))
+            }
+            ObjectName::Schema(_) | ObjectName::Role(_) => false,
+        };
+        let present = old.identities.find_comment(object, part);
+        if present != new.identities.find_comment(object, part) || is_replaced {
+            statements.extend(render_current(new, catalog, object, part)?);
+        }
+    }
+    Ok(statements)
+}

@@ -1,0 +1,48 @@
+//! The declarations of tables, for listings.
+
+use std::collections::BTreeMap;
+
+use aerodb_proto::{SqlIndexDeclaration, SqlTableDeclaration};
+use aerodb_sql::SqlResult;
+
+use super::load_model;
+use crate::derivation::codec::{decode_index, encode_table};
+use crate::model::name_collection;
+use crate::model::names::free_name;
+use crate::planning::StoredCatalog;
+use crate::rendering::{quote_key, render_index};
+use crate::syntax::names::ObjectKey;
+
+/// A table with its typed record.
+#[derive(Debug)]
+pub struct DeclaredTable {
+    /// Its schema and name.
+    pub key: ObjectKey,
+    /// Its record, which is imported if the catalog has none yet.
+    pub declaration: SqlTableDeclaration,
+    /// Whether it holds the rows of a materialized view.
+    pub is_materialized_view: bool,
+}
+
+impl DeclaredTable {
+    /// All tables, by collection.
+    pub fn list(stored: &StoredCatalog) -> SqlResult<BTreeMap<String, Self>> {
+        let model = load_model(stored)?;
+        let tables = model.tables.iter().map(|(key, table)| Self {
+            key: key.clone(),
+            declaration: encode_table(&model, key, table),
+            is_materialized_view: model.views.contains_key(key),
+        });
+        Ok(tables.map(|table| (name_collection(&table.key), table)).collect())
+    }
+
+    /// The `CREATE INDEX` statement of one of its indexes.
+    pub fn render_index(&self, index: &SqlIndexDeclaration) -> String {
+        render_index(&decode_index(index), &quote_key(&self.key))
+    }
+
+    /// The name of the collection's index, if one is built.
+    pub fn name_native_index(index: &SqlIndexDeclaration) -> String {
+        free_name(&index.name, |_| false)
+    }
+}

@@ -1,0 +1,315 @@
+//! The migration that turns one catalog into another. Objects are matched by name, so a rename
+//! becomes a drop and a creation, except for that of an enum.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use aerodb_sql::SqlResult;
+
+use super::column_diff::{ColumnDiff, diff_columns};
+use super::comments::{ReplacedParts, diff_comments};
+use super::objects::{ObjectKind, SchemaObject, list_objects};
+use super::routines::list_fixed_parts;
+use super::{compile_schema, join_statements, load_model};
+use crate::commands::script::classify_script;
+use crate::model::source_schema::ForeignKey;
+use crate::model::{DefinitionModel, describe_key};
+use crate::planning::{StoredCatalog, apply_plan, plan_statements};
+use crate::rendering::{quote_key, quote_name, quote_string};
+use crate::syntax::names::ObjectKey;
+
+/// A migration, and what its author has to check.
+#[derive(Debug, Default)]
+pub struct SchemaDiff {
+    /// Empty if the catalogs have the same objects.
+    pub script: String,
+    /// Lost data, and changes that the script does not make.
+    pub warnings: Vec<String>,
+}
+
+type ObjectIdentity<'o> = (ObjectKind, &'o ObjectKey, &'o str);
+
+/// What happens to an object that both catalogs have.
+enum ObjectChange {
+    /// These statements take the place of its creation.
+    Alter(Vec<String>),
+    Replace,
+}
+
+struct CatalogPair<'m> {
+    old: &'m DefinitionModel,
+    new: &'m DefinitionModel,
+    /// The tables that both have.
+    tables: BTreeMap<&'m ObjectKey, ColumnDiff>,
+    replaced: ReplacedParts,
+    warnings: Vec<String>,
+}
+
+/// The statements that change the definitions of `from` to those of `to`. What they leave out,
+/// such as settings, is found by [`describe_remainder`](super::describe_remainder).
+pub fn diff_catalogs(from: &StoredCatalog, to: &StoredCatalog) -> SqlResult<SchemaDiff> {
+    let new = &load_model(to)?;
+    let mut statements = list_enum_renames(&load_model(from)?, new);
+    let from = &apply_renames(from, &statements)?;
+    let old = &load_model(from)?;
+    let tables = old.tables.iter().filter(|(key, _)| !old.views.contains_key(*key));
+    let tables = tables.filter_map(|(key, table)| {
+        Some((key, diff_columns(new, key, table, new.tables.get(key)?)))
+    });
+    let mut pair = CatalogPair {
+        old,
+        new,
+        tables: tables.collect(),
+        replaced: ReplacedParts::new(),
+        warnings: Vec::new(),
+    };
+    let extensions = new.extensions.difference(&old.extensions);
+    statements.extend(
+        extensions.map(|name| format!("create extension if not exists {}", quote_name(name))),
+    );
+    let old_objects = list_objects(old, compile_schema(from)?.catalog())?;
+    let compiled = compile_schema(to)?;
+    let new_objects = list_objects(new, compiled.catalog())?;
+    statements.extend(pair.list_statements(&old_objects, &new_objects));
+    statements.extend(diff_comments(old, new, compiled.catalog(), &pair.replaced)?);
+    if statements.iter().any(|statement| statement.starts_with("create or replace")) {
+        statements.insert(0, "set check_function_bodies = off".to_owned());
+    }
+    Ok(SchemaDiff { script: join_statements(&statements), warnings: pair.warnings })
+}
+
+/// An enum counts as renamed if a new one in its schema has the same labels. A wrong guess is
+/// harmless, because the rest of the diff starts from its result.
+fn list_enum_renames(old: &DefinitionModel, new: &DefinitionModel) -> Vec<String> {
+    let mut added: Vec<_> =
+        new.enums.iter().filter(|(key, _)| !old.has_type(key) && !old.has_relation(key)).collect();
+    let mut statements = Vec::new();
+    for (key, labels) in old.enums.iter().filter(|(key, _)| !new.has_type(key)) {
+        let position = added.iter().position(|(to, same)| to.0 == key.0 && *same == labels);
+        if let Some(position) = position {
+            let ((_, name), _) = added.remove(position);
+            statements.push(format!(
+                "alter type {} rename to {}",
+                quote_key(key),
+                quote_name(name)
+            ));
+        }
+    }
+    statements
+}
+
+fn apply_renames(stored: &StoredCatalog, renames: &[String]) -> SqlResult<StoredCatalog> {
+    if renames.is_empty() {
+        return Ok(stored.clone());
+    }
+    let script = join_statements(renames);
+    let plan =
+        plan_statements(stored, &classify_script(&script)?).map_err(|failure| failure.error)?;
+    Ok(apply_plan(stored, &plan))
+}
+
+impl CatalogPair<'_> {
+    fn list_statements(&mut self, old: &[SchemaObject], new: &[SchemaObject]) -> Vec<String> {
+        let wanted: BTreeMap<_, _> = new.iter().map(|it| (it.identity(), it)).collect();
+        let mut alterations = BTreeMap::<ObjectIdentity<'_>, _>::new();
+        let mut dropped: Vec<&SchemaObject> = Vec::new();
+        for object in old {
+            let change = wanted.get(&object.identity()).map(|new| self.compare(object, new));
+            match change.filter(|_| !self.is_dependent(object, &dropped)) {
+                Some(ObjectChange::Alter(statements)) => {
+                    alterations.insert(object.identity(), statements);
+                }
+                Some(ObjectChange::Replace) | None => dropped.push(object),
+            }
+        }
+        let (mut statements, mut last) = (Vec::new(), Vec::new());
+        let gone = dropped.iter().filter(|it| matches!(it.kind, ObjectKind::Table));
+        let gone: BTreeSet<_> = gone.map(|table| &table.key).collect();
+        for object in old.iter().rev() {
+            if alterations.contains_key(&object.identity()) {
+                let table =
+                    self.tables.get(&object.key).filter(|_| object.kind == ObjectKind::Table);
+                statements.extend(table.into_iter().flat_map(|table| table.removals.clone()));
+            } else if object.kind <= ObjectKind::Sequence
+                && !wanted.contains_key(&object.identity())
+            {
+                // Columns can use these until they are altered.
+                last.extend(object.drop.clone());
+            } else if !gone.contains(&object.key) || !is_dropped_with_table(object) {
+                statements.extend(object.drop.clone());
+            }
+        }
+        for object in new {
+            let altered = alterations.remove(&object.identity());
+            statements.extend(altered.unwrap_or_else(|| object.create.clone()));
+        }
+        statements.extend(last);
+        let columns = self.tables.iter().flat_map(|(key, table)| {
+            table.dropped.iter().map(move |name| format!("column {name} of {}", describe_key(key)))
+        });
+        let lost = gone.iter().map(|key| format!("table {}", describe_key(key))).chain(columns);
+        self.warnings.extend(lost.map(|what| {
+            format!("{what} is dropped with its data; if it was renamed, use RENAME instead")
+        }));
+        self.warn_about_values();
+        self.note_replaced(&dropped);
+        statements
+    }
+
+    fn note_replaced(&mut self, dropped: &[&SchemaObject]) {
+        for object in dropped {
+            if object.kind <= ObjectKind::View {
+                self.replaced.insert((object.key.clone(), None));
+            } else if !object.detail.is_empty() {
+                self.replaced.insert((object.key.clone(), Some(object.detail.clone())));
+            }
+        }
+        for (&key, table) in &self.tables {
+            self.replaced.extend(table.replaced.iter().map(|it| (key.clone(), Some(it.clone()))));
+            if table.changes_key {
+                self.replaced.insert((key.clone(), None));
+            }
+        }
+    }
+
+    /// A catalog does not record the statements that led to it, such as a `USING` clause.
+    fn warn_about_values(&mut self) {
+        for (key, table) in &self.tables {
+            for name in &table.converted {
+                self.warnings.push(format!(
+                    "column {name} of {} gets a new type or generation expression, which can \
+                     change or reject its values; check the statement and its USING clause",
+                    describe_key(key)
+                ));
+            }
+        }
+        for (key, sequence) in &self.old.sequences {
+            let loses_owner = sequence.owner.as_ref().is_some_and(|(table, column)| {
+                self.new.tables.get(table).is_none_or(|it| it.find_column(column).is_none())
+            });
+            if !loses_owner && !self.new.sequences.contains_key(key) {
+                self.warnings.push(format!(
+                    "sequence {} no longer exists; if it was renamed, use RENAME to keep its value",
+                    describe_key(key)
+                ));
+            }
+        }
+    }
+
+    fn compare(&mut self, old: &SchemaObject, new: &SchemaObject) -> ObjectChange {
+        let key = &new.key;
+        let statements = match new.kind {
+            ObjectKind::Table => self.tables.get(key).map(|table| table.changes.clone()),
+            _ if list_lines(old).eq(list_lines(new)) => Some(Vec::new()),
+            ObjectKind::Function => {
+                let is_alike = list_fixed_parts(&old.create[0]) == list_fixed_parts(&new.create[0]);
+                is_alike.then(|| new.create.clone())
+            }
+            ObjectKind::Role => {
+                let is_inheriting = !self.new.non_inheriting_roles.contains(&key.1);
+                let option = if is_inheriting { "inherit" } else { "noinherit" };
+                let bypass = match (
+                    self.old.bypassing_roles.contains(&key.1),
+                    self.new.bypassing_roles.contains(&key.1),
+                ) {
+                    (false, true) => " bypassrls",
+                    (true, false) => " nobypassrls",
+                    _ => "",
+                };
+                Some(vec![format!("alter role {} {option}{bypass}", quote_name(&key.1))])
+            }
+            ObjectKind::Sequence => self.new.sequences.get(key).map(|it| {
+                let (name, start, step) = (quote_key(key), it.start, it.increment);
+                vec![format!("alter sequence {name} start with {start} increment by {step}")]
+            }),
+            ObjectKind::Type if self.old.composite_types.contains_key(key) => None,
+            // Dropping it would drop columns.
+            ObjectKind::Type => Some(self.add_labels(key).unwrap_or_else(|| {
+                let what = new.describe();
+                self.warnings.push(format!("{what} has changed; add the statements for it"));
+                Vec::new()
+            })),
+            _ => None,
+        };
+        statements.map_or(ObjectChange::Replace, ObjectChange::Alter)
+    }
+
+    /// `None` unless the type is an enum that has only gained labels.
+    fn add_labels(&self, key: &ObjectKey) -> Option<Vec<String>> {
+        let (old, new) = self.old.enums.get(key).zip(self.new.enums.get(key))?;
+        new.iter().filter(|label| old.contains(label)).eq(old).then_some(())?;
+        let added = new.iter().enumerate().filter(|(_, label)| !old.contains(label));
+        let render = |(at, label): (usize, &String)| {
+            let next = new[at..].iter().find(|next| old.contains(next));
+            let position = next.map(|next| format!(" before {}", quote_string(next)));
+            let (name, label) = (quote_key(key), quote_string(label));
+            format!("alter type {name} add value {label}{}", position.unwrap_or_default())
+        };
+        Some(added.map(render).collect())
+    }
+
+    /// Whether `object` has to be created again, because something that it needs is.
+    fn is_dependent(&self, object: &SchemaObject, dropped: &[&SchemaObject]) -> bool {
+        if object.kind <= ObjectKind::Table {
+            return false;
+        }
+        if object.kind == ObjectKind::EventTrigger {
+            // It must not enable row-level security on a new table that should have none.
+            let mut tables = self.new.tables.iter();
+            return tables
+                .any(|(key, it)| !it.has_row_security && !self.old.tables.contains_key(key));
+        }
+        if object.kind == ObjectKind::ForeignKey
+            && let Some(table) = self.old.tables.get(&object.key)
+            && let Some(foreign_key) = table.foreign_keys.iter().find(|it| it.name == object.detail)
+            && self.loses_referenced_key(foreign_key, dropped)
+        {
+            return true;
+        }
+        let needs_dropped = dropped.iter().any(|other| {
+            if object.kind == ObjectKind::Privileges {
+                other.kind <= ObjectKind::View && other.key == object.key
+            } else {
+                object.needs.contains(other)
+            }
+        });
+        needs_dropped
+            || object.needs.columns.iter().any(|(key, name)| {
+                self.tables.get(key).is_some_and(|table| table.replaced.contains(name))
+            })
+    }
+
+    /// Whether a primary key or a unique index on which `foreign_key` can rely is dropped.
+    fn loses_referenced_key(&self, foreign_key: &ForeignKey, dropped: &[&SchemaObject]) -> bool {
+        let target = &foreign_key.table;
+        if self.tables.get(target).is_some_and(|table| table.changes_key) {
+            return true;
+        }
+        let Some(table) = self.old.tables.get(target) else { return false };
+        let referred: BTreeSet<_> = foreign_key.referred.iter().map(String::as_str).collect();
+        table.indexes.iter().any(|index| {
+            let is_referenced = if referred.is_empty() {
+                index.is_primary
+            } else {
+                index.is_unique && index.list_columns().collect::<BTreeSet<_>>() == referred
+            };
+            is_referenced && dropped.iter().any(|it| it.key == *target && it.detail == index.name)
+        })
+    }
+}
+
+/// Line endings are not compared, because a migration file cannot keep them.
+fn list_lines(object: &SchemaObject) -> impl Iterator<Item = &str> {
+    object.create.iter().flat_map(|statement| statement.lines())
+}
+
+/// Foreign keys and policies go first, because they can depend on another table that is dropped.
+fn is_dropped_with_table(object: &SchemaObject) -> bool {
+    object.kind > ObjectKind::SequenceOwner
+        && !matches!(
+            object.kind,
+            ObjectKind::ForeignKey
+                | ObjectKind::Policy
+                | ObjectKind::Trigger
+                | ObjectKind::EventTrigger
+        )
+}

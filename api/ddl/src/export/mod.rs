@@ -1,0 +1,77 @@
+//! Writes the stored definitions as SQL that PostgreSQL accepts: all of them for a dump, or the
+//! difference between two catalogs for a migration.
+//!
+//! Project files can be in any order, and stand in for rules and disabled triggers. So the model is
+//! instead divided into [`objects`], each with its own statements, in the [`order`] of their
+//! dependencies.
+
+mod advice;
+mod column_diff;
+mod comments;
+mod declarations;
+mod diff;
+mod dump;
+mod extensions;
+mod needs;
+mod objects;
+mod order;
+mod platform;
+mod privileges;
+mod queues;
+mod relationships;
+mod remainder;
+mod routines;
+mod stand_ins;
+
+use aerodb_engine::sql::SqlSchema;
+use aerodb_sql::{MATERIALIZED_SCHEMA, SqlResult};
+
+pub use advice::{NativePredicate, SchemaAdvisor, SchemaFinding, ViewExposure};
+pub use declarations::DeclaredTable;
+pub use diff::{SchemaDiff, diff_catalogs};
+pub use dump::{DumpPlan, DumpedSequence, DumpedTable, NativeRestriction, plan_dump};
+pub use platform::render_attempt;
+pub use relationships::{TableRelationship, list_relationships};
+pub use remainder::describe_remainder;
+
+use crate::commands::reader::DefinitionReader;
+use crate::model::{DefinitionModel, Shared, name_collection};
+use crate::planning::load::load_stored;
+use crate::planning::{StoredCatalog, run_guarded};
+
+fn load_model(stored: &StoredCatalog) -> SqlResult<DefinitionModel> {
+    let mut model = run_guarded(|| load_stored(stored)).map_err(|failure| failure.error)?;
+    join_materialized_views(&mut model);
+    Ok(model)
+}
+
+/// The schema in which the names of the stored definitions are bound.
+fn compile_schema(stored: &StoredCatalog) -> SqlResult<Shared<SqlSchema>> {
+    run_guarded(|| {
+        let mut reader = DefinitionReader::new(load_stored(stored)?);
+        Ok(reader.compile()?.clone())
+    })
+    .map_err(|failure| failure.error)
+}
+
+/// Gives the query of each materialized view the name of its table, and removes its guard. So a key
+/// that is both a table and a view is a materialized view.
+fn join_materialized_views(model: &mut DefinitionModel) {
+    let keys: Vec<_> = model.tables.keys().cloned().collect();
+    for key in keys {
+        let Some(view) = model.find_query_view(&key).and_then(|it| model.views.remove(&it)) else {
+            continue;
+        };
+        model.triggers.remove(&name_collection(&key));
+        model.views.insert(key, view);
+    }
+    model.schemas.remove(MATERIALIZED_SCHEMA);
+}
+
+fn join_statements<'s>(statements: impl IntoIterator<Item = &'s String>) -> String {
+    let end = |statement: &'s String| {
+        let ends_in_comment = statement.lines().last().is_some_and(|line| line.contains("--"));
+        [statement.as_str(), if ends_in_comment { "\n;\n" } else { ";\n" }]
+    };
+    statements.into_iter().flat_map(end).collect()
+}

@@ -1,0 +1,30 @@
+//! Makes the functions of `pgmq` safe for concurrent readers in PostgreSQL. They take no row locks
+//! here, where writes run serially. The dump adds the locks, so that this also covers the functions
+//! that an earlier version has installed.
+
+use super::objects::{ObjectKind, SchemaObject};
+use crate::model::extensions::QUEUE_EXTENSION;
+
+/// The subqueries of `read` and `pop` in `queues.sql`, each with its locking form. PostgreSQL can
+/// run the subquery of an `IN` repeatedly, which would take more messages than its limit.
+const LOCKING_FORMS: [(&str, &str); 2] = [
+    (
+        "in (select msg_id from pgmq.%1$I
+                        where vt <= now() and ($3 or message @> $4) order by msg_id limit $2)",
+        "= any(array(select msg_id from pgmq.%1$I where vt <= now() and ($3 or message @> $4)
+                     order by msg_id limit $2 for update skip locked))",
+    ),
+    (
+        "(select msg_id from pgmq.%1$I where vt <= now() order by msg_id limit 1)",
+        "(select msg_id from pgmq.%1$I where vt <= now() order by msg_id limit 1
+                       for update skip locked)",
+    ),
+];
+
+pub(super) fn add_row_locks(object: &mut SchemaObject) {
+    if object.kind == ObjectKind::Function && object.key.0 == QUEUE_EXTENSION {
+        for (plain, locking) in LOCKING_FORMS {
+            object.create[0] = object.create[0].replace(plain, locking);
+        }
+    }
+}

@@ -1,0 +1,264 @@
+//! What a file needs that is a data-only dump: `COPY`, `session_replication_role`, and rows of
+//! Supabase's own tables.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+
+use aerodb_sql::{SourcePosition, SqlError, SqlResult};
+
+use crate::commands::script::{ScriptStatement, StatementKind};
+use crate::derivation::foreign_keys::has_reference;
+use crate::derivation::records::describe_table;
+use crate::model::{DefinitionModel, describe_key};
+use crate::rendering::{quote_always, quote_key, render_foreign_key};
+use crate::syntax::copy_rows::split_copy_row;
+use crate::syntax::cursor::{StatementCursor, refuse};
+use crate::syntax::lexer::SqlLexer;
+use crate::syntax::targets::{RowTarget, copy_target};
+use crate::syntax::tokens::tokenize;
+
+/// Supabase's tables of sessions, logs and bookkeeping. No access rule depends on their rows.
+const TRANSIENT_TABLES: [(&str, &str); 4] = [
+    (
+        "auth",
+        "audit_log_entries flow_state instances mfa_amr_claims mfa_challenges one_time_tokens \
+         refresh_tokens saml_relay_states schema_migrations sessions",
+    ),
+    ("storage", "migrations prefixes s3_multipart_uploads s3_multipart_uploads_parts"),
+    ("supabase_functions", "hooks migrations"),
+    ("net", "_http_response http_request_queue"),
+];
+/// The schemas whose sequences belong to Supabase's services.
+const SERVICE_SCHEMAS: [&str; 8] =
+    ["auth", "cron", "graphql", "net", "pgsodium", "realtime", "storage", "supabase_functions"];
+
+fn locate_line(mut error: SqlError, line: u64) -> SqlError {
+    error.position = Some(SourcePosition { line, column: 1 });
+    error
+}
+
+/// Replaces each `COPY ... FROM stdin` by an `INSERT`, and removes psql's `\restrict` commands.
+/// Everything stays on its line.
+pub(super) fn expand_copies(script: &str) -> SqlResult<Cow<'_, str>> {
+    let has =
+        |word: &[u8]| script.as_bytes().windows(word.len()).any(|it| it.eq_ignore_ascii_case(word));
+    if !has(b"stdin") && !has(b"\\restrict") {
+        return Ok(Cow::Borrowed(script));
+    }
+    let (mut lexer, mut lines) = (SqlLexer::default(), (1..).zip(script.split_inclusive('\n')));
+    // `start` is where the current statement begins in `output`.
+    let (mut output, mut start) = (String::with_capacity(script.len()), None);
+    while let Some((number, line)) = lines.next() {
+        let (offset, mut at) = (output.len(), 0);
+        output += line;
+        loop {
+            if start.is_none() {
+                at = lexer.skip_blanks(line.as_bytes(), at);
+                if ["\\restrict ", "\\unrestrict "].iter().any(|it| line[at..].starts_with(it)) {
+                    output.replace_range(offset + at.., "\n");
+                    break;
+                }
+                start = (at < line.len()).then_some(offset + at);
+            }
+            let Some(first) = start else { break };
+            let Some(end) = lexer.find_end(line.as_bytes(), at) else { break };
+            lexer.next_statement();
+            (start, at) = (None, end + 1);
+            let Some((target, options)) = copy_target(&output[first..offset + end]) else {
+                continue;
+            };
+            if !options.is_empty() || !line[at..].trim().is_empty() {
+                let alternative = "Use the text format of pg_dump, or `aerodb import`.";
+                return Err(locate_line(refuse("COPY in this form", alternative), number));
+            }
+            let line_breaks = "\n".repeat(output[first..].matches('\n').count());
+            output.truncate(first);
+            output += &convert_rows(&target, &line_breaks, number, &mut lines)?;
+            break;
+        }
+    }
+    Ok(Cow::Owned(output))
+}
+
+/// Reads the rows after the `COPY` at `copy_line`, and returns their `INSERT`.
+fn convert_rows<'s>(
+    target: &RowTarget,
+    line_breaks: &str,
+    copy_line: u64,
+    lines: &mut impl Iterator<Item = (u64, &'s str)>,
+) -> SqlResult<String> {
+    let mut rows = Vec::new();
+    loop {
+        let Some((number, line)) = lines.next() else {
+            let message = "the rows of this COPY do not end with `\\.`: the file is incomplete";
+            return Err(locate_line(SqlError::new("22P04", message), copy_line));
+        };
+        match line.trim_end_matches(['\r', '\n']) {
+            "\\." => break,
+            row => rows.push(convert_row(row).map_err(|error| locate_line(error, number))?),
+        }
+    }
+    if rows.is_empty() {
+        return Ok(format!("{line_breaks}\n"));
+    }
+    let quote_all = |names: Vec<&String>, separator: &str| {
+        names.into_iter().map(|it| quote_always(it)).collect::<Vec<_>>().join(separator)
+    };
+    let table = quote_all(target.schema.iter().chain([&target.table]).collect(), ".");
+    let columns = quote_all(target.columns.iter().collect(), ", ");
+    let columns = if columns.is_empty() { columns } else { format!(" ({columns})") };
+    let rows = rows.join(",\n");
+    Ok(format!(
+        "insert into {table}{columns} overriding system value values{line_breaks}{rows}\n;\n"
+    ))
+}
+
+fn convert_row(row: &str) -> SqlResult<String> {
+    let (mut bytes, mut cells) = (Vec::new(), Vec::new());
+    split_copy_row(row.as_bytes(), &mut bytes, &mut cells);
+    let mut values = Vec::new();
+    for cell in cells {
+        let text = cell.map(|range| std::str::from_utf8(&bytes[range])).transpose();
+        let text = text.ok().filter(|it| it.is_none_or(|it| !it.contains('\0')));
+        let invalid = || SqlError::new("22021", "invalid byte sequence for encoding \"UTF8\"");
+        values.push(text.ok_or_else(invalid)?.map_or("null".to_owned(), quote_on_one_line));
+    }
+    Ok(format!("({})", values.join(",")))
+}
+
+fn quote_on_one_line(text: &str) -> String {
+    let text = text.replace('\'', "''");
+    if !text.contains(['\n', '\r']) {
+        return format!("'{text}'");
+    }
+    format!("e'{}'", text.replace('\\', "\\\\").replace('\n', "\\n").replace('\r', "\\r"))
+}
+
+/// The parts of a file in which `session_replication_role` is `replica`. There, triggers do not
+/// fire, and rows can come before those that they reference.
+#[derive(Default)]
+pub(super) struct ReplicaSections {
+    /// Each position at which the setting changes, in order, and whether it becomes `replica`.
+    switches: Vec<(SourcePosition, bool)>,
+}
+
+impl ReplicaSections {
+    /// Removes the statements that change the setting.
+    pub(super) fn extract(statements: &mut Vec<ScriptStatement<'_>>) -> Self {
+        let (mut switches, mut session_value) = (Vec::new(), false);
+        statements.retain(|statement| {
+            if statement.kind == StatementKind::Commit {
+                switches.push((statement.position, session_value));
+            }
+            let Some((is_replica, is_local)) = read_switch(statement) else { return true };
+            if !is_local {
+                session_value = is_replica;
+            }
+            switches.push((statement.position, is_replica));
+            false
+        });
+        Self { switches }
+    }
+
+    pub(super) fn contains(&self, position: SourcePosition) -> bool {
+        let is_earlier =
+            |it: &SourcePosition| (it.line, it.column) < (position.line, position.column);
+        let count = self.switches.partition_point(|it| is_earlier(&it.0));
+        self.switches[..count].last().is_some_and(|it| it.1)
+    }
+}
+
+/// Whether a statement selects `replica`, and whether that ends with its transaction.
+fn read_switch(statement: &ScriptStatement<'_>) -> Option<(bool, bool)> {
+    let tokens =
+        matches!(&*statement.command, "SET" | "RESET").then(|| tokenize(statement.text))?;
+    let mut cursor = StatementCursor::new(statement.text, &tokens);
+    if cursor.eat_any(&["reset all", "reset session_replication_role"]).is_some() {
+        return cursor.is_done().then_some((false, false));
+    }
+    let is_local = cursor.eat_any(&["set local", "set session", "set"]) == Some("set local");
+    cursor.eat("session_replication_role").then_some(())?;
+    cursor.eat_any(&["to", "="])?;
+    let [value] = cursor.tokens.0 else { return None };
+    match &*value.text.to_lowercase() {
+        "replica" => Some((true, is_local)),
+        "origin" | "local" | "default" => Some((false, is_local)),
+        _ => None,
+    }
+}
+
+/// The statements that drop, and that add again, each foreign key whose target gets rows after the
+/// key's own table does. A reference is checked even without triggers, so it would refuse them.
+pub(super) fn list_postponed_keys(
+    model: &DefinitionModel,
+    statements: &[ScriptStatement<'_>],
+) -> (Vec<String>, Vec<String>) {
+    // The positions of the first and the last `INSERT` into each table.
+    let mut inserts = BTreeMap::new();
+    for (at, statement) in statements.iter().enumerate() {
+        let tokens = tokenize(statement.text);
+        let mut cursor = StatementCursor::new(statement.text, &tokens);
+        if cursor.eat("insert into")
+            && let Ok(key) = cursor.read_key()
+        {
+            inserts.entry(key).or_insert((at, at)).1 = at;
+        }
+    }
+    let (mut drops, mut additions) = (Vec::new(), Vec::new());
+    for (key, (first, _)) in &inserts {
+        let Some(table) = model.tables.get(key) else { continue };
+        let record = describe_table(model, key, table);
+        for foreign in &table.foreign_keys {
+            let is_early = inserts.get(&foreign.table).is_some_and(|(_, last)| last >= first);
+            let mut columns = record.columns.iter().filter(|it| foreign.columns.contains(&it.name));
+            // Without their key, integers are stored as numbers, and lose the native reference.
+            if is_early
+                && has_reference(model, table, foreign)
+                && !columns.any(|it| it.stores_integer_id)
+            {
+                let (table, name) = (quote_key(key), quote_always(&foreign.name));
+                let definition = render_foreign_key(foreign);
+                drops.push(format!("alter table {table} drop constraint {name}"));
+                additions.push(format!("alter table {table} add constraint {name} {definition}"));
+            }
+        }
+    }
+    (drops, additions)
+}
+
+/// Why a statement of a dump is not run.
+pub(super) enum SkippedStatement {
+    /// It sets a sequence of one of Supabase's services, which nothing here reads.
+    ServiceSequence,
+    /// It inserts rows that have no meaning here. The text is the warning.
+    Rows(String),
+}
+
+impl SkippedStatement {
+    pub(super) fn recognize(statement: &ScriptStatement<'_>, is_replica: bool) -> Option<Self> {
+        let is_candidate = matches!(&*statement.command, "INSERT" | "SELECT");
+        let tokens = is_candidate.then(|| tokenize(statement.text))?;
+        let mut cursor = StatementCursor::new(statement.text, &tokens);
+        if cursor.eat_any(&["select pg_catalog . setval (", "select setval ("]).is_some() {
+            let name = tokenize(&cursor.read_string().ok()?);
+            let [schema, _, _] = &name[..] else { return None };
+            cursor.take_until(&[]);
+            let is_alone = cursor.eat(")") && cursor.is_done();
+            let is_skipped = is_alone && SERVICE_SCHEMAS.contains(&&*schema.text);
+            return is_skipped.then_some(Self::ServiceSequence);
+        }
+        cursor.eat("insert into").then_some(())?;
+        let key = cursor.read_key().ok()?;
+        let is_listed = |(schema, names): &(&str, &str)| {
+            key.0 == *schema && names.split(' ').any(|name| key.1 == name)
+        };
+        let reason = if TRANSIENT_TABLES.iter().any(is_listed) {
+            "Supabase's sessions and logs have no meaning here"
+        } else if is_replica && (&*key.0, &*key.1) == ("storage", "objects") {
+            "a dump does not contain the files; upload them"
+        } else {
+            return None;
+        };
+        Some(Self::Rows(format!("the rows of {} are skipped: {reason}", describe_key(&key))))
+    }
+}

@@ -1,0 +1,81 @@
+//! Replaces the statements of a file that the planner runs itself by their plain results.
+
+use aerodb_sql::{SqlError, SqlResult};
+
+use super::{MigrationPlanner, PlacedStatement};
+use crate::commands::blocks::is_defining;
+use crate::commands::buckets::list_changes;
+use crate::commands::data_statements::list_write_targets;
+use crate::commands::script::{ScriptStatement, StatementKind};
+use crate::model::extensions::QUEUE_EXTENSION;
+use crate::planning::stored_state::StoredState;
+use crate::syntax::cursor::StatementCursor;
+use crate::syntax::tokens::{TokenCursor, tokenize};
+use crate::system_catalog::uses_catalog;
+
+/// The statements that all blocks of one file produce.
+const EXPANDED_BYTES_MAX: usize = 32 << 20;
+
+fn installs_queues(text: &str) -> bool {
+    let tokens = tokenize(text);
+    let mut cursor = StatementCursor::new(text, &tokens);
+    cursor.eat_any(&["create extension if not exists", "create extension"]).is_some()
+        && cursor.read_name().is_ok_and(|name| name == QUEUE_EXTENSION)
+}
+
+impl MigrationPlanner<'_, '_> {
+    fn needs_expansion(&self, statements: &[ScriptStatement<'_>]) -> bool {
+        let stored = self.catalog.definitions.functions.iter().map(|it| it.source.as_str());
+        let created = statements.iter().filter(|it| it.command.starts_with("CREATE"));
+        let can_call = |it: &ScriptStatement<'_>| ["SELECT", "CALL", "DO"].contains(&&*it.command);
+        statements.iter().any(|it| match it.kind {
+            StatementKind::Definition => {
+                it.command == "DO" || (it.command == "CREATE EXTENSION" && installs_queues(it.text))
+            }
+            _ => uses_catalog(TokenCursor(&tokenize(it.text))),
+        }) || (statements.iter().any(can_call)
+            && stored.chain(created.map(|it| it.text)).any(is_defining))
+    }
+
+    /// Runs blocks, and statements on the catalog or on buckets. What they produce has their
+    /// position.
+    pub(super) fn expand_statements(
+        &mut self,
+        statements: &[ScriptStatement<'_>],
+    ) -> SqlResult<Vec<PlacedStatement>> {
+        let keep = |it: &ScriptStatement<'_>| (it.text.to_owned(), it.position);
+        if !self.needs_expansion(statements) {
+            return Ok(statements.iter().map(keep).collect());
+        }
+        let stored = StoredState::load(self.catalog).map_err(|failure| failure.error)?;
+        let mut reader = stored.start_reader();
+        self.inputs.blocks.written_tables.clear();
+        let (before, mut expanded) = (self.inputs.blocks.buckets.clone(), Vec::new());
+        let mut expanded_bytes = 0;
+        for (index, statement) in statements.iter().enumerate() {
+            if self.inputs.is_transaction && statement.kind == StatementKind::Data {
+                self.inputs.blocks.written_tables.extend(list_write_targets(statement.text));
+                expanded.push(keep(statement));
+                continue;
+            }
+            reader.origin = Some(index);
+            let result = reader.expand_statement(statement, &mut self.inputs.blocks);
+            let Some(effects) = result.map_err(|error| statement.locate_error(error))? else {
+                expanded.push(keep(statement));
+                continue;
+            };
+            expanded_bytes += effects.iter().map(String::len).sum::<usize>();
+            if expanded_bytes > EXPANDED_BYTES_MAX {
+                let message = format!(
+                    "the blocks of this file produce more than {EXPANDED_BYTES_MAX} bytes of \
+                     statements; split the file"
+                );
+                return Err(statement.locate_error(SqlError::new("54000", message)));
+            }
+            self.planned.has_expansions |= statement.command != "SELECT" || !effects.is_empty();
+            expanded.extend(effects.into_iter().map(|text| (text, statement.position)));
+        }
+        self.planned.buckets = list_changes(&before, &self.inputs.blocks.buckets);
+        Ok(expanded)
+    }
+}

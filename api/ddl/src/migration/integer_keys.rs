@@ -1,0 +1,55 @@
+//! Keeps the stored form of an integer column that gains or loses a foreign key.
+
+use aerodb_sql::{SourcePosition, SqlResult};
+
+use super::{MigrationPlanner, PlacedStatement};
+use crate::model::name_collection;
+use crate::model::source_schema::IntegerForm;
+use crate::planning::DefinitionPlan;
+use crate::planning::stored_state::StoredState;
+use crate::rendering::render_stored_form;
+
+impl MigrationPlanner<'_, '_> {
+    /// The statements that keep the forms which `plan` would change in tables with rows. An empty
+    /// table gets none, because a native reference makes embeds and policy lookups faster.
+    pub(super) fn list_form_statements(
+        &self,
+        plan: &DefinitionPlan,
+        position: SourcePosition,
+    ) -> SqlResult<Vec<PlacedStatement>> {
+        let stored = StoredState::load(self.catalog).map_err(|failure| failure.error)?;
+        let mut statements = Vec::new();
+        for key in stored.model.tables.keys() {
+            let collection = name_collection(key);
+            // Below the level, the change still succeeds if the table turns out to be empty.
+            let relies_on_empty =
+                self.catalog.is_below_level_10 && self.inputs.uncertain.contains(&collection);
+            if relies_on_empty || !self.inputs.populated.contains(&collection) {
+                continue;
+            }
+            let change = plan.collections.iter().find(|change| change.name == collection);
+            let Some(new) = change.and_then(|change| change.table.as_ref()) else { continue };
+            let Some(old) = stored.find_record(&collection) else { continue };
+            // A change of the primary key copies the rows, which converts their values.
+            if old.primary_key != new.primary_key {
+                continue;
+            }
+            for before in &old.columns {
+                let changes_form = new.columns.iter().any(|after| {
+                    after.name == before.name
+                        && after.sql_type == before.sql_type
+                        && after.stores_integer_id != before.stores_integer_id
+                });
+                if changes_form {
+                    let form = if before.stores_integer_id {
+                        IntegerForm::Id
+                    } else {
+                        IntegerForm::Number
+                    };
+                    statements.push((render_stored_form(key, &before.name, form), position));
+                }
+            }
+        }
+        Ok(statements)
+    }
+}

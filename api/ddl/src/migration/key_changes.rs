@@ -1,0 +1,149 @@
+//! The steps that change the primary key of a table with rows.
+//!
+//! The key determines the ID of each document, so the rows are copied. The table's collection
+//! becomes [`FORMER_TABLE`], and the statement changes a new, empty table with the original name.
+//! The rows are inserted into that one, and the former table is dropped.
+
+use aerodb_proto::SqlColumnSource;
+use aerodb_sql::SqlResult;
+
+use super::rewrite::{ColumnMove, TableState};
+use super::{MigrationPlanner, PlacedStatement, RowSelection, StepAction, eat_table_head};
+use crate::commands::table_renames::{FORMER_TABLE, SET_ASIDE};
+use crate::derivation::foreign_keys::is_key_to_id;
+use crate::derivation::records::is_id_counter;
+use crate::model::column_edits::ColumnEdit;
+use crate::model::{DefinitionModel, name_collection};
+use crate::planning::column_edits::follow_column;
+use crate::planning::rewrites::changes_id_counter;
+use crate::rendering::{quote_always, quote_key, quote_string};
+use crate::syntax::cursor::StatementCursor;
+use crate::syntax::tokens::{TokenCursor, tokenize};
+
+/// A table and all definitions, before and after one statement.
+pub(super) struct KeyChange<'k> {
+    pub(super) old: (&'k TableState, &'k DefinitionModel),
+    pub(super) new: (&'k TableState, &'k DefinitionModel),
+    pub(super) moved: Option<&'k ColumnMove>,
+}
+
+impl KeyChange<'_> {
+    /// The statement that copies the rows, up to its `WHERE`. `None` if the key does not change, or
+    /// a copy cannot make the change.
+    fn render_insert(&self) -> Option<String> {
+        let ((old, _), (new, model)) = (self.old, self.new);
+        let converted = match self.moved {
+            Some(ColumnMove::Retype { column, expression }) => Some((column, expression)),
+            _ => None,
+        };
+        let changes_key = old.record.primary_key != new.record.primary_key
+            || changes_id_counter(&old.record, &new.record)
+            || converted.is_some_and(|(column, _)| new.record.primary_key.contains(column));
+        // References would fail while the rows that they point to are missing.
+        let keys = model.tables.values().flat_map(|table| &table.foreign_keys);
+        let own = old.table.foreign_keys.iter().chain(&new.table.foreign_keys);
+        let mut needing_rows = keys.filter(|key| is_key_to_id(model, key)).chain(own);
+        let edits = &new.table.column_edits;
+        let has_lost_default = edits.iter().any(|edit| {
+            matches!(edit, ColumnEdit::Add(added)
+                if new.find_column(&added.name).is_none_or(|it| it.source != added.source
+                    || (it.expression != added.expression && !it.stores_integer_id)))
+        });
+        if !changes_key
+            || needing_rows.any(|key| key.table == new.key)
+            || has_lost_default
+            || (converted.is_none() && !new.table.rewritten_columns.is_empty())
+        {
+            return None;
+        }
+        let (mut targets, mut values) = (Vec::new(), Vec::new());
+        for column in &old.record.columns {
+            let target = follow_column(edits, &column.name).and_then(|it| new.find_column(it));
+            let Some(target) = target.filter(|it| it.source() != SqlColumnSource::Generated) else {
+                continue;
+            };
+            targets.push(quote_always(&target.name));
+            values.push(match converted.filter(|(name, _)| **name == column.name) {
+                Some((_, expression)) => format!("({expression})"),
+                None => quote_always(&column.name),
+            });
+        }
+        let RowSelection { table, alias, .. } = self.select_former_rows();
+        (!targets.is_empty()).then(|| {
+            format!(
+                "insert into {} ({}) overriding system value select {} from {table} {alias}",
+                quote_key(&new.key),
+                targets.join(", "),
+                values.join(", ")
+            )
+        })
+    }
+
+    fn select_former_rows(&self) -> RowSelection {
+        let (old, _) = self.old;
+        let table = quote_key(&(old.key.0.clone(), FORMER_TABLE.to_owned()));
+        RowSelection { table, ..old.select("true".to_owned()) }
+    }
+
+    /// A sequence starts again if it becomes a collection's counter of IDs, or was one.
+    fn list_sequence_updates(&self) -> Vec<String> {
+        let ((_, before), (new, after)) = (self.old, self.new);
+        let table = quote_key(&new.key);
+        let restarted = new.table.columns.iter().filter(|column| {
+            let sequence = column.source.sequence();
+            sequence.is_some_and(|it| is_id_counter(before, it) || is_id_counter(after, it))
+        });
+        let updates = restarted.map(|column| {
+            let (names, name) = ([&table, &column.name], quote_always(&column.name));
+            let names = names.map(|it| quote_string(it)).join(", ");
+            format!(
+                "select setval(pg_get_serial_sequence({names}), max({name})) from {table} \
+                 having max({name}) > 0"
+            )
+        });
+        updates.collect()
+    }
+}
+
+impl MigrationPlanner<'_, '_> {
+    /// Adds the steps of `change`. Returns false, and adds none, if a copy cannot make it.
+    pub(super) fn plan_key_change(
+        &mut self,
+        statement: &PlacedStatement,
+        change: &KeyChange<'_>,
+    ) -> SqlResult<bool> {
+        let head = change.render_insert().filter(|_| !self.catalog.is_below_level_9);
+        let Some(head) = head else { return Ok(false) };
+        let ((old, _), (new, _), position) = (change.old, change.new, statement.1);
+        let set_aside = format!("alter table {} {SET_ASIDE}", quote_key(&old.key));
+        self.flush(vec![(set_aside, position), statement.clone()])?;
+        let rows = change.select_former_rows();
+        let drop = format!("drop table {}", rows.table);
+        self.push(position, StepAction::Write { rows, head, fires_triggers: false });
+        self.inputs.populated.insert(name_collection(&new.key));
+        let updates = change.list_sequence_updates();
+        if !updates.is_empty() {
+            self.push_internal(position, StepAction::Run(updates));
+        }
+        for action in new.verify_constraints(Some(old)) {
+            self.push(position, action);
+        }
+        self.flush(vec![(drop, position)]).map(|()| true)
+    }
+}
+
+/// One statement for two that drop a table's constraint and add its primary key, so that the rows
+/// are copied once.
+pub(super) fn join_key_statements(first: &str, second: &str) -> Option<String> {
+    let tokens = [first, second].map(tokenize);
+    let mut drop = StatementCursor::new(first, &tokens[0]);
+    let mut add = StatementCursor::new(second, &tokens[1]);
+    let is_pair = eat_table_head(&mut drop)
+        && eat_table_head(&mut add)
+        && drop.is_at("drop constraint")
+        && add.is_at("add")
+        && first[..drop.offset()].trim() == second[..add.offset()].trim()
+        && TokenCursor(&tokens[1]).contains("primary key");
+    let end = tokens[0].iter().rfind(|token| !token.is(";"))?.end;
+    is_pair.then(|| format!("{}, {}", &first[..end], &second[add.offset()..]))
+}

@@ -1,0 +1,440 @@
+//! Divides a migration into steps that each fit into one transaction or a series of batches.
+
+mod actions;
+mod check;
+mod data;
+mod dumps;
+mod expansion;
+mod identity;
+mod integer_keys;
+mod key_changes;
+mod rewrite;
+pub(crate) mod test_script;
+mod transaction;
+mod truncation;
+
+use std::collections::BTreeSet;
+
+use aerodb_proto::SqlNotice;
+use aerodb_sql::{SourcePosition, SqlResult};
+use serde::{Deserialize, Serialize};
+
+pub use check::{CheckReport, SqlDiagnostic, check_migrations};
+
+use crate::commands::blocks::BlockContext;
+use crate::commands::buckets::MigrationBucket;
+use crate::commands::script::{
+    ScriptStatement, StatementKind, classify_constraint_modes, classify_script, classify_statement,
+};
+use crate::commands::table_copies::expand_script;
+use crate::planning::stored_state::StoredState;
+use crate::planning::{
+    DefinitionError, DefinitionPlan, StoredCatalog, plan_statements, run_guarded,
+};
+use crate::syntax::cursor::{START, StatementCursor, refuse};
+use crate::syntax::names::ObjectKey;
+use crate::syntax::tokens::{TokenCursor, tokenize};
+use dumps::{ReplicaSections, SkippedStatement};
+
+/// The steps of one migration.
+const STEPS_MAX: usize = 5_000;
+
+/// A statement and its position in the script.
+type PlacedStatement = (String, SourcePosition);
+
+/// One step, with the line of the statement that it comes from.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct MigrationStep {
+    /// The line in the script.
+    pub line: u64,
+    /// What it does.
+    pub action: StepAction,
+    /// The planner wrote the statements of this `Run` or `Load`, so they run as the owner even in a
+    /// transaction that has set a role.
+    #[serde(skip)]
+    pub is_internal: bool,
+}
+
+/// What a step does.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum StepAction {
+    /// One atomic change of the catalog.
+    Define {
+        /// The definitions. Without any, the step only updates temporary columns and access.
+        statements: Vec<String>,
+        /// Later steps rewrite and validate the existing rows, so the table need not be empty.
+        is_rewrite: bool,
+        /// A column that exists until the next definition.
+        temporary: Option<TemporaryColumn>,
+    },
+    /// One transaction of data statements.
+    Run(Vec<String>),
+    /// Like `Run`, without triggers. It needs feature level 9.
+    Load(Vec<String>),
+    /// An `UPDATE` or `DELETE`, in batches.
+    Write {
+        /// The rows.
+        rows: RowSelection,
+        /// The statement up to its `WHERE`.
+        head: String,
+        /// It is the migration's own statement, and not part of a definition.
+        fires_triggers: bool,
+    },
+    /// Fails if there is such a row.
+    Verify {
+        /// The rows that violate a constraint.
+        rows: RowSelection,
+        /// The code of the error.
+        sqlstate: String,
+        /// The message of the error.
+        message: String,
+    },
+}
+
+/// Rows that are visited in ranges of a key.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct RowSelection {
+    /// The quoted name of the table.
+    pub table: String,
+    /// The quoted name by which `filter` refers to the table.
+    pub alias: String,
+    /// The quoted first column of the primary key. Without one, all rows are one batch.
+    pub key: Option<String>,
+    /// Whether `key` is text, whose ranges an index serves only in the order of its bytes.
+    #[serde(default)]
+    pub is_key_text: bool,
+    /// The condition.
+    pub filter: String,
+}
+
+/// A column that holds values while they move. Its table has no `NOT NULL` meanwhile, and its only
+/// check is that `vacated` is null.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct TemporaryColumn {
+    /// The collection.
+    pub collection: String,
+    /// The column's name.
+    pub name: String,
+    /// Its type.
+    pub sql_type: String,
+    /// Whether its integers are stored as IDs.
+    pub stores_integer_id: bool,
+    /// The column that the values are leaving. Writes that leave a value in it are refused, because
+    /// the move would overwrite or miss them.
+    pub vacated: String,
+}
+
+/// The steps of a script.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct MigrationSteps {
+    /// In the order of the script. The last one is a definition if any is.
+    pub steps: Vec<MigrationStep>,
+    /// The buckets to change after the last step.
+    pub buckets: Vec<MigrationBucket>,
+    /// Whether the planner replaced a block or another statement by its results.
+    #[serde(default)]
+    pub has_expansions: bool,
+}
+
+/// What the planner knows besides the definitions. Planning a script updates it.
+#[derive(Clone, Default)]
+pub struct MigrationInputs {
+    /// The collections that may have rows.
+    pub populated: BTreeSet<String>,
+    /// Those of `populated` that may also be empty. A change that needs one of them empty is
+    /// planned, and fails when it runs if there are rows.
+    pub uncertain: BTreeSet<String>,
+    /// The time, randomness and buckets.
+    pub blocks: BlockContext,
+    /// The steps only ever run as one transaction, which returns the results of its statements.
+    pub is_transaction: bool,
+}
+
+/// Checks a plan, and returns the catalog that it leaves.
+pub type PlanReviewer<'r> =
+    dyn FnMut(&StoredCatalog, &DefinitionPlan) -> SqlResult<StoredCatalog> + 'r;
+
+/// Plans `script`, and changes `catalog` to its result.
+pub fn plan_migration(
+    catalog: &mut StoredCatalog,
+    inputs: &mut MigrationInputs,
+    script: &str,
+    review: &mut PlanReviewer<'_>,
+) -> SqlResult<MigrationSteps> {
+    let planned = MigrationSteps::default();
+    let mut planner = MigrationPlanner {
+        catalog,
+        inputs,
+        review,
+        planned,
+        awaits_builds: false,
+        function_targets: None,
+        replica_sections: ReplicaSections::default(),
+        identity: identity::IdentitySection::default(),
+    };
+    run_guarded(|| planner.plan_script(script).map_err(DefinitionError::from))
+        .map_err(|failure| failure.error)?;
+    Ok(planner.planned)
+}
+
+struct MigrationPlanner<'p, 'r> {
+    catalog: &'p mut StoredCatalog,
+    inputs: &'p mut MigrationInputs,
+    review: &'p mut PlanReviewer<'r>,
+    planned: MigrationSteps,
+    /// Whether the latest definitions add a constraint that is validated in the background.
+    awaits_builds: bool,
+    /// The tables that functions write to, while one group of data statements is planned.
+    function_targets: Option<BTreeSet<String>>,
+    replica_sections: ReplicaSections,
+    identity: identity::IdentitySection,
+}
+
+impl MigrationPlanner<'_, '_> {
+    fn plan_script(&mut self, script: &str) -> SqlResult<()> {
+        let script = dumps::expand_copies(script)?;
+        let script = expand_script(&script)?;
+        let mut statements = classify_script(&script)?;
+        if let Some(found) = statements.iter().find(|it| it.kind == StatementKind::Rollback) {
+            return Err(found.locate_error(refuse("ROLLBACK in a migration", "Remove it.")));
+        }
+        statements.iter().try_for_each(ScriptStatement::check_transaction_options)?;
+        if self.inputs.is_transaction {
+            transaction::check_reset_all(&statements)?;
+        }
+        self.replica_sections = ReplicaSections::extract(&mut statements);
+        if !self.inputs.is_transaction {
+            self.skip_service_rows(&mut statements)?;
+        }
+        let commits = statements.iter().filter(|it| it.kind == StatementKind::Commit);
+        self.identity.commits = commits.map(|it| it.position).collect();
+        // The whole file can be reverted, which is what its transaction is for.
+        statements.retain(|it| !matches!(it.kind, StatementKind::Begin | StatementKind::Commit));
+        let expanded = self.expand_statements(&statements)?;
+        let rest = expanded.iter().map(|(text, position)| {
+            let (kind, command) = classify_statement(text);
+            ScriptStatement { text, position: *position, kind, command: command.to_uppercase() }
+        });
+        let mut rest = classify_constraint_modes(rest.collect());
+        if self.inputs.is_transaction {
+            transaction::keep_constraint_modes(&mut rest);
+        }
+        let classify =
+            |it: &ScriptStatement<'_>| (it.kind, self.replica_sections.contains(it.position));
+        let groups: Vec<_> = rest.chunk_by(|a, b| classify(a) == classify(b)).collect();
+        for group in groups {
+            if group[0].kind == StatementKind::Definition {
+                self.plan_definitions(group)?;
+                self.plan_resets(group);
+            } else if self.replica_sections.contains(group[0].position) {
+                self.plan_load(group)?;
+            } else {
+                self.plan_data(group)?;
+            }
+            if self.planned.steps.len() > STEPS_MAX {
+                let what = format!("a migration of more than {STEPS_MAX} steps");
+                return Err(refuse(&what, "Split the file."));
+            }
+        }
+        let is_definition = |it: &MigrationStep| matches!(it.action, StepAction::Define { .. });
+        let writes = |it: &MigrationStep| {
+            matches!(it.action, StepAction::Run(_) | StepAction::Load(_) | StepAction::Write { .. })
+        };
+        // Tables must close before rows are written that a later definition protects.
+        let steps = &mut self.planned.steps;
+        if let Some(first) = steps.iter().position(is_definition)
+            && let Some(at) = steps[..first].iter().position(writes)
+        {
+            let (line, statements) = (steps[at].line, Vec::new());
+            let action = StepAction::Define { statements, is_rewrite: true, temporary: None };
+            steps.insert(at, MigrationStep { line, action, is_internal: false });
+        }
+        let steps = &self.planned.steps;
+        // The last step opens access, so constraints must be enforced before it.
+        if let Some(last) = steps.last().filter(|last| self.awaits_builds || !is_definition(last))
+            && steps.iter().any(is_definition)
+        {
+            let position = SourcePosition { line: last.line, ..START };
+            self.push_definition(position, Vec::new(), None);
+        }
+        Ok(())
+    }
+
+    /// Plans data statements in `replica` mode.
+    fn plan_load(&mut self, group: &[ScriptStatement<'_>]) -> SqlResult<()> {
+        let stored = StoredState::load(self.catalog).map_err(|failure| failure.error)?;
+        let (drops, additions) = dumps::list_postponed_keys(&stored.model, group);
+        self.plan_key_statements(&drops, group[0].position)?;
+        self.plan_data(group)?;
+        self.plan_key_statements(&additions, group[0].position)
+    }
+
+    fn plan_key_statements(&mut self, texts: &[String], position: SourcePosition) -> SqlResult<()> {
+        let statements = texts.iter().map(|text| ScriptStatement {
+            text,
+            position,
+            kind: StatementKind::Definition,
+            command: "ALTER TABLE".to_owned(),
+        });
+        if texts.is_empty() {
+            Ok(())
+        } else {
+            self.plan_definitions(&statements.collect::<Vec<_>>())
+        }
+    }
+
+    fn skip_service_rows(&mut self, statements: &mut Vec<ScriptStatement<'_>>) -> SqlResult<()> {
+        let mut warnings = BTreeSet::new();
+        statements.retain(|it| {
+            let skipped =
+                SkippedStatement::recognize(it, self.replica_sections.contains(it.position));
+            if let Some(SkippedStatement::Rows(warning)) = &skipped {
+                warnings.insert(warning.clone());
+            }
+            skipped.is_none()
+        });
+        warnings.into_iter().try_for_each(|message| self.warn(message))
+    }
+
+    fn warn(&mut self, message: String) -> SqlResult<()> {
+        let mut plan = self.plan(&[])?;
+        plan.notices.push(SqlNotice { level: "warning".to_owned(), message });
+        (self.review)(self.catalog, &plan).map(drop)
+    }
+
+    fn push(&mut self, position: SourcePosition, action: StepAction) {
+        self.planned.steps.push(MigrationStep { line: position.line, action, is_internal: false });
+    }
+
+    fn push_internal(&mut self, position: SourcePosition, action: StepAction) {
+        self.planned.steps.push(MigrationStep { line: position.line, action, is_internal: true });
+    }
+
+    /// Adds a definition that is part of a rewrite.
+    fn push_definition(
+        &mut self,
+        position: SourcePosition,
+        statements: Vec<String>,
+        temporary: Option<TemporaryColumn>,
+    ) {
+        self.push(position, StepAction::Define { statements, is_rewrite: true, temporary });
+    }
+
+    fn plan(&self, statements: &[PlacedStatement]) -> SqlResult<DefinitionPlan> {
+        let statements = statements.iter().map(|(text, position)| ScriptStatement {
+            text: text.as_str(),
+            position: *position,
+            kind: StatementKind::Definition,
+            command: String::new(),
+        });
+        let statements: Vec<_> = statements.collect();
+        plan_statements(self.catalog, &statements).map_err(|failure| failure.error)
+    }
+
+    /// The collections whose rows `plan` would have to rewrite, with the reasons.
+    fn list_rewrites(&self, plan: &DefinitionPlan) -> Vec<(String, String)> {
+        let changes = plan.collections.iter().filter(|it| self.inputs.populated.contains(&it.name));
+        changes.filter_map(|it| Some((it.name.clone(), it.requires_empty.clone()?))).collect()
+    }
+
+    fn commit(&mut self, plan: &DefinitionPlan) -> SqlResult<()> {
+        *self.catalog = (self.review)(self.catalog, plan)?;
+        let MigrationInputs { populated, uncertain, .. } = &mut *self.inputs;
+        for names in [populated, uncertain] {
+            let renamed = plan.collections.iter().filter(|it| it.renamed_from.is_some());
+            let moved: Vec<_> = renamed.filter(|it| names.remove(it.stored_name())).collect();
+            names.extend(moved.into_iter().map(|it| it.name.clone()));
+        }
+        let mut changes = plan.collections.iter();
+        self.awaits_builds =
+            changes.any(|it| it.adds_constraint() && self.inputs.populated.contains(&it.name));
+        for change in plan.collections.iter().filter(|it| it.before.is_some()) {
+            if change.is_recreated || change.after.is_none() {
+                self.inputs.populated.remove(&change.name);
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds definitions that need no rewrite as one step.
+    fn flush(&mut self, statements: Vec<PlacedStatement>) -> SqlResult<()> {
+        if statements.is_empty() {
+            return Ok(());
+        }
+        let plan = self.plan(&statements)?;
+        self.push_plan(statements, &plan)
+    }
+
+    fn push_plan(&mut self, all: Vec<PlacedStatement>, plan: &DefinitionPlan) -> SqlResult<()> {
+        let position = all.first().map_or(START, |first| first.1);
+        let mut rewrites = self.list_rewrites(plan).into_iter();
+        if let Some((_, reason)) = rewrites.rfind(|it| !self.inputs.uncertain.contains(&it.0)) {
+            return Err(rewrite::refuse_rewrite(reason, position));
+        }
+        let statements = all.into_iter().map(|(text, _)| text).collect();
+        self.push(position, StepAction::Define { statements, is_rewrite: false, temporary: None });
+        self.commit(plan)
+    }
+
+    fn names_populated_table(&self, text: &str) -> bool {
+        let tokens = tokenize(text);
+        let mut names = tokens.iter().filter_map(|token| token.name());
+        // The collection of a table outside `public` starts with its schema.
+        names.any(|name| self.inputs.populated.iter().any(|it| it.ends_with(name)))
+    }
+
+    fn plan_definitions(&mut self, group: &[ScriptStatement<'_>]) -> SqlResult<()> {
+        let all: Vec<_> = group.iter().map(|it| (it.text.to_owned(), it.position)).collect();
+        let plan = self.plan(&all)?;
+        if self.list_rewrites(&plan).is_empty() {
+            return self.push_plan(all, &plan);
+        }
+        let has_renames = all.iter().any(|(text, _)| {
+            let tokens = tokenize(text);
+            let tokens = TokenCursor(&tokens);
+            tokens.contains("rename to") || tokens.contains("set schema")
+        });
+        let (mut pending, mut statements) = (Vec::new(), group.iter().peekable());
+        while let Some(statement) = statements.next() {
+            let next = statements.peek();
+            let joined =
+                next.and_then(|it| key_changes::join_key_statements(statement.text, it.text));
+            statements.next_if(|_| joined.is_some());
+            let can_rewrite =
+                match statement.command.as_str() {
+                    "ALTER TABLE" | "CREATE INDEX" => {
+                        // An earlier statement may have given the rows another name.
+                        has_renames || self.names_populated_table(statement.text)
+                    }
+                    command => command.starts_with("DROP") || command.starts_with("ALTER"),
+                } && !["POLICY", "TRIGGER"].iter().any(|it| statement.command.ends_with(it));
+            for text in actions::split_actions(joined.as_deref().unwrap_or(statement.text)) {
+                pending.push((text, statement.position));
+                // Statements that are invalid on their own may be completed by later ones.
+                if can_rewrite
+                    && self.plan(&pending).is_ok_and(|plan| !self.list_rewrites(&plan).is_empty())
+                    && let Some(last) = pending.pop()
+                {
+                    self.flush(std::mem::take(&mut pending))?;
+                    self.plan_rewrite(last)?;
+                }
+            }
+        }
+        self.flush(pending)
+    }
+}
+
+/// Reads `ALTER TABLE name`, up to the first action.
+fn eat_table_head(cursor: &mut StatementCursor<'_>) -> bool {
+    read_table_head(cursor).is_some()
+}
+
+fn read_table_head(cursor: &mut StatementCursor<'_>) -> Option<ObjectKey> {
+    if !cursor.eat("alter table") {
+        return None;
+    }
+    cursor.eat("if exists");
+    cursor.eat("only");
+    cursor.read_key().ok()
+}

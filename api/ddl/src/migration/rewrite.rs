@@ -1,0 +1,404 @@
+//! The steps that bring a table's existing rows in line with a changed definition.
+//!
+//! Only clusters below feature level 9 rewrite rows to rename or drop a column.
+
+use aerodb_proto::{SqlCheck, SqlColumn, SqlColumnSource, SqlTableSchema};
+use aerodb_sql::names::{apply_edits, list_row_references};
+use aerodb_sql::{SourcePosition, SqlError, SqlResult, sqlstate};
+
+use super::key_changes::KeyChange;
+use super::{
+    MigrationPlanner, PlacedStatement, RowSelection, StepAction, TemporaryColumn, eat_table_head,
+};
+use crate::derivation::foreign_keys::render_violation;
+use crate::derivation::records::describe_table;
+use crate::derivation::row_constraints::list_conflicts;
+use crate::model::{DefinitionModel, ModelTable, name_collection};
+use crate::planning::column_edits::{follow_column, reads_column};
+use crate::planning::rewrites::{changes_id_counter, list_new_keys};
+use crate::planning::stored_state::StoredState;
+use crate::rendering::{quote_always, quote_key};
+use crate::syntax::cursor::StatementCursor;
+use crate::syntax::names::ObjectKey;
+use crate::syntax::tokens::tokenize;
+
+/// The column that holds converted values while a column's type changes.
+const CONVERTED_COLUMN: &str = "aerodb_converted";
+
+/// A change that moves the values of a column.
+pub(super) enum ColumnMove {
+    Rename { from: String, to: String },
+    Retype { column: String, expression: String },
+}
+
+/// A table before or after a statement.
+pub(super) struct TableState {
+    pub(super) key: ObjectKey,
+    pub(super) table: ModelTable,
+    pub(super) record: SqlTableSchema,
+    /// The columns that have a composite type.
+    composites: Vec<String>,
+}
+
+impl TableState {
+    fn find(model: &DefinitionModel, collection: &str) -> Option<Self> {
+        let (key, table) = model.tables.iter().find(|(it, _)| name_collection(it) == collection)?;
+        let record = describe_table(model, key, table);
+        let composites = table.columns.iter().filter(|it| model.is_composite(&it.column_type));
+        let composites = composites.map(|it| it.name.clone()).collect();
+        Some(Self { key: key.clone(), table: table.clone(), record, composites })
+    }
+
+    pub(super) fn find_column(&self, name: &str) -> Option<&SqlColumn> {
+        self.record.columns.iter().find(|column| column.name == name)
+    }
+
+    fn list_valid_checks(&self) -> Vec<&SqlCheck> {
+        let is_valid = |check: &&SqlCheck| {
+            !self.table.checks.iter().any(|it| it.is_unvalidated && it.name == check.name)
+        };
+        self.record.checks.iter().filter(is_valid).collect()
+    }
+
+    pub(super) fn select(&self, filter: String) -> RowSelection {
+        let key = self.record.primary_key.first().map(|name| quote_always(name));
+        let (table, alias) = (quote_key(&self.key), quote_always(&self.key.1));
+        RowSelection { table, alias, key, is_key_text: has_text_key(&self.record), filter }
+    }
+
+    fn update(&self, assignments: &str, filter: String) -> StepAction {
+        let head = format!("update {} set {assignments}", quote_key(&self.key));
+        StepAction::Write { rows: self.select(filter), head, fires_triggers: false }
+    }
+
+    /// Stores each row again, which removes the fields that are no longer columns.
+    fn remove_dropped_fields(&self) -> StepAction {
+        let is_computed = |column: &&SqlColumn| {
+            matches!(column.source(), SqlColumnSource::Identity | SqlColumnSource::Generated)
+        };
+        let column = self.record.columns.iter().min_by_key(is_computed);
+        let name = quote_always(column.map_or("", |it| it.name.as_str()));
+        self.update(&format!("{name} = {name}"), "true".to_owned())
+    }
+
+    fn verify(&self, filter: String, sqlstate: &str, message: String) -> StepAction {
+        let message = format!("table \"{}\": {message}", self.key.1);
+        StepAction::Verify { rows: self.select(filter), sqlstate: sqlstate.to_owned(), message }
+    }
+
+    /// Verifies the checks that are `NOT VALID`, which a row must satisfy to be stored again.
+    fn verify_unvalidated(&self) -> Vec<StepAction> {
+        let checks = self.table.checks.iter().filter(|check| check.is_unvalidated);
+        checks
+            .map(|check| self.verify_check(&check.name, &check.expression, str::to_owned))
+            .collect()
+    }
+
+    /// `select_rows` turns a condition on the table's columns into one on the stored rows.
+    fn verify_check(
+        &self,
+        name: &str,
+        expression: &str,
+        select_rows: impl Fn(&str) -> String,
+    ) -> StepAction {
+        let mut message = format!("check constraint \"{name}\" is violated by some row");
+        if self.table.checks.iter().any(|check| check.is_unvalidated && check.name == name) {
+            message += "; this change stores every row again, so drop the constraint first and \
+                        add it again as NOT VALID";
+        }
+        let filter = select_rows(&format!("({expression}) is false"));
+        self.verify(filter, sqlstate::CHECK_VIOLATION, message)
+    }
+
+    /// Verifies the rows as they will be once `column` has the value `converted`. A violation that
+    /// is found after the values have moved would leave the migration unfinished.
+    fn verify_conversion(&self, column: &SqlColumn, converted: &str) -> Vec<StepAction> {
+        let items = self.record.columns.iter().map(|other| {
+            let name = quote_always(&other.name);
+            if other.name == column.name { format!("{converted} as {name}") } else { name }
+        });
+        let items = items.collect::<Vec<_>>().join(", ");
+        let alias = quote_always(&self.key.1);
+        let select_rows =
+            |condition: &str| format!("(select {condition} from (select {items}) {alias})");
+        let mut actions = Vec::new();
+        let valid = self.list_valid_checks();
+        for check in &self.record.checks {
+            if valid.contains(&check) && !reads_column(&check.expression, &column.name) {
+                continue;
+            }
+            let expression = requalify(&check.expression, &alias);
+            actions.push(self.verify_check(&check.name, &expression, select_rows));
+        }
+        if column.not_null {
+            let message = format!("column \"{}\" contains null values", column.name);
+            actions.push(self.verify(
+                format!("num_nulls({converted}) = 1"),
+                sqlstate::NOT_NULL_VIOLATION,
+                message,
+            ));
+        }
+        actions
+    }
+
+    /// Verifies the constraints that the rows of `known` need not satisfy.
+    pub(super) fn verify_constraints(&self, known: Option<&Self>) -> Vec<StepAction> {
+        let mut actions = Vec::new();
+        for column in &self.record.columns {
+            let name = &column.name;
+            let is_known = known.and_then(|it| it.find_column(name)).is_some_and(|it| it.not_null);
+            if column.not_null && !is_known && !self.record.primary_key.contains(name) {
+                let message = format!("column \"{name}\" contains null values");
+                let mut filter = format!("{} is null", quote_always(name));
+                // Once the column is `NOT NULL`, a stored `NULL` reads as the JSON value.
+                if matches!(column.sql_type.as_str(), "json" | "jsonb") {
+                    filter = format!("({filter} or {}::text = 'null')", quote_always(name));
+                }
+                actions.push(self.verify(filter, "23502", message));
+            }
+        }
+        for key in list_new_keys(known.map(|it| &it.record), &self.record) {
+            let declared = self.table.foreign_keys.iter().find(|it| it.name == key.name);
+            let Some(declared) = declared else { continue };
+            let message = format!("foreign key \"{}\" is violated by some row", key.name);
+            let filter = render_violation(key, &self.key.1, &declared.table);
+            actions.push(self.verify(filter, "23503", message));
+        }
+        let conflicts =
+            list_conflicts(&self.key, &self.table, &self.composites, known.map(|it| &it.table));
+        for (sqlstate, message, filter) in conflicts {
+            actions.push(self.verify(filter, sqlstate, message));
+        }
+        let known = known.map(Self::list_valid_checks).unwrap_or_default();
+        for check in self.list_valid_checks().into_iter().filter(|it| !known.contains(it)) {
+            actions.push(self.verify_check(&check.name, &check.expression, str::to_owned));
+        }
+        actions
+    }
+}
+
+/// Replaces the table, with any schema, before the columns of `expression`.
+fn requalify(expression: &str, alias: &str) -> String {
+    let references = list_row_references(expression).into_iter().flatten();
+    let edits = references.filter_map(|it| Some((it.qualifier?, alias.to_owned())));
+    apply_edits(expression, edits.collect())
+}
+
+/// Whether the first column of a table's primary key is text.
+pub(super) fn has_text_key(table: &SqlTableSchema) -> bool {
+    let key = table.columns.iter().find(|it| table.primary_key.first() == Some(&it.name));
+    key.is_some_and(|it| it.sql_type == "text" || it.sql_type.starts_with("character varying"))
+}
+
+pub(super) fn refuse_rewrite(reason: String, position: SourcePosition) -> SqlError {
+    let mut error = SqlError::new("55000", reason);
+    error.position = Some(position);
+    error
+}
+
+pub(super) fn read_move(text: &str) -> Option<ColumnMove> {
+    let tokens = tokenize(text);
+    let mut cursor = StatementCursor::new(text, &tokens);
+    eat_table_head(&mut cursor).then_some(())?;
+    let verb = cursor.eat_any(&["rename", "alter"])?;
+    cursor.eat("column");
+    let column = cursor.read_name().ok()?;
+    if verb == "rename" {
+        cursor.expect("to").ok()?;
+        return Some(ColumnMove::Rename { from: column, to: cursor.read_name().ok()? });
+    }
+    cursor.eat_any(&["set data type", "type"])?;
+    cursor.take_until(&["using", ","]);
+    let expression = if cursor.eat("using") {
+        cursor.take_until(&[","]).to_owned()
+    } else {
+        quote_always(&column)
+    };
+    cursor.is_done().then_some(ColumnMove::Retype { column, expression })
+}
+
+/// Whether the steps of [`MigrationPlanner::plan_rewrite`] can make the change.
+fn can_rewrite(old: &TableState, new: &TableState, moved: Option<&ColumnMove>) -> bool {
+    let moved = moved.map(|moved| match moved {
+        ColumnMove::Rename { from: name, .. } | ColumnMove::Retype { column: name, .. } => name,
+    });
+    let is_supported = |before: &SqlColumn| {
+        let after = new.find_column(&before.name);
+        let is_stored_alike =
+            after.is_none_or(|after| after.stores_integer_id == before.stores_integer_id);
+        if moved == Some(&before.name) {
+            let is_reference =
+                old.table.foreign_keys.iter().any(|it| it.columns.contains(&before.name));
+            return matches!(before.source(), SqlColumnSource::Plain | SqlColumnSource::Default)
+                && !old.record.primary_key.contains(&before.name)
+                && before.field.is_empty()
+                && !(is_reference && after.is_some());
+        }
+        is_stored_alike
+            && after.is_none_or(|after| {
+                after.sql_type == before.sql_type
+                    && !new.table.rewritten_columns.contains(&before.name)
+                    && follow_column(&new.table.column_edits, &before.name).is_some()
+            })
+    };
+    old.record.primary_key == new.record.primary_key
+        && !changes_id_counter(&old.record, &new.record)
+        && new.find_column(CONVERTED_COLUMN).is_none()
+        && old.record.columns.iter().all(is_supported)
+}
+
+impl MigrationPlanner<'_, '_> {
+    /// Plans one statement that changes the rows of a populated table.
+    pub(super) fn plan_rewrite(&mut self, statement: PlacedStatement) -> SqlResult<()> {
+        let mut plan = self.plan(std::slice::from_ref(&statement))?;
+        let forms = self.list_form_statements(&plan, statement.1)?;
+        if !forms.is_empty() {
+            let mut combined = forms.clone();
+            combined.push(statement.clone());
+            plan = self.plan(&combined)?;
+            if self.list_rewrites(&plan).is_empty() {
+                return self.push_plan(combined, &plan);
+            }
+            self.flush(forms)?;
+            plan = self.plan(std::slice::from_ref(&statement))?;
+        }
+        let mut rewrites = self.list_rewrites(&plan);
+        let Some((collection, _)) = rewrites.pop() else {
+            return self.push_plan(vec![statement], &plan);
+        };
+        let (text, position) = statement;
+        let stored = StoredState::load(self.catalog).map_err(|failure| failure.error)?;
+        let mut reader = stored.start_reader();
+        reader.origin = Some(0);
+        let derivation = stored.derivation;
+        let model = &derivation.model;
+        reader.apply(&text)?;
+        if StatementCursor::new(&text, &tokenize(&text)).is_at("alter domain") {
+            // A table that is empty now can have rows when the steps run.
+            let changes = plan.collections.iter().filter(|it| it.requires_empty.is_some());
+            let collections = changes.map(|change| &change.name);
+            for action in list_domain_actions(text, collections, model, &reader.model) {
+                self.push(position, action);
+            }
+            return self.commit(&plan);
+        }
+        let states =
+            TableState::find(model, &collection).zip(TableState::find(&reader.model, &collection));
+        let moved = read_move(&text);
+        if let Some((old, new)) = states.as_ref().filter(|_| rewrites.is_empty()) {
+            let (old, new) = ((old, model), (new, &reader.model));
+            let change = KeyChange { old, new, moved: moved.as_ref() };
+            if self.plan_key_change(&(text.clone(), position), &change)? {
+                return Ok(());
+            }
+        }
+        let is_recreated = plan.collections.iter().any(|it| it.is_recreated);
+        // The catalog makes every rename and drop that a move of values could make.
+        let mut mapped = plan.collections.iter().flat_map(|it| it.list_column_changes());
+        let moves_mapped = moved.is_some() && mapped.next().is_some();
+        let is_possible = rewrites.is_empty() && !is_recreated && !moves_mapped;
+        let states =
+            states.filter(|(old, new)| is_possible && can_rewrite(old, new, moved.as_ref()));
+        let actions = states.and_then(|(old, new)| match &moved {
+            Some(moved) => list_move_actions(text.clone(), &old, &new, moved),
+            None => Some(list_fill_actions(text.clone(), &old, &new)),
+        });
+        let Some(actions) = actions else { return self.push_plan(vec![(text, position)], &plan) };
+        for action in actions {
+            self.push(position, action);
+        }
+        self.commit(&plan)
+    }
+}
+
+fn define(text: Option<String>, temporary: Option<TemporaryColumn>) -> StepAction {
+    StepAction::Define { statements: text.into_iter().collect(), is_rewrite: true, temporary }
+}
+
+/// The steps for a new constraint of a domain, which any number of tables can use. As in
+/// [`list_fill_actions`], the rows are verified before and after the definition.
+fn list_domain_actions<'c>(
+    text: String,
+    collections: impl Iterator<Item = &'c String>,
+    before: &DefinitionModel,
+    after: &DefinitionModel,
+) -> Vec<StepAction> {
+    let mut verifications = Vec::new();
+    for collection in collections {
+        let old = TableState::find(before, collection);
+        if let Some(new) = TableState::find(after, collection) {
+            verifications.extend(new.verify_constraints(old.as_ref()));
+        }
+    }
+    let mut actions = verifications.clone();
+    actions.push(define(Some(text), None));
+    actions.extend(verifications);
+    actions
+}
+
+/// The steps for added and dropped columns, and for new constraints.
+fn list_fill_actions(text: String, old: &TableState, new: &TableState) -> Vec<StepAction> {
+    let added = new.record.columns.iter().filter(|it| old.find_column(&it.name).is_none());
+    let verifications = new.verify_constraints(Some(old));
+    // Violations are found before the constraint refuses updates of those rows. The second pass
+    // covers the rows that were written in between.
+    let mut actions = if added.clone().count() == 0 { verifications.clone() } else { Vec::new() };
+    let filled = added.filter(|column| column.source() != SqlColumnSource::Plain);
+    let filled: Vec<_> = filled.map(|column| quote_always(&column.name)).collect();
+    if !filled.is_empty() {
+        actions.extend(old.verify_unvalidated());
+    }
+    actions.push(define(Some(text), None));
+    if !filled.is_empty() {
+        let assignments: Vec<_> = filled.iter().map(|it| format!("{it} = default")).collect();
+        let missing: Vec<_> = filled.iter().map(|it| format!("{it} is null")).collect();
+        actions.push(new.update(&assignments.join(", "), missing.join(" or ")));
+    }
+    if old.record.columns.iter().any(|it| new.find_column(&it.name).is_none()) {
+        actions.push(new.remove_dropped_fields());
+    }
+    actions.extend(verifications);
+    actions
+}
+
+/// The steps that move values through a temporary column.
+fn list_move_actions(
+    text: String,
+    old: &TableState,
+    new: &TableState,
+    moved: &ColumnMove,
+) -> Option<Vec<StepAction>> {
+    let (source, target) = match moved {
+        ColumnMove::Rename { from, to } => (from.as_str(), new.find_column(to)?),
+        ColumnMove::Retype { column, .. } => (CONVERTED_COLUMN, new.find_column(column)?),
+    };
+    let temporary = TemporaryColumn {
+        collection: name_collection(&new.key),
+        name: source.to_owned(),
+        sql_type: target.sql_type.clone(),
+        stores_integer_id: target.stores_integer_id,
+        vacated: source.to_owned(),
+    };
+    let (source, name) = (quote_always(source), quote_always(&target.name));
+    let mut actions = Vec::new();
+    if let ColumnMove::Retype { expression, .. } = moved {
+        let converted = format!("({expression})::{}", target.sql_type);
+        // This is never true. It raises the error of a value that cannot be converted.
+        let converts = format!("length(({converted})::text) < 0");
+        let converting = TemporaryColumn { vacated: target.name.clone(), ..temporary.clone() };
+        actions.push(old.verify(converts, "22000", format!("column {name} cannot be converted")));
+        actions.extend(new.verify_conversion(target, &converted));
+        actions.extend([
+            define(None, Some(converting)),
+            old.update(&format!("{source} = ({expression}), {name} = null"), "true".to_owned()),
+        ]);
+    }
+    actions.extend([
+        define(Some(text), Some(temporary)),
+        new.update(&format!("{name} = {source}, {source} = null"), format!("{source} is not null")),
+        define(None, None),
+        new.remove_dropped_fields(),
+    ]);
+    actions.extend(new.verify_constraints(None));
+    Some(actions)
+}

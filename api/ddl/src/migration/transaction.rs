@@ -1,0 +1,93 @@
+//! Plans what differs when steps share one transaction. Settings outlast a definition, and the data
+//! statements of a `BEGIN` block are never divided into batches, so that each keeps its result and
+//! fires its statement triggers once.
+
+use aerodb_sql::{SqlResult, is_identity_setting};
+
+use super::{MigrationPlanner, StepAction};
+use crate::commands::script::{ScriptStatement, StatementKind};
+use crate::rendering::quote_string;
+use crate::syntax::cursor::{StatementCursor, refuse};
+use crate::syntax::tokens::tokenize;
+use crate::translation::custom_settings::is_custom_setting;
+
+/// The setting that a `SET` or `RESET` names. The reader accepts only the default values of those
+/// that `set_config` can change, so both statements reset them.
+fn read_setting_name(statement: &ScriptStatement<'_>) -> Option<String> {
+    let is_setting = matches!(statement.command.as_str(), "SET" | "RESET");
+    let tokens = is_setting.then(|| tokenize(statement.text))?;
+    let mut cursor = StatementCursor::new(statement.text, &tokens);
+    if cursor.eat("reset session authorization") {
+        return Some("role".to_owned());
+    }
+    cursor.eat_any(&["set local", "set session", "set", "reset"])?;
+    if cursor.eat("time zone") {
+        return Some("timezone".to_owned());
+    }
+    let mut parts = vec![cursor.tokens.name()?.to_lowercase()];
+    while cursor.eat(".") {
+        parts.push(cursor.tokens.name()?.to_lowercase());
+    }
+    Some(parts.join("."))
+}
+
+/// Refuses `RESET ALL` where it would have to undo the `set_config` of an earlier statement.
+pub(super) fn check_reset_all(statements: &[ScriptStatement<'_>]) -> SqlResult<()> {
+    let mut later = statements.iter().skip_while(|it| it.kind != StatementKind::Data);
+    match later.find(|it| read_setting_name(it).as_deref() == Some("all")) {
+        Some(reset) => {
+            let error = refuse("RESET ALL after a data statement", "Reset each setting by name.");
+            Err(reset.locate_error(error))
+        }
+        None => Ok(()),
+    }
+}
+
+/// Makes every `SET CONSTRAINTS` run, because it also applies to writes after a definition.
+pub(super) fn keep_constraint_modes(statements: &mut [ScriptStatement<'_>]) {
+    for statement in statements.iter_mut().filter(|statement| statement.sets_constraints()) {
+        statement.kind = StatementKind::Data;
+    }
+}
+
+impl MigrationPlanner<'_, '_> {
+    /// Adds a step for each of `definitions` that resets what an earlier step may have set.
+    pub(super) fn plan_resets(&mut self, definitions: &[ScriptStatement<'_>]) {
+        if self.planned.steps.iter().all(|it| matches!(it.action, StepAction::Define { .. })) {
+            return;
+        }
+        for statement in definitions {
+            let Some(name) = read_setting_name(statement) else { continue };
+            let value = match name.as_str() {
+                // A file that sets an identity has no data statements after its next definition.
+                name if is_identity_setting(name) && !self.inputs.is_transaction => continue,
+                "role" => "none",
+                "timezone" => "UTC",
+                name if is_identity_setting(name) || is_custom_setting(name) => "",
+                _ => continue,
+            };
+            let reset = format!("select set_config({}, '{value}', false)", quote_string(&name));
+            self.push(statement.position, StepAction::Run(vec![reset]));
+        }
+    }
+
+    /// Adds `statement` as a step of its own. Through functions and triggers, it can fill or empty
+    /// any table.
+    pub(super) fn plan_verbatim(&mut self, statement: &ScriptStatement<'_>) {
+        for collection in &self.catalog.collections {
+            if !self.inputs.uncertain.contains(&collection.name)
+                || !self.inputs.populated.contains(&collection.name)
+            {
+                self.inputs.populated.insert(collection.name.clone());
+                self.inputs.uncertain.insert(collection.name.clone());
+            }
+        }
+        let statements = vec![statement.text.to_owned()];
+        let action = if self.replica_sections.contains(statement.position) {
+            StepAction::Load(statements)
+        } else {
+            StepAction::Run(statements)
+        };
+        self.push(statement.position, action);
+    }
+}

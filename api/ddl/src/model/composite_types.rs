@@ -1,0 +1,37 @@
+//! Composite types, and the order in which they depend on each other.
+
+use std::collections::BTreeSet;
+
+use super::{ColumnType, DefinitionModel};
+use crate::syntax::names::ObjectKey;
+
+pub(crate) type CompositeField = (String, ColumnType);
+
+impl DefinitionModel {
+    /// Whether values of this type are stored as objects, or as arrays of them.
+    pub(crate) fn is_composite(&self, column_type: &ColumnType) -> bool {
+        self.resolve_type(column_type)
+            .named()
+            .is_some_and(|key| self.composite_types.contains_key(key))
+    }
+
+    /// The composite types, each after those that it contains. One that contains itself is missing.
+    pub(crate) fn order_composite_types(&self) -> Vec<(&ObjectKey, &Vec<CompositeField>)> {
+        let (mut ordered, mut listed) = (Vec::new(), BTreeSet::<&ObjectKey>::new());
+        loop {
+            let count = ordered.len();
+            for (key, fields) in &self.composite_types {
+                let is_ready = fields
+                    .iter()
+                    .filter_map(|field| field.1.named())
+                    .all(|it| listed.contains(it) || !self.composite_types.contains_key(it));
+                if is_ready && listed.insert(key) {
+                    ordered.push((key, fields));
+                }
+            }
+            if ordered.len() == count {
+                return ordered;
+            }
+        }
+    }
+}

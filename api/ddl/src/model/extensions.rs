@@ -1,0 +1,30 @@
+//! The extensions that are built in or installed.
+
+use super::DefinitionModel;
+
+pub(crate) const BUILT_IN_EXTENSIONS: &[&str] = &[
+    "citext",
+    "fuzzystrmatch",
+    "moddatetime",
+    "pg_cron",
+    "pg_hashids",
+    "pg_jsonschema",
+    "pg_net",
+    "pg_trgm",
+    "pgcrypto",
+    "pgjwt",
+    "plpgsql",
+    "supabase_vault",
+    "unaccent",
+    "uuid-ossp",
+    "vector",
+];
+
+/// The name of the extension and of its schema.
+pub(crate) const QUEUE_EXTENSION: &str = "pgmq";
+
+impl DefinitionModel {
+    pub(crate) fn has_queues(&self) -> bool {
+        self.has_type(&(QUEUE_EXTENSION.to_owned(), "message_record".to_owned()))
+    }
+}

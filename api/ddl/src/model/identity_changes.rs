@@ -1,0 +1,202 @@
+//! Makes IDs and comments follow their objects through renames, drops and project files.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use aerodb_sql::SqlCatalog;
+use aerodb_sql::names::{CatalogObject, ObjectRename};
+
+use super::identities::{ObjectIdentity, ObjectName, ObjectPart, PartKind};
+use super::{DefinitionModel, name_collection};
+use crate::syntax::names::ObjectKey;
+
+impl DefinitionModel {
+    /// Follows a rename that the rest of the model already has.
+    pub(crate) fn rename_identity(&mut self, rename: &ObjectRename) {
+        match &rename.from {
+            CatalogObject::Label { .. } => {}
+            CatalogObject::Column { relation, name } => {
+                let parent = self.name_column_parent(relation);
+                self.rename_part(&parent, PartKind::Column, name, rename.to.name());
+            }
+            from => {
+                self.move_identity(&from.clone().into(), rename.to.clone().into());
+                self.rename_input_type(rename);
+            }
+        }
+    }
+
+    fn rename_input_type(&mut self, rename: &ObjectRename) {
+        for (mut object, identity) in std::mem::take(&mut self.identities.objects) {
+            if let ObjectName::Function { inputs, .. } = &mut object {
+                inputs.iter_mut().for_each(|input| rename.follow_key(&mut input.element));
+            }
+            self.identities.objects.insert(object, identity);
+        }
+    }
+
+    /// The table, view or composite type `key`.
+    pub(crate) fn name_column_parent(&self, key: &ObjectKey) -> ObjectName {
+        if self.composite_types.contains_key(key) {
+            ObjectName::Type(key.clone())
+        } else {
+            ObjectName::Relation(key.clone())
+        }
+    }
+
+    pub(crate) fn move_identity(&mut self, from: &ObjectName, to: ObjectName) {
+        // A script may have seen the IDs that a new object has under its former name.
+        let parts = self.list_parts(&to, None);
+        self.identities.assign_ids(&[(from.clone(), parts)]);
+        if let Some(identity) = self.identities.objects.remove(from) {
+            self.identities.objects.insert(to, identity);
+        }
+    }
+
+    pub(crate) fn rename_part(
+        &mut self,
+        object: &ObjectName,
+        kind: PartKind,
+        from: &str,
+        to: &str,
+    ) {
+        let from = ObjectPart::new(kind, from);
+        if kind != PartKind::Column {
+            self.identities.assign_ids(&[(object.clone(), vec![from.clone()])]);
+        }
+        let parts = &mut self.identities.edit(object).parts;
+        let identity = parts.remove(&from).unwrap_or_default();
+        parts.insert(ObjectPart::new(kind, to), identity);
+    }
+
+    /// Follows the rename of an index, of a constraint, or of a key, which is both.
+    pub(crate) fn rename_key_parts(&mut self, table: &ObjectKey, from: &str, to: &str) {
+        let table = ObjectName::Relation(table.clone());
+        let parts = self.list_parts(&table, None);
+        for kind in [PartKind::Index, PartKind::Constraint] {
+            if parts.contains(&ObjectPart::new(kind, to))
+                && !parts.contains(&ObjectPart::new(kind, from))
+            {
+                self.rename_part(&table, kind, from, to);
+            }
+        }
+    }
+
+    /// Retires the number of a column that is about to be dropped.
+    pub(crate) fn forget_column(&mut self, table: &ObjectKey, column: &str) {
+        let table = ObjectName::Relation(table.clone());
+        let parts = self.list_parts(&table, None);
+        self.identities.assign_ids(&[(table.clone(), parts)]);
+        self.identities.edit(&table).parts.remove(&ObjectPart::new(PartKind::Column, column));
+    }
+
+    /// Whether a function or a trigger has a comment.
+    pub(crate) fn has_routine_comments(&self) -> bool {
+        self.identities.objects.iter().any(|(object, identity)| {
+            let is_function = matches!(object, ObjectName::Function { .. });
+            identity.list_comments().any(|(part, _)| is_function || part.kind == PartKind::Trigger)
+        })
+    }
+
+    /// Keeps a later object from inheriting the comments and column numbers of a dropped one with
+    /// the same name. Functions and triggers are checked only with a `catalog`.
+    pub(crate) fn forget_dropped(&mut self, catalog: Option<&SqlCatalog>) {
+        let mut objects = std::mem::take(&mut self.identities.objects);
+        objects.retain(|object, _| self.has_object(object, catalog));
+        for (object, identity) in &mut objects {
+            let is_type = matches!(object, ObjectName::Type(_));
+            let is_checked = |part: &ObjectPart| match part.kind {
+                PartKind::Whole => false,
+                PartKind::Column => is_type,
+                PartKind::Trigger => catalog.is_some(),
+                PartKind::Constraint | PartKind::Index | PartKind::Policy => true,
+            };
+            if is_type || identity.list_comments().any(|(part, _)| is_checked(part)) {
+                let existing = self.list_parts(object, catalog);
+                let parts = &mut Arc::make_mut(identity).parts;
+                parts.retain(|part, _| !is_checked(part) || existing.contains(part));
+            }
+        }
+        self.identities.objects = objects;
+    }
+
+    /// Without a `catalog`, every function counts as existing.
+    pub(crate) fn has_object(&self, object: &ObjectName, catalog: Option<&SqlCatalog>) -> bool {
+        match object {
+            ObjectName::Schema(name) => name == "public" || self.schemas.contains(name),
+            ObjectName::Role(name) => self.roles.contains(name),
+            ObjectName::Relation(key) => self.has_relation(key) || self.is_service_relation(key),
+            ObjectName::Type(key) => self.has_type(key),
+            ObjectName::Function { .. } => {
+                catalog.is_none_or(|it| object.find_function(it).is_some())
+            }
+        }
+    }
+
+    /// Copies what project files do not state from the `stored` objects with the same names: IDs,
+    /// and the form of numbers. `origins` has the stored collections of renamed tables.
+    pub(crate) fn inherit_stored(&mut self, stored: &Self, origins: &BTreeMap<String, String>) {
+        let stored_keys: BTreeMap<_, _> =
+            stored.tables.keys().map(|key| (name_collection(key), key)).collect();
+        for (key, table) in &mut self.tables {
+            let collection = name_collection(key);
+            let origin = match origins.get(&collection) {
+                Some(origin) => origin,
+                None if origins.values().any(|taken| *taken == collection) => continue,
+                None => &collection,
+            };
+            let Some(&stored_key) = stored_keys.get(origin) else { continue };
+            table.inexact_columns.clone_from(&stored.tables[stored_key].inexact_columns);
+            if let Some(known) =
+                stored.identities.objects.get(&ObjectName::Relation(stored_key.clone()))
+            {
+                let identity = self.identities.edit(&ObjectName::Relation(key.clone()));
+                identity.inherit_ids(known);
+                identity.inherit_column_numbers(known, table.columns.iter().map(|it| &it.name));
+            }
+        }
+        for (object, known) in &stored.identities.objects {
+            match object {
+                ObjectName::Relation(key)
+                    if stored.tables.contains_key(key) || self.tables.contains_key(key) => {}
+                ObjectName::Type(key) => {
+                    let fields = self.composite_types.get(key).into_iter().flatten();
+                    let identity = self.identities.edit(object);
+                    identity.inherit_ids(known);
+                    identity.inherit_column_numbers(known, fields.map(|(name, _)| name));
+                }
+                // The columns of a view are numbered by their positions.
+                _ => self.identities.edit(object).inherit_ids(known),
+            }
+        }
+    }
+}
+
+impl ObjectIdentity {
+    fn inherit_ids(&mut self, stored: &Self) {
+        for (part, known) in stored.parts.iter().filter(|(part, _)| part.kind != PartKind::Column) {
+            self.parts.entry(part.clone()).or_default().id = known.id;
+        }
+    }
+
+    /// Numbers must ascend in the order of the `columns`, which a file can change.
+    fn inherit_column_numbers<'c>(
+        &mut self,
+        stored: &Self,
+        columns: impl Iterator<Item = &'c String>,
+    ) {
+        let parts: Vec<_> = columns.map(|name| ObjectPart::new(PartKind::Column, name)).collect();
+        let last_known = parts.iter().rposition(|part| stored.parts.contains_key(part));
+        let mut number = 0;
+        for (position, part) in parts.into_iter().enumerate() {
+            number = match stored.parts.get(&part) {
+                Some(known) => known.id.max(number + 1),
+                // A column that a revert brings back fills the gap that it left.
+                None if Some(position) < last_known => number + 1,
+                None => number.max(stored.last_column_number) + 1,
+            };
+            self.parts.entry(part).or_default().id = number;
+        }
+        self.last_column_number = number.max(stored.last_column_number);
+    }
+}

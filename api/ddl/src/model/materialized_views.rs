@@ -1,0 +1,22 @@
+//! How a materialized view is represented by a table and a view.
+
+use aerodb_sql::MATERIALIZED_SCHEMA;
+
+use super::{DefinitionModel, name_collection};
+use crate::syntax::names::ObjectKey;
+use crate::syntax::tokens::{TokenCursor, tokenize};
+
+/// The function of the trigger. Its argument is the name of the view with the query.
+pub(crate) const GUARD_FUNCTION: &str = "aerodb_guards.materialized_view";
+
+impl DefinitionModel {
+    /// The view with the query of the table `key`, if that is a materialized view. The model must
+    /// have the current triggers.
+    pub(crate) fn find_query_view(&self, key: &ObjectKey) -> Option<ObjectKey> {
+        self.tables.get(key)?;
+        let mut triggers = self.triggers.get(&name_collection(key))?.iter();
+        let (_, call) = triggers.find_map(|source| source.split_once(GUARD_FUNCTION))?;
+        let name = TokenCursor(&tokenize(call)).literals().next()?.to_owned();
+        Some((MATERIALIZED_SCHEMA.to_owned(), name))
+    }
+}

@@ -1,0 +1,454 @@
+//! The definitions that DDL statements change. Functions and triggers are kept as their source.
+
+pub(crate) mod column_edits;
+pub(crate) mod column_grants;
+pub(crate) mod columns;
+pub(crate) mod composite_types;
+pub(crate) mod extensions;
+mod identities;
+mod identity_changes;
+pub(crate) mod materialized_views;
+pub(crate) mod names;
+mod objects;
+pub(crate) mod partitions;
+pub(crate) mod plan;
+pub(crate) mod publications;
+pub(crate) mod roles;
+pub(crate) mod sequence_grants;
+mod shared;
+pub(crate) mod source_schema;
+pub(crate) mod view_grants;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use aerodb_proto::{
+    SqlApiSettings, SqlEventTrigger, SqlFunctionSource, SqlSequenceBounds, SqlViewSource,
+};
+use aerodb_sql::{SqlError, SqlResult};
+
+pub(crate) use identities::{
+    CatalogIdentities, ObjectIdentity, ObjectName, ObjectPart, PartIdentity, PartKind,
+};
+pub use shared::Shared;
+
+use crate::syntax::names::{NAME_BYTES_MAX, ObjectKey};
+use crate::syntax::tokens::tokenize;
+use names::{EXTENSIONS_SCHEMA, free_name, is_app_schema};
+use source_schema::{ConstraintTiming, ForeignKey, IntegerForm, PolicyStatement, ROW_OPERATIONS};
+
+/// The roles that default privileges can name.
+pub(crate) const API_ROLES: [&str; 4] = ["public", "anon", "authenticated", "service_role"];
+/// The operations on `realtime.messages` that stand for receiving and sending.
+pub(crate) const CHANNEL_OPERATIONS: [&str; 2] = ["select", "insert"];
+/// The index of the statement that last changed an object. `None` for a stored one.
+pub(crate) type StatementOrigin = Option<usize>;
+/// A schema, which is empty for all schemas, a role and a privilege.
+pub(crate) type DefaultPrivilege = (String, String, &'static str);
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct DefinitionModel {
+    /// The schemas besides `public`.
+    pub(crate) schemas: BTreeSet<String>,
+    /// The schemas besides `public` that the API serves. They need not exist.
+    pub(crate) exposed_schemas: BTreeSet<String>,
+    pub(crate) api_settings: SqlApiSettings,
+    /// The names of the custom settings of the database, in lowercase.
+    pub(crate) database_settings: BTreeSet<String>,
+    /// The setting `aerodb.postgres_rules`.
+    pub(crate) postgres_rules: bool,
+    /// The extensions and roles that statements have created.
+    pub(crate) extensions: BTreeSet<String>,
+    pub(crate) roles: BTreeSet<String>,
+    /// Pairs of a role and one of its members, which is a custom role.
+    pub(crate) memberships: BTreeSet<(String, String)>,
+    /// The roles with `NOINHERIT`.
+    pub(crate) non_inheriting_roles: BTreeSet<String>,
+    /// The roles with `BYPASSRLS`, which applies only to the functions that they own.
+    pub(crate) bypassing_roles: BTreeSet<String>,
+    /// The custom roles that were granted to `authenticator`.
+    pub(crate) assumable_roles: BTreeSet<String>,
+    /// The privileges that new sequences get under PostgreSQL's rules.
+    pub(crate) sequence_defaults: BTreeSet<DefaultPrivilege>,
+    /// Which of `anon` and `authenticated` were revoked from `authenticator`.
+    pub(crate) revoked_roles: BTreeSet<String>,
+    /// Pairs of a custom role and an operation on `storage.objects`.
+    pub(crate) file_grants: BTreeSet<(String, &'static str)>,
+    /// Pairs of a role and an operation on `realtime.messages`.
+    pub(crate) channel_grants: BTreeSet<(String, &'static str)>,
+    pub(crate) publication: publications::RealtimePublication,
+    /// Pairs of a schema and a role with `USAGE` on it.
+    pub(crate) schema_usage: BTreeSet<(String, String)>,
+    pub(crate) default_privileges: BTreeSet<DefaultPrivilege>,
+    /// The `statement_timeout` of roles. It is stored only with `postgres_rules`.
+    pub(crate) statement_timeouts_ms: BTreeMap<String, u64>,
+    pub(crate) enums: BTreeMap<ObjectKey, Vec<String>>,
+    pub(crate) domains: BTreeMap<ObjectKey, ModelDomain>,
+    /// The names and types of their fields.
+    pub(crate) composite_types: BTreeMap<ObjectKey, Vec<(String, ColumnType)>>,
+    pub(crate) sequences: BTreeMap<ObjectKey, ModelSequence>,
+    pub(crate) tables: BTreeMap<ObjectKey, ModelTable>,
+    pub(crate) views: BTreeMap<ObjectKey, SqlViewSource>,
+    /// The collections that SQL did not create, and whether their IDs are integers.
+    pub(crate) native_collections: BTreeMap<String, bool>,
+    /// The policies of `storage.objects`.
+    pub(crate) file_policies: Vec<PolicyStatement>,
+    /// The policies of Supabase's other tables. Only those of `realtime.messages` apply.
+    pub(crate) service_policies: BTreeMap<ObjectKey, Vec<PolicyStatement>>,
+    pub(crate) functions: Vec<SqlFunctionSource>,
+    /// `CREATE TRIGGER` statements by collection.
+    pub(crate) triggers: Shared<BTreeMap<String, Vec<String>>>,
+    pub(crate) service_triggers: Vec<String>,
+    /// IDs and comments. New objects have no IDs here yet; see [`Self::list_identities`].
+    pub(crate) identities: Shared<CatalogIdentities>,
+    /// Sorted by name, which is the firing order.
+    pub(crate) event_triggers: Vec<SqlEventTrigger>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct ColumnType {
+    pub(crate) element: ElementType,
+    pub(crate) is_array: bool,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum ElementType {
+    /// As PostgreSQL prints it.
+    BuiltIn(String),
+    /// An enum, a domain or a composite type.
+    Named(ObjectKey),
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct ModelDomain {
+    pub(crate) base: ColumnType,
+    /// What stores an array of the domain.
+    pub(crate) base_array: ColumnType,
+    pub(crate) is_not_null: bool,
+    pub(crate) default: Option<String>,
+    pub(crate) checks: Vec<ModelCheck>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct ModelSequence {
+    pub(crate) start: i64,
+    pub(crate) increment: i64,
+    pub(crate) bounds: Option<SqlSequenceBounds>,
+    /// The table and the column with which it is dropped.
+    pub(crate) owner: Option<(ObjectKey, String)>,
+    /// Pairs of a role and a privilege, unless they are Supabase's defaults.
+    pub(crate) grants: Option<BTreeSet<(String, &'static str)>>,
+}
+
+pub(crate) type ModelTable = Shared<TableDeclaration>;
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct TableDeclaration {
+    pub(crate) columns: Vec<ModelColumn>,
+    pub(crate) primary_key: Vec<String>,
+    pub(crate) primary_key_name: String,
+    pub(crate) foreign_keys: Vec<ForeignKey>,
+    pub(crate) indexes: Vec<ModelIndex>,
+    pub(crate) checks: Vec<ModelCheck>,
+    pub(crate) partitioning: Option<partitions::TablePartitioning>,
+    pub(crate) has_row_security: bool,
+    /// The publication of realtime names it.
+    pub(crate) is_published: bool,
+    /// `REPLICA IDENTITY FULL`.
+    pub(crate) has_full_identity: bool,
+    /// The storage parameter `aerodb.client_history`.
+    pub(crate) has_client_history: bool,
+    pub(crate) policies: Vec<PolicyStatement>,
+    /// Pairs of a role and an operation.
+    pub(crate) grants: BTreeSet<(String, &'static str)>,
+    pub(crate) column_grants: column_grants::ColumnGrants,
+    pub(crate) origin: StatementOrigin,
+    /// One of the current statements created it.
+    pub(crate) is_new: bool,
+    /// The stored table that has its rows, if the current statements have renamed that.
+    pub(crate) stored_key: Option<ObjectKey>,
+    /// The columns that the current statements add, rename and drop, in order.
+    pub(crate) column_edits: Vec<column_edits::ColumnEdit>,
+    /// The columns whose stored values the current statements convert.
+    pub(crate) rewritten_columns: BTreeSet<String>,
+    /// The stored columns that are not exact. `source` does not show this, so that a table which
+    /// is created from it is exact.
+    pub(crate) inexact_columns: BTreeSet<String>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct ModelColumn {
+    pub(crate) name: String,
+    pub(crate) column_type: ColumnType,
+    pub(crate) is_not_null: bool,
+    pub(crate) source: ValueSource,
+    /// The option `aerodb.stored_as`. Read it with [`DefinitionModel::find_stored_form`].
+    pub(crate) stored_form: Option<IntegerForm>,
+}
+
+/// What fills a column.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum ValueSource {
+    Plain,
+    Default(String),
+    /// A default that is just `nextval`.
+    Sequence(ObjectKey),
+    Identity {
+        sequence: ObjectKey,
+        is_always: bool,
+    },
+    Generated(String),
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct ModelCheck {
+    pub(crate) name: String,
+    pub(crate) expression: String,
+    /// `NOT VALID`: existing rows need not satisfy it.
+    pub(crate) is_unvalidated: bool,
+}
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct ModelIndex {
+    pub(crate) name: String,
+    pub(crate) keys: Vec<IndexKey>,
+    /// The columns of `INCLUDE` in `CREATE INDEX`. The native index does not store them.
+    pub(crate) included: Vec<String>,
+    pub(crate) is_unique: bool,
+    /// `NULLS NOT DISTINCT`.
+    pub(crate) has_equal_nulls: bool,
+    /// The operator of each key, if it belongs to an `EXCLUDE` constraint.
+    pub(crate) operators: Vec<String>,
+    /// It belongs to a `UNIQUE` or `EXCLUDE` constraint.
+    pub(crate) is_constraint: bool,
+    pub(crate) timing: ConstraintTiming,
+    /// It stands for a primary key that ignores case, or has a name that a document ID cannot have.
+    pub(crate) is_primary: bool,
+    pub(crate) method: String,
+    pub(crate) condition: Option<String>,
+    pub(crate) origin: StatementOrigin,
+}
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct IndexKey {
+    /// A column's name, or an expression.
+    pub(crate) source: String,
+    pub(crate) is_expression: bool,
+    pub(crate) is_descending: bool,
+    /// Without its schema. It gives the distance of a vector index, or marks a native form.
+    pub(crate) operator_class: String,
+    /// It has a `COLLATE` clause with the linguistic order.
+    pub(crate) is_collated: bool,
+}
+
+impl DefinitionModel {
+    /// The state of a new Supabase project.
+    pub(crate) fn new() -> Self {
+        let mut model = Self::default();
+        let mut grant = |schema: &str, role: &str, privilege| {
+            model.default_privileges.insert((schema.to_owned(), role.to_owned(), privilege));
+        };
+        grant("", "public", "execute");
+        grant("public", "service_role", "execute");
+        for role in ["anon", "authenticated"] {
+            for privilege in ROW_OPERATIONS.into_iter().chain(["execute"]) {
+                grant("public", role, privilege);
+            }
+        }
+        let usage = ["public", "anon", "authenticated"].map(|role| ("public".into(), role.into()));
+        model.schema_usage.extend(usage);
+        for role in ["anon", "authenticated"] {
+            model.channel_grants.extend(CHANNEL_OPERATIONS.map(|it| (role.to_owned(), it)));
+        }
+        let grants = sequence_grants::list_default_grants().into_iter();
+        model.sequence_defaults.extend(grants.map(|(role, it)| ("public".to_owned(), role, it)));
+        model
+    }
+
+    /// Whether `service_role` has `USAGE` on `schema`. It needs a grant only under PostgreSQL's
+    /// rules, and never for `public`, `extensions` or the queries of materialized views.
+    pub(crate) fn can_service_use(&self, schema: &str) -> bool {
+        let is_held = |role: &str| self.schema_usage.contains(&(schema.into(), role.into()));
+        !self.postgres_rules
+            || ["public", EXTENSIONS_SCHEMA, aerodb_sql::MATERIALIZED_SCHEMA].contains(&schema)
+            || is_held("service_role")
+            || is_held("public")
+    }
+
+    /// The roles and privileges that a new object in `schema` gets.
+    pub(crate) fn list_defaults(&self, schema: &str) -> Vec<(String, &'static str)> {
+        let own = self.default_privileges.iter().filter(|it| it.0.is_empty() || it.0 == schema);
+        own.map(|(_, role, privilege)| (role.clone(), *privilege)).collect()
+    }
+
+    pub(crate) fn is_exposed(&self, schema: &str) -> bool {
+        (schema == "public" && !self.api_settings.hides_public)
+            || self.exposed_schemas.contains(schema)
+    }
+
+    /// Whether a name is in one of Supabase's schemas, and is not a table or sequence of the app.
+    pub(crate) fn is_service_relation(&self, key: &ObjectKey) -> bool {
+        !(is_app_schema(&key.0)
+            || self.tables.contains_key(key)
+            || self.sequences.contains_key(key))
+    }
+
+    pub(crate) fn is_native(&self, key: &ObjectKey) -> bool {
+        key.0 == "public" && self.native_collections.contains_key(&key.1)
+    }
+
+    /// Whether a table, partition, view, sequence or index has this name.
+    pub(crate) fn has_relation(&self, key: &ObjectKey) -> bool {
+        self.tables.contains_key(key)
+            || self.views.contains_key(key)
+            || self.sequences.contains_key(key)
+            || self.is_native(key)
+            || self.tables.values().any(|table| table.has_partition(key))
+            || self.tables.iter().any(|(table, it)| table.0 == key.0 && it.has_index(&key.1))
+    }
+
+    pub(crate) fn has_type(&self, key: &ObjectKey) -> bool {
+        self.enums.contains_key(key)
+            || self.domains.contains_key(key)
+            || self.composite_types.contains_key(key)
+    }
+
+    pub(crate) fn find_domain(&self, column_type: &ColumnType) -> Option<&ModelDomain> {
+        column_type.named().and_then(|key| self.domains.get(key))
+    }
+
+    /// A domain's base type, or any other type itself.
+    pub(crate) fn resolve_type<'m>(&'m self, column_type: &'m ColumnType) -> &'m ColumnType {
+        self.find_domain(column_type).map_or(column_type, |domain| {
+            if column_type.is_array { &domain.base_array } else { &domain.base }
+        })
+    }
+
+    /// The column that is stored as the collection's integer ID.
+    pub(crate) fn find_integer_id<'t>(&self, table: &'t ModelTable) -> Option<&'t ModelColumn> {
+        let [name] = &table.primary_key[..] else { return None };
+        table.find_column(name).filter(|it| self.resolve_type(&it.column_type).is_integer())
+    }
+}
+
+impl ColumnType {
+    pub(crate) fn named(&self) -> Option<&ObjectKey> {
+        if let ElementType::Named(key) = &self.element { Some(key) } else { None }
+    }
+
+    pub(crate) fn is_integer(&self) -> bool {
+        matches!(&self.element, ElementType::BuiltIn(name)
+            if !self.is_array && matches!(name.as_str(), "smallint" | "integer" | "bigint"))
+    }
+}
+
+impl ValueSource {
+    pub(crate) fn sequence(&self) -> Option<&ObjectKey> {
+        match self {
+            Self::Sequence(sequence) | Self::Identity { sequence, .. } => Some(sequence),
+            _ => None,
+        }
+    }
+}
+
+impl ModelIndex {
+    /// The keys that are plain columns.
+    pub(crate) fn list_columns(&self) -> impl Iterator<Item = &str> {
+        self.keys.iter().filter(|key| !key.is_expression).map(|key| key.source.as_str())
+    }
+
+    pub(crate) fn restricts_rows(&self) -> bool {
+        self.is_unique || !self.operators.is_empty()
+    }
+}
+
+impl TableDeclaration {
+    pub(crate) fn find_column(&self, name: &str) -> Option<&ModelColumn> {
+        self.columns.iter().find(|column| column.name == name)
+    }
+
+    pub(crate) fn require_column(&mut self, name: &str) -> SqlResult<&mut ModelColumn> {
+        let column = self.columns.iter_mut().find(|column| column.name == name);
+        column.ok_or_else(|| SqlError::new("42703", format!("column \"{name}\" does not exist")))
+    }
+
+    pub(crate) fn has_index(&self, name: &str) -> bool {
+        self.primary_key_name == name || self.indexes.iter().any(|index| index.name == name)
+    }
+
+    pub(crate) fn has_constraint(&self, name: &str) -> bool {
+        self.primary_key_name == name
+            || self.indexes.iter().any(|index| index.is_constraint && index.name == name)
+            || self.foreign_keys.iter().any(|key| key.name == name)
+            || self.checks.iter().any(|check| check.name == name)
+    }
+}
+
+/// The collection of a table.
+pub(crate) fn name_collection((schema, name): &ObjectKey) -> String {
+    let name = if schema == "public" { name.clone() } else { format!("{schema}_{name}") };
+    free_name(&name, |_| false)
+}
+
+/// A name as messages show it.
+pub(crate) fn describe_key((schema, name): &ObjectKey) -> String {
+    if schema == "public" { name.clone() } else { format!("{schema}.{name}") }
+}
+
+pub(crate) fn is_key(key: &ObjectKey, schema: &str, name: &str) -> bool {
+    key.0 == schema && key.1 == name
+}
+
+/// Whether an expression contains a name.
+pub(crate) fn mentions(expression: &str, name: &str) -> bool {
+    tokenize(expression).iter().any(|token| token.name() == Some(name))
+}
+
+/// The name that PostgreSQL generates, such as `todos_title_key1`. `columns` can be empty. If the
+/// name is too long, the longer one of its two parts is shortened.
+pub(crate) fn choose_name(
+    table: &str,
+    columns: &str,
+    label: &str,
+    is_taken: impl Fn(&str) -> bool,
+) -> String {
+    let mut names = (0_u32..).map(|number| {
+        let label = if number == 0 { label.to_owned() } else { format!("{label}{number}") };
+        let room = NAME_BYTES_MAX - label.len() - 1 - usize::from(!columns.is_empty());
+        let first = table.len().min(room.div_ceil(2).max(room.saturating_sub(columns.len())));
+        let columns = &columns[..columns.floor_char_boundary(room - first)];
+        let parts = [&table[..table.floor_char_boundary(first)], columns, &label];
+        parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join("_")
+    });
+    names.find(|name| !is_taken(name)).unwrap_or_default()
+}
+
+/// The `place` of a policy or note, which the translation passes through.
+pub(crate) fn format_origin(origin: StatementOrigin) -> String {
+    origin.map(|index| index.to_string()).unwrap_or_default()
+}
+
+pub(crate) fn report_missing_relation(key: &ObjectKey) -> SqlError {
+    SqlError::new("42P01", format!("relation \"{}\" does not exist", describe_key(key)))
+}
+
+pub(crate) fn report_duplicate_relation(key: &ObjectKey) -> SqlError {
+    SqlError::new("42P07", format!("relation \"{}\" already exists", describe_key(key)))
+}
+
+/// The operator classes that mark a key in a stored source.
+pub(crate) const FORM_CLASSES: [&str; 4] =
+    ["text_ops", "citext_ops", "gin_trgm_ops", "gist_trgm_ops"];
+
+impl DefinitionModel {
+    /// The option of a column, if it applies: a single-column primary key is always a document ID,
+    /// and other types have only one form.
+    pub(crate) fn find_stored_form(
+        &self,
+        table: &ModelTable,
+        column: &ModelColumn,
+    ) -> Option<IntegerForm> {
+        let form = column.stored_form?;
+        let is_id = table.primary_key == [column.name.as_str()];
+        (!is_id && self.resolve_type(&column.column_type).is_integer()).then_some(form)
+    }
+}

@@ -1,0 +1,151 @@
+//! Lists the objects of a model and their parts. Functions and triggers come from its compiled
+//! catalog, because the model has only their source.
+
+use aerodb_sql::SqlCatalog;
+
+use super::identities::{CatalogIdentities, ObjectName, ObjectPart, PartKind};
+use super::source_schema::PolicyStatement;
+use super::{DefinitionModel, is_key};
+use crate::syntax::names::ObjectKey;
+
+/// Supabase's tables on which an app can define triggers.
+const TRIGGER_TABLES: [(&str, &str); 4] =
+    [("auth", "identities"), ("auth", "mfa_factors"), ("auth", "users"), ("storage", "objects")];
+
+impl DefinitionModel {
+    /// The identities of all objects, including those that the current statements have created.
+    pub(crate) fn list_identities(&self, catalog: &SqlCatalog) -> CatalogIdentities {
+        let mut objects = self.list_shared_objects(catalog);
+        objects.extend(self.tables.keys().flat_map(|key| self.list_table_objects(key)));
+        let native = self.native_collections.keys();
+        objects
+            .extend(native.map(|name| ObjectName::Relation(("public".to_owned(), name.clone()))));
+        self.identify_objects(objects, catalog)
+    }
+
+    /// The model's identities, with IDs for all parts of `objects`.
+    pub(crate) fn identify_objects(
+        &self,
+        objects: Vec<ObjectName>,
+        catalog: &SqlCatalog,
+    ) -> CatalogIdentities {
+        let mut wanted = Vec::new();
+        for object in objects {
+            let parts = self.list_parts(&object, Some(catalog));
+            wanted.push((object, parts));
+        }
+        let mut identities = CatalogIdentities::clone(&self.identities);
+        identities.assign_ids(&wanted);
+        identities
+    }
+
+    /// A table, with its partitions and the sequences that it owns.
+    pub(crate) fn list_table_objects(&self, key: &ObjectKey) -> Vec<ObjectName> {
+        let partitioning = self.tables.get(key).and_then(|table| table.partitioning.as_ref());
+        let mut keys = vec![key];
+        keys.extend(partitioning.into_iter().flat_map(|it| it.bounds.keys()));
+        for (name, sequence) in &self.sequences {
+            if sequence.owner.as_ref().is_some_and(|(table, _)| table == key) {
+                keys.push(name);
+            }
+        }
+        keys.into_iter().cloned().map(ObjectName::Relation).collect()
+    }
+
+    /// The objects that belong to no collection. One of Supabase's tables is among them if the app
+    /// has defined something on it.
+    pub(crate) fn list_shared_objects(&self, catalog: &SqlCatalog) -> Vec<ObjectName> {
+        let mut objects: Vec<_> = self.schemas.iter().cloned().map(ObjectName::Schema).collect();
+        let public = ObjectName::Schema("public".to_owned());
+        if self.identities.find_comment(&public, &ObjectPart::WHOLE).is_some() {
+            objects.push(public);
+        }
+        objects.extend(self.roles.iter().cloned().map(ObjectName::Role));
+        let types = self.enums.keys().chain(self.domains.keys()).chain(self.composite_types.keys());
+        objects.extend(types.cloned().map(ObjectName::Type));
+        let sequences = self.sequences.iter().filter(|(_, sequence)| sequence.owner.is_none());
+        let relations = sequences.map(|(key, _)| key).chain(self.views.keys());
+        objects.extend(relations.cloned().map(ObjectName::Relation));
+        objects
+            .extend(catalog.functions().map(|it| ObjectName::from(catalog.identify_function(it))));
+        let services = TRIGGER_TABLES.map(|(schema, name)| (schema.to_owned(), name.to_owned()));
+        for key in services.iter().chain(self.service_policies.keys()) {
+            let table = ObjectName::Relation(key.clone());
+            if self.list_parts(&table, Some(catalog)) != [ObjectPart::WHOLE] {
+                objects.push(table);
+            }
+        }
+        objects.sort();
+        objects.dedup();
+        objects
+    }
+
+    /// An object itself and its parts. Without a `catalog`, triggers and the columns of views are
+    /// omitted.
+    pub(crate) fn list_parts(
+        &self,
+        object: &ObjectName,
+        catalog: Option<&SqlCatalog>,
+    ) -> Vec<ObjectPart> {
+        let mut parts = vec![ObjectPart::WHOLE];
+        match object {
+            ObjectName::Relation(key) => {
+                parts.extend(self.list_table_parts(key));
+                let policies = self.list_policies_on(key).iter();
+                parts.extend(policies.map(|it| ObjectPart::new(PartKind::Policy, &it.name)));
+                parts.extend(catalog.into_iter().flat_map(|it| list_compiled_parts(it, key)));
+            }
+            ObjectName::Type(key) => {
+                let fields = self.composite_types.get(key).into_iter().flatten();
+                parts.extend(fields.map(|(name, _)| ObjectPart::new(PartKind::Column, name)));
+                let checks = self.domains.get(key).into_iter().flat_map(|domain| &domain.checks);
+                parts.extend(checks.map(|it| ObjectPart::new(PartKind::Constraint, &it.name)));
+            }
+            ObjectName::Schema(_) | ObjectName::Role(_) | ObjectName::Function { .. } => {}
+        }
+        parts
+    }
+
+    fn list_table_parts(&self, key: &ObjectKey) -> Vec<ObjectPart> {
+        let mut parts = Vec::new();
+        let Some(table) = self.tables.get(key) else { return parts };
+        parts.extend(table.columns.iter().map(|it| ObjectPart::new(PartKind::Column, &it.name)));
+        if !table.primary_key.is_empty() {
+            parts.push(ObjectPart::new(PartKind::Index, &table.primary_key_name));
+            parts.push(ObjectPart::new(PartKind::Constraint, &table.primary_key_name));
+        }
+        for index in &table.indexes {
+            parts.push(ObjectPart::new(PartKind::Index, &index.name));
+            if index.is_constraint {
+                parts.push(ObjectPart::new(PartKind::Constraint, &index.name));
+            }
+        }
+        let checks = table.checks.iter().map(|check| &check.name);
+        let constraints = table.foreign_keys.iter().map(|key| &key.name).chain(checks);
+        parts.extend(constraints.map(|name| ObjectPart::new(PartKind::Constraint, name)));
+        parts
+    }
+
+    /// The policies of a table, which can be one of Supabase's.
+    pub(crate) fn list_policies_on(&self, key: &ObjectKey) -> &[PolicyStatement] {
+        if is_key(key, "storage", "objects") {
+            return &self.file_policies;
+        }
+        let own = self.tables.get(key).map(|table| &table.policies);
+        own.or_else(|| self.service_policies.get(key)).map(Vec::as_slice).unwrap_or_default()
+    }
+}
+
+fn list_compiled_parts(catalog: &SqlCatalog, (schema, name): &ObjectKey) -> Vec<ObjectPart> {
+    let mut parts = Vec::new();
+    let triggers = if let Some(view) = catalog.view(schema, name) {
+        for (column, _) in view.row_type.fields() {
+            parts.push(ObjectPart::new(PartKind::Column, column));
+        }
+        catalog.triggers(&view.table)
+    } else {
+        catalog.table(schema, name).map(|table| catalog.triggers(table)).unwrap_or_default()
+    };
+    parts.extend(triggers.iter().map(|it| ObjectPart::new(PartKind::Trigger, it.name())));
+    parts
+}

@@ -1,0 +1,57 @@
+//! The tables and operations that realtime publishes.
+
+use std::collections::BTreeSet;
+
+use aerodb_proto::SqlClientRules;
+
+use super::{DefinitionModel, name_collection};
+use crate::syntax::names::ObjectKey;
+
+pub(crate) const PUBLICATION: &str = "supabase_realtime";
+pub(crate) const PUBLISHED_OPERATIONS: [&str; 3] = ["insert", "update", "delete"];
+
+/// The publication, without the single tables that it names.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct RealtimePublication {
+    pub(crate) has_all_tables: bool,
+    pub(crate) schemas: BTreeSet<String>,
+    /// The operations that its option `publish` omits.
+    pub(crate) withheld: Vec<&'static str>,
+}
+
+impl RealtimePublication {
+    pub(crate) fn list_operations(&self) -> Vec<String> {
+        let published = PUBLISHED_OPERATIONS.into_iter().filter(|it| !self.withheld.contains(it));
+        published.map(str::to_owned).collect()
+    }
+}
+
+impl DefinitionModel {
+    pub(crate) fn is_published(&self, key: &ObjectKey) -> bool {
+        self.publication.has_all_tables
+            || self.publication.schemas.contains(&key.0)
+            || self.tables.get(key).is_some_and(|table| table.is_published)
+    }
+
+    /// The records of the tables of which clients can read more than the current rows.
+    pub(crate) fn describe_client_rules(&self) -> Vec<SqlClientRules> {
+        let tables = self.tables.iter().filter(|(key, table)| {
+            self.postgres_rules && (table.has_client_history || self.is_published(key))
+        });
+        let records = tables.map(|(key, table)| {
+            let list_columns = |is_whole: bool| {
+                let names = table.columns.iter().map(|column| &column.name);
+                names.filter(|it| is_whole || table.primary_key.contains(it)).cloned().collect()
+            };
+            SqlClientRules {
+                collection: name_collection(key),
+                has_history: table.has_client_history,
+                published: self.publication.list_operations(),
+                update_columns: list_columns(table.has_full_identity),
+                // Supabase cannot check policies for a deleted row, and so sends only its key.
+                delete_columns: list_columns(table.has_full_identity && !table.has_row_security),
+            }
+        });
+        records.collect()
+    }
+}

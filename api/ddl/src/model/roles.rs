@@ -1,0 +1,17 @@
+//! The roles that exist in every project.
+
+use super::API_ROLES;
+
+/// Whether it is one of Supabase's roles as which no request runs.
+pub(crate) fn is_internal_role(role: &str) -> bool {
+    role.starts_with("supabase_") || ["postgres", "authenticator", "dashboard_user"].contains(&role)
+}
+
+/// Whether grants to `role` give an app's clients nothing.
+pub(crate) fn is_server_role(role: &str) -> bool {
+    role == "service_role" || is_internal_role(role)
+}
+
+pub(crate) fn is_built_in(role: &str) -> bool {
+    API_ROLES.contains(&role) || is_internal_role(role)
+}

@@ -1,0 +1,26 @@
+//! The privileges on sequences, which are enforced under PostgreSQL's rules.
+
+use std::collections::BTreeSet;
+
+use super::ModelSequence;
+
+pub(crate) const SEQUENCE_PRIVILEGES: [&str; 3] = ["select", "update", "usage"];
+
+pub(crate) type SequenceGrants = BTreeSet<(String, &'static str)>;
+
+pub(crate) fn list_default_grants() -> SequenceGrants {
+    let roles = ["anon", "authenticated"].into_iter();
+    roles.flat_map(|role| SEQUENCE_PRIVILEGES.map(|it| (role.to_owned(), it))).collect()
+}
+
+impl ModelSequence {
+    pub(crate) fn change_grants(&mut self, change: impl FnOnce(&mut SequenceGrants)) {
+        let mut grants = self.grants.take().unwrap_or_else(list_default_grants);
+        change(&mut grants);
+        self.grants = Some(grants).filter(|grants| *grants != list_default_grants());
+    }
+
+    pub(crate) fn list_grants(&self) -> SequenceGrants {
+        self.grants.clone().unwrap_or_else(list_default_grants)
+    }
+}

@@ -1,0 +1,65 @@
+//! Implements the traits through which the engine and the interpreter reach the system catalog.
+
+use std::sync::Arc;
+
+use aerodb_engine::sql::{CatalogProvider, CatalogSources, install_catalog_provider};
+use aerodb_sql::system::{SystemCatalog, SystemFunction, SystemLibrary};
+use aerodb_sql::{SqlResult, SqlTable};
+
+use super::load::load_stored;
+use super::{StoredCatalog, StoredCollection, run_guarded};
+use crate::syntax::cursor::refuse;
+use crate::system_catalog::declarations::{PG_CATALOG, SETTINGS, find_declaration};
+use crate::system_catalog::functions::list_signatures;
+use crate::system_catalog::snapshot::CatalogSnapshot;
+
+/// Makes `pg_catalog` and `information_schema` available to all SQL in this process. A node must
+/// call it before it opens its state.
+pub fn install_system_catalog() {
+    install_catalog_provider(&DefinitionProvider);
+}
+
+struct DefinitionProvider;
+
+impl SystemLibrary for DefinitionProvider {
+    fn find_relation(&self, schema: &str, name: &str) -> SqlResult<Option<&Arc<SqlTable>>> {
+        if name.starts_with("pg_") != (schema == PG_CATALOG) {
+            return Ok(None);
+        }
+        let Some(relation) = find_declaration(name) else { return Ok(None) };
+        let Some(table) = &relation.table else {
+            let what = format!("the system relation {schema}.{name}");
+            return Err(refuse(&what, "Use the relations that the SQL reference lists."));
+        };
+        Ok(Some(table))
+    }
+
+    fn list_functions(&self) -> Vec<SystemFunction> {
+        list_signatures()
+    }
+
+    fn read_setting(&self, name: &str) -> Option<&str> {
+        let setting = SETTINGS.into_iter().find(|(known, _)| known.eq_ignore_ascii_case(name));
+        setting.map(|(_, value)| value)
+    }
+}
+
+impl CatalogProvider for DefinitionProvider {
+    fn describe(&self, sources: &CatalogSources<'_>) -> SqlResult<Arc<dyn SystemCatalog>> {
+        let collections = sources.collections.iter().map(|collection| {
+            StoredCollection {
+                name: collection.name.clone(),
+                table: collection.sql_table.as_deref().cloned(),
+                has_integer_ids: collection.integer_ids,
+            }
+            .into()
+        });
+        let stored = StoredCatalog {
+            definitions: sources.definitions.clone(),
+            collections: collections.collect(),
+            ..StoredCatalog::default()
+        };
+        let model = run_guarded(|| load_stored(&stored)).map_err(|failure| failure.error)?;
+        Ok(Arc::new(CatalogSnapshot::new(model, sources.schema)))
+    }
+}

@@ -1,0 +1,519 @@
+//! Validates the wanted definitions, and compares them with the stored ones.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use aerodb_engine::field_access::HIDDEN_KEY_POLICY;
+use aerodb_proto::{SqlDefinitions, SqlTableSchema};
+use aerodb_sql::SqlError;
+
+use super::index_forms::choose_forms;
+use super::load::{load_native, read_sources};
+use super::ownership::RecordedChange;
+use super::stored_state::StoredState;
+use super::table_changes::{
+    CollectionOrigins, TableComparison, WantedTable, list_renamed, remove_notes,
+};
+use super::{CollectionChange, DefinitionError, DefinitionPlan, SqlFile};
+use crate::commands::reader::DefinitionReader;
+use crate::commands::sequences::remove_type_bounds;
+use crate::derivation::foreign_keys::check_key_targets;
+use crate::derivation::owner_roles::check_owner_roles;
+use crate::derivation::records::{describe_definitions, describe_native, describe_table};
+use crate::derivation::row_constraints::list_triggered;
+use crate::derivation::service_policies::{render_bucket_function, render_channel_function};
+use crate::derivation::validate::{
+    bind_expressions, check_storage, refuse_level_9_forms, refuse_level_10_forms, run_probe,
+};
+use crate::derivation::{Derivation, NativePlan};
+use crate::model::plan::{NoteCause, NoteKind, NoteSubject, PlanNote};
+use crate::model::roles::is_server_role;
+use crate::model::source_schema::ConstraintTiming;
+use crate::model::{API_ROLES, ModelTable, StatementOrigin, describe_key, name_collection};
+use crate::rendering::{quote_key, render_definitions, render_table};
+use crate::syntax::cursor::{advise, exceed, refuse};
+use crate::syntax::names::ObjectKey;
+use crate::system_catalog::refuse_catalog_uses;
+
+/// The size of all rendered definitions, besides functions and triggers.
+const SOURCES_BYTES_MAX: usize = 4 << 20;
+
+/// The wanted definitions.
+struct WantedState {
+    derivation: Arc<Derivation>,
+    /// The tables that can differ from the stored ones, by collection.
+    records: BTreeMap<String, (ObjectKey, SqlTableSchema)>,
+    definitions: SqlDefinitions,
+}
+
+fn attribute(origin: StatementOrigin) -> impl Fn(SqlError) -> DefinitionError {
+    move |error| DefinitionError { error, statement: origin, file: None }
+}
+
+/// The changes from `old` to the definitions that `reader` has read. `origins` are given for files.
+/// For statements, a table that they created replaces a stored one of the same name.
+pub(crate) fn plan_changes(
+    old: &StoredState<'_>,
+    mut reader: DefinitionReader,
+    origins: Option<&CollectionOrigins>,
+) -> Result<DefinitionPlan, DefinitionError> {
+    let is_incremental = origins.is_none();
+    choose_forms(old, &mut reader.model, is_incremental);
+    let mut wanted = describe_wanted(old, &mut reader)?;
+    let derivation = wanted.derivation.clone();
+    let plan = &derivation.plan;
+    review_notes(&old.plan, plan, &mut reader)?;
+    let channels = render_channel_function(&reader.model, &derivation.compiled);
+    if let Some((function, warning)) = channels {
+        wanted.definitions.functions.push(function);
+        warning.into_iter().for_each(|message| reader.notify("warning", message));
+    }
+    match render_bucket_function(&reader.model, &derivation.compiled) {
+        Some(Ok(function)) => wanted.definitions.functions.push(function),
+        Some(Err(message)) => reader.notify("warning", message),
+        None => {}
+    }
+    let unverified = add_row_constraints(old, &derivation, &mut wanted)?;
+    wanted.definitions.closed_access = derivation.list_closed_access();
+    let (model, no_origins) = (&reader.model, CollectionOrigins::new());
+    let origins = origins.cloned().unwrap_or_else(|| list_renamed(old, model));
+    let change = RecordedChange { old, wanted: &derivation, origins: &origins };
+    let owned = change.complete_records(&mut wanted.records, &mut wanted.definitions)?;
+    let (compiled, unverified) = (&derivation.compiled, &unverified);
+    let mut comparison = TableComparison {
+        old,
+        model,
+        compiled,
+        origins: &origins,
+        recorded: &owned.before,
+        unverified,
+        is_incremental,
+    };
+    let tables = plan.collections.iter().filter_map(|plan| {
+        let (key, record) = wanted.records.get(&plan.name)?;
+        let plan = owned.kept.get(&plan.name).unwrap_or(plan);
+        Some(WantedTable { key, table: model.tables.get(key)?, record, plan })
+    });
+    let compare = |comparison: TableComparison<'_>| -> Vec<_> {
+        tables.clone().filter_map(|table| Some((table, comparison.compare(table)?))).collect()
+    };
+    let mut changes = compare(comparison);
+    // The leader checks by name that a table is empty, so such a table cannot be renamed as well.
+    if changes.iter().any(|(_, it)| it.renamed_from.is_some() && it.requires_empty.is_some()) {
+        comparison.origins = &no_origins;
+        changes = compare(comparison);
+    }
+    let (mut collections, mut notices) = (Vec::new(), Vec::new());
+    for (WantedTable { key, table, .. }, change) in changes {
+        if old.stored.is_below_level_10 {
+            refuse_hidden_key(&change).map_err(attribute(table.origin))?;
+        }
+        let known = comparison.find_stored(change.stored_name());
+        let known = known.filter(|_| change.before.is_some() && !change.is_recreated);
+        let known = known.map(|(key, it)| (it, old.model.is_exposed(&key.0)));
+        let current = (table, model.is_exposed(&key.0));
+        notices.extend(list_table_notices(key, known, current, model.postgres_rules));
+        collections.push(change);
+    }
+    let unchanged = |name: &str| CollectionChange { name: name.to_owned(), ..Default::default() };
+    for name in reader.model.native_collections.keys() {
+        let table = describe_native(&reader.model, name);
+        if table != describe_native(&old.model, name) {
+            collections.push(CollectionChange { table, ..unchanged(name) });
+        }
+    }
+    let is_kept = |name: &str| comparison.find_new_name(name).is_some();
+    let remaining: BTreeSet<_> = plan.collections.iter().map(|it| &it.name).collect();
+    let dropped = old.plan.collections.iter().rev();
+    let dropped = dropped.filter(|it| !remaining.contains(&it.name) && !is_kept(&it.name));
+    collections.extend(
+        dropped
+            .map(|it| CollectionChange { before: Some(remove_notes(it)), ..unchanged(&it.name) }),
+    );
+    for change in collections.iter_mut().filter(|it| it.before.is_some()) {
+        let name = change.stored_name();
+        if reader.renamed_collections.iter().any(|it| it == name) && !is_kept(name) {
+            change.requires_empty = Some(format!(
+                "renaming table {name} requires it to be empty below feature level 9, and in a \
+                 transaction that also drops a table of either name or rewrites its rows"
+            ));
+        }
+    }
+    notices.extend(owned.warnings.into_iter().map(|message| ("warning", message)));
+    for (level, message) in notices {
+        reader.notify(level, message);
+    }
+    add_routine_notices(old, &wanted, &mut reader);
+    old.stored.cache.keep_planned(derivation.clone());
+    Ok(DefinitionPlan {
+        collections,
+        definitions: Some(wanted.definitions).filter(|it| *it != old.stored.definitions),
+        file_policies_before: owned.file_policies_before,
+        file_policies_after: owned.file_policies_after,
+        notices: reader.notices,
+    })
+}
+
+/// Older nodes derive no `SELECT` policy for a role that cannot read the primary key, so their
+/// `DROP POLICY` would leave one in force that this node has written.
+fn refuse_hidden_key(change: &CollectionChange) -> Result<(), SqlError> {
+    let mut policies = change.after.iter().flat_map(|after| &after.policies);
+    if policies.all(|policy| policy["name"] != HIDDEN_KEY_POLICY) {
+        return Ok(());
+    }
+    let what = format!(
+        "changing table {}, whose column grants omit its primary key, below feature level 10",
+        change.name
+    );
+    Err(refuse(&what, "Finish the upgrade of all nodes."))
+}
+
+/// Adds the triggers that enforce constraints to the records. Returns, for each table with a new
+/// one, why it must be empty.
+fn add_row_constraints(
+    old: &StoredState<'_>,
+    derivation: &Derivation,
+    wanted: &mut WantedState,
+) -> Result<BTreeMap<ObjectKey, String>, DefinitionError> {
+    let mut unverified = BTreeMap::new();
+    for (key, derived) in &derivation.tables {
+        let table = &derivation.model.tables[key];
+        for constraint in list_triggered(key, table, &derived.plan) {
+            let (function, trigger) = constraint.render_trigger();
+            let name = &constraint.index.name;
+            if old.stored.definitions.functions.iter().all(|it| it.source != function.source) {
+                let violation = constraint.render_violation();
+                let query = format!("select 1 from {} where {violation}", quote_key(key));
+                run_probe(&derivation.compiled, &query).map_err(|mut error| {
+                    error.message = format!("constraint {name}: {}", error.message);
+                    error.position = None;
+                    attribute(table.origin)(error)
+                })?;
+                let reason = format!(
+                    "validating constraint {name} requires table {} to be empty, unless a \
+                     migration checks its rows (`aerodb sql --batched`)",
+                    describe_key(key)
+                );
+                // A new name changes the function, but not what the rows satisfy.
+                let is_renamed = !old.stored.is_below_level_9
+                    && constraint.index.origin.is_none()
+                    && (!table.column_edits.is_empty() || table.stored_key.is_some());
+                if !is_renamed {
+                    unverified.insert(key.clone(), reason);
+                }
+            }
+            if let Some((_, record)) = wanted.records.get_mut(&derived.plan.name) {
+                record.triggers.push(trigger);
+            }
+            wanted.definitions.functions.push(function);
+        }
+    }
+    wanted.definitions.functions.sort_by(|a, b| a.source.cmp(&b.source));
+    Ok(unverified)
+}
+
+/// Validates the model, and builds its records.
+fn describe_wanted(
+    old: &StoredState<'_>,
+    reader: &mut DefinitionReader,
+) -> Result<WantedState, DefinitionError> {
+    for table in reader.model.tables.values_mut() {
+        // The order in which `source` lists them decides which of two equal indexes is created.
+        if !table.indexes.is_sorted_by_key(|index| !index.is_constraint) {
+            table.indexes.sort_by_key(|index| !index.is_constraint);
+        }
+    }
+    let is_affected =
+        |revalidates_all: bool, table: &ModelTable| revalidates_all || table.origin.is_some();
+    for table in reader.model.tables.values().filter(|it| is_affected(reader.revalidates_all, it)) {
+        check_storage(&reader.model, table).map_err(attribute(table.origin))?;
+    }
+    let has_older_nodes = old.stored.is_below_level_9 || old.stored.is_below_level_10;
+    if has_older_nodes && remove_type_bounds(&mut reader.model) {
+        let message = "a sequence maximum of 32767 or 2147483647 is not enforced below feature \
+                       level 10; declare it again after the upgrade";
+        reader.notify("warning", message.to_owned());
+    }
+    if old.stored.is_below_level_10 {
+        refuse_level_10_forms(&reader.model)?;
+        let (model, compiled) = reader.compile_model()?;
+        refuse_catalog_uses(model, compiled.catalog())?;
+    }
+    if old.stored.is_below_level_9 {
+        reader.collect_routines();
+        refuse_level_9_forms(&reader.model)?;
+        // Older nodes would discard these grants and `INCLUDE` when they change a definition.
+        reader.model.schema_usage.retain(|(_, role)| role != "service_role");
+        let mut had_deferral = false;
+        for table in reader.model.tables.values_mut() {
+            let table = &mut **table;
+            table.indexes.iter_mut().for_each(|index| index.included.clear());
+            let indexes = table.indexes.iter_mut().map(|it| &mut it.timing);
+            for timing in indexes.chain(table.foreign_keys.iter_mut().map(|it| &mut it.timing)) {
+                had_deferral |= std::mem::take(timing) != ConstraintTiming::Immediate;
+            }
+        }
+        if had_deferral {
+            let message = "constraints cannot be deferred below feature level 9; declare them \
+                           again after the upgrade";
+            reader.notify("warning", message.to_owned());
+        }
+        // Older nodes would drop these fields. No view can be written without its grants.
+        for view in reader.model.views.values_mut() {
+            (view.write_grants, view.has_check_option) = (Vec::new(), false);
+        }
+    }
+    // A statement about one table can remove what the key of another needs.
+    for (key, table) in &reader.model.tables {
+        check_key_targets(&reader.model, key, table).map_err(attribute(table.origin))?;
+    }
+    reader.is_stale = true;
+    let compiled = reader.compile()?.clone();
+    compiled.check_against(&old.compiled).map_err(|mut error| {
+        error.position = None;
+        error
+    })?;
+    let model = &reader.model;
+    let derivation = Arc::new(Derivation::new(model.clone(), compiled, Some(&old.derivation)));
+    let current =
+        if reader.revalidates_all { BTreeSet::new() } else { list_current(old, &derivation) };
+    let mut records = BTreeMap::new();
+    for (key, table) in model.tables.iter().filter(|(key, _)| !current.contains(key)) {
+        let source = render_table(model, key, table);
+        let record = SqlTableSchema { source, ..describe_table(model, key, table) };
+        if is_affected(reader.revalidates_all, table) {
+            bind_expressions(&derivation.compiled, key, table, &record)
+                .map_err(attribute(table.origin))?;
+        }
+        records.insert(name_collection(key), (key.clone(), record));
+    }
+    let mut definitions =
+        SqlDefinitions { source: render_definitions(model), ..describe_definitions(model) };
+    // The order of triggers and functions means nothing, and must not look like a change.
+    definitions.service_triggers.sort();
+    check_owner_roles(
+        &definitions.owner_roles,
+        &old.stored.definitions.owner_roles,
+        &derivation.compiled,
+    )?;
+    let wanted = WantedState { derivation, records, definitions };
+    check_sources(old, &wanted)?;
+    Ok(wanted)
+}
+
+/// The tables whose stored records need not be built and compared.
+fn list_current<'o>(old: &'o StoredState<'_>, wanted: &Derivation) -> BTreeSet<&'o ObjectKey> {
+    let mut current = BTreeSet::new();
+    // Older nodes write records that lack newer fields.
+    if old.stored.is_below_level_10 {
+        return current;
+    }
+    let collections = old.stored.collections.iter();
+    let records: BTreeMap<_, _> =
+        collections.filter_map(|it| Some((&it.name, it.table.as_ref()?))).collect();
+    for (key, table) in old.tables.iter().filter(|(key, _)| old.shares_table(wanted, key)) {
+        // A migration adds a temporary column to a record, and a restore brings back an older one.
+        if let Some(stored) = records.get(&table.collection.name)
+            && let Some(derived) = &table.collection.sql_table
+            && stored.columns == derived.columns
+            && stored.checks == derived.checks
+            && stored.foreign_keys == derived.foreign_keys
+            && stored.referenced_by == derived.referenced_by
+            && stored.service_denials == derived.service_denials
+        {
+            current.insert(key);
+        }
+    }
+    current
+}
+
+/// Limits the size of all sources. Below feature level 10, later statements start from `source`, so
+/// one that does not read back must never be stored.
+fn check_sources(old: &StoredState<'_>, wanted: &WantedState) -> Result<(), DefinitionError> {
+    let tables = wanted.records.iter().map(|(name, (_, it))| SqlFile { name, content: &it.source });
+    let shared = SqlFile { name: "_sql", content: &wanted.definitions.source };
+    let mut sources: Vec<_> = tables.chain([shared]).collect();
+    let remaining: BTreeSet<_> =
+        wanted.derivation.plan.collections.iter().map(|it| &it.name).collect();
+    let unchanged = old
+        .stored
+        .collections
+        .iter()
+        .filter(|it| remaining.contains(&it.name) && !wanted.records.contains_key(&it.name));
+    let unchanged_bytes: usize =
+        unchanged.filter_map(|it| it.table.as_ref()).map(|record| record.source.len()).sum();
+    if unchanged_bytes + sources.iter().map(|file| file.content.len()).sum::<usize>()
+        > SOURCES_BYTES_MAX
+    {
+        return Err(exceed("sources_bytes_max", SOURCES_BYTES_MAX).into());
+    }
+    if !old.stored.is_below_level_10 {
+        return Ok(());
+    }
+    let is_stored =
+        |name: &str, source: &str| old.find_record(name).is_some_and(|it| it.source == source);
+    sources.retain(|file| !is_stored(file.name, file.content));
+    let model = read_sources(load_native(old.stored), &sources)?;
+    let is_equal = |(key, record): &(ObjectKey, SqlTableSchema)| {
+        is_stored(&name_collection(key), &record.source)
+            || model
+                .tables
+                .get(key)
+                .is_some_and(|it| render_table(&model, key, it) == record.source)
+    };
+    if wanted.records.values().all(is_equal) && render_definitions(&model) == shared.content {
+        return Ok(());
+    }
+    let what = "a definition that does not read back from its stored form";
+    Err(refuse(what, "Use plain names and standard string literals.").into())
+}
+
+/// The notes of `plan`, except those of the tables that it shares with `other`.
+fn list_notes<'p>(
+    plan: &'p NativePlan,
+    other: &NativePlan,
+) -> impl Iterator<Item = (&'p str, &'p PlanNote)> + use<'p> {
+    let shared: BTreeSet<_> = other.collections.iter().map(Arc::as_ptr).collect();
+    let tables = plan.collections.iter().filter(move |it| !shared.contains(&Arc::as_ptr(it)));
+    let tables = tables.flat_map(|it| it.notes.iter().map(move |note| (it.source.as_str(), note)));
+    let files = plan.file_notes.iter().map(|note| ("storage.objects", note));
+    tables.chain(files).chain(plan.notes.iter().map(|note| ("", note)))
+}
+
+/// The notes of `new` about what is new or changed, each with its table and whether `old` has it.
+fn list_changed_notes<'p>(
+    old: &NativePlan,
+    new: &'p NativePlan,
+) -> Vec<(&'p str, &'p PlanNote, bool)> {
+    let known: BTreeSet<_> =
+        list_notes(old, new).map(|(at, it)| (at, &it.subject, &it.text)).collect();
+    let mut changed = Vec::new();
+    for (table, note) in list_notes(new, old) {
+        // These describe the import of rows; `list_table_notices` replaces them.
+        let is_about_rows = matches!(
+            note.subject,
+            NoteSubject::Table(_) | NoteSubject::Column(_) | NoteSubject::Schema(_)
+        );
+        let is_known = known.contains(&(table, &note.subject, &note.text));
+        if !(is_about_rows || (is_known && note.place.is_empty())) {
+            changed.push((table, note, is_known));
+        }
+    }
+    changed
+}
+
+fn describe_subject(table: &str, note: &PlanNote) -> String {
+    let place = if table.is_empty() { String::new() } else { format!(" on {table}") };
+    format!("{}{place}", note.subject)
+}
+
+/// The notes about what has no native form, each with its table and its error.
+pub(super) fn list_refusals<'p>(
+    old: &NativePlan,
+    new: &'p NativePlan,
+) -> Vec<(&'p str, &'p PlanNote, SqlError)> {
+    let mut refusals = Vec::new();
+    for (table, note, _) in list_changed_notes(old, new) {
+        // An index that is not unique cannot change a result.
+        if note.kind == NoteKind::Missing && !matches!(note.subject, NoteSubject::Index(_)) {
+            let subject = describe_subject(table, note);
+            let mut error = refuse(&subject, "Use the SQL that functions support.");
+            error.message = format!("{}: {}", error.message, note.text);
+            let error = if note.advice.is_empty() { error } else { advise(error, &note.advice) };
+            refusals.push((table, note, error));
+        }
+    }
+    refusals
+}
+
+/// Fails if something new has no native form, and reports new harmless differences.
+fn review_notes(
+    old: &NativePlan,
+    new: &NativePlan,
+    reader: &mut DefinitionReader,
+) -> Result<(), DefinitionError> {
+    if let Some((_, note, error)) = list_refusals(old, new).into_iter().next() {
+        return Err(attribute(note.place.parse().ok())(error));
+    }
+    for (table, note, _) in list_changed_notes(old, new).into_iter().filter(|it| !it.2) {
+        let (subject, text) = (describe_subject(table, note), &note.text);
+        if note.kind == NoteKind::Missing {
+            reader.notify("warning", format!("{subject} is not built: {text}; {}", note.advice));
+        } else {
+            let level = if note.cause == NoteCause::UnusedIndex { "warning" } else { "notice" };
+            reader.notify(level, format!("{subject}: {text}"));
+        }
+    }
+    Ok(())
+}
+
+/// What is newly true of a table, and may surprise its author. Each version of the table comes
+/// with whether its schema is exposed.
+pub(super) fn list_table_notices(
+    key: &ObjectKey,
+    old: Option<(&ModelTable, bool)>,
+    new: (&ModelTable, bool),
+    has_postgres_rules: bool,
+) -> Vec<(&'static str, String)> {
+    let name = describe_key(key);
+    let list = |(table, is_exposed): (&ModelTable, bool)| {
+        let mut notices = Vec::new();
+        let holders = table.grants.iter().chain(table.column_grants.list_holders());
+        let holders = holders.filter(|(role, _)| !is_server_role(role));
+        let roles: BTreeSet<_> = holders.map(|(role, _)| role.as_str()).collect();
+        let (roles, others): (Vec<_>, Vec<_>) =
+            roles.into_iter().partition(|role| has_postgres_rules || API_ROLES.contains(role));
+        if let Some(role) = others.first().filter(|_| !table.has_row_security) {
+            let message = format!(
+                "the grant on table {name} to the role {role} has no effect without row-level \
+                 security; enable it, and create a policy for the role"
+            );
+            notices.push(("warning", message));
+        }
+        if key.0 == "public" && name_collection(key) != key.1 {
+            let collection = name_collection(key);
+            notices.push(("notice", format!("/api serves table {name} as {collection}")));
+        }
+        let roles = roles.join(" and ");
+        if !is_exposed {
+            let message = format!(
+                "table {name} is the collection {}, which the app's callers can reach only \
+                 through functions, views and policies",
+                name_collection(key)
+            );
+            notices.push(("notice", message));
+        } else if !table.has_row_security && !roles.is_empty() {
+            let message = format!(
+                "row-level security is disabled on table {name}, so all its rows are open to \
+                 {roles}"
+            );
+            notices.push(("warning", message));
+        }
+        notices
+    };
+    let known = old.map(list).unwrap_or_default();
+    list(new).into_iter().filter(|notice| !known.contains(notice)).collect()
+}
+
+fn add_routine_notices(old: &StoredState<'_>, wanted: &WantedState, reader: &mut DefinitionReader) {
+    let known: BTreeSet<_> = old.model.functions.iter().map(|it| it.source.as_str()).collect();
+    let catalog = wanted.derivation.compiled.catalog();
+    for function in catalog.functions().filter(|function| !known.contains(function.source())) {
+        for missing in catalog.list_missing_calls(function) {
+            let name = function.name().1;
+            reader.notify(
+                "warning",
+                format!("function {name} uses {missing}, which is not available"),
+            );
+        }
+    }
+    for (schema, name) in std::mem::take(&mut reader.dropped_sequences) {
+        let has_it = |definitions: &SqlDefinitions| {
+            definitions.sequences.iter().any(|it| it.schema == schema && it.name == name)
+        };
+        if has_it(&old.stored.definitions) && has_it(&wanted.definitions) {
+            let message = format!("sequence {name} continues from its last value; use setval");
+            reader.notify("warning", message);
+        }
+    }
+}

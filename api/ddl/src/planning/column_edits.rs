@@ -1,0 +1,268 @@
+//! Turns added, renamed and dropped columns into changes of the catalog that leave the stored rows
+//! as they are. This needs feature level 9.
+
+use std::collections::BTreeMap;
+
+use aerodb_engine::sql::SqlSchema;
+use aerodb_proto::{ChangeColumns, ColumnChange, SqlColumn, SqlColumnSource, SqlTableSchema};
+use aerodb_sql::SqlValue;
+use aerodb_sql::names::{apply_edits, list_row_references};
+
+use super::{CollectionChange, DefinitionPlan};
+use crate::derivation::validate::evaluate_constant;
+use crate::model::column_edits::ColumnEdit;
+use crate::model::names::name_field;
+use crate::model::{DefinitionModel, ModelTable, name_collection};
+use crate::rendering::quote_name;
+use crate::syntax::names::ObjectKey;
+
+/// The stored size of a default that the catalog holds. A larger one is written to each row.
+const DEFAULT_BYTES_MAX: usize = 8 << 10;
+
+/// What the existing rows have in an added column.
+pub(crate) enum InitialValue {
+    Null,
+    /// The value of this expression, which is not null.
+    Constant(String),
+    /// Each row has to be written.
+    Computed,
+}
+
+/// The added columns of a table, by their final names.
+pub(crate) type InitialValues = BTreeMap<String, InitialValue>;
+
+/// The name that the column `name` has after `edits`. `None` if they drop it.
+pub(crate) fn follow_column<'e>(edits: &'e [ColumnEdit], name: &'e str) -> Option<&'e str> {
+    edits.iter().try_fold(name, |name, edit| match edit {
+        ColumnEdit::Rename { from, to } if from == name => Some(to.as_str()),
+        ColumnEdit::Drop(dropped) if dropped == name => None,
+        _ => Some(name),
+    })
+}
+
+/// The stored record of the table `key`, as the renames and drops in `model` leave it.
+pub(super) fn follow_edits(
+    model: &DefinitionModel,
+    key: &ObjectKey,
+    mut record: SqlTableSchema,
+) -> SqlTableSchema {
+    let follow = |table: Option<&ModelTable>, name: &mut String| {
+        let edits = table.map_or(&[][..], |table| &table.column_edits);
+        // No column has the empty name, so whatever named a dropped one equals nothing new.
+        *name = follow_column(edits, name).unwrap_or_default().to_owned();
+    };
+    let own = model.tables.get(key);
+    record.columns.iter_mut().for_each(|column| follow(own, &mut column.name));
+    record.columns.retain(|column| !column.name.is_empty());
+    record.primary_key.iter_mut().for_each(|name| follow(own, name));
+    for foreign_key in &mut record.foreign_keys {
+        let mut tables = model.tables.iter();
+        let target = tables.find(|(at, _)| name_collection(at) == foreign_key.collection);
+        foreign_key.columns.iter_mut().for_each(|name| follow(own, name));
+        foreign_key.referenced.iter_mut().for_each(|name| follow(target.map(|it| it.1), name));
+    }
+    for edit in own.iter().flat_map(|table| &table.column_edits) {
+        match edit {
+            ColumnEdit::Rename { from, to } => {
+                for source in list_constraint_sources(&mut record) {
+                    *source = replace_column(source, from, to);
+                }
+            }
+            ColumnEdit::Reword { from, to } => {
+                for source in list_constraint_sources(&mut record).filter(|source| *source == from)
+                {
+                    source.clone_from(to);
+                }
+            }
+            ColumnEdit::Drop(name) => {
+                record.checks.retain(|check| !reads_column(&check.expression, name));
+            }
+            ColumnEdit::Add(_) => {}
+        }
+    }
+    record
+}
+
+/// The checks and generation expressions, which existing rows are known to satisfy.
+fn list_constraint_sources(record: &mut SqlTableSchema) -> impl Iterator<Item = &mut String> {
+    let checks = record.checks.iter_mut().map(|check| &mut check.expression);
+    let generated =
+        record.columns.iter_mut().filter(|it| it.source() == SqlColumnSource::Generated);
+    checks.chain(generated.map(|column| &mut column.expression))
+}
+
+/// Whether an expression over one row reads the column `name`. One that does not parse may do so.
+pub(crate) fn reads_column(expression: &str, name: &str) -> bool {
+    list_row_references(expression).map_or(true, |all| all.iter().any(|it| it.name == name))
+}
+
+fn replace_column(expression: &str, from: &str, to: &str) -> String {
+    let references = list_row_references(expression).into_iter().flatten();
+    let edits = references.filter(|it| it.name == from).map(|it| (it.bytes, quote_name(to)));
+    apply_edits(expression, edits.collect())
+}
+
+/// A table whose columns the statements change.
+pub(crate) struct EditedTable<'t> {
+    pub(crate) key: &'t ObjectKey,
+    pub(crate) table: &'t ModelTable,
+    pub(crate) stored: &'t SqlTableSchema,
+    pub(crate) wanted: &'t SqlTableSchema,
+    pub(crate) compiled: &'t SqlSchema,
+    pub(crate) now_micros: i64,
+}
+
+impl EditedTable<'_> {
+    /// The changes for the catalog, and what they leave in the added columns.
+    pub(super) fn plan_columns(&self) -> (Option<ChangeColumns>, InitialValues) {
+        let (mut changes, mut initial) = (Vec::new(), InitialValues::new());
+        let edits = &self.table.column_edits;
+        for (at, edit) in edits.iter().enumerate() {
+            // The column of a single key is the document's ID under any name.
+            let is_id = |name: &str| {
+                matches!(&self.stored.primary_key[..],
+                    [id] if follow_column(&edits[..at], id) == Some(name))
+            };
+            let (from, to, value) = match edit {
+                ColumnEdit::Rename { from, .. } | ColumnEdit::Drop(from) if is_id(from) => continue,
+                ColumnEdit::Reword { .. } => continue,
+                ColumnEdit::Rename { from, to } => (from.as_str(), to.as_str(), Vec::new()),
+                ColumnEdit::Drop(from) => (from.as_str(), "", Vec::new()),
+                ColumnEdit::Add(added) => {
+                    let mut value = Vec::new();
+                    if let Some(name) = follow_column(&edits[at + 1..], &added.name) {
+                        let found = self.compute_value(added, name);
+                        let (kind, json) = found.unwrap_or((InitialValue::Computed, Vec::new()));
+                        initial.insert(name.to_owned(), kind);
+                        value = json;
+                    }
+                    ("", added.name.as_str(), value)
+                }
+            };
+            let [from, to] = [from, to].map(name_field);
+            if from != to {
+                changes.push(ColumnChange { from, to, value: value.into(), ..Default::default() });
+            }
+        }
+        let columns = ChangeColumns { changes, ..Default::default() };
+        (Some(columns).filter(|it| !it.changes.is_empty()), initial)
+    }
+
+    /// The value of a column that ends up as `name`, and its JSON. `None` if it is not constant.
+    fn compute_value(&self, added: &SqlColumn, name: &str) -> Option<(InitialValue, Vec<u8>)> {
+        let at = self.wanted.columns.iter().position(|column| column.name == name)?;
+        let (column, sql_type) = (&self.wanted.columns[at], &added.sql_type);
+        let is_computed = |it: &SqlColumn| {
+            matches!(it.source(), SqlColumnSource::Generated | SqlColumnSource::Identity)
+        };
+        if is_computed(added) || is_computed(column) || self.table.rewritten_columns.contains(name)
+        {
+            return None;
+        }
+        if added.source() == SqlColumnSource::Plain {
+            return Some((InitialValue::Null, Vec::new()));
+        }
+        let evaluate = |query: String| evaluate_constant(self.compiled, &query, self.now_micros);
+        let expression = format!("({})::{sql_type}", added.expression);
+        let value = evaluate(format!("select {expression}"))?;
+        if value.is_null() {
+            return Some((InitialValue::Null, Vec::new()));
+        }
+        // A cast truncates a string that an assignment would refuse.
+        let is_truncated = sql_type.starts_with("character") && sql_type.contains('(') && {
+            let query = format!("select ({expression})::text = ({})::text", added.expression);
+            !matches!(evaluate(query), Some(SqlValue::Bool(true)))
+        };
+        // A reference determines how its values are stored.
+        let mut keys = self.table.foreign_keys.iter();
+        if is_truncated
+            || column.sql_type != *sql_type
+            || keys.any(|key| key.columns.iter().any(|it| it == name))
+        {
+            return None;
+        }
+        let collection = name_collection(self.key);
+        let mapped = self.compiled.tables().find(|table| table.collection == collection)?;
+        let json = mapped.write_column(at, &value).ok()?.to_bytes();
+        (json.len() <= DEFAULT_BYTES_MAX).then_some((InitialValue::Constant(expression), json))
+    }
+}
+
+impl CollectionChange {
+    /// Whether it drops a column without rewriting the rows.
+    pub fn drops_column(&self) -> bool {
+        self.list_column_changes().any(|change| change.to.is_empty())
+    }
+
+    /// Whether existing rows read differently afterwards, although none is written.
+    pub fn changes_rows(&self) -> bool {
+        self.list_column_changes().any(aerodb_engine::column_changes::alters_rows)
+    }
+
+    pub(crate) fn list_column_changes(&self) -> impl Iterator<Item = &ColumnChange> {
+        self.columns.iter().flat_map(|columns| &columns.changes)
+    }
+
+    /// The path that `path` becomes. `None` if its column is dropped.
+    fn follow_path(&self, path: &str) -> Option<String> {
+        let (field, rest) = path.split_at(path.find('.').unwrap_or(path.len()));
+        let field = self.list_column_changes().try_fold(field, |field, change| {
+            let followed = if change.from == field { change.to.as_str() } else { field };
+            (!followed.is_empty()).then_some(followed)
+        });
+        Some(format!("{}{rest}", field?))
+    }
+
+    /// Whether it adds a unique index or a foreign key, which existing rows can violate.
+    pub fn adds_constraint(&self) -> bool {
+        self.adds_reference_or(|index| index["unique"] == true)
+    }
+
+    /// Whether it adds a reference, or an index that `counts`. One that follows a renamed column is
+    /// not new.
+    fn adds_reference_or(&self, counts: impl Fn(&serde_json::Value) -> bool) -> bool {
+        let Some((before, after)) = self.before.as_ref().zip(self.after.as_ref()) else {
+            return false;
+        };
+        let follow = |path: &mut serde_json::Value| {
+            *path = path.as_str().and_then(|path| self.follow_path(path)).into();
+        };
+        let (mut indexes, mut references) = (before.indexes.clone(), before.references.clone());
+        references.iter_mut().filter_map(|it| it.get_mut("field")).for_each(follow);
+        for index in &mut indexes {
+            let fields = index.get_mut("fields").and_then(serde_json::Value::as_array_mut);
+            fields.into_iter().flatten().filter_map(|it| it.get_mut("path")).for_each(follow);
+            if let Some(filter) = index.get_mut("filter") {
+                self.follow_filter(filter);
+            }
+        }
+        after.indexes.iter().any(|it| counts(it) && !indexes.contains(it))
+            || after.references.iter().any(|it| !references.contains(it))
+    }
+
+    fn follow_filter(&self, filter: &mut serde_json::Value) {
+        match filter {
+            serde_json::Value::Array(all) => all.iter_mut().for_each(|it| self.follow_filter(it)),
+            serde_json::Value::Object(conditions) => {
+                for (key, mut operand) in std::mem::take(conditions) {
+                    if key.starts_with('$') {
+                        self.follow_filter(&mut operand);
+                    }
+                    conditions.insert(self.follow_path(&key).unwrap_or_default(), operand);
+                }
+            }
+            _ => {}
+        }
+    }
+}
+
+impl DefinitionPlan {
+    /// Also undoes the columns that its tables have added, renamed or dropped after `revision`. A
+    /// dropped column gets its values back, except in the rows that were written since.
+    pub fn revert_columns(&mut self, revision: u64) {
+        let kept = self.collections.iter_mut().filter(|it| !it.is_recreated);
+        for change in kept.filter(|it| it.before.is_some() && it.after.is_some()) {
+            change.columns.get_or_insert_default().revert_revision = Some(revision);
+        }
+    }
+}

@@ -1,0 +1,72 @@
+//! What a catalog leaves open to clients, for the preview of migrations.
+
+use std::collections::BTreeSet;
+
+use aerodb_engine::sql::SqlSchema;
+use aerodb_sql::SqlResult;
+
+use super::changes::list_table_notices;
+use super::{StoredCatalog, run_guarded};
+use crate::model::{DefinitionModel, describe_key};
+
+/// The roles that default grants name.
+const CLIENT_ROLES: [&str; 2] = ["anon", "authenticated"];
+
+/// Examines the grants of a catalog.
+pub struct CatalogExposure(DefinitionModel);
+
+impl CatalogExposure {
+    /// Reads the definitions.
+    pub fn load(stored: &StoredCatalog) -> SqlResult<Self> {
+        run_guarded(|| super::load::load_stored(stored)).map(Self).map_err(|failure| failure.error)
+    }
+
+    /// The warnings that creating the tables in their current form would cause.
+    pub fn list_table_warnings(&self) -> BTreeSet<String> {
+        let model = &self.0;
+        let notices = model.tables.iter().flat_map(|(key, table)| {
+            list_table_notices(key, None, (table, model.is_exposed(&key.0)), model.postgres_rules)
+        });
+        notices.filter(|(level, _)| *level == "warning").map(|(_, message)| message).collect()
+    }
+
+    /// Whether clients get privileges on new objects in `public`.
+    pub fn has_default_grants(&self) -> bool {
+        self.0.list_defaults("public").iter().any(|(role, _)| CLIENT_ROLES.contains(&role.as_str()))
+    }
+
+    /// The privileges of clients in `public` that no policy limits, such as `table notes: select
+    /// for anon`. `schema` is the compiled catalog. Each overload of a function has its own entry.
+    pub fn list_unprotected(&self, schema: &SqlSchema) -> Vec<String> {
+        let mut found = Vec::new();
+        let mut add = |object: String, grants: Vec<(&str, &str)>| {
+            for role in CLIENT_ROLES {
+                let held = grants.iter().filter(|(grantee, _)| [role, "public"].contains(grantee));
+                let privileges: BTreeSet<&str> = held.map(|(_, privilege)| *privilege).collect();
+                found.extend(privileges.iter().map(|it| format!("{object}: {it} for {role}")));
+            }
+        };
+        for (key, table) in &self.0.tables {
+            if key.0 == "public" && !table.has_row_security {
+                let grants = table.grants.iter().map(|(role, it)| (role.as_str(), *it));
+                add(format!("table {}", describe_key(key)), grants.collect());
+            }
+        }
+        for (key, view) in &self.0.views {
+            if key.0 == "public" && !view.is_invoker {
+                let reads = view.grantees.iter().map(|role| (role.as_str(), "select"));
+                let writes = view.write_grants.iter().filter_map(|grant| grant.split_once(' '));
+                let writes = writes.map(|(privilege, role)| (role, privilege));
+                add(format!("view {}", describe_key(key)), reads.chain(writes).collect());
+            }
+        }
+        for function in schema.catalog().functions() {
+            let (schema, name) = function.name();
+            if schema == "public" && function.is_definer() && !function.is_trigger() {
+                let grants = function.grantees().iter().map(|role| (role.as_str(), "execute"));
+                add(format!("function {name}"), grants.collect());
+            }
+        }
+        found
+    }
+}

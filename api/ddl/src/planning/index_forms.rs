@@ -1,0 +1,39 @@
+//! Chooses the native form of each new index.
+
+use super::stored_state::StoredState;
+use crate::derivation::index_forms::{find_form, is_marked};
+use crate::model::DefinitionModel;
+
+/// Marks the keys of new indexes with the forms that the cluster supports.
+pub(super) fn choose_forms(
+    old: &StoredState<'_>,
+    model: &mut DefinitionModel,
+    is_incremental: bool,
+) {
+    let mut chosen = Vec::new();
+    for (name, table) in &model.tables {
+        for (at, index) in table.indexes.iter().enumerate().filter(|it| it.1.origin.is_some()) {
+            let mut known = old.model.tables.get(name).into_iter().flat_map(|it| &it.indexes);
+            // Pushing the files that were pulled must change nothing.
+            if !is_incremental && known.any(|it| it.name == index.name && it.keys == index.keys) {
+                continue;
+            }
+            let is_supported = !old.stored.is_below_level_9 && !index.is_constraint;
+            let mut keys = index.keys.clone();
+            for key in &mut keys {
+                match find_form(model, table, index, key).filter(|_| is_supported) {
+                    Some((class, _)) => class.clone_into(&mut key.operator_class),
+                    None if is_marked(key) => key.operator_class.clear(),
+                    None => {}
+                }
+                key.is_collated &= is_supported;
+            }
+            chosen.push((name.clone(), at, keys));
+        }
+    }
+    for (name, at, keys) in chosen {
+        if let Some(table) = model.tables.get_mut(&name) {
+            table.indexes[at].keys = keys;
+        }
+    }
+}

@@ -1,0 +1,268 @@
+//! Loads stored definitions, and reads scripts whose order means nothing: project files, and the
+//! `source` of records from below feature level 10.
+
+use std::collections::BTreeMap;
+
+use aerodb_proto::SqlTableSchema;
+
+use super::{DefinitionError, SqlFile, StoredCatalog, StoredCollection};
+use crate::commands::reader::DefinitionReader;
+use crate::commands::script::{ScriptStatement, classify_script};
+use crate::derivation::codec::{decode_identities, decode_shared, decode_table};
+use crate::derivation::records::holds_decimals;
+use crate::model::{DefinitionModel, name_collection};
+use crate::rendering::{is_generated, render_table_head};
+use crate::syntax::cursor::refuse;
+use crate::syntax::names::ObjectKey;
+use crate::syntax::tokens::{TokenCursor, tokenize};
+
+/// A statement, and the file that contains it.
+pub(crate) type FileStatement<'s> = (&'s str, ScriptStatement<'s>);
+
+/// The statements of all files, ordered so that each object precedes those that need it.
+pub(crate) fn order_statements<'s>(
+    files: &[SqlFile<'s>],
+) -> Result<Vec<FileStatement<'s>>, DefinitionError> {
+    let mut statements = Vec::new();
+    for file in files {
+        let locate =
+            |error| DefinitionError { error, statement: None, file: Some(file.name.into()) };
+        let script = classify_script(file.content).map_err(locate)?;
+        script.iter().try_for_each(ScriptStatement::check_transaction_options).map_err(locate)?;
+        statements.extend(script.into_iter().map(|statement| (file.name, statement)));
+    }
+    statements.sort_by_cached_key(|(file, statement)| (rank_statement(statement), *file));
+    Ok(statements)
+}
+
+/// Applies the result of [`order_statements`]. Views and functions can need each other, so one that
+/// lacks something is tried again after the others. Returns the indexes in the order that worked.
+pub(crate) fn apply_files(
+    reader: &mut DefinitionReader,
+    statements: &[FileStatement<'_>],
+) -> Result<Vec<usize>, DefinitionError> {
+    reader.is_reading_files = true;
+    let (mut order, mut waiting_types, mut type_failure) = (Vec::new(), Vec::new(), None);
+    let numbered: Vec<_> = statements.iter().map(|(_, statement)| statement).enumerate().collect();
+    for group in numbered.chunk_by(|a, b| rank_statement(a.1) == rank_statement(b.1)) {
+        let mut pending = group.to_vec();
+        pending.append(&mut waiting_types);
+        type_failure = None;
+        while !pending.is_empty() {
+            let (count, mut first_failure) = (pending.len(), None);
+            for (index, statement) in std::mem::take(&mut pending) {
+                reader.origin = Some(index);
+                let Err(error) = reader.apply(statement.text) else {
+                    order.push(index);
+                    continue;
+                };
+                let can_wait = matches!(
+                    &*statement.command,
+                    "CREATE VIEW" | "CREATE FUNCTION" | "CREATE TYPE"
+                ) && matches!(&*error.code, "42P01" | "42704" | "42883");
+                let failure = DefinitionError { error, statement: Some(index), file: None };
+                if !can_wait {
+                    return Err(failure);
+                }
+                first_failure.get_or_insert(failure);
+                pending.push((index, statement));
+            }
+            if let Some(failure) = first_failure.filter(|_| pending.len() == count) {
+                // A composite type can contain the row type of a table, which comes later.
+                if pending.iter().any(|(_, it)| it.command != "CREATE TYPE") {
+                    return Err(failure);
+                }
+                (waiting_types, type_failure) = (std::mem::take(&mut pending), Some(failure));
+            }
+        }
+    }
+    type_failure.map_or(Ok(order), Err)
+}
+
+/// Refuses a `REVOKE` on all objects of a schema. It would run before every `GRANT` on one object,
+/// and so leave that object open although the file says otherwise.
+pub(super) fn check_order_independent(
+    statements: &[FileStatement<'_>],
+) -> Result<(), DefinitionError> {
+    let is_broad = |it: &ScriptStatement<'_>| it.command == "REVOKE" && is_schema_wide(it);
+    let Some((file, statement)) = statements.iter().find(|(_, it)| is_broad(it)) else {
+        return Ok(());
+    };
+    let alternative = "Revoke on each object, or run the statement with `aerodb sql` and pull.";
+    let error = refuse("REVOKE on all objects of a schema in a project file", alternative);
+    let (error, file) = (statement.locate_error(error), Some((*file).to_owned()));
+    Err(DefinitionError { error, statement: None, file })
+}
+
+fn is_schema_wide(statement: &ScriptStatement<'_>) -> bool {
+    TokenCursor(&tokenize(statement.text)).contains("in schema")
+}
+
+/// Whether a statement about a type cannot be one that a column needs.
+fn can_follow_tables(statement: &ScriptStatement<'_>) -> bool {
+    let tokens = tokenize(statement.text);
+    ["attribute", "owner to"].iter().any(|phrase| TokenCursor(&tokens).contains(phrase))
+}
+
+/// Statements about one kind of object keep their order within a file.
+fn rank_statement(statement: &ScriptStatement<'_>) -> usize {
+    let (verb, object) = statement.command.split_once(' ').unwrap_or((&statement.command, ""));
+    match (verb, object) {
+        // Files state the row-level security of each table, which this setting must not change.
+        (_, "DATABASE") if statement.text.to_ascii_lowercase().contains("auto_enable_rls") => 10,
+        (_, "DATABASE" | "SCHEMA" | "EXTENSION" | "ROLE") => 0,
+        (_, "DEFAULT PRIVILEGES") => 1,
+        // A composite type can contain the row type of a table.
+        ("ALTER", "TYPE") if can_follow_tables(statement) => 5,
+        (_, "TYPE") | ("DO", _) => 2,
+        (_, "DOMAIN") => 3,
+        ("CREATE" | "DROP", "TABLE") => 4,
+        ("CREATE" | "DROP", "SEQUENCE") => 5,
+        (_, "TABLE" | "INDEX") => 6,
+        (_, "SEQUENCE") => 7,
+        ("CREATE" | "DROP", "FUNCTION" | "PROCEDURE" | "VIEW") => 8,
+        ("CREATE" | "DROP", "PUBLICATION") => 9,
+        ("GRANT" | "REVOKE", _) if is_schema_wide(statement) => 9,
+        ("COMMENT", _) => 11,
+        _ => 10,
+    }
+}
+
+/// The table that SQL has created in `collection`. A copy under another name can have a `source`
+/// that describes the original, and counts as a native collection.
+pub(super) fn find_table_key(collection: &str, record: &SqlTableSchema) -> Option<ObjectKey> {
+    let schema = if record.schema.is_empty() { "public" } else { &record.schema };
+    let name = if record.name.is_empty() { collection } else { &record.name };
+    let key = (schema.to_owned(), name.to_owned());
+    let is_declared =
+        record.declaration.is_some() || record.source.contains(&render_table_head(&key));
+    (is_declared && name_collection(&key) == collection).then_some(key)
+}
+
+fn is_sql_table(collection: &StoredCollection) -> bool {
+    collection.table.as_ref().is_some_and(|it| find_table_key(&collection.name, it).is_some())
+}
+
+/// The model of a project that has only the native collections of `stored`.
+pub(crate) fn load_native(stored: &StoredCatalog) -> DefinitionModel {
+    let native = stored.collections.iter().filter(|collection| !is_sql_table(collection));
+    let native_collections = native.map(|it| (it.name.clone(), it.has_integer_ids)).collect();
+    DefinitionModel { native_collections, ..DefinitionModel::new() }
+}
+
+/// Decodes the typed records, and imports the definitions that have none.
+pub(crate) fn load_stored(stored: &StoredCatalog) -> Result<DefinitionModel, DefinitionError> {
+    load_similar(stored, None)
+}
+
+/// A catalog, and the model that was loaded from it.
+#[derive(Clone, Copy)]
+pub(crate) struct LoadedCatalog<'c> {
+    pub(crate) stored: &'c StoredCatalog,
+    pub(crate) model: &'c DefinitionModel,
+}
+
+/// Like [`load_stored`], but shares the tables whose records `earlier` has too.
+pub(super) fn load_similar(
+    stored: &StoredCatalog,
+    earlier: Option<LoadedCatalog<'_>>,
+) -> Result<DefinitionModel, DefinitionError> {
+    let known = earlier.into_iter().flat_map(|earlier| &earlier.stored.collections);
+    let known: BTreeMap<_, _> = known.map(|collection| (&collection.name, collection)).collect();
+    let definitions = &stored.definitions;
+    let mut model = match &definitions.declaration {
+        Some(declaration) => decode_shared(definitions, declaration)?,
+        None => DefinitionModel::new(),
+    };
+    let mut tables = Vec::new();
+    let mut decoded_in = Vec::new();
+    for collection in &stored.collections {
+        let StoredCollection { name, table, has_integer_ids } = &**collection;
+        let found = table.as_ref().and_then(|it| Some((find_table_key(name, it)?, it)));
+        if found.is_none() {
+            model.native_collections.insert(name.clone(), *has_integer_ids);
+        }
+        if let Some(record) = table
+            && (found.is_some() || record.columns.is_empty())
+        {
+            let triggers = record.triggers.iter().filter(|source| !is_generated(source));
+            model.triggers.insert(name.clone(), triggers.cloned().collect());
+        }
+        if let Some(found) = found {
+            tables.push(found);
+            let is_unchanged = known.get(name) == Some(&collection);
+            decoded_in.push(if is_unchanged { earlier.map(|it| it.model) } else { None });
+        }
+    }
+    let untyped: Vec<_> = tables.iter().filter(|(_, it)| it.declaration.is_none()).collect();
+    if !untyped.is_empty() || (definitions.declaration.is_none() && !definitions.source.is_empty())
+    {
+        let imported = import_sources(stored, &untyped)?;
+        if definitions.declaration.is_none() {
+            model = DefinitionModel { triggers: model.triggers, ..imported };
+        } else {
+            model.tables = imported.tables;
+            model.sequences.extend(imported.sequences);
+        }
+    }
+    add_routines(&mut model, stored);
+    decode_identities(&mut model.identities, &definitions.identities, None)?;
+    for ((key, record), earlier) in tables.into_iter().zip(decoded_in) {
+        if let Some(declaration) = &record.declaration {
+            decode_table(&mut model, key, declaration, earlier)?;
+        }
+        let identities = earlier.map(|earlier| &*earlier.identities);
+        decode_identities(&mut model.identities, &record.identities, identities)?;
+    }
+    Ok(model)
+}
+
+/// Every feature level stores these in the same form.
+fn add_routines(model: &mut DefinitionModel, stored: &StoredCatalog) {
+    let views = stored.definitions.views.iter();
+    model.views = views.map(|it| ((it.schema.clone(), it.name.clone()), it.clone())).collect();
+    model.functions.clone_from(&stored.definitions.functions);
+    model.functions.retain(|function| !is_generated(&function.source));
+    model.service_triggers.clone_from(&stored.definitions.service_triggers);
+    model.event_triggers.clone_from(&stored.definitions.event_triggers);
+}
+
+/// Reads the shared definitions and `tables` from their `source`.
+fn import_sources(
+    stored: &StoredCatalog,
+    tables: &[&(ObjectKey, &SqlTableSchema)],
+) -> Result<DefinitionModel, DefinitionError> {
+    let names: Vec<_> = tables.iter().map(|(key, _)| name_collection(key)).collect();
+    let mut files = vec![SqlFile { name: "_sql", content: &stored.definitions.source }];
+    files.extend(
+        names.iter().zip(tables).map(|(name, (_, it))| SqlFile { name, content: &it.source }),
+    );
+    let mut model = load_native(stored);
+    add_routines(&mut model, stored);
+    let mut model = read_sources(model, &files)?;
+    for (key, record) in tables {
+        let Some(table) = model.tables.get_mut(key) else { continue };
+        table.is_new = false;
+        // `source` does not show which columns round their numbers.
+        let inexact =
+            record.columns.iter().filter(|it| !it.is_exact && holds_decimals(&it.sql_type));
+        table.inexact_columns = inexact.map(|column| column.name.clone()).collect();
+    }
+    Ok(model)
+}
+
+/// Applies rendered `source` fields to `model`.
+pub(super) fn read_sources(
+    model: DefinitionModel,
+    sources: &[SqlFile<'_>],
+) -> Result<DefinitionModel, DefinitionError> {
+    let mut reader = DefinitionReader::new(model);
+    for (name, statement) in order_statements(sources)? {
+        reader.apply(statement.text).map_err(|mut error| {
+            error.message = format!("the definition of {name} is invalid: {}", error.message);
+            error.position = None;
+            DefinitionError::from(error)
+        })?;
+    }
+    Ok(reader.model)
+}

@@ -1,0 +1,240 @@
+//! Plans the server's DDL: from the stored definitions and new statements to the wanted state.
+//!
+//! The stored records are decoded into a model, the statements change the model, and the tables
+//! that they affect are derived again. Nothing is skipped or approximated: what has no exact native
+//! form is an error.
+
+pub(crate) mod catalog_provider;
+pub(crate) mod changes;
+pub(crate) mod column_edits;
+pub(crate) mod exposure;
+mod index_forms;
+pub(crate) mod lenient;
+pub(crate) mod load;
+mod ownership;
+pub(crate) mod restrictions;
+pub(crate) mod rewrites;
+pub(crate) mod stored_state;
+pub(crate) mod table_changes;
+pub(crate) mod upgrade;
+
+use aerodb_proto::{ChangeColumns, SqlDefinitions, SqlNotice, SqlTableSchema};
+use aerodb_sql::{SqlError, contain_panics};
+use serde_json::Value;
+
+use crate::commands::grants::SERVICE_ROLE_WARNING;
+use crate::commands::reader::DefinitionReader;
+use crate::commands::script::{ScriptStatement, StatementKind};
+use crate::model::Shared;
+use crate::model::plan::CollectionPlan;
+use catalog_provider::install_system_catalog;
+use changes::plan_changes;
+use stored_state::{PlannerCache, StoredState};
+use table_changes::CollectionOrigins;
+
+/// The stack for planning. The interpreter's parser bounds the depth of every expression, and the
+/// translation nests only a few of them. Untouched pages cost no memory.
+const PLANNER_STACK_BYTES: usize = 256 << 20;
+
+/// The SQL definitions of a cluster.
+#[derive(Clone, Debug, Default)]
+pub struct StoredCatalog {
+    /// Those that belong to no collection.
+    pub definitions: SqlDefinitions,
+    /// All user collections, including those that SQL did not create.
+    pub collections: Vec<Shared<StoredCollection>>,
+    /// Whether new indexes must have forms that nodes at feature level 8 can maintain, and column
+    /// changes must rewrite the rows.
+    pub is_below_level_9: bool,
+    /// Whether definitions must have forms that nodes at feature level 9 can read back.
+    pub is_below_level_10: bool,
+    /// The time that existing rows get in an added column with the default `now()`, in microseconds
+    /// since 1970.
+    pub now_micros: i64,
+    /// What earlier plans have derived.
+    pub cache: PlannerCache,
+}
+
+/// A user collection.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct StoredCollection {
+    /// Its name.
+    pub name: String,
+    /// What SQL adds to it.
+    pub table: Option<SqlTableSchema>,
+    /// Whether its IDs are integers.
+    pub has_integer_ids: bool,
+}
+
+/// A project file.
+#[derive(Clone, Copy, Debug)]
+pub struct SqlFile<'s> {
+    /// The name by which errors refer to it.
+    pub name: &'s str,
+    /// Its statements.
+    pub content: &'s str,
+}
+
+/// Why definitions are refused.
+#[derive(Clone, Debug)]
+pub struct DefinitionError {
+    /// The error. Its position is in the script or file.
+    pub error: SqlError,
+    /// The index of the statement, for [`plan_statements`].
+    pub statement: Option<usize>,
+    /// The file, for [`plan_files`].
+    pub file: Option<String>,
+}
+
+impl From<SqlError> for DefinitionError {
+    fn from(error: SqlError) -> Self {
+        Self { error, statement: None, file: None }
+    }
+}
+
+/// The difference between the stored and the wanted definitions.
+#[derive(Clone, Debug, Default)]
+pub struct DefinitionPlan {
+    /// The collections that change. Referenced ones come first, and dropped ones last.
+    pub collections: Vec<CollectionChange>,
+    /// The new definitions that belong to no collection, if they change.
+    pub definitions: Option<SqlDefinitions>,
+    /// The policies of `_objects` that SQL defines now.
+    pub file_policies_before: Vec<Value>,
+    /// The policies of `_objects` that SQL defines afterwards.
+    pub file_policies_after: Vec<Value>,
+    /// Skipped statements, cascades, and harmless differences from PostgreSQL.
+    pub notices: Vec<SqlNotice>,
+}
+
+/// The change of one collection. If only the triggers of a native collection change, `before` and
+/// `after` are both `None`.
+#[derive(Clone, Debug, Default)]
+pub struct CollectionChange {
+    /// The collection.
+    pub name: String,
+    /// Its current native form, as far as SQL defines it. `None` if it is created.
+    pub before: Option<CollectionPlan>,
+    /// Its wanted native form. `None` if it is dropped.
+    pub after: Option<CollectionPlan>,
+    /// Its wanted record.
+    pub table: Option<SqlTableSchema>,
+    /// The collection that takes this name and keeps its rows. `before` describes that one.
+    pub renamed_from: Option<String>,
+    /// It has to be dropped and created again.
+    pub is_recreated: bool,
+    /// The error message for a collection with documents, if the change needs an empty one.
+    pub requires_empty: Option<String>,
+    /// The columns that are added, renamed and dropped without rewriting the rows.
+    pub columns: Option<ChangeColumns>,
+}
+
+/// Plans statements that change the stored definitions, in their order.
+pub fn plan_statements(
+    stored: &StoredCatalog,
+    statements: &[ScriptStatement<'_>],
+) -> Result<DefinitionPlan, DefinitionError> {
+    run_guarded(|| {
+        let old = StoredState::load(stored)?;
+        let mut reader = old.start_reader();
+        apply_statements(&mut reader, statements.iter())
+            .and_then(|()| plan_changes(&old, reader, None))
+            .map_err(|mut failure| {
+                // The last statement completes the state that is refused.
+                failure.statement = failure.statement.or(statements.len().checked_sub(1));
+                if let Some(statement) = failure.statement.and_then(|at| statements.get(at)) {
+                    failure.error = statement.locate_error(failure.error);
+                }
+                failure
+            })
+    })
+}
+
+/// Plans the replacement of all stored definitions by those in `files`, which can be in any order.
+pub fn plan_files(
+    stored: &StoredCatalog,
+    files: &[SqlFile<'_>],
+) -> Result<DefinitionPlan, DefinitionError> {
+    plan_earlier_files(stored, files, &CollectionOrigins::new())
+}
+
+/// Like [`plan_files`], for a return to earlier definitions. The tables in `origins` keep the rows
+/// of those collections, which are not examined. A collection whose name they take is dropped.
+pub fn plan_earlier_files(
+    stored: &StoredCatalog,
+    files: &[SqlFile<'_>],
+    origins: &CollectionOrigins,
+) -> Result<DefinitionPlan, DefinitionError> {
+    run_guarded(|| {
+        let old = StoredState::load(stored)?;
+        let mut statements = load::order_statements(files)?;
+        load::check_order_independent(&statements)?;
+        // All files are applied atomically anyway.
+        statements
+            .retain(|(_, it)| !matches!(it.kind, StatementKind::Begin | StatementKind::Commit));
+        let mut reader = DefinitionReader::new(load::load_native(stored));
+        // Files that were written before the setting was turned on must not turn it off.
+        reader.model.postgres_rules = old.model.postgres_rules;
+        reader.earlier = Some(old.derivation.clone());
+        load::apply_files(&mut reader, &statements)
+            .and_then(|_| {
+                reader.model.inherit_stored(&old.model, origins);
+                ownership::accept_kept_policies(&old, &mut reader.model);
+                plan_changes(&old, reader, Some(origins))
+            })
+            .map(|mut plan| {
+                // A rendered function resets all its privileges, whatever its author revoked.
+                plan.notices.retain(|notice| notice.message != SERVICE_ROLE_WARNING);
+                plan
+            })
+            .map_err(|mut failure| {
+                if let Some((file, at)) = failure.statement.take().and_then(|at| statements.get(at))
+                {
+                    failure.error = at.locate_error(failure.error);
+                    failure.file = Some((*file).to_owned());
+                }
+                failure
+            })
+    })
+}
+
+/// The catalog as `plan` leaves it.
+pub fn apply_plan(stored: &StoredCatalog, plan: &DefinitionPlan) -> StoredCatalog {
+    let mut collections = stored.collections.clone();
+    collections.retain(|found| {
+        plan.collections.iter().all(|change| change.renamed_from.as_ref() != Some(&found.name))
+    });
+    for change in &plan.collections {
+        let position = collections.iter().position(|found| found.name == change.name);
+        let former = position.map(|position| collections.remove(position));
+        let has_integer_ids = match &change.after {
+            Some(after) => after.definition.get("ids").is_some_and(|ids| ids == "integer"),
+            None if change.before.is_some() => continue,
+            None => former.is_some_and(|former| former.has_integer_ids),
+        };
+        let (name, table) = (change.name.clone(), change.table.clone());
+        collections.push(StoredCollection { name, table, has_integer_ids }.into());
+    }
+    let definitions = plan.definitions.as_ref().unwrap_or(&stored.definitions).clone();
+    StoredCatalog { definitions, collections, cache: stored.cache.clone(), ..*stored }
+}
+
+fn apply_statements<'s>(
+    reader: &mut DefinitionReader,
+    statements: impl Iterator<Item = &'s ScriptStatement<'s>>,
+) -> Result<(), DefinitionError> {
+    for (index, statement) in statements.enumerate() {
+        reader.origin = Some(index);
+        let locate = |error| DefinitionError { error, statement: Some(index), file: None };
+        reader.apply(statement.text).map_err(locate)?;
+    }
+    Ok(())
+}
+
+/// Runs the planner on a stack of its own, and turns a panic into an error.
+pub(crate) fn run_guarded<T>(
+    plan: impl FnOnce() -> Result<T, DefinitionError>,
+) -> Result<T, DefinitionError> {
+    install_system_catalog();
+    stacker::grow(PLANNER_STACK_BYTES, || contain_panics(|| Ok(plan())))?
+}

@@ -1,0 +1,223 @@
+//! Records which native indexes, references and policies SQL owns.
+//!
+//! Each record stores its translation, so a later change replaces exactly that, whatever the
+//! translator would make of the earlier definitions by then. A record from below feature level 10
+//! gets its first translation from the [upgrade](super::upgrade).
+
+use std::collections::BTreeMap;
+
+use aerodb_proto::{SqlDefinitions, SqlTableSchema, SqlTranslation, SqlUpgradeOutcome};
+use aerodb_sql::SqlResult;
+use serde_json::Value;
+
+use super::stored_state::StoredState;
+use super::table_changes::CollectionOrigins;
+use crate::derivation::Derivation;
+use crate::derivation::codec::{decode_translation, encode_translation};
+use crate::derivation::typed_records::{RecordEncoder, has_shared_objects};
+use crate::model::plan::{CollectionPlan, NoteKind, NoteSubject, PlanNote};
+use crate::model::source_schema::PolicyStatement;
+use crate::model::{DefinitionModel, ModelTable};
+use crate::syntax::names::ObjectKey;
+
+/// The collection whose policies `storage.objects` has.
+pub(super) const OBJECTS: &str = "_objects";
+
+/// What SQL owns in the collections that a plan compares.
+pub(crate) struct OwnedDefinitions {
+    /// The recorded translations, by stored collection. Older records have none.
+    pub(crate) before: BTreeMap<String, CollectionPlan>,
+    /// The wanted translations that are not the derived ones.
+    pub(crate) kept: BTreeMap<String, CollectionPlan>,
+    pub(crate) warnings: Vec<String>,
+    pub(crate) file_policies_before: Vec<Value>,
+    pub(crate) file_policies_after: Vec<Value>,
+}
+
+/// A change from the stored definitions to the `wanted` ones.
+pub(crate) struct RecordedChange<'c> {
+    pub(crate) old: &'c StoredState<'c>,
+    pub(crate) wanted: &'c Derivation,
+    pub(crate) origins: &'c CollectionOrigins,
+}
+
+impl RecordedChange<'_> {
+    /// Adds the typed records of feature level 10 to the wanted `tables` and `definitions`.
+    pub(super) fn complete_records(
+        &self,
+        tables: &mut BTreeMap<String, (ObjectKey, SqlTableSchema)>,
+        definitions: &mut SqlDefinitions,
+    ) -> SqlResult<OwnedDefinitions> {
+        let Self { old, wanted, origins } = *self;
+        let mut owned = OwnedDefinitions {
+            before: BTreeMap::new(),
+            kept: BTreeMap::new(),
+            warnings: self.list_unrecorded_losses(),
+            file_policies_before: old.plan.file_policies.clone(),
+            file_policies_after: wanted.plan.file_policies.clone(),
+        };
+        if old.stored.is_below_level_10 {
+            return Ok(owned);
+        }
+        let keys = tables.values().map(|(key, _)| key);
+        let encoder = RecordEncoder::new(&wanted.model, wanted.compiled.catalog(), keys);
+        for (name, (key, record)) in tables {
+            encoder.complete_table(key, record)?;
+            let Some(derived) = wanted.tables.get(&*key) else { continue };
+            let stored_name = origins.get(name).unwrap_or(name);
+            let stored = old.find_record(stored_name);
+            let recorded = stored.and_then(|it| it.translation.as_deref());
+            if stored.is_none() || recorded.is_some() {
+                record.translation =
+                    Some(self.record(&derived.plan, stored_name, recorded, &mut owned)?);
+            }
+        }
+        encoder.complete_definitions(definitions)?;
+        let recorded = old.stored.definitions.file_translation.as_deref();
+        if recorded.is_some() || !has_shared_objects(&old.stored.definitions) {
+            let derived = describe_files(wanted.plan.file_policies.clone());
+            let translation = self.record(&derived, OBJECTS, recorded, &mut owned)?;
+            definitions.file_translation = has_shared_objects(definitions).then_some(translation);
+            owned.file_policies_before = owned.before.remove(OBJECTS).unwrap_or_default().policies;
+            owned.file_policies_after = owned.kept.remove(OBJECTS).unwrap_or(derived).policies;
+        }
+        Ok(owned)
+    }
+
+    /// Before its upgrade, a changed table cannot keep the translation of an earlier release.
+    fn list_unrecorded_losses(&self) -> Vec<String> {
+        let mut warnings = Vec::new();
+        for (key, table) in self.wanted.model.tables.iter().filter(|(_, it)| it.origin.is_some()) {
+            if let Some(derived) = self.wanted.tables.get(key)
+                && table.policies.iter().any(|it| is_untranslated(it, &derived.plan.notes))
+                && self
+                    .old
+                    .find_record(&derived.plan.name)
+                    .is_some_and(|it| it.translation.is_none())
+            {
+                warnings.push(warn_of_untranslated(&derived.plan.name));
+            }
+        }
+        warnings
+    }
+
+    /// Whether the change cannot affect what the policies of `collection` mean.
+    fn can_keep(&self, collection: &str) -> bool {
+        let table = self.old.tables.iter().find(|(_, table)| table.plan.name == collection);
+        table.is_some_and(|(key, _)| self.old.shares_table(self.wanted, key))
+            || has_same_access(&self.old.model, &self.wanted.model)
+    }
+
+    /// The translation that replaces the `recorded` one.
+    fn record(
+        &self,
+        derived: &CollectionPlan,
+        stored_name: &str,
+        recorded: Option<&SqlTranslation>,
+        owned: &mut OwnedDefinitions,
+    ) -> SqlResult<Box<SqlTranslation>> {
+        let Some(recorded) = recorded else {
+            return Ok(Box::new(encode_translation(derived, Vec::new())));
+        };
+        let before = decode_translation(stored_name, recorded)?;
+        let mut findings = recorded.findings.clone();
+        let mut after = derived;
+        if is_kept(recorded) && self.can_keep(stored_name) {
+            let kept = CollectionPlan { policies: before.policies.clone(), ..derived.clone() };
+            after = owned.kept.entry(derived.name.clone()).or_insert(kept);
+        } else {
+            if is_kept(recorded) {
+                owned.warnings.push(warn_of_untranslated(stored_name));
+            }
+            findings.retain(|finding| match finding.outcome() {
+                SqlUpgradeOutcome::Changed => before.policies == derived.policies,
+                SqlUpgradeOutcome::Kept => false,
+                SqlUpgradeOutcome::Ambiguous => true,
+            });
+        }
+        let translation = encode_translation(after, findings);
+        owned.before.insert(stored_name.to_owned(), before);
+        Ok(Box::new(translation))
+    }
+}
+
+pub(super) fn describe_files(policies: Vec<Value>) -> CollectionPlan {
+    CollectionPlan { name: OBJECTS.to_owned(), policies, ..CollectionPlan::default() }
+}
+
+/// Whether the native policies come from an earlier translator, because this one has failed.
+fn is_kept(translation: &SqlTranslation) -> bool {
+    translation.findings.iter().any(|finding| finding.outcome() == SqlUpgradeOutcome::Kept)
+}
+
+/// Whether the `notes` of its table say that `policy` has no native form.
+pub(super) fn is_untranslated(policy: &PolicyStatement, notes: &[PlanNote]) -> bool {
+    notes.iter().filter(|note| note.kind == NoteKind::Missing).any(|note| match &note.subject {
+        NoteSubject::Policy(name) => *name == policy.name,
+        NoteSubject::Policies(_) => true,
+        _ => false,
+    })
+}
+
+fn warn_of_untranslated(collection: &str) -> String {
+    format!(
+        "the policies of {collection} no longer keep the translation of an earlier release; those \
+         that this release cannot translate admit no rows"
+    )
+}
+
+/// Makes the policies of project files count as stored if they are unchanged and already have no
+/// translation. As new ones, they would be refused, and block deploys, restores and reverts.
+pub(super) fn accept_kept_policies(old: &StoredState<'_>, model: &mut DefinitionModel) {
+    let accept =
+        |policies: &mut [PolicyStatement], stored: &[PolicyStatement], notes: &[PlanNote]| {
+            for policy in policies {
+                if is_untranslated(policy, notes) && stored.contains(&remove_place(policy)) {
+                    policy.place.clear();
+                }
+            }
+        };
+    for (key, table) in &mut model.tables {
+        if let Some(derived) = old.tables.get(key) {
+            accept(&mut table.policies, old.model.list_policies_on(key), &derived.plan.notes);
+        }
+    }
+    accept(&mut model.file_policies, &old.model.file_policies, &old.plan.file_notes);
+}
+
+fn remove_place(policy: &PolicyStatement) -> PolicyStatement {
+    PolicyStatement { place: String::new(), ..policy.clone() }
+}
+
+/// Whether `new` has everything unchanged that a policy of `old` can depend on. What a policy that
+/// does not bind depends on is unknown.
+fn has_same_access(old: &DefinitionModel, new: &DefinitionModel) -> bool {
+    old.postgres_rules == new.postgres_rules
+        && old.exposed_schemas == new.exposed_schemas
+        && old.api_settings.hides_public == new.api_settings.hides_public
+        && old.memberships == new.memberships
+        && old.non_inheriting_roles == new.non_inheriting_roles
+        && old.assumable_roles == new.assumable_roles
+        && old.revoked_roles == new.revoked_roles
+        && old.file_grants == new.file_grants
+        && old.schema_usage.is_subset(&new.schema_usage)
+        && has_same_policies(&old.file_policies, &new.file_policies)
+        && old.functions.iter().all(|function| new.functions.contains(function))
+        && old.views.iter().all(|(key, view)| new.views.get(key) == Some(view))
+        && old.tables.iter().all(|(key, table)| {
+            new.tables.get(key).is_some_and(|wanted| has_same_table_access(table, wanted))
+        })
+}
+
+fn has_same_table_access(old: &ModelTable, new: &ModelTable) -> bool {
+    old.has_row_security == new.has_row_security
+        && old.grants == new.grants
+        && old.column_grants == new.column_grants
+        && old.primary_key == new.primary_key
+        && new.columns.starts_with(&old.columns)
+        && has_same_policies(&old.policies, &new.policies)
+}
+
+fn has_same_policies(old: &[PolicyStatement], new: &[PolicyStatement]) -> bool {
+    old.iter().map(remove_place).eq(new.iter().map(remove_place))
+}

@@ -1,0 +1,190 @@
+//! Keeps tables, views and functions closed while a script has not yet protected them.
+//!
+//! A script with data statements commits in several transactions, and can fail between them. So a
+//! transaction of definitions ends by withdrawing the access that clients have neither before nor
+//! after the script, and the next one starts by restoring it. No definition runs in between, so
+//! both use the same names, and the script's result does not change.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use aerodb_proto::{SqlFunctionSource, SqlViewSource};
+use aerodb_sql::SqlResult;
+
+use super::load::load_stored;
+use super::{DefinitionPlan, StoredCatalog, run_guarded};
+use crate::model::view_grants::list_view_grants;
+use crate::model::{ModelTable, name_collection};
+use crate::rendering::{quote_key, quote_name, render_policy};
+use crate::syntax::names::ObjectKey;
+use crate::syntax::signatures::find_signature;
+
+/// The role that scripts and the service key have, which is never restricted.
+const SERVICE_ROLE: &str = "service_role";
+
+/// A role, an operation, and the column unless the privilege is on the whole table.
+type TablePrivilege = (String, &'static str, Option<String>);
+
+/// Who can access one table.
+#[derive(Clone, Debug)]
+struct TableOpening {
+    privileges: BTreeSet<TablePrivilege>,
+    has_row_security: bool,
+    permissive: BTreeSet<String>,
+    restrictive: BTreeSet<String>,
+}
+
+/// Who can access what, before a script or after one of its transactions.
+#[derive(Debug)]
+pub struct AccessSnapshot {
+    tables: BTreeMap<ObjectKey, TableOpening>,
+    views: BTreeMap<ObjectKey, SqlViewSource>,
+    functions: Vec<SqlFunctionSource>,
+    /// The collections that the transaction dropped, renamed or created again.
+    replaced: BTreeSet<String>,
+}
+
+/// The statements that are added around the gap after one transaction of definitions.
+#[derive(Debug, Default)]
+pub struct EarlyRestrictions {
+    /// They end that transaction.
+    pub closing: Vec<String>,
+    /// They start the next transaction of definitions, and undo `closing`.
+    pub reopening: Vec<String>,
+}
+
+impl TableOpening {
+    fn describe(table: &ModelTable) -> Self {
+        let whole = table.grants.iter().map(|(role, operation)| (role.clone(), *operation, None));
+        let columns = table.column_grants.list_entries();
+        let columns = columns
+            .map(|(role, operation, column)| (role.to_owned(), operation, Some(column.to_owned())));
+        let list_policies = |is_restrictive: bool| -> BTreeSet<String> {
+            let policies = table.policies.iter().filter(|it| it.restrictive == is_restrictive);
+            policies.map(|policy| render_policy(policy, "")).collect()
+        };
+        Self {
+            privileges: whole.chain(columns).filter(|it| it.0 != SERVICE_ROLE).collect(),
+            has_row_security: table.has_row_security,
+            permissive: list_policies(false),
+            restrictive: list_policies(true),
+        }
+    }
+
+    /// Whether `other` allows every row that this state allows.
+    fn has_rows_within(&self, other: &Self) -> bool {
+        let has_fewer = self.permissive.is_subset(&other.permissive)
+            && (self.permissive.is_empty() || other.restrictive.is_subset(&self.restrictive));
+        !other.has_row_security || (self.has_row_security && has_fewer)
+    }
+
+    /// The privileges that allow something which none of `bounds` allows.
+    fn list_excess(&self, bounds: &[&Self]) -> Vec<TablePrivilege> {
+        let bounds: Vec<_> = bounds.iter().filter(|bound| self.has_rows_within(bound)).collect();
+        let excess = self.privileges.iter().filter(|privilege| {
+            let whole: TablePrivilege = (privilege.0.clone(), privilege.1, None);
+            !bounds
+                .iter()
+                .any(|it| it.privileges.contains(*privilege) || it.privileges.contains(&whole))
+        });
+        excess.cloned().collect()
+    }
+}
+
+impl AccessSnapshot {
+    /// Describes `catalog`, which is the result of `plan` if there is one.
+    pub fn take(catalog: &StoredCatalog, plan: Option<&DefinitionPlan>) -> SqlResult<Self> {
+        let model = run_guarded(|| load_stored(catalog)).map_err(|failure| failure.error)?;
+        let changes = plan.into_iter().flat_map(|plan| &plan.collections);
+        let replaced =
+            changes.filter(|it| it.is_recreated || it.after.is_none() || it.renamed_from.is_some());
+        let tables = model.tables.iter().map(|(key, it)| (key.clone(), TableOpening::describe(it)));
+        Ok(Self {
+            tables: tables.collect(),
+            views: model.views,
+            functions: model.functions,
+            replaced: replaced.map(|change| change.stored_name().to_owned()).collect(),
+        })
+    }
+}
+
+impl EarlyRestrictions {
+    fn withdraw(&mut self, privilege: &str, role: &str) {
+        let role = quote_name(role);
+        self.closing.push(format!("revoke {privilege} from {role}"));
+        self.reopening.push(format!("grant {privilege} to {role}"));
+    }
+
+    fn restrict_table(&mut self, key: &ObjectKey, table: &TableOpening, bounds: &[&TableOpening]) {
+        let (name, mut excess) = (quote_key(key), table.list_excess(bounds));
+        if !excess.is_empty()
+            && !table.has_row_security
+            && bounds.iter().any(|bound| bound.has_row_security)
+        {
+            self.closing.push(format!("alter table {name} enable row level security"));
+            self.reopening.push(format!("alter table {name} disable row level security"));
+            excess = TableOpening { has_row_security: true, ..table.clone() }.list_excess(bounds);
+        }
+        for privilege in &table.privileges {
+            let (role, operation, column) = privilege;
+            // Revoking a privilege on a table also revokes it on the columns.
+            if excess.contains(privilege) || excess.contains(&(role.clone(), *operation, None)) {
+                let column = column.as_ref().map(|it| format!(" ({})", quote_name(it)));
+                let column = column.unwrap_or_default();
+                self.withdraw(&format!("{operation}{column} on table {name}"), role);
+            }
+        }
+    }
+
+    fn restrict_code(&mut self, current: &AccessSnapshot, bounds: [&AccessSnapshot; 2]) {
+        for (key, view) in &current.views {
+            for grant in list_view_grants(view).iter().filter(|it| it.0 != SERVICE_ROLE) {
+                let is_allowed = bounds.iter().filter_map(|it| it.views.get(key)).any(|it| {
+                    it.query == view.query
+                        && (view.is_invoker || !it.is_invoker)
+                        && (view.has_check_option || !it.has_check_option)
+                        && list_view_grants(it).contains(grant)
+                });
+                if !is_allowed {
+                    self.withdraw(&format!("{} on table {}", grant.1, quote_key(key)), &grant.0);
+                }
+            }
+        }
+        let known = bounds.map(|bound| {
+            let functions = bound.functions.iter();
+            functions.map(|it| (&it.source, &it.grantees)).collect::<BTreeMap<_, _>>()
+        });
+        for function in &current.functions {
+            for role in function.grantees.iter().filter(|role| *role != SERVICE_ROLE) {
+                let mut kept = known.iter().filter_map(|it| it.get(&function.source));
+                if !kept.any(|grantees| grantees.contains(role)) {
+                    let signature = find_signature(&function.source);
+                    self.withdraw(&format!("execute on function {signature}"), role);
+                }
+            }
+        }
+    }
+}
+
+/// The restrictions after each transaction of definitions but the last. `snapshots` has the state
+/// before the script, and then the state after each of these transactions.
+pub fn list_early_restrictions(snapshots: &[AccessSnapshot]) -> Vec<EarlyRestrictions> {
+    let [first, between @ .., last] = snapshots else { return Vec::new() };
+    let mut all = Vec::new();
+    for (index, current) in between.iter().enumerate() {
+        let (earlier, later) = snapshots.split_at(index + 2);
+        let mut restrictions = EarlyRestrictions::default();
+        for (key, table) in &current.tables {
+            // A table that has the same name after a rename is another table.
+            let (collection, mut bounds) = (name_collection(key), Vec::new());
+            for (bound, steps) in [(first, earlier), (last, later)] {
+                if steps.iter().all(|step| !step.replaced.contains(&collection)) {
+                    bounds.extend(bound.tables.get(key));
+                }
+            }
+            restrictions.restrict_table(key, table, &bounds);
+        }
+        restrictions.restrict_code(current, [first, last]);
+        all.push(restrictions);
+    }
+    all
+}

@@ -1,0 +1,238 @@
+//! Finds the changes that would have to rewrite or validate existing rows.
+
+use aerodb_engine::sql::SqlSchema;
+use aerodb_proto::{SqlCheck, SqlColumn, SqlColumnSource, SqlForeignKey, SqlTableSchema};
+use aerodb_sql::SqlValue;
+
+use super::column_edits::{InitialValue, InitialValues, follow_column, reads_column};
+use crate::derivation::validate::evaluate_constant;
+use crate::model::column_edits::ColumnEdit;
+use crate::model::{DefinitionModel, ModelTable, describe_key};
+use crate::rendering::{quote_always, quote_name};
+use crate::syntax::names::ObjectKey;
+use crate::syntax::tokens::tokenize;
+
+/// A table before or after the statements.
+#[derive(Clone, Copy)]
+pub(crate) struct TableVersion<'t> {
+    pub(crate) model: &'t DefinitionModel,
+    pub(crate) table: &'t ModelTable,
+    pub(crate) record: &'t SqlTableSchema,
+}
+
+/// What is known about the rows that a table already has.
+#[derive(Clone, Copy)]
+pub(crate) struct ExistingRows<'t> {
+    /// What they have in the added columns, if the catalog maps their columns. The old record then
+    /// has the new names, and lacks the dropped columns.
+    pub(crate) initial: Option<&'t InitialValues>,
+    pub(crate) compiled: &'t SqlSchema,
+    pub(crate) now_micros: i64,
+}
+
+impl<'t> ExistingRows<'t> {
+    fn find_value(self, added: &SqlColumn) -> &'t InitialValue {
+        match self.initial.and_then(|all| all.get(&added.name)) {
+            Some(value) => value,
+            None if added.source() == SqlColumnSource::Plain => &InitialValue::Null,
+            None => &InitialValue::Computed,
+        }
+    }
+
+    fn must_be_filled(self, added: &SqlColumn) -> bool {
+        match self.find_value(added) {
+            InitialValue::Null => added.not_null,
+            InitialValue::Constant(_) => false,
+            InitialValue::Computed => true,
+        }
+    }
+}
+
+impl<'t> TableVersion<'t> {
+    fn find_column(self, name: &str) -> Option<&'t SqlColumn> {
+        self.record.columns.iter().find(|column| column.name == name)
+    }
+
+    /// The checks that all rows satisfy.
+    fn list_valid_checks(self) -> impl Iterator<Item = &'t SqlCheck> {
+        self.record.checks.iter().filter(move |check| {
+            !self.table.checks.iter().any(|it| it.is_unvalidated && it.name == check.name)
+        })
+    }
+
+    fn find_labels(self, column: &str) -> &'t [String] {
+        let column_type = self.table.find_column(column).map(|it| &it.column_type);
+        let key = column_type.and_then(|it| self.model.resolve_type(it).named());
+        key.and_then(|key| self.model.enums.get(key)).map_or(&[], Vec::as_slice)
+    }
+}
+
+/// The message for a change that is valid only while the table is empty.
+pub(super) fn describe_rewrite(
+    key: &ObjectKey,
+    old: TableVersion<'_>,
+    new: TableVersion<'_>,
+    rows: ExistingRows<'_>,
+) -> Option<String> {
+    const COPY: &str = "create a new table and copy the rows";
+    let (change, alternative) = if old.record.primary_key != new.record.primary_key {
+        ("changing the primary key".to_owned(), COPY)
+    } else if changes_id_counter(old.record, new.record) {
+        ("changing the sequence of the primary key".to_owned(), COPY)
+    } else if let Some(change) = find_changed_column(old, new, rows.initial.is_some()) {
+        change
+    } else if let Some(foreign_key) = list_new_keys(Some(old.record), new.record)
+        .find(|it| it.columns.iter().all(|name| old.find_column(name).is_some()))
+    {
+        (format!("validating foreign key {}", foreign_key.name), COPY)
+    } else if let Some(column) = new
+        .record
+        .columns
+        .iter()
+        .find(|column| old.find_column(&column.name).is_none() && rows.must_be_filled(column))
+    {
+        (
+            format!("computing or validating the values of the new column {}", column.name),
+            "add a nullable column, then set its default in another request and update the rows",
+        )
+    } else {
+        let known: Vec<_> = old.list_valid_checks().map(|it| normalize(&it.expression)).collect();
+        let check = new.list_valid_checks().find(|check| {
+            !known.contains(&normalize(&check.expression))
+                && !holds_for_new_columns(key, check, old, new, rows)
+        })?;
+        (
+            format!("validating check {}", check.name),
+            "add it as NOT VALID, which checks only writes",
+        )
+    };
+    Some(format!(
+        "{change} requires table {} to be empty, unless a migration can rewrite its rows (`aerodb \
+         sql --batched`); otherwise {alternative}",
+        describe_key(key)
+    ))
+}
+
+/// Whether the collection's counter of IDs and a sequence replace each other. Neither knows the
+/// numbers that the other has assigned.
+pub(crate) fn changes_id_counter(old: &SqlTableSchema, new: &SqlTableSchema) -> bool {
+    let has_expression = |record: &SqlTableSchema| {
+        let mut ids = record.columns.iter().filter(|it| it.field == "id" && it.stores_integer_id);
+        ids.any(|id| !id.expression.is_empty())
+    };
+    let is_counted = |record: &SqlTableSchema| {
+        let mut ids = record.columns.iter().filter(|it| it.field == "id" && it.stores_integer_id);
+        ids.any(|id| id.expression.is_empty() && id.source() != SqlColumnSource::Plain)
+    };
+    (is_counted(old) && has_expression(new)) || (has_expression(old) && is_counted(new))
+}
+
+/// The foreign keys without a native reference that the rows of `old` need not satisfy.
+pub(crate) fn list_new_keys<'t>(
+    old: Option<&'t SqlTableSchema>,
+    new: &'t SqlTableSchema,
+) -> impl Iterator<Item = &'t SqlForeignKey> {
+    new.foreign_keys.iter().filter(move |key| {
+        let is_same = |known: &SqlForeignKey| {
+            known.collection == key.collection
+                && known.columns == key.columns
+                && known.referenced == key.referenced
+        };
+        !key.has_reference && !old.is_some_and(|old| old.foreign_keys.iter().any(is_same))
+    })
+}
+
+fn find_changed_column(
+    old: TableVersion<'_>,
+    new: TableVersion<'_>,
+    maps_columns: bool,
+) -> Option<(String, &'static str)> {
+    const REPLACE: &str = "add a new column and copy the values";
+    old.record.columns.iter().find_map(|before| {
+        let name = &before.name;
+        let Some(after) = new.find_column(name) else {
+            return Some((format!("dropping column {name}"), "set it to NULL and stop using it"));
+        };
+        let edits = if maps_columns { &new.table.column_edits[..] } else { &[] };
+        let mut stored = old.table.columns.iter().map(|column| column.name.as_str());
+        let stored = stored.find(|it| follow_column(edits, it) == Some(name.as_str()));
+        let is_replaced = |edit: &ColumnEdit| match edit {
+            ColumnEdit::Rename { from: gone, .. } | ColumnEdit::Drop(gone) => gone == name,
+            ColumnEdit::Add(_) | ColumnEdit::Reword { .. } => false,
+        };
+        let labels: std::collections::BTreeSet<_> = new.find_labels(name).iter().collect();
+        let is_generated = |column: &SqlColumn| column.source() == SqlColumnSource::Generated;
+        // Labels are stored as strings, whatever their type is called.
+        let is_same_enum = !before.enum_labels.is_empty()
+            && before.sql_type.ends_with(']') == after.sql_type.ends_with(']');
+        let is_same_form =
+            match old.table.find_column(stored.unwrap_or(name)).zip(new.table.find_column(name)) {
+                Some((from, to)) if old.model.is_composite(&from.column_type) => {
+                    new.model.extends_type(&to.column_type, old.model, &from.column_type)
+                }
+                _ => is_same_enum || is_widened(&before.sql_type, &after.sql_type),
+            };
+        if new.table.rewritten_columns.contains(name)
+            || (!maps_columns && new.table.column_edits.iter().any(is_replaced))
+            || !is_same_form
+            || old.find_labels(stored.unwrap_or(name)).iter().any(|label| !labels.contains(label))
+        {
+            Some((format!("replacing column {name} or changing its type"), REPLACE))
+        } else if before.stores_integer_id != after.stores_integer_id {
+            Some((format!("adding or dropping the integer foreign key on {name}"), REPLACE))
+        } else if is_generated(after)
+            && !(is_generated(before)
+                && normalize(&before.expression) == normalize(&after.expression))
+        {
+            Some((format!("computing column {name}"), "fill an ordinary column with a trigger"))
+        } else if after.not_null && !before.not_null {
+            let alternative = "add CHECK (column IS NOT NULL) NOT VALID, which checks only writes";
+            Some((format!("setting column {name} to NOT NULL"), alternative))
+        } else {
+            None
+        }
+    })
+}
+
+/// Whether every value of one type is stored in the same way as a value of the other.
+pub(crate) fn is_widened(from: &str, to: &str) -> bool {
+    let length = |name: &str| match name.strip_prefix("character varying") {
+        Some("") => Some(u64::MAX),
+        Some(modifier) => modifier.strip_prefix('(')?.strip_suffix(')')?.parse().ok(),
+        None => (name == "text").then_some(u64::MAX),
+    };
+    from == to
+        || matches!((from, to), ("smallint", "integer") | ("smallint" | "integer", "bigint"))
+        || length(from).zip(length(to)).is_some_and(|(from, to)| from <= to)
+}
+
+/// An expression without its white space and comments.
+fn normalize(expression: &str) -> Vec<&str> {
+    tokenize(expression).iter().map(|token| &expression[token.offset..token.end]).collect()
+}
+
+/// Whether a check reads only new columns, and accepts the values that existing rows have there.
+fn holds_for_new_columns(
+    key: &ObjectKey,
+    check: &SqlCheck,
+    old: TableVersion<'_>,
+    new: TableVersion<'_>,
+    rows: ExistingRows<'_>,
+) -> bool {
+    let added = new.record.columns.iter().filter(|it| old.find_column(&it.name).is_none());
+    let select = |column: &SqlColumn| match rows.find_value(column) {
+        InitialValue::Constant(value) => format!("{value} as {}", quote_always(&column.name)),
+        _ => format!("null::{} as {}", column.sql_type, quote_always(&column.name)),
+    };
+    let values: Vec<_> =
+        added.filter(|column| reads_column(&check.expression, &column.name)).map(select).collect();
+    // The query fails if the check also reads an old column.
+    let (expression, table) = (&check.expression, quote_name(&key.1));
+    let query =
+        format!("select ({expression}) is not false from (select {}) {table}", values.join(", "));
+    !values.is_empty()
+        && matches!(
+            evaluate_constant(rows.compiled, &query, rows.now_micros),
+            Some(SqlValue::Bool(true))
+        )
+}

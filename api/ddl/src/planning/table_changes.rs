@@ -1,0 +1,188 @@
+//! Compares each wanted table with the stored table whose rows it keeps.
+
+use std::collections::BTreeMap;
+
+use aerodb_engine::sql::SqlSchema;
+use aerodb_proto::SqlTableSchema;
+
+use super::CollectionChange;
+use super::column_edits::{EditedTable, follow_edits};
+use super::rewrites::{ExistingRows, TableVersion, describe_rewrite};
+use super::stored_state::StoredState;
+use crate::commands::table_renames::FORMER_TABLE;
+use crate::model::plan::CollectionPlan;
+use crate::model::{DefinitionModel, ModelTable, name_collection};
+use crate::syntax::names::ObjectKey;
+
+/// For the collection of a wanted table, the stored collection that has its rows.
+pub type CollectionOrigins = BTreeMap<String, String>;
+
+/// The origins of the tables that statements have renamed. There are none if one of them takes the
+/// name of a table that is dropped, because a plan has one change for each name.
+pub(super) fn list_renamed(old: &StoredState<'_>, model: &DefinitionModel) -> CollectionOrigins {
+    let renamed = model.tables.iter().filter_map(|(key, table)| {
+        Some((name_collection(key), name_collection(table.stored_key.as_ref()?)))
+    });
+    let origins: CollectionOrigins = renamed.collect();
+    let displaces =
+        |name: &String| old.find_record(name).is_some() && origins.values().all(|it| it != name);
+    if old.stored.is_below_level_9 || origins.keys().any(displaces) {
+        return CollectionOrigins::new();
+    }
+    origins
+}
+
+/// The stored and the wanted definitions.
+#[derive(Clone, Copy)]
+pub(crate) struct TableComparison<'c> {
+    pub(crate) old: &'c StoredState<'c>,
+    pub(crate) model: &'c DefinitionModel,
+    pub(crate) compiled: &'c SqlSchema,
+    pub(crate) origins: &'c CollectionOrigins,
+    /// The stored translations, by collection.
+    pub(crate) recorded: &'c BTreeMap<String, CollectionPlan>,
+    /// Why a table with a new constraint must be empty.
+    pub(crate) unverified: &'c BTreeMap<ObjectKey, String>,
+    /// The wanted definitions come from statements, and not from files.
+    pub(crate) is_incremental: bool,
+}
+
+/// A wanted table in each of its forms.
+#[derive(Clone, Copy)]
+pub(crate) struct WantedTable<'c> {
+    pub(crate) key: &'c ObjectKey,
+    pub(crate) table: &'c ModelTable,
+    pub(crate) record: &'c SqlTableSchema,
+    pub(crate) plan: &'c CollectionPlan,
+}
+
+impl<'c> TableComparison<'c> {
+    /// The stored table whose collection is `name`.
+    pub(super) fn find_stored(self, name: &str) -> Option<(&'c ObjectKey, &'c ModelTable)> {
+        self.old.model.tables.iter().find(|(key, _)| name_collection(key) == name)
+    }
+
+    /// The name that the stored collection `name` gets, if a wanted table has it as its origin.
+    pub(super) fn find_new_name(self, name: &str) -> Option<&'c String> {
+        self.origins.iter().find(|(_, origin)| *origin == name).map(|(new, _)| new)
+    }
+
+    /// The native form of the stored collection `name`, with the new names of what it references.
+    fn describe_stored(self, name: &str) -> Option<CollectionPlan> {
+        let derived = self.old.plan.collections.iter().find(|it| it.name == name)?;
+        let mut plan = remove_notes(self.recorded.get(name).unwrap_or(derived));
+        plan.source.clone_from(&derived.source);
+        for target in plan.references.iter_mut().filter_map(|it| it.get_mut("collection")) {
+            if let Some(new) = target.as_str().and_then(|name| self.find_new_name(name)) {
+                *target = new.as_str().into();
+            }
+        }
+        Some(plan)
+    }
+
+    /// `None` if the table stays as it is.
+    pub(crate) fn compare(self, wanted: WantedTable<'_>) -> Option<CollectionChange> {
+        let WantedTable { key, table, record, plan: after } = wanted;
+        let (name, origin) = (&after.name, self.origins.get(&after.name));
+        let mut change = CollectionChange {
+            name: name.clone(),
+            after: Some(remove_notes(after)),
+            table: Some(record.clone()),
+            renamed_from: origin.filter(|origin| *origin != name).cloned(),
+            ..CollectionChange::default()
+        };
+        if let Some(successor) = self.find_new_name(name).filter(|_| origin.is_none()) {
+            // A table whose rows are set aside keeps what the native API has added to it.
+            if successor.ends_with(FORMER_TABLE) {
+                (change.before, change.is_recreated) = (self.describe_stored(name), true);
+            }
+            return Some(change);
+        }
+        let stored_name = origin.unwrap_or(name);
+        change.before = self.describe_stored(stored_name);
+        let stored = match origin {
+            Some(origin) => self.find_stored(origin).map(|(_, table)| table),
+            None => {
+                self.old.model.tables.get(key).filter(|_| !(self.is_incremental && table.is_new))
+            }
+        };
+        let (Some(before), Some(stored), Some(stored_record)) =
+            (change.before.clone(), stored, self.old.find_record(stored_name))
+        else {
+            change.is_recreated = change.before.is_some();
+            // Another table maps to the same collection, whose rows a file must not discard.
+            if change.is_recreated && !self.is_incremental {
+                change.requires_empty = Some(format!("collection {name} must be empty"));
+            }
+            return Some(change);
+        };
+        // Rows that are only read or restored need not be examined.
+        if origin.is_none() || (self.is_incremental && key.1 != FORMER_TABLE) {
+            self.compare_rows(wanted, (stored, stored_record), &mut change);
+        }
+        let differs = |member: &str| before.definition.get(member) != after.definition.get(member);
+        let maps_names = origin.is_some() || self.maps_columns();
+        if differs("id_name") && !differs("ids") && maps_names && change.requires_empty.is_none() {
+            let id_name = after.definition.get("id_name").and_then(|name| name.as_str());
+            change.columns.get_or_insert_default().id_name =
+                Some(id_name.unwrap_or_default().to_owned());
+        } else if differs("id_name") || differs("ids") {
+            let reason = || format!("changing the primary key requires table {name} to be empty");
+            change.requires_empty.get_or_insert_with(reason);
+            change.is_recreated = true;
+        }
+        let is_same = stored_record == record
+            && before.definition == after.definition
+            && before.indexes == after.indexes
+            && before.references == after.references
+            && before.policies == after.policies
+            && change.requires_empty.is_none()
+            && change.columns.is_none()
+            && change.renamed_from.is_none();
+        (!is_same).then_some(change)
+    }
+
+    fn maps_columns(self) -> bool {
+        self.is_incremental && !self.old.stored.is_below_level_9
+    }
+
+    /// Finds out what `change` means for the existing rows.
+    fn compare_rows(
+        self,
+        WantedTable { key, table, record, .. }: WantedTable<'_>,
+        (stored_table, stored): (&ModelTable, &SqlTableSchema),
+        change: &mut CollectionChange,
+    ) {
+        let (compiled, now_micros) = (self.compiled, self.old.stored.now_micros);
+        let (mut followed, mut initial) = (None, None);
+        if self.maps_columns() {
+            let edited = EditedTable { key, table, stored, wanted: record, compiled, now_micros };
+            let (columns, values) = edited.plan_columns();
+            (change.columns, initial) = (columns, Some(values));
+            let mut stored = stored.clone();
+            for target in stored.foreign_keys.iter_mut().map(|key| &mut key.collection) {
+                if let Some(new) = self.find_new_name(target) {
+                    target.clone_from(new);
+                }
+            }
+            followed = Some(follow_edits(self.model, key, stored));
+        }
+        let known = followed.as_ref().unwrap_or(stored);
+        let from = TableVersion { model: &self.old.model, table: stored_table, record: known };
+        let to = TableVersion { model: self.model, table, record };
+        let rows = ExistingRows { initial: initial.as_ref(), compiled, now_micros };
+        let rewrite = describe_rewrite(key, from, to, rows);
+        change.requires_empty = rewrite.or_else(|| self.unverified.get(key).cloned());
+    }
+}
+
+pub(super) fn remove_notes(plan: &CollectionPlan) -> CollectionPlan {
+    CollectionPlan { notes: Vec::new(), ..plan.clone() }
+}
+
+impl CollectionChange {
+    /// The name that its collection has before the change.
+    pub fn stored_name(&self) -> &str {
+        self.renamed_from.as_deref().unwrap_or(&self.name)
+    }
+}

@@ -1,0 +1,193 @@
+//! Infers which native policies an earlier release has generated. Below feature level 10, that was
+//! not recorded. The naming rules here are those of all such releases, and must not change.
+//!
+//! A SQL policy `p` became `p`, `p 2` and so on: one part for each group of roles, each granted
+//! operation, and each alternative that reads an optional claim.
+
+use aerodb_engine::field_access::HIDDEN_KEY_POLICY;
+use aerodb_engine::policy::UNEXPOSED_POLICY;
+use aerodb_proto::{Policy, PolicyOperation};
+use aerodb_sql::SqlResult;
+use serde_json::Value;
+
+use crate::model::name_collection;
+use crate::model::source_schema::PolicyStatement;
+use crate::planning::load::load_stored;
+use crate::planning::ownership::OBJECTS;
+use crate::planning::{StoredCatalog, run_guarded};
+
+const NAME_BYTES_MAX: usize = 64;
+/// It is derived from all policies for `SELECT`.
+const READABLE_POLICY: &str = "changed documents stay readable";
+/// The restrictive policies that belong to no single SQL policy.
+const FIXED_NAMES: [&str; 3] = [READABLE_POLICY, UNEXPOSED_POLICY, HIDDEN_KEY_POLICY];
+
+/// The native policies that have generated names, but are not in the current translation.
+#[derive(Debug, Default, PartialEq)]
+pub struct InferredOwners {
+    /// Those of an earlier translation.
+    pub former: Vec<String>,
+    /// Those that the native API can have created as well.
+    pub ambiguous: Vec<String>,
+}
+
+/// Classifies the `live` policies of `collection`, whose current translation is `derived`. `stored`
+/// needs no other collection.
+pub fn infer_policy_owners(
+    stored: &StoredCatalog,
+    collection: &str,
+    derived: &[Value],
+    live: &[Policy],
+) -> SqlResult<InferredOwners> {
+    let model = run_guarded(|| load_stored(stored)).map_err(|failure| failure.error)?;
+    let table = model.tables.iter().find(|(key, _)| name_collection(key) == collection);
+    let declared = match table {
+        Some((_, table)) => &table.policies,
+        None if collection == OBJECTS => &model.file_policies,
+        None => return Ok(InferredOwners::default()),
+    };
+    let mut owners = InferredOwners::default();
+    for policy in live.iter().filter(|policy| derived.iter().all(|it| it["name"] != policy.name)) {
+        let mut sources = declared.iter().filter(|source| can_generate(source, policy)).peekable();
+        let is_former = if sources.peek().is_some() {
+            sources.any(|source| is_former_part(source, policy, derived, live))
+        } else if is_table_rule(policy) {
+            // A native `aerodb move` gives the policies of files the same names.
+            table.is_some()
+        } else if !policy.restrictive && live.iter().any(|it| it.name == HIDDEN_KEY_POLICY) {
+            // Release 0.2.0 derives fewer policies for such a table, so `DROP POLICY` on one of its
+            // nodes leaves those behind that an upgraded node has written.
+            false
+        } else {
+            continue;
+        };
+        let names = if is_former { &mut owners.former } else { &mut owners.ambiguous };
+        names.push(policy.name.clone());
+    }
+    Ok(owners)
+}
+
+fn name_operation(policy: &Policy) -> &'static str {
+    match policy.operation() {
+        PolicyOperation::Select => "select",
+        PolicyOperation::Insert => "insert",
+        PolicyOperation::Update => "update",
+        PolicyOperation::Delete => "delete",
+        PolicyOperation::All | PolicyOperation::Unknown => "all",
+    }
+}
+
+fn shorten(name: &str, bytes_max: usize) -> &str {
+    name[..name.floor_char_boundary(bytes_max)].trim()
+}
+
+/// The number of the part of `base` that has this `name`, from 1.
+fn find_part_number(base: &str, name: &str) -> Option<u8> {
+    let base = base.replace(|it: char| it.is_control() || "/\\?#%".contains(it), "-");
+    let base = match shorten(&base, NAME_BYTES_MAX) {
+        "" | "." | ".." => "policy",
+        base => base,
+    };
+    if name == base {
+        return Some(1);
+    }
+    let number = name.rsplit_once(' ')?.1.parse::<u8>().ok().filter(|number| *number > 1)?;
+    let suffix = format!(" {number}");
+    (name.strip_suffix(&suffix)? == shorten(base, NAME_BYTES_MAX - suffix.len())).then_some(number)
+}
+
+/// Whether the generated policy `name` can be derived from the SQL policy `source`.
+pub(super) fn depends_on(name: &str, source: &str) -> bool {
+    [source, READABLE_POLICY].iter().any(|base| find_part_number(base, name).is_some())
+}
+
+fn can_generate(source: &PolicyStatement, policy: &Policy) -> bool {
+    find_part_number(&source.name, &policy.name).is_some()
+        && source.restrictive == policy.restrictive
+        && ["all", name_operation(policy)].contains(&source.operation.as_str())
+        && policy.fields.is_empty()
+        && !policy.disabled
+}
+
+/// Whether `policy`, which `source` can have generated, is unlikely to have another author.
+fn is_former_part(
+    source: &PolicyStatement,
+    policy: &Policy,
+    derived: &[Value],
+    live: &[Policy],
+) -> bool {
+    let find_number = |name: &str| find_part_number(&source.name, name);
+    let number = find_number(&policy.name);
+    let parts = live.iter().filter(|other| can_generate(source, other));
+    let earlier: Vec<_> = parts.filter(|other| find_number(&other.name) < number).collect();
+    // Parts are numbered without gaps.
+    if number.map(usize::from) != Some(earlier.len() + 1) {
+        return false;
+    }
+    let current: Vec<_> =
+        derived.iter().filter(|it| it["name"].as_str().and_then(find_number).is_some()).collect();
+    let is_target = |role: &String| {
+        let is_listed = |part: &&Value| {
+            part["roles"].as_array().is_some_and(|all| all.iter().any(|it| it == role))
+        };
+        source.roles.is_empty()
+            || source.roles.iter().any(|it| it == role || it == "public")
+            || current.iter().any(is_listed)
+    };
+    // If the first parts are as today, the translator had no reason to add another one.
+    let is_unchanged = !current.is_empty()
+        && current.iter().all(|part| earlier.iter().any(|known| is_same_rule(known, part)));
+    let is_alternative = earlier.iter().any(|other| {
+        other.operation == policy.operation
+            && other.roles.iter().any(|it| policy.roles.contains(it))
+    });
+    // Only a condition on the caller's claims was split into alternatives.
+    let has_claims = reads_claims(policy) || earlier.iter().copied().any(reads_claims);
+    let is_open = policy.using[..] == *b"{}" && policy.check.is_empty();
+    let is_plausible = !is_alternative || current.is_empty() || (has_claims && !is_open);
+    policy.roles.iter().all(is_target) && !is_unchanged && is_plausible
+}
+
+fn reads_claims(policy: &Policy) -> bool {
+    let filters = [&policy.using, &policy.check];
+    filters
+        .into_iter()
+        .any(|json| serde_json::from_slice::<Value>(json).is_ok_and(|it| has_variable(&it)))
+}
+
+fn has_variable(filter: &Value) -> bool {
+    match filter {
+        Value::String(operand) => operand.starts_with("$auth."),
+        Value::Array(items) => items.iter().any(has_variable),
+        Value::Object(members) => {
+            members.iter().any(|(name, it)| name.starts_with("$auth.") || has_variable(it))
+        }
+        _ => false,
+    }
+}
+
+fn is_same_rule(policy: &Policy, derived: &Value) -> bool {
+    let roles = derived["roles"].as_array().map(Vec::as_slice).unwrap_or_default();
+    let has_filter = |member: &str, stored: &[u8]| {
+        derived.get(member).is_none_or(|it| {
+            serde_json::from_slice::<Value>(stored).is_ok_and(|known| known == *it)
+        })
+    };
+    derived["operation"] == name_operation(policy)
+        && roles.len() == policy.roles.len()
+        && policy.roles.iter().all(|role| roles.iter().any(|it| it == role))
+        && has_filter("using", &policy.using)
+        && has_filter("check", &policy.check)
+}
+
+/// Whether it has the name and form of a policy that is generated from grants or settings.
+fn is_table_rule(policy: &Policy) -> bool {
+    let operation = name_operation(policy);
+    if !policy.restrictive {
+        policy.name.starts_with(&format!("granted {operation} to ")) && policy.using[..] == *b"{}"
+    } else if policy.fields.is_empty() {
+        FIXED_NAMES.iter().any(|base| find_part_number(base, &policy.name).is_some())
+    } else {
+        policy.name.starts_with(&format!("columns to {operation} for "))
+    }
+}

@@ -1,0 +1,429 @@
+//! Renders definitions as canonical SQL, which reads back to the same definitions.
+
+mod access;
+mod comments;
+mod partitions;
+pub(crate) mod settings;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use aerodb_proto::{SqlDefinitions, SqlTableSchema, SqlViewSource};
+use settings::{CLIENT_HISTORY, POSTGRES_RULES_ON};
+
+pub(crate) use aerodb_sql::names::{quote_always, quote_key, quote_name, quote_string};
+pub(crate) use comments::{RoutineHead, render_comment, render_comment_target};
+
+use crate::model::publications::PUBLICATION;
+use crate::model::source_schema::{ForeignKey, IntegerForm, PolicyStatement, ROW_OPERATIONS};
+use crate::model::view_grants::list_view_grants;
+use crate::model::{
+    API_ROLES, ColumnType, DefinitionModel, ElementType, FORM_CLASSES, IndexKey, ModelCheck,
+    ModelColumn, ModelIndex, ModelSequence, ModelTable, ValueSource,
+};
+use crate::syntax::names::ObjectKey;
+use crate::syntax::signatures::find_signature;
+use comments::render_stored_comments;
+
+pub(crate) fn list_names<'n>(names: impl IntoIterator<Item = &'n String>) -> String {
+    names.into_iter().map(|name| quote_name(name)).collect::<Vec<_>>().join(", ")
+}
+
+fn join_statements(statements: &[String]) -> String {
+    statements.iter().flat_map(|statement| [statement.as_str(), ";\n"]).collect()
+}
+
+pub(crate) fn render_type(column_type: &ColumnType) -> String {
+    let element = match &column_type.element {
+        ElementType::BuiltIn(name) => name.clone(),
+        ElementType::Named(key) => quote_key(key),
+    };
+    if column_type.is_array { element + "[]" } else { element }
+}
+
+pub(crate) fn render_next_value(sequence: &ObjectKey) -> String {
+    format!("nextval({})", quote_string(&quote_key(sequence)))
+}
+
+/// The project file of a table, or of a native collection's triggers.
+pub fn render_table_file(table: &SqlTableSchema) -> String {
+    let triggers: Vec<_> = table.triggers.iter().filter(|it| !is_generated(it)).cloned().collect();
+    let comments = render_stored_comments(&table.identities);
+    table.source.clone() + &join_statements(&triggers) + &join_statements(&comments)
+}
+
+/// The project file of the definitions that belong to no collection.
+pub fn render_definitions_file(definitions: &SqlDefinitions) -> String {
+    let mut sections = vec![definitions.source.clone()];
+    for function in definitions.functions.iter().filter(|it| !is_generated(&it.source)) {
+        let signature = find_signature(&function.source);
+        let mut statements = vec![
+            function.source.clone(),
+            format!("revoke all on function {signature} from {}", API_ROLES.join(", ")),
+        ];
+        if !function.grantees.is_empty() {
+            let roles = list_names(&function.grantees);
+            statements.push(format!("grant execute on function {signature} to {roles}"));
+        }
+        if let Some(owner) = &function.owner {
+            statements.push(format!("alter function {signature} owner to {}", quote_name(owner)));
+        }
+        sections.push(join_statements(&statements));
+    }
+    sections.extend(definitions.views.iter().map(render_view));
+    sections.push(join_statements(&definitions.service_triggers));
+    sections.extend(
+        definitions.event_triggers.iter().map(|it| join_statements(&render_event_trigger(it))),
+    );
+    sections.push(join_statements(&render_stored_comments(&definitions.identities)));
+    sections.retain(|section| !section.is_empty());
+    sections.join("\n")
+}
+
+pub(crate) fn render_event_trigger(trigger: &aerodb_proto::SqlEventTrigger) -> Vec<String> {
+    let name = quote_name(&trigger.name);
+    let tags: Vec<_> = trigger.tags.iter().map(|tag| quote_string(tag)).collect();
+    let function = quote_key(&(trigger.function_schema.clone(), trigger.function_name.clone()));
+    let mut statements = vec![format!(
+        "create event trigger {name} on ddl_command_end when tag in ({})\n  \
+         execute function {function}()",
+        tags.join(", ")
+    )];
+    if trigger.is_disabled {
+        statements.push(format!("alter event trigger {name} disable"));
+    }
+    statements
+}
+
+fn render_view(view: &SqlViewSource) -> String {
+    let name = quote_key(&(view.schema.clone(), view.name.clone()));
+    let mut head = format!("create view {name}");
+    if !view.columns.is_empty() {
+        head += &format!(" ({})", list_names(&view.columns));
+    }
+    head.extend(view.is_invoker.then_some(" with (security_invoker = on)"));
+    let check = if view.has_check_option { "\nwith check option" } else { "" };
+    let mut statements = vec![
+        format!("{head} as\n{}{check}", view.query),
+        format!("revoke all on table {name} from public, anon, authenticated"),
+    ];
+    let held = list_view_grants(view);
+    let grants = group_grants(held.iter().map(|(role, it)| (role, *it)));
+    statements
+        .extend(grants.map(|(what, roles)| format!("grant {what} on table {name} to {roles}")));
+    join_statements(&statements)
+}
+
+/// The start of the statement that creates a table.
+pub(crate) fn render_table_head(key: &ObjectKey) -> String {
+    format!("create table {} (", quote_key(key))
+}
+
+/// A table with its sequences, indexes, privileges and policies.
+pub(crate) fn render_table(model: &DefinitionModel, key: &ObjectKey, table: &ModelTable) -> String {
+    let name = quote_key(key);
+    let (mut statements, mut ownerships) = (Vec::new(), Vec::new());
+    for (sequence_key, sequence) in &model.sequences {
+        let Some((_, column)) = sequence.owner.as_ref().filter(|it| it.0 == *key) else { continue };
+        ownerships.extend(sequence.render_grants(model, sequence_key));
+        let is_identity = table.find_column(column).is_some_and(|column| {
+            matches!(&column.source, ValueSource::Identity { sequence, .. }
+                if sequence == sequence_key)
+        });
+        if !is_identity {
+            let (sequence_name, column) = (quote_key(sequence_key), quote_name(column));
+            statements.push(format!("create sequence {sequence_name}{}", render_steps(sequence)));
+            ownerships.push(format!("alter sequence {sequence_name} owned by {name}.{column}"));
+        }
+    }
+    let columns = table.columns.iter().map(|column| render_column(model, column));
+    let elements: Vec<_> = columns.chain(render_constraints(table)).collect();
+    let clause = table.partitioning.as_ref().map(|it| it.render_clause()).unwrap_or_default();
+    statements.push(format!("{}\n  {}\n){clause}", render_table_head(key), elements.join(",\n  ")));
+    statements.extend(table.partitioning.iter().flat_map(|it| it.render_partitions(&name)));
+    statements.extend(ownerships);
+    for column in &table.columns {
+        if let Some(form) = model.find_stored_form(table, column) {
+            statements.push(render_stored_form(key, &column.name, form));
+        }
+    }
+    let indexes = table.indexes.iter().filter(|index| !index.is_constraint);
+    statements.extend(indexes.map(|index| render_index(index, &name)));
+    statements.push(format!("revoke all on table {name} from public, anon, authenticated"));
+    let mut defaults = model.list_defaults(&key.0).into_iter();
+    if key.0 != "public" && defaults.any(|(role, it)| role == "service_role" && it != "execute") {
+        statements.push(format!("revoke all on table {name} from service_role"));
+    }
+    let grants = group_grants(table.grants.iter().map(|(role, it)| (role, *it)));
+    statements
+        .extend(grants.map(|(what, roles)| format!("grant {what} on table {name} to {roles}")));
+    statements.extend(table.column_grants.render(key));
+    if table.has_row_security {
+        statements.push(format!("alter table {name} enable row level security"));
+    }
+    statements.extend(table.policies.iter().map(|policy| render_policy(policy, &name)));
+    if table.has_client_history {
+        statements.push(format!("alter table {name} set ({CLIENT_HISTORY} = on)"));
+    }
+    if table.has_full_identity {
+        statements.push(format!("alter table {name} replica identity full"));
+    }
+    if table.is_published {
+        statements.push(format!("alter publication {PUBLICATION} add table {name}"));
+    }
+    join_statements(&statements)
+}
+
+/// Lists of privileges, each with the list of the roles that have exactly these.
+fn group_grants<'g>(
+    grants: impl Iterator<Item = (&'g String, &'static str)>,
+) -> impl Iterator<Item = (String, String)> {
+    let mut by_role = BTreeMap::<_, BTreeSet<_>>::new();
+    for (role, privilege) in grants {
+        by_role.entry(role).or_default().insert(privilege);
+    }
+    let mut by_privileges = BTreeMap::<_, Vec<_>>::new();
+    for (role, privileges) in by_role {
+        let ordered: Vec<_> =
+            ROW_OPERATIONS.into_iter().filter(|it| privileges.contains(it)).collect();
+        by_privileges.entry(ordered.join(", ")).or_default().push(role);
+    }
+    by_privileges.into_iter().map(|(privileges, roles)| (privileges, list_names(roles)))
+}
+
+pub(crate) fn render_steps(sequence: &ModelSequence) -> String {
+    let options = [("start with", sequence.start), ("increment by", sequence.increment)];
+    let options = options.into_iter().filter(|(_, value)| *value != 1 || sequence.bounds.is_some());
+    let bounds = sequence.bounds.map(|it| {
+        let cycle = if it.cycles { " cycle" } else { "" };
+        format!(" minvalue {} maxvalue {}{cycle}", it.minimum, it.maximum)
+    });
+    options.map(|(option, value)| format!(" {option} {value}")).chain(bounds).collect()
+}
+
+pub(crate) fn render_column(model: &DefinitionModel, column: &ModelColumn) -> String {
+    let source = match &column.source {
+        ValueSource::Plain => String::new(),
+        ValueSource::Default(expression) => format!(" default {expression}"),
+        ValueSource::Sequence(sequence) => format!(" default {}", render_next_value(sequence)),
+        ValueSource::Generated(expression) => format!(" generated always as ({expression}) stored"),
+        ValueSource::Identity { sequence, is_always } => format!(
+            " generated {} as identity (sequence name {}{})",
+            if *is_always { "always" } else { "by default" },
+            quote_key(sequence),
+            model.sequences.get(sequence).map(render_steps).unwrap_or_default(),
+        ),
+    };
+    let not_null = if column.is_not_null { " not null" } else { "" };
+    format!("{} {}{not_null}{source}", quote_name(&column.name), render_type(&column.column_type))
+}
+
+pub(crate) fn render_constraints(table: &ModelTable) -> Vec<String> {
+    let mut constraints = Vec::new();
+    let mut add = |name: &str, definition: String| {
+        constraints.push(format!("constraint {} {definition}", quote_name(name)));
+    };
+    if !table.primary_key.is_empty() {
+        add(&table.primary_key_name, format!("primary key ({})", list_names(&table.primary_key)));
+    }
+    for index in table.indexes.iter().filter(|index| index.is_constraint) {
+        if index.is_primary {
+            add(&index.name, format!("primary key ({})", render_keys(&index.keys)));
+        } else if index.is_unique {
+            let nulls = if index.has_equal_nulls { " nulls not distinct" } else { "" };
+            add(
+                &index.name,
+                format!("unique{nulls} ({})", render_keys(&index.keys)) + index.timing.clause(),
+            );
+        } else {
+            add(&index.name, render_exclusion(index) + index.timing.clause());
+        }
+    }
+    for key in &table.foreign_keys {
+        add(&key.name, render_foreign_key(key));
+    }
+    constraints.extend(table.checks.iter().map(render_check));
+    constraints
+}
+
+pub(crate) fn render_foreign_key(key: &ForeignKey) -> String {
+    let (columns, target) = (list_names(&key.columns), quote_key(&key.table));
+    let mut definition = format!("foreign key ({columns}) references {target}");
+    if !key.referred.is_empty() {
+        definition += &format!(" ({})", list_names(&key.referred));
+    }
+    if key.on_delete != "no action" {
+        definition += &format!(" on delete {}", key.on_delete);
+    }
+    if !key.assigned_on_delete.is_empty() {
+        definition += &format!(" ({})", list_names(&key.assigned_on_delete));
+    }
+    if key.on_update != "no action" {
+        definition += &format!(" on update {}", key.on_update);
+    }
+    definition + key.timing.clause()
+}
+
+fn render_exclusion(index: &ModelIndex) -> String {
+    let elements = index.keys.chunks(1).zip(&index.operators);
+    let elements = elements.map(|(key, operator)| format!("{} with {operator}", render_keys(key)));
+    let (method, elements) = (quote_name(&index.method), elements.collect::<Vec<_>>().join(", "));
+    let mut definition = format!("exclude using {method} ({elements})");
+    definition.extend(index.condition.iter().map(|condition| format!(" where ({condition})")));
+    definition
+}
+
+pub(crate) fn render_check(check: &ModelCheck) -> String {
+    let validity = if check.is_unvalidated { " not valid" } else { "" };
+    format!("constraint {} check ({}){validity}", quote_name(&check.name), check.expression)
+}
+
+/// Whether the operator class decides the native form of the key.
+pub(crate) fn has_meaningful_class(key: &IndexKey) -> bool {
+    let class = key.operator_class.as_str();
+    FORM_CLASSES.contains(&class) || (class.starts_with("vector_") && !key.is_expression)
+}
+
+fn render_keys(keys: &[IndexKey]) -> String {
+    let render = |key: &IndexKey| {
+        let order = if key.is_descending { " desc" } else { "" };
+        let mut sql =
+            if key.is_expression { format!("({})", key.source) } else { quote_name(&key.source) };
+        sql.extend(key.is_collated.then_some(" collate \"default\""));
+        if has_meaningful_class(key) {
+            sql += &format!(" {}", quote_name(&key.operator_class));
+        }
+        sql + order
+    };
+    keys.iter().map(render).collect::<Vec<_>>().join(", ")
+}
+
+pub(crate) fn render_index(index: &ModelIndex, table: &str) -> String {
+    let kind = if index.is_unique { "unique index" } else { "index" };
+    let mut statement = format!("create {kind} {} on {table}", quote_name(&index.name));
+    if index.method != "btree" {
+        statement += &format!(" using {}", quote_name(&index.method));
+    }
+    statement += &format!(" ({})", render_keys(&index.keys));
+    if !index.included.is_empty() {
+        statement += &format!(" include ({})", list_names(&index.included));
+    }
+    statement.extend(index.has_equal_nulls.then_some(" nulls not distinct"));
+    statement.extend(index.condition.iter().map(|condition| format!(" where {condition}")));
+    statement
+}
+
+pub(crate) fn render_policy(policy: &PolicyStatement, table: &str) -> String {
+    let kind = if policy.restrictive { " as restrictive" } else { "" };
+    let name = quote_name(&policy.name);
+    let mut statement = format!("create policy {name} on {table}{kind} for {}", policy.operation);
+    if !policy.roles.is_empty() {
+        statement += &format!(" to {}", list_names(&policy.roles));
+    }
+    statement.extend(policy.using.iter().map(|condition| format!("\n  using ({condition})")));
+    statement.extend(policy.check.iter().map(|condition| format!("\n  with check ({condition})")));
+    statement
+}
+
+/// Everything besides functions, views and triggers that belongs to no table of the app.
+pub(crate) fn render_definitions(model: &DefinitionModel) -> String {
+    let schemas = model.schemas.iter();
+    let mut statements: Vec<_> =
+        schemas.map(|schema| format!("create schema {}", quote_name(schema))).collect();
+    let extensions = model.extensions.iter().map(|name| quote_name(name));
+    statements.extend(extensions.map(|name| format!("create extension if not exists {name}")));
+    statements.extend(model.roles.iter().map(|name| format!("create role {}", quote_name(name))));
+    statements.extend(settings::render_api_settings(model));
+    statements.extend(model.database_settings.iter().map(|name| render_database_setting(name)));
+    statements.extend(render_privileges(model));
+    statements.extend(model.postgres_rules.then(|| POSTGRES_RULES_ON.to_owned()));
+    statements.extend(access::render_role_access(model));
+    statements.extend(model.publication.render());
+    for (key, labels) in &model.enums {
+        let labels = labels.iter().map(|label| quote_string(label)).collect::<Vec<_>>().join(", ");
+        statements.push(format!("create type {} as enum ({labels})", quote_key(key)));
+    }
+    statements.extend(settings::render_timeouts(model));
+    for (key, fields) in model.order_composite_types() {
+        let render =
+            |(name, it): &(String, ColumnType)| format!("{} {}", quote_name(name), render_type(it));
+        let fields = fields.iter().map(render).collect::<Vec<_>>().join(", ");
+        statements.push(format!("create type {} as ({fields})", quote_key(key)));
+    }
+    for (key, domain) in &model.domains {
+        let base = render_type(&domain.base);
+        let mut statement = format!("create domain {} as {base}", quote_key(key));
+        statement.extend(domain.is_not_null.then_some(" not null"));
+        statement.extend(domain.default.iter().map(|default| format!(" default {default}")));
+        statement.extend(domain.checks.iter().map(|check| format!("\n  {}", render_check(check))));
+        statements.push(statement);
+    }
+    for (key, sequence) in model.sequences.iter().filter(|(_, it)| it.owner.is_none()) {
+        statements.push(format!("create sequence {}{}", quote_key(key), render_steps(sequence)));
+        statements.extend(sequence.render_grants(model, key));
+    }
+    statements.extend(model.file_policies.iter().map(|it| render_policy(it, "storage.objects")));
+    for (key, policies) in &model.service_policies {
+        statements.extend(policies.iter().map(|it| render_policy(it, &quote_key(key))));
+    }
+    join_statements(&statements)
+}
+
+/// `FROM CURRENT` is the form of the statement that has no value.
+fn render_database_setting(name: &str) -> String {
+    let parts: Vec<_> = name.split('.').map(quote_name).collect();
+    format!("alter database postgres set {} from current", parts.join("."))
+}
+
+/// The statements that turn the privileges of a new project into those of `model`.
+fn render_privileges(model: &DefinitionModel) -> Vec<String> {
+    let (initial, mut statements) = (DefinitionModel::new(), Vec::new());
+    for (verb, preposition, first, second) in
+        [("revoke", "from", &initial, model), ("grant", "to", model, &initial)]
+    {
+        for (schema, role) in first.schema_usage.difference(&second.schema_usage) {
+            let (schema, role) = (quote_name(schema), quote_name(role));
+            statements.push(format!("{verb} usage on schema {schema} {preposition} {role}"));
+        }
+        for (role, operation) in first.channel_grants.difference(&second.channel_grants) {
+            statements
+                .push(format!("{verb} {operation} on realtime.messages {preposition} {role}"));
+        }
+        let defaults = first.default_privileges.difference(&second.default_privileges);
+        let defaults =
+            defaults.map(|it| (it, if it.2 == "execute" { "functions" } else { "tables" }));
+        let sequences = first.sequence_defaults.difference(&second.sequence_defaults);
+        for ((schema, role, privilege), kind) in
+            defaults.chain(sequences.map(|it| (it, "sequences")))
+        {
+            let scope = match schema.as_str() {
+                "" => String::new(),
+                schema => format!(" in schema {}", quote_name(schema)),
+            };
+            statements.push(format!(
+                "alter default privileges{scope} {verb} {privilege} on {kind} {preposition} {role}"
+            ));
+        }
+    }
+    statements
+}
+
+/// The schema of the generated functions. No statement can create an object in it.
+pub(crate) const FUNCTION_SCHEMA: &str = "pg_constraints";
+
+/// Whether the source of a function or a trigger is a generated one.
+pub(crate) fn is_generated(source: &str) -> bool {
+    source.starts_with(&format!("create function {FUNCTION_SCHEMA}."))
+        || source.starts_with("create trigger \"!")
+            && source.contains(&format!(" execute function {FUNCTION_SCHEMA}."))
+}
+
+/// The statement that sets the option.
+pub(crate) fn render_stored_form(table: &ObjectKey, column: &str, form: IntegerForm) -> String {
+    let table = quote_key(table);
+    let column = quote_name(column);
+    let value = match form {
+        IntegerForm::Number => "number",
+        IntegerForm::Id => "id",
+    };
+    format!("alter table {table} alter column {column} set (aerodb.stored_as = '{value}')")
+}

@@ -1,0 +1,49 @@
+//! Renders the settings of the database, its roles and the API.
+
+use std::collections::BTreeMap;
+
+use super::{quote_name, quote_string};
+use crate::model::DefinitionModel;
+
+pub(crate) const CLIENT_HISTORY: &str = "aerodb.client_history";
+/// The statement that turns PostgreSQL's rules on.
+pub const POSTGRES_RULES_ON: &str = "alter database postgres set aerodb.postgres_rules = on";
+
+/// The timeouts to store, in milliseconds by role.
+pub(crate) fn list_timeouts(model: &DefinitionModel) -> BTreeMap<String, u64> {
+    if model.postgres_rules { model.statement_timeouts_ms.clone() } else { BTreeMap::new() }
+}
+
+pub(crate) fn render_timeouts(model: &DefinitionModel) -> impl Iterator<Item = String> {
+    list_timeouts(model).into_iter().map(|(role, milliseconds)| {
+        format!("alter role {} set statement_timeout = {milliseconds}", quote_name(&role))
+    })
+}
+
+pub(crate) const SCHEMAS: &str = "pgrst.db_schemas";
+pub(crate) const MAX_ROWS: &str = "pgrst.db_max_rows";
+pub(crate) const AGGREGATES: &str = "pgrst.db_aggregates_enabled";
+pub(crate) const FILE_SIZE_LIMIT: &str = "aerodb.file_size_limit";
+pub(crate) const AUTO_ENABLE_RLS: &str = "aerodb.auto_enable_rls";
+pub(crate) const ROLE_SETTINGS: [&str; 3] = [SCHEMAS, MAX_ROWS, AGGREGATES];
+
+/// The statement that sets one of these settings.
+pub(crate) fn render_api_setting(name: &str, value: &str) -> String {
+    let is_of_role = ROLE_SETTINGS.contains(&name);
+    let owner = if is_of_role { "role authenticator" } else { "database postgres" };
+    format!("alter {owner} set {name} = {}", quote_string(value))
+}
+
+/// The statements for the settings that do not have their defaults.
+pub(crate) fn render_api_settings(model: &DefinitionModel) -> Vec<String> {
+    let settings = &model.api_settings;
+    let schemas = settings.list_schemas(&model.exposed_schemas);
+    let values = [
+        (SCHEMAS, (schemas != ["public"]).then(|| schemas.join(", "))),
+        (MAX_ROWS, settings.rows_max.map(|it| it.to_string())),
+        (AGGREGATES, settings.allows_aggregates.map(|it| it.to_string())),
+        (FILE_SIZE_LIMIT, settings.file_bytes_max.map(|it| it.to_string())),
+        (AUTO_ENABLE_RLS, settings.secures_new_tables.then(|| "on".to_owned())),
+    ];
+    values.into_iter().filter_map(|(name, value)| Some(render_api_setting(name, &value?))).collect()
+}

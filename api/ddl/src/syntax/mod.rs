@@ -1,0 +1,12 @@
+//! Reads SQL text, without knowing any definition.
+
+pub(crate) mod copy_rows;
+pub(crate) mod cursor;
+pub(crate) mod lexer;
+pub(crate) mod names;
+pub(crate) mod signatures;
+pub(crate) mod targets;
+pub(crate) mod tokens;
+pub(crate) mod trigger_events;
+pub(crate) mod triggers;
+pub(crate) mod vacuum;

@@ -1,0 +1,33 @@
+//! Reads when a trigger fires from its `CREATE TRIGGER` statement.
+
+use aerodb_sql::SqlResult;
+
+use super::cursor::StatementCursor;
+use super::tokens::tokenize;
+
+/// The properties of a trigger that the interpreter's catalog does not keep.
+pub(crate) struct TriggerEvents {
+    pub(crate) is_instead: bool,
+    pub(crate) has_truncate: bool,
+}
+
+impl TriggerEvents {
+    pub(crate) fn read(source: &str) -> SqlResult<Self> {
+        let tokens = tokenize(source);
+        let mut cursor = StatementCursor::new(source, &tokens);
+        cursor.take_until(&["trigger"]);
+        cursor.expect("trigger")?;
+        cursor.read_name()?;
+        let is_instead = cursor.eat_any(&["before", "after", "instead of"]) == Some("instead of");
+        let mut has_truncate = false;
+        loop {
+            has_truncate |= cursor.read_name()? == "truncate";
+            if cursor.eat("of") {
+                cursor.read_list(StatementCursor::read_name)?;
+            }
+            if !cursor.eat("or") {
+                return Ok(Self { is_instead, has_truncate });
+            }
+        }
+    }
+}

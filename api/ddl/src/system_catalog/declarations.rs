@@ -1,0 +1,143 @@
+//! The names and columns of the system relations, and the constant settings.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, LazyLock};
+
+use aerodb_sql::{
+    ColumnDefinition, ColumnSource, IndexDefinition, IndexKind, ScalarExpression, SqlTable,
+    SqlType, SqlValue, TableDefinition, TableField,
+};
+
+pub(super) type Oid = u32;
+
+pub(crate) const PG_CATALOG: &str = "pg_catalog";
+pub(super) const INFORMATION_SCHEMA: &str = "information_schema";
+/// Views have no fixed OIDs in PostgreSQL either.
+const FIRST_VIEW_OID: Oid = 12_000;
+/// Added to an OID to give a table ID that no collection or view has.
+const TABLE_ID_OFFSET: u32 = 1 << 31;
+
+/// The version of PostgreSQL whose catalog this is.
+pub(super) const SERVER_VERSION: &str = "15.0";
+pub(crate) const SETTINGS: [(&str, &str); 11] = [
+    ("DateStyle", "ISO, MDY"),
+    ("IntervalStyle", "postgres"),
+    ("client_encoding", "UTF8"),
+    ("default_table_access_method", "heap"),
+    ("integer_datetimes", "on"),
+    ("max_identifier_length", "63"),
+    ("max_index_keys", "32"),
+    ("server_encoding", "UTF8"),
+    ("server_version", SERVER_VERSION),
+    ("server_version_num", "150000"),
+    ("standard_conforming_strings", "on"),
+];
+
+pub(crate) struct SystemRelation {
+    pub(super) oid: Oid,
+    pub(super) schema: &'static str,
+    pub(super) name: &'static str,
+    pub(super) is_view: bool,
+    pub(super) columns: Vec<SystemColumn>,
+    /// `None` if it cannot be read.
+    pub(crate) table: Option<Arc<SqlTable>>,
+}
+
+pub(super) struct SystemColumn {
+    pub(super) name: &'static str,
+    pub(super) column_type: SqlType,
+    pub(super) default: SqlValue,
+    /// It has the OID or the name of the relation that the row describes.
+    pub(super) is_subject: bool,
+    /// It has source text or a comment.
+    pub(super) is_source: bool,
+    /// The clause that sets it is accepted, but not stored.
+    pub(super) is_unrecorded: bool,
+}
+
+static RELATIONS: LazyLock<BTreeMap<&str, SystemRelation>> = LazyLock::new(|| {
+    let supported = include_str!("relations.txt").split("\n\n").skip(1);
+    let lines = include_str!("unsupported_relations.txt").lines().skip(1);
+    let entries = supported.chain(lines.flat_map(str::split_whitespace));
+    let relations = entries.zip(FIRST_VIEW_OID..).map(|(entry, oid)| parse_relation(entry, oid));
+    relations.map(|relation| (relation.name, relation)).collect()
+});
+
+pub(super) fn list_declarations() -> impl Iterator<Item = &'static SystemRelation> {
+    RELATIONS.values()
+}
+
+pub(crate) fn find_declaration(name: &str) -> Option<&'static SystemRelation> {
+    RELATIONS.get(name)
+}
+
+/// The OID of a system table, which identifies a class of objects.
+pub(super) fn find_class_oid(name: &str) -> Oid {
+    find_declaration(name).map_or(0, |relation| relation.oid)
+}
+
+fn parse_relation(entry: &'static str, view_oid: Oid) -> SystemRelation {
+    let mut words = entry.split_whitespace();
+    let head = words.next().unwrap_or_default();
+    let (name, table_oid) = head.split_once('=').unwrap_or((head, ""));
+    let mut relation = SystemRelation {
+        oid: table_oid.parse().unwrap_or(view_oid),
+        schema: if name.starts_with("pg_") { PG_CATALOG } else { INFORMATION_SCHEMA },
+        name,
+        is_view: table_oid.is_empty(),
+        columns: words.map(parse_column).collect(),
+        table: None,
+    };
+    if !relation.columns.is_empty() {
+        relation.table = Some(Arc::new(build_table(&relation)));
+    }
+    relation
+}
+
+fn parse_column(word: &'static str) -> SystemColumn {
+    let mut parts = word.trim_start_matches(['@', '!', '?']).split('=');
+    let declared = parts.next().unwrap_or_default();
+    let (name, type_name) = declared.split_once(':').unwrap_or((declared, "text"));
+    let column_type = ScalarExpression::parse_type(type_name).expect("a built-in type");
+    let default = match (parts.next(), type_name) {
+        (Some(text), _) => SqlValue::parse(text, &column_type).expect("a valid default"),
+        (None, "oid") => SqlValue::oid(0),
+        (None, "bool") => SqlValue::Bool(false),
+        (None, _) => SqlValue::Null,
+    };
+    SystemColumn {
+        name,
+        column_type,
+        default,
+        is_subject: word.starts_with('@'),
+        is_source: word.starts_with('!'),
+        is_unrecorded: word.starts_with('?'),
+    }
+}
+
+fn build_table(relation: &SystemRelation) -> SqlTable {
+    let mut definition = TableDefinition {
+        id: TABLE_ID_OFFSET + relation.oid,
+        schema: relation.schema.to_owned(),
+        name: relation.name.to_owned(),
+        ..TableDefinition::default()
+    };
+    for (position, column) in relation.columns.iter().enumerate() {
+        definition.columns.push(ColumnDefinition {
+            name: column.name.to_owned(),
+            column_type: column.column_type.clone(),
+            is_not_null: false,
+            source: ColumnSource::Plain,
+        });
+        // Joins look up rows only by the columns that have an index.
+        if column.is_subject || column.column_type == SqlType::OID {
+            definition.indexes.push(IndexDefinition {
+                name: format!("{}_{}_index", relation.name, column.name),
+                fields: vec![TableField::Column(position)],
+                kind: IndexKind::Plain,
+                is_partial: false,
+            });
+        }
+    }
+    SqlTable::new_system(definition).expect("a table without expressions")
+}

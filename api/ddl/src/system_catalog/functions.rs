@@ -1,0 +1,156 @@
+//! The functions of the system catalog. Each submodule has a table of names, signatures and bodies.
+
+mod definitions;
+mod names;
+mod privileges;
+mod session;
+
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
+
+use aerodb_sql::system::{SourceAccess, SystemContext, SystemFunction};
+use aerodb_sql::{SqlResult, SqlType, SqlValue};
+
+use super::approximate_text::DEFINITION_COLUMN;
+use super::declarations::Oid;
+use super::objects::SearchPath;
+use super::row_set::Cell;
+use super::snapshot::CatalogSnapshot;
+use super::source_access::{authorize_source, redact_value};
+use super::texts::TextStyle;
+
+/// The fixed cost of a call.
+const CALL_STEPS: usize = 32;
+/// Each byte of an argument can become a token of this size.
+const TOKEN_BYTES: usize = 96;
+
+struct FunctionCall<'f> {
+    catalog: &'f CatalogSnapshot,
+    arguments: &'f [SqlValue],
+    result: &'f SqlType,
+    path: SearchPath<'f>,
+    role: &'f str,
+    /// Fails unless the role has `USAGE` on a schema.
+    authorize_schema: &'f dyn Fn(&str) -> SqlResult<()>,
+}
+
+impl FunctionCall<'_> {
+    fn oid(&self, position: usize) -> Oid {
+        self.arguments[position].as_oid().unwrap_or(0)
+    }
+
+    fn text(&self, position: usize) -> &str {
+        if let SqlValue::Text(text) = &self.arguments[position] { text } else { "" }
+    }
+
+    fn integer(&self, position: usize) -> Option<i32> {
+        match self.arguments.get(position)? {
+            SqlValue::Int(number) => i32::try_from(*number).ok(),
+            _ => None,
+        }
+    }
+
+    fn items(&self, position: usize) -> &[SqlValue] {
+        if let SqlValue::Array(items) = &self.arguments[position] { items } else { &[] }
+    }
+
+    /// The optional last argument `pretty`.
+    fn style(&self) -> TextStyle {
+        if matches!(self.arguments.last(), Some(SqlValue::Bool(true))) {
+            TextStyle::Pretty
+        } else {
+            TextStyle::Plain
+        }
+    }
+
+    /// The result of a function that returns a set of rows.
+    fn return_rows(&self, rows: Vec<Vec<SqlValue>>) -> SqlResult<Cell> {
+        let SqlType::Row(row_type) = self.result else { unreachable!("the result is a row") };
+        Ok(SqlValue::array(rows.into_iter().map(|row| SqlValue::row(row_type, row)).collect())
+            .into())
+    }
+}
+
+type FunctionBody = fn(&FunctionCall<'_>) -> SqlResult<Cell>;
+
+struct CatalogFunction {
+    declaration: SystemFunction,
+    body: FunctionBody,
+    /// If it returns source text or a comment, the column as which that is guarded and traced.
+    source_column: Option<&'static str>,
+    reads_definitions: bool,
+}
+
+#[derive(Default)]
+struct FunctionTable(BTreeMap<&'static str, CatalogFunction>);
+
+impl FunctionTable {
+    fn add(
+        &mut self,
+        name: &'static str,
+        signatures: &'static str,
+        body: FunctionBody,
+    ) -> &mut CatalogFunction {
+        let declaration = SystemFunction { name, signatures, is_strict: true };
+        let function =
+            CatalogFunction { declaration, body, source_column: None, reads_definitions: true };
+        self.0.entry(name).or_insert(function)
+    }
+}
+
+static FUNCTIONS: LazyLock<FunctionTable> = LazyLock::new(|| {
+    let mut table = FunctionTable::default();
+    definitions::register(&mut table);
+    names::register(&mut table);
+    privileges::register(&mut table);
+    session::register(&mut table);
+    table
+});
+
+pub(crate) fn list_signatures() -> Vec<SystemFunction> {
+    FUNCTIONS.0.values().map(|function| function.declaration).collect()
+}
+
+pub(super) fn reads_definitions(name: &str) -> bool {
+    FUNCTIONS.0.get(name).is_some_and(|function| function.reads_definitions)
+}
+
+/// Whether a function returns the text of a definition.
+pub(crate) fn prints_definition(name: &str) -> bool {
+    FUNCTIONS.0.get(name).is_some_and(|it| it.source_column == Some(DEFINITION_COLUMN))
+}
+
+pub(super) fn call_function(
+    catalog: &CatalogSnapshot,
+    name: &str,
+    arguments: &[SqlValue],
+    result: &SqlType,
+    context: &mut SystemContext<'_, '_>,
+) -> SqlResult<SqlValue> {
+    let function = &FUNCTIONS.0[name];
+    let access = context.source_access();
+    if function.source_column.is_some() {
+        authorize_source(access, name)?;
+    }
+    let argument_bytes = SqlValue::count_bytes(arguments);
+    context.meter().spend(CALL_STEPS + argument_bytes)?;
+    context.meter().check_memory(argument_bytes.saturating_mul(TOKEN_BYTES))?;
+    let session: &SystemContext<'_, '_> = context;
+    let Cell { value, approximation } = (function.body)(&FunctionCall {
+        catalog,
+        arguments,
+        result,
+        path: session.search_path(),
+        role: session.role(),
+        authorize_schema: &|schema| session.authorize_schema(schema),
+    })?;
+    context.meter().spend(SqlValue::count_bytes(std::slice::from_ref(&value)))?;
+    let Some(column) = function.source_column else { return Ok(value) };
+    if let Some(text) = &approximation {
+        if context.is_in_function() {
+            catalog.check_untraced_read(name)?;
+        }
+        catalog.observe_text(column, text);
+    }
+    Ok(if access == SourceAccess::Full { value } else { redact_value(column, &value) })
+}

@@ -1,0 +1,192 @@
+//! The functions that test privileges and read access control lists.
+
+use std::collections::BTreeSet;
+
+use aerodb_sql::{ObjectClass, SqlError, SqlResult, SqlValue, sqlstate};
+
+use super::names::report_missing;
+use super::{FunctionCall, FunctionTable};
+use crate::syntax::cursor::refuse;
+use crate::system_catalog::objects::{Grant, OWNER, PRIVILEGE_LETTERS, is_superuser};
+use crate::system_catalog::row_set::Cell;
+
+/// An optional role, an object and the privileges. Roles and objects are names or OIDs.
+const OBJECT_TESTS: &str = "text, text -> bool; oid, text -> bool; text, text, text -> bool; \
+    text, oid, text -> bool; oid, text, text -> bool; oid, oid, text -> bool";
+/// The same with the name or the number of a column.
+const COLUMN_TESTS: &str = "text, text, text -> bool; text, int2, text -> bool; \
+    oid, text, text -> bool; oid, int2, text -> bool; text, text, text, text -> bool; \
+    text, text, int2, text -> bool; text, oid, text, text -> bool; text, oid, int2, text -> bool; \
+    oid, text, text, text -> bool; oid, oid, text, text -> bool; oid, oid, int2, text -> bool";
+const ACL_ENTRIES: &str =
+    "text[] -> setof row grantor:oid grantee:oid privilege_type:text is_grantable:bool";
+
+fn report_unknown_privilege(name: &str) -> SqlError {
+    SqlError::new(
+        sqlstate::INVALID_PARAMETER_VALUE,
+        format!("unrecognized privilege type: \"{name}\""),
+    )
+}
+
+impl FunctionCall<'_> {
+    fn require_role(&self, position: usize) -> SqlResult<&str> {
+        if let Some(oid) = self.arguments[position].as_oid() {
+            return Ok(self.catalog.find_role_name(oid).unwrap_or("public"));
+        }
+        let name = self.text(position);
+        if name == "public" || name == self.role || self.catalog.roles().contains_key(name) {
+            return Ok(name);
+        }
+        Err(report_missing(ObjectClass::Role, name))
+    }
+
+    /// The role that is tested, which precedes the object at `position` unless it is omitted.
+    fn find_tested_role(&self, position: usize) -> SqlResult<&str> {
+        if position == 0 { Ok(self.role) } else { self.require_role(0) }
+    }
+
+    /// Whether the role has any of the listed privileges on the object at `position`. Without
+    /// `grants`, the object does not exist.
+    fn test_grants(&self, position: usize, grants: Option<BTreeSet<Grant>>) -> SqlResult<Cell> {
+        let role = self.find_tested_role(position)?;
+        let Some(grants) = grants else { return Ok(Cell::default()) };
+        let held = self.catalog.list_held(role, &grants);
+        let mut is_allowed = is_superuser(role);
+        for listed in self.text(self.arguments.len() - 1).to_lowercase().split(',').map(str::trim) {
+            let privilege = listed.trim_end_matches(" with grant option");
+            // `MAINTAIN` exists from PostgreSQL 17.
+            if privilege != "maintain" && PRIVILEGE_LETTERS.iter().all(|it| it.0 != privilege) {
+                return Err(report_unknown_privilege(listed));
+            }
+            is_allowed |= held.contains(&listed);
+        }
+        Ok(is_allowed.into())
+    }
+}
+
+fn test_relation(call: &FunctionCall<'_>) -> SqlResult<Cell> {
+    let position = call.arguments.len() - 2;
+    let oid = call.require_object(ObjectClass::Relation, position)?;
+    let relation = call.catalog.relations().get(oid);
+    call.test_grants(position, relation.map(|it| call.catalog.list_relation_grants(it)))
+}
+
+fn test_any_column(call: &FunctionCall<'_>) -> SqlResult<Cell> {
+    let position = call.arguments.len() - 2;
+    let oid = call.require_object(ObjectClass::Relation, position)?;
+    let relation = call.catalog.relations().get(oid);
+    call.test_grants(position, relation.map(|it| call.catalog.list_covering_grants(it, None)))
+}
+
+fn test_column(call: &FunctionCall<'_>) -> SqlResult<Cell> {
+    let catalog = call.catalog;
+    let position = call.arguments.len() - 3;
+    let oid = call.require_object(ObjectClass::Relation, position)?;
+    let Some(relation) = catalog.relations().get(oid) else { return Ok(Cell::default()) };
+    let name = call.text(position + 1);
+    let number = call.integer(position + 1);
+    let column = catalog
+        .list_columns(relation)
+        .iter()
+        .find(|it| it.name == name || Some(it.number) == number);
+    if column.is_none() && number.is_none() {
+        let table = relation.name();
+        let message = format!("column \"{name}\" of relation \"{table}\" does not exist");
+        return Err(SqlError::new(sqlstate::UNDEFINED_COLUMN, message));
+    }
+    call.test_grants(
+        position,
+        column.map(|it| catalog.list_covering_grants(relation, Some(&it.name))),
+    )
+}
+
+fn test_function(call: &FunctionCall<'_>) -> SqlResult<Cell> {
+    let position = call.arguments.len() - 2;
+    let oid = call.require_object(ObjectClass::Signature, position)?;
+    let routine = call.catalog.routines().get(oid);
+    call.test_grants(position, routine.map(|it| call.catalog.list_routine_grants(it)))
+}
+
+fn test_schema(call: &FunctionCall<'_>) -> SqlResult<Cell> {
+    let position = call.arguments.len() - 2;
+    let name = call.text(position);
+    let schema = match call.arguments[position].as_oid() {
+        Some(oid) => call.catalog.find_schema_name(oid),
+        None if call.catalog.schemas().contains_key(name) => Some(name),
+        None => return Err(report_missing(ObjectClass::Schema, name)),
+    };
+    call.test_grants(position, schema.map(|schema| call.catalog.list_schema_grants(schema)))
+}
+
+fn test_membership(call: &FunctionCall<'_>) -> SqlResult<Cell> {
+    let position = call.arguments.len() - 2;
+    let member = call.find_tested_role(position)?;
+    let role = call.require_role(position)?;
+    let groups = match call.text(position + 1).trim().to_lowercase().as_str() {
+        "usage" => call.catalog.model.list_grantees(member),
+        "member" | "set" => {
+            let memberships = call.catalog.list_memberships();
+            let mut groups = BTreeSet::new();
+            let mut pending = vec![member];
+            while let Some(next) = pending.pop() {
+                if groups.insert(next) {
+                    pending.extend(memberships.iter().filter(|it| it.1 == next).map(|it| it.0));
+                }
+            }
+            groups
+        }
+        other => return Err(report_unknown_privilege(other)),
+    };
+    Ok((is_superuser(member) || groups.contains(role)).into())
+}
+
+fn explode_acl(call: &FunctionCall<'_>) -> SqlResult<Cell> {
+    let find_role = |name: &str| {
+        let name = if name.is_empty() { "public" } else { name.trim_matches('"') };
+        SqlValue::oid(call.catalog.find_role_oid(name))
+    };
+    let mut rows = Vec::new();
+    for item in call.items(0).iter().map(SqlValue::to_string) {
+        let parts = item
+            .rsplit_once('=')
+            .and_then(|(grantee, rest)| Some((grantee, rest.split_once('/')?)));
+        let Some((grantee, (letters, grantor))) = parts else {
+            let message = format!("invalid input syntax for type aclitem: \"{item}\"");
+            return Err(SqlError::new(sqlstate::INVALID_TEXT_REPRESENTATION, message));
+        };
+        for (privilege, _) in PRIVILEGE_LETTERS.iter().filter(|it| letters.contains(it.1)) {
+            let privilege = SqlValue::text(privilege.to_uppercase());
+            rows.push(vec![
+                find_role(grantor),
+                find_role(grantee),
+                privilege,
+                SqlValue::Bool(false),
+            ]);
+        }
+    }
+    call.return_rows(rows)
+}
+
+fn build_default_acl(call: &FunctionCall<'_>) -> SqlResult<Cell> {
+    let owner = call.catalog.find_role_name(call.oid(1)).unwrap_or(OWNER);
+    let items = match call.text(0) {
+        "r" => vec![format!("{owner}=arwdDxt/{owner}")],
+        "s" => vec![format!("{owner}=rwU/{owner}")],
+        "n" => vec![format!("{owner}=UC/{owner}")],
+        "f" => vec![format!("=X/{owner}"), format!("{owner}=X/{owner}")],
+        _ => return Err(refuse("acldefault for this kind of object", "Use r, s, n or f.")),
+    };
+    Ok(items.into())
+}
+
+pub(super) fn register(table: &mut FunctionTable) {
+    table.add("has_table_privilege", OBJECT_TESTS, test_relation);
+    table.add("has_sequence_privilege", OBJECT_TESTS, test_relation);
+    table.add("has_any_column_privilege", OBJECT_TESTS, test_any_column);
+    table.add("has_column_privilege", COLUMN_TESTS, test_column);
+    table.add("has_function_privilege", OBJECT_TESTS, test_function);
+    table.add("has_schema_privilege", OBJECT_TESTS, test_schema);
+    table.add("pg_has_role", OBJECT_TESTS, test_membership);
+    table.add("aclexplode", ACL_ENTRIES, explode_acl);
+    table.add("acldefault", "text, oid -> text[]", build_default_acl);
+}

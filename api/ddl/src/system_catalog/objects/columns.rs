@@ -1,0 +1,169 @@
+//! The columns of each kind of relation.
+
+use aerodb_sql::SqlType;
+
+use super::derive_oid;
+use super::relations::{RelationEntry, RelationKind};
+use super::types::TypeUse;
+use crate::model::{ModelIndex, ModelTable, ObjectName, ObjectPart, PartKind, ValueSource, is_key};
+use crate::rendering::{quote_string, render_type};
+use crate::system_catalog::declarations::{Oid, find_declaration};
+use crate::system_catalog::snapshot::CatalogSnapshot;
+use crate::system_catalog::texts::PrintedText;
+
+const SEQUENCE_COLUMNS: [(&str, SqlType); 3] =
+    [("last_value", SqlType::Int8), ("log_cnt", SqlType::Int8), ("is_called", SqlType::Bool)];
+const MESSAGE_COLUMNS: [(&str, SqlType); 8] = [
+    ("topic", SqlType::Text),
+    ("extension", SqlType::Text),
+    ("payload", SqlType::Jsonb),
+    ("event", SqlType::Text),
+    ("private", SqlType::Bool),
+    ("updated_at", SqlType::Timestamp),
+    ("inserted_at", SqlType::Timestamp),
+    ("id", SqlType::Uuid),
+];
+
+pub(crate) struct ColumnEntry {
+    pub(crate) name: String,
+    pub(crate) number: i32,
+    pub(crate) column_type: TypeUse,
+    pub(crate) is_not_null: bool,
+    pub(crate) source: ValueSource,
+}
+
+impl ColumnEntry {
+    /// Whether it has a row in `pg_attrdef`.
+    pub(crate) fn has_expression(&self) -> bool {
+        !matches!(self.source, ValueSource::Plain | ValueSource::Identity { .. })
+    }
+
+    pub(crate) fn is_generated(&self) -> bool {
+        matches!(self.source, ValueSource::Generated(_))
+    }
+
+    pub(crate) fn default_oid(&self, relation: &RelationEntry) -> Oid {
+        derive_oid(&["default", &relation.oid.to_string(), &self.number.to_string()])
+    }
+}
+
+fn number_columns<'n>(fields: impl IntoIterator<Item = (&'n str, TypeUse)>) -> Vec<ColumnEntry> {
+    let columns = fields.into_iter().zip(1..).map(|((name, column_type), number)| ColumnEntry {
+        name: name.to_owned(),
+        number,
+        column_type,
+        is_not_null: false,
+        source: ValueSource::Plain,
+    });
+    columns.collect()
+}
+
+impl CatalogSnapshot {
+    pub(crate) fn list_columns<'r>(&self, relation: &'r RelationEntry) -> &'r [ColumnEntry] {
+        relation.columns.get_or_init(|| self.collect_columns(relation))
+    }
+
+    pub(crate) fn find_column<'r>(
+        &self,
+        relation: &'r RelationEntry,
+        name: &str,
+    ) -> Option<&'r ColumnEntry> {
+        self.list_columns(relation).iter().find(|column| column.name == name)
+    }
+
+    /// The numbers of columns. Anything else, such as an expression, is 0.
+    pub(crate) fn list_numbers(&self, relation: &RelationEntry, names: &[String]) -> Vec<i32> {
+        names
+            .iter()
+            .map(|name| self.find_column(relation, name).map_or(0, |it| it.number))
+            .collect()
+    }
+
+    fn collect_columns(&self, relation: &RelationEntry) -> Vec<ColumnEntry> {
+        let key = &relation.key;
+        let root = self.find_root(relation);
+        if let Some(index) = &relation.index {
+            self.collect_index_columns(root, index)
+        } else if let Some(table) = self.find_table(root) {
+            self.collect_table_columns(root, table)
+        } else if let Some(fields) = self.model.composite_types.get(key) {
+            number_columns(
+                fields
+                    .iter()
+                    .map(|(name, it)| (name.as_str(), self.resolve_type(&render_type(it)))),
+            )
+        } else if relation.is_system {
+            let columns = find_declaration(&key.1).into_iter().flat_map(|it| &it.columns);
+            number_columns(columns.map(|it| (it.name, self.convert_type(&it.column_type))))
+        } else if relation.kind == RelationKind::Sequence {
+            number_columns(SEQUENCE_COLUMNS.map(|(name, it)| (name, self.convert_type(&it))))
+        } else if is_key(key, "realtime", "messages") {
+            number_columns(MESSAGE_COLUMNS.map(|(name, it)| (name, self.convert_type(&it))))
+        } else {
+            self.collect_compiled_columns(relation)
+        }
+    }
+
+    fn collect_table_columns(
+        &self,
+        relation: &RelationEntry,
+        table: &ModelTable,
+    ) -> Vec<ColumnEntry> {
+        let object = ObjectName::Relation(relation.key.clone());
+        let columns = table.columns.iter().map(|column| {
+            let part = ObjectPart::new(PartKind::Column, &column.name);
+            ColumnEntry {
+                name: column.name.clone(),
+                number: self.identities.find_id(&object, &part).unwrap_or(0).cast_signed(),
+                column_type: self.resolve_type(&render_type(&column.column_type)),
+                is_not_null: column.is_not_null || table.primary_key.contains(&column.name),
+                source: column.source.clone(),
+            }
+        });
+        columns.collect()
+    }
+
+    fn collect_index_columns(&self, table: &RelationEntry, index: &ModelIndex) -> Vec<ColumnEntry> {
+        let names = index.keys.iter().map(|key| &key.source).chain(&index.included);
+        number_columns(names.map(|name| match self.find_column(table, name) {
+            Some(column) => (name.as_str(), column.column_type),
+            None => ("expr", self.convert_type(&SqlType::Unknown)),
+        }))
+    }
+
+    /// The columns of a view, a schemaless collection or a service's table.
+    fn collect_compiled_columns(&self, relation: &RelationEntry) -> Vec<ColumnEntry> {
+        let (schema, name) = &relation.key;
+        let view = self.compiled.view(schema, name).map(|view| &view.table);
+        let Some(table) = view.or_else(|| self.compiled.table(schema, name)) else {
+            return Vec::new();
+        };
+        let fields = table.row_type.fields().iter();
+        let mut columns =
+            number_columns(fields.map(|(name, it)| (name.as_str(), self.convert_type(it))));
+        let indexes = self.list_indexes(relation);
+        let primary = indexes.iter().map(|(_, index)| index).find(|index| index.is_primary);
+        for (column, declared) in columns.iter_mut().zip(&table.definition.columns) {
+            column.is_not_null = declared.is_not_null
+                || primary.is_some_and(|index| index.list_columns().any(|it| it == declared.name));
+        }
+        columns
+    }
+
+    /// The default or the generation expression of a column.
+    pub(crate) fn print_column_expression(
+        &self,
+        relation: &RelationEntry,
+        column: &ColumnEntry,
+    ) -> Option<PrintedText> {
+        match &column.source {
+            ValueSource::Plain | ValueSource::Identity { .. } => None,
+            ValueSource::Default(source) => Some(self.print_default(source, column.column_type)),
+            ValueSource::Generated(source) => Some(self.print_condition(&relation.key, source)),
+            ValueSource::Sequence(sequence) => {
+                let name = quote_string(&self.print_relation(sequence, None));
+                Some(PrintedText::exact(format!("nextval({name}::regclass)")))
+            }
+        }
+    }
+}

@@ -1,0 +1,232 @@
+//! The constraints of tables and domains, and their definitions.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use aerodb_sql::names::list_row_references;
+
+use super::namespaces::SearchPath;
+use super::relations::RelationEntry;
+use crate::model::partitions::BOUNDS_CHECK;
+use crate::model::source_schema::{ConstraintTiming, ForeignKey};
+use crate::model::{ModelCheck, ModelIndex, ObjectName, ObjectPart, PartKind};
+use crate::syntax::names::ObjectKey;
+use crate::system_catalog::declarations::Oid;
+use crate::system_catalog::quoting::list_names;
+use crate::system_catalog::snapshot::CatalogSnapshot;
+use crate::system_catalog::texts::{PrintedText, TextStyle};
+
+pub(crate) enum ConstraintKind {
+    /// A primary key, a unique constraint or an exclusion constraint.
+    Key {
+        index_oid: Oid,
+        index: ModelIndex,
+    },
+    /// Its `referred` is never empty.
+    Foreign(ForeignKey),
+    Check(ModelCheck),
+}
+
+pub(crate) struct ConstraintEntry {
+    pub(crate) oid: Oid,
+    pub(crate) name: String,
+    /// Its table or domain.
+    pub(crate) parent: ObjectKey,
+    pub(crate) kind: ConstraintKind,
+}
+
+impl ConstraintEntry {
+    /// The value of `contype`, and the keywords that define such a constraint.
+    pub(crate) fn name_kind(&self) -> (&'static str, &'static str) {
+        match &self.kind {
+            ConstraintKind::Key { index, .. } if index.is_primary => ("p", "PRIMARY KEY"),
+            ConstraintKind::Key { .. } if self.is_exclusion() => ("x", "EXCLUDE"),
+            ConstraintKind::Key { .. } => ("u", "UNIQUE"),
+            ConstraintKind::Foreign(_) => ("f", "FOREIGN KEY"),
+            ConstraintKind::Check(_) => ("c", "CHECK"),
+        }
+    }
+
+    pub(crate) fn is_exclusion(&self) -> bool {
+        matches!(&self.kind, ConstraintKind::Key { index, .. } if !index.operators.is_empty())
+    }
+
+    pub(crate) fn timing(&self) -> ConstraintTiming {
+        match &self.kind {
+            ConstraintKind::Key { index, .. } => index.timing,
+            ConstraintKind::Foreign(key) => key.timing,
+            ConstraintKind::Check(_) => ConstraintTiming::Immediate,
+        }
+    }
+}
+
+impl CatalogSnapshot {
+    pub(crate) fn constraints(&self) -> &BTreeMap<Oid, ConstraintEntry> {
+        self.constraints.get_or_init(|| {
+            let mut entries: Vec<_> =
+                self.relations().iter().flat_map(|it| self.list_constraints(it)).collect();
+            entries.extend(self.list_domain_constraints());
+            entries.into_iter().map(|entry| (entry.oid, entry)).collect()
+        })
+    }
+
+    pub(crate) fn list_domain_constraints(&self) -> Vec<ConstraintEntry> {
+        let mut entries = Vec::new();
+        for (key, domain) in &self.model.domains {
+            for check in &domain.checks {
+                let part = ObjectPart::new(PartKind::Constraint, &check.name);
+                let oid = self.identities.find_id(&ObjectName::Type(key.clone()), &part);
+                entries.extend(oid.map(|oid| ConstraintEntry {
+                    oid,
+                    name: check.name.clone(),
+                    parent: key.clone(),
+                    kind: ConstraintKind::Check(check.clone()),
+                }));
+            }
+        }
+        entries
+    }
+
+    /// The tables on either side of a foreign key.
+    pub(crate) fn list_linked_tables(&self) -> &BTreeSet<ObjectKey> {
+        self.linked_tables.get_or_init(|| {
+            let mut linked = BTreeSet::new();
+            for (key, table) in &self.model.tables {
+                linked.extend(
+                    table.foreign_keys.iter().flat_map(|it| [key.clone(), it.table.clone()]),
+                );
+            }
+            linked
+        })
+    }
+
+    pub(crate) fn list_constraints(&self, relation: &RelationEntry) -> Vec<ConstraintEntry> {
+        let mut entries = Vec::new();
+        let mut add = |name: &str, kind| {
+            let oid = self.find_part_oid(&relation.key, PartKind::Constraint, name);
+            entries.push(ConstraintEntry {
+                oid,
+                name: name.to_owned(),
+                parent: relation.key.clone(),
+                kind,
+            });
+        };
+        for (index_oid, index) in self.list_indexes(relation) {
+            if index.is_constraint {
+                add(&index.name, ConstraintKind::Key { index_oid, index: index.clone() });
+            }
+        }
+        if let Some(table) = self.find_table(relation) {
+            for declared in &table.foreign_keys {
+                let mut key = declared.clone();
+                if key.referred.is_empty()
+                    && let Some((_, primary)) = self.find_referred_index(declared)
+                {
+                    key.referred = primary.list_columns().map(str::to_owned).collect();
+                }
+                add(&declared.name, ConstraintKind::Foreign(key));
+            }
+            for check in table.checks.iter().filter(|check| check.name != BOUNDS_CHECK) {
+                add(&check.name, ConstraintKind::Check(check.clone()));
+            }
+        }
+        entries
+    }
+
+    /// The unique index to which a foreign key refers.
+    pub(crate) fn find_referred_index(&self, key: &ForeignKey) -> Option<(Oid, &ModelIndex)> {
+        self.list_indexes(self.find_relation(&key.table)?).into_iter().find(|(_, index)| {
+            if key.referred.is_empty() {
+                return index.is_primary;
+            }
+            index.is_unique
+                && index.condition.is_none()
+                && index.keys.len() == key.referred.len()
+                && index.keys.iter().all(|part| key.referred.contains(&part.source))
+        })
+    }
+
+    /// The constrained columns. Those of a check are in the order of their first use.
+    pub(crate) fn list_constrained(&self, constraint: &ConstraintEntry) -> Vec<String> {
+        match &constraint.kind {
+            ConstraintKind::Key { index, .. } => {
+                index.keys.iter().map(|key| key.source.clone()).collect()
+            }
+            ConstraintKind::Foreign(key) => key.columns.clone(),
+            ConstraintKind::Check(check) => {
+                let mut names = Vec::new();
+                let Some(table) = self.model.tables.get(&constraint.parent) else { return names };
+                let mut references = list_row_references(&check.expression).unwrap_or_default();
+                references.sort_by_key(|used| used.bytes.start);
+                for used in references {
+                    if table.find_column(&used.name).is_some() && !names.contains(&used.name) {
+                        names.push(used.name);
+                    }
+                }
+                names
+            }
+        }
+    }
+
+    /// PostgreSQL's `pg_get_constraintdef`.
+    pub(crate) fn print_constraint(
+        &self,
+        constraint: &ConstraintEntry,
+        style: TextStyle,
+        path: SearchPath<'_>,
+    ) -> PrintedText {
+        let (_, keywords) = constraint.name_kind();
+        let timing = constraint.timing().clause().to_uppercase();
+        self.print_constraint_body(constraint, style, path)
+            .enclose(&format!("{keywords} "), &timing)
+    }
+
+    /// What follows the keywords of a definition.
+    pub(crate) fn print_constraint_body(
+        &self,
+        constraint: &ConstraintEntry,
+        style: TextStyle,
+        path: SearchPath<'_>,
+    ) -> PrintedText {
+        let columns = self.list_constrained(constraint);
+        match (&constraint.kind, self.find_relation(&constraint.parent)) {
+            (ConstraintKind::Key { index, .. }, Some(table)) if constraint.is_exclusion() => {
+                let mut printed = self.print_index_body(table, index);
+                if let Some(source) = &index.condition {
+                    let condition = self.print_condition(&table.key, source).restyle(style);
+                    printed.append(" WHERE ", condition.enclose("(", ")"));
+                }
+                printed
+            }
+            (ConstraintKind::Key { index, .. }, _) => {
+                let nulls = if index.has_equal_nulls { "NULLS NOT DISTINCT " } else { "" };
+                PrintedText::exact(format!("{nulls}({})", list_names(&columns)))
+            }
+            (ConstraintKind::Foreign(key), _) => {
+                PrintedText::exact(self.print_reference(key, path))
+            }
+            (ConstraintKind::Check(check), _) => {
+                let end = if check.is_unvalidated { ") NOT VALID" } else { ")" };
+                let condition = self.print_check(&constraint.parent, &check.expression, &columns);
+                condition.restyle(style).enclose("(", end)
+            }
+        }
+    }
+
+    fn print_reference(&self, key: &ForeignKey, path: SearchPath<'_>) -> String {
+        let target = self.print_relation(&key.table, path);
+        let mut text = format!(
+            "({}) REFERENCES {target}({})",
+            list_names(&key.columns),
+            list_names(&key.referred)
+        );
+        for (event, action) in [("UPDATE", &key.on_update), ("DELETE", &key.on_delete)] {
+            if action != "no action" {
+                text += &format!(" ON {event} {}", action.to_uppercase());
+            }
+        }
+        if !key.assigned_on_delete.is_empty() {
+            text += &format!(" ({})", list_names(&key.assigned_on_delete));
+        }
+        text
+    }
+}

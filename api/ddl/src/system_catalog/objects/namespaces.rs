@@ -1,0 +1,114 @@
+//! Schemas, roles and extensions, including those that a new Supabase project has.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use aerodb_sql::MATERIALIZED_SCHEMA;
+
+use super::derive_oid;
+use crate::model::ObjectName;
+use crate::model::extensions::QUEUE_EXTENSION;
+use crate::syntax::names::ObjectKey;
+use crate::system_catalog::declarations::{INFORMATION_SCHEMA, Oid, PG_CATALOG};
+use crate::system_catalog::quoting::{quote_key, quote_name};
+use crate::system_catalog::snapshot::CatalogSnapshot;
+
+/// The schemas that a function sets, or `None` for the default.
+pub(crate) type SearchPath<'p> = Option<&'p [String]>;
+
+pub(crate) const OWNER: &str = "postgres";
+const OWNER_OID: Oid = 10;
+const FIXED_SCHEMAS: [(&str, Oid); 3] =
+    [(PG_CATALOG, 11), ("public", 2_200), (INFORMATION_SCHEMA, 13_000)];
+/// The schemas that clients can use in every project, besides `public`.
+pub(super) const OPEN_SCHEMAS: [&str; 6] =
+    ["auth", "extensions", INFORMATION_SCHEMA, PG_CATALOG, "realtime", "storage"];
+pub(super) const CLOSED_SCHEMAS: [&str; 2] = ["supabase_migrations", "vault"];
+/// Extensions, with the schemas that they create.
+const EXTENSION_SCHEMAS: [(&str, &str); 2] = [("pg_cron", "cron"), ("pg_net", "net")];
+const SERVICE_ROLES: &str = "anon authenticated service_role authenticator supabase_admin \
+                             supabase_auth_admin supabase_storage_admin supabase_realtime_admin \
+                             supabase_read_only_user dashboard_user";
+const DEFAULT_EXTENSIONS: [&str; 5] =
+    ["pg_stat_statements", "pgcrypto", "plpgsql", "supabase_vault", "uuid-ossp"];
+
+/// The schemas in which a name without one is looked up.
+pub(crate) fn list_search_schemas(path: SearchPath<'_>) -> Vec<&str> {
+    let Some(path) = path else { return vec![PG_CATALOG, "public"] };
+    [PG_CATALOG].into_iter().chain(path.iter().map(String::as_str)).collect()
+}
+
+/// A name, with its schema unless the search path finds the object.
+pub(crate) fn print_name(key: &ObjectKey, is_visible: bool) -> String {
+    if is_visible { quote_name(&key.1) } else { quote_key(key) }
+}
+
+pub(crate) fn find_extension_oid(name: &str) -> Oid {
+    derive_oid(&["extension", name])
+}
+
+fn find_name(objects: &BTreeMap<String, Oid>, oid: Oid) -> Option<&str> {
+    objects.iter().find(|(_, own)| **own == oid).map(|(name, _)| name.as_str())
+}
+
+impl CatalogSnapshot {
+    pub(crate) fn schemas(&self) -> &BTreeMap<String, Oid> {
+        self.schemas.get_or_init(|| {
+            let mut schemas = BTreeMap::new();
+            for name in self.model.schemas.iter().filter(|name| *name != MATERIALIZED_SCHEMA) {
+                schemas
+                    .insert(name.clone(), self.find_stored_oid(&ObjectName::Schema(name.clone())));
+            }
+            let created = EXTENSION_SCHEMAS
+                .into_iter()
+                .filter(|(extension, _)| self.model.extensions.contains(*extension));
+            for name in created.map(|(_, schema)| schema).chain(OPEN_SCHEMAS).chain(CLOSED_SCHEMAS)
+            {
+                schemas.insert(name.to_owned(), derive_oid(&["schema", name]));
+            }
+            schemas.extend(FIXED_SCHEMAS.map(|(name, oid)| (name.to_owned(), oid)));
+            schemas
+        })
+    }
+
+    pub(crate) fn find_schema_oid(&self, name: &str) -> Oid {
+        self.schemas().get(name).copied().unwrap_or_else(|| derive_oid(&["schema", name]))
+    }
+
+    pub(crate) fn find_schema_name(&self, oid: Oid) -> Option<&str> {
+        find_name(self.schemas(), oid)
+    }
+
+    pub(crate) fn roles(&self) -> &BTreeMap<String, Oid> {
+        self.roles.get_or_init(|| {
+            let mut roles = BTreeMap::new();
+            for name in &self.model.roles {
+                roles.insert(name.clone(), self.find_stored_oid(&ObjectName::Role(name.clone())));
+            }
+            for name in SERVICE_ROLES.split(' ') {
+                roles.insert(name.to_owned(), derive_oid(&["role", name]));
+            }
+            roles.insert(OWNER.to_owned(), OWNER_OID);
+            roles
+        })
+    }
+
+    /// 0 stands for `PUBLIC`. Without PostgreSQL's rules, a grantee need not have been created.
+    pub(crate) fn find_role_oid(&self, name: &str) -> Oid {
+        if name == "public" {
+            return 0;
+        }
+        self.roles().get(name).copied().unwrap_or_else(|| derive_oid(&["role", name]))
+    }
+
+    pub(crate) fn find_role_name(&self, oid: Oid) -> Option<&str> {
+        find_name(self.roles(), oid)
+    }
+
+    pub(crate) fn list_extensions(&self) -> BTreeSet<&str> {
+        let created = self.model.extensions.iter().map(String::as_str);
+        created
+            .chain(DEFAULT_EXTENSIONS)
+            .chain(self.model.has_queues().then_some(QUEUE_EXTENSION))
+            .collect()
+    }
+}

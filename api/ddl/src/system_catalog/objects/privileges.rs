@@ -1,0 +1,202 @@
+//! The privileges that AeroDB records and enforces, as lists of grants.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::namespaces::{CLOSED_SCHEMAS, OPEN_SCHEMAS, OWNER};
+use super::relations::{RelationEntry, RelationKind};
+use super::routines::RoutineEntry;
+use crate::model::is_key;
+use crate::model::sequence_grants::list_default_grants;
+use crate::model::source_schema::ROW_OPERATIONS;
+use crate::model::view_grants::list_view_grants;
+use crate::system_catalog::quoting::quote_name;
+use crate::system_catalog::row_set::RowSubject;
+use crate::system_catalog::snapshot::CatalogSnapshot;
+
+/// A role and a privilege, in lowercase.
+pub(crate) type Grant = (String, &'static str);
+
+/// The privileges with their letters, in the order of an `aclitem`.
+pub(crate) const PRIVILEGE_LETTERS: [(&str, char); 10] = [
+    ("insert", 'a'),
+    ("select", 'r'),
+    ("update", 'w'),
+    ("delete", 'd'),
+    ("truncate", 'D'),
+    ("references", 'x'),
+    ("trigger", 't'),
+    ("execute", 'X'),
+    ("usage", 'U'),
+    ("create", 'C'),
+];
+const TABLE_PRIVILEGES: [&str; 7] =
+    ["insert", "select", "update", "delete", "truncate", "references", "trigger"];
+const SERVICE_ROLE: &str = "service_role";
+const CLIENT_ROLES: [&str; 2] = ["anon", "authenticated"];
+
+pub(crate) fn is_superuser(role: &str) -> bool {
+    role == OWNER || role == "supabase_admin"
+}
+
+fn grant_all(roles: &[&str], privileges: &[&'static str]) -> BTreeSet<Grant> {
+    let grants = roles
+        .iter()
+        .flat_map(|role| privileges.iter().map(move |privilege| ((*role).to_owned(), *privilege)));
+    grants.collect()
+}
+
+/// An access control list, with items such as `anon=r/postgres`.
+pub(crate) fn print_acl(grants: &BTreeSet<Grant>) -> Vec<String> {
+    let mut letters: BTreeMap<&str, String> = BTreeMap::new();
+    for (privilege, letter) in PRIVILEGE_LETTERS {
+        for (role, _) in grants.iter().filter(|(_, granted)| *granted == privilege) {
+            letters.entry(role.as_str()).or_default().push(letter);
+        }
+    }
+    let mut items: Vec<_> = letters.into_iter().collect();
+    items.sort_by_key(|(role, _)| (*role != "public", *role != OWNER));
+    let print = |(role, letters): (&str, String)| {
+        let grantee = if role == "public" { String::new() } else { quote_name(role) };
+        format!("{grantee}={letters}/{OWNER}")
+    };
+    items.into_iter().map(print).collect()
+}
+
+impl CatalogSnapshot {
+    pub(crate) fn list_relation_grants(&self, relation: &RelationEntry) -> BTreeSet<Grant> {
+        let key = &relation.key;
+        if matches!(relation.kind, RelationKind::Index | RelationKind::CompositeType) {
+            return BTreeSet::new();
+        }
+        if relation.is_system {
+            return grant_all(&["public"], &["select"]);
+        }
+        if let Some(sequence) = self.model.sequences.get(key) {
+            let mut grants = grant_all(&[OWNER, SERVICE_ROLE], &["select", "update", "usage"]);
+            grants.extend(sequence.grants.clone().unwrap_or_else(list_default_grants));
+            return grants;
+        }
+        let mut grants = grant_all(&[OWNER, SERVICE_ROLE], &TABLE_PRIVILEGES);
+        if let Some(table) = self.find_table(relation) {
+            // Outside `public`, the service key needs a grant.
+            if relation.schema() != "public" {
+                grants.retain(|(role, _)| role != SERVICE_ROLE);
+            }
+            grants.extend(table.grants.iter().cloned());
+        } else if let Some(view) = self.find_view(relation) {
+            grants.extend(list_view_grants(view));
+        } else if is_key(key, "realtime", "messages") {
+            grants.extend(self.model.channel_grants.iter().cloned());
+        } else if is_key(key, "storage", "objects") {
+            grants.extend(grant_all(&CLIENT_ROLES, &ROW_OPERATIONS));
+            grants.extend(self.model.file_grants.iter().cloned());
+        } else if is_key(key, "storage", "buckets") || self.model.is_native(key) {
+            // Only policies restrict these.
+            grants.extend(grant_all(&CLIENT_ROLES, &ROW_OPERATIONS));
+        }
+        grants
+    }
+
+    /// The grants on one column, or on any, without those on the whole table.
+    pub(crate) fn list_column_grants(
+        &self,
+        relation: &RelationEntry,
+        column: Option<&str>,
+    ) -> BTreeSet<Grant> {
+        let all = self
+            .find_table(relation)
+            .into_iter()
+            .flat_map(|table| table.column_grants.list_entries());
+        let wanted = all.filter(|(_, _, name)| column.is_none_or(|column| column == *name));
+        wanted.map(|(role, privilege, _)| (role.to_owned(), privilege)).collect()
+    }
+
+    /// The grants on the whole table, and those on one column or on any.
+    pub(crate) fn list_covering_grants(
+        &self,
+        relation: &RelationEntry,
+        column: Option<&str>,
+    ) -> BTreeSet<Grant> {
+        let mut grants = self.list_relation_grants(relation);
+        grants.extend(self.list_column_grants(relation, column));
+        grants
+    }
+
+    pub(crate) fn list_routine_grants(&self, routine: &RoutineEntry) -> BTreeSet<Grant> {
+        let mut roles = vec![routine.owner()];
+        match routine.function() {
+            Some(function) => roles.extend(function.grantees().iter().map(String::as_str)),
+            None if CLOSED_SCHEMAS.contains(&routine.key.0.as_str()) => roles.push(SERVICE_ROLE),
+            None => roles.push("public"),
+        }
+        grant_all(&roles, &["execute"])
+    }
+
+    pub(crate) fn list_schema_grants(&self, schema: &str) -> BTreeSet<Grant> {
+        let granted = self.model.schema_usage.iter().filter(|(own, _)| own == schema);
+        let mut roles: Vec<_> = granted.map(|(_, role)| role.as_str()).collect();
+        if OPEN_SCHEMAS.contains(&schema) {
+            roles.extend(CLIENT_ROLES);
+        }
+        if !self.model.schemas.contains(schema) || self.model.can_service_use(schema) {
+            roles.push(SERVICE_ROLE);
+        }
+        let mut grants = grant_all(&roles, &["usage"]);
+        grants.extend(grant_all(&[OWNER], &["usage", "create"]));
+        grants
+    }
+
+    /// Pairs of a role and one of its members.
+    pub(crate) fn list_memberships(&self) -> BTreeSet<(&str, &str)> {
+        let model = &self.model;
+        let mut memberships = BTreeSet::new();
+        for (role, member) in &model.memberships {
+            memberships.insert((role.as_str(), member.as_str()));
+        }
+        let assumable = model.assumable_roles.iter().map(String::as_str);
+        for role in assumable.chain(CLIENT_ROLES).chain([SERVICE_ROLE]) {
+            if !model.revoked_roles.contains(role) {
+                memberships.insert((role, "authenticator"));
+            }
+        }
+        memberships
+    }
+
+    /// The privileges among `grants` that `role` has or inherits.
+    pub(crate) fn list_held(&self, role: &str, grants: &BTreeSet<Grant>) -> Vec<&'static str> {
+        let grantees = self.model.list_grantees(role);
+        let held = grants.iter().filter(|(grantee, _)| grantees.contains(grantee.as_str()));
+        held.map(|(_, privilege)| *privilege).collect()
+    }
+
+    /// Whether `information_schema` shows a row to a role, which needs any privilege for that.
+    pub(crate) fn can_see(&self, role: &str, subject: RowSubject) -> bool {
+        let grants = match subject {
+            RowSubject::Unrestricted => return true,
+            RowSubject::Grantee(oid) => {
+                return self
+                    .model
+                    .list_grantees(role)
+                    .iter()
+                    .any(|it| self.find_role_oid(it) == oid);
+            }
+            RowSubject::OwnerOnly => None,
+            RowSubject::Relation(oid) => {
+                self.relations().get(oid).map(|it| self.list_covering_grants(it, None))
+            }
+            RowSubject::Column { relation, number } => {
+                self.relations().get(relation).map(|relation| {
+                    let column = self.list_columns(relation).iter().find(|it| it.number == number);
+                    self.list_covering_grants(relation, column.map(|it| it.name.as_str()))
+                })
+            }
+            RowSubject::Routine(oid) => {
+                self.routines().get(oid).map(|it| self.list_routine_grants(it))
+            }
+            RowSubject::Schema(oid) => {
+                self.find_schema_name(oid).map(|it| self.list_schema_grants(it))
+            }
+        };
+        grants.is_some_and(|grants| !self.list_held(role, &grants).is_empty())
+    }
+}

@@ -1,0 +1,218 @@
+//! The entries of `pg_class`: tables, views, sequences, indexes and composite types.
+
+use std::sync::OnceLock;
+
+use aerodb_proto::SqlViewSource;
+use aerodb_sql::MATERIALIZED_SCHEMA;
+
+use super::columns::ColumnEntry;
+use super::namespaces::{CLOSED_SCHEMAS, SearchPath, print_name};
+use super::{Directory, derive_oid};
+use crate::model::{ModelIndex, ModelTable, ObjectName, PartKind, is_key};
+use crate::syntax::names::ObjectKey;
+use crate::system_catalog::declarations::{Oid, list_declarations};
+use crate::system_catalog::snapshot::CatalogSnapshot;
+use crate::system_catalog::texts::PrintedText;
+
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum RelationKind {
+    #[default]
+    Table,
+    PartitionedTable,
+    View,
+    MaterializedView,
+    Sequence,
+    Index,
+    CompositeType,
+}
+
+impl RelationKind {
+    /// The value of `relkind`.
+    pub(crate) fn letter(self) -> &'static str {
+        match self {
+            Self::Table => "r",
+            Self::PartitionedTable => "p",
+            Self::View => "v",
+            Self::MaterializedView => "m",
+            Self::Sequence => "S",
+            Self::Index => "i",
+            Self::CompositeType => "c",
+        }
+    }
+
+    pub(crate) fn is_table(self) -> bool {
+        matches!(self, Self::Table | Self::PartitionedTable)
+    }
+
+    /// Whether `information_schema` lists it as a table.
+    pub(crate) fn is_table_or_view(self) -> bool {
+        self.is_table() || self == Self::View
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct RelationEntry {
+    pub(crate) oid: Oid,
+    pub(crate) key: ObjectKey,
+    pub(crate) kind: RelationKind,
+    /// 0 if it has none. The next OID is that of its array type.
+    pub(crate) row_type: Oid,
+    /// The table of an index or a partition.
+    pub(crate) parent: Option<Oid>,
+    pub(crate) has_row_security: bool,
+    pub(crate) is_system: bool,
+    /// Its definition, if it is an index.
+    pub(crate) index: Option<ModelIndex>,
+    pub(crate) index_oids: Vec<Oid>,
+    pub(super) columns: OnceLock<Vec<ColumnEntry>>,
+}
+
+impl RelationEntry {
+    fn new(oid: Oid, key: &ObjectKey, kind: RelationKind) -> Self {
+        let has_row_type = kind.is_table_or_view() || kind == RelationKind::MaterializedView;
+        let row_type = if has_row_type { oid + 1 } else { 0 };
+        Self { oid, key: key.clone(), kind, row_type, ..Self::default() }
+    }
+
+    pub(crate) fn schema(&self) -> &str {
+        &self.key.0
+    }
+
+    pub(crate) fn name(&self) -> &str {
+        &self.key.1
+    }
+
+    pub(crate) fn is_partition(&self) -> bool {
+        self.kind.is_table() && self.parent.is_some()
+    }
+
+    /// The OID of the rule that has the query of a view.
+    pub(crate) fn rule_oid(&self) -> Oid {
+        self.oid + 3
+    }
+}
+
+impl CatalogSnapshot {
+    pub(crate) fn relations(&self) -> &Directory<RelationEntry> {
+        self.relations.get_or_init(|| {
+            let mut entries = self.list_app_relations();
+            entries.extend(self.list_service_relations());
+            let mut indexes = Vec::new();
+            for table in &mut entries {
+                for index in self.collect_indexes(table) {
+                    let oid = self.find_part_oid(&table.key, PartKind::Index, &index.name);
+                    let key = (table.key.0.clone(), index.name.clone());
+                    table.index_oids.push(oid);
+                    indexes.push(RelationEntry {
+                        parent: Some(table.oid),
+                        index: Some(index),
+                        ..RelationEntry::new(oid, &key, RelationKind::Index)
+                    });
+                }
+            }
+            entries.append(&mut indexes);
+            entries.extend(list_declarations().map(|system| RelationEntry {
+                oid: system.oid,
+                key: (system.schema.to_owned(), system.name.to_owned()),
+                kind: if system.is_view { RelationKind::View } else { RelationKind::Table },
+                is_system: true,
+                ..RelationEntry::default()
+            }));
+            Directory::new(entries, |entry| (entry.oid, &entry.key))
+        })
+    }
+
+    fn list_app_relations(&self) -> Vec<RelationEntry> {
+        let model = &self.model;
+        let describe = |key: &ObjectKey, kind| {
+            RelationEntry::new(self.find_part_oid(key, PartKind::Whole, ""), key, kind)
+        };
+        let mut entries = Vec::new();
+        for (key, table) in &model.tables {
+            let kind = if model.find_query_view(key).is_some() {
+                RelationKind::MaterializedView
+            } else if table.partitioning.is_some() {
+                RelationKind::PartitionedTable
+            } else {
+                RelationKind::Table
+            };
+            let has_row_security = table.has_row_security;
+            let entry = RelationEntry { has_row_security, ..describe(key, kind) };
+            let parent = Some(entry.oid);
+            entries.push(entry);
+            for partition in table.partitioning.iter().flat_map(|it| it.bounds.keys()) {
+                entries.push(RelationEntry {
+                    parent,
+                    has_row_security,
+                    ..describe(partition, RelationKind::Table)
+                });
+            }
+        }
+        for name in model.native_collections.keys() {
+            let entry = describe(&("public".to_owned(), name.clone()), RelationKind::Table);
+            entries.push(RelationEntry { has_row_security: true, ..entry });
+        }
+        let views = model.views.keys().filter(|key| key.0 != MATERIALIZED_SCHEMA);
+        entries.extend(views.map(|key| describe(key, RelationKind::View)));
+        entries.extend(model.sequences.keys().map(|key| describe(key, RelationKind::Sequence)));
+        for key in model.composite_types.keys() {
+            let row_type = self.find_stored_oid(&ObjectName::Type(key.clone()));
+            let entry = RelationEntry::new(row_type + 2, key, RelationKind::CompositeType);
+            entries.push(RelationEntry { row_type, ..entry });
+        }
+        entries
+    }
+
+    fn list_service_relations(&self) -> Vec<RelationEntry> {
+        let mut entries = Vec::new();
+        for key in self.service_tables.iter().filter(|key| self.schemas().contains_key(&key.0)) {
+            let is_view = is_key(key, "vault", "decrypted_secrets");
+            let kind = if is_view { RelationKind::View } else { RelationKind::Table };
+            entries.push(RelationEntry {
+                has_row_security: !CLOSED_SCHEMAS.contains(&key.0.as_str()),
+                ..RelationEntry::new(derive_oid(&["relation", &key.0, &key.1]), key, kind)
+            });
+        }
+        entries
+    }
+
+    pub(crate) fn find_relation(&self, key: &ObjectKey) -> Option<&RelationEntry> {
+        self.relations().find(&key.0, &key.1)
+    }
+
+    /// The table of an index or a partition, or else the relation itself.
+    pub(crate) fn find_root<'s>(&'s self, relation: &'s RelationEntry) -> &'s RelationEntry {
+        relation.parent.and_then(|oid| self.relations().get(oid)).unwrap_or(relation)
+    }
+
+    /// The definition of a table that SQL has created.
+    pub(crate) fn find_table(&self, relation: &RelationEntry) -> Option<&ModelTable> {
+        self.model.tables.get(&relation.key)
+    }
+
+    /// The definition of a view or a materialized view.
+    pub(crate) fn find_view(&self, relation: &RelationEntry) -> Option<&SqlViewSource> {
+        let stored = self.model.find_query_view(&relation.key);
+        self.model.views.get(stored.as_ref().unwrap_or(&relation.key))
+    }
+
+    pub(crate) fn print_view(&self, relation: &RelationEntry) -> Option<PrintedText> {
+        let query = &self.find_view(relation)?.query;
+        Some(self.mark_approximate(&relation.key, format!(" {query};")))
+    }
+
+    pub(crate) fn is_relation_visible(
+        &self,
+        relation: &RelationEntry,
+        path: SearchPath<'_>,
+    ) -> bool {
+        self.relations().search(&relation.key.1, path).is_some_and(|it| it.oid == relation.oid)
+    }
+
+    pub(crate) fn print_relation(&self, key: &ObjectKey, path: SearchPath<'_>) -> String {
+        print_name(
+            key,
+            self.find_relation(key).is_some_and(|it| self.is_relation_visible(it, path)),
+        )
+    }
+}

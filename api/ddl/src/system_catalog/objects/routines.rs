@@ -1,0 +1,188 @@
+//! The entries of `pg_proc`: the app's functions, and the built-in ones that SQL can call.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, LazyLock, OnceLock};
+
+use aerodb_sql::{BuiltInSignature, SqlFunction, list_built_in_signatures};
+
+use super::namespaces::{SearchPath, list_search_schemas};
+use super::routine_headers::{RoutineHeader, RoutineParameter};
+use super::{Directory, derive_oid};
+use crate::model::ObjectName;
+use crate::model::names::EXTENSIONS_SCHEMA;
+use crate::rendering::is_generated;
+use crate::syntax::names::ObjectKey;
+use crate::system_catalog::declarations::{Oid, PG_CATALOG};
+use crate::system_catalog::snapshot::CatalogSnapshot;
+
+/// The functions that only triggers and `pg_type` refer to, with their schemas and results.
+const IMPLIED_FUNCTIONS: [(&str, &str, &str); 3] = [
+    (EXTENSIONS_SCHEMA, "moddatetime", "trigger"),
+    ("supabase_functions", "http_request", "trigger"),
+    (PG_CATALOG, "array_in", "anyarray"),
+];
+
+static BUILT_IN_ROUTINES: LazyLock<BTreeMap<Oid, BuiltInSignature>> = LazyLock::new(|| {
+    let mut routines = BTreeMap::new();
+    for signature in list_built_in_signatures() {
+        let mut names = vec!["function", signature.schema, signature.name];
+        names.extend(signature.parameters.iter().map(|(_, type_name)| type_name.as_str()));
+        let oid = derive_oid(&names);
+        // The registry can have a signature once for each value of `aerodb.postgres_rules`.
+        routines.insert(oid, signature);
+    }
+    for (schema, name, result) in IMPLIED_FUNCTIONS {
+        let signature = BuiltInSignature {
+            schema,
+            name,
+            parameters: Vec::new(),
+            result: result.to_owned(),
+            returns_set: false,
+            kind: "f",
+            is_strict: false,
+            is_volatile: true,
+        };
+        routines.insert(derive_oid(&["function", name]), signature);
+    }
+    routines
+});
+
+enum RoutineSource {
+    Defined(Arc<SqlFunction>),
+    BuiltIn(&'static BuiltInSignature),
+}
+
+pub(crate) struct RoutineEntry {
+    pub(crate) oid: Oid,
+    pub(crate) key: ObjectKey,
+    source: RoutineSource,
+    header: OnceLock<Box<RoutineHeader>>,
+}
+
+impl RoutineEntry {
+    fn new(oid: Oid, (schema, name): (&str, &str), source: RoutineSource) -> Self {
+        Self { oid, key: (schema.to_owned(), name.to_owned()), source, header: OnceLock::new() }
+    }
+
+    /// `None` if it is built in.
+    pub(crate) fn function(&self) -> Option<&SqlFunction> {
+        match &self.source {
+            RoutineSource::Defined(function) => Some(function),
+            RoutineSource::BuiltIn(_) => None,
+        }
+    }
+
+    pub(crate) fn owner(&self) -> &str {
+        self.function().and_then(SqlFunction::owner).unwrap_or(super::namespaces::OWNER)
+    }
+
+    /// The extension to which it belongs.
+    pub(crate) fn find_extension(&self) -> Option<&'static str> {
+        let RoutineSource::BuiltIn(signature) = self.source else { return None };
+        Some(match (signature.schema, signature.name) {
+            ("cron", _) => "pg_cron",
+            ("net", _) => "pg_net",
+            ("vault", _) => "supabase_vault",
+            (schema, _) if schema != EXTENSIONS_SCHEMA => return None,
+            (_, name) if name.starts_with("uuid_") => "uuid-ossp",
+            (_, name @ ("moddatetime" | "unaccent")) => name,
+            (_, "similarity" | "word_similarity") => "pg_trgm",
+            (_, "levenshtein") => "fuzzystrmatch",
+            (_, "id_encode") => "pg_hashids",
+            (_, "json_matches_schema" | "jsonb_matches_schema") => "pg_jsonschema",
+            (_, "cosine_distance" | "inner_product" | "l2_distance" | "vector_dims") => "vector",
+            _ => "pgcrypto",
+        })
+    }
+}
+
+impl CatalogSnapshot {
+    pub(crate) fn routines(&self) -> &Directory<RoutineEntry> {
+        self.routines.get_or_init(|| {
+            let mut entries = Vec::new();
+            for function in self.compiled.functions().filter(|it| !is_generated(it.source())) {
+                let source = RoutineSource::Defined(function.clone());
+                entries.push(RoutineEntry::new(
+                    self.find_function_oid(function),
+                    function.name(),
+                    source,
+                ));
+            }
+            for (oid, signature) in BUILT_IN_ROUTINES.iter() {
+                if self.schemas().contains_key(signature.schema) {
+                    let source = RoutineSource::BuiltIn(signature);
+                    entries.push(RoutineEntry::new(
+                        *oid,
+                        (signature.schema, signature.name),
+                        source,
+                    ));
+                }
+            }
+            Directory::new(entries, |entry| (entry.oid, &entry.key))
+        })
+    }
+
+    pub(super) fn find_function_oid(&self, function: &SqlFunction) -> Oid {
+        self.find_stored_oid(&ObjectName::from(self.compiled.identify_function(function)))
+    }
+
+    pub(crate) fn read_header<'r>(&self, routine: &'r RoutineEntry) -> &'r RoutineHeader {
+        routine.header.get_or_init(|| {
+            Box::new(match &routine.source {
+                RoutineSource::Defined(function) => RoutineHeader {
+                    returns_set: function.returns_set(),
+                    is_definer: function.is_definer(),
+                    ..self.parse_header(function.source()).expect("a function that has compiled")
+                },
+                RoutineSource::BuiltIn(signature) => self.describe_built_in(signature),
+            })
+        })
+    }
+
+    fn describe_built_in(&self, signature: &BuiltInSignature) -> RoutineHeader {
+        let parameters = signature.parameters.iter().map(|(name, type_name)| RoutineParameter {
+            name: (*name).to_owned(),
+            type_oid: self.resolve_type(type_name).oid,
+            ..RoutineParameter::default()
+        });
+        RoutineHeader {
+            parameters: parameters.collect(),
+            result: self.resolve_type(&signature.result).oid,
+            returns_set: signature.returns_set,
+            is_strict: signature.is_strict,
+            volatility: if signature.is_volatile { "volatile" } else { "stable" },
+            body: signature.name.to_owned(),
+            ..RoutineHeader::new(signature.kind, "internal")
+        }
+    }
+
+    /// The overloads in `schema`, or else those on the search path that no earlier one hides.
+    pub(crate) fn search_routines(
+        &self,
+        schema: Option<&str>,
+        name: &str,
+        path: SearchPath<'_>,
+    ) -> Vec<&RoutineEntry> {
+        let mut named = self.routines().list_named(name);
+        if let Some(schema) = schema {
+            named.retain(|routine| routine.key.0 == schema);
+            return named;
+        }
+        let schemas = list_search_schemas(path);
+        // The built-in functions of extensions are always found, but last.
+        let rank = |routine: &&RoutineEntry| {
+            let is_implied = routine.key.0 == EXTENSIONS_SCHEMA && routine.function().is_none();
+            let position = schemas.iter().position(|schema| *schema == routine.key.0);
+            position.or(is_implied.then_some(schemas.len()))
+        };
+        named.retain(|routine| rank(routine).is_some());
+        named.sort_by_key(rank);
+        let mut signatures = std::collections::BTreeSet::new();
+        named.retain(|routine| signatures.insert(self.read_header(routine).list_input_types()));
+        named
+    }
+
+    pub(crate) fn is_routine_visible(&self, routine: &RoutineEntry, path: SearchPath<'_>) -> bool {
+        self.search_routines(None, &routine.key.1, path).iter().any(|it| it.oid == routine.oid)
+    }
+}

@@ -1,0 +1,178 @@
+//! Parses and prints the names of types.
+
+use std::sync::Arc;
+
+use aerodb_sql::{SqlType, StructuredType};
+
+use super::namespaces::{SearchPath, print_name};
+use super::types::{EXTENSION_TYPES, TypeEntry, TypeUse};
+use crate::model::names::EXTENSIONS_SCHEMA;
+use crate::rendering::quote_key;
+use crate::syntax::cursor::StatementCursor;
+use crate::syntax::tokens::{TokenKind, tokenize};
+use crate::system_catalog::declarations::{Oid, PG_CATALOG};
+use crate::system_catalog::snapshot::CatalogSnapshot;
+
+const UNKNOWN_TYPE: TypeUse = TypeUse { oid: 705, modifier: -1 };
+/// PostgreSQL adds the size of a value's header to the modifiers of strings and `numeric`.
+const HEADER_BYTES: i32 = 4;
+/// The names of the SQL standard, with the internal ones. The first name of a type is printed.
+const STANDARD_NAMES: [(&str, &str); 22] = [
+    ("smallint", "int2"),
+    ("integer", "int4"),
+    ("bigint", "int8"),
+    ("real", "float4"),
+    ("double precision", "float8"),
+    ("numeric", "numeric"),
+    ("boolean", "bool"),
+    ("character", "bpchar"),
+    ("character varying", "varchar"),
+    ("bit varying", "varbit"),
+    ("time without time zone", "time"),
+    ("time with time zone", "timetz"),
+    ("timestamp without time zone", "timestamp"),
+    ("timestamp with time zone", "timestamptz"),
+    ("\"char\"", "char"),
+    ("\"any\"", "any"),
+    ("int", "int4"),
+    ("float", "float8"),
+    ("decimal", "numeric"),
+    ("dec", "numeric"),
+    ("char", "bpchar"),
+    ("char varying", "varchar"),
+];
+
+impl TypeEntry {
+    fn encode_modifier(&self, numbers: &[i64]) -> Option<i32> {
+        let header = i64::from(HEADER_BYTES);
+        let modifier = match (self.key.1.as_str(), numbers) {
+            (_, []) => -1,
+            ("numeric", [precision, scale @ ..]) => precision
+                .checked_mul(1 << 16)?
+                .checked_add(*scale.first().unwrap_or(&0))?
+                .checked_add(header)?,
+            ("varchar" | "bpchar", [length]) => length.checked_add(header)?,
+            (_, [number, ..]) => *number,
+        };
+        i32::try_from(modifier).ok()
+    }
+
+    /// The numbers in parentheses after the name of the type.
+    pub(crate) fn decode_modifier(&self, modifier: i32) -> Vec<i32> {
+        match self.key.1.as_str() {
+            _ if modifier < 0 => Vec::new(),
+            "numeric" => vec![(modifier - HEADER_BYTES) >> 16, (modifier - HEADER_BYTES) & 0xffff],
+            "varchar" | "bpchar" => vec![modifier - HEADER_BYTES],
+            _ => vec![modifier],
+        }
+    }
+}
+
+impl CatalogSnapshot {
+    /// The type that `written` names, such as `varchar(20)[]`.
+    pub(crate) fn parse_type(&self, written: &str, path: SearchPath<'_>) -> Option<TypeUse> {
+        let tokens = tokenize(written);
+        let mut cursor = StatementCursor::new(written, &tokens);
+        let mut name = cursor.read_name().ok()?;
+        let mut schema = None;
+        if cursor.eat(".") {
+            schema = Some(std::mem::replace(&mut name, cursor.read_name().ok()?));
+        }
+        let mut numbers = Vec::new();
+        let mut is_array = false;
+        while !cursor.is_done() {
+            if cursor.is_at("(") {
+                numbers = cursor.read_group(StatementCursor::read_integer).ok()?;
+            } else if cursor.eat_any(&["[ ]", "array"]).is_some() {
+                is_array = true;
+            } else {
+                let suffixes = ["precision", "varying", "with time zone", "without time zone"];
+                name.extend([" ", cursor.eat_any(&suffixes)?]);
+            }
+        }
+        let is_keyword = schema.is_none() && tokens[0].kind == TokenKind::Word;
+        let standard = STANDARD_NAMES.into_iter().find(|it| is_keyword && it.0 == name);
+        if is_keyword && numbers.is_empty() && matches!(name.as_str(), "char" | "character" | "bit")
+        {
+            numbers.push(1);
+        }
+        let types = self.types();
+        let entry = match (standard, &schema) {
+            (Some((_, internal)), _) => types.find(PG_CATALOG, internal),
+            _ if EXTENSION_TYPES.contains(&name.as_str()) => types.find(EXTENSIONS_SCHEMA, &name),
+            (None, Some(schema)) => types.find(schema, &name),
+            (None, None) => types.search(&name, path),
+        }?;
+        let oid = if is_array { types.get(entry.array)?.oid } else { entry.oid };
+        Some(TypeUse { oid, modifier: entry.encode_modifier(&numbers)? })
+    }
+
+    /// The type that a stored definition names, also with `%TYPE`.
+    pub(crate) fn resolve_type(&self, written: &str) -> TypeUse {
+        self.parse_type(written, None).unwrap_or_else(|| {
+            self.compiled.parse_type(written).map_or(UNKNOWN_TYPE, |it| self.convert_type(&it))
+        })
+    }
+
+    /// The type that stands for one of the interpreter's.
+    pub(crate) fn convert_type(&self, compiled: &SqlType) -> TypeUse {
+        self.parse_type(&self.write_compiled_type(compiled), None).unwrap_or(UNKNOWN_TYPE)
+    }
+
+    fn write_compiled_type(&self, compiled: &SqlType) -> String {
+        match compiled {
+            SqlType::Dynamic => "jsonb".to_owned(),
+            SqlType::Array(element) => self.write_compiled_type(element) + "[]",
+            SqlType::Enum(it) => quote_key(&(it.schema.clone(), it.name.clone())),
+            SqlType::Numeric(Some((precision, scale))) => format!("numeric({precision},{scale})"),
+            SqlType::Varchar(size)
+            | SqlType::Vector(Some(size))
+            | SqlType::RoundedTimestamp { digits: size, .. }
+            | SqlType::Structured(StructuredType::Char(Some(size)))
+            | SqlType::Structured(StructuredType::Bits(size)) => {
+                format!("{compiled}({size})")
+            }
+            SqlType::Row(wanted) => {
+                let keys = self.model.composite_types.keys().chain(self.model.tables.keys());
+                let named = keys.map(quote_key).find(|name| {
+                    let resolved = self.compiled.parse_type(name);
+                    matches!(resolved, Ok(SqlType::Row(own)) if Arc::ptr_eq(&own, wanted))
+                });
+                named.unwrap_or_else(|| compiled.to_string())
+            }
+            _ => compiled.to_string(),
+        }
+    }
+
+    pub(crate) fn is_type_visible(&self, entry: &TypeEntry, path: SearchPath<'_>) -> bool {
+        (entry.key.0 == EXTENSIONS_SCHEMA && entry.kind == "b" && path.is_none())
+            || self.types().search(&entry.key.1, path).is_some_and(|it| it.oid == entry.oid)
+    }
+
+    pub(crate) fn print_type(&self, oid: Oid, path: SearchPath<'_>) -> String {
+        self.format_type(TypeUse { oid, modifier: -1 }, path)
+    }
+
+    /// PostgreSQL's `format_type`.
+    pub(crate) fn format_type(&self, used: TypeUse, path: SearchPath<'_>) -> String {
+        let Some(entry) = self.types().get(used.oid) else {
+            return if used.oid == 0 { "-" } else { "???" }.to_owned();
+        };
+        if entry.element != 0 {
+            return self.format_type(TypeUse { oid: entry.element, ..used }, path) + "[]";
+        }
+        let mut name = if entry.key.0 == PG_CATALOG {
+            let standard = STANDARD_NAMES.into_iter().find(|it| it.1 == entry.key.1);
+            standard.map_or(entry.key.1.as_str(), |it| it.0).to_owned()
+        } else {
+            print_name(&entry.key, self.is_type_visible(entry, path))
+        };
+        let numbers: Vec<_> =
+            entry.decode_modifier(used.modifier).iter().map(i32::to_string).collect();
+        if !numbers.is_empty() {
+            let end = name.find(" with").unwrap_or(name.len());
+            name.insert_str(end, &format!("({})", numbers.join(",")));
+        }
+        name
+    }
+}

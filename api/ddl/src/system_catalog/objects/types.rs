@@ -1,0 +1,183 @@
+//! The entries of `pg_type`.
+
+use std::sync::LazyLock;
+
+use aerodb_sql::SqlType;
+
+use super::{Directory, derive_oid};
+use crate::model::names::EXTENSIONS_SCHEMA;
+use crate::model::{ElementType, ObjectName};
+use crate::rendering::render_type;
+use crate::syntax::names::{ObjectKey, truncate_name};
+use crate::system_catalog::declarations::{Oid, PG_CATALOG};
+use crate::system_catalog::snapshot::CatalogSnapshot;
+
+/// The types that have the name of their extension. SQL can name them in any schema.
+pub(super) const EXTENSION_TYPES: [&str; 2] = ["citext", "vector"];
+const DEFAULT_COLLATION_OID: Oid = 100;
+
+/// A type with its length or precision.
+#[derive(Clone, Copy)]
+pub(crate) struct TypeUse {
+    pub(crate) oid: Oid,
+    /// The value of `atttypmod`, which is -1 if there is none.
+    pub(crate) modifier: i32,
+}
+
+/// The fields are the columns of `pg_type`. An OID is 0 where there is no such object.
+#[derive(Clone)]
+pub(crate) struct TypeEntry {
+    pub(crate) oid: Oid,
+    pub(crate) key: ObjectKey,
+    pub(crate) array: Oid,
+    pub(crate) element: Oid,
+    pub(crate) relation: Oid,
+    pub(crate) length: i32,
+    pub(crate) kind: &'static str,
+    pub(crate) category: &'static str,
+    pub(crate) storage: &'static str,
+    pub(crate) collation: Oid,
+    pub(crate) input: &'static str,
+}
+
+impl TypeEntry {
+    /// A base type of variable length.
+    fn new(oid: Oid, key: ObjectKey, input: &'static str) -> Self {
+        Self {
+            oid,
+            key,
+            array: oid + 1,
+            element: 0,
+            relation: 0,
+            length: -1,
+            kind: "b",
+            category: "U",
+            storage: "x",
+            collation: 0,
+            input,
+        }
+    }
+
+    fn parse(line: &'static str) -> Option<Self> {
+        let mut words = line.split(' ');
+        Some(Self {
+            oid: words.next()?.parse().ok()?,
+            key: (PG_CATALOG.to_owned(), words.next()?.to_owned()),
+            array: words.next()?.parse().ok()?,
+            element: 0,
+            relation: 0,
+            length: words.next()?.parse().ok()?,
+            kind: words.next()?,
+            category: words.next()?,
+            storage: words.next()?,
+            collation: words.next()?.parse().ok()?,
+            input: words.next()?,
+        })
+    }
+
+    fn describe_array(&self) -> Self {
+        let key = (self.key.0.clone(), format!("_{}", truncate_name(&self.key.1, 1)));
+        Self {
+            array: 0,
+            element: self.oid,
+            category: "A",
+            collation: self.collation,
+            ..Self::new(self.array, key, "array_in")
+        }
+    }
+}
+
+static BUILT_IN_TYPES: LazyLock<Vec<TypeEntry>> = LazyLock::new(|| {
+    include_str!("built_in_types.txt").lines().filter_map(TypeEntry::parse).collect()
+});
+
+fn contains_type(used: &SqlType, name: &str) -> bool {
+    match used {
+        SqlType::Array(element) => contains_type(element, name),
+        SqlType::Row(row) => row.fields().iter().any(|(_, field)| contains_type(field, name)),
+        SqlType::Citext | SqlType::Vector(_) => used.to_string() == name,
+        _ => false,
+    }
+}
+
+impl CatalogSnapshot {
+    pub(crate) fn types(&self) -> &Directory<TypeEntry> {
+        self.types.get_or_init(|| {
+            let mut entries = BUILT_IN_TYPES.to_vec();
+            for name in EXTENSION_TYPES.into_iter().filter(|name| self.has_extension_type(name)) {
+                let key = (EXTENSIONS_SCHEMA.to_owned(), name.to_owned());
+                let oid = derive_oid(&["type", name]);
+                entries.push(if name == "citext" {
+                    TypeEntry {
+                        category: "S",
+                        collation: DEFAULT_COLLATION_OID,
+                        ..TypeEntry::new(oid, key, "citextin")
+                    }
+                } else {
+                    TypeEntry::new(oid, key, "vector_in")
+                });
+            }
+            let describe = |key: &ObjectKey, input| {
+                TypeEntry::new(
+                    self.find_stored_oid(&ObjectName::Type(key.clone())),
+                    key.clone(),
+                    input,
+                )
+            };
+            for key in self.model.enums.keys() {
+                entries.push(TypeEntry {
+                    length: 4,
+                    kind: "e",
+                    category: "E",
+                    storage: "p",
+                    ..describe(key, "enum_in")
+                });
+            }
+            for key in self.model.domains.keys() {
+                entries.push(TypeEntry { kind: "d", ..describe(key, "domain_in") });
+            }
+            for relation in self.relations().iter().filter(|relation| relation.row_type != 0) {
+                let entry = TypeEntry::new(relation.row_type, relation.key.clone(), "record_in");
+                entries.push(TypeEntry {
+                    relation: relation.oid,
+                    kind: "c",
+                    category: "C",
+                    ..entry
+                });
+            }
+            let elements = entries.iter().filter(|entry| entry.array != 0);
+            let mut arrays: Vec<_> = elements.map(TypeEntry::describe_array).collect();
+            entries.append(&mut arrays);
+            Directory::new(entries, |entry| (entry.oid, &entry.key))
+        })
+    }
+
+    /// Definitions can use these types without creating their extensions.
+    fn has_extension_type(&self, name: &str) -> bool {
+        let mut columns = self.model.tables.values().flat_map(|table| &table.columns);
+        let mut inputs = self.compiled.functions().flat_map(|function| function.inputs());
+        self.model.extensions.contains(name)
+            || columns.any(|column| {
+                let element = &self.model.resolve_type(&column.column_type).element;
+                matches!(element, ElementType::BuiltIn(used) if used.starts_with(name))
+            })
+            || inputs.any(|(_, input, _)| contains_type(input, name))
+            || self.compiled.functions().any(|function| contains_type(function.result_type(), name))
+    }
+
+    /// The base type of a domain, or any other type itself.
+    pub(crate) fn resolve_domain(&self, used: TypeUse) -> TypeUse {
+        let domain = self.model.domains.get(&self.describe_type(used.oid).key);
+        domain.map_or(used, |domain| self.resolve_type(&render_type(&domain.base)))
+    }
+
+    /// The type with an OID that comes from this snapshot.
+    pub(crate) fn describe_type(&self, oid: Oid) -> &TypeEntry {
+        self.types().get(oid).expect("a resolved type")
+    }
+
+    /// The type that determines how values are stored and collated.
+    pub(crate) fn describe_base_type(&self, used: TypeUse) -> &TypeEntry {
+        self.describe_type(self.resolve_domain(used).oid)
+    }
+}

@@ -1,0 +1,149 @@
+//! The rows of a system relation, and how they are built from Rust values.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
+
+use aerodb_sql::{SqlType, SqlValue};
+
+use super::approximate_text::ApproximateText;
+use super::declarations::{Oid, SystemRelation};
+use super::texts::PrintedText;
+
+/// The value of a column, or the result of a function.
+#[derive(Default)]
+pub(super) struct Cell {
+    pub(super) value: SqlValue,
+    /// Set if PostgreSQL prints the value differently.
+    pub(super) approximation: Option<Arc<ApproximateText>>,
+}
+
+macro_rules! convert_to_cell {
+    ($($source:ty => $convert:expr,)*) => {$(
+        impl From<$source> for Cell {
+            fn from(source: $source) -> Self {
+                let convert: fn($source) -> SqlValue = $convert;
+                Self { value: convert(source), approximation: None }
+            }
+        }
+    )*};
+}
+
+convert_to_cell! {
+    SqlValue => |value| value,
+    bool => SqlValue::Bool,
+    Oid => SqlValue::oid,
+    i64 => SqlValue::Int,
+    i32 => |number| SqlValue::Int(number.into()),
+    usize => |count| SqlValue::Int(count as i64),
+    String => SqlValue::text,
+    &String => |text| SqlValue::text(text.as_str()),
+    &str => |text| SqlValue::Text(text.into()),
+}
+
+impl<T: Into<Cell>> From<Option<T>> for Cell {
+    fn from(value: Option<T>) -> Self {
+        value.map(Into::into).unwrap_or_default()
+    }
+}
+
+/// An empty list is null, as in most of PostgreSQL's catalog.
+impl<T: Into<Cell>> From<Vec<T>> for Cell {
+    fn from(items: Vec<T>) -> Self {
+        if items.is_empty() {
+            return Self::default();
+        }
+        SqlValue::array(items.into_iter().map(to_value).collect()).into()
+    }
+}
+
+impl From<PrintedText> for Cell {
+    fn from(PrintedText { text, added_names }: PrintedText) -> Self {
+        Self {
+            value: SqlValue::text(text.as_str()),
+            approximation: added_names
+                .map(|added_names| Arc::new(ApproximateText { text, added_names })),
+        }
+    }
+}
+
+fn to_value(item: impl Into<Cell>) -> SqlValue {
+    let cell: Cell = item.into();
+    cell.value
+}
+
+/// An `int2vector` or an `oidvector`.
+pub(super) fn build_vector<T: Into<Cell>>(items: impl IntoIterator<Item = T>) -> SqlValue {
+    SqlValue::catalog_vector(items.into_iter().map(to_value).collect())
+}
+
+/// The object on which a client needs a privilege to see a row of `information_schema`.
+#[derive(Clone, Copy)]
+pub(crate) enum RowSubject {
+    Unrestricted,
+    OwnerOnly,
+    /// The role to which the row grants a privilege.
+    Grantee(Oid),
+    Relation(Oid),
+    Column {
+        relation: Oid,
+        number: i32,
+    },
+    Routine(Oid),
+    Schema(Oid),
+}
+
+pub(super) struct CatalogRow {
+    pub(super) values: Vec<SqlValue>,
+    /// By the position of the column.
+    pub(super) approximations: Vec<(usize, Arc<ApproximateText>)>,
+    pub(super) subject: RowSubject,
+}
+
+pub(super) struct RowSet {
+    relation: &'static SystemRelation,
+    pub(super) rows: Vec<CatalogRow>,
+    /// The subject of the rows that are added next.
+    pub(super) subject: RowSubject,
+    /// For each column, the positions of the rows with each value.
+    indexes: Vec<OnceLock<BTreeMap<SqlValue, Vec<usize>>>>,
+}
+
+impl RowSet {
+    pub(super) fn new(relation: &'static SystemRelation) -> Self {
+        let indexes = relation.columns.iter().map(|_| OnceLock::new()).collect();
+        Self { relation, rows: Vec::new(), subject: RowSubject::Unrestricted, indexes }
+    }
+
+    /// Adds a row that has the default of each column.
+    pub(super) fn add_defaults(&mut self) {
+        let values = self.relation.columns.iter().map(|column| column.default.clone()).collect();
+        self.rows.push(CatalogRow { values, approximations: Vec::new(), subject: self.subject });
+    }
+
+    /// Sets a column of the last row. A boolean in a `text` column becomes `YES` or `NO`.
+    pub(crate) fn set(&mut self, name: &str, cell: Cell) {
+        let columns = &self.relation.columns;
+        let position = columns.iter().position(|it| it.name == name).expect("a declared column");
+        let row = self.rows.last_mut().expect("a row");
+        row.values[position] = match (cell.value, &columns[position].column_type) {
+            (SqlValue::Bool(is_yes), SqlType::Text) => {
+                SqlValue::text(if is_yes { "YES" } else { "NO" })
+            }
+            (SqlValue::Int(number), SqlType::Text) => SqlValue::text(number.to_string()),
+            (value, _) => value,
+        };
+        row.approximations.extend(cell.approximation.map(|text| (position, text)));
+    }
+
+    /// The positions of the rows that have `value` in a column.
+    pub(super) fn look_up(&self, column: usize, value: &SqlValue) -> &[usize] {
+        let index = self.indexes[column].get_or_init(|| {
+            let mut index: BTreeMap<SqlValue, Vec<usize>> = BTreeMap::new();
+            for (position, row) in self.rows.iter().enumerate() {
+                index.entry(row.values[column].clone()).or_default().push(position);
+            }
+            index
+        });
+        index.get(value).map(Vec::as_slice).unwrap_or_default()
+    }
+}

@@ -1,0 +1,151 @@
+//! The rows that describe roles, policies and the privileges on tables.
+
+use crate::model::PartKind;
+use crate::model::source_schema::PolicyStatement;
+use crate::system_catalog::objects::{Grant, OWNER, RelationEntry, is_superuser};
+use crate::system_catalog::row_set::{RowSet, RowSubject};
+use crate::system_catalog::snapshot::CatalogSnapshot;
+
+const COLUMN_PRIVILEGES: [&str; 4] = ["insert", "references", "select", "update"];
+
+fn can_log_in(role: &str) -> bool {
+    is_superuser(role) || role == "authenticator"
+}
+
+pub(super) fn add_roles(catalog: &CatalogSnapshot, rows: &mut RowSet) {
+    for (name, oid) in catalog.roles() {
+        let is_bypassing = name == "service_role" || catalog.model.bypassing_roles.contains(name);
+        let is_inheriting = !catalog.model.non_inheriting_roles.contains(name);
+        add_row!(rows, {
+            oid: *oid,
+            rolname: name,
+            rolsuper: is_superuser(name),
+            rolinherit: is_inheriting && name != "authenticator",
+            rolcreaterole: is_superuser(name),
+            rolcanlogin: can_log_in(name),
+            rolbypassrls: is_superuser(name) || is_bypassing,
+        });
+    }
+}
+
+pub(super) fn add_users(catalog: &CatalogSnapshot, rows: &mut RowSet) {
+    for (name, oid) in catalog.roles().iter().filter(|(name, _)| can_log_in(name)) {
+        add_row!(rows, {
+            usename: name,
+            usesysid: *oid,
+            usesuper: is_superuser(name),
+            usebypassrls: is_superuser(name),
+        });
+    }
+}
+
+pub(super) fn add_memberships(catalog: &CatalogSnapshot, rows: &mut RowSet) {
+    for (role, member) in catalog.list_memberships() {
+        add_row!(rows, {
+            roleid: catalog.find_role_oid(role),
+            member: catalog.find_role_oid(member),
+        });
+    }
+}
+
+/// `PUBLIC` includes all other roles.
+fn list_policy_roles(policy: &PolicyStatement) -> Vec<&str> {
+    let roles: Vec<_> = policy.roles.iter().map(String::as_str).collect();
+    if roles.is_empty() || roles.contains(&"public") { vec!["public"] } else { roles }
+}
+
+pub(super) fn add_policies(catalog: &CatalogSnapshot, relation: &RelationEntry, rows: &mut RowSet) {
+    let print = |source: &str| catalog.print_condition(&relation.key, source);
+    for policy in catalog.model.list_policies_on(&relation.key) {
+        let command = match policy.operation.as_str() {
+            "select" => "r",
+            "insert" => "a",
+            "update" => "w",
+            "delete" => "d",
+            _ => "*",
+        };
+        let roles = list_policy_roles(policy).into_iter().map(|role| catalog.find_role_oid(role));
+        add_row!(rows, {
+            oid: catalog.find_part_oid(&relation.key, PartKind::Policy, &policy.name),
+            polname: &policy.name,
+            polrelid: relation.oid,
+            polcmd: command,
+            polpermissive: !policy.restrictive,
+            polroles: roles.collect::<Vec<_>>(),
+            polqual: policy.using.as_deref().map(print),
+            polwithcheck: policy.check.as_deref().map(print),
+        });
+    }
+}
+
+pub(super) fn add_named_policies(
+    catalog: &CatalogSnapshot,
+    relation: &RelationEntry,
+    rows: &mut RowSet,
+) {
+    let print = |source: &str| catalog.print_condition(&relation.key, source);
+    for policy in catalog.model.list_policies_on(&relation.key) {
+        let mut roles = list_policy_roles(policy);
+        roles.sort_unstable();
+        add_row!(rows, {
+            schemaname: relation.schema(),
+            tablename: relation.name(),
+            policyname: &policy.name,
+            permissive: if policy.restrictive { "RESTRICTIVE" } else { "PERMISSIVE" },
+            roles: roles,
+            cmd: policy.operation.to_uppercase(),
+            qual: policy.using.as_deref().map(print),
+            with_check: policy.check.as_deref().map(print),
+        });
+    }
+}
+
+/// Adds a row of `information_schema` for a grant, without its object.
+pub(super) fn add_grant(catalog: &CatalogSnapshot, (role, privilege): &Grant, rows: &mut RowSet) {
+    rows.subject = RowSubject::Grantee(catalog.find_role_oid(role));
+    add_row!(rows, {
+        grantee: if role == "public" { "PUBLIC" } else { role.as_str() },
+        privilege_type: privilege.to_uppercase(),
+        is_grantable: role == OWNER,
+    });
+}
+
+pub(super) fn add_table_grants(
+    catalog: &CatalogSnapshot,
+    relation: &RelationEntry,
+    rows: &mut RowSet,
+) {
+    if !relation.kind.is_table_or_view() {
+        return;
+    }
+    for grant in catalog.list_relation_grants(relation) {
+        add_grant(catalog, &grant, rows);
+        set_columns!(rows, {
+            table_schema: relation.schema(),
+            table_name: relation.name(),
+            with_hierarchy: grant.1 == "select",
+        });
+    }
+}
+
+pub(super) fn add_column_grants(
+    catalog: &CatalogSnapshot,
+    relation: &RelationEntry,
+    rows: &mut RowSet,
+) {
+    if !relation.kind.is_table_or_view() {
+        return;
+    }
+    let mut whole = catalog.list_relation_grants(relation);
+    whole.retain(|(_, privilege)| COLUMN_PRIVILEGES.contains(privilege));
+    for column in catalog.list_columns(relation) {
+        for grant in whole.union(&catalog.list_column_grants(relation, Some(&column.name))) {
+            add_grant(catalog, grant, rows);
+            set_columns!(rows, {
+                table_schema: relation.schema(),
+                table_name: relation.name(),
+                column_name: &column.name,
+            });
+        }
+    }
+}

@@ -1,0 +1,184 @@
+//! The rows that describe constraints.
+
+use crate::model::source_schema::ConstraintTiming;
+use crate::syntax::names::ObjectKey;
+use crate::system_catalog::objects::{ConstraintEntry, ConstraintKind, RelationEntry};
+use crate::system_catalog::row_set::{RowSet, RowSubject};
+use crate::system_catalog::snapshot::CatalogSnapshot;
+use crate::system_catalog::texts::TextStyle;
+
+fn abbreviate_action(action: &str) -> &'static str {
+    match action {
+        "cascade" => "c",
+        "restrict" => "r",
+        "set null" => "n",
+        "set default" => "d",
+        _ => "a",
+    }
+}
+
+pub(super) fn add_constraints(
+    catalog: &CatalogSnapshot,
+    relation: &RelationEntry,
+    rows: &mut RowSet,
+) {
+    for constraint in catalog.list_constraints(relation) {
+        add_constraint(catalog, &constraint, rows);
+    }
+}
+
+pub(super) fn add_domain_constraints(catalog: &CatalogSnapshot, rows: &mut RowSet) {
+    for constraint in catalog.list_domain_constraints() {
+        let (schema, name) = &constraint.parent;
+        add_constraint(catalog, &constraint, rows);
+        set_columns!(rows, { contypid: catalog.types().find(schema, name).map(|it| it.oid) });
+    }
+}
+
+fn add_constraint(catalog: &CatalogSnapshot, constraint: &ConstraintEntry, rows: &mut RowSet) {
+    let table = catalog.find_relation(&constraint.parent);
+    let columns = catalog.list_constrained(constraint);
+    add_row!(rows, {
+        oid: constraint.oid,
+        conname: &constraint.name,
+        connamespace: catalog.find_schema_oid(&constraint.parent.0),
+        contype: constraint.name_kind().0,
+        condeferrable: constraint.timing() != ConstraintTiming::Immediate,
+        condeferred: constraint.timing() == ConstraintTiming::Deferred,
+        conrelid: table.map_or(0, |table| table.oid),
+        conkey: table.map(|table| catalog.list_numbers(table, &columns)),
+        confupdtype: " ",
+        confdeltype: " ",
+        confmatchtype: " ",
+    });
+    match &constraint.kind {
+        ConstraintKind::Key { index_oid, .. } => set_columns!(rows, { conindid: *index_oid }),
+        ConstraintKind::Foreign(key) => {
+            let target = catalog.find_relation(&key.table);
+            set_columns!(rows, {
+                conindid: catalog.find_referred_index(key).map_or(0, |(oid, _)| oid),
+                confrelid: target.map_or(0, |target| target.oid),
+                confupdtype: abbreviate_action(&key.on_update),
+                confdeltype: abbreviate_action(&key.on_delete),
+                confmatchtype: "s",
+                confkey: target.map(|target| catalog.list_numbers(target, &key.referred)),
+                confdelsetcols: table.map(|it| catalog.list_numbers(it, &key.assigned_on_delete)),
+            });
+        }
+        ConstraintKind::Check(check) => set_columns!(rows, {
+            convalidated: !check.is_unvalidated,
+            connoinherit: false,
+            conbin: catalog.print_check(&constraint.parent, &check.expression, &columns),
+        }),
+    }
+}
+
+/// Adds a row of `information_schema` that names a constraint and a table.
+fn add_named(constraint: &ConstraintEntry, (schema, table): &ObjectKey, rows: &mut RowSet) {
+    add_row!(rows, {
+        constraint_schema: &constraint.parent.0,
+        constraint_name: &constraint.name,
+        table_schema: schema,
+        table_name: table,
+    });
+}
+
+/// The SQL standard has no exclusion constraints.
+fn list_standard(catalog: &CatalogSnapshot, relation: &RelationEntry) -> Vec<ConstraintEntry> {
+    catalog.list_constraints(relation).into_iter().filter(|it| !it.is_exclusion()).collect()
+}
+
+pub(super) fn add_standard_constraints(
+    catalog: &CatalogSnapshot,
+    relation: &RelationEntry,
+    rows: &mut RowSet,
+) {
+    for constraint in list_standard(catalog, relation) {
+        add_named(&constraint, &relation.key, rows);
+        set_columns!(rows, {
+            constraint_type: constraint.name_kind().1,
+            is_deferrable: constraint.timing() != ConstraintTiming::Immediate,
+            initially_deferred: constraint.timing() == ConstraintTiming::Deferred,
+        });
+        if let ConstraintKind::Key { index, .. } = &constraint.kind
+            && !index.is_primary
+        {
+            set_columns!(rows, { nulls_distinct: !index.has_equal_nulls });
+        }
+    }
+}
+
+pub(super) fn add_key_columns(
+    catalog: &CatalogSnapshot,
+    relation: &RelationEntry,
+    rows: &mut RowSet,
+) {
+    for constraint in list_standard(catalog, relation) {
+        let foreign = match &constraint.kind {
+            ConstraintKind::Key { .. } => None,
+            ConstraintKind::Foreign(key) => Some(key),
+            ConstraintKind::Check(_) => continue,
+        };
+        for (position, column) in catalog.list_constrained(&constraint).iter().enumerate() {
+            let referred = foreign.and_then(|key| {
+                let (_, index) = catalog.find_referred_index(key)?;
+                index.keys.iter().position(|it| Some(&it.source) == key.referred.get(position))
+            });
+            add_named(&constraint, &relation.key, rows);
+            set_columns!(rows, {
+                column_name: column,
+                ordinal_position: position + 1,
+                position_in_unique_constraint: referred.map(|position| position + 1),
+            });
+        }
+    }
+}
+
+pub(super) fn add_used_columns(
+    catalog: &CatalogSnapshot,
+    relation: &RelationEntry,
+    rows: &mut RowSet,
+) {
+    rows.subject = RowSubject::OwnerOnly;
+    for constraint in list_standard(catalog, relation) {
+        let (table, columns) = match &constraint.kind {
+            ConstraintKind::Foreign(key) => (&key.table, key.referred.clone()),
+            _ => (&relation.key, catalog.list_constrained(&constraint)),
+        };
+        for column in columns {
+            add_named(&constraint, table, rows);
+            set_columns!(rows, { column_name: column });
+        }
+    }
+}
+
+pub(super) fn add_references(
+    catalog: &CatalogSnapshot,
+    relation: &RelationEntry,
+    rows: &mut RowSet,
+) {
+    for key in catalog.find_table(relation).into_iter().flat_map(|table| &table.foreign_keys) {
+        let unique = catalog.find_referred_index(key).filter(|(_, index)| index.is_constraint);
+        add_row!(rows, {
+            constraint_schema: relation.schema(),
+            constraint_name: &key.name,
+            unique_constraint_schema: unique.is_some().then_some(&key.table.0),
+            unique_constraint_name: unique.map(|(_, index)| &index.name),
+            update_rule: key.on_update.to_uppercase(),
+            delete_rule: key.on_delete.to_uppercase(),
+        });
+    }
+}
+
+pub(super) fn add_checks(catalog: &CatalogSnapshot, rows: &mut RowSet) {
+    rows.subject = RowSubject::OwnerOnly;
+    for constraint in catalog.constraints().values() {
+        if matches!(constraint.kind, ConstraintKind::Check(_)) {
+            add_row!(rows, {
+                constraint_schema: &constraint.parent.0,
+                constraint_name: &constraint.name,
+                check_clause: catalog.print_constraint_body(constraint, TextStyle::Plain, None),
+            });
+        }
+    }
+}

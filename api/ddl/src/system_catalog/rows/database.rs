@@ -1,0 +1,127 @@
+//! The rows that describe the database: schemas, extensions, settings, comments and publications.
+
+use crate::model::extensions::{BUILT_IN_EXTENSIONS, QUEUE_EXTENSION};
+use crate::model::publications::PUBLICATION;
+use crate::system_catalog::declarations::{Oid, PG_CATALOG, SETTINGS, find_class_oid};
+use crate::system_catalog::objects::{RelationEntry, derive_oid, find_extension_oid, print_acl};
+use crate::system_catalog::row_set::{RowSet, RowSubject};
+use crate::system_catalog::snapshot::CatalogSnapshot;
+
+const PUBLICATION_OID: Oid = 13_030;
+
+pub(super) fn add_namespaces(catalog: &CatalogSnapshot, rows: &mut RowSet) {
+    for (name, oid) in catalog.schemas() {
+        let acl = print_acl(&catalog.list_schema_grants(name));
+        add_row!(rows, { oid: *oid, nspname: name, nspacl: acl });
+    }
+}
+
+pub(super) fn add_standard_schemas(catalog: &CatalogSnapshot, rows: &mut RowSet) {
+    for (name, oid) in catalog.schemas() {
+        rows.subject = RowSubject::Schema(*oid);
+        add_row!(rows, { schema_name: name });
+    }
+}
+
+pub(super) fn add_extensions(catalog: &CatalogSnapshot, rows: &mut RowSet) {
+    for name in catalog.list_extensions() {
+        let schema = match name {
+            "plpgsql" | "pg_cron" => PG_CATALOG,
+            "supabase_vault" => "vault",
+            QUEUE_EXTENSION => QUEUE_EXTENSION,
+            _ => "extensions",
+        };
+        add_row!(rows, {
+            oid: find_extension_oid(name),
+            extname: name,
+            extnamespace: catalog.find_schema_oid(schema),
+        });
+    }
+}
+
+pub(super) fn add_available_extensions(catalog: &CatalogSnapshot, rows: &mut RowSet) {
+    let mut names = catalog.list_extensions();
+    names.extend(BUILT_IN_EXTENSIONS.iter().copied());
+    names.insert(QUEUE_EXTENSION);
+    for name in names {
+        add_row!(rows, { name: name });
+    }
+}
+
+pub(super) fn add_settings(_: &CatalogSnapshot, rows: &mut RowSet) {
+    for (name, value) in SETTINGS {
+        add_row!(rows, { name: name, setting: value });
+    }
+}
+
+pub(super) fn add_comments(catalog: &CatalogSnapshot, rows: &mut RowSet) {
+    let roles = find_class_oid("pg_authid");
+    for (object, comment) in catalog.comments().iter().filter(|(it, _)| it.class != roles) {
+        add_row!(rows, {
+            objoid: object.oid,
+            classoid: object.class,
+            objsubid: object.column,
+            description: comment,
+        });
+    }
+}
+
+pub(super) fn add_role_comments(catalog: &CatalogSnapshot, rows: &mut RowSet) {
+    let roles = find_class_oid("pg_authid");
+    for (object, comment) in catalog.comments().iter().filter(|(it, _)| it.class == roles) {
+        add_row!(rows, { objoid: object.oid, classoid: object.class, description: comment });
+    }
+}
+
+pub(super) fn add_publication(catalog: &CatalogSnapshot, rows: &mut RowSet) {
+    let publication = &catalog.model.publication;
+    add_row!(rows, {
+        oid: PUBLICATION_OID,
+        pubname: PUBLICATION,
+        puballtables: publication.has_all_tables,
+        pubinsert: !publication.withheld.contains(&"insert"),
+        pubupdate: !publication.withheld.contains(&"update"),
+        pubdelete: !publication.withheld.contains(&"delete"),
+    });
+}
+
+pub(super) fn add_published_schemas(catalog: &CatalogSnapshot, rows: &mut RowSet) {
+    for schema in &catalog.model.publication.schemas {
+        add_row!(rows, {
+            oid: derive_oid(&["published schema", schema]),
+            pnpubid: PUBLICATION_OID,
+            pnnspid: catalog.find_schema_oid(schema),
+        });
+    }
+}
+
+pub(super) fn add_publication_member(
+    catalog: &CatalogSnapshot,
+    relation: &RelationEntry,
+    rows: &mut RowSet,
+) {
+    if catalog.find_table(relation).is_some_and(|table| table.is_published) {
+        add_row!(rows, {
+            oid: derive_oid(&["published table", &relation.oid.to_string()]),
+            prpubid: PUBLICATION_OID,
+            prrelid: relation.oid,
+        });
+    }
+}
+
+pub(super) fn add_published_table(
+    catalog: &CatalogSnapshot,
+    relation: &RelationEntry,
+    rows: &mut RowSet,
+) {
+    if relation.kind.is_table() && !relation.is_system && catalog.model.is_published(&relation.key)
+    {
+        let names: Vec<_> = catalog.list_columns(relation).iter().map(|it| &it.name).collect();
+        add_row!(rows, {
+            pubname: PUBLICATION,
+            schemaname: relation.schema(),
+            tablename: relation.name(),
+            attnames: names,
+        });
+    }
+}

@@ -1,0 +1,259 @@
+//! The rows of `pg_depend`. Those of expressions come from the binder, as for `DROP`.
+
+use std::collections::BTreeSet;
+
+use aerodb_sql::names::{BoundNames, CatalogObject};
+use aerodb_sql::{ExpressionContext, SqlResult};
+
+use super::sequences::describe_sequence;
+use crate::model::{ObjectName, ObjectPart, PartKind, ValueSource};
+use crate::rendering::render_type;
+use crate::system_catalog::declarations::{Oid, PG_CATALOG};
+use crate::system_catalog::objects::{
+    ConstraintEntry, ConstraintKind, ObjectAddress, RelationEntry, RelationKind, RoutineEntry,
+    TypeEntry, TypeUse, find_extension_oid,
+};
+use crate::system_catalog::row_set::RowSet;
+use crate::system_catalog::snapshot::CatalogSnapshot;
+
+// The values of `deptype`.
+const NORMAL: &str = "n";
+const AUTOMATIC: &str = "a";
+const INTERNAL: &str = "i";
+const EXTENSION: &str = "e";
+
+struct DependencyGraph<'c> {
+    catalog: &'c CatalogSnapshot,
+    /// The dependent object, the one that it needs, and the kind of dependency.
+    edges: BTreeSet<(ObjectAddress, ObjectAddress, &'static str)>,
+}
+
+pub(super) fn add_dependencies(catalog: &CatalogSnapshot, rows: &mut RowSet) {
+    let mut graph = DependencyGraph { catalog, edges: BTreeSet::new() };
+    for relation in catalog.relations().iter().filter(|relation| !relation.is_system) {
+        graph.add_relation(relation);
+    }
+    catalog.constraints().values().for_each(|constraint| graph.add_constraint(constraint));
+    catalog.routines().iter().for_each(|routine| graph.add_routine(routine));
+    for entry in catalog.types().iter().filter(|entry| entry.key.0 != PG_CATALOG) {
+        graph.add_type(entry);
+    }
+    for (dependent, needed, kind) in graph.edges {
+        add_row!(rows, {
+            classid: dependent.class,
+            objid: dependent.oid,
+            objsubid: dependent.column,
+            refclassid: needed.class,
+            refobjid: needed.oid,
+            refobjsubid: needed.column,
+            deptype: kind,
+        });
+    }
+}
+
+impl DependencyGraph<'_> {
+    fn link(&mut self, dependent: ObjectAddress, class: &str, oid: Oid, kind: &'static str) {
+        self.edges.insert((dependent, ObjectAddress::new(class, oid), kind));
+    }
+
+    fn link_schema(&mut self, dependent: ObjectAddress, schema: &str) {
+        self.link(dependent, "pg_namespace", self.catalog.find_schema_oid(schema), NORMAL);
+    }
+
+    /// PostgreSQL records no dependencies on its own types.
+    fn link_type(&mut self, dependent: ObjectAddress, oid: Oid) {
+        if self.catalog.describe_type(oid).key.0 != PG_CATALOG {
+            self.link(dependent, "pg_type", oid, NORMAL);
+        }
+    }
+
+    fn link_columns(
+        &mut self,
+        dependent: ObjectAddress,
+        table: &RelationEntry,
+        names: &[String],
+        kind: &'static str,
+    ) {
+        for number in self.catalog.list_numbers(table, names) {
+            self.edges.insert((dependent, ObjectAddress::column(table.oid, number), kind));
+        }
+    }
+
+    /// A definition that no longer binds has no dependencies.
+    fn link_names(&mut self, dependent: ObjectAddress, names: SqlResult<BoundNames>) {
+        let mut needed = BTreeSet::new();
+        for object in names.iter().flat_map(BoundNames::dependencies) {
+            let part = match object {
+                CatalogObject::Column { name, .. } => ObjectPart::new(PartKind::Column, name),
+                _ => ObjectPart::WHOLE,
+            };
+            needed.extend(self.catalog.find_address(&ObjectName::from(object.clone()), &part));
+        }
+        // A dependency on a column replaces the one on its relation.
+        let narrowed: BTreeSet<_> =
+            needed.iter().filter(|it| it.column != 0).map(|it| it.oid).collect();
+        needed.retain(|it| it.column != 0 || !narrowed.contains(&it.oid));
+        self.edges.extend(needed.into_iter().map(|object| (dependent, object, NORMAL)));
+    }
+
+    fn link_expression(&mut self, dependent: ObjectAddress, table: &RelationEntry, source: &str) {
+        let context =
+            ExpressionContext { table: Some(table.key.clone()), ..ExpressionContext::default() };
+        self.link_names(dependent, self.catalog.compiled.bind_expression_names(source, &context));
+    }
+
+    fn add_relation(&mut self, relation: &RelationEntry) {
+        let catalog = self.catalog;
+        let address = ObjectAddress::new("pg_class", relation.oid);
+        if let Some(index) = &relation.index {
+            let table = catalog.find_root(relation);
+            let mut names: Vec<_> = index.keys.iter().map(|key| key.source.clone()).collect();
+            names.extend_from_slice(&index.included);
+            if !index.is_constraint {
+                self.link_columns(address, table, &names, AUTOMATIC);
+            }
+            let expressions = index.keys.iter().filter(|key| key.is_expression);
+            for source in expressions.map(|key| &key.source).chain(&index.condition) {
+                self.link_expression(address, table, source);
+            }
+            return;
+        }
+        self.link_schema(address, relation.schema());
+        if let Some(parent) = relation.parent {
+            self.link(address, "pg_class", parent, AUTOMATIC);
+        }
+        if let Some((table, column)) =
+            catalog.model.sequences.get(&relation.key).and_then(|it| it.owner.as_ref())
+            && let Some(table) = catalog.find_relation(table)
+            && let Some(sequence) = describe_sequence(catalog, &relation.key)
+        {
+            let kind = if sequence.is_identity { INTERNAL } else { AUTOMATIC };
+            self.link_columns(address, table, std::slice::from_ref(column), kind);
+        }
+        if let Some(view) = catalog.find_view(relation) {
+            let rule = ObjectAddress::new("pg_rewrite", relation.rule_oid());
+            self.link(rule, "pg_class", relation.oid, INTERNAL);
+            self.link_names(rule, catalog.compiled.bind_query_names(&view.query));
+        }
+        self.add_columns(relation);
+        self.add_policies_and_triggers(relation);
+    }
+
+    fn add_columns(&mut self, relation: &RelationEntry) {
+        let catalog = self.catalog;
+        for column in catalog.list_columns(relation) {
+            let address = ObjectAddress::column(relation.oid, column.number);
+            self.link_type(address, column.column_type.oid);
+            let default = ObjectAddress::new("pg_attrdef", column.default_oid(relation));
+            match &column.source {
+                ValueSource::Plain | ValueSource::Identity { .. } => continue,
+                ValueSource::Generated(source) => self.link_expression(default, relation, source),
+                ValueSource::Default(source) => {
+                    let declared =
+                        catalog.find_table(relation).and_then(|it| it.find_column(&column.name));
+                    let result_type = declared.map(|it| render_type(&it.column_type));
+                    let context = ExpressionContext { result_type, ..ExpressionContext::default() };
+                    self.link_names(
+                        default,
+                        catalog.compiled.bind_expression_names(source, &context),
+                    );
+                }
+                ValueSource::Sequence(key) => {
+                    if let Some(sequence) = catalog.find_relation(key) {
+                        self.link(default, "pg_class", sequence.oid, NORMAL);
+                    }
+                }
+            }
+            let kind = if column.is_generated() { INTERNAL } else { AUTOMATIC };
+            self.edges.insert((default, address, kind));
+        }
+    }
+
+    fn add_policies_and_triggers(&mut self, relation: &RelationEntry) {
+        let catalog = self.catalog;
+        for policy in catalog.model.list_policies_on(&relation.key) {
+            let oid = catalog.find_part_oid(&relation.key, PartKind::Policy, &policy.name);
+            let address = ObjectAddress::new("pg_policy", oid);
+            self.link(address, "pg_class", relation.oid, AUTOMATIC);
+            for source in policy.using.iter().chain(&policy.check) {
+                self.link_expression(address, relation, source);
+            }
+        }
+        for trigger in catalog.list_triggers(relation) {
+            let address = ObjectAddress::new("pg_trigger", trigger.oid);
+            self.link(address, "pg_class", relation.oid, AUTOMATIC);
+            self.link(address, "pg_proc", catalog.find_trigger_function(&trigger.function), NORMAL);
+            self.link_columns(address, relation, &trigger.columns, NORMAL);
+        }
+    }
+
+    fn add_constraint(&mut self, constraint: &ConstraintEntry) {
+        let catalog = self.catalog;
+        let address = ObjectAddress::new("pg_constraint", constraint.oid);
+        if let Some(domain) = catalog.types().find(&constraint.parent.0, &constraint.parent.1)
+            && domain.relation == 0
+        {
+            self.link(address, "pg_type", domain.oid, AUTOMATIC);
+        }
+        let Some(table) = catalog.find_relation(&constraint.parent) else { return };
+        self.link_columns(address, table, &catalog.list_constrained(constraint), AUTOMATIC);
+        match &constraint.kind {
+            ConstraintKind::Key { index_oid, .. } => {
+                self.edges.insert((ObjectAddress::new("pg_class", *index_oid), address, INTERNAL));
+            }
+            ConstraintKind::Foreign(key) => {
+                if let Some(target) = catalog.find_relation(&key.table) {
+                    self.link_columns(address, target, &key.referred, NORMAL);
+                }
+                if let Some((index, _)) = catalog.find_referred_index(key) {
+                    self.link(address, "pg_class", index, NORMAL);
+                }
+            }
+            ConstraintKind::Check(check) => self.link_expression(address, table, &check.expression),
+        }
+    }
+
+    fn add_routine(&mut self, routine: &RoutineEntry) {
+        let address = ObjectAddress::new("pg_proc", routine.oid);
+        if let Some(extension) = routine.find_extension() {
+            self.link(address, "pg_extension", find_extension_oid(extension), EXTENSION);
+        }
+        let Some(function) = routine.function() else { return };
+        let header = self.catalog.read_header(routine);
+        self.link_schema(address, &routine.key.0);
+        for oid in header.parameters.iter().map(|it| it.type_oid).chain([header.result]) {
+            self.link_type(address, oid);
+        }
+        if header.standard_body.is_some() {
+            self.link_names(address, self.catalog.compiled.bind_function_names(function));
+        }
+    }
+
+    fn add_type(&mut self, entry: &TypeEntry) {
+        let catalog = self.catalog;
+        let address = ObjectAddress::new("pg_type", entry.oid);
+        match catalog.relations().get(entry.relation) {
+            Some(relation) if relation.kind == RelationKind::CompositeType => {
+                self.link(
+                    ObjectAddress::new("pg_class", relation.oid),
+                    "pg_type",
+                    entry.oid,
+                    INTERNAL,
+                );
+                self.link_schema(address, &entry.key.0);
+            }
+            Some(relation) => self.link(address, "pg_class", relation.oid, INTERNAL),
+            None if entry.element != 0 => self.link(address, "pg_type", entry.element, INTERNAL),
+            None if entry.kind == "b" => {
+                self.link(address, "pg_extension", find_extension_oid(&entry.key.1), EXTENSION)
+            }
+            None => {
+                self.link_schema(address, &entry.key.0);
+                let base = catalog.resolve_domain(TypeUse { oid: entry.oid, modifier: -1 });
+                if base.oid != entry.oid {
+                    self.link_type(address, base.oid);
+                }
+            }
+        }
+    }
+}

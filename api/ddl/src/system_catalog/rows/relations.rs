@@ -1,0 +1,168 @@
+//! The rows that describe tables and views.
+
+use aerodb_sql::SqlStatement;
+
+use super::indexes::find_method_oid;
+use crate::rendering::quote_key;
+use crate::system_catalog::objects::{ConstraintKind, RelationEntry, RelationKind, print_acl};
+use crate::system_catalog::row_set::RowSet;
+use crate::system_catalog::snapshot::CatalogSnapshot;
+use crate::system_catalog::texts::PrintedText;
+
+/// PostgreSQL enforces foreign keys with triggers on both tables, and psql relies on that.
+fn has_triggers(catalog: &CatalogSnapshot, relation: &RelationEntry) -> bool {
+    catalog.list_linked_tables().contains(&relation.key)
+        || !catalog.list_triggers(relation).is_empty()
+}
+
+/// Whether a table or a view accepts writes.
+pub(super) fn is_updatable(catalog: &CatalogSnapshot, relation: &RelationEntry) -> bool {
+    if relation.kind != RelationKind::View || relation.is_system {
+        return relation.kind.is_table();
+    }
+    let deletion = SqlStatement::parse(&format!("delete from {}", quote_key(&relation.key)));
+    deletion.is_ok_and(|it| catalog.compiled.list_statement_errors(&it).is_empty())
+}
+
+fn print_bound(catalog: &CatalogSnapshot, relation: &RelationEntry) -> Option<PrintedText> {
+    let partitioning = catalog.find_table(catalog.find_root(relation))?.partitioning.as_ref()?;
+    let bound = partitioning.bounds.get(&relation.key)?.render();
+    Some(match bound.split_once('(') {
+        Some((keywords, values)) => {
+            PrintedText::approximate(format!("{}({values}", keywords.to_uppercase()), "00")
+        }
+        None => PrintedText::exact("DEFAULT"),
+    })
+}
+
+pub(super) fn add_class(catalog: &CatalogSnapshot, relation: &RelationEntry, rows: &mut RowSet) {
+    let table = catalog.find_table(relation);
+    let is_stored = matches!(relation.kind, RelationKind::Table | RelationKind::MaterializedView);
+    let method = match &relation.index {
+        Some(index) => find_method_oid(&index.method),
+        None if is_stored => find_method_oid("heap"),
+        None => 0,
+    };
+    let identity = if table.is_some_and(|table| table.has_full_identity) {
+        "f"
+    } else if is_stored || relation.kind.is_table() {
+        "d"
+    } else {
+        "n"
+    };
+    let mut options: Vec<&str> = Vec::new();
+    if let Some(view) = catalog.model.views.get(&relation.key) {
+        options.extend(view.is_invoker.then_some("security_invoker=true"));
+        options.extend(view.has_check_option.then_some("check_option=cascaded"));
+    }
+    let constraints = catalog.list_constraints(relation);
+    let checks = constraints.iter().filter(|it| matches!(it.kind, ConstraintKind::Check(_)));
+    let partitioning = table.and_then(|table| table.partitioning.as_ref());
+    let is_view = catalog.find_view(relation).is_some();
+    add_row!(rows, {
+        oid: relation.oid,
+        relname: relation.name(),
+        relnamespace: catalog.find_schema_oid(relation.schema()),
+        reltype: relation.row_type,
+        relam: method,
+        relhasindex: !relation.index_oids.is_empty(),
+        relkind: relation.kind.letter(),
+        relnatts: catalog.list_columns(relation).last().map_or(0, |column| column.number),
+        relchecks: checks.count(),
+        relhasrules: is_view || !catalog.list_rules(relation).is_empty(),
+        relhastriggers: has_triggers(catalog, relation),
+        relhassubclass: partitioning.is_some_and(|it| !it.bounds.is_empty()),
+        relrowsecurity: relation.has_row_security,
+        relreplident: identity,
+        relispartition: relation.is_partition(),
+        relacl: print_acl(&catalog.list_relation_grants(relation)),
+        reloptions: options,
+        relpartbound: print_bound(catalog, relation),
+    });
+}
+
+pub(super) fn add_inheritance(_: &CatalogSnapshot, relation: &RelationEntry, rows: &mut RowSet) {
+    if relation.is_partition() {
+        add_row!(rows, { inhrelid: relation.oid, inhparent: relation.parent });
+    }
+}
+
+pub(super) fn add_partitioning(
+    catalog: &CatalogSnapshot,
+    relation: &RelationEntry,
+    rows: &mut RowSet,
+) {
+    if let Some(partitioning) = catalog.find_table(relation).and_then(|it| it.partitioning.as_ref())
+    {
+        add_row!(rows, { partrelid: relation.oid, partstrat: &partitioning.method[..1] });
+    }
+}
+
+pub(super) fn add_table(catalog: &CatalogSnapshot, relation: &RelationEntry, rows: &mut RowSet) {
+    if relation.kind.is_table() {
+        add_row!(rows, {
+            schemaname: relation.schema(),
+            tablename: relation.name(),
+            hasindexes: !relation.index_oids.is_empty(),
+            hasrules: !catalog.list_rules(relation).is_empty(),
+            hastriggers: has_triggers(catalog, relation),
+            rowsecurity: relation.has_row_security,
+        });
+    }
+}
+
+pub(super) fn add_view(catalog: &CatalogSnapshot, relation: &RelationEntry, rows: &mut RowSet) {
+    if relation.kind == RelationKind::View {
+        add_row!(rows, {
+            schemaname: relation.schema(),
+            viewname: relation.name(),
+            definition: catalog.print_view(relation),
+        });
+    }
+}
+
+pub(super) fn add_materialized_view(
+    catalog: &CatalogSnapshot,
+    relation: &RelationEntry,
+    rows: &mut RowSet,
+) {
+    if relation.kind == RelationKind::MaterializedView {
+        add_row!(rows, {
+            schemaname: relation.schema(),
+            matviewname: relation.name(),
+            hasindexes: !relation.index_oids.is_empty(),
+            definition: catalog.print_view(relation),
+        });
+    }
+}
+
+pub(super) fn add_standard_table(
+    catalog: &CatalogSnapshot,
+    relation: &RelationEntry,
+    rows: &mut RowSet,
+) {
+    if relation.kind.is_table_or_view() {
+        add_row!(rows, {
+            table_schema: relation.schema(),
+            table_name: relation.name(),
+            table_type: if relation.kind.is_table() { "BASE TABLE" } else { "VIEW" },
+            is_insertable_into: is_updatable(catalog, relation),
+        });
+    }
+}
+
+pub(super) fn add_standard_view(
+    catalog: &CatalogSnapshot,
+    relation: &RelationEntry,
+    rows: &mut RowSet,
+) {
+    if relation.kind == RelationKind::View {
+        let is_checked = catalog.find_view(relation).is_some_and(|view| view.has_check_option);
+        add_row!(rows, {
+            table_schema: relation.schema(),
+            table_name: relation.name(),
+            view_definition: catalog.print_view(relation),
+            check_option: if is_checked { "CASCADED" } else { "NONE" },
+        });
+    }
+}

@@ -1,0 +1,137 @@
+//! The rows that describe functions and procedures.
+
+use super::access::add_grant;
+use super::types::name_data_type;
+use crate::system_catalog::declarations::Oid;
+use crate::system_catalog::objects::{ParameterMode, RoutineEntry, TypeUse, print_acl};
+use crate::system_catalog::row_set::{RowSet, RowSubject, build_vector};
+use crate::system_catalog::snapshot::CatalogSnapshot;
+
+const LANGUAGES: [(&str, Oid); 4] = [("internal", 12), ("c", 13), ("sql", 14), ("plpgsql", 13_020)];
+
+pub(super) fn add_languages(_: &CatalogSnapshot, rows: &mut RowSet) {
+    for (name, oid) in LANGUAGES {
+        add_row!(rows, {
+            oid: oid,
+            lanname: name,
+            lanispl: name == "plpgsql",
+            lanpltrusted: matches!(name, "sql" | "plpgsql"),
+        });
+    }
+}
+
+pub(super) fn add_functions(catalog: &CatalogSnapshot, rows: &mut RowSet) {
+    for routine in catalog.routines().iter() {
+        let header = catalog.read_header(routine);
+        let parameters = &header.parameters;
+        let inputs = header.list_input_types();
+        let variadic = parameters.iter().find(|it| it.mode == ParameterMode::Variadic);
+        let language = LANGUAGES.into_iter().find(|(name, _)| *name == header.language);
+        add_row!(rows, {
+            oid: routine.oid,
+            proname: &routine.key.1,
+            pronamespace: catalog.find_schema_oid(&routine.key.0),
+            proowner: catalog.find_role_oid(routine.owner()),
+            prolang: language.map(|(_, oid)| oid),
+            provariadic: variadic.map_or(0, |it| catalog.describe_type(it.type_oid).element),
+            prokind: header.kind,
+            prosecdef: header.is_definer,
+            proleakproof: header.is_leakproof,
+            proisstrict: header.is_strict,
+            proretset: header.returns_set,
+            provolatile: &header.volatility[..1],
+            proparallel: &header.parallelism[..1],
+            pronargs: inputs.len(),
+            pronargdefaults: parameters.iter().filter(|it| it.default.is_some()).count(),
+            prorettype: header.result,
+            proargtypes: build_vector(inputs),
+            prosrc: &header.body,
+            proconfig: header.print_settings(),
+            proacl: print_acl(&catalog.list_routine_grants(routine)),
+        });
+        if parameters.iter().any(|parameter| parameter.mode != ParameterMode::In) {
+            set_columns!(rows, {
+                proallargtypes: parameters.iter().map(|it| it.type_oid).collect::<Vec<_>>(),
+                proargmodes: parameters.iter().map(|it| it.mode.letter()).collect::<Vec<_>>(),
+            });
+        }
+        if parameters.iter().any(|parameter| !parameter.name.is_empty()) {
+            let names: Vec<_> = parameters.iter().map(|parameter| &parameter.name).collect();
+            set_columns!(rows, { proargnames: names });
+        }
+    }
+}
+
+fn set_specific_name(routine: &RoutineEntry, rows: &mut RowSet) {
+    set_columns!(rows, {
+        specific_schema: &routine.key.0,
+        specific_name: format!("{}_{}", routine.key.1, routine.oid),
+    });
+}
+
+pub(super) fn add_standard_routines(catalog: &CatalogSnapshot, rows: &mut RowSet) {
+    for routine in catalog.routines().iter() {
+        let header = catalog.read_header(routine);
+        let kind = match header.kind {
+            "f" => Some("FUNCTION"),
+            "p" => Some("PROCEDURE"),
+            _ => None,
+        };
+        rows.subject = RowSubject::Routine(routine.oid);
+        add_row!(rows, {
+            routine_schema: &routine.key.0,
+            routine_name: &routine.key.1,
+            routine_type: kind,
+            routine_body: if header.language == "sql" { "SQL" } else { "EXTERNAL" },
+            routine_definition: &header.body,
+            external_language: header.language.to_uppercase(),
+            is_deterministic: header.volatility == "immutable",
+            security_type: if header.is_definer { "DEFINER" } else { "INVOKER" },
+        });
+        set_specific_name(routine, rows);
+        if !header.is_procedure() {
+            let result = catalog.describe_type(header.result);
+            set_columns!(rows, {
+                data_type: name_data_type(catalog, result),
+                type_udt_schema: &result.key.0,
+                type_udt_name: &result.key.1,
+            });
+        }
+    }
+}
+
+pub(super) fn add_parameters(catalog: &CatalogSnapshot, rows: &mut RowSet) {
+    for routine in catalog.routines().iter() {
+        rows.subject = RowSubject::Routine(routine.oid);
+        for (position, parameter) in catalog.read_header(routine).parameters.iter().enumerate() {
+            let entry = catalog.describe_type(parameter.type_oid);
+            let target = TypeUse { oid: entry.oid, modifier: -1 };
+            let default = parameter.default.as_ref().map(|it| catalog.print_default(it, target));
+            let mode = match parameter.mode {
+                ParameterMode::In | ParameterMode::Variadic => "IN",
+                ParameterMode::Out | ParameterMode::Table => "OUT",
+                ParameterMode::InOut => "INOUT",
+            };
+            add_row!(rows, {
+                ordinal_position: position + 1,
+                parameter_mode: mode,
+                parameter_name: (!parameter.name.is_empty()).then_some(&parameter.name),
+                data_type: name_data_type(catalog, entry),
+                udt_schema: &entry.key.0,
+                udt_name: &entry.key.1,
+                parameter_default: default,
+            });
+            set_specific_name(routine, rows);
+        }
+    }
+}
+
+pub(super) fn add_routine_grants(catalog: &CatalogSnapshot, rows: &mut RowSet) {
+    for routine in catalog.routines().iter() {
+        for grant in catalog.list_routine_grants(routine) {
+            add_grant(catalog, &grant, rows);
+            set_specific_name(routine, rows);
+            set_columns!(rows, { routine_schema: &routine.key.0, routine_name: &routine.key.1 });
+        }
+    }
+}

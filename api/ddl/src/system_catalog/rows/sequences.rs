@@ -1,0 +1,105 @@
+//! The rows that describe sequences.
+
+use aerodb_sql::{ObjectClass, SqlValue};
+
+use crate::model::ValueSource;
+use crate::rendering::render_type;
+use crate::syntax::names::ObjectKey;
+use crate::system_catalog::declarations::Oid;
+use crate::system_catalog::objects::RelationEntry;
+use crate::system_catalog::row_set::RowSet;
+use crate::system_catalog::snapshot::CatalogSnapshot;
+
+pub(super) struct SequenceOptions {
+    type_oid: Oid,
+    bits: i32,
+    pub(super) start: i64,
+    pub(super) increment: i64,
+    pub(super) minimum: i64,
+    pub(super) maximum: i64,
+    pub(super) cycles: bool,
+    pub(super) is_identity: bool,
+}
+
+/// A sequence has the type of the integer column that owns it, or else `bigint`.
+pub(super) fn describe_sequence(
+    catalog: &CatalogSnapshot,
+    key: &ObjectKey,
+) -> Option<SequenceOptions> {
+    let sequence = catalog.model.sequences.get(key)?;
+    let owner = sequence
+        .owner
+        .as_ref()
+        .and_then(|(table, column)| catalog.model.tables.get(table)?.find_column(column));
+    let integer = owner.map(|column| &column.column_type).filter(|it| it.is_integer());
+    let type_oid = catalog.resolve_type(&integer.map_or("bigint".to_owned(), render_type)).oid;
+    let bits = catalog.describe_type(type_oid).length * 8;
+    let type_max = i64::MAX >> (64 - bits);
+    let (minimum, maximum) = match &sequence.bounds {
+        Some(bounds) => (bounds.minimum, bounds.maximum.min(type_max)),
+        None if sequence.increment > 0 => (sequence.start.min(1), type_max),
+        None => (-type_max - 1, sequence.start.max(-1)),
+    };
+    Some(SequenceOptions {
+        type_oid,
+        bits,
+        start: sequence.start,
+        increment: sequence.increment,
+        minimum,
+        maximum,
+        cycles: sequence.bounds.as_ref().is_some_and(|bounds| bounds.cycles),
+        is_identity: owner.is_some_and(|it| matches!(it.source, ValueSource::Identity { .. })),
+    })
+}
+
+pub(super) fn add_sequence(catalog: &CatalogSnapshot, relation: &RelationEntry, rows: &mut RowSet) {
+    let Some(sequence) = describe_sequence(catalog, &relation.key) else { return };
+    add_row!(rows, {
+        seqrelid: relation.oid,
+        seqtypid: sequence.type_oid,
+        seqstart: sequence.start,
+        seqincrement: sequence.increment,
+        seqmax: sequence.maximum,
+        seqmin: sequence.minimum,
+        seqcycle: sequence.cycles,
+    });
+}
+
+pub(super) fn add_named_sequence(
+    catalog: &CatalogSnapshot,
+    relation: &RelationEntry,
+    rows: &mut RowSet,
+) {
+    let Some(sequence) = describe_sequence(catalog, &relation.key) else { return };
+    let type_name = catalog.print_type(sequence.type_oid, None);
+    add_row!(rows, {
+        schemaname: relation.schema(),
+        sequencename: relation.name(),
+        data_type: SqlValue::object_name(ObjectClass::Type, sequence.type_oid, type_name),
+        start_value: sequence.start,
+        min_value: sequence.minimum,
+        max_value: sequence.maximum,
+        increment_by: sequence.increment,
+        cycle: sequence.cycles,
+    });
+}
+
+pub(super) fn add_standard_sequence(
+    catalog: &CatalogSnapshot,
+    relation: &RelationEntry,
+    rows: &mut RowSet,
+) {
+    let sequence = describe_sequence(catalog, &relation.key);
+    let Some(sequence) = sequence.filter(|it| !it.is_identity) else { return };
+    add_row!(rows, {
+        sequence_schema: relation.schema(),
+        sequence_name: relation.name(),
+        data_type: catalog.print_type(sequence.type_oid, None),
+        numeric_precision: sequence.bits,
+        start_value: sequence.start,
+        minimum_value: sequence.minimum,
+        maximum_value: sequence.maximum,
+        increment: sequence.increment,
+        cycle_option: sequence.cycles,
+    });
+}

@@ -1,0 +1,92 @@
+//! The rows that describe triggers, event triggers and rules.
+
+use aerodb_sql::SqlValue;
+
+use crate::syntax::triggers::RULE_PREFIX;
+use crate::system_catalog::objects::{RelationEntry, derive_oid};
+use crate::system_catalog::row_set::{RowSet, build_vector};
+use crate::system_catalog::snapshot::CatalogSnapshot;
+
+pub(super) fn add_triggers(catalog: &CatalogSnapshot, relation: &RelationEntry, rows: &mut RowSet) {
+    for trigger in catalog.list_triggers(relation) {
+        let arguments = trigger.arguments.iter().flat_map(|it| it.bytes().chain([0]));
+        add_row!(rows, {
+            oid: trigger.oid,
+            tgrelid: relation.oid,
+            tgname: &trigger.name,
+            tgfoid: catalog.find_trigger_function(&trigger.function),
+            tgtype: trigger.type_bits(),
+            tgenabled: if trigger.is_disabled { "D" } else { "O" },
+            tgdeferrable: trigger.is_deferrable,
+            tginitdeferred: trigger.is_deferred,
+            tgnargs: trigger.arguments.len(),
+            tgattr: build_vector(catalog.list_numbers(relation, &trigger.columns)),
+            tgargs: SqlValue::Bytes(arguments.collect()),
+            tgqual: catalog.print_trigger_condition(&trigger),
+            tgoldtable: trigger.old_table.as_ref(),
+            tgnewtable: trigger.new_table.as_ref(),
+        });
+    }
+}
+
+pub(super) fn add_standard_triggers(
+    catalog: &CatalogSnapshot,
+    relation: &RelationEntry,
+    rows: &mut RowSet,
+) {
+    for trigger in catalog.list_triggers(relation) {
+        for event in trigger.list_events().into_iter().filter(|event| *event != "TRUNCATE") {
+            add_row!(rows, {
+                trigger_schema: relation.schema(),
+                trigger_name: &trigger.name,
+                event_manipulation: event,
+                event_object_schema: relation.schema(),
+                event_object_table: relation.name(),
+                action_condition: catalog.print_trigger_condition(&trigger),
+                action_statement: catalog.print_trigger_action(&trigger, None),
+                action_orientation: trigger.level(),
+                action_timing: &trigger.timing,
+                action_reference_old_table: trigger.old_table.as_ref(),
+                action_reference_new_table: trigger.new_table.as_ref(),
+            });
+        }
+    }
+}
+
+pub(super) fn add_event_triggers(catalog: &CatalogSnapshot, rows: &mut RowSet) {
+    for trigger in &catalog.model.event_triggers {
+        let function = (trigger.function_schema.clone(), trigger.function_name.clone());
+        add_row!(rows, {
+            oid: derive_oid(&["event trigger", &trigger.name]),
+            evtname: &trigger.name,
+            evtfoid: catalog.find_trigger_function(&function),
+            evtenabled: if trigger.is_disabled { "D" } else { "O" },
+            evttags: trigger.tags.clone(),
+        });
+    }
+}
+
+pub(super) fn add_rules(catalog: &CatalogSnapshot, relation: &RelationEntry, rows: &mut RowSet) {
+    if catalog.find_view(relation).is_some() {
+        add_row!(rows, {
+            oid: relation.rule_oid(),
+            rulename: "_RETURN",
+            ev_class: relation.oid,
+            ev_type: "1",
+        });
+    }
+    for rule in catalog.list_rules(relation) {
+        let event = match rule.list_events()[..] {
+            ["UPDATE"] => "2",
+            ["INSERT"] => "3",
+            _ => "4",
+        };
+        add_row!(rows, {
+            oid: rule.oid,
+            rulename: rule.name.trim_start_matches(RULE_PREFIX),
+            ev_class: relation.oid,
+            ev_type: event,
+            ev_enabled: if rule.is_disabled { "D" } else { "O" },
+        });
+    }
+}

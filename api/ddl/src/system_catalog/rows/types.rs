@@ -1,0 +1,150 @@
+//! The rows that describe types.
+
+use aerodb_sql::{ObjectClass, SqlValue};
+
+use crate::rendering::render_type;
+use crate::system_catalog::declarations::{Oid, PG_CATALOG};
+use crate::system_catalog::objects::{TypeEntry, TypeUse, derive_oid};
+use crate::system_catalog::row_set::RowSet;
+use crate::system_catalog::snapshot::CatalogSnapshot;
+
+/// The prefix of each range type's name, and the type of its bounds.
+const RANGES: [(&str, &str); 6] = [
+    ("int4", "int4"),
+    ("int8", "int8"),
+    ("num", "numeric"),
+    ("date", "date"),
+    ("ts", "timestamp"),
+    ("tstz", "timestamptz"),
+];
+/// The OID, name and provider of each collation.
+const COLLATIONS: [(Oid, &str, &str); 7] = [
+    (100, "default", "d"),
+    (950, "C", "c"),
+    (951, "POSIX", "c"),
+    (962, "ucs_basic", "c"),
+    (13_001, "und-x-icu", "i"),
+    (13_002, "en-x-icu", "i"),
+    (13_003, "en-US-x-icu", "i"),
+];
+/// What PostgreSQL reports as the size of a string without a length.
+const UNBOUNDED_STRING_BYTES: i32 = 1 << 30;
+
+pub(super) fn add_types(catalog: &CatalogSnapshot, rows: &mut RowSet) {
+    for entry in catalog.types().iter() {
+        let resolved = catalog.resolve_domain(TypeUse { oid: entry.oid, modifier: -1 });
+        let base = catalog.describe_type(resolved.oid);
+        let input = derive_oid(&["function", entry.input]);
+        let is_box = entry.key.0 == PG_CATALOG && entry.key.1.ends_with("box");
+        add_row!(rows, {
+            oid: entry.oid,
+            typname: &entry.key.1,
+            typnamespace: catalog.find_schema_oid(&entry.key.0),
+            typlen: base.length,
+            typtype: entry.kind,
+            typcategory: base.category,
+            typdelim: if is_box { ";" } else { "," },
+            typrelid: entry.relation,
+            typelem: entry.element,
+            typarray: entry.array,
+            typinput: SqlValue::object_name(ObjectClass::Function, input, entry.input.to_owned()),
+            typstorage: base.storage,
+            typcollation: base.collation,
+        });
+        if let Some(domain) = catalog.model.domains.get(&entry.key) {
+            set_columns!(rows, {
+                typnotnull: domain.is_not_null,
+                typbasetype: resolved.oid,
+                typtypmod: resolved.modifier,
+                typndims: i32::from(base.element != 0),
+                typdefault: domain.default.as_ref().map(|it| catalog.print_default(it, resolved)),
+            });
+        }
+    }
+}
+
+pub(super) fn add_labels(catalog: &CatalogSnapshot, rows: &mut RowSet) {
+    for entry in catalog.types().iter() {
+        let labels = catalog.model.enums.get(&entry.key).into_iter().flatten();
+        for (position, label) in labels.enumerate() {
+            add_row!(rows, {
+                oid: derive_oid(&["label", &entry.oid.to_string(), label]),
+                enumtypid: entry.oid,
+                enumsortorder: SqlValue::Real((position + 1) as f32),
+                enumlabel: label,
+            });
+        }
+    }
+}
+
+pub(super) fn add_ranges(catalog: &CatalogSnapshot, rows: &mut RowSet) {
+    for (prefix, bound) in RANGES {
+        add_row!(rows, {
+            rngtypid: catalog.resolve_type(&format!("{prefix}range")).oid,
+            rngsubtype: catalog.resolve_type(bound).oid,
+            rngmultitypid: catalog.resolve_type(&format!("{prefix}multirange")).oid,
+        });
+    }
+}
+
+pub(super) fn add_collations(_: &CatalogSnapshot, rows: &mut RowSet) {
+    for (oid, name, provider) in COLLATIONS {
+        add_row!(rows, { oid: oid, collname: name, collprovider: provider });
+    }
+}
+
+pub(super) fn add_domains(catalog: &CatalogSnapshot, rows: &mut RowSet) {
+    for ((schema, name), domain) in &catalog.model.domains {
+        let base = catalog.resolve_type(&render_type(&domain.base));
+        let default = domain.default.as_ref().map(|source| catalog.print_default(source, base));
+        add_row!(rows, { domain_schema: schema, domain_name: name, domain_default: default });
+        set_type_columns(catalog, base, rows);
+    }
+}
+
+/// The value of `data_type` in `information_schema`.
+pub(super) fn name_data_type(catalog: &CatalogSnapshot, entry: &TypeEntry) -> String {
+    if entry.element != 0 {
+        "ARRAY".to_owned()
+    } else if entry.key.0 == PG_CATALOG {
+        catalog.print_type(entry.oid, None)
+    } else {
+        "USER-DEFINED".to_owned()
+    }
+}
+
+/// Sets the columns with which `information_schema` describes a type.
+pub(super) fn set_type_columns(catalog: &CatalogSnapshot, used: TypeUse, rows: &mut RowSet) {
+    let base = catalog.resolve_domain(used);
+    let entry = catalog.describe_type(base.oid);
+    let (schema, name) = &entry.key;
+    let data_type = name_data_type(catalog, entry);
+    set_columns!(rows, { data_type: data_type, udt_schema: schema, udt_name: name });
+    let numbers = entry.decode_modifier(base.modifier);
+    let size = numbers.first().copied();
+    match name.as_str() {
+        _ if schema != PG_CATALOG => {}
+        "text" | "varchar" | "bpchar" => set_columns!(rows, {
+            character_maximum_length: size,
+            character_octet_length: size.map_or(UNBOUNDED_STRING_BYTES, |it| it.saturating_mul(4)),
+        }),
+        "bit" => set_columns!(rows, { character_maximum_length: size }),
+        "int2" | "int4" | "int8" => set_columns!(rows, {
+            numeric_precision: entry.length * 8,
+            numeric_precision_radix: 2,
+            numeric_scale: 0,
+        }),
+        "float4" => set_columns!(rows, { numeric_precision: 24, numeric_precision_radix: 2 }),
+        "float8" => set_columns!(rows, { numeric_precision: 53, numeric_precision_radix: 2 }),
+        "numeric" => set_columns!(rows, {
+            numeric_precision: size,
+            numeric_precision_radix: 10,
+            numeric_scale: numbers.get(1).copied(),
+        }),
+        "date" => set_columns!(rows, { datetime_precision: 0 }),
+        "time" | "timetz" | "timestamp" | "timestamptz" | "interval" => {
+            set_columns!(rows, { datetime_precision: size.unwrap_or(6) });
+        }
+        _ => {}
+    }
+}

@@ -1,0 +1,240 @@
+//! Scans a system relation. The charge depends only on the rows examined, and never on the caches.
+
+use std::collections::BTreeSet;
+use std::rc::Rc;
+use std::sync::{Arc, PoisonError};
+
+use aerodb_sql::system::{SourceAccess, SystemContext};
+use aerodb_sql::{
+    ScanCondition, ScanOperator, ScanPage, ScanPath, ScanRequest, ScanTest, SqlResult, SqlValue,
+    StoredRow, TableField,
+};
+
+use super::declarations::{INFORMATION_SCHEMA, SystemRelation, find_declaration};
+use super::objects::RelationEntry;
+use super::row_set::{CatalogRow, RowSet};
+use super::rows::build_rows;
+use super::snapshot::CatalogSnapshot;
+use super::source_access::{authorize_source, redact_value};
+use super::texts::with_printer_stack;
+use crate::syntax::cursor::refuse;
+
+/// The steps for checking a client's privileges on the subject of a row.
+const VISIBILITY_STEPS: usize = 32;
+/// The bytes of source text that are redacted in one step.
+const REDACTED_BYTES_PER_STEP: usize = 2;
+
+/// Requires a column to have one of some values.
+struct KeyTest<'r> {
+    column: usize,
+    values: BTreeSet<&'r SqlValue>,
+}
+
+impl KeyTest<'_> {
+    /// Whether it names the relations that the wanted rows describe. The OID 0 stands for none.
+    fn selects_subjects(&self, relation: &SystemRelation) -> bool {
+        relation.columns[self.column].is_subject
+            && self.values.iter().all(|value| value.as_oid() != Some(0))
+    }
+}
+
+/// The rows that a scan examines, each as a position in its set.
+type Candidates = Vec<(Arc<RowSet>, usize)>;
+
+#[derive(Clone)]
+struct ScanPosition {
+    candidates: Rc<Candidates>,
+    next: usize,
+}
+
+fn find_scanned(request: &ScanRequest<'_>) -> &'static SystemRelation {
+    find_declaration(&request.table.definition.name).expect("a declared relation")
+}
+
+/// Conditions on source text are left out, because their effect could reveal a redacted literal.
+fn list_key_tests<'r>(request: &'r ScanRequest<'_>) -> Vec<KeyTest<'r>> {
+    let relation = find_scanned(request);
+    let mut tests = Vec::new();
+    for condition in request.conditions {
+        let ScanCondition::Test(ScanTest {
+            field: TableField::Column(column),
+            functions: [],
+            operator,
+            value,
+        }) = condition
+        else {
+            continue;
+        };
+        let values: BTreeSet<_> = match (operator, value) {
+            (ScanOperator::Equal, _) => BTreeSet::from([value]),
+            (ScanOperator::In, SqlValue::Array(items)) => items.iter().collect(),
+            _ => continue,
+        };
+        let is_key = |value: &&SqlValue| {
+            matches!(value, SqlValue::Text(_) | SqlValue::Int(_) | SqlValue::Structured(_))
+        };
+        if !relation.columns[*column].is_source && values.iter().all(is_key) {
+            tests.push(KeyTest { column: *column, values });
+        }
+    }
+    tests
+}
+
+fn load_rows(
+    catalog: &CatalogSnapshot,
+    relation: &'static SystemRelation,
+    subject: Option<&RelationEntry>,
+) -> Arc<RowSet> {
+    let key = (relation.oid, subject.map(|entry| entry.oid));
+    let lock = || catalog.row_sets.lock().unwrap_or_else(PoisonError::into_inner);
+    let cached = lock().get(&key).cloned();
+    cached.unwrap_or_else(|| {
+        // Build without the lock, so that a reader never delays a write on the leader.
+        let rows = Arc::new(with_printer_stack(|| build_rows(catalog, relation, subject)));
+        lock().insert(key, rows.clone());
+        rows
+    })
+}
+
+/// The sets that have all matching rows. A query about one table builds only that table's rows.
+fn select_sets(
+    catalog: &CatalogSnapshot,
+    relation: &'static SystemRelation,
+    tests: &[KeyTest<'_>],
+) -> Vec<Arc<RowSet>> {
+    let Some(test) = tests.iter().find(|test| test.selects_subjects(relation)) else {
+        return vec![load_rows(catalog, relation, None)];
+    };
+    let mut subjects: Vec<&RelationEntry> = Vec::new();
+    for value in &test.values {
+        match value.as_oid() {
+            Some(oid) => subjects.extend(catalog.relations().get(oid)),
+            None => subjects.extend(catalog.relations().list_named(&value.to_string())),
+        }
+    }
+    subjects.into_iter().map(|subject| load_rows(catalog, relation, Some(subject))).collect()
+}
+
+fn count_matches(rows: &RowSet, test: &KeyTest<'_>) -> usize {
+    test.values.iter().map(|value| rows.look_up(test.column, value).len()).sum()
+}
+
+pub(super) fn estimate_rows(catalog: &CatalogSnapshot, request: &ScanRequest<'_>) -> usize {
+    let tests = list_key_tests(request);
+    let relation = find_scanned(request);
+    // Do not build the rows of all tables for a join order that is unlikely to be chosen.
+    if relation.columns.iter().any(|column| column.is_subject)
+        && !tests.iter().any(|test| test.selects_subjects(relation))
+    {
+        return catalog.relations().iter().len();
+    }
+    let count = |set: Arc<RowSet>| {
+        tests.iter().map(|test| count_matches(&set, test)).min().unwrap_or(set.rows.len())
+    };
+    select_sets(catalog, relation, &tests).into_iter().map(count).sum()
+}
+
+fn list_candidates(sets: Vec<Arc<RowSet>>, tests: &[KeyTest<'_>]) -> Candidates {
+    let mut candidates = Vec::new();
+    for set in sets {
+        let mut positions = Vec::new();
+        if let Some(test) = tests.iter().min_by_key(|test| count_matches(&set, test)) {
+            for value in &test.values {
+                positions.extend_from_slice(set.look_up(test.column, value));
+            }
+            positions.sort_unstable();
+        } else {
+            positions.extend(0..set.rows.len());
+        }
+        candidates.extend(positions.into_iter().map(|position| (set.clone(), position)));
+    }
+    candidates
+}
+
+fn is_read(request: &ScanRequest<'_>, column: usize) -> bool {
+    request.columns.is_none_or(|read| read[column])
+}
+
+pub(super) fn read_page(
+    catalog: &CatalogSnapshot,
+    request: &ScanRequest<'_>,
+    context: &mut SystemContext<'_, '_>,
+) -> SqlResult<ScanPage> {
+    let relation = find_scanned(request);
+    let access = context.source_access();
+    for (position, column) in relation.columns.iter().enumerate() {
+        if column.is_source && is_read(request, position) {
+            authorize_source(access, &format!("{}.{}", relation.name, column.name))?;
+        }
+        if column.is_unrecorded
+            && request.columns.is_some_and(|read| read[position])
+            && catalog.is_in_planner()
+        {
+            let what = format!("a migration that depends on {}.{}", relation.name, column.name);
+            return Err(refuse(&what, "Its value is not recorded. Remove the test."));
+        }
+    }
+    let tests = list_key_tests(request);
+    context.meter().report_path(ScanPath { access: "catalog scan", index: None });
+    context.meter().spend(tests.iter().map(|test| test.values.len()).sum())?;
+    let resumed = request.cursor.as_deref().and_then(|it| it.downcast_ref::<ScanPosition>());
+    let mut position = if let Some(position) = resumed {
+        position.clone()
+    } else {
+        let candidates = list_candidates(select_sets(catalog, relation, &tests), &tests);
+        context.meter().spend(candidates.len())?;
+        ScanPosition { candidates: Rc::new(candidates), next: 0 }
+    };
+    let mut page = ScanPage::default();
+    while page.rows.len() < request.rows_wanted.max(1) {
+        let Some((set, index)) = position.candidates.get(position.next) else { return Ok(page) };
+        position.next += 1;
+        let row = &set.rows[*index];
+        if !tests.iter().all(|test| test.values.contains(&row.values[test.column])) {
+            continue;
+        }
+        if access == SourceAccess::Denied && relation.schema == INFORMATION_SCHEMA {
+            context.meter().spend(VISIBILITY_STEPS)?;
+            if !catalog.can_see(context.role(), row.subject) {
+                continue;
+            }
+        }
+        page.rows.push(copy_row(catalog, request, row, context)?);
+    }
+    page.next = Some(Rc::new(position));
+    Ok(page)
+}
+
+/// Copies the columns that the query reads. The others are null, because they were not authorized.
+fn copy_row(
+    catalog: &CatalogSnapshot,
+    request: &ScanRequest<'_>,
+    row: &CatalogRow,
+    context: &mut SystemContext<'_, '_>,
+) -> SqlResult<StoredRow> {
+    let columns = &find_scanned(request).columns;
+    // Values are shared, so their size does not matter.
+    context.meter().count_read(0)?;
+    let mut values = vec![SqlValue::Null; columns.len()];
+    for (position, value) in row.values.iter().enumerate() {
+        if !is_read(request, position) {
+            continue;
+        }
+        let column = &columns[position];
+        values[position] = if column.is_source && context.source_access() != SourceAccess::Full {
+            let bytes = SqlValue::count_bytes(std::slice::from_ref(value));
+            context.meter().spend(bytes / REDACTED_BYTES_PER_STEP)?;
+            redact_value(column.name, value)
+        } else {
+            value.clone()
+        };
+    }
+    for (position, text) in row.approximations.iter().filter(|it| is_read(request, it.0)) {
+        // Loops over `SELECT *` are common, and seldom look at the text.
+        if context.is_in_function() && request.columns.is_some() {
+            catalog.check_untraced_read(columns[*position].name)?;
+        }
+        catalog.observe_text(columns[*position].name, text);
+    }
+    Ok(StoredRow { key: "".into(), values })
+}

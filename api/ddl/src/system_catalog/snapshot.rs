@@ -1,0 +1,94 @@
+//! One version of the definitions, with the caches of everything that is derived from it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, OnceLock};
+
+use aerodb_engine::sql::{SqlSchema, TableKind};
+use aerodb_sql::system::{SystemCatalog, SystemContext};
+use aerodb_sql::{ScanPage, ScanRequest, SqlCatalog, SqlResult, SqlType, SqlValue};
+
+use super::approximate_text::ScannedTexts;
+use super::declarations::Oid;
+use super::objects::{
+    ConstraintEntry, Directory, ObjectAddress, RelationEntry, RoutineEntry, TriggerEntry, TypeEntry,
+};
+use super::row_set::RowSet;
+use crate::model::{CatalogIdentities, DefinitionModel};
+use crate::syntax::names::ObjectKey;
+
+/// A system relation, and the relation that the rows describe unless they are all of its rows.
+type RowSetKey = (Oid, Option<Oid>);
+
+#[derive(Default)]
+pub(crate) struct CatalogSnapshot {
+    pub(crate) model: DefinitionModel,
+    pub(crate) compiled: SqlCatalog,
+    pub(super) identities: CatalogIdentities,
+    /// The tables that present system collections, such as `auth.users`.
+    pub(super) service_tables: Vec<ObjectKey>,
+    pub(super) schemas: OnceLock<BTreeMap<String, Oid>>,
+    pub(super) roles: OnceLock<BTreeMap<String, Oid>>,
+    pub(super) relations: OnceLock<Directory<RelationEntry>>,
+    pub(super) types: OnceLock<Directory<TypeEntry>>,
+    pub(super) routines: OnceLock<Directory<RoutineEntry>>,
+    pub(super) constraints: OnceLock<BTreeMap<Oid, ConstraintEntry>>,
+    pub(super) linked_tables: OnceLock<BTreeSet<ObjectKey>>,
+    pub(super) triggers: OnceLock<BTreeMap<Oid, TriggerEntry>>,
+    pub(super) comments: OnceLock<BTreeMap<ObjectAddress, String>>,
+    pub(super) row_sets: Mutex<BTreeMap<RowSetKey, Arc<RowSet>>>,
+    /// In the planner, receives the approximate strings that queries read.
+    pub(super) scanned_texts: Option<Arc<Mutex<ScannedTexts>>>,
+}
+
+impl CatalogSnapshot {
+    /// `schema` is the compiled form of `model`.
+    pub(crate) fn new(model: DefinitionModel, schema: &SqlSchema) -> Self {
+        let services = schema.tables().filter(|mapped| mapped.kind != TableKind::Collection);
+        let definitions = services.map(|mapped| &mapped.table.definition);
+        let mut service_tables: Vec<_> =
+            definitions.map(|table| (table.schema.clone(), table.name.clone())).collect();
+        // Queries cannot read this table, but it can have policies.
+        service_tables.push(("realtime".to_owned(), "messages".to_owned()));
+        service_tables.sort();
+        Self {
+            identities: model.list_identities(schema.catalog()),
+            compiled: schema.catalog().clone(),
+            model,
+            service_tables,
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn is_in_planner(&self) -> bool {
+        self.scanned_texts.is_some()
+    }
+
+    /// Records in `texts` what queries read that PostgreSQL would print differently.
+    pub(crate) fn with_observer(self, texts: Arc<Mutex<ScannedTexts>>) -> Self {
+        Self { scanned_texts: Some(texts), ..self }
+    }
+}
+
+impl SystemCatalog for CatalogSnapshot {
+    fn scan(
+        &self,
+        request: &ScanRequest<'_>,
+        context: &mut SystemContext<'_, '_>,
+    ) -> SqlResult<ScanPage> {
+        super::scan::read_page(self, request, context)
+    }
+
+    fn estimate_rows(&self, request: &ScanRequest<'_>) -> SqlResult<usize> {
+        Ok(super::scan::estimate_rows(self, request))
+    }
+
+    fn call(
+        &self,
+        name: &str,
+        arguments: &[SqlValue],
+        result: &SqlType,
+        context: &mut SystemContext<'_, '_>,
+    ) -> SqlResult<SqlValue> {
+        super::functions::call_function(self, name, arguments, result, context)
+    }
+}

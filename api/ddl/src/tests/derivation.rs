@@ -1,0 +1,140 @@
+//! An incremental derivation has the same result as a complete one, and leaves other tables alone.
+
+use std::sync::Arc;
+
+use super::*;
+use crate::planning::changes::plan_changes;
+use crate::planning::stored_state::{PlannerCache, StoredState};
+use crate::planning::{StoredCatalog, apply_plan, run_guarded};
+use crate::rendering::settings::POSTGRES_RULES_ON;
+
+const TABLES: [&str; 4] = ["teams", "members", "\"Team Notes\"", "\"表\""];
+const FUNCTIONS: [&str; 2] = ["is_member", "can_read"];
+const ROLES: [&str; 3] = ["anon", "authenticated", "editor"];
+
+/// `$t` and `$u` are tables, `$f` and `$g` functions, `$r` is a role and `$p` a name.
+const STATEMENTS: &[&str] = &[
+    "create table $t (id serial primary key, who uuid, team int)",
+    "create table $t (id int primary key, who uuid, team int references $u on update cascade)",
+    "drop table $t cascade",
+    "alter table $t rename to $u",
+    "alter table $t enable row level security",
+    "alter table $t disable row level security",
+    "alter table $t add foreign key (team) references $u on update cascade",
+    "alter table $t add column $p mood",
+    "alter table $t drop column $p",
+    "alter table $t alter who set not null",
+    "alter table $t alter team set default nextval('teams_id_seq')",
+    "alter sequence teams_id_seq increment by 2",
+    "create unique index on $t (who)",
+    "alter type mood add value '$p'",
+    "create policy $p on $t to $r using (who = auth.uid())",
+    "create policy $p on $t using (team in (select team from $u where who = auth.uid()))",
+    "create policy $p on $t to $r using ($f(team))",
+    "create policy $p on $t using (team in (select team from visible))",
+    "create policy $p on storage.objects using (exists (select 1 from $t where who = owner))",
+    "create policy $p on $t using (exists (select 1 from storage.objects where owner = who))",
+    "drop policy $p on $t",
+    "create or replace view visible with (security_invoker) as select team from $t",
+    "create or replace function $f(wanted int) returns boolean language sql stable as
+       'select exists (select 1 from $t where team = wanted and who = auth.uid())'",
+    "create or replace function $f(wanted int) returns boolean language sql as 'select $g(wanted)'",
+    "alter function $f security definer",
+    "alter function $f volatile",
+    "create or replace function touch() returns trigger language plpgsql as
+       'begin delete from $t; return new; end'",
+    "revoke execute on function $f from public, $r",
+    "grant execute on function $f to $r",
+    "revoke select on $t from $r",
+    "grant all on $t to $r",
+    "create trigger $p before update on $t for each row execute function touch()",
+];
+
+const START: &str = "
+    create role editor;
+    grant editor to authenticator;
+    create type mood as enum ('calm');
+    create table teams (id serial primary key, who uuid, team int);
+    create table members (like teams);
+    create table \"Team Notes\" (like teams);
+    alter table teams enable row level security;
+    alter table \"Team Notes\" enable row level security;
+    create function is_member(wanted int) returns boolean language sql as 'select wanted = 1';
+    create function touch() returns trigger language plpgsql as 'begin return new; end';";
+
+/// A linear congruential generator.
+struct Dice(u64);
+
+impl Dice {
+    fn choose(&mut self, options: &[&'static str]) -> &'static str {
+        self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+        options[(self.0 >> 33) as usize % options.len()]
+    }
+}
+
+fn describe_derivation(state: &StoredState<'_>) -> String {
+    let collections: Vec<_> = state.tables.values().map(|table| &table.collection).collect();
+    format!("{collections:?}\n{:?}\n{:?}", state.plan, state.list_closed_access())
+}
+
+fn assert_fully_derived(stored: &StoredCatalog, history: &str) {
+    let uncached = StoredCatalog { cache: PlannerCache::default(), ..stored.clone() };
+    let plan = run_guarded(|| {
+        let incremental = StoredState::load(stored)?;
+        let complete = StoredState::load(&uncached)?;
+        assert_eq!(describe_derivation(&incremental), describe_derivation(&complete));
+        let mut reader = complete.start_reader();
+        reader.revalidates_all = true;
+        plan_changes(&complete, reader, None)
+    });
+    let plan = plan.unwrap_or_else(|failure| panic!("{}{history}", failure.error));
+    assert!(plan.collections.is_empty() && plan.definitions.is_none(), "{plan:?}{history}");
+}
+
+#[test]
+fn random_changes_leave_what_a_complete_derivation_produces() {
+    let mut applied = 0;
+    for seed in 0..10 {
+        let mut dice = Dice(seed);
+        let mut stored = StoredCatalog::default();
+        if seed % 2 == 0 {
+            apply(&mut stored, POSTGRES_RULES_ON);
+        }
+        apply(&mut stored, START);
+        let mut history = format!("\nseed {seed}");
+        for _ in 0..40 {
+            let statement = dice
+                .choose(STATEMENTS)
+                .replace("$t", dice.choose(&TABLES))
+                .replace("$u", dice.choose(&TABLES))
+                .replace("$f", dice.choose(&FUNCTIONS))
+                .replace("$g", dice.choose(&FUNCTIONS))
+                .replace("$r", dice.choose(&ROLES))
+                .replace("$p", dice.choose(&["one", "two", "three"]));
+            if let Ok(plan) = try_plan(&stored, &statement) {
+                stored = apply_plan(&stored, &plan);
+                history += &format!("\n{statement};");
+                assert_fully_derived(&stored, &history);
+                applied += 1;
+            }
+        }
+    }
+    assert!(applied > 150, "only {applied} statements were valid");
+}
+
+#[test]
+fn a_change_derives_only_its_table_and_the_tables_that_depend_on_it() {
+    let mut stored = StoredCatalog::default();
+    apply(&mut stored, NOTES);
+    apply(&mut stored, "create table unrelated (id int primary key)");
+    let before = StoredState::load(&stored).unwrap().derivation;
+    apply(&mut stored, "alter table members add column since date");
+    let after = StoredState::load(&stored).unwrap().derivation;
+
+    let key = |name: &str| ("public".to_owned(), name.to_owned());
+    assert!(!after.shares_table(&before, &key("members")));
+    assert!(!after.shares_table(&before, &key("notes")), "a function in its policy reads members");
+    assert!(after.shares_table(&before, &key("unrelated")));
+    let id = after.tables[&key("unrelated")].collection.id;
+    assert!(Arc::ptr_eq(before.compiled.table(id).unwrap(), after.compiled.table(id).unwrap()));
+}

@@ -1,0 +1,113 @@
+//! Diffs and dumps.
+
+use super::*;
+use crate::export::{SchemaDiff, describe_remainder, diff_catalogs, plan_dump};
+use crate::planning::StoredCatalog;
+
+/// The catalogs before and after `change`.
+fn build_catalogs(base: &str, change: &str) -> (StoredCatalog, StoredCatalog) {
+    let mut old = StoredCatalog::default();
+    apply(&mut old, base);
+    let mut new = old.clone();
+    apply(&mut new, change);
+    (old, new)
+}
+
+/// The diff for `change`, which must reproduce it.
+pub(super) fn diff_change(base: &str, change: &str) -> SchemaDiff {
+    let (mut old, new) = build_catalogs(base, change);
+    let diff = diff_catalogs(&old, &new).unwrap();
+    apply(&mut old, &diff.script);
+    let remainder = describe_remainder(&old, &new).unwrap();
+    assert!(remainder.is_empty(), "{remainder:?} after {}", diff.script);
+    diff
+}
+
+#[test]
+fn a_diff_never_truncates_and_warns_about_conversions() {
+    let base = "create domain short as varchar(3);
+        create table plans (id int primary key, price numeric(8, 2), code varchar(9))";
+    for (change, ending, warnings) in [
+        ("code type text", "type text;\n", 0),
+        ("code type varchar(3)", "type character varying(3);\n", 1),
+        ("code type short", "type public.short;\n", 1),
+        ("price type int using price * 100", "using price::integer;\n", 1),
+    ] {
+        let diff = diff_change(base, &format!("alter table plans alter {change}"));
+        assert!(diff.script.ends_with(ending), "{diff:?}");
+        assert_eq!(diff.warnings.len(), warnings, "{diff:?}");
+    }
+}
+
+#[test]
+fn a_diff_renames_an_enum() {
+    let base = "create type mood as enum ('calm', 'busy');
+        create table days (id int primary key, mood mood default 'calm')";
+    let diff = diff_change(base, "alter type mood rename to day_mood");
+    assert_eq!(diff.script, "alter type public.mood rename to day_mood;\n");
+}
+
+#[test]
+fn what_a_diff_cannot_express_is_reported() {
+    let base = "alter database postgres set aerodb.postgres_rules = on;
+        create table tickets (id uuid primary key, number bigint generated always as identity)";
+    for (change, expected) in [
+        ("alter publication supabase_realtime set (publish = 'insert')", "publish = 'insert'"),
+        ("alter sequence tickets_number_seq increment by 10", "increment by 10"),
+        ("alter table tickets set (aerodb.client_history = on)", "client_history"),
+        ("alter role anon set statement_timeout = '2s'", "statement_timeout"),
+        ("alter default privileges in schema public revoke all on tables from anon", "from anon"),
+    ] {
+        let (old, new) = build_catalogs(base, change);
+        let warnings = describe_remainder(&old, &new).unwrap().concat();
+        assert!(warnings.contains(expected), "{change}: {warnings}");
+    }
+}
+
+#[test]
+fn a_diff_ignores_line_endings() {
+    let base = "create or replace function one() returns int language sql as $$\nselect 1\n$$";
+    let (old, new) = build_catalogs(base, &base.replace('\n', "\r\n"));
+    assert_eq!(diff_catalogs(&old, &new).unwrap().script, "");
+}
+
+#[test]
+fn dumped_queues_lock_the_messages_that_they_take() {
+    let mut stored = StoredCatalog::default();
+    apply(&mut stored, "create extension pgmq");
+    let script = plan_dump(&stored, &[]).unwrap().before_rows;
+    assert_eq!(script.matches("for update skip locked").count(), 2, "{script}");
+}
+
+#[test]
+fn a_dump_has_stand_ins_only_for_the_extensions_in_use() {
+    let mut stored = StoredCatalog::default();
+    apply(&mut stored, "create view secret_names as select name from vault.decrypted_secrets");
+    let script = plan_dump(&stored, &[]).unwrap().before_rows;
+    assert!(script.contains("create view vault.decrypted_secrets"), "{script}");
+    assert!(!script.contains("cron.job"), "{script}");
+}
+
+#[test]
+fn a_diff_recreates_exactly_the_dependent_objects() {
+    let base = "create table notes (id int primary key, length int, body text,
+          constraint short check (length(body) < 9));
+        create view live with (security_invoker) as select id from notes;
+        create function hide() returns trigger language plpgsql as $$ begin return old; end $$;
+        create trigger hide instead of delete on live for each row execute function hide()";
+    let diff = diff_change(base, "alter table notes drop column length");
+    assert_eq!(diff.script, "alter table public.notes drop column length;\n");
+    let view = "create or replace view live with (security_invoker) as select id, body from notes";
+    let diff = diff_change(base, view);
+    assert!(diff.script.contains("instead of delete"), "{diff:?}");
+}
+
+#[test]
+fn a_dump_orders_overloads_by_their_calls() {
+    let mut stored = StoredCatalog::default();
+    let functions = "create function weigh(b text) returns int language sql return length(b);
+        create function weigh(a int) returns int language sql return weigh(a::text)";
+    apply(&mut stored, functions);
+    let script = plan_dump(&stored, &[]).unwrap().before_rows;
+    assert!(script.find("(b text)").unwrap() < script.find("(a int)").unwrap(), "{script}");
+}

@@ -1,0 +1,68 @@
+//! The native forms of indexes, across feature levels.
+
+use serde_json::Value;
+
+use super::*;
+use crate::planning::upgrade::read_translations;
+use crate::planning::{SqlFile, StoredCatalog, plan_files};
+use crate::rendering::render_table_file;
+
+const PEOPLE: &str = r#"
+    create table people (id int primary key, name text, email citext, idle interval);
+    create index by_lower on people (lower(name));
+    create index by_email on people (email);
+    create index by_part on people using gin (name extensions.gin_trgm_ops);
+    create index by_name on people (name collate "en-x-icu");"#;
+const LEVEL_9_PATHS: [&str; 5] =
+    ["name.$lower", "email.$lower", "name.$substrings", "name", "name.$collate1"];
+
+/// The first field of each index that SQL owns.
+fn list_paths(stored: &StoredCatalog) -> Vec<Value> {
+    let tables = read_translations(stored).unwrap();
+    tables["people"].indexes.iter().map(|index| index["fields"][0]["path"].clone()).collect()
+}
+
+fn check_unchanged_by_push(stored: &StoredCatalog) {
+    let content = &render_table_file(stored.collections[0].table.as_ref().unwrap());
+    let plan = plan_files(stored, &[SqlFile { name: "people", content }]).unwrap();
+    assert!(plan.collections.is_empty());
+}
+
+#[test]
+fn new_indexes_keep_their_forms_in_the_stored_source() {
+    let mut stored = StoredCatalog::default();
+    apply(&mut stored, PEOPLE);
+    assert_eq!(list_paths(&stored), LEVEL_9_PATHS);
+    check_unchanged_by_push(&stored);
+}
+
+#[test]
+fn indexes_of_level_8_change_only_through_reindex() {
+    let mut stored = StoredCatalog { is_below_level_9: true, ..Default::default() };
+    apply(&mut stored, PEOPLE);
+    stored.is_below_level_9 = false;
+    apply(&mut stored, "alter table people add age int");
+    assert_eq!(list_paths(&stored), ["email", "name"]);
+    check_unchanged_by_push(&stored);
+    apply(&mut stored, "reindex table people");
+    assert_eq!(list_paths(&stored), LEVEL_9_PATHS[..4]);
+}
+
+#[test]
+fn an_index_that_serves_no_query_has_a_warning() {
+    let mut stored = StoredCatalog::default();
+    apply(&mut stored, PEOPLE);
+    for (keys, expected) in [
+        ("idle", 1),
+        ("md5(name)", 1),
+        ("lower(upper(name))", 1),
+        ("upper(name)", 0),
+        ("name, idle", 0),
+    ] {
+        let plan = apply(&mut stored, &format!("create index on people ({keys})"));
+        let warnings = plan.notices.iter().filter(|notice| notice.level == "warning");
+        assert_eq!(warnings.count(), expected, "{keys}");
+    }
+    let plan = apply(&mut stored, "create unique index on people (name, id)");
+    assert!(plan.notices.iter().any(|notice| notice.level == "warning"));
+}

@@ -1,0 +1,143 @@
+//! Migrations of tables that have rows.
+
+use aerodb_proto::SqlTableSchema;
+use aerodb_sql::sqlstate;
+
+use super::*;
+use crate::migration::{MigrationInputs, StepAction, plan_migration};
+use crate::planning::upgrade::read_translations;
+use crate::planning::{DefinitionPlan, SqlFile, StoredCatalog, apply_plan, plan_files};
+
+const LIBRARY: &str = "
+    create table authors (id bigint primary key);
+    create table books (id bigint primary key, author bigint, editor bigint references authors)";
+const SWAP_KEYS: &str = "alter table books add foreign key (author) references authors,
+    drop constraint books_editor_fkey";
+
+fn define(script: &str) -> StoredCatalog {
+    let mut stored = StoredCatalog::default();
+    apply(&mut stored, script);
+    stored
+}
+
+/// Plans `script` as if every table had rows.
+fn migrate(stored: &mut StoredCatalog, script: &str) -> SqlResult<Vec<StepAction>> {
+    let populated = stored.collections.iter().map(|it| it.name.clone()).collect();
+    let mut inputs = MigrationInputs { populated, ..MigrationInputs::default() };
+    let mut review =
+        |before: &StoredCatalog, plan: &DefinitionPlan| SqlResult::Ok(apply_plan(before, plan));
+    let planned = plan_migration(stored, &mut inputs, script, &mut review)?;
+    Ok(planned.steps.into_iter().map(|step| step.action).collect())
+}
+
+/// The table of each step that verifies rows and fails with `code`.
+fn list_verified<'a>(actions: &'a [StepAction], code: &str) -> Vec<&'a str> {
+    let tables = actions.iter().filter_map(|action| match action {
+        StepAction::Verify { rows, sqlstate, .. } if sqlstate == code => Some(rows.table.as_str()),
+        _ => None,
+    });
+    tables.collect()
+}
+
+fn find_record<'s>(stored: &'s StoredCatalog, name: &str) -> &'s SqlTableSchema {
+    stored.collections.iter().find(|it| it.name == name).unwrap().table.as_ref().unwrap()
+}
+
+#[test]
+fn integer_columns_keep_their_stored_form_when_keys_change() {
+    let mut stored = define(LIBRARY);
+    let actions = migrate(&mut stored, SWAP_KEYS).unwrap();
+    assert_eq!(list_verified(&actions, sqlstate::FOREIGN_KEY_VIOLATION), ["public.books"; 2]);
+    apply(&mut stored, "alter table books rename editor to reviewer");
+    let books = find_record(&stored, "books");
+    assert!(!books.columns[1].stores_integer_id && books.columns[2].stores_integer_id);
+    assert!(!books.foreign_keys[0].has_reference);
+    assert_eq!(find_record(&stored, "authors").referenced_by, ["books"]);
+    let translated = read_translations(&stored).unwrap();
+    assert!(translated["books"].references.is_empty());
+    assert_eq!(translated["books"].indexes[0]["name"], "books_author_fkey_rows");
+
+    // A restore creates the tables from their sources.
+    let files = ["authors", "books"]
+        .map(|name| SqlFile { name, content: &find_record(&stored, name).source });
+    let restored = plan_files(&StoredCatalog::default(), &files).unwrap();
+    assert_eq!(find_change(&restored, "books").table.as_ref(), Some(books));
+
+    let reset = "alter table books alter reviewer reset (aerodb.stored_as)";
+    assert_eq!(
+        migrate(&mut stored, reset).unwrap_err().code,
+        sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE
+    );
+}
+
+#[test]
+fn stored_forms_need_feature_level_10() {
+    let mut stored = StoredCatalog { is_below_level_10: true, ..define(LIBRARY) };
+    assert_eq!(migrate(&mut stored, SWAP_KEYS).unwrap_err().code, sqlstate::FEATURE_NOT_SUPPORTED);
+}
+
+#[test]
+fn a_column_is_converted_after_those_that_read_it() {
+    let mut stored = define("create table bills (id int primary key, net int, tax int)");
+    let net = "alter net type numeric using net / 100.0";
+    let tax = "alter tax type numeric using net * tax";
+    let mut defined = Vec::new();
+    for action in migrate(&mut stored, &format!("alter table bills {net}, {tax}")).unwrap() {
+        if let StepAction::Define { statements, .. } = action {
+            defined.extend(statements);
+        }
+    }
+    assert_eq!(defined, [tax, net].map(|action| format!("alter table bills {action}")));
+
+    let swap = "alter table bills alter net type int using tax, alter tax type int using net";
+    assert_eq!(
+        migrate(&mut stored, swap).unwrap_err().code,
+        sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE
+    );
+}
+
+#[test]
+fn the_columns_of_a_query_are_found_without_running_it() {
+    let stored = define("create table t as select n from generate_series(1, 99999) n with no data");
+    assert_eq!(find_record(&stored, "t").columns[0].name, "n");
+}
+
+#[test]
+fn a_changed_domain_applies_to_every_table_that_uses_it() {
+    let mut stored =
+        define("create domain score as int; create table a (x score); create table b (x score)");
+    for (action, code) in [
+        ("add check (value <= 100)", sqlstate::CHECK_VIOLATION),
+        ("set not null", sqlstate::NOT_NULL_VIOLATION),
+    ] {
+        let actions = migrate(&mut stored, &format!("alter domain score {action}")).unwrap();
+        let verified = list_verified(&actions, code);
+        assert!(verified.contains(&"public.a") && verified.contains(&"public.b"), "{action}");
+    }
+    for action in [
+        "rename constraint score_check to capped",
+        "validate constraint capped",
+        "drop constraint capped",
+        "drop constraint if exists capped",
+        "drop not null",
+        "set default 5",
+    ] {
+        let actions = migrate(&mut stored, &format!("alter domain score {action}")).unwrap();
+        assert_eq!(actions.len(), 1, "{action}");
+    }
+    let record = find_record(&stored, "a");
+    assert!(record.checks.is_empty() && !record.columns[0].not_null);
+    assert_eq!(record.columns[0].expression, "5");
+}
+
+#[test]
+fn only_a_trigger_on_truncate_prevents_it() {
+    for (events, is_refused) in [("update of truncate", false), ("insert or truncate", true)] {
+        let mut stored = define(&format!(
+            "create table t (truncate int);
+             create function f() returns trigger language plpgsql as 'begin return null; end';
+             create trigger audit after {events} on t execute function f()"
+        ));
+        assert_eq!(migrate(&mut stored, "truncate t").is_err(), is_refused, "{events}");
+    }
+}

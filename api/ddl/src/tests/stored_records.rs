@@ -1,0 +1,178 @@
+//! Typed records, stable IDs and comments.
+
+use std::collections::BTreeSet;
+
+use super::*;
+use crate::export::{diff_catalogs, plan_dump};
+use crate::model::{ObjectName, ObjectPart, PartKind};
+use crate::planning::load::load_stored;
+use crate::planning::{SqlFile, StoredCatalog, plan_files, run_guarded};
+use crate::rendering::{render_definitions_file, render_table_file};
+
+const COMMENTS: &str = r"
+    create view calm_notes as select id from notes;
+    create index by_body on notes (body);
+    comment on table notes is 'It''s a table';
+    comment on column notes.body is E'a\tcolumn';
+    comment on column public.calm_notes.id is $$a view's column$$;
+    comment on constraint notes_pkey on notes is 'a key';
+    comment on index by_body is 'an index';
+    comment on policy authors on notes is 'a policy';
+    comment on policy avatars on storage.objects is 'a file policy';
+    comment on trigger touch on notes is 'a trigger';
+    comment on function is_member is 'a function';
+    comment on sequence notes_position_seq is 'a sequence';
+    comment on type mood is 'a type';
+    comment on schema public is 'a schema';";
+const COMMENT_COUNT: usize = 12;
+
+/// The catalog as an earlier release has stored it.
+pub(super) fn remove_typed_records(stored: &StoredCatalog) -> StoredCatalog {
+    let mut older = stored.clone();
+    older.definitions.declaration = None;
+    older.definitions.identities.clear();
+    older.definitions.file_translation = None;
+    for table in older.collections.iter_mut().flat_map(|it| &mut it.table) {
+        table.declaration = None;
+        table.identities.clear();
+        table.translation = None;
+    }
+    older
+}
+
+/// Checks that the typed records and `source` describe the same definitions.
+pub(super) fn check_round_trip(stored: &StoredCatalog) {
+    let [decoded, imported] = [stored, &remove_typed_records(stored)].map(|catalog| {
+        let mut model = run_guarded(|| load_stored(catalog)).unwrap();
+        model.identities.objects.clear();
+        model
+    });
+    for (key, table) in &decoded.tables {
+        assert_eq!(Some(table), imported.tables.get(key));
+    }
+    assert_eq!(decoded, imported);
+}
+
+fn render_files(stored: &StoredCatalog) -> String {
+    let tables = stored.collections.iter().flat_map(|it| &it.table).map(render_table_file);
+    tables.chain([render_definitions_file(&stored.definitions)]).collect()
+}
+
+/// Each stored ID with its comment.
+fn list_identities(stored: &StoredCatalog) -> BTreeSet<(u32, String)> {
+    let tables = stored.collections.iter().flat_map(|it| &it.table).flat_map(|it| &it.identities);
+    let parts = tables.chain(&stored.definitions.identities).flat_map(|object| &object.parts);
+    parts.map(|part| (part.id, part.comment.clone())).collect()
+}
+
+fn find_id(stored: &StoredCatalog, table: &str, part: &ObjectPart) -> u32 {
+    let table = ObjectName::Relation(("public".to_owned(), table.to_owned()));
+    load_stored(stored).unwrap().identities.find_id(&table, part).unwrap()
+}
+
+#[test]
+fn typed_records_are_loaded_without_their_source() {
+    let (mut stored, _) = create_catalog();
+    let expected = load_stored(&stored).unwrap();
+    stored.definitions.source = "invalid".to_owned();
+    for table in stored.collections.iter_mut().flat_map(|it| &mut it.table) {
+        table.source = "invalid".to_owned();
+    }
+    assert_eq!(load_stored(&stored).unwrap(), expected);
+}
+
+#[test]
+fn nothing_new_is_stored_below_level_10() {
+    let mut stored = StoredCatalog { is_below_level_10: true, ..StoredCatalog::default() };
+    apply(&mut stored, &format!("{NOTES}{COMMENTS}"));
+    let older = remove_typed_records(&stored);
+    assert_eq!(stored.collections, older.collections);
+    assert_eq!(stored.definitions, older.definitions);
+}
+
+#[test]
+fn ids_and_comments_survive_renames_and_deploys() {
+    let (mut stored, _) = create_catalog();
+    apply(&mut stored, COMMENTS);
+    let identities = list_identities(&stored);
+    for rename in [
+        "alter table notes rename body to content",
+        "alter table notes rename constraint notes_pkey to main_key",
+        "alter index by_body rename to by_content",
+        "alter policy authors on notes rename to writers",
+        "alter trigger touch on notes rename to stamp",
+        "alter function is_member rename to has_joined",
+        "alter type mood rename to feeling",
+        "alter view calm_notes rename to calm_memos",
+        "alter sequence boards_id_seq rename to board_ids",
+        "alter table notes rename to memos",
+    ] {
+        apply(&mut stored, rename);
+        assert_eq!(list_identities(&stored), identities, "{rename}");
+    }
+    let content = &render_files(&stored);
+    assert_eq!(content.matches("comment on ").count(), COMMENT_COUNT, "{content}");
+    assert!(content.contains("memos.content is 'a\tcolumn'"), "{content}");
+    let plan = plan_files(&stored, &[SqlFile { name: "all", content }]).unwrap();
+    assert!(plan.collections.is_empty() && plan.definitions.is_none(), "{plan:#?}");
+
+    apply(&mut stored, "create table notes (a int)");
+    let [renamed, created] = ["memos", "notes"].map(|it| find_id(&stored, it, &ObjectPart::WHOLE));
+    assert!(renamed != created && renamed.min(created) >= 16_384);
+}
+
+#[test]
+fn column_numbers_are_not_reused() {
+    let mut stored = StoredCatalog::default();
+    apply(&mut stored, "create table t (a int, b int, c int); alter table t drop b");
+    let plan = apply(&mut stored, "alter table t drop c, add c int, add d int");
+    assert!(plan.definitions.is_none());
+    let find_number = |name| find_id(&stored, "t", &ObjectPart::new(PartKind::Column, name));
+    assert_eq!(["a", "c", "d"].map(find_number), [1, 4, 5]);
+}
+
+#[test]
+fn a_new_object_does_not_inherit_the_comment_of_a_dropped_one() {
+    let mut stored = StoredCatalog::default();
+    apply(&mut stored, "create table t (a int)");
+    for (create, target) in [
+        ("create table u (a int)", "table u"),
+        ("create index i on t (a)", "index i"),
+        ("create policy p on t using (true)", "policy p on t"),
+        ("create function f() returns int return 1", "function f()"),
+    ] {
+        apply(&mut stored, &format!("{create}; comment on {target} is 'former'"));
+        assert!(render_files(&stored).contains("former"), "{target}");
+        apply(&mut stored, &format!("drop {target}; {create}"));
+        assert!(!render_files(&stored).contains("former"), "{target}");
+    }
+    let failure = try_plan(&stored, "comment on column t.b is 'none'").unwrap_err();
+    assert_eq!(failure.error.code, aerodb_sql::sqlstate::UNDEFINED_COLUMN);
+}
+
+#[test]
+fn dumps_and_diffs_have_comments() {
+    let (mut plain, _) = create_catalog();
+    let mut commented = plain.clone();
+    apply(&mut commented, COMMENTS);
+    let dump = plan_dump(&commented, &[]).unwrap().after_rows;
+    assert_eq!(dump.matches("comment on ").count(), COMMENT_COUNT, "{dump}");
+    let removal = diff_catalogs(&commented, &plain).unwrap().script;
+    let addition = diff_catalogs(&plain, &commented).unwrap().script;
+    apply(&mut plain, &addition);
+    assert_eq!(list_identities(&plain), list_identities(&commented));
+    apply(&mut plain, &removal);
+    assert!(!render_files(&plain).contains("comment on "), "{removal}");
+}
+
+#[test]
+fn a_hidden_primary_key_needs_feature_level_10() {
+    let mut stored = StoredCatalog { is_below_level_10: true, ..StoredCatalog::default() };
+    apply(&mut stored, "create table people (id int primary key, handle text)");
+    let script = "revoke all on people from anon; grant select (handle) on people to anon";
+    let error = try_plan(&stored, script).unwrap_err().error;
+    assert!(error.message.contains("below feature level 10"), "{error}");
+
+    stored.is_below_level_10 = false;
+    apply(&mut stored, script);
+}

@@ -1,0 +1,64 @@
+//! Results that the translation needs many times: for each role, for the check of updated rows, and
+//! for each lookup into a table.
+
+use std::cell::{OnceCell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use aerodb_sql::logical::LogicalSource;
+use sqlparser::ast::Expr;
+
+use super::facts::Obstacle;
+use super::formula::Formula;
+use super::source_catalog::SourceCatalog;
+use crate::model::columns::CollectionColumn;
+use crate::translation::sql::parse_expression;
+
+/// The results of one function, by its arguments.
+pub(super) struct ResultCache<K, V>(RefCell<BTreeMap<K, V>>);
+
+impl<K, V> Default for ResultCache<K, V> {
+    fn default() -> Self {
+        Self(RefCell::new(BTreeMap::new()))
+    }
+}
+
+impl<K: Ord, V: Clone> ResultCache<K, V> {
+    /// `compute` can use this cache too.
+    pub(super) fn find_or(&self, key: K, compute: impl FnOnce() -> V) -> V {
+        if let Some(known) = self.0.borrow().get(&key) {
+            return known.clone();
+        }
+        let value = compute();
+        self.0.borrow_mut().insert(key, value.clone());
+        value
+    }
+}
+
+/// A table's schema and name, and a condition on its rows.
+type ConditionKey = (String, String, String);
+
+/// The memory address of a function, which the cached source of its call keeps alive, and the
+/// search path of that call.
+type CallKey = (usize, Option<Vec<String>>);
+
+/// What has been translated for one database.
+#[derive(Default)]
+pub(in crate::translation) struct TranslationCache {
+    expressions: ResultCache<String, Result<Rc<Expr>, String>>,
+    /// By a table's schema and name.
+    pub(super) columns: ResultCache<(String, String), Rc<[CollectionColumn]>>,
+    pub(super) source_catalog: OnceCell<SourceCatalog>,
+    pub(super) conditions: ResultCache<ConditionKey, Rc<LogicalSource>>,
+    pub(super) bodies: ResultCache<CallKey, Option<Rc<LogicalSource>>>,
+    /// Also by the caller's role.
+    pub(super) filters: ResultCache<(ConditionKey, String), Result<Formula, Obstacle>>,
+    /// Why a predicate does not compile.
+    pub(super) problems: ResultCache<ConditionKey, Option<String>>,
+}
+
+impl TranslationCache {
+    pub(super) fn parse(&self, text: &str) -> Result<Rc<Expr>, String> {
+        self.expressions.find_or(text.to_owned(), || parse_expression(text).map(Rc::new))
+    }
+}

@@ -1,0 +1,67 @@
+//! Translates privileges on columns into field policies.
+
+use aerodb_engine::field_access::HIDDEN_KEY_POLICY;
+use serde_json::{Value, json};
+
+use super::grants::{CALLERS, TableAccess};
+use super::restrictions::is_key_hidden;
+use super::{free_name, is_policy_role};
+use crate::model::names::fields;
+use crate::model::source_schema::{COLUMN_OPERATIONS, TableSchema};
+
+/// Adds field policies to `bodies` for each operation that some role has on some columns only.
+pub(in crate::translation) fn add_field_policies(
+    table: &TableSchema,
+    access: &TableAccess,
+    bodies: &mut Vec<Value>,
+) {
+    let own_roles = access.list_roles().into_iter();
+    let own_roles = own_roles.filter(|role| is_policy_role(role));
+    let roles: Vec<&str> = CALLERS.into_iter().chain(own_roles).collect();
+    let lacks_key =
+        |role: &&str| access.allows(role, "select") && is_key_hidden(table, access, role);
+    let without_key: Vec<&str> = roles.iter().copied().filter(lacks_key).collect();
+    if !without_key.is_empty() {
+        let body = json!({
+            "name": free_name(HIDDEN_KEY_POLICY, bodies),
+            "operation": "select",
+            "roles": without_key,
+            "kind": "restrictive",
+            "using": { "id": { "$in": [] } },
+        });
+        bodies.push(body);
+    }
+    for operation in COLUMN_OPERATIONS {
+        // Each list of fields, with its roles. `None` is all fields.
+        let mut lists: Vec<(Option<Vec<String>>, Vec<&str>)> = Vec::new();
+        for role in roles.iter().copied().filter(|role| access.allows(role, operation)) {
+            let columns = access.find_column_limit(role, operation);
+            let fields = columns.map(|columns| list_fields(table, &columns));
+            match lists.iter_mut().find(|(known, _)| *known == fields) {
+                Some((_, holders)) => holders.push(role),
+                None => lists.push((fields, vec![role])),
+            }
+        }
+        if lists.iter().all(|(fields, _)| fields.is_none()) {
+            continue;
+        }
+        for (fields, holders) in lists {
+            let name = format!("columns to {operation} for {}", holders.join(" and "));
+            let body = json!({
+                "name": free_name(&name, bodies),
+                "operation": operation,
+                "roles": holders,
+                "kind": "restrictive",
+                "using": {},
+                "fields": fields.unwrap_or_else(|| vec!["*".to_owned()]),
+            });
+            bodies.push(body);
+        }
+    }
+}
+
+/// The document fields that store `columns`.
+fn list_fields(table: &TableSchema, columns: &[&str]) -> Vec<String> {
+    let stored = fields(table).into_iter();
+    stored.filter(|(it, _)| columns.contains(&it.name.as_str())).map(|(_, field)| field).collect()
+}

@@ -1,0 +1,261 @@
+//! Policies that are recursive, or use a function or table for which the caller has no privilege.
+//! PostgreSQL then fails the whole statement, whatever the other policies allow.
+
+use std::collections::BTreeSet;
+
+use aerodb_sql::SqlValue;
+use aerodb_sql::logical::{LogicalExpr, LogicalSource};
+
+use super::closed_access::{DENIED, RECURSIVE};
+use super::facts::DatabaseFacts;
+use super::grants::TableAccess;
+use super::recursion::{find_recursion, list_conditions, list_sides};
+use super::translator::DEPTH_MAX;
+use crate::model::plan::NoteSubject;
+use crate::model::source_schema::{
+    AccessRestriction, PolicyStatement, ROW_OPERATIONS, TableSchema,
+};
+use crate::translation::routines::{may_execute, may_use_schema};
+
+/// Operations that PostgreSQL fails for a role because of a table's policies.
+pub(super) struct PolicyFailure {
+    pub(super) restriction: AccessRestriction,
+    pub(super) sqlstate: &'static str,
+    /// PostgreSQL's message.
+    pub(super) message: String,
+    /// Whether only functions lack a privilege. PostgreSQL checks those after it has simplified the
+    /// statement, but tables and recursion before.
+    pub(super) is_function_denial: bool,
+}
+
+/// A privilege that a policy needs.
+struct MissingPrivilege {
+    /// What it is a privilege on, such as `table notes`.
+    object: String,
+    is_on_function: bool,
+    reason: String,
+}
+
+/// The operations on a table that its policies fail for a role.
+pub(super) fn list_policy_failures(
+    facts: &DatabaseFacts<'_>,
+    table: &TableSchema,
+    access: &TableAccess,
+    role: &str,
+) -> Vec<PolicyFailure> {
+    let mut found: Vec<PolicyFailure> = Vec::new();
+    let mut search = DenialSearch { facts, role, visited: Vec::new(), skips_calls: false };
+    for operation in ROW_OPERATIONS {
+        let recursion =
+            facts.has_interpreter().then(|| find_recursion(facts, table, role, operation));
+        let mut is_function_denial = false;
+        let (subject, place, reason, sqlstate, message) = if let Some(Some(at)) = recursion {
+            let name = &at.name;
+            let reason = format!("the subqueries of the policies of {name} lead back to it");
+            let message = format!("infinite recursion detected in policy for relation \"{name}\"");
+            (NoteSubject::from("recursive policies"), &table.place, reason, RECURSIVE, message)
+        } else if access.has_privilege(role, operation)
+            && let Some((policy, missing)) = search.find_first(table, operation)
+        {
+            let message = format!("permission denied for {}", missing.object);
+            is_function_denial = missing.is_on_function;
+            (
+                NoteSubject::Policy(policy.name.clone()),
+                &policy.place,
+                missing.reason,
+                DENIED,
+                message,
+            )
+        } else {
+            continue;
+        };
+        let mut known = found.iter_mut().map(|failure| &mut failure.restriction);
+        if let Some(known) = known.find(|it| it.subject == subject && it.reason == reason) {
+            known.operations.push(operation);
+            continue;
+        }
+        let advice =
+            "PostgreSQL also rejects these requests; write a policy if these callers need access";
+        let restriction = AccessRestriction {
+            operations: vec![operation],
+            role: Some(role.to_owned()),
+            subject,
+            reason,
+            advice: advice.to_owned(),
+            place: place.clone(),
+        };
+        found.push(PolicyFailure { restriction, sqlstate, message, is_function_denial });
+    }
+    found
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum SourceKind {
+    Condition,
+    /// Its names are resolved at each call, which requires `USAGE` on their schemas.
+    FunctionBody,
+}
+
+/// A search for a missing privilege of one role.
+struct DenialSearch<'s> {
+    facts: &'s DatabaseFacts<'s>,
+    role: &'s str,
+    /// The tables and functions that were searched already.
+    visited: Vec<(String, String)>,
+    /// Only the privileges on tables count.
+    skips_calls: bool,
+}
+
+impl DenialSearch<'_> {
+    /// The privilege that PostgreSQL reports: it checks all tables before any function.
+    fn find_first<'t>(
+        &mut self,
+        table: &'t TableSchema,
+        operation: &str,
+    ) -> Option<(&'t PolicyStatement, MissingPrivilege)> {
+        self.visited.clear();
+        self.skips_calls = false;
+        let found = self.in_policies(table, operation, 0)?;
+        if !self.facts.has_interpreter() || !found.1.is_on_function {
+            return Some(found);
+        }
+        self.visited.clear();
+        self.skips_calls = true;
+        self.in_policies(table, operation, 0).or(Some(found))
+    }
+
+    fn in_policies<'t>(
+        &mut self,
+        table: &'t TableSchema,
+        operation: &str,
+        depth: usize,
+    ) -> Option<(&'t PolicyStatement, MissingPrivilege)> {
+        for is_check in list_sides(operation) {
+            let mut conditions = list_conditions(table, self.role, operation, *is_check);
+            conditions.retain(|(policy, _)| policy.unknown.is_none());
+            // The planner reduces `true OR …` to `true` before privileges are checked.
+            let facts = self.facts;
+            let is_true = |sql: &str| {
+                facts.bind_condition(table, sql).query.as_ref().is_ok_and(|query| {
+                    matches!(query.as_value(), Some(LogicalExpr::Constant(SqlValue::Bool(true))))
+                })
+            };
+            let is_open = conditions.iter().any(|(it, sql)| !it.restrictive && is_true(sql));
+            for (policy, sql) in conditions.into_iter().filter(|it| it.0.restrictive || !is_open) {
+                let source = facts.bind_condition(table, sql);
+                if let Some(missing) = self.in_source(&source, SourceKind::Condition, depth) {
+                    return Some((policy, missing));
+                }
+            }
+        }
+        None
+    }
+
+    fn in_source(
+        &mut self,
+        source: &LogicalSource,
+        kind: SourceKind,
+        depth: usize,
+    ) -> Option<MissingPrivilege> {
+        let uses = &source.uses;
+        self.facts.spend(1 + uses.functions.len() + uses.relations.len()).ok()?;
+        if !self.skips_calls
+            && let Some(missing) = self.in_calls(source, kind, depth)
+        {
+            return Some(missing);
+        }
+        uses.relations.iter().find_map(|(key, columns)| self.in_table(key, columns, kind, depth))
+    }
+
+    fn in_calls(
+        &mut self,
+        source: &LogicalSource,
+        kind: SourceKind,
+        depth: usize,
+    ) -> Option<MissingPrivilege> {
+        let facts = self.facts;
+        let role = self.role;
+        let lacks_execute = |name: &str| MissingPrivilege {
+            object: format!("function {name}"),
+            is_on_function: true,
+            reason: format!("the policy calls {name}, which `{role}` may not execute"),
+        };
+        for function in &source.uses.functions {
+            let (schema, name) = function.name();
+            if !facts.may_call(function, role) {
+                return Some(lacks_execute(name));
+            }
+            // A body fails only if it runs, which the interpreter finds out.
+            if facts.has_interpreter() {
+                continue;
+            }
+            if let Some(missing) = self.in_schema(schema, kind) {
+                return Some(missing);
+            }
+            if !function.is_definer()
+                && let Some(body) = facts.bind_body(function, source.search_path.as_deref())
+                && self.visit(&(schema.to_owned(), name.to_owned()), depth).is_some()
+                && let Some(missing) = self.in_source(&body, SourceKind::FunctionBody, depth + 1)
+            {
+                return Some(missing);
+            }
+        }
+        let calls = source.uses.unknown_calls.iter();
+        let mut routines = calls.flat_map(|name| facts.list_unknown_routines(name));
+        let denied = routines.find(|it| !may_execute(facts.schema, &it.executors, role))?;
+        Some(lacks_execute(&denied.name.1))
+    }
+
+    fn in_table(
+        &mut self,
+        key: &(String, String),
+        columns: &BTreeSet<String>,
+        kind: SourceKind,
+        depth: usize,
+    ) -> Option<MissingPrivilege> {
+        let facts = self.facts;
+        let role = self.role;
+        let lacks_select = |read: &str| MissingPrivilege {
+            object: format!("table {}", key.1),
+            is_on_function: false,
+            reason: format!("the policy reads {read}, which is not granted to `{role}`"),
+        };
+        if facts.has_interpreter() && key.0 == "auth" && key.1 == "users" {
+            return Some(lacks_select("auth.users"));
+        }
+        let mut tables = facts.collections.iter().map(|(table, _)| *table);
+        let table = tables.find(|it| it.schema == key.0 && it.name == key.1)?;
+        let access = TableAccess::of(table, facts.schema);
+        if let Some(granted) = access.find_column_limit(role, "select")
+            && let Some(column) = columns.iter().find(|it| !granted.contains(&it.as_str()))
+        {
+            return Some(lacks_select(&format!("{}.{column}", table.name)));
+        }
+        if !access.has_privilege(role, "select") {
+            return Some(lacks_select(&table.name));
+        }
+        self.in_schema(&table.schema, kind).or_else(|| {
+            self.visit(key, depth)?;
+            self.in_policies(table, "select", depth + 1).map(|(_, missing)| missing)
+        })
+    }
+
+    fn in_schema(&self, name: &str, kind: SourceKind) -> Option<MissingPrivilege> {
+        let role = self.role;
+        if kind == SourceKind::Condition || may_use_schema(self.facts.schema, name, role) {
+            return None;
+        }
+        Some(MissingPrivilege {
+            object: format!("schema {name}"),
+            is_on_function: false,
+            reason: format!(
+                "the policy requires `USAGE` on schema {name}, which `{role}` does not have"
+            ),
+        })
+    }
+
+    /// Marks an object as searched. `None`: it is not to be searched.
+    fn visit(&mut self, name: &(String, String), depth: usize) -> Option<()> {
+        (depth < DEPTH_MAX && !self.visited.contains(name)).then(|| self.visited.push(name.clone()))
+    }
+}

@@ -1,0 +1,197 @@
+//! How documents store the columns that a condition reads, and the values that it compares them to.
+
+use aerodb_engine::ids::format_integer_id;
+use aerodb_engine::json::EXACT;
+use aerodb_sql::logical::TypeCast;
+use aerodb_sql::{SqlType, SqlValue, StructuredType};
+use serde_json::{Number, Value, json};
+
+use super::translator::{FilterTranslator, FilterUse};
+use super::values::{FilterValue, VariableKind};
+use crate::model::columns::ColumnKind;
+use crate::model::names::base_type;
+use crate::translation::columns::{COMPOSITE_TYPE, columns_with, labels};
+
+/// The length of a date such as `2026-01-02`. Other dates do not sort as strings.
+const DATE_BYTES: usize = 10;
+
+/// The field of a column.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct StoredField {
+    /// The number of its row.
+    pub(super) row: usize,
+    pub(super) path: String,
+    pub(super) kind: ColumnKind,
+    pub(super) is_not_null: bool,
+    content: FieldContent,
+}
+
+/// What the JSON type of a field, or of its elements, does not tell.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum FieldContent {
+    /// Strings that are equal only if their bytes are.
+    PlainText,
+    /// UUIDs in their canonical form.
+    Uuid,
+    /// The name of a file, whose folders are fields too.
+    FileName,
+    /// Numbers that are stored with all digits.
+    Decimal,
+    /// Numbers of the type `real`.
+    Real,
+    Other,
+}
+
+impl StoredField {
+    pub(super) fn is_plain_text(&self) -> bool {
+        matches!(
+            self.content,
+            FieldContent::PlainText | FieldContent::Uuid | FieldContent::FileName
+        )
+    }
+
+    pub(super) fn is_array(&self) -> bool {
+        matches!(self.kind, ColumnKind::Array(_))
+    }
+
+    /// The field for `(storage.foldername(self))[number]`.
+    pub(super) fn find_folder(self, number: i64) -> Option<Self> {
+        if self.content != FieldContent::FileName || number < 1 {
+            return None;
+        }
+        let path = format!("folders.{}", number - 1);
+        Some(Self { path, is_not_null: false, content: FieldContent::PlainText, ..self })
+    }
+}
+
+/// The field of a column of `storage.objects`.
+fn find_file_field(row: usize, column: &str) -> Option<StoredField> {
+    let (path, content) = match column {
+        "bucket_id" => (column, FieldContent::PlainText),
+        "name" => (column, FieldContent::FileName),
+        "owner" | "owner_id" => ("owner", FieldContent::PlainText),
+        _ => return None,
+    };
+    let is_not_null = path != "owner";
+    Some(StoredField { row, path: path.to_owned(), kind: ColumnKind::Text, is_not_null, content })
+}
+
+impl FilterTranslator<'_> {
+    pub(super) fn find_field(&self, table_id: usize, name: &str) -> Option<StoredField> {
+        let row = self.rows.iter().find(|row| row.id == table_id)?;
+        let table = row.table;
+        if table.schema == "storage" && table.name == "objects" {
+            return find_file_field(row.number, name);
+        }
+        let position = table.columns.iter().position(|column| column.name == name)?;
+        let column = &table.columns[position];
+        // Without SQL, the writer of a document chooses the value of a generated column.
+        let is_untrusted = column.generated && self.usage != FilterUse::Index;
+        if is_untrusted || column.sql_type == COMPOSITE_TYPE {
+            return None;
+        }
+        let schema = self.facts.schema;
+        let key = (table.schema.clone(), table.name.clone());
+        let list_fields = || columns_with(table, schema, &self.facts.references).into();
+        let field = self.facts.cache.columns.find_or(key, list_fields).get(position)?.clone();
+        let element = base_type(column.sql_type.trim_end_matches("[]"), schema);
+        let content = match element.split_once('(').map_or(element, |(name, _)| name) {
+            "uuid" => FieldContent::Uuid,
+            "text" | "name" | "character varying" => FieldContent::PlainText,
+            "numeric" if !column.is_inexact => FieldContent::Decimal,
+            "real" => FieldContent::Real,
+            _ if labels(element, schema).is_some() => FieldContent::PlainText,
+            _ => FieldContent::Other,
+        };
+        Some(StoredField {
+            row: row.number,
+            path: field.name,
+            kind: field.kind,
+            is_not_null: column.not_null,
+            content,
+        })
+    }
+
+    /// Whether the stored value of `field` also represents the result of `cast`.
+    pub(super) fn keeps_field(&self, field: &StoredField, cast: &TypeCast) -> bool {
+        use SqlType::{Array, Citext, Enum, Float4, Float8, Int2, Int4, Int8, Numeric, Text, Uuid};
+        if field.is_array() != matches!(cast.target, Array(_)) {
+            return false;
+        }
+        let cast = cast.for_elements();
+        match (cast.source.base(), cast.target) {
+            // A field that is not plain text stays incomparable.
+            (Uuid | Enum(_) | Citext | SqlType::Structured(StructuredType::Char(_)), Text)
+            | (Int2 | Int4 | Int8, Int4 | Int8 | Numeric(None))
+            | (Float4, Float8) => true,
+            // These casts can fail or round.
+            (Text, Uuid | Enum(_)) | (Numeric(_) | Float4 | Float8, Numeric(None) | Float8) => {
+                !self.is_exact()
+            }
+            _ => false,
+        }
+    }
+
+    /// What a document has in `field`, or in one of its elements, where SQL has `value`.
+    pub(super) fn encode(&self, field: &StoredField, value: &FilterValue) -> Option<Value> {
+        let kind = match &field.kind {
+            ColumnKind::Array(element) => &**element,
+            kind => kind,
+        };
+        let is_text = *kind == ColumnKind::Text && field.is_plain_text();
+        let constant = match value {
+            FilterValue::Variable(variable) if variable.kind == VariableKind::Timestamp => {
+                return (*kind == ColumnKind::DateTime).then(|| json!(variable.name));
+            }
+            FilterValue::Variable(variable) => return is_text.then(|| json!(variable.name)),
+            FilterValue::Constant(constant) => constant,
+            _ => return None,
+        };
+        let text = constant.to_string();
+        match (kind, constant) {
+            (_, SqlValue::Text(_)) if field.content == FieldContent::Uuid => {
+                let canonical = SqlValue::parse(&text, &SqlType::Uuid).ok()?.to_string();
+                (canonical == text).then(|| json!(text))
+            }
+            (_, SqlValue::Text(_) | SqlValue::Uuid(_) | SqlValue::Enum(..)) if is_text => {
+                Some(json!(self.escape(&text)))
+            }
+            (ColumnKind::Integer, _) => text.parse::<i64>().ok().map(Value::from),
+            (ColumnKind::IntegerId, _) => {
+                // Stored policies are translated again, so a negative constant must remain a
+                // predicate. `~` sorts after every integer ID.
+                let id = i64::try_from(text.parse::<u64>().ok()?);
+                Some(id.map_or_else(|_| json!("~"), |id| json!(format_integer_id(id))))
+            }
+            (ColumnKind::Number, _) => self.encode_number(field, constant).map(Value::Number),
+            (ColumnKind::Boolean, SqlValue::Bool(value)) => Some(json!(value)),
+            (ColumnKind::Date, SqlValue::Date(_)) if text.len() == DATE_BYTES => Some(json!(text)),
+            _ => None,
+        }
+    }
+
+    /// Returns `None` if a filter would round differently than SQL.
+    fn encode_number(&self, field: &StoredField, constant: &SqlValue) -> Option<Number> {
+        let text = constant.to_string();
+        let number = serde_json::from_str::<Number>(&text).ok()?;
+        let read = |text: &str| aerodb_engine::json::parse(text.as_bytes(), &EXACT).ok();
+        let is_kept = match (field.content, constant) {
+            (FieldContent::Decimal, _) => read(&text)?.equals(&read(&number.to_string())?),
+            // SQL widens the column, after which a stored 0.1 is greater than the constant 0.1.
+            (FieldContent::Real, SqlValue::Float(wide)) if self.is_exact() => {
+                f64::from(*wide as f32) == *wide
+            }
+            _ => true,
+        };
+        is_kept.then_some(number)
+    }
+
+    /// In a policy, a string that starts with `$` would be a variable.
+    pub(super) fn escape(&self, text: &str) -> String {
+        if self.usage != FilterUse::Index && text.starts_with('$') {
+            format!("${text}")
+        } else {
+            text.to_owned()
+        }
+    }
+}

@@ -1,0 +1,492 @@
+//! Translates row-level security into native policies. The interpreter's binder resolves all names,
+//! overloads and casts, and this module maps its result to filters.
+//!
+//! PostgreSQL asks a policy for each request who the caller is. Here that is known for callers who
+//! are not signed in and for users, so each policy is translated for both: `auth.uid()` is null for
+//! the former, and a value for the latter. What no filter expresses exactly becomes a SQL
+//! predicate. If the server cannot run that either, a permissive policy opens nothing, and a
+//! restrictive one closes everything.
+
+mod binding;
+mod cache;
+mod claims;
+mod closed_access;
+mod column_grants;
+mod decide;
+mod denials;
+mod facts;
+mod fields;
+mod formula;
+mod grants;
+mod guards;
+mod joins;
+mod lookup;
+mod operators;
+mod partial_indexes;
+mod predicates;
+mod recursion;
+mod restrictions;
+mod source_catalog;
+mod subqueries;
+mod syntax;
+mod translator;
+mod updates;
+mod values;
+mod visibility;
+
+use std::collections::BTreeSet;
+
+use serde_json::{Map, Value};
+
+pub(super) use closed_access::{hide_unexposed, list_closed_access};
+pub(super) use column_grants::add_field_policies;
+pub(super) use facts::DatabaseFacts;
+pub(super) use grants::{absent_grants, open_table};
+pub(crate) use guards::policy_columns;
+pub(super) use guards::{list_account_guards, list_sign_up_guards};
+pub(super) use partial_indexes::translate_index_condition;
+pub(super) use restrictions::{list_table_guards, restricted_access};
+pub(super) use syntax::{arguments, boolean, chain, only_table, query_function, written_name};
+
+use crate::model::plan::{NoteCause, NoteKind, NoteSubject, PlanNote};
+use crate::model::source_schema::{DatabaseSchema, PolicyStatement, ROW_OPERATIONS, TableSchema};
+use facts::{CallerClass, Refusal};
+use formula::{Formula, about_roles};
+use grants::TableAccess;
+use predicates::PolicyTranslation;
+use updates::readable_updates;
+use visibility::is_for;
+
+/// What to do about a statement of a migration file that is skipped.
+pub(crate) const USE_DUMP: &str =
+    "run the migrations in PostgreSQL, then migrate from a dump of that database or from its URL";
+/// Bytes of a policy's name at most.
+const NAME_BYTES_MAX: usize = 64;
+/// The name of the policy that keeps an update from hiding its row.
+const READABLE_POLICY: &str = "changed documents stay readable";
+/// Policies of a collection at most.
+const POLICIES_MAX: usize = 64;
+
+/// Roles of PostgreSQL that no policy binds, or that nobody signs in with.
+const SERVICE_ROLES: [&str; 8] = [
+    "service_role",
+    "postgres",
+    "supabase_admin",
+    "supabase_auth_admin",
+    "supabase_storage_admin",
+    "authenticator",
+    "dashboard_user",
+    "supabase_read_only_user",
+];
+
+/// Bodies of policies for a table, and notes about those that have no counterpart.
+pub(super) fn policies(
+    facts: &DatabaseFacts<'_>,
+    table: &TableSchema,
+    access: &TableAccess,
+) -> (Vec<Value>, Vec<PlanNote>) {
+    let (mut bodies, mut notes) = (Vec::new(), Vec::new());
+    for policy in &table.policies {
+        let mut rules: Vec<(Vec<String>, Vec<PolicyRule>)> = Vec::new();
+        let mut refused: Vec<(Refusal, Vec<String>)> = Vec::new();
+        for caller in callers(policy, &mut notes) {
+            let role = caller.role().to_owned();
+            let translated = translated(facts, table, policy, &caller).unwrap_or_else(|refusal| {
+                let is_reachable = ROW_OPERATIONS.iter().any(|operation| {
+                    ["all", *operation].contains(&policy.operation.as_str())
+                        && access.allows(&role, operation)
+                });
+                // One note for all roles.
+                match refused.iter_mut().find(|(known, _)| known.text == refusal.text) {
+                    // The operation fails before the policy is evaluated.
+                    _ if facts.has_interpreter() && !is_reachable => {}
+                    Some((_, roles)) => roles.push(role.clone()),
+                    None => refused.push((refusal, vec![role.clone()])),
+                }
+                let closed = || Some(Formula::NEVER);
+                let rule = PolicyRule {
+                    operation: policy.operation.clone(),
+                    using: closed(),
+                    check: None,
+                };
+                if policy.restrictive { vec![rule] } else { Vec::new() }
+            });
+            let translated = match policy.restrictive {
+                true => translated,
+                false => {
+                    // All users are `authenticated` here; there, those with another role are not.
+                    let others = facts.user_roles.iter().filter(|own| !is_for(policy, own));
+                    let asked = match role.as_str() {
+                        "authenticated" if !facts.schema.has_postgres_rules => {
+                            about_roles(others, false)
+                        }
+                        _ => Formula::ALWAYS,
+                    };
+                    let bound = translated.into_iter().flat_map(|rule| access.bound(rule, &role));
+                    bound.map(|rule| rule.narrowed(&asked)).collect()
+                }
+            };
+            match rules.iter_mut().find(|(_, known)| *known == translated) {
+                Some((roles, _)) => roles.push(role),
+                None => rules.push((vec![role], translated)),
+            }
+        }
+        notes.extend(refused.iter().map(|(refusal, roles)| {
+            if facts.schema.runs_in_server {
+                note(policy, &refusal.text, &refusal.advice)
+            } else {
+                lost(policy, refusal, roles)
+            }
+        }));
+        for (roles, rules) in rules {
+            for rule in rules {
+                let name = free_name(&policy.name, &bodies);
+                bodies.push(rule.body(&name, &roles, policy.restrictive));
+            }
+        }
+    }
+    for (role, rule) in readable_updates(facts, table, access) {
+        let name = free_name(READABLE_POLICY, &bodies);
+        bodies.push(rule.body(&name, &[role.to_owned()], true));
+    }
+    let is_permissive = |body: &Value| body.get("kind").is_none();
+    if !facts.schema.lacks_grants
+        && !access.is_granted()
+        && table.policies.iter().any(|policy| !policy.restrictive)
+        && !bodies.iter().any(is_permissive)
+    {
+        notes.push(PlanNote {
+            kind: NoteKind::Differs,
+            cause: NoteCause::Informational,
+            subject: NoteSubject::Policies(table.name.clone()),
+            place: table.place.clone(),
+            text: "the app's callers have no privileges on the table, so its policies allow no \
+                 access"
+                .to_owned(),
+            advice: "write policies for the collection if users need access".to_owned(),
+        });
+    }
+    if bodies.len() > POLICIES_MAX {
+        let text = format!(
+            "{} policies exceed the limit of {POLICIES_MAX} per collection, so none are created",
+            bodies.len()
+        );
+        notes.push(PlanNote {
+            kind: NoteKind::Missing,
+            cause: NoteCause::Other,
+            subject: NoteSubject::Policies(table.name.clone()),
+            place: table.place.clone(),
+            text,
+            advice: "merge policies for the same operation".to_owned(),
+        });
+        bodies.clear();
+    }
+    (bodies, notes)
+}
+
+/// What a policy allows one class of callers.
+#[derive(Clone, Debug, PartialEq)]
+struct PolicyRule {
+    operation: String,
+    /// `None`: there is nothing before an insert.
+    using: Option<Formula>,
+    /// `None`: as `using`.
+    check: Option<Formula>,
+}
+
+impl PolicyRule {
+    /// The rule for callers of whom `asked` holds, too.
+    fn narrowed(self, asked: &Formula) -> Self {
+        let narrowed = |rule: Option<Formula>| Some(Formula::all([rule?, asked.clone()]));
+        Self { using: narrowed(self.using), check: narrowed(self.check), ..self }
+    }
+
+    fn body(&self, name: &str, roles: &[String], restrictive: bool) -> Value {
+        let mut body = Map::new();
+        body.insert("name".to_owned(), name.into());
+        body.insert("operation".to_owned(), self.operation.as_str().into());
+        body.insert("roles".to_owned(), roles.into());
+        if restrictive {
+            body.insert("kind".to_owned(), "restrictive".into());
+        }
+        for (member, rule) in [("using", &self.using), ("check", &self.check)] {
+            if let Some(rule) = rule {
+                body.insert(member.to_owned(), rule.to_filter());
+            }
+        }
+        Value::Object(body)
+    }
+}
+
+/// Whether users can have a role here, beside `authenticated`.
+fn is_user_role(role: &str) -> bool {
+    role.len() <= NAME_BYTES_MAX
+        && role.starts_with(|one: char| one.is_ascii_lowercase())
+        && role.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'_' | b'-'))
+        && !SERVICE_ROLES.contains(&role)
+        && !matches!(role, "public" | "anon" | "authenticated" | "admin" | "service")
+}
+
+impl DatabaseSchema {
+    /// The role without privileges that replaces one that AeroDB cannot store, whose users would
+    /// otherwise gain the rights of `authenticated`.
+    pub fn find_substitute_role(&self, role: &str) -> Option<&'static str> {
+        let is_safe = role.is_empty()
+            || is_user_role(role)
+            || SERVICE_ROLES.contains(&role)
+            || role == "authenticated";
+        (self.fails_closed && !is_safe).then_some("unmigrated")
+    }
+}
+
+/// Whether a native policy can name this custom role.
+pub(crate) fn is_policy_role(role: &str) -> bool {
+    let reserved = ["user", "users", "all", "everyone", "anonymous", "authenticated_user"];
+    is_user_role(role) && !reserved.contains(&role)
+}
+
+/// Roles that users have or policies name, beside `authenticated`, and notes about them.
+pub(super) fn user_roles(schema: &DatabaseSchema) -> (BTreeSet<String>, Vec<PlanNote>) {
+    let named = schema.tables.iter().flat_map(|table| &table.policies);
+    let named = named.flat_map(|policy| &policy.roles).filter(|role| is_user_role(role));
+    let (mut roles, mut notes) = (named.cloned().collect::<BTreeSet<_>>(), Vec::new());
+    let mut note = |role: &str, text: &str, advice: &str| {
+        notes.push(PlanNote {
+            kind: NoteKind::Differs,
+            cause: NoteCause::Other,
+            subject: NoteSubject::RoleUsers(role.to_owned()),
+            place: String::new(),
+            text: text.to_owned(),
+            advice: advice.to_owned(),
+        });
+    };
+    for role in schema.user_roles.iter().filter(|role| !SERVICE_ROLES.contains(&role.as_str())) {
+        if is_user_role(role) {
+            roles.insert(role.clone());
+        } else if let Some(substitute) = schema.find_substitute_role(role) {
+            roles.insert(substitute.to_owned());
+            let text = format!(
+                "this role is not valid in AeroDB: they get the role `{substitute}`, which has no \
+                 privileges"
+            );
+            note(role, &text, "assign them another role");
+        } else {
+            note(
+                role,
+                "this role is not valid in AeroDB: they become ordinary users, and all policies \
+                 for `authenticated` apply to them",
+                "assign them another role in the source before you migrate, or ban them in AeroDB",
+            );
+        }
+    }
+    for role in roles.iter().filter(|_| !schema.has_postgres_rules) {
+        note(
+            role,
+            "policies for `authenticated` do not apply to them",
+            "if the role is a member of `authenticated` in the source, remove `$auth.role` from \
+             these policies",
+        );
+    }
+    (roles, notes)
+}
+
+/// The classes of callers that a policy is for.
+fn callers(policy: &PolicyStatement, notes: &mut Vec<PlanNote>) -> Vec<CallerClass> {
+    let mut callers = Vec::new();
+    if is_for(policy, "anon") {
+        callers.push(CallerClass::Anonymous);
+    }
+    if is_for(policy, "authenticated") {
+        callers.push(CallerClass::User("authenticated".to_owned()));
+    }
+    let others = policy.roles.iter().map(String::as_str);
+    for role in others.filter(|role| !matches!(*role, "public" | "anon" | "authenticated")) {
+        if SERVICE_ROLES.contains(&role) {
+            // The service key may do everything anyway.
+        } else if is_policy_role(role) {
+            callers.push(CallerClass::User(role.to_owned()));
+        } else {
+            let users = CallerClass::User("authenticated".to_owned());
+            if policy.restrictive && !callers.contains(&users) {
+                // Its users are among all others here.
+                callers.push(users);
+            }
+            let text = format!(
+                "the policy applies to the role {role:?}, which is not a valid user role in \
+                 AeroDB"
+            );
+            notes.push(note(
+                policy,
+                &text,
+                "assign these users another role, and list it in the policy",
+            ));
+        }
+    }
+    callers
+}
+
+fn translated(
+    facts: &DatabaseFacts<'_>,
+    table: &TableSchema,
+    policy: &PolicyStatement,
+    caller: &CallerClass,
+) -> Result<Vec<PolicyRule>, Refusal> {
+    if let Some(reason) = &policy.unknown {
+        return Err(Refusal { text: reason.clone(), advice: USE_DUMP.to_owned() });
+    }
+    let translation = PolicyTranslation { facts, table, caller };
+    if !sees_own_statement(facts, table, policy) {
+        return translation.try_translations(|translate| build_rules(policy, translate));
+    }
+    // A lookup would see the state before the statement, so only reads can use one.
+    let mut rules = Vec::new();
+    for operation in
+        ROW_OPERATIONS.into_iter().filter(|it| ["all", *it].contains(&&*policy.operation))
+    {
+        let check = policy.check.clone().or_else(|| policy.using.clone());
+        let single = PolicyStatement { operation: operation.to_owned(), check, ..policy.clone() };
+        rules.extend(if operation == "select" {
+            translation.try_translations(|translate| build_rules(&single, translate))?
+        } else {
+            build_rules(&single, |text| translation.build_predicate(text))?
+        });
+    }
+    Ok(rules)
+}
+
+/// Whether the result of a write policy can change while a statement writes rows.
+fn sees_own_statement(
+    facts: &DatabaseFacts<'_>,
+    table: &TableSchema,
+    policy: &PolicyStatement,
+) -> bool {
+    if !facts.schema.has_postgres_rules || policy.operation == "select" {
+        return false;
+    }
+    let Some(catalog) = &facts.schema.interpreter else { return false };
+    let Some(written) = catalog.table(&table.schema, &table.name) else { return false };
+    policy.using.iter().chain(&policy.check).any(|source| {
+        catalog.can_see_own_writes(&facts.bind_condition(table, source).uses.functions, written)
+    })
+}
+
+fn build_rules(
+    policy: &PolicyStatement,
+    translate: impl Fn(&str) -> Result<Formula, Refusal>,
+) -> Result<Vec<PolicyRule>, Refusal> {
+    let rule = |text: &Option<String>| text.as_deref().map(&translate).transpose();
+    let (using, check) = (rule(&policy.using)?, rule(&policy.check)?);
+    // What a policy does not say opens nothing, and closes nothing.
+    let unsaid = if policy.restrictive { Formula::ALWAYS } else { Formula::NEVER };
+    let (using, check) = match policy.operation.as_str() {
+        "insert" => (None, Some(check.unwrap_or(unsaid))),
+        "select" | "delete" => (Some(using.unwrap_or(unsaid)), None),
+        _ => {
+            let check = check.filter(|check| Some(check) != using.as_ref());
+            (Some(using.unwrap_or(unsaid)), check)
+        }
+    };
+    let too_many = || {
+        Refusal::of(
+            &policy.name,
+            "the policy has too many conditions on optional user attributes, such as metadata",
+        )
+    };
+    let branches = |rule: Option<Formula>| match rule {
+        Some(rule) => rule
+            .branches()
+            .map(|branches| branches.into_iter().map(Some).collect())
+            .ok_or_else(too_many),
+        None => Ok(Vec::new()),
+    };
+    let (mut using, mut check): (Vec<Option<Formula>>, Vec<Option<Formula>>) =
+        (branches(using)?, branches(check)?);
+    if policy.restrictive && (using.len() > 1 || check.len() > 1) {
+        return Err(too_many());
+    }
+    // Branches that stand side by side: one with nothing beside it opens nothing on that side.
+    let count = using.len().max(check.len());
+    if !using.is_empty() && !check.is_empty() {
+        using.resize(count, Some(Formula::NEVER));
+        check.resize(count, Some(Formula::NEVER));
+    }
+    let side = |all: &[Option<Formula>], at: usize| all.get(at).cloned().flatten();
+    let rules = (0..count).map(|at| PolicyRule {
+        operation: policy.operation.clone(),
+        using: side(&using, at),
+        check: side(&check, at),
+    });
+    let idle = if policy.restrictive { Formula::ALWAYS } else { Formula::NEVER };
+    let is_idle = |side: &Option<Formula>| side.as_ref().is_none_or(|side| *side == idle);
+    Ok(rules.filter(|rule| !(is_idle(&rule.using) && is_idle(&rule.check))).collect())
+}
+
+/// A name that a policy can have, other than those of `bodies`.
+fn free_name(name: &str, bodies: &[Value]) -> String {
+    let allowed = |one: char| if one.is_control() || "/\\?#%".contains(one) { '-' } else { one };
+    let name: String = name.chars().map(allowed).collect();
+    let short = |text: &str, max: usize| {
+        let mut end = text.len().min(max);
+        while !text.is_char_boundary(end) {
+            end -= 1;
+        }
+        text[..end].trim().to_owned()
+    };
+    let mut free = short(&name, NAME_BYTES_MAX);
+    if free.is_empty() || matches!(&*free, "." | "..") {
+        free = "policy".to_owned();
+    }
+    let base = free.clone();
+    for number in 2.. {
+        if bodies.iter().all(|body| body["name"] != free.as_str()) {
+            break;
+        }
+        let end = format!(" {number}");
+        free = format!("{}{end}", short(&base, NAME_BYTES_MAX - end.len()));
+    }
+    free
+}
+
+/// The note about a policy without a counterpart, with what that means for those whom it is for.
+fn lost(policy: &PolicyStatement, refusal: &Refusal, roles: &[String]) -> PlanNote {
+    let callers = roles.iter().map(|role| describe_callers(role));
+    let callers = callers.collect::<Vec<_>>().join(" and ");
+    let action = match policy.operation.as_str() {
+        "select" => "read",
+        "insert" => "create",
+        "update" => "change",
+        "delete" => "delete",
+        _ => "read or write",
+    };
+    let allowed = if policy.restrictive {
+        "nothing in this collection"
+    } else {
+        "only what other policies allow"
+    };
+    let text = format!("{}. As a result, {callers} can {action} {allowed}", refusal.text);
+    let advice = match refusal.advice.as_str() {
+        "" => "write an equivalent policy, and test it with `aerodb policy test`",
+        advice => advice,
+    };
+    note(policy, &text, advice)
+}
+
+/// What the report calls the callers with a role.
+fn describe_callers(role: &str) -> String {
+    match role {
+        "anon" => "unauthenticated callers".to_owned(),
+        "authenticated" => "users".to_owned(),
+        other => format!("users with the role {other:?}"),
+    }
+}
+
+fn note(policy: &PolicyStatement, text: &str, advice: &str) -> PlanNote {
+    PlanNote {
+        kind: NoteKind::Missing,
+        cause: NoteCause::Other,
+        subject: NoteSubject::Policy(policy.name.clone()),
+        place: policy.place.clone(),
+        text: text.to_owned(),
+        advice: advice.to_owned(),
+    }
+}

@@ -1,0 +1,276 @@
+//! The filter operators for SQL's operators on fields, constants and variables.
+
+use aerodb_sql::SqlValue;
+use aerodb_sql::logical::Comparison;
+use serde_json::{Value, json};
+
+use super::SERVICE_ROLES;
+use super::facts::Obstacle;
+use super::fields::StoredField;
+use super::formula::{FieldCondition, Formula, about_roles};
+use super::translator::{FilterTranslator, FilterUse};
+use super::values::FilterValue::{Constant, Field, Flag, List, Metadata, Null, Variable};
+use super::values::{FilterValue, PolicyVariable, VariableKind};
+use crate::model::columns::ColumnKind;
+
+const INCOMPARABLE: Obstacle =
+    Obstacle::new("values of these types cannot be compared in a policy");
+const UNORDERED: Obstacle = Obstacle::new("strings sort differently in AeroDB");
+const UNKNOWN_OPERATOR: Obstacle = Obstacle::new("the operator has no policy equivalent");
+
+/// The comparison that is true where `=` has the result `wanted`.
+pub(super) fn choose_equality(wanted: bool) -> Comparison {
+    if wanted { Comparison::Equal } else { Comparison::Different }
+}
+
+impl FilterTranslator<'_> {
+    /// The field that `value` is, if it belongs to the tested row.
+    pub(super) fn as_tested<'v>(&self, value: &'v FilterValue) -> Option<&'v StoredField> {
+        match value {
+            Field(field) if field.row == self.tested_row => Some(field),
+            _ => None,
+        }
+    }
+
+    /// When a comparison is true. A field with an array stands for any of its elements.
+    pub(super) fn compare(
+        &self,
+        left: &FilterValue,
+        comparison: Comparison,
+        right: &FilterValue,
+    ) -> Result<Formula, Obstacle> {
+        let is_equal = comparison == Comparison::Equal;
+        let is_equality = is_equal || comparison == Comparison::Different;
+        match (left, right) {
+            (Null, _) | (_, Null) => Ok(Formula::NEVER),
+            (Constant(left), Constant(right))
+                if is_equality && std::mem::discriminant(left) == std::mem::discriminant(right) =>
+            {
+                Ok(Formula::constant((left == right) == is_equal))
+            }
+            (Constant(SqlValue::Text(text)), Constant(label @ SqlValue::Enum(..)))
+            | (Constant(label @ SqlValue::Enum(..)), Constant(SqlValue::Text(text)))
+                if is_equality =>
+            {
+                let label = label.to_string();
+                Ok(Formula::constant((label.as_str() == &**text) == is_equal))
+            }
+            (Field(field), Constant(_) | Variable(_)) if field.row == self.tested_row => {
+                let value = self.encode(field, right).ok_or(INCOMPARABLE)?;
+                let test = compare_field(field, comparison, value).ok_or(UNORDERED)?;
+                Ok(test_with(&field.path, test, right))
+            }
+            (Flag(name), Constant(SqlValue::Bool(value))) if is_equality => {
+                // A negated test would also match values that are no booleans.
+                let value = *value == is_equal;
+                let values = json!([value, value.to_string()]);
+                Ok(test_with(name, json!({ "$in": values, "$not": { "$type": "array" } }), left))
+            }
+            // A claim that is null, an array or an object differs from every value of a filter.
+            (Variable(_), Constant(_)) if self.is_exact() && left.may_lack() && !is_equal => {
+                Err(Obstacle::new("the claim may not be a string"))
+            }
+            (Variable(variable), Constant(value)) if variable.kind != VariableKind::Timestamp => {
+                if !is_equality {
+                    return Err(UNORDERED);
+                }
+                let text = match value {
+                    SqlValue::Bool(value) => value.to_string(),
+                    other => other.to_string(),
+                };
+                let is_role = variable.name == "$auth.role";
+                Ok(if is_role && text == "authenticated" {
+                    about_roles(&self.facts.user_roles, !is_equal)
+                } else if is_role && (text == "anon" || SERVICE_ROLES.contains(&text.as_str())) {
+                    Formula::constant(!is_equal)
+                } else {
+                    test_with(&variable.name, self.compare_claim(variable, comparison, &text), left)
+                })
+            }
+            (Constant(_), Field(_) | Variable(_) | Flag(_)) | (Variable(_), Field(_)) => {
+                self.compare(right, comparison.mirror(), left)
+            }
+            (Field(_), Field(_)) => {
+                Err(Obstacle::new("a policy cannot compare a field with another field")
+                    .advise("store the result of the comparison in a separate field"))
+            }
+            _ => Err(Obstacle::NO_EQUIVALENT),
+        }
+    }
+
+    /// The test for `claim = text` or `claim <> text`.
+    fn compare_claim(&self, claim: &PolicyVariable, comparison: Comparison, text: &str) -> Value {
+        // PostgreSQL compares the text of a number or boolean in the token.
+        let typed = serde_json::from_str::<Value>(text).ok().filter(|value| {
+            let printed = value.to_string();
+            printed == text && (value.is_number() || value.is_boolean())
+        });
+        let values: Vec<_> = typed.into_iter().chain([json!(self.escape(text))]).collect();
+        let mut test = match (comparison, &values[..]) {
+            (Comparison::Equal, [value]) => json!({ "$eq": value }),
+            (Comparison::Equal, _) => json!({ "$in": values }),
+            _ => return json!({ "$nin": values }),
+        };
+        if claim.kind == VariableKind::Metadata {
+            // An array would match if one of its elements did.
+            test["$not"] = json!({ "$type": "array" });
+        }
+        test
+    }
+
+    /// When `value IS NULL` has the result `wanted`.
+    pub(super) fn test_null(&self, value: &FilterValue, wanted: bool) -> Result<Formula, Obstacle> {
+        let test = if wanted { json!({ "$eq": null }) } else { json!({ "$ne": null }) };
+        match (self.as_tested(value), value) {
+            (Some(field), _) if field.is_not_null => Ok(Formula::constant(!wanted)),
+            // A filter also tests the elements of an array.
+            (Some(field), _)
+                if self.is_exact() && (field.is_array() || field.kind == ColumnKind::Json) =>
+            {
+                Err(Obstacle::new("a filter cannot test this value for null"))
+            }
+            (Some(field), _) => Ok(Formula::test(&field.path, test)),
+            (_, Null) => Ok(Formula::constant(wanted)),
+            _ if value.is_certain() => Ok(Formula::constant(!wanted)),
+            (_, Variable(variable)) if !wanted => Ok(test_with(&variable.name, test, value)),
+            _ => Err(Obstacle::new("a policy cannot test this value for null")),
+        }
+    }
+
+    /// When `value = ANY (array)` has the result `wanted`.
+    pub(super) fn test_membership(
+        &self,
+        value: &FilterValue,
+        array: &FilterValue,
+        wanted: bool,
+    ) -> Result<Formula, Obstacle> {
+        let items = match (self.as_tested(array), array) {
+            (_, List(items)) => items,
+            (_, Null) => return Ok(Formula::NEVER),
+            (Some(_), _) if *value == Null => return Ok(Formula::NEVER),
+            (Some(field), _) if field.is_array() => {
+                let item = self.encode(field, value).ok_or(INCOMPARABLE)?;
+                // With a null element, the result cannot be false.
+                let test =
+                    if wanted { json!({ "$eq": item }) } else { json!({ "$nin": [item, null] }) };
+                return Ok(test_with(&field.path, test, value));
+            }
+            _ => return Err(Obstacle::NO_EQUIVALENT),
+        };
+        if let Some(field) = self.as_tested(value)
+            && items.iter().all(|item| matches!(item, Constant(_)))
+        {
+            let mut list = self.encode_all(field, items)?;
+            if !wanted && !field.is_not_null {
+                list.push(Value::Null);
+            }
+            let test = if wanted { json!({ "$in": list }) } else { json!({ "$nin": list }) };
+            return Ok(Formula::test(&field.path, test));
+        }
+        let parts = items.iter().map(|item| self.compare(value, choose_equality(wanted), item));
+        let parts = parts.collect::<Result<Vec<_>, _>>()?;
+        Ok(if wanted { Formula::any(parts) } else { Formula::all(parts) })
+    }
+
+    fn encode_all(
+        &self,
+        field: &StoredField,
+        items: &[FilterValue],
+    ) -> Result<Vec<Value>, Obstacle> {
+        items.iter().map(|item| self.encode(field, item).ok_or(INCOMPARABLE)).collect()
+    }
+
+    /// When a built-in operator has the result `wanted`.
+    pub(super) fn test_operator(
+        &self,
+        left: &FilterValue,
+        operator: &str,
+        right: &FilterValue,
+        wanted: bool,
+    ) -> Result<Formula, Obstacle> {
+        match (left, operator, right) {
+            (_, "~~", _) => self.test_pattern(left, right, wanted),
+            (_, "!~~", _) => self.test_pattern(left, right, !wanted),
+            // `LIKE` on `citext`. The filter is case-sensitive, so its negation matches too much.
+            (Field(field), "~~*" | "!~~*", _) if !field.is_plain_text() => {
+                let must_match = (operator == "~~*") == wanted;
+                if self.usage != FilterUse::Index && (!must_match || self.is_negated) {
+                    return Err(UNKNOWN_OPERATOR);
+                }
+                self.test_pattern(left, right, must_match)
+            }
+            _ if !wanted => Err(UNKNOWN_OPERATOR),
+            (Null, "?", _) | (_, "?", Null) => Ok(Formula::NEVER),
+            (Metadata(name), "?", Constant(SqlValue::Text(text))) => {
+                Ok(test_with(name, json!({ "$eq": self.escape(text) }), left))
+            }
+            (Metadata(name), "?", Field(field))
+                if field.row == self.tested_row && field.kind == ColumnKind::Text =>
+            {
+                Ok(test_with(&field.path, json!({ "$in": name }), left))
+            }
+            (Field(field), "@>" | "&&", List(items))
+                if field.row == self.tested_row
+                    && field.is_array()
+                    && !items.is_empty()
+                    && items.iter().all(FilterValue::is_certain) =>
+            {
+                let list = self.encode_all(field, items)?;
+                let test =
+                    if operator == "@>" { json!({ "$all": list }) } else { json!({ "$in": list }) };
+                Ok(Formula::test(&field.path, test))
+            }
+            _ => Err(UNKNOWN_OPERATOR),
+        }
+    }
+
+    /// When `value LIKE pattern` has the result `wanted`.
+    fn test_pattern(
+        &self,
+        value: &FilterValue,
+        pattern: &FilterValue,
+        wanted: bool,
+    ) -> Result<Formula, Obstacle> {
+        let unsupported = Obstacle::new("policies support only prefix and substring patterns");
+        let (Some(field), Constant(SqlValue::Text(pattern))) = (self.as_tested(value), pattern)
+        else {
+            return Err(unsupported);
+        };
+        let prefix = pattern.strip_suffix('%').ok_or(unsupported)?;
+        let (text, test) = match prefix.strip_prefix('%') {
+            Some(part) => (part, json!({ "$contains": self.escape(part) })),
+            None => (prefix, json!({ "$startsWith": self.escape(prefix) })),
+        };
+        if field.kind != ColumnKind::Text
+            || (self.is_exact() && !field.is_plain_text())
+            || text.is_empty()
+            || text.contains(['%', '_', '\\'])
+        {
+            return Err(unsupported);
+        }
+        let test = if wanted { test } else { json!({ "$type": "string", "$not": test }) };
+        Ok(Formula::test(&field.path, test))
+    }
+}
+
+/// A test that involves `value`, which can be a variable that some users lack.
+fn test_with(path: &str, test: Value, value: &FilterValue) -> Formula {
+    Formula::Test(FieldCondition { field: path.to_owned(), test, may_lack: value.may_lack() })
+}
+
+/// A test that no null satisfies. Returns `None` if filters order the values differently.
+fn compare_field(field: &StoredField, comparison: Comparison, value: Value) -> Option<Value> {
+    let is_ordered =
+        !matches!(field.kind, ColumnKind::Text | ColumnKind::Boolean | ColumnKind::Array(_));
+    Some(match comparison {
+        Comparison::Equal => json!({ "$eq": value }),
+        Comparison::Different if value.is_boolean() => json!({ "$eq": value == json!(false) }),
+        Comparison::Different if field.is_not_null => json!({ "$ne": value }),
+        Comparison::Different => json!({ "$nin": [value, null] }),
+        _ if !is_ordered => return None,
+        Comparison::Less => json!({ "$lt": value }),
+        Comparison::LessOrEqual => json!({ "$lte": value }),
+        Comparison::Greater => json!({ "$gt": value }),
+        Comparison::GreaterOrEqual => json!({ "$gte": value }),
+    })
+}

@@ -1,0 +1,56 @@
+//! Translates the condition of a partial index into its filter.
+
+use std::ops::ControlFlow;
+
+use serde_json::Value;
+use sqlparser::ast::{BinaryOperator, Expr, visit_expressions};
+
+use super::facts::{CallerClass, DatabaseFacts};
+use super::syntax::arguments;
+use super::translator::{FilterTranslator, FilterUse};
+use crate::model::source_schema::TableSchema;
+use crate::translation::sql::{bare, type_text};
+
+/// Returns `None` if the index has no filter.
+pub(in crate::translation) fn translate_index_condition(
+    facts: &DatabaseFacts<'_>,
+    table: &TableSchema,
+    condition: &str,
+) -> Option<Value> {
+    let syntax = facts.cache.parse(condition).ok()?;
+    if visit_expressions(&*syntax, find_unfiltered_form).is_break() {
+        return None;
+    }
+    let caller = CallerClass::Anonymous;
+    let translator = FilterTranslator::new(facts, &caller, FilterUse::Index);
+    let formula = translator.translate(table, condition).ok()?;
+    (!formula.looks_elsewhere()).then(|| formula.to_filter())
+}
+
+/// Released versions stored no filter for these forms, which bind like others that have one. Adding
+/// a filter would rebuild the index, and change which queries it serves.
+fn find_unfiltered_form(expr: &Expr) -> ControlFlow<()> {
+    let is_unfiltered = match expr {
+        Expr::IsDistinctFrom(..)
+        | Expr::IsNotDistinctFrom(..)
+        | Expr::TypedString { .. }
+        | Expr::ILike { .. }
+        | Expr::BinaryOp {
+            op: BinaryOperator::PGILikeMatch | BinaryOperator::PGNotILikeMatch,
+            ..
+        } => true,
+        Expr::AnyOp { right, .. }
+        | Expr::BinaryOp {
+            op: BinaryOperator::AtArrow | BinaryOperator::PGOverlap, right, ..
+        } => {
+            matches!(bare(right), Expr::Value(_))
+        }
+        // Of all calls, only `coalesce` has a filter, and its fallback had to be a plain literal.
+        Expr::Function(call) => {
+            let fallback = arguments(call).and_then(|mut all| all.pop()).map(bare);
+            matches!(fallback, Some(Expr::Cast { data_type, .. }) if type_text(data_type) != "text")
+        }
+        _ => false,
+    };
+    if is_unfiltered { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+}

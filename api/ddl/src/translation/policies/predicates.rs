@@ -1,0 +1,146 @@
+//! The parts of a policy that no filter expresses become `$sql` predicates. The other parts stay
+//! filters, so that indexes serve them.
+
+use aerodb_engine::filter::PREDICATE_BYTES_MAX;
+use aerodb_sql::RowCondition;
+use sqlparser::ast::{BinaryOperator, Expr};
+
+use super::facts::{CallerClass, DatabaseFacts, Obstacle, Refusal};
+use super::formula::Formula;
+use super::syntax::chain;
+use super::translator::{FilterTranslator, FilterUse};
+use crate::model::source_schema::TableSchema;
+use crate::translation::sql::bare;
+
+/// The key of a predicate in a filter.
+const PREDICATE: &str = "$sql";
+/// The setting of PostgREST that no request has here, because cookies can be credentials.
+const COOKIES_SETTING: &str = "request.cookies";
+
+/// A policy as it applies to one class of callers.
+pub(super) struct PolicyTranslation<'s> {
+    pub(super) facts: &'s DatabaseFacts<'s>,
+    pub(super) table: &'s TableSchema,
+    pub(super) caller: &'s CallerClass,
+}
+
+impl PolicyTranslation<'_> {
+    /// Calls `build` with each way to translate a condition until one succeeds: as an exact filter,
+    /// with predicates, and where SQL is unavailable as a filter that may admit fewer documents.
+    pub(super) fn try_translations<T>(
+        &self,
+        build: impl Fn(&dyn Fn(&str) -> Result<Formula, Refusal>) -> Result<T, Refusal>,
+    ) -> Result<T, Refusal> {
+        if !self.facts.has_interpreter() {
+            return build(&|text| self.translate_to_filter(text));
+        }
+        build(&|text| self.translate_to_filter(text))
+            .or_else(|_| build(&|text| self.translate_with_predicates(text)))
+    }
+
+    /// The condition `text`, if possible without a variable that a caller can lack.
+    pub(super) fn translate_condition(&self, text: &str) -> Result<Formula, Refusal> {
+        let formula = self.try_translations(|translate| translate(text))?;
+        if formula.may_lack() && self.facts.has_interpreter() {
+            return Ok(self.translate_with_predicates(text).unwrap_or(formula));
+        }
+        Ok(formula)
+    }
+
+    fn identify(&self, text: &str) -> (String, String, String) {
+        (self.table.schema.clone(), self.table.name.clone(), text.to_owned())
+    }
+
+    fn translate_to_filter(&self, text: &str) -> Result<Formula, Refusal> {
+        let formula = self.decide(text).map_err(|obstacle| self.explain(text, obstacle))?;
+        match formula.too_long() {
+            Some(reason) => Err(Refusal::of(text, &reason)),
+            None => Ok(formula),
+        }
+    }
+
+    /// The condition `text` as a formula that has no variable which a caller can lack.
+    fn translate_with_predicates(&self, text: &str) -> Result<Formula, Refusal> {
+        self.facts.spend(1 + text.len() / 64).map_err(|obstacle| obstacle.locate("policy"))?;
+        let split = self.facts.cache.parse(text).ok().and_then(|it| self.split(&it).ok());
+        match split.filter(|formula| formula.too_long().is_none()) {
+            Some(formula) => Ok(formula),
+            None => self.build_predicate(text),
+        }
+    }
+
+    fn decide(&self, source: &str) -> Result<Formula, Obstacle> {
+        let facts = self.facts;
+        let usage = if facts.has_interpreter() { FilterUse::Exact } else { FilterUse::Fallback };
+        facts.cache.filters.find_or((self.identify(source), self.caller.role().to_owned()), || {
+            FilterTranslator::new(facts, self.caller, usage).translate(self.table, source)
+        })
+    }
+
+    /// Names the first operand of `AND` or `OR` in `source` that has no filter.
+    fn explain(&self, source: &str, obstacle: Obstacle) -> Refusal {
+        // The server then uses predicates, and reports only their problems.
+        if self.facts.has_interpreter() {
+            return obstacle.locate("policy");
+        }
+        let expression = match self.facts.cache.parse(source) {
+            Ok(expression) => expression,
+            Err(error) => return Refusal::of(source, &format!("cannot read the file: {error}")),
+        };
+        let expression = bare(&expression);
+        if let Expr::BinaryOp { op: op @ (BinaryOperator::And | BinaryOperator::Or), .. } =
+            expression
+        {
+            for part in chain(expression, op).into_iter().map(Expr::to_string) {
+                if let Err(obstacle) = self.decide(&part) {
+                    return self.explain(&part, obstacle);
+                }
+            }
+        }
+        obstacle.locate(&expression.to_string())
+    }
+
+    /// `AND` and `OR` are true by whether their operands are, so each can be translated alone.
+    fn split(&self, expression: &Expr) -> Result<Formula, Refusal> {
+        let expression = bare(expression);
+        if let Expr::BinaryOp { op: op @ (BinaryOperator::And | BinaryOperator::Or), .. } =
+            expression
+        {
+            let parts = chain(expression, op).into_iter().map(|part| self.split(part));
+            let parts = parts.collect::<Result<Vec<_>, _>>()?;
+            let is_conjunction = *op == BinaryOperator::And;
+            return Ok(if is_conjunction { Formula::all(parts) } else { Formula::any(parts) });
+        }
+        let source = expression.to_string();
+        match self.decide(&source) {
+            Ok(formula) if !formula.may_lack() => Ok(formula),
+            _ => self.build_predicate(&source),
+        }
+    }
+
+    pub(super) fn build_predicate(&self, source: &str) -> Result<Formula, Refusal> {
+        self.facts.spend(1 + source.len() / 64).map_err(|obstacle| obstacle.locate("policy"))?;
+        let problems = &self.facts.cache.problems;
+        let problem = problems.find_or(self.identify(source), || self.find_problem(source));
+        match problem {
+            Some(problem) => Err(Refusal::of(source, &problem)),
+            None => Ok(Formula::test(PREDICATE, source.into())),
+        }
+    }
+
+    /// Why the server could not evaluate the predicate `source`.
+    fn find_problem(&self, source: &str) -> Option<String> {
+        let (schema, table) = (self.facts.schema, self.table);
+        if source.len() > PREDICATE_BYTES_MAX {
+            return Some(format!("the condition exceeds {PREDICATE_BYTES_MAX} bytes"));
+        }
+        if self.facts.bind_condition(table, source).uses.settings.contains(COOKIES_SETTING) {
+            return Some(format!("a policy cannot read the setting {COOKIES_SETTING}"));
+        }
+        let Some(catalog) = &schema.interpreter else {
+            return Some("SQL is not installed".to_owned());
+        };
+        let table = catalog.table(&table.schema, &table.name).map(|it| &**it);
+        RowCondition::bind(catalog, table, source).err().map(|error| error.message.clone())
+    }
+}

@@ -1,0 +1,98 @@
+//! Policies whose subqueries lead back to a table whose policies are being applied. PostgreSQL
+//! finds these when it rewrites a statement, and fails it with `42P17` whatever the rows are.
+
+use std::collections::BTreeSet;
+
+use super::facts::DatabaseFacts;
+use super::visibility::is_for;
+use crate::model::source_schema::{PolicyStatement, TableSchema};
+
+/// The policies that PostgreSQL adds to a statement, each with its condition. `is_check` selects
+/// those for the new row. Restrictive policies count only beside a permissive one.
+pub(super) fn list_conditions<'t>(
+    table: &'t TableSchema,
+    role: &str,
+    operation: &str,
+    is_check: bool,
+) -> Vec<(&'t PolicyStatement, &'t str)> {
+    let applies = |policy: &&PolicyStatement| {
+        table.row_security
+            && is_for(policy, role)
+            && (policy.operation == operation || policy.operation == "all")
+    };
+    let conditions = table.policies.iter().filter(applies).filter_map(|policy| {
+        Some((policy, policy.check.as_deref().filter(|_| is_check).or(policy.using.as_deref())?))
+    });
+    let conditions: Vec<_> = conditions.collect();
+    if conditions.iter().all(|(policy, _)| policy.restrictive) { Vec::new() } else { conditions }
+}
+
+/// The values of `is_check` for which [`list_conditions`] applies to `operation`.
+pub(super) fn list_sides(operation: &str) -> &'static [bool] {
+    match operation {
+        "insert" => &[true],
+        "update" => &[false, true],
+        _ => &[false],
+    }
+}
+
+/// Any subquery counts, even `(select auth.uid())` or one in the policy's other condition.
+fn has_subquery(facts: &DatabaseFacts<'_>, table: &TableSchema, policy: &PolicyStatement) -> bool {
+    let mut conditions = policy.using.iter().chain(&policy.check);
+    conditions.any(|text| facts.bind_condition(table, text).uses.has_subquery)
+}
+
+/// The table at which `operation` on `table` runs into infinite recursion for `role`.
+pub(super) fn find_recursion<'s>(
+    facts: &'s DatabaseFacts<'s>,
+    table: &'s TableSchema,
+    role: &'s str,
+    operation: &str,
+) -> Option<&'s TableSchema> {
+    RecursionSearch { facts, role, active: Vec::new(), finished: Vec::new() }
+        .visit(table, operation)
+}
+
+struct RecursionSearch<'s> {
+    facts: &'s DatabaseFacts<'s>,
+    role: &'s str,
+    /// The tables whose policies are being applied.
+    active: Vec<&'s TableSchema>,
+    /// The tables whose policies lead to no recursion.
+    finished: Vec<&'s TableSchema>,
+}
+
+impl<'s> RecursionSearch<'s> {
+    fn visit(&mut self, table: &'s TableSchema, operation: &str) -> Option<&'s TableSchema> {
+        let is_it = |other: &&TableSchema| std::ptr::eq(*other, table);
+        if self.finished.iter().any(is_it) {
+            return None;
+        }
+        let (facts, role) = (self.facts, self.role);
+        let sides = list_sides(operation).iter();
+        let mut conditions: Vec<_> =
+            sides.flat_map(|is_check| list_conditions(table, role, operation, *is_check)).collect();
+        facts.spend(conditions.iter().map(|(_, text)| 1 + text.len() / 64).sum()).ok()?;
+        conditions
+            .retain(|(policy, _)| policy.unknown.is_none() && has_subquery(facts, table, policy));
+        if conditions.is_empty() {
+            return None;
+        }
+        if self.active.iter().any(is_it) {
+            return Some(table);
+        }
+        self.active.push(table);
+        let mut read = BTreeSet::new();
+        for (_, text) in conditions {
+            read.extend(facts.bind_condition(table, text).uses.relations.keys().cloned());
+        }
+        for other in read.iter().filter_map(|key| facts.find_table(key)) {
+            if let Some(recursive) = self.visit(other, "select") {
+                return Some(recursive);
+            }
+        }
+        self.active.pop();
+        self.finished.push(table);
+        None
+    }
+}

@@ -1,0 +1,180 @@
+//! The state of translating a bound condition into a filter, and the inlining of functions.
+
+use std::rc::Rc;
+use std::sync::Arc;
+
+use aerodb_sql::SqlFunction;
+use aerodb_sql::logical::{LogicalExpr, LogicalSource, OWN_TABLE, OpaqueQuery, SubqueryUse};
+
+use super::USE_DUMP;
+use super::facts::{CallerClass, DatabaseFacts, Obstacle};
+use super::formula::Formula;
+use super::values::FilterValue;
+use crate::model::source_schema::TableSchema;
+
+/// How deep functions and the policies of other tables are followed.
+pub(super) const DEPTH_MAX: usize = 4;
+
+/// What a filter is for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum FilterUse {
+    /// A policy that can have a predicate instead, so the filter must admit the same rows as SQL.
+    Exact,
+    /// A policy where SQL is not installed. The filter may admit fewer rows.
+    Fallback,
+    /// A partial index, whose filter has no variables.
+    Index,
+}
+
+/// A table that the current condition or function body reads.
+#[derive(Clone, Copy)]
+pub(super) struct TableRow<'s> {
+    /// Its ID in that source.
+    pub(super) id: usize,
+    /// The policy's own row is 0, and each nested lookup takes the next number.
+    pub(super) number: usize,
+    pub(super) table: &'s TableSchema,
+}
+
+#[derive(Clone)]
+pub(super) struct FilterTranslator<'s> {
+    pub(super) facts: &'s DatabaseFacts<'s>,
+    pub(super) caller: &'s CallerClass,
+    pub(super) usage: FilterUse,
+    pub(super) rows: Vec<TableRow<'s>>,
+    /// The number of the row that the filter tests.
+    pub(super) tested_row: usize,
+    /// The highest number of a row so far.
+    pub(super) last_row: usize,
+    /// The arguments of the inlined function.
+    pub(super) arguments: Vec<FilterValue>,
+    pub(super) search_path: Option<Vec<String>>,
+    /// Inside a `SECURITY DEFINER` function, no policies or privileges apply.
+    pub(super) is_definer: bool,
+    /// Inside a query that must have no row, missing a row would grant access.
+    pub(super) is_negated: bool,
+    /// The number of enclosing functions and policies.
+    pub(super) depth: usize,
+}
+
+/// The body of a called function, with the translator for it.
+pub(super) struct InlinedCall<'s> {
+    pub(super) translator: FilterTranslator<'s>,
+    pub(super) body: Rc<LogicalSource>,
+}
+
+impl<'s> FilterTranslator<'s> {
+    pub(super) fn new(
+        facts: &'s DatabaseFacts<'s>,
+        caller: &'s CallerClass,
+        usage: FilterUse,
+    ) -> Self {
+        Self {
+            facts,
+            caller,
+            usage,
+            rows: Vec::new(),
+            tested_row: 0,
+            last_row: 0,
+            arguments: Vec::new(),
+            search_path: None,
+            is_definer: false,
+            is_negated: false,
+            depth: 0,
+        }
+    }
+
+    pub(super) fn is_exact(&self) -> bool {
+        self.usage == FilterUse::Exact
+    }
+
+    /// When the condition `source` is true for the tested row, which is a row of `table`.
+    pub(super) fn translate(
+        &self,
+        table: &'s TableSchema,
+        source: &str,
+    ) -> Result<Formula, Obstacle> {
+        let bound = self.facts.bind_condition(table, source);
+        if let Some(name) = bound.uses.unknown_calls.first() {
+            self.require_known(name)?;
+            return Err(Obstacle::NOT_INLINED);
+        }
+        let condition = bound.query.as_ref().ok().and_then(|query| query.as_value());
+        let translator = Self {
+            rows: vec![TableRow { id: OWN_TABLE, number: self.tested_row, table }],
+            arguments: Vec::new(),
+            search_path: None,
+            ..self.clone()
+        };
+        translator.decide(condition.ok_or(Obstacle::NO_EQUIVALENT)?, true)
+    }
+
+    fn require_known(&self, function: &str) -> Result<(), Obstacle> {
+        if self.facts.list_unknown_routines(function).is_empty() {
+            return Ok(());
+        }
+        Err(Obstacle::new("a statement that was skipped may replace this function")
+            .advise(USE_DUMP))
+    }
+
+    pub(super) fn inline(
+        &self,
+        function: &Arc<SqlFunction>,
+        arguments: &[LogicalExpr],
+    ) -> Result<InlinedCall<'s>, Obstacle> {
+        self.facts.spend(1)?;
+        self.require_known(function.name().1)?;
+        // Such a function runs under the grants and policies of its owner.
+        let has_custom_owner = function.acting_role().is_some();
+        if self.depth >= DEPTH_MAX || has_custom_owner {
+            return Err(Obstacle::NOT_INLINED);
+        }
+        let body = self.facts.bind_body(function, self.search_path.as_deref());
+        let body = body.ok_or(Obstacle::NOT_INLINED)?;
+        let role = self.caller.role();
+        if !self.is_definer && !self.facts.may_call(function, role) {
+            return Err(Obstacle::new("these callers may not execute a function that it calls"));
+        }
+        let arguments = self.read_values(arguments)?;
+        if self.is_exact() && function.is_strict() && arguments.iter().any(FilterValue::may_be_null)
+        {
+            return Err(Obstacle::NOT_INLINED);
+        }
+        let translator = Self {
+            rows: Vec::new(),
+            arguments,
+            search_path: body.search_path.clone(),
+            is_definer: self.is_definer || function.is_definer(),
+            depth: self.depth + 1,
+            ..*self
+        };
+        Ok(InlinedCall { translator, body })
+    }
+}
+
+impl From<&OpaqueQuery> for Obstacle {
+    fn from(cause: &OpaqueQuery) -> Self {
+        match cause {
+            OpaqueQuery::Unbound => Self::NO_EQUIVALENT,
+            OpaqueQuery::Computed => Self::new(
+                "the subquery selects a function call, which can return a result even when no row \
+                 matches",
+            ),
+            OpaqueQuery::Sliced => {
+                Self::new("a policy cannot determine which of several rows the subquery selects")
+            }
+            OpaqueQuery::Complex => Self::COMPLEX_LOOKUP,
+        }
+    }
+}
+
+/// `expr` without enclosing subqueries of the form `(SELECT value)`.
+pub(super) fn unwrap_value(mut expr: &LogicalExpr) -> &LogicalExpr {
+    while let LogicalExpr::Subquery(SubqueryUse::Scalar, query) = expr
+        && let Ok(query) = &**query
+        && let Some(value) = query.as_value()
+    {
+        expr = value;
+    }
+    expr
+}

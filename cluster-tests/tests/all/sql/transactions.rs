@@ -266,3 +266,22 @@ async fn a_block_is_atomic_with_other_writers_and_a_killed_leader() -> Result<()
     cluster.wait_converged(SOON).await?;
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_violated_new_constraint_keeps_its_error_code_in_an_atomic_migration() -> Result<()> {
+    let cluster = Cluster::start(1, Options::unproxied()).await?;
+    let client = cluster.client(1);
+    client.query_rows("create table items (id text primary key, parent text)").await?;
+    client.query_rows("insert into items values ('a', 'x'), ('b', 'x')").await?;
+    for (constraint, code) in [
+        ("unique (parent)", "index_failed"),
+        ("foreign key (parent) references items", "reference_failed"),
+    ] {
+        let sql = format!("alter table items add {constraint}");
+        let file = json!({ "version": "1", "name": "constraint", "sql": sql });
+        let request = json!({ "action": "start", "file": file, "snapshot": "none" });
+        let response = client.post("/admin/sql/migrations", &request).await?;
+        ensure!(response.body["code"] == code, "{sql}: {response}");
+    }
+    Ok(())
+}

@@ -48,7 +48,7 @@ pub use migration::{
     CheckReport, MigrationInputs, MigrationStep, MigrationSteps, PlanReviewer, RowSelection,
     SqlDiagnostic, StepAction, TemporaryColumn, check_migrations, plan_migration,
 };
-pub use model::Shared;
+pub use model::CopyOnWrite;
 pub use model::columns::{CollectionColumn, ColumnKind};
 pub use model::names::is_app_schema;
 pub use model::plan::{

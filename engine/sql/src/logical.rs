@@ -104,7 +104,7 @@ pub enum LogicalExpr {
     /// A user-defined function, with all of its inputs in order.
     Call(Arc<SqlFunction>, Vec<Self>),
     /// A comparison, which is null if an operand is.
-    Compare(Comparison, Box<[Self; 2]>),
+    Compare(LogicalComparison, Box<[Self; 2]>),
     /// `IS TRUE` or `IS FALSE`.
     Is(Box<Self>, bool),
     /// `value = ANY (array)` or `value IN (...)`.
@@ -138,7 +138,7 @@ pub enum SubqueryUse {
 
 /// A comparison operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Comparison {
+pub enum LogicalComparison {
     /// `=`.
     Equal,
     /// `<>`.
@@ -153,7 +153,7 @@ pub enum Comparison {
     GreaterOrEqual,
 }
 
-impl Comparison {
+impl LogicalComparison {
     /// The operator that is true where this one is false.
     #[must_use]
     pub fn invert(self) -> Self {

@@ -137,7 +137,8 @@ fn change_after_snapshot(
     saved: &BTreeSet<u32>,
 ) -> Result<(OperationDecision, BTreeSet<u32>), DecideError> {
     let changes = stage_changes(writer, command, saved)?;
-    let (effects, at_risk) = (changes.effects.into_effects(), changes.at_risk);
+    let effects = changes.effects.into_effects();
+    let at_risk = changes.at_risk;
     if effects.is_empty() && writer.overlay.staged_count() == 0 {
         writer.overlay.discard();
         let revision = writer.stamp.revision - 1;

@@ -16,7 +16,8 @@ const BODY_DEPTH_MAX: usize = 4;
 
 /// The lowercase names, without schemas, of the tables that `sql` or its bodies may write to.
 pub fn list_write_targets(sql: &str) -> BTreeSet<String> {
-    let (mut targets, mut unread) = (BTreeSet::new(), vec![(sql.to_owned(), 0)]);
+    let mut targets = BTreeSet::new();
+    let mut unread = vec![(sql.to_owned(), 0)];
     while let Some((text, depth)) = unread.pop() {
         let tokens = tokenize(&text);
         for mut at in TokenCursor(&tokens).positions() {

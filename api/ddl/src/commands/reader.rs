@@ -8,11 +8,11 @@ use aerodb_sql::{SqlError, SqlResult, is_tuning_setting};
 
 use super::database_settings::read_setting_name;
 use super::script::{clears_search_path, find_definition_block, shift_error};
-use crate::derivation::Derivation;
+use crate::derivation::CatalogDerivation;
 use crate::model::extensions::{BUILT_IN_EXTENSIONS, QUEUE_EXTENSION};
 use crate::model::names::{EXTENSIONS_SCHEMA, is_app_schema};
 use crate::model::{
-    DefinitionModel, ModelTable, Shared, StatementOrigin, describe_key, is_key,
+    CopyOnWrite, DefinitionModel, ModelTable, StatementOrigin, describe_key, is_key,
     report_missing_relation,
 };
 use crate::syntax::cursor::{START, StatementCursor, advance_position, advise, exceed, refuse};
@@ -52,9 +52,9 @@ const INERT_EXTENSIONS: &[&str] =
 pub(crate) struct DefinitionReader {
     pub(crate) model: DefinitionModel,
     /// The interpreter's catalog.
-    pub(crate) compiled: Option<Shared<SqlSchema>>,
+    pub(crate) compiled: Option<CopyOnWrite<SqlSchema>>,
     /// A derivation of similar definitions, whose unchanged tables `compiled` shares.
-    pub(crate) earlier: Option<Arc<Derivation>>,
+    pub(crate) earlier: Option<Arc<CatalogDerivation>>,
     /// `compiled` has newer functions or triggers than `model`.
     pub(crate) has_new_routines: bool,
     /// A table or type has changed since `compiled` was built.

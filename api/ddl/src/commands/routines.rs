@@ -10,7 +10,7 @@ use super::reader::{DefinitionReader, read_owner};
 use super::type_changes::read_new_key;
 use crate::derivation::list_collections;
 use crate::derivation::records::describe_definitions;
-use crate::model::{DefinitionModel, Shared, describe_key, name_collection};
+use crate::model::{CopyOnWrite, DefinitionModel, describe_key, name_collection};
 use crate::syntax::cursor::{StatementCursor, advise, refuse};
 use crate::syntax::names::ObjectKey;
 use crate::syntax::signatures::{CREATE_VERBS, TEMPORARY_SCHEMA, read_signature, slice_between};
@@ -50,14 +50,14 @@ impl DefinitionReader {
     }
 
     /// The interpreter's catalog for the current definitions.
-    pub(crate) fn compile(&mut self) -> SqlResult<&mut Shared<SqlSchema>> {
+    pub(crate) fn compile(&mut self) -> SqlResult<&mut CopyOnWrite<SqlSchema>> {
         self.compile_model().map(|(_, compiled)| compiled)
     }
 
     /// The current definitions, and their catalog.
     pub(crate) fn compile_model(
         &mut self,
-    ) -> SqlResult<(&DefinitionModel, &mut Shared<SqlSchema>)> {
+    ) -> SqlResult<(&DefinitionModel, &mut CopyOnWrite<SqlSchema>)> {
         if self.is_stale || self.compiled.is_none() {
             self.collect_routines();
             self.spend(self.measure_model())?;

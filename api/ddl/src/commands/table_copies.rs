@@ -82,7 +82,9 @@ impl DefinitionReader {
             let table = self.edit_table(key, USE_COLLECTION_API)?;
             (table.primary_key, table.primary_key_name) = (source.primary_key.clone(), name);
         }
-        for mut index in source.indexes.iter().filter(|_| included.contains("indexes")).cloned() {
+        let indexes =
+            if included.contains("indexes") { source.indexes.clone() } else { Vec::new() };
+        for mut index in indexes {
             (index.name, index.origin) = (self.name_index(key, &index), self.origin);
             self.edit_table(key, USE_COLLECTION_API)?.indexes.push(index);
         }

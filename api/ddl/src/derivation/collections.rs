@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use aerodb_proto::Collection;
 
-use super::Derivation;
+use super::CatalogDerivation;
 use super::differences::TableDifferences;
 use super::names::hash_bytes;
 use super::records::{describe_native, describe_table};
@@ -18,7 +18,7 @@ const ID_RANGE: u32 = 1 << 24;
 /// The tables in the order of `model`, followed by the native collections.
 pub(crate) fn list_collections(
     model: &DefinitionModel,
-    earlier: Option<&Derivation>,
+    earlier: Option<&CatalogDerivation>,
 ) -> Vec<Arc<Collection>> {
     let differences = earlier.and_then(|earlier| TableDifferences::find(&earlier.model, model));
     let find_current = |key: &ObjectKey| {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use aerodb_proto::SqlFunctionSource;
 
-use super::Derivation;
+use super::CatalogDerivation;
 use super::names::{FILES_TABLE, NameHash};
 use crate::model::{DefinitionModel, ModelTable, name_collection};
 use crate::syntax::names::ObjectKey;
@@ -67,7 +67,10 @@ impl<'m> TableDifferences<'m> {
 }
 
 /// The names of the other objects that differ and that a policy can use.
-pub(super) fn list_changed_code(before: &Derivation, after: &Derivation) -> BTreeSet<NameHash> {
+pub(super) fn list_changed_code(
+    before: &CatalogDerivation,
+    after: &CatalogDerivation,
+) -> BTreeSet<NameHash> {
     let old = &before.model;
     let new = &after.model;
     let keys = [

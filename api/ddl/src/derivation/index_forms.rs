@@ -1,8 +1,8 @@
 //! The native forms of indexes on `lower()`, `citext`, trigrams and collated text.
 //!
-//! Stored sources are translated again to find the native indexes that SQL owns, so an index must
-//! keep its translation. A key has one of these forms only if its source names an operator class or
-//! a collation, which sources written below feature level 9 never do.
+//! An upgrade rebuilds no index, so an existing one must keep its translation. A key has one of
+//! these forms only if it names an operator class or a collation, which definitions written below
+//! feature level 9 never do.
 
 use std::collections::BTreeSet;
 

@@ -32,7 +32,7 @@ use serde_json::Value;
 pub(crate) use collections::list_collections;
 
 use crate::model::plan::{CollectionPlan, NoteKind, PlanNote};
-use crate::model::{API_ROLES, DefinitionModel, Shared, name_collection};
+use crate::model::{API_ROLES, CopyOnWrite, DefinitionModel, name_collection};
 use crate::syntax::names::ObjectKey;
 use crate::translation::{COLLECTIONS_MAX, REFERRERS_MAX, order_collections};
 use differences::{TableDifferences, list_triggers};
@@ -42,9 +42,9 @@ use translate::{TranslationScope, translate_tables};
 const FILES_COLLECTION: &str = "_objects";
 
 /// A model with everything that is derived from it.
-pub(crate) struct Derivation {
+pub(crate) struct CatalogDerivation {
     pub(crate) model: DefinitionModel,
-    pub(crate) compiled: Shared<SqlSchema>,
+    pub(crate) compiled: CopyOnWrite<SqlSchema>,
     pub(crate) plan: NativePlan,
     pub(crate) tables: BTreeMap<ObjectKey, Arc<DerivedTable>>,
     /// The names on which the policies of files can depend.
@@ -74,11 +74,11 @@ pub(crate) struct DerivedTable {
     inputs: BTreeSet<NameHash>,
 }
 
-impl Derivation {
+impl CatalogDerivation {
     /// `compiled` is the compiled form of `model`.
     pub(crate) fn new(
         model: DefinitionModel,
-        compiled: Shared<SqlSchema>,
+        compiled: CopyOnWrite<SqlSchema>,
         earlier: Option<&Self>,
     ) -> Self {
         let mut derivation = Self {

@@ -35,7 +35,7 @@ pub use relationships::{TableRelationship, list_relationships};
 pub use remainder::describe_remainder;
 
 use crate::commands::reader::DefinitionReader;
-use crate::model::{DefinitionModel, Shared, name_collection};
+use crate::model::{CopyOnWrite, DefinitionModel, name_collection};
 use crate::planning::load::load_stored;
 use crate::planning::{StoredCatalog, run_guarded};
 
@@ -46,7 +46,7 @@ fn load_model(stored: &StoredCatalog) -> SqlResult<DefinitionModel> {
 }
 
 /// The schema in which the names of the stored definitions are bound.
-fn compile_schema(stored: &StoredCatalog) -> SqlResult<Shared<SqlSchema>> {
+fn compile_schema(stored: &StoredCatalog) -> SqlResult<CopyOnWrite<SqlSchema>> {
     run_guarded(|| {
         let mut reader = DefinitionReader::new(load_stored(stored)?);
         Ok(reader.compile()?.clone())

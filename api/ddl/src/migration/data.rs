@@ -5,7 +5,7 @@ use aerodb_sql::SqlResult;
 use super::{MigrationPlanner, RowSelection, StepAction};
 use crate::commands::data_statements::{check_statement, list_write_targets};
 use crate::commands::script::ScriptStatement;
-use crate::derivation::Derivation;
+use crate::derivation::CatalogDerivation;
 use crate::derivation::records::describe_table;
 use crate::model::{DefinitionModel, name_collection};
 use crate::planning::stored_state::StoredState;
@@ -24,7 +24,7 @@ impl MigrationPlanner<'_, '_> {
     pub(super) fn plan_data(&mut self, group: &[ScriptStatement<'_>]) -> SqlResult<()> {
         let stored = StoredState::load(self.catalog).map_err(|failure| failure.error)?;
         let derivation = stored.derivation;
-        let Derivation { model, compiled, .. } = &*derivation;
+        let CatalogDerivation { model, compiled, .. } = &*derivation;
         self.function_targets = None;
         for statement in group {
             let text = statement.text;

@@ -286,7 +286,8 @@ impl MigrationPlanner<'_, '_> {
             TableState::find(model, &collection).zip(TableState::find(&reader.model, &collection));
         let moved = read_move(&text);
         if let Some((old, new)) = states.as_ref().filter(|_| rewrites.is_empty()) {
-            let (old, new) = ((old, model), (new, &reader.model));
+            let old = (old, model);
+            let new = (new, &reader.model);
             let change = KeyChange { old, new, moved: moved.as_ref() };
             if self.plan_key_change(&(text.clone(), position), &change)? {
                 return Ok(());

@@ -17,7 +17,8 @@ impl DefinitionModel {
 
     /// The composite types, each after those that it contains. One that contains itself is missing.
     pub(crate) fn order_composite_types(&self) -> Vec<(&ObjectKey, &Vec<CompositeField>)> {
-        let (mut ordered, mut listed) = (Vec::new(), BTreeSet::<&ObjectKey>::new());
+        let mut ordered = Vec::new();
+        let mut listed = BTreeSet::<&ObjectKey>::new();
         loop {
             let count = ordered.len();
             for (key, fields) in &self.composite_types {

@@ -4,6 +4,7 @@ pub(crate) mod column_edits;
 pub(crate) mod column_grants;
 pub(crate) mod columns;
 pub(crate) mod composite_types;
+mod copy_on_write;
 pub(crate) mod extensions;
 mod identities;
 mod identity_changes;
@@ -15,7 +16,6 @@ pub(crate) mod plan;
 pub(crate) mod publications;
 pub(crate) mod roles;
 pub(crate) mod sequence_grants;
-mod shared;
 pub(crate) mod source_schema;
 pub(crate) mod view_grants;
 
@@ -26,10 +26,10 @@ use aerodb_proto::{
 };
 use aerodb_sql::{SqlError, SqlResult};
 
+pub use copy_on_write::CopyOnWrite;
 pub(crate) use identities::{
     CatalogIdentities, ObjectIdentity, ObjectName, ObjectPart, PartIdentity, PartKind,
 };
-pub use shared::Shared;
 
 use crate::syntax::names::{NAME_BYTES_MAX, ObjectKey};
 use crate::syntax::tokens::tokenize;
@@ -96,10 +96,10 @@ pub(crate) struct DefinitionModel {
     pub(crate) service_policies: BTreeMap<ObjectKey, Vec<PolicyStatement>>,
     pub(crate) functions: Vec<SqlFunctionSource>,
     /// `CREATE TRIGGER` statements by collection.
-    pub(crate) triggers: Shared<BTreeMap<String, Vec<String>>>,
+    pub(crate) triggers: CopyOnWrite<BTreeMap<String, Vec<String>>>,
     pub(crate) service_triggers: Vec<String>,
     /// IDs and comments. New objects have no IDs here yet; see [`Self::list_identities`].
-    pub(crate) identities: Shared<CatalogIdentities>,
+    pub(crate) identities: CopyOnWrite<CatalogIdentities>,
     /// Sorted by name, which is the firing order.
     pub(crate) event_triggers: Vec<SqlEventTrigger>,
 }
@@ -139,7 +139,7 @@ pub(crate) struct ModelSequence {
     pub(crate) grants: Option<BTreeSet<(String, &'static str)>>,
 }
 
-pub(crate) type ModelTable = Shared<TableDeclaration>;
+pub(crate) type ModelTable = CopyOnWrite<TableDeclaration>;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct TableDeclaration {

@@ -25,7 +25,7 @@ use crate::derivation::service_policies::{render_bucket_function, render_channel
 use crate::derivation::validate::{
     bind_expressions, check_storage, refuse_level_9_forms, refuse_level_10_forms, run_probe,
 };
-use crate::derivation::{Derivation, NativePlan};
+use crate::derivation::{CatalogDerivation, NativePlan};
 use crate::model::plan::{NoteCause, NoteKind, NoteSubject, PlanNote};
 use crate::model::roles::is_server_role;
 use crate::model::source_schema::ConstraintTiming;
@@ -40,7 +40,7 @@ const SOURCES_BYTES_MAX: usize = 4 << 20;
 
 /// The wanted definitions.
 struct WantedState {
-    derivation: Arc<Derivation>,
+    derivation: Arc<CatalogDerivation>,
     /// The tables that can differ from the stored ones, by collection.
     records: BTreeMap<String, (ObjectKey, SqlTableSchema)>,
     definitions: SqlDefinitions,
@@ -79,7 +79,8 @@ pub(crate) fn plan_changes(
     let origins = origins.cloned().unwrap_or_else(|| list_renamed(old, model));
     let change = RecordedChange { old, wanted: &derivation, origins: &origins };
     let owned = change.complete_records(&mut wanted.records, &mut wanted.definitions)?;
-    let (compiled, unverified) = (&derivation.compiled, &unverified);
+    let compiled = &derivation.compiled;
+    let unverified = &unverified;
     let mut comparison = TableComparison {
         old,
         model,
@@ -172,7 +173,7 @@ fn refuse_hidden_key(change: &CollectionChange) -> Result<(), SqlError> {
 /// one, why it must be empty.
 fn add_row_constraints(
     old: &StoredState<'_>,
-    derivation: &Derivation,
+    derivation: &CatalogDerivation,
     wanted: &mut WantedState,
 ) -> Result<BTreeMap<ObjectKey, String>, DefinitionError> {
     let mut unverified = BTreeMap::new();
@@ -274,7 +275,8 @@ fn describe_wanted(
         error
     })?;
     let model = &reader.model;
-    let derivation = Arc::new(Derivation::new(model.clone(), compiled, Some(&old.derivation)));
+    let derivation =
+        Arc::new(CatalogDerivation::new(model.clone(), compiled, Some(&old.derivation)));
     let current =
         if reader.revalidates_all { BTreeSet::new() } else { list_current(old, &derivation) };
     let mut records = BTreeMap::new();
@@ -302,7 +304,10 @@ fn describe_wanted(
 }
 
 /// The tables whose stored records need not be built and compared.
-fn list_current<'o>(old: &'o StoredState<'_>, wanted: &Derivation) -> BTreeSet<&'o ObjectKey> {
+fn list_current<'o>(
+    old: &'o StoredState<'_>,
+    wanted: &CatalogDerivation,
+) -> BTreeSet<&'o ObjectKey> {
     let mut current = BTreeSet::new();
     // Older nodes write records that lack newer fields.
     if old.stored.is_below_level_10 {

@@ -21,7 +21,8 @@ pub(super) fn choose_forms(
             let is_supported = !old.stored.is_below_level_9 && !index.is_constraint;
             let mut keys = index.keys.clone();
             for key in &mut keys {
-                match find_form(model, table, index, key).filter(|_| is_supported) {
+                let form = if is_supported { find_form(model, table, index, key) } else { None };
+                match form {
                     Some((class, _)) => class.clone_into(&mut key.operator_class),
                     None if is_marked(key) => key.operator_class.clear(),
                     None => {}

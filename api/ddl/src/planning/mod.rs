@@ -25,7 +25,7 @@ use serde_json::Value;
 use crate::commands::grants::SERVICE_ROLE_WARNING;
 use crate::commands::reader::DefinitionReader;
 use crate::commands::script::{ScriptStatement, StatementKind};
-use crate::model::Shared;
+use crate::model::CopyOnWrite;
 use crate::model::plan::CollectionPlan;
 use catalog_provider::install_system_catalog;
 use changes::plan_changes;
@@ -42,7 +42,7 @@ pub struct StoredCatalog {
     /// Those that belong to no collection.
     pub definitions: SqlDefinitions,
     /// All user collections, including those that SQL did not create.
-    pub collections: Vec<Shared<StoredCollection>>,
+    pub collections: Vec<CopyOnWrite<StoredCollection>>,
     /// Whether new indexes must have forms that nodes at feature level 8 can maintain, and column
     /// changes must rewrite the rows.
     pub is_below_level_9: bool,

@@ -12,7 +12,7 @@ use serde_json::Value;
 
 use super::stored_state::StoredState;
 use super::table_changes::CollectionOrigins;
-use crate::derivation::Derivation;
+use crate::derivation::CatalogDerivation;
 use crate::derivation::codec::{decode_translation, encode_translation};
 use crate::derivation::typed_records::{RecordEncoder, has_shared_objects};
 use crate::model::plan::{CollectionPlan, NoteKind, NoteSubject, PlanNote};
@@ -37,7 +37,7 @@ pub(crate) struct OwnedDefinitions {
 /// A change from the stored definitions to the `wanted` ones.
 pub(crate) struct RecordedChange<'c> {
     pub(crate) old: &'c StoredState<'c>,
-    pub(crate) wanted: &'c Derivation,
+    pub(crate) wanted: &'c CatalogDerivation,
     pub(crate) origins: &'c CollectionOrigins,
 }
 

@@ -9,7 +9,7 @@ use aerodb_proto::SqlTableSchema;
 use super::load::{LoadedCatalog, load_similar};
 use super::{DefinitionError, StoredCatalog};
 use crate::commands::reader::DefinitionReader;
-use crate::derivation::Derivation;
+use crate::derivation::CatalogDerivation;
 
 /// The planner's latest derivations, from which the next one starts. Clones share them. They save
 /// work, and never change a result.
@@ -19,9 +19,9 @@ pub struct PlannerCache(Arc<Mutex<CachedDerivations>>);
 #[derive(Clone, Default)]
 struct CachedDerivations {
     /// The catalog that was loaded last. Its own cache is empty, so that there is no cycle.
-    loaded: Option<(Arc<StoredCatalog>, Arc<Derivation>)>,
+    loaded: Option<(Arc<StoredCatalog>, Arc<CatalogDerivation>)>,
     /// The result of the last load or plan.
-    latest: Option<Arc<Derivation>>,
+    latest: Option<Arc<CatalogDerivation>>,
 }
 
 impl PlannerCache {
@@ -30,7 +30,7 @@ impl PlannerCache {
     }
 
     /// Keeps the result of a plan, which is likely to be stored next.
-    pub(super) fn keep_planned(&self, derivation: Arc<Derivation>) {
+    pub(super) fn keep_planned(&self, derivation: Arc<CatalogDerivation>) {
         self.lock().latest = Some(derivation);
     }
 }
@@ -44,7 +44,7 @@ impl fmt::Debug for PlannerCache {
 /// The stored definitions in each of their forms.
 pub(crate) struct StoredState<'s> {
     pub(crate) stored: &'s StoredCatalog,
-    pub(crate) derivation: Arc<Derivation>,
+    pub(crate) derivation: Arc<CatalogDerivation>,
 }
 
 impl<'s> StoredState<'s> {
@@ -82,17 +82,17 @@ impl<'s> StoredState<'s> {
 }
 
 impl Deref for StoredState<'_> {
-    type Target = Derivation;
+    type Target = CatalogDerivation;
 
-    fn deref(&self) -> &Derivation {
+    fn deref(&self) -> &CatalogDerivation {
         &self.derivation
     }
 }
 
 impl DefinitionReader {
-    fn into_derivation(mut self) -> Result<Derivation, DefinitionError> {
+    fn into_derivation(mut self) -> Result<CatalogDerivation, DefinitionError> {
         let compiled = self.compile()?.clone();
-        Ok(Derivation::new(self.model, compiled, self.earlier.as_deref()))
+        Ok(CatalogDerivation::new(self.model, compiled, self.earlier.as_deref()))
     }
 }
 

@@ -64,7 +64,8 @@ impl ColumnGrants {
         let table = quote_key(table);
         let statements = self.0.iter().map(|((role, operation), columns)| {
             let columns: Vec<_> = columns.iter().map(|column| quote_name(column)).collect();
-            let (columns, role) = (columns.join(", "), quote_name(role));
+            let columns = columns.join(", ");
+            let role = quote_name(role);
             format!("grant {operation} ({columns}) on table {table} to {role}")
         });
         statements.collect()

@@ -30,7 +30,8 @@ impl TriggerParts {
         let mut cursor = StatementCursor::new(source, &tokens);
         cursor.take_until(&["trigger"]);
         cursor.expect("trigger")?;
-        let (start, name) = (cursor.offset(), cursor.read_name()?);
+        let start = cursor.offset();
+        let name = cursor.read_name()?;
         let name_bytes = start..cursor.offset();
         cursor.take_until(&["on"]);
         cursor.expect("on")?;

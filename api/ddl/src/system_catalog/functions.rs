@@ -14,7 +14,7 @@ use aerodb_sql::{SqlResult, SqlType, SqlValue};
 use super::approximate_text::DEFINITION_COLUMN;
 use super::declarations::Oid;
 use super::objects::SearchPath;
-use super::row_set::Cell;
+use super::row_set::CatalogCell;
 use super::snapshot::CatalogSnapshot;
 use super::source_access::{authorize_source, redact_value};
 use super::texts::TextStyle;
@@ -64,14 +64,14 @@ impl FunctionCall<'_> {
     }
 
     /// The result of a function that returns a set of rows.
-    fn return_rows(&self, rows: Vec<Vec<SqlValue>>) -> SqlResult<Cell> {
+    fn return_rows(&self, rows: Vec<Vec<SqlValue>>) -> SqlResult<CatalogCell> {
         let SqlType::Row(row_type) = self.result else { unreachable!("the result is a row") };
         Ok(SqlValue::array(rows.into_iter().map(|row| SqlValue::row(row_type, row)).collect())
             .into())
     }
 }
 
-type FunctionBody = fn(&FunctionCall<'_>) -> SqlResult<Cell>;
+type FunctionBody = fn(&FunctionCall<'_>) -> SqlResult<CatalogCell>;
 
 struct CatalogFunction {
     declaration: SystemFunction,
@@ -136,7 +136,7 @@ pub(super) fn call_function(
     context.meter().spend(CALL_STEPS + argument_bytes)?;
     context.meter().check_memory(argument_bytes.saturating_mul(TOKEN_BYTES))?;
     let session: &SystemContext<'_, '_> = context;
-    let Cell { value, approximation } = (function.body)(&FunctionCall {
+    let CatalogCell { value, approximation } = (function.body)(&FunctionCall {
         catalog,
         arguments,
         result,

@@ -70,14 +70,14 @@ impl ObjectAddress {
 }
 
 /// The objects of one class, by OID and by name.
-pub(crate) struct Directory<T> {
+pub(crate) struct ObjectDirectory<T> {
     entries: Vec<T>,
     by_oid: BTreeMap<Oid, usize>,
     /// The schema and the position of each object with a name.
     by_name: BTreeMap<String, Vec<(String, usize)>>,
 }
 
-impl<T> Directory<T> {
+impl<T> ObjectDirectory<T> {
     fn new(entries: Vec<T>, identify: fn(&T) -> (Oid, &ObjectKey)) -> Self {
         let mut by_oid = BTreeMap::new();
         let mut by_name: BTreeMap<String, Vec<_>> = BTreeMap::new();

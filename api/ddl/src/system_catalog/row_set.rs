@@ -11,7 +11,7 @@ use super::texts::PrintedText;
 
 /// The value of a column, or the result of a function.
 #[derive(Default)]
-pub(super) struct Cell {
+pub(super) struct CatalogCell {
     pub(super) value: SqlValue,
     /// Set if PostgreSQL prints the value differently.
     pub(super) approximation: Option<Arc<ApproximateText>>,
@@ -19,7 +19,7 @@ pub(super) struct Cell {
 
 macro_rules! convert_to_cell {
     ($($source:ty => $convert:expr,)*) => {$(
-        impl From<$source> for Cell {
+        impl From<$source> for CatalogCell {
             fn from(source: $source) -> Self {
                 let convert: fn($source) -> SqlValue = $convert;
                 Self { value: convert(source), approximation: None }
@@ -40,14 +40,14 @@ convert_to_cell! {
     &str => |text| SqlValue::Text(text.into()),
 }
 
-impl<T: Into<Cell>> From<Option<T>> for Cell {
+impl<T: Into<CatalogCell>> From<Option<T>> for CatalogCell {
     fn from(value: Option<T>) -> Self {
         value.map(Into::into).unwrap_or_default()
     }
 }
 
 /// An empty list is null, as in most of PostgreSQL's catalog.
-impl<T: Into<Cell>> From<Vec<T>> for Cell {
+impl<T: Into<CatalogCell>> From<Vec<T>> for CatalogCell {
     fn from(items: Vec<T>) -> Self {
         if items.is_empty() {
             return Self::default();
@@ -56,7 +56,7 @@ impl<T: Into<Cell>> From<Vec<T>> for Cell {
     }
 }
 
-impl From<PrintedText> for Cell {
+impl From<PrintedText> for CatalogCell {
     fn from(PrintedText { text, added_names }: PrintedText) -> Self {
         Self {
             value: SqlValue::text(text.as_str()),
@@ -66,13 +66,13 @@ impl From<PrintedText> for Cell {
     }
 }
 
-fn to_value(item: impl Into<Cell>) -> SqlValue {
-    let cell: Cell = item.into();
+fn to_value(item: impl Into<CatalogCell>) -> SqlValue {
+    let cell: CatalogCell = item.into();
     cell.value
 }
 
 /// An `int2vector` or an `oidvector`.
-pub(super) fn build_vector<T: Into<Cell>>(items: impl IntoIterator<Item = T>) -> SqlValue {
+pub(super) fn build_vector<T: Into<CatalogCell>>(items: impl IntoIterator<Item = T>) -> SqlValue {
     SqlValue::catalog_vector(items.into_iter().map(to_value).collect())
 }
 
@@ -121,7 +121,7 @@ impl RowSet {
     }
 
     /// Sets a column of the last row. A boolean in a `text` column becomes `YES` or `NO`.
-    pub(crate) fn set(&mut self, name: &str, cell: Cell) {
+    pub(crate) fn set(&mut self, name: &str, cell: CatalogCell) {
         let columns = &self.relation.columns;
         let position = columns.iter().position(|it| it.name == name).expect("a declared column");
         let row = self.rows.last_mut().expect("a row");

@@ -10,7 +10,8 @@ use aerodb_sql::{ScanPage, ScanRequest, SqlCatalog, SqlResult, SqlType, SqlValue
 use super::approximate_text::ScannedTexts;
 use super::declarations::Oid;
 use super::objects::{
-    ConstraintEntry, Directory, ObjectAddress, RelationEntry, RoutineEntry, TriggerEntry, TypeEntry,
+    ConstraintEntry, ObjectAddress, ObjectDirectory, RelationEntry, RoutineEntry, TriggerEntry,
+    TypeEntry,
 };
 use super::row_set::RowSet;
 use crate::model::{CatalogIdentities, DefinitionModel};
@@ -28,9 +29,9 @@ pub(crate) struct CatalogSnapshot {
     pub(super) service_tables: Vec<ObjectKey>,
     pub(super) schemas: OnceLock<BTreeMap<String, Oid>>,
     pub(super) roles: OnceLock<BTreeMap<String, Oid>>,
-    pub(super) relations: OnceLock<Directory<RelationEntry>>,
-    pub(super) types: OnceLock<Directory<TypeEntry>>,
-    pub(super) routines: OnceLock<Directory<RoutineEntry>>,
+    pub(super) relations: OnceLock<ObjectDirectory<RelationEntry>>,
+    pub(super) types: OnceLock<ObjectDirectory<TypeEntry>>,
+    pub(super) routines: OnceLock<ObjectDirectory<RoutineEntry>>,
     pub(super) constraints: OnceLock<BTreeMap<Oid, ConstraintEntry>>,
     pub(super) linked_tables: OnceLock<BTreeSet<ObjectKey>>,
     pub(super) triggers: OnceLock<BTreeMap<Oid, TriggerEntry>>,

@@ -63,9 +63,9 @@ const START: &str = "
     create function touch() returns trigger language plpgsql as 'begin return new; end';";
 
 /// A linear congruential generator.
-struct Dice(u64);
+struct SeededDice(u64);
 
-impl Dice {
+impl SeededDice {
     fn choose(&mut self, options: &[&'static str]) -> &'static str {
         self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
         options[(self.0 >> 33) as usize % options.len()]
@@ -95,7 +95,7 @@ fn assert_fully_derived(stored: &StoredCatalog, history: &str) {
 fn random_changes_leave_what_a_complete_derivation_produces() {
     let mut applied = 0;
     for seed in 0..10 {
-        let mut dice = Dice(seed);
+        let mut dice = SeededDice(seed);
         let mut stored = StoredCatalog::default();
         if seed % 2 == 0 {
             apply(&mut stored, POSTGRES_RULES_ON);

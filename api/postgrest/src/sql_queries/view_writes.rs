@@ -52,6 +52,7 @@ struct ViewWrite {
     given: GivenRows,
 }
 
+/// Refuses a part of a request that one generated statement cannot express.
 fn refuse(what: &str) -> RestError {
     let message = format!(
         "{what} is not supported in a write to a view, or without SELECT on the primary key"

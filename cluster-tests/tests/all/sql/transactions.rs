@@ -235,6 +235,7 @@ async fn a_block_is_atomic_with_other_writers_and_a_killed_leader() -> Result<()
         let disturb = async {
             let mut hits = 0;
             if round > 0 {
+                // This chooses when the fault occurs. The test must pass with any delay.
                 tokio::time::sleep(Duration::from_millis(dice.below(window_ms))).await;
                 cluster.node(leader).kill()?;
                 return anyhow::Ok(hits);

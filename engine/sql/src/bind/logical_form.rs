@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crate::builtins::list_overloads;
 use crate::limits::with_stack;
 use crate::logical::{
-    Comparison, LogicalExpr, LogicalQuery, LogicalTable, OpaqueQuery, SubqueryUse, TypeCast,
+    LogicalComparison, LogicalExpr, LogicalQuery, LogicalTable, OpaqueQuery, SubqueryUse, TypeCast,
 };
 use crate::plan::{BoundExpr, ElementTest, ExprKind, NullHandling, PlanNode, ValueComparison};
 use crate::syntax::tree::{JoinKind, SubqueryKind};
@@ -211,12 +211,12 @@ impl<'p> LogicalConverter<'p> {
         right: &'p BoundExpr,
     ) -> Option<LogicalExpr> {
         let operator = match comparison.accepts {
-            [false, true, false] => Comparison::Equal,
-            [true, false, true] => Comparison::Different,
-            [true, false, false] => Comparison::Less,
-            [true, true, false] => Comparison::LessOrEqual,
-            [false, false, true] => Comparison::Greater,
-            [false, true, true] => Comparison::GreaterOrEqual,
+            [false, true, false] => LogicalComparison::Equal,
+            [true, false, true] => LogicalComparison::Different,
+            [true, false, false] => LogicalComparison::Less,
+            [true, true, false] => LogicalComparison::LessOrEqual,
+            [false, false, true] => LogicalComparison::Greater,
+            [false, true, true] => LogicalComparison::GreaterOrEqual,
             _ => return None,
         };
         match (comparison.nulls, &right.kind) {
@@ -226,7 +226,7 @@ impl<'p> LogicalConverter<'p> {
             }
             (NullHandling::Comparable, ExprKind::Constant(SqlValue::Bool(expected))) => {
                 let test = LogicalExpr::Is(Box::new(self.convert(left)), *expected);
-                let is_negated = operator == Comparison::Different;
+                let is_negated = operator == LogicalComparison::Different;
                 Some(if is_negated { LogicalExpr::Not(Box::new(test)) } else { test })
             }
             _ => None,

@@ -4,7 +4,7 @@
 //!
 //! The database owner has every privilege. SQL runs with the owner's rights if the caller is the
 //! owner, or inside a `SECURITY DEFINER` function (`is_definer`). If a custom role owns that
-//! function, it runs with the rights of that role instead, whoever calls it.
+//! function, it runs with the rights of that role instead, regardless of the caller.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

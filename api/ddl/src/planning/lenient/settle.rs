@@ -8,13 +8,13 @@ use aerodb_sql::{SqlError, SqlResult};
 use super::LenientReader;
 use super::subject::{ObjectKind, StatementSubject};
 use crate::commands::reader::DefinitionReader;
-use crate::derivation::Derivation;
+use crate::derivation::CatalogDerivation;
 use crate::derivation::foreign_keys::check_key_targets;
 use crate::derivation::records::describe_table;
 use crate::derivation::row_constraints::lacks_native_form;
 use crate::derivation::validate::{bind_expressions, check_storage};
 use crate::model::plan::NoteSubject;
-use crate::model::{DefinitionModel, ModelTable, Shared, ValueSource, name_collection};
+use crate::model::{CopyOnWrite, DefinitionModel, ModelTable, ValueSource, name_collection};
 use crate::planning::changes::{list_refusals, plan_changes};
 use crate::planning::index_forms::choose_forms;
 use crate::planning::stored_state::StoredState;
@@ -211,10 +211,10 @@ impl LenientReader {
     }
 
     /// Removes the policies, unique indexes and foreign keys that have no native form.
-    fn remove_untranslated(&mut self, old: &StoredState<'_>, compiled: &Shared<SqlSchema>) {
+    fn remove_untranslated(&mut self, old: &StoredState<'_>, compiled: &CopyOnWrite<SqlSchema>) {
         let mut model = self.copy_settled().model;
         choose_forms(old, &mut model, true);
-        let plan = Derivation::new(model, compiled.clone(), Some(&old.derivation)).plan;
+        let plan = CatalogDerivation::new(model, compiled.clone(), Some(&old.derivation)).plan;
         let mut policies = self.list_policies();
         for (source, note, error) in list_refusals(&old.plan, &plan) {
             let is_it = |key: &ObjectKey| format!("{}.{}", key.0, key.1) == source;

@@ -7,7 +7,7 @@ use crate::syntax::triggers::RULE_PREFIX;
 use crate::system_catalog::approximate_text::DEFINITION_COLUMN;
 use crate::system_catalog::objects::{ArgumentList, ObjectAddress, RelationKind};
 use crate::system_catalog::quoting::{quote_key, quote_name};
-use crate::system_catalog::row_set::Cell;
+use crate::system_catalog::row_set::CatalogCell;
 use crate::system_catalog::source_access::COMMENT_COLUMN;
 use crate::system_catalog::texts::{PrintedText, TextStyle};
 
@@ -15,7 +15,7 @@ const BY_OID: &str = "oid -> text";
 const WITH_STYLE: &str = "oid -> text; oid, bool -> text";
 
 /// The catalog stores expressions as their text, so only the style can change.
-fn print_expression(call: &FunctionCall<'_>) -> SqlResult<Cell> {
+fn print_expression(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
     let source = call.text(0);
     if call.style() == TextStyle::Plain {
         return Ok(source.into());
@@ -56,7 +56,7 @@ fn print_partition_key(call: &FunctionCall<'_>) -> Option<PrintedText> {
     Some(call.catalog.mark_approximate(&relation.key, text))
 }
 
-fn print_arguments(call: &FunctionCall<'_>, list: ArgumentList) -> SqlResult<Cell> {
+fn print_arguments(call: &FunctionCall<'_>, list: ArgumentList) -> SqlResult<CatalogCell> {
     let routine = call.catalog.routines().get(call.oid(0));
     Ok(routine.map(|it| call.catalog.print_arguments(it, list, call.path)).into())
 }
@@ -67,7 +67,7 @@ fn print_standard_body(call: &FunctionCall<'_>) -> Option<PrintedText> {
     Some(call.catalog.mark_approximate(&routine.key, body))
 }
 
-fn find_comment(call: &FunctionCall<'_>) -> SqlResult<Cell> {
+fn find_comment(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
     let comments = call.catalog.comments();
     let oid = call.oid(0);
     if call.arguments.len() > 1 {
@@ -78,7 +78,7 @@ fn find_comment(call: &FunctionCall<'_>) -> SqlResult<Cell> {
     Ok(any_class.next().map(|(_, comment)| comment).into())
 }
 
-fn list_partition_ancestors(call: &FunctionCall<'_>) -> SqlResult<Cell> {
+fn list_partition_ancestors(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
     let relation = call.catalog.relations().get(call.oid(0));
     let member =
         relation.filter(|it| it.is_partition() || it.kind == RelationKind::PartitionedTable);
@@ -142,7 +142,7 @@ pub(super) fn register(table: &mut FunctionTable) {
         Ok(routine.and_then(|it| call.catalog.print_result(it, call.path)).into())
     });
     // No OID belongs to a statistics object.
-    table.add("pg_get_statisticsobjdef_columns", BY_OID, |_| Ok(Cell::default()));
+    table.add("pg_get_statisticsobjdef_columns", BY_OID, |_| Ok(CatalogCell::default()));
     table.add("pg_partition_ancestors", "regclass -> setof regclass", list_partition_ancestors);
     table.add("pg_relation_is_publishable", "regclass -> bool", |call| {
         let relation = call.catalog.relations().get(call.oid(0));

@@ -9,7 +9,7 @@ use crate::syntax::tokens::tokenize;
 use crate::system_catalog::declarations::Oid;
 use crate::system_catalog::objects::{TypeUse, print_name};
 use crate::system_catalog::quoting::quote_name;
-use crate::system_catalog::row_set::Cell;
+use crate::system_catalog::row_set::CatalogCell;
 
 /// The name of each type, the name of its lookup function, and their signature.
 const LOOKUPS: [(&str, &str, &str); 6] = [
@@ -138,20 +138,20 @@ impl FunctionCall<'_> {
     }
 }
 
-fn cast_to_name(call: &FunctionCall<'_>) -> SqlResult<Cell> {
+fn cast_to_name(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
     let class = call.result_class();
     Ok(call.name_object(class, call.require_object(class, 0)?).into())
 }
 
-fn find_by_name(call: &FunctionCall<'_>) -> SqlResult<Cell> {
+fn find_by_name(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
     let class = call.result_class();
     Ok(match call.look_up(class, call.text(0))?[..] {
         [oid] => call.name_object(class, oid).into(),
-        _ => Cell::default(),
+        _ => CatalogCell::default(),
     })
 }
 
-fn format_type(call: &FunctionCall<'_>) -> SqlResult<Cell> {
+fn format_type(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
     let modifier = call.integer(1).unwrap_or(-1);
     let used = call.arguments[0].as_oid().map(|oid| TypeUse { oid, modifier });
     Ok(used.map(|used| call.catalog.format_type(used, call.path)).into())

@@ -8,7 +8,7 @@ use super::names::report_missing;
 use super::{FunctionCall, FunctionTable};
 use crate::syntax::cursor::refuse;
 use crate::system_catalog::objects::{Grant, OWNER, PRIVILEGE_LETTERS, is_superuser};
-use crate::system_catalog::row_set::Cell;
+use crate::system_catalog::row_set::CatalogCell;
 
 /// An optional role, an object and the privileges. Roles and objects are names or OIDs.
 const OBJECT_TESTS: &str = "text, text -> bool; oid, text -> bool; text, text, text -> bool; \
@@ -47,9 +47,13 @@ impl FunctionCall<'_> {
 
     /// Whether the role has any of the listed privileges on the object at `position`. Without
     /// `grants`, the object does not exist.
-    fn test_grants(&self, position: usize, grants: Option<BTreeSet<Grant>>) -> SqlResult<Cell> {
+    fn test_grants(
+        &self,
+        position: usize,
+        grants: Option<BTreeSet<Grant>>,
+    ) -> SqlResult<CatalogCell> {
         let role = self.find_tested_role(position)?;
-        let Some(grants) = grants else { return Ok(Cell::default()) };
+        let Some(grants) = grants else { return Ok(CatalogCell::default()) };
         let held = self.catalog.list_held(role, &grants);
         let mut is_allowed = is_superuser(role);
         for listed in self.text(self.arguments.len() - 1).to_lowercase().split(',').map(str::trim) {
@@ -64,25 +68,25 @@ impl FunctionCall<'_> {
     }
 }
 
-fn test_relation(call: &FunctionCall<'_>) -> SqlResult<Cell> {
+fn test_relation(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
     let position = call.arguments.len() - 2;
     let oid = call.require_object(ObjectClass::Relation, position)?;
     let relation = call.catalog.relations().get(oid);
     call.test_grants(position, relation.map(|it| call.catalog.list_relation_grants(it)))
 }
 
-fn test_any_column(call: &FunctionCall<'_>) -> SqlResult<Cell> {
+fn test_any_column(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
     let position = call.arguments.len() - 2;
     let oid = call.require_object(ObjectClass::Relation, position)?;
     let relation = call.catalog.relations().get(oid);
     call.test_grants(position, relation.map(|it| call.catalog.list_covering_grants(it, None)))
 }
 
-fn test_column(call: &FunctionCall<'_>) -> SqlResult<Cell> {
+fn test_column(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
     let catalog = call.catalog;
     let position = call.arguments.len() - 3;
     let oid = call.require_object(ObjectClass::Relation, position)?;
-    let Some(relation) = catalog.relations().get(oid) else { return Ok(Cell::default()) };
+    let Some(relation) = catalog.relations().get(oid) else { return Ok(CatalogCell::default()) };
     let name = call.text(position + 1);
     let number = call.integer(position + 1);
     let column = catalog
@@ -100,14 +104,14 @@ fn test_column(call: &FunctionCall<'_>) -> SqlResult<Cell> {
     )
 }
 
-fn test_function(call: &FunctionCall<'_>) -> SqlResult<Cell> {
+fn test_function(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
     let position = call.arguments.len() - 2;
     let oid = call.require_object(ObjectClass::Signature, position)?;
     let routine = call.catalog.routines().get(oid);
     call.test_grants(position, routine.map(|it| call.catalog.list_routine_grants(it)))
 }
 
-fn test_schema(call: &FunctionCall<'_>) -> SqlResult<Cell> {
+fn test_schema(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
     let position = call.arguments.len() - 2;
     let name = call.text(position);
     let schema = match call.arguments[position].as_oid() {
@@ -118,7 +122,7 @@ fn test_schema(call: &FunctionCall<'_>) -> SqlResult<Cell> {
     call.test_grants(position, schema.map(|schema| call.catalog.list_schema_grants(schema)))
 }
 
-fn test_membership(call: &FunctionCall<'_>) -> SqlResult<Cell> {
+fn test_membership(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
     let position = call.arguments.len() - 2;
     let member = call.find_tested_role(position)?;
     let role = call.require_role(position)?;
@@ -140,7 +144,7 @@ fn test_membership(call: &FunctionCall<'_>) -> SqlResult<Cell> {
     Ok((is_superuser(member) || groups.contains(role)).into())
 }
 
-fn explode_acl(call: &FunctionCall<'_>) -> SqlResult<Cell> {
+fn explode_acl(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
     let find_role = |name: &str| {
         let name = if name.is_empty() { "public" } else { name.trim_matches('"') };
         SqlValue::oid(call.catalog.find_role_oid(name))
@@ -167,7 +171,7 @@ fn explode_acl(call: &FunctionCall<'_>) -> SqlResult<Cell> {
     call.return_rows(rows)
 }
 
-fn build_default_acl(call: &FunctionCall<'_>) -> SqlResult<Cell> {
+fn build_default_acl(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
     let owner = call.catalog.find_role_name(call.oid(1)).unwrap_or(OWNER);
     let items = match call.text(0) {
         "r" => vec![format!("{owner}=arwdDxt/{owner}")],

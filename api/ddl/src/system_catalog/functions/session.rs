@@ -6,11 +6,11 @@ use super::{FunctionBody, FunctionCall, FunctionTable};
 use crate::syntax::cursor::refuse;
 use crate::system_catalog::declarations::{PG_CATALOG, SERVER_VERSION};
 use crate::system_catalog::objects::list_search_schemas;
-use crate::system_catalog::row_set::Cell;
+use crate::system_catalog::row_set::CatalogCell;
 
 const UTF8_ENCODING: i32 = 6;
 
-fn list_current_schemas(call: &FunctionCall<'_>) -> SqlResult<Cell> {
+fn list_current_schemas(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
     let mut schemas = list_search_schemas(call.path);
     // The first one is implicit.
     if !matches!(call.arguments[0], SqlValue::Bool(true)) || schemas[1..].contains(&PG_CATALOG) {
@@ -20,7 +20,7 @@ fn list_current_schemas(call: &FunctionCall<'_>) -> SqlResult<Cell> {
     Ok(SqlValue::array(schemas.into_iter().map(SqlValue::text).collect()).into())
 }
 
-fn split_options(call: &FunctionCall<'_>) -> SqlResult<Cell> {
+fn split_options(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
     let split = |option: &SqlValue| match option.to_string().split_once('=') {
         Some((name, value)) => vec![SqlValue::text(name), SqlValue::text(value)],
         None => vec![option.clone(), SqlValue::Null],
@@ -28,7 +28,7 @@ fn split_options(call: &FunctionCall<'_>) -> SqlResult<Cell> {
     call.return_rows(call.items(0).iter().map(split).collect())
 }
 
-fn expand_array(call: &FunctionCall<'_>) -> SqlResult<Cell> {
+fn expand_array(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
     let numbered = call.items(0).iter().zip(1..);
     call.return_rows(
         numbered.map(|(item, number)| vec![item.clone(), SqlValue::Int(number)]).collect(),

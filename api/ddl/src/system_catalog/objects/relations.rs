@@ -7,7 +7,7 @@ use aerodb_sql::MATERIALIZED_SCHEMA;
 
 use super::columns::ColumnEntry;
 use super::namespaces::{CLOSED_SCHEMAS, SearchPath, print_name};
-use super::{Directory, derive_oid};
+use super::{ObjectDirectory, derive_oid};
 use crate::model::{ModelIndex, ModelTable, ObjectName, PartKind, is_key};
 use crate::syntax::names::ObjectKey;
 use crate::system_catalog::declarations::{Oid, list_declarations};
@@ -93,7 +93,7 @@ impl RelationEntry {
 }
 
 impl CatalogSnapshot {
-    pub(crate) fn relations(&self) -> &Directory<RelationEntry> {
+    pub(crate) fn relations(&self) -> &ObjectDirectory<RelationEntry> {
         self.relations.get_or_init(|| {
             let mut entries = self.list_app_relations();
             entries.extend(self.list_service_relations());
@@ -118,7 +118,7 @@ impl CatalogSnapshot {
                 is_system: true,
                 ..RelationEntry::default()
             }));
-            Directory::new(entries, |entry| (entry.oid, &entry.key))
+            ObjectDirectory::new(entries, |entry| (entry.oid, &entry.key))
         })
     }
 

@@ -7,7 +7,7 @@ use aerodb_sql::{BuiltInSignature, SqlFunction, list_built_in_signatures};
 
 use super::namespaces::{SearchPath, list_search_schemas};
 use super::routine_headers::{RoutineHeader, RoutineParameter};
-use super::{Directory, derive_oid};
+use super::{ObjectDirectory, derive_oid};
 use crate::model::ObjectName;
 use crate::model::names::EXTENSIONS_SCHEMA;
 use crate::rendering::is_generated;
@@ -97,7 +97,7 @@ impl RoutineEntry {
 }
 
 impl CatalogSnapshot {
-    pub(crate) fn routines(&self) -> &Directory<RoutineEntry> {
+    pub(crate) fn routines(&self) -> &ObjectDirectory<RoutineEntry> {
         self.routines.get_or_init(|| {
             let mut entries = Vec::new();
             for function in self.compiled.functions().filter(|it| !is_generated(it.source())) {
@@ -118,7 +118,7 @@ impl CatalogSnapshot {
                     ));
                 }
             }
-            Directory::new(entries, |entry| (entry.oid, &entry.key))
+            ObjectDirectory::new(entries, |entry| (entry.oid, &entry.key))
         })
     }
 

@@ -4,7 +4,7 @@ use std::sync::LazyLock;
 
 use aerodb_sql::SqlType;
 
-use super::{Directory, derive_oid};
+use super::{ObjectDirectory, derive_oid};
 use crate::model::names::EXTENSIONS_SCHEMA;
 use crate::model::{ElementType, ObjectName};
 use crate::rendering::render_type;
@@ -101,7 +101,7 @@ fn contains_type(used: &SqlType, name: &str) -> bool {
 }
 
 impl CatalogSnapshot {
-    pub(crate) fn types(&self) -> &Directory<TypeEntry> {
+    pub(crate) fn types(&self) -> &ObjectDirectory<TypeEntry> {
         self.types.get_or_init(|| {
             let mut entries = BUILT_IN_TYPES.to_vec();
             for name in EXTENSION_TYPES.into_iter().filter(|name| self.has_extension_type(name)) {
@@ -148,7 +148,7 @@ impl CatalogSnapshot {
             let elements = entries.iter().filter(|entry| entry.array != 0);
             let mut arrays: Vec<_> = elements.map(TypeEntry::describe_array).collect();
             entries.append(&mut arrays);
-            Directory::new(entries, |entry| (entry.oid, &entry.key))
+            ObjectDirectory::new(entries, |entry| (entry.oid, &entry.key))
         })
     }
 

@@ -8,7 +8,7 @@ use std::rc::Rc;
 use aerodb_sql::logical::LogicalSource;
 use sqlparser::ast::Expr;
 
-use super::facts::Obstacle;
+use super::facts::FilterObstacle;
 use super::formula::Formula;
 use super::source_catalog::SourceCatalog;
 use crate::model::columns::CollectionColumn;
@@ -52,7 +52,7 @@ pub(in crate::translation) struct TranslationCache {
     pub(super) conditions: ResultCache<ConditionKey, Rc<LogicalSource>>,
     pub(super) bodies: ResultCache<CallKey, Option<Rc<LogicalSource>>>,
     /// Also by the caller's role.
-    pub(super) filters: ResultCache<(ConditionKey, String), Result<Formula, Obstacle>>,
+    pub(super) filters: ResultCache<(ConditionKey, String), Result<Formula, FilterObstacle>>,
     /// Why a predicate does not compile.
     pub(super) problems: ResultCache<ConditionKey, Option<String>>,
 }

@@ -3,13 +3,16 @@
 use aerodb_sql::logical::LogicalExpr;
 use aerodb_sql::{SqlType, SqlValue};
 
-use super::facts::{CallerClass, Obstacle};
+use super::facts::{CallerClass, FilterObstacle};
 use super::translator::{FilterTranslator, unwrap_value};
 use super::values::{FilterValue, PolicyVariable, VariableKind};
 
 impl FilterTranslator<'_> {
     /// Returns `None` if `expr` is no claim.
-    pub(super) fn read_claim(&self, expr: &LogicalExpr) -> Option<Result<FilterValue, Obstacle>> {
+    pub(super) fn read_claim(
+        &self,
+        expr: &LogicalExpr,
+    ) -> Option<Result<FilterValue, FilterObstacle>> {
         let LogicalExpr::BuiltIn(function, operands) = expr else { return None };
         let path = match (*function, &operands[..]) {
             ("auth.uid", []) => vec!["sub"],
@@ -46,7 +49,7 @@ impl FilterTranslator<'_> {
             ["aal"] => self.read_variable("$auth.aal", VariableKind::Required),
             ["phone" | "session_id"] => self.read_variable(&claim, VariableKind::Optional),
             _ => {
-                return Some(Err(Obstacle::new("a filter cannot express this claim")
+                return Some(Err(FilterObstacle::new("a filter cannot express this claim")
                     .advise("store the value in each user's app_metadata")));
             }
         }))

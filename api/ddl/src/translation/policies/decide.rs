@@ -2,10 +2,10 @@
 //! the formula for one `wanted` result, and `NOT` swaps that result.
 
 use aerodb_sql::SqlValue;
-use aerodb_sql::logical::{Comparison, LogicalExpr, LogicalQuery, SubqueryUse};
+use aerodb_sql::logical::{LogicalComparison, LogicalExpr, LogicalQuery, SubqueryUse};
 use serde_json::json;
 
-use super::facts::Obstacle;
+use super::facts::FilterObstacle;
 use super::formula::Formula;
 use super::lookup::OutputTest;
 use super::operators::choose_equality;
@@ -15,7 +15,11 @@ use crate::model::columns::ColumnKind;
 
 impl FilterTranslator<'_> {
     /// When `expr` has the result `wanted` for the tested row.
-    pub(super) fn decide(&self, expr: &LogicalExpr, wanted: bool) -> Result<Formula, Obstacle> {
+    pub(super) fn decide(
+        &self,
+        expr: &LogicalExpr,
+        wanted: bool,
+    ) -> Result<Formula, FilterObstacle> {
         self.facts.spend(1)?;
         if let Some((value, SqlValue::Bool(fallback))) = split_coalesce(expr) {
             return if *fallback == wanted {
@@ -50,7 +54,7 @@ impl FilterTranslator<'_> {
                 ("is null", [value]) => self.test_null(value, wanted),
                 ("is not null", [value]) => self.test_null(value, !wanted),
                 (operator, [left, right]) => self.test_operator(left, operator, right, wanted),
-                _ => Err(Obstacle::NO_EQUIVALENT),
+                _ => Err(FilterObstacle::NO_EQUIVALENT),
             },
             LogicalExpr::Subquery(SubqueryUse::Exists, query) => {
                 self.look_up((**query).as_ref()?, None, wanted)
@@ -70,7 +74,7 @@ impl FilterTranslator<'_> {
     }
 
     /// When the only value of `query` is `wanted`.
-    fn decide_query(&self, query: &LogicalQuery, wanted: bool) -> Result<Formula, Obstacle> {
+    fn decide_query(&self, query: &LogicalQuery, wanted: bool) -> Result<Formula, FilterObstacle> {
         if let Some(value) = query.as_value() {
             return self.decide(value, wanted);
         }
@@ -80,7 +84,11 @@ impl FilterTranslator<'_> {
     }
 
     /// When `expr` is null or the opposite of `excluded`.
-    fn decide_other_than(&self, expr: &LogicalExpr, excluded: bool) -> Result<Formula, Obstacle> {
+    fn decide_other_than(
+        &self,
+        expr: &LogicalExpr,
+        excluded: bool,
+    ) -> Result<Formula, FilterObstacle> {
         if matches!(split_coalesce(expr), Some((_, SqlValue::Bool(_)))) {
             return self.decide(expr, !excluded);
         }
@@ -91,9 +99,10 @@ impl FilterTranslator<'_> {
             }
             _ if value == FilterValue::Null => Ok(Formula::ALWAYS),
             _ if value.is_certain() => self.decide(expr, !excluded),
-            _ => Err(Obstacle::new("a policy cannot test whether this claim is missing").advise(
-                "store the claim in every user's app_metadata, and compare with that value",
-            )),
+            _ => Err(FilterObstacle::new("a policy cannot test whether this claim is missing")
+                .advise(
+                    "store the claim in every user's app_metadata, and compare with that value",
+                )),
         }
     }
 
@@ -101,9 +110,9 @@ impl FilterTranslator<'_> {
     fn decide_comparison(
         &self,
         left: &LogicalExpr,
-        comparison: Comparison,
+        comparison: LogicalComparison,
         right: &LogicalExpr,
-    ) -> Result<Formula, Obstacle> {
+    ) -> Result<Formula, FilterObstacle> {
         for (left, comparison, right) in
             [(left, comparison, right), (right, comparison.mirror(), left)]
         {
@@ -120,7 +129,9 @@ impl FilterTranslator<'_> {
             .iter()
             .any(|side| matches!(side, FilterValue::Field(it) if it.is_array()))
         {
-            return Err(Obstacle::new("a policy can compare array elements, but not whole arrays"));
+            return Err(FilterObstacle::new(
+                "a policy can compare array elements, but not whole arrays",
+            ));
         }
         self.compare(&left, comparison, &right)
     }
@@ -129,18 +140,18 @@ impl FilterTranslator<'_> {
     fn compare_coalesced(
         &self,
         coalesce: &LogicalExpr,
-        comparison: Comparison,
+        comparison: LogicalComparison,
         other: &LogicalExpr,
-    ) -> Result<Formula, Obstacle> {
+    ) -> Result<Formula, FilterObstacle> {
         let (
             Some((value, fallback)),
-            Comparison::Equal | Comparison::Different,
+            LogicalComparison::Equal | LogicalComparison::Different,
             LogicalExpr::Constant(constant),
         ) = (split_coalesce(coalesce), comparison, other)
         else {
-            return Err(Obstacle::NO_EQUIVALENT);
+            return Err(FilterObstacle::NO_EQUIVALENT);
         };
-        let is_equal = comparison == Comparison::Equal;
+        let is_equal = comparison == LogicalComparison::Equal;
         match constant {
             SqlValue::Bool(constant) => self.decide(coalesce, *constant == is_equal),
             SqlValue::Text(_) | SqlValue::Uuid(_) | SqlValue::Enum(..) => {
@@ -150,7 +161,7 @@ impl FilterTranslator<'_> {
                 }
                 Ok(Formula::any([self.test_null(&self.read_value(value)?, true)?, compared]))
             }
-            _ => Err(Obstacle::NO_EQUIVALENT),
+            _ => Err(FilterObstacle::NO_EQUIVALENT),
         }
     }
 }

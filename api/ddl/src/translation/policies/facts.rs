@@ -37,10 +37,10 @@ impl<'s> DatabaseFacts<'s> {
     }
 
     /// Counts work, and fails once none remains.
-    pub(super) fn spend(&self, steps: usize) -> Result<(), Obstacle> {
+    pub(super) fn spend(&self, steps: usize) -> Result<(), FilterObstacle> {
         self.steps_left.set(self.steps_left.get().saturating_sub(steps));
         if self.steps_left.get() == 0 {
-            return Err(Obstacle::new("the policies are too complex"));
+            return Err(FilterObstacle::new("the policies are too complex"));
         }
         Ok(())
     }
@@ -89,12 +89,12 @@ impl Refusal {
 
 /// Why a bound expression has no filter.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Obstacle {
+pub(super) struct FilterObstacle {
     reason: &'static str,
     advice: &'static str,
 }
 
-impl Obstacle {
+impl FilterObstacle {
     pub(super) const NO_EQUIVALENT: Self = Self::new("the expression has no policy equivalent");
     pub(super) const NOT_INLINED: Self = Self::new(
         "policies cannot call functions, and this function is not a single query that can be \

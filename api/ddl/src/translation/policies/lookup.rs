@@ -1,10 +1,10 @@
 //! Translates a subquery into a `$from` lookup, which lists the values of a field in another
 //! collection. The filter compares one of its own fields, or the caller's ID, with that list.
 
-use aerodb_sql::logical::{Comparison, LogicalExpr, LogicalQuery};
+use aerodb_sql::logical::{LogicalComparison, LogicalExpr, LogicalQuery};
 use serde_json::json;
 
-use super::facts::Obstacle;
+use super::facts::FilterObstacle;
 use super::formula::{FieldCondition, Formula, LISTS_DEEP_MAX};
 use super::joins::nest_joins;
 use super::translator::{FilterTranslator, TableRow};
@@ -21,7 +21,7 @@ const ROWS_MAX: usize = 8;
 pub(super) struct OutputTest<'v> {
     /// The left operand.
     pub(super) value: &'v FilterValue,
-    pub(super) comparison: Comparison,
+    pub(super) comparison: LogicalComparison,
     /// Whether the query is used as a value, and so fails if it returns several rows.
     pub(super) is_scalar: bool,
 }
@@ -52,18 +52,18 @@ impl FilterTranslator<'_> {
         query: &LogicalQuery,
         test: Option<OutputTest<'_>>,
         wanted: bool,
-    ) -> Result<Formula, Obstacle> {
+    ) -> Result<Formula, FilterObstacle> {
         let query = nest_joins(query);
-        let [source] = &query.tables[..] else { return Err(Obstacle::COMPLEX_LOOKUP) };
+        let [source] = &query.tables[..] else { return Err(FilterObstacle::COMPLEX_LOOKUP) };
         let collection = self.facts.collection_of(&source.key).filter(|name| name != "_users");
         let (Some(table), Some(collection)) = (self.facts.find_table(&source.key), collection)
         else {
             let reason = "the subquery reads a table that is not migrated to a collection";
-            return Err(Obstacle::new(reason)
+            return Err(FilterObstacle::new(reason)
                 .advise("use `$auth` for the user's ID, email address, role and metadata"));
         };
         if self.last_row >= ROWS_MAX {
-            return Err(Obstacle::new("subqueries are nested too deeply"));
+            return Err(FilterObstacle::new("subqueries are nested too deeply"));
         }
         let mut outer = self.clone();
         outer.last_row += 1;
@@ -73,7 +73,7 @@ impl FilterTranslator<'_> {
         let sides = LookupSides { inner, outer };
         let parts = sides.split_query(&query, table, test)?;
         if !wanted && test.is_some_and(|test| *test.value == FilterValue::Null) {
-            return Err(Obstacle::new(
+            return Err(FilterObstacle::new(
                 "the condition evaluates `NULL NOT IN`, which is true only for an empty list",
             ));
         }
@@ -91,19 +91,21 @@ impl FilterTranslator<'_> {
             return Ok(Formula::constant(!wanted));
         }
         if self.is_exact() && (conditions.may_lack() || !is_callers_own(&conditions)) {
-            return Err(Obstacle::new("the lookup could list more values than a filter can have"));
+            return Err(FilterObstacle::new(
+                "the lookup could list more values than a filter can have",
+            ));
         }
         if conditions.lists_deep() >= LISTS_DEEP_MAX {
             let reason = "the policy has too many nested lookups in other collections";
-            return Err(Obstacle::in_lookup(reason));
+            return Err(FilterObstacle::in_lookup(reason));
         }
         if (sides.inner.is_negated || self.is_exact()) && parts.ignores_case {
             let reason = "these strings can be equal in PostgreSQL but different in AeroDB";
-            return Err(Obstacle::new(reason));
+            return Err(FilterObstacle::new(reason));
         }
         if !wanted && (parts.can_be_null || conditions.may_lack() || own != Formula::ALWAYS) {
             let reason = "the negated lookup can give a different result when a value is null";
-            return Err(Obstacle::new(reason).advise("use `IN` instead of a negated lookup"));
+            return Err(FilterObstacle::new(reason).advise("use `IN` instead of a negated lookup"));
         }
         let (field, listed) = choose_link(&parts.links, &conditions)?;
         let list = json!({ "$from": collection, "field": listed, "where": conditions.to_filter() });
@@ -119,13 +121,13 @@ impl LookupSides<'_> {
         query: &LogicalQuery,
         table: &TableSchema,
         test: Option<OutputTest<'_>>,
-    ) -> Result<LookupParts, Obstacle> {
+    ) -> Result<LookupParts, FilterObstacle> {
         let mut parts = LookupParts::default();
         if let Some(test) = test {
             let output = self.inner.read_value(&query.output)?;
             // `NOT IN` a list of nulls is null, although no item is equal.
             if output == FilterValue::Null && self.inner.is_negated {
-                return Err(Obstacle::NO_EQUIVALENT);
+                return Err(FilterObstacle::NO_EQUIVALENT);
             }
             parts.can_be_null = output.may_be_null() || test.value.may_be_null();
             self.add_comparison(&mut parts, test.value, test.comparison, &output)?;
@@ -133,10 +135,10 @@ impl LookupSides<'_> {
         let first_link = parts.links.len();
         let first_condition = parts.inner.len();
         for condition in &query.conditions {
-            if let LogicalExpr::Compare(Comparison::Equal, operands) = condition
+            if let LogicalExpr::Compare(LogicalComparison::Equal, operands) = condition
                 && let Ok(values) = self.inner.read_values(&operands[..])
             {
-                self.add_comparison(&mut parts, &values[0], Comparison::Equal, &values[1])?;
+                self.add_comparison(&mut parts, &values[0], LogicalComparison::Equal, &values[1])?;
                 continue;
             }
             match self.inner.decide(condition, true) {
@@ -152,7 +154,7 @@ impl LookupSides<'_> {
             && !parts.inner.contains(&Formula::NEVER)
             && !is_one_row(table, &parts.links[first_link..], &parts.inner[first_condition..])
         {
-            return Err(Obstacle::new(
+            return Err(FilterObstacle::new(
                 "the subquery selects one of several rows, but a policy would use all of them",
             )
             .advise("add a unique constraint on the queried columns, or remove the limit"));
@@ -164,16 +166,16 @@ impl LookupSides<'_> {
         &self,
         parts: &mut LookupParts,
         left: &FilterValue,
-        comparison: Comparison,
+        comparison: LogicalComparison,
         right: &FilterValue,
-    ) -> Result<(), Obstacle> {
+    ) -> Result<(), FilterObstacle> {
         let own = self.outer.as_tested(left).or(self.outer.as_tested(right));
         let listed = self.inner.as_tested(left).or(self.inner.as_tested(right));
         match (own, listed) {
-            (Some(own), Some(listed)) if comparison == Comparison::Equal => {
+            (Some(own), Some(listed)) if comparison == LogicalComparison::Equal => {
                 // In a filter, an array equals each of its elements.
                 if own.is_array() || listed.kind != own.kind {
-                    return Err(Obstacle::new("the two fields have different types"));
+                    return Err(FilterObstacle::new("the two fields have different types"));
                 }
                 parts.ignores_case |= own.kind == ColumnKind::Text
                     && !(own.is_plain_text() && listed.is_plain_text());
@@ -190,16 +192,16 @@ impl LookupSides<'_> {
 fn choose_link(
     links: &[(String, String)],
     conditions: &Formula,
-) -> Result<(String, String), Obstacle> {
+) -> Result<(String, String), FilterObstacle> {
     match (links, own_field(conditions)) {
         ([link], _) => Ok(link.clone()),
         ([], Some(listed)) => Ok(("$auth.uid".to_owned(), listed)),
         ([], None) => {
-            Err(Obstacle::new("the subquery depends on neither the document nor the user ID"))
+            Err(FilterObstacle::new("the subquery depends on neither the document nor the user ID"))
         }
-        _ => {
-            Err(Obstacle::in_lookup("a policy can compare only one field with another collection"))
-        }
+        _ => Err(FilterObstacle::in_lookup(
+            "a policy can compare only one field with another collection",
+        )),
     }
 }
 

@@ -1,11 +1,11 @@
 //! The filter operators for SQL's operators on fields, constants and variables.
 
 use aerodb_sql::SqlValue;
-use aerodb_sql::logical::Comparison;
+use aerodb_sql::logical::LogicalComparison;
 use serde_json::{Value, json};
 
 use super::SERVICE_ROLES;
-use super::facts::Obstacle;
+use super::facts::FilterObstacle;
 use super::fields::StoredField;
 use super::formula::{FieldCondition, Formula, about_roles};
 use super::translator::{FilterTranslator, FilterUse};
@@ -13,14 +13,15 @@ use super::values::FilterValue::{Constant, Field, Flag, List, Metadata, Null, Va
 use super::values::{FilterValue, PolicyVariable, VariableKind};
 use crate::model::columns::ColumnKind;
 
-const INCOMPARABLE: Obstacle =
-    Obstacle::new("values of these types cannot be compared in a policy");
-const UNORDERED: Obstacle = Obstacle::new("strings sort differently in AeroDB");
-const UNKNOWN_OPERATOR: Obstacle = Obstacle::new("the operator has no policy equivalent");
+const INCOMPARABLE: FilterObstacle =
+    FilterObstacle::new("values of these types cannot be compared in a policy");
+const UNORDERED: FilterObstacle = FilterObstacle::new("strings sort differently in AeroDB");
+const UNKNOWN_OPERATOR: FilterObstacle =
+    FilterObstacle::new("the operator has no policy equivalent");
 
 /// The comparison that is true where `=` has the result `wanted`.
-pub(super) fn choose_equality(wanted: bool) -> Comparison {
-    if wanted { Comparison::Equal } else { Comparison::Different }
+pub(super) fn choose_equality(wanted: bool) -> LogicalComparison {
+    if wanted { LogicalComparison::Equal } else { LogicalComparison::Different }
 }
 
 impl FilterTranslator<'_> {
@@ -36,11 +37,11 @@ impl FilterTranslator<'_> {
     pub(super) fn compare(
         &self,
         left: &FilterValue,
-        comparison: Comparison,
+        comparison: LogicalComparison,
         right: &FilterValue,
-    ) -> Result<Formula, Obstacle> {
-        let is_equal = comparison == Comparison::Equal;
-        let is_equality = is_equal || comparison == Comparison::Different;
+    ) -> Result<Formula, FilterObstacle> {
+        let is_equal = comparison == LogicalComparison::Equal;
+        let is_equality = is_equal || comparison == LogicalComparison::Different;
         match (left, right) {
             (Null, _) | (_, Null) => Ok(Formula::NEVER),
             (Constant(left), Constant(right))
@@ -68,7 +69,7 @@ impl FilterTranslator<'_> {
             }
             // A claim that is null, an array or an object differs from every value of a filter.
             (Variable(_), Constant(_)) if self.is_exact() && left.may_lack() && !is_equal => {
-                Err(Obstacle::new("the claim may not be a string"))
+                Err(FilterObstacle::new("the claim may not be a string"))
             }
             (Variable(variable), Constant(value)) if variable.kind != VariableKind::Timestamp => {
                 if !is_equality {
@@ -91,15 +92,20 @@ impl FilterTranslator<'_> {
                 self.compare(right, comparison.mirror(), left)
             }
             (Field(_), Field(_)) => {
-                Err(Obstacle::new("a policy cannot compare a field with another field")
+                Err(FilterObstacle::new("a policy cannot compare a field with another field")
                     .advise("store the result of the comparison in a separate field"))
             }
-            _ => Err(Obstacle::NO_EQUIVALENT),
+            _ => Err(FilterObstacle::NO_EQUIVALENT),
         }
     }
 
     /// The test for `claim = text` or `claim <> text`.
-    fn compare_claim(&self, claim: &PolicyVariable, comparison: Comparison, text: &str) -> Value {
+    fn compare_claim(
+        &self,
+        claim: &PolicyVariable,
+        comparison: LogicalComparison,
+        text: &str,
+    ) -> Value {
         // PostgreSQL compares the text of a number or boolean in the token.
         let typed = serde_json::from_str::<Value>(text).ok().filter(|value| {
             let printed = value.to_string();
@@ -107,8 +113,8 @@ impl FilterTranslator<'_> {
         });
         let values: Vec<_> = typed.into_iter().chain([json!(self.escape(text))]).collect();
         let mut test = match (comparison, &values[..]) {
-            (Comparison::Equal, [value]) => json!({ "$eq": value }),
-            (Comparison::Equal, _) => json!({ "$in": values }),
+            (LogicalComparison::Equal, [value]) => json!({ "$eq": value }),
+            (LogicalComparison::Equal, _) => json!({ "$in": values }),
             _ => return json!({ "$nin": values }),
         };
         if claim.kind == VariableKind::Metadata {
@@ -119,7 +125,11 @@ impl FilterTranslator<'_> {
     }
 
     /// When `value IS NULL` has the result `wanted`.
-    pub(super) fn test_null(&self, value: &FilterValue, wanted: bool) -> Result<Formula, Obstacle> {
+    pub(super) fn test_null(
+        &self,
+        value: &FilterValue,
+        wanted: bool,
+    ) -> Result<Formula, FilterObstacle> {
         let test = if wanted { json!({ "$eq": null }) } else { json!({ "$ne": null }) };
         match (self.as_tested(value), value) {
             (Some(field), _) if field.is_not_null => Ok(Formula::constant(!wanted)),
@@ -127,13 +137,13 @@ impl FilterTranslator<'_> {
             (Some(field), _)
                 if self.is_exact() && (field.is_array() || field.kind == ColumnKind::Json) =>
             {
-                Err(Obstacle::new("a filter cannot test this value for null"))
+                Err(FilterObstacle::new("a filter cannot test this value for null"))
             }
             (Some(field), _) => Ok(Formula::test(&field.path, test)),
             (_, Null) => Ok(Formula::constant(wanted)),
             _ if value.is_certain() => Ok(Formula::constant(!wanted)),
             (_, Variable(variable)) if !wanted => Ok(test_with(&variable.name, test, value)),
-            _ => Err(Obstacle::new("a policy cannot test this value for null")),
+            _ => Err(FilterObstacle::new("a policy cannot test this value for null")),
         }
     }
 
@@ -143,7 +153,7 @@ impl FilterTranslator<'_> {
         value: &FilterValue,
         array: &FilterValue,
         wanted: bool,
-    ) -> Result<Formula, Obstacle> {
+    ) -> Result<Formula, FilterObstacle> {
         let items = match (self.as_tested(array), array) {
             (_, List(items)) => items,
             (_, Null) => return Ok(Formula::NEVER),
@@ -155,7 +165,7 @@ impl FilterTranslator<'_> {
                     if wanted { json!({ "$eq": item }) } else { json!({ "$nin": [item, null] }) };
                 return Ok(test_with(&field.path, test, value));
             }
-            _ => return Err(Obstacle::NO_EQUIVALENT),
+            _ => return Err(FilterObstacle::NO_EQUIVALENT),
         };
         if let Some(field) = self.as_tested(value)
             && items.iter().all(|item| matches!(item, Constant(_)))
@@ -176,7 +186,7 @@ impl FilterTranslator<'_> {
         &self,
         field: &StoredField,
         items: &[FilterValue],
-    ) -> Result<Vec<Value>, Obstacle> {
+    ) -> Result<Vec<Value>, FilterObstacle> {
         items.iter().map(|item| self.encode(field, item).ok_or(INCOMPARABLE)).collect()
     }
 
@@ -187,7 +197,7 @@ impl FilterTranslator<'_> {
         operator: &str,
         right: &FilterValue,
         wanted: bool,
-    ) -> Result<Formula, Obstacle> {
+    ) -> Result<Formula, FilterObstacle> {
         match (left, operator, right) {
             (_, "~~", _) => self.test_pattern(left, right, wanted),
             (_, "!~~", _) => self.test_pattern(left, right, !wanted),
@@ -230,8 +240,9 @@ impl FilterTranslator<'_> {
         value: &FilterValue,
         pattern: &FilterValue,
         wanted: bool,
-    ) -> Result<Formula, Obstacle> {
-        let unsupported = Obstacle::new("policies support only prefix and substring patterns");
+    ) -> Result<Formula, FilterObstacle> {
+        let unsupported =
+            FilterObstacle::new("policies support only prefix and substring patterns");
         let (Some(field), Constant(SqlValue::Text(pattern))) = (self.as_tested(value), pattern)
         else {
             return Err(unsupported);
@@ -259,18 +270,24 @@ fn test_with(path: &str, test: Value, value: &FilterValue) -> Formula {
 }
 
 /// A test that no null satisfies. Returns `None` if filters order the values differently.
-fn compare_field(field: &StoredField, comparison: Comparison, value: Value) -> Option<Value> {
+fn compare_field(
+    field: &StoredField,
+    comparison: LogicalComparison,
+    value: Value,
+) -> Option<Value> {
     let is_ordered =
         !matches!(field.kind, ColumnKind::Text | ColumnKind::Boolean | ColumnKind::Array(_));
     Some(match comparison {
-        Comparison::Equal => json!({ "$eq": value }),
-        Comparison::Different if value.is_boolean() => json!({ "$eq": value == json!(false) }),
-        Comparison::Different if field.is_not_null => json!({ "$ne": value }),
-        Comparison::Different => json!({ "$nin": [value, null] }),
+        LogicalComparison::Equal => json!({ "$eq": value }),
+        LogicalComparison::Different if value.is_boolean() => {
+            json!({ "$eq": value == json!(false) })
+        }
+        LogicalComparison::Different if field.is_not_null => json!({ "$ne": value }),
+        LogicalComparison::Different => json!({ "$nin": [value, null] }),
         _ if !is_ordered => return None,
-        Comparison::Less => json!({ "$lt": value }),
-        Comparison::LessOrEqual => json!({ "$lte": value }),
-        Comparison::Greater => json!({ "$gt": value }),
-        Comparison::GreaterOrEqual => json!({ "$gte": value }),
+        LogicalComparison::Less => json!({ "$lt": value }),
+        LogicalComparison::LessOrEqual => json!({ "$lte": value }),
+        LogicalComparison::Greater => json!({ "$gt": value }),
+        LogicalComparison::GreaterOrEqual => json!({ "$gte": value }),
     })
 }

@@ -5,7 +5,7 @@ use aerodb_engine::filter::PREDICATE_BYTES_MAX;
 use aerodb_sql::RowCondition;
 use sqlparser::ast::{BinaryOperator, Expr};
 
-use super::facts::{CallerClass, DatabaseFacts, Obstacle, Refusal};
+use super::facts::{CallerClass, DatabaseFacts, FilterObstacle, Refusal};
 use super::formula::Formula;
 use super::syntax::chain;
 use super::translator::{FilterTranslator, FilterUse};
@@ -69,7 +69,7 @@ impl PolicyTranslation<'_> {
         }
     }
 
-    fn decide(&self, source: &str) -> Result<Formula, Obstacle> {
+    fn decide(&self, source: &str) -> Result<Formula, FilterObstacle> {
         let facts = self.facts;
         let usage = if facts.has_interpreter() { FilterUse::Exact } else { FilterUse::Fallback };
         facts.cache.filters.find_or((self.identify(source), self.caller.role().to_owned()), || {
@@ -78,7 +78,7 @@ impl PolicyTranslation<'_> {
     }
 
     /// Names the first operand of `AND` or `OR` in `source` that has no filter.
-    fn explain(&self, source: &str, obstacle: Obstacle) -> Refusal {
+    fn explain(&self, source: &str, obstacle: FilterObstacle) -> Refusal {
         // The server then uses predicates, and reports only their problems.
         if self.facts.has_interpreter() {
             return obstacle.locate("policy");

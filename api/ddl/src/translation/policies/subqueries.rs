@@ -1,9 +1,9 @@
 //! Finds the query behind an operand, through casts, function calls and `(SELECT value)`.
 
 use aerodb_sql::SqlType;
-use aerodb_sql::logical::{Comparison, LogicalExpr, LogicalQuery, SubqueryUse};
+use aerodb_sql::logical::{LogicalComparison, LogicalExpr, LogicalQuery, SubqueryUse};
 
-use super::facts::Obstacle;
+use super::facts::FilterObstacle;
 use super::formula::Formula;
 use super::lookup::OutputTest;
 use super::translator::FilterTranslator;
@@ -30,13 +30,13 @@ impl<'s> FilterTranslator<'s> {
     pub(super) fn find_subquery(
         &self,
         operand: &LogicalExpr,
-    ) -> Result<Option<OperandQuery<'s>>, Obstacle> {
+    ) -> Result<Option<OperandQuery<'s>>, FilterObstacle> {
         match operand {
             LogicalExpr::Cast(operand, cast) => {
                 let Some(mut found) = self.find_subquery(operand)? else { return Ok(None) };
                 let cast = match (found.shape, &cast.target) {
                     (ResultShape::Array, SqlType::Array(_)) => cast.for_elements(),
-                    (ResultShape::Array, _) => return Err(Obstacle::NO_EQUIVALENT),
+                    (ResultShape::Array, _) => return Err(FilterObstacle::NO_EQUIVALENT),
                     _ => cast.clone(),
                 };
                 found.query.output = LogicalExpr::Cast(Box::new(found.query.output), cast);
@@ -66,7 +66,7 @@ impl<'s> FilterTranslator<'s> {
                 let Some(found) = self.find_subquery(value)? else { return Ok(None) };
                 match (found.shape, shape) {
                     (ResultShape::Set, _) => Ok(Some(OperandQuery { shape, ..found })),
-                    (ResultShape::Array, ResultShape::Array) => Err(Obstacle::NO_EQUIVALENT),
+                    (ResultShape::Array, ResultShape::Array) => Err(FilterObstacle::NO_EQUIVALENT),
                     _ => Ok(Some(found)),
                 }
             }
@@ -80,10 +80,10 @@ impl OperandQuery<'_> {
     pub(super) fn compare(
         &self,
         value: &FilterValue,
-        comparison: Comparison,
-    ) -> Result<Formula, Obstacle> {
+        comparison: LogicalComparison,
+    ) -> Result<Formula, FilterObstacle> {
         if self.shape != ResultShape::Value {
-            return Err(Obstacle::NO_EQUIVALENT);
+            return Err(FilterObstacle::NO_EQUIVALENT);
         }
         let test = OutputTest { value, comparison, is_scalar: true };
         self.translator.look_up(&self.query, Some(test), true)
@@ -94,13 +94,13 @@ impl OperandQuery<'_> {
         &self,
         value: &FilterValue,
         wanted: bool,
-    ) -> Result<Formula, Obstacle> {
+    ) -> Result<Formula, FilterObstacle> {
         let is_scalar = self.shape != ResultShape::Array;
         // Without a row, the result is null and not false.
         if is_scalar && !wanted {
-            return Err(Obstacle::NO_EQUIVALENT);
+            return Err(FilterObstacle::NO_EQUIVALENT);
         }
-        let test = OutputTest { value, comparison: Comparison::Equal, is_scalar };
+        let test = OutputTest { value, comparison: LogicalComparison::Equal, is_scalar };
         self.translator.look_up(&self.query, Some(test), wanted)
     }
 }

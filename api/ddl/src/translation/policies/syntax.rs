@@ -17,7 +17,8 @@ pub(in crate::translation) fn chain<'e>(
     expression: &'e Expr,
     operator: &BinaryOperator,
 ) -> Vec<&'e Expr> {
-    let (mut parts, mut rest) = (Vec::new(), bare(expression));
+    let mut parts = Vec::new();
+    let mut rest = bare(expression);
     while let Expr::BinaryOp { left, op, right } = rest {
         if op != operator {
             break;

@@ -7,7 +7,7 @@ use aerodb_sql::SqlFunction;
 use aerodb_sql::logical::{LogicalExpr, LogicalSource, OWN_TABLE, OpaqueQuery, SubqueryUse};
 
 use super::USE_DUMP;
-use super::facts::{CallerClass, DatabaseFacts, Obstacle};
+use super::facts::{CallerClass, DatabaseFacts, FilterObstacle};
 use super::formula::Formula;
 use super::values::FilterValue;
 use crate::model::source_schema::TableSchema;
@@ -93,11 +93,11 @@ impl<'s> FilterTranslator<'s> {
         &self,
         table: &'s TableSchema,
         source: &str,
-    ) -> Result<Formula, Obstacle> {
+    ) -> Result<Formula, FilterObstacle> {
         let bound = self.facts.bind_condition(table, source);
         if let Some(name) = bound.uses.unknown_calls.first() {
             self.require_known(name)?;
-            return Err(Obstacle::NOT_INLINED);
+            return Err(FilterObstacle::NOT_INLINED);
         }
         let condition = bound.query.as_ref().ok().and_then(|query| query.as_value());
         let translator = Self {
@@ -106,14 +106,14 @@ impl<'s> FilterTranslator<'s> {
             search_path: None,
             ..self.clone()
         };
-        translator.decide(condition.ok_or(Obstacle::NO_EQUIVALENT)?, true)
+        translator.decide(condition.ok_or(FilterObstacle::NO_EQUIVALENT)?, true)
     }
 
-    fn require_known(&self, function: &str) -> Result<(), Obstacle> {
+    fn require_known(&self, function: &str) -> Result<(), FilterObstacle> {
         if self.facts.list_unknown_routines(function).is_empty() {
             return Ok(());
         }
-        Err(Obstacle::new("a statement that was skipped may replace this function")
+        Err(FilterObstacle::new("a statement that was skipped may replace this function")
             .advise(USE_DUMP))
     }
 
@@ -121,24 +121,26 @@ impl<'s> FilterTranslator<'s> {
         &self,
         function: &Arc<SqlFunction>,
         arguments: &[LogicalExpr],
-    ) -> Result<InlinedCall<'s>, Obstacle> {
+    ) -> Result<InlinedCall<'s>, FilterObstacle> {
         self.facts.spend(1)?;
         self.require_known(function.name().1)?;
         // Such a function runs under the grants and policies of its owner.
         let has_custom_owner = function.acting_role().is_some();
         if self.depth >= DEPTH_MAX || has_custom_owner {
-            return Err(Obstacle::NOT_INLINED);
+            return Err(FilterObstacle::NOT_INLINED);
         }
         let body = self.facts.bind_body(function, self.search_path.as_deref());
-        let body = body.ok_or(Obstacle::NOT_INLINED)?;
+        let body = body.ok_or(FilterObstacle::NOT_INLINED)?;
         let role = self.caller.role();
         if !self.is_definer && !self.facts.may_call(function, role) {
-            return Err(Obstacle::new("these callers may not execute a function that it calls"));
+            return Err(FilterObstacle::new(
+                "these callers may not execute a function that it calls",
+            ));
         }
         let arguments = self.read_values(arguments)?;
         if self.is_exact() && function.is_strict() && arguments.iter().any(FilterValue::may_be_null)
         {
-            return Err(Obstacle::NOT_INLINED);
+            return Err(FilterObstacle::NOT_INLINED);
         }
         let translator = Self {
             rows: Vec::new(),
@@ -152,7 +154,7 @@ impl<'s> FilterTranslator<'s> {
     }
 }
 
-impl From<&OpaqueQuery> for Obstacle {
+impl From<&OpaqueQuery> for FilterObstacle {
     fn from(cause: &OpaqueQuery) -> Self {
         match cause {
             OpaqueQuery::Unbound => Self::NO_EQUIVALENT,

@@ -3,7 +3,7 @@
 use aerodb_sql::logical::{LogicalExpr, SubqueryUse, TypeCast};
 use aerodb_sql::{SqlType, SqlValue};
 
-use super::facts::Obstacle;
+use super::facts::FilterObstacle;
 use super::fields::StoredField;
 use super::translator::{FilterTranslator, FilterUse, unwrap_value};
 
@@ -80,7 +80,7 @@ impl FilterValue {
 }
 
 impl FilterTranslator<'_> {
-    pub(super) fn read_value(&self, expr: &LogicalExpr) -> Result<FilterValue, Obstacle> {
+    pub(super) fn read_value(&self, expr: &LogicalExpr) -> Result<FilterValue, FilterObstacle> {
         self.facts.spend(1)?;
         let expr = unwrap_value(expr);
         if let Some(claim) = self.read_claim(expr) {
@@ -95,16 +95,19 @@ impl FilterTranslator<'_> {
             LogicalExpr::Cast(operand, cast) => self.cast(self.read_value(operand)?, cast),
             LogicalExpr::Array(items) => Some(FilterValue::List(self.read_values(items)?)),
             LogicalExpr::Subquery(SubqueryUse::Rows, query) => {
-                let only = (**query).as_ref()?.as_value().ok_or(Obstacle::NO_EQUIVALENT)?;
+                let only = (**query).as_ref()?.as_value().ok_or(FilterObstacle::NO_EQUIVALENT)?;
                 Some(FilterValue::List(vec![self.read_value(only)?]))
             }
             LogicalExpr::BuiltIn(name, operands) => self.read_built_in(name, operands),
             _ => None,
         };
-        value.ok_or(Obstacle::NO_EQUIVALENT)
+        value.ok_or(FilterObstacle::NO_EQUIVALENT)
     }
 
-    pub(super) fn read_values(&self, exprs: &[LogicalExpr]) -> Result<Vec<FilterValue>, Obstacle> {
+    pub(super) fn read_values(
+        &self,
+        exprs: &[LogicalExpr],
+    ) -> Result<Vec<FilterValue>, FilterObstacle> {
         exprs.iter().map(|expr| self.read_value(expr)).collect()
     }
 

@@ -2,20 +2,20 @@
 
 use serde_json::Value;
 
-use super::facts::Obstacle;
+use super::facts::FilterObstacle;
 use super::formula::{Formula, LISTS_DEEP_MAX, membership};
 use super::grants::TableAccess;
 use super::translator::{DEPTH_MAX, FilterTranslator};
 use crate::model::source_schema::{PolicyStatement, TableSchema};
 use crate::translation::routines::may_use_schema;
 
-const UNKNOWN_ROWS: Obstacle = Obstacle::new(
+const UNKNOWN_ROWS: FilterObstacle = FilterObstacle::new(
     "the rows that the caller can see in that table depend on its own policies",
 )
 .advise("read the table in a function with `security definer`, or write a simpler policy for it");
 
 impl<'s> FilterTranslator<'s> {
-    pub(super) fn require_select(&self, table: &TableSchema) -> Result<(), Obstacle> {
+    pub(super) fn require_select(&self, table: &TableSchema) -> Result<(), FilterObstacle> {
         if self.is_definer {
             return Ok(());
         }
@@ -29,7 +29,7 @@ impl<'s> FilterTranslator<'s> {
         if access.allows(role, "select") && (has_all || !needs_all) {
             return Ok(());
         }
-        Err(Obstacle::new(
+        Err(FilterObstacle::new(
             "the subquery reads a table that these callers have no privilege to read",
         )
         .advise("read the table in a function with `security definer`"))
@@ -41,7 +41,7 @@ impl<'s> FilterTranslator<'s> {
         table: &'s TableSchema,
         collection: &str,
         asked: &Formula,
-    ) -> Result<Formula, Obstacle> {
+    ) -> Result<Formula, FilterObstacle> {
         if self.is_definer || !table.row_security {
             return Ok(Formula::ALWAYS);
         }
@@ -92,8 +92,10 @@ fn follows(rule: &Formula, asked: &Formula, collection: &str) -> bool {
         Formula::Test(test) => {
             // The row itself is in the list: members see the members of their teams.
             let is_in_list = || {
-                let list = test.test.get("$in").filter(|_| membership(&test.test).is_some())?;
-                let (conditions, asked) = (list["where"].as_object()?, asked.to_filter());
+                membership(&test.test)?;
+                let list = test.test.get("$in")?;
+                let conditions = list["where"].as_object()?;
+                let asked = asked.to_filter();
                 let is_asked = |(name, value): (&String, &Value)| asked.get(name) == Some(value);
                 Some(
                     list["$from"] == collection

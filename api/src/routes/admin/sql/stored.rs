@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 
 pub(in crate::routes::admin) use aerodb_ddl::apply_plan;
 use aerodb_ddl::{
-    CollectionChange, CollectionPlan, DefinitionPlan, PlannerCache, Shared, StoredCatalog,
+    CollectionChange, CollectionPlan, CopyOnWrite, DefinitionPlan, PlannerCache, StoredCatalog,
     StoredCollection, render_definitions_file, render_table_file,
 };
 use aerodb_engine::sql::SqlSchema;
@@ -74,7 +74,7 @@ pub(in crate::routes::admin) fn compile_catalog(
     stored: &StoredCatalog,
     view: &StateView,
 ) -> SqlSchema {
-    let describe = |(found, id): (&Shared<StoredCollection>, u32)| proto::Collection {
+    let describe = |(found, id): (&CopyOnWrite<StoredCollection>, u32)| proto::Collection {
         id,
         name: found.name.clone(),
         sql_table: found.table.clone().map(Box::new),

@@ -167,6 +167,9 @@ impl OverlayWriter<'_> {
     ) -> Result<(), DecideError> {
         let has_level_9 = self.overlay.feature_level() >= proto::FEATURE_LEVEL_9;
         if !target.integer_ids {
+            if id.len() > crate::prepare::ID_BYTES_MAX && !is_system(&target.name) {
+                self.overlay.require_level(proto::FEATURE_LEVEL_10, "A text key of this length")?;
+            }
             if !has_level_9 && !is_system(&target.name) && check_id(id).is_err() {
                 self.overlay.require_level(proto::FEATURE_LEVEL_9, "This text key")?;
             }

@@ -35,7 +35,7 @@ use crate::base::limits::Limits;
 use crate::catalog::Catalog;
 use crate::document::index::reference::ReferencedIds;
 use crate::document::index::{CompiledIndex, INDEX_ENTRIES_MAX};
-use crate::prepare::ID_BYTES_MAX;
+use crate::prepare::{ID_BYTES_MAX, ROW_KEY_BYTES_MAX};
 use crate::storage::error::Error;
 use crate::storage::kv::KvSnapshot;
 use crate::storage::state::record::DocumentRecord;
@@ -243,7 +243,7 @@ pub(super) fn check_not_restoring(overlay: &Overlay, collection: u32) -> Result<
 
 /// Whether `collection` has the document `id`.
 pub(super) fn exists(overlay: &Overlay, collection: u32, id: &str) -> Result<bool, Error> {
-    Ok(id.len() <= ID_BYTES_MAX && overlay.document(collection, id)?.is_some())
+    Ok(id.len() <= ROW_KEY_BYTES_MAX && overlay.document(collection, id)?.is_some())
 }
 
 fn describe_missing_target(id: &str, reference: &proto::Reference) -> String {

@@ -72,6 +72,20 @@ pub fn join_key(parts: &[impl AsRef<str>]) -> String {
     if id.len() <= ID_BYTES_MAX { id } else { digest_key(parts.iter().map(|it| Some(it.as_ref()))) }
 }
 
+/// The shortest spelling of a decimal number: `1.5` for `1.50`, and `2` for `2.0`.
+pub fn trim_decimal_id(id: &str) -> &str {
+    if id.contains('.') { id.trim_end_matches('0').trim_end_matches('.') } else { id }
+}
+
+/// A narrow range of IDs that contains every spelling of a decimal number. The spellings differ
+/// only in trailing zeros, so they are adjacent.
+pub(crate) fn span_decimal_id(id: &str) -> std::ops::Range<String> {
+    const ABOVE_ALL_ZEROS: &str = "00000000000000000001";
+    let shortest = trim_decimal_id(id);
+    let point = if shortest.contains('.') { "" } else { "." };
+    shortest.to_owned()..format!("{shortest}{point}{ABOVE_ALL_ZEROS}")
+}
+
 /// An ID that is a digest of `values`.
 pub fn digest_key<'v>(values: impl Iterator<Item = Option<&'v str>>) -> String {
     let (mut hash, mut id) = (Sha256::new(), String::new());

@@ -14,6 +14,8 @@ use super::relevance::{WeightSet, WordWeight};
 
 /// Postings per block. Smaller blocks give tighter bounds and faster seeks, but compress less.
 const BLOCK_POSTINGS: usize = 32;
+/// A length from this value on is stored as this marker, followed by two bytes.
+const LONG_LENGTH: u8 = u8::MAX;
 
 /// The documents that contain a term, with the term's weight in each.
 #[derive(Debug, Default)]
@@ -34,7 +36,7 @@ struct PostingBlock {
 
 impl PostingList {
     /// The maximum length of an ID.
-    pub const ID_BYTES_MAX: usize = u8::MAX as usize;
+    pub const ID_BYTES_MAX: usize = u16::MAX as usize;
 
     /// Appends a posting. IDs must be ascending.
     ///
@@ -48,7 +50,8 @@ impl PostingList {
             self.last_id.clear();
         }
         let shared = self.last_id.iter().zip(id).take_while(|(a, b)| a == b).count();
-        self.ids.extend([shared as u8, (id.len() - shared) as u8]);
+        write_length(shared, &mut self.ids);
+        write_length(id.len() - shared, &mut self.ids);
         self.ids.extend_from_slice(&id[shared..]);
         id.clone_into(&mut self.last_id);
         self.weights.push(weight);
@@ -99,8 +102,10 @@ impl PostingList {
     }
 
     fn read_first_id(&self, block: &PostingBlock) -> &[u8] {
-        let length = usize::from(self.ids[block.offset + 1]);
-        &self.ids[block.offset + 2..][..length]
+        // The length of the shared prefix is zero, and takes one byte.
+        let mut offset = block.offset + 1;
+        let length = read_length(&self.ids, &mut offset);
+        &self.ids[offset..][..length]
     }
 
     /// Finds the last block after `from` whose first ID is at most `id`, or returns `from`. Uses
@@ -181,13 +186,34 @@ impl PostingCursor<'_> {
     }
 
     fn decode_next(&mut self) {
-        let encoded = &self.list.ids[self.offset..];
-        let (shared, length) = (usize::from(encoded[0]), usize::from(encoded[1]));
+        let ids = self.list.ids.as_slice();
+        let shared = read_length(ids, &mut self.offset);
+        let length = read_length(ids, &mut self.offset);
         self.id.truncate(shared);
-        self.id.extend_from_slice(&encoded[2..2 + length]);
-        self.offset += 2 + length;
+        self.id.extend_from_slice(&ids[self.offset..][..length]);
+        self.offset += length;
         self.next += 1;
     }
+}
+
+fn write_length(length: usize, out: &mut Vec<u8>) {
+    if length < usize::from(LONG_LENGTH) {
+        out.push(length as u8);
+    } else {
+        out.push(LONG_LENGTH);
+        out.extend((length as u16).to_le_bytes());
+    }
+}
+
+#[inline(always)]
+fn read_length(bytes: &[u8], offset: &mut usize) -> usize {
+    let start = *offset;
+    if bytes[start] != LONG_LENGTH {
+        *offset += 1;
+        return usize::from(bytes[start]);
+    }
+    *offset += 3;
+    usize::from(u16::from_le_bytes([bytes[start + 1], bytes[start + 2]]))
 }
 
 #[cfg(test)]

@@ -146,6 +146,12 @@ impl MappedTable {
         self.layout.columns.iter().position(|column| column.field == ID_FIELD)
     }
 
+    /// The ID column, if it is a `numeric` without a scale, whose equal values can have different IDs.
+    pub fn decimal_id_column(&self) -> Option<usize> {
+        let columns = &self.table.definition.columns;
+        self.id_column().filter(|at| columns[*at].column_type == SqlType::Numeric(None))
+    }
+
     /// The schema and name under which SQL sees the collection's ID counter as a sequence.
     pub(crate) fn id_sequence(&self) -> Option<(&str, &str)> {
         Some((self.table.definition.schema.as_str(), self.layout.id_sequence.as_deref()?))

@@ -150,7 +150,8 @@ impl OverlayHost<'_, '_> {
         }
         // Find the ID of the document that may already have the key. A unique key without a stored
         // index includes the document ID, so the ID can be derived from the row.
-        let mut conflicting_id = table.derive_id(values)?;
+        let equal_id = self.find_equal_decimal_key(table, values, None, meter)?;
+        let mut conflicting_id = equal_id.or(table.derive_id(values)?);
         if let Some(native) = table.native_index(position) {
             let mut fields = table.write_fields(&mut values.to_vec(), None)?;
             if let (Value::Object(members), Some(id)) = (&mut fields, conflicting_id.take()) {

@@ -15,11 +15,13 @@ mod assumed_callers;
 mod auth_role;
 mod constraints;
 mod cron;
+mod decimal_keys;
 mod deferred;
 mod delayed_jobs;
 mod foreign_keys;
 mod host;
 pub(super) mod native;
+mod nul_characters;
 mod outbox;
 mod rows;
 mod sealing;
@@ -76,6 +78,8 @@ pub(super) struct SqlState {
     trace: Option<Box<SqlTrace>>,
     /// The command migrates or restores data, so no trigger fires.
     pub(super) skips_triggers: bool,
+    /// The command has updated or deleted a row that contains a NUL character.
+    has_changed_row_with_nul: bool,
     /// The settings that describe the HTTP request of the command, if its route has them.
     pub(super) request_settings: Option<BTreeMap<String, String>>,
     pub(super) native: native::NativeState,

@@ -361,6 +361,7 @@ impl OverlayHost<'_, '_> {
                 return Err(violate_policy(table));
             }
         }
+        self.check_nul_characters(table, old, new.as_deref())?;
         let Some(values) = new else {
             if let Some((old, existing)) = old.zip(existing) {
                 self.stage_deletion(target.id, &old.key, existing, true);
@@ -379,7 +380,10 @@ impl OverlayHost<'_, '_> {
         let replaced = match old.zip(existing) {
             Some((old, existing)) if *old.key == *document.id => Some(existing),
             moved => {
-                if self.writer.overlay.document(target.id, &document.id)?.is_some() {
+                let own_id = old.map(|row| &*row.key);
+                if self.writer.overlay.document(target.id, &document.id)?.is_some()
+                    || self.find_equal_decimal_key(table, values, own_id, meter)?.is_some()
+                {
                     return Err(violate_unique(table.primary_key_name()).into());
                 }
                 if let Some((old, existing)) = moved {

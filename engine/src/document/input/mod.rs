@@ -25,6 +25,8 @@ pub(crate) const SYSTEM_FIELDS: [&str; 6] =
     ["_revision", "_created_at", "_updated_at", RELEVANCE, DISTANCE, EXCERPTS];
 /// The maximum length of an ID.
 pub(crate) const ID_BYTES_MAX: usize = 128;
+/// The length of a SQL table's text key, which is the ID of its row.
+pub(crate) const ROW_KEY_BYTES_MAX: usize = 1_024;
 /// The maximum length of a collection name.
 pub(crate) const NAME_BYTES_MAX: usize = 64;
 
@@ -354,7 +356,14 @@ pub(crate) fn check_id_within(id: &str, limits: &Limits) -> Result<(), Error> {
 
 /// Checks the ID of a row of a SQL table, which need not be usable in a URL path.
 pub(crate) fn check_key(id: &str) -> Result<(), Error> {
-    if id.len() <= ID_BYTES_MAX && !id.contains('\0') { Ok(()) } else { check_id(id) }
+    let problem = if id.len() > ROW_KEY_BYTES_MAX {
+        format!("a primary key can be at most {ROW_KEY_BYTES_MAX} bytes")
+    } else if id.contains('\0') {
+        "a primary key must not contain the NUL character".to_owned()
+    } else {
+        return Ok(());
+    };
+    Err(Error::new(InputErrorKind::Malformed, "invalid_id", "/id", problem))
 }
 
 /// Checks an id: 1 to 128 bytes, no control characters, not `.` or `..`, not beginning with `_`.

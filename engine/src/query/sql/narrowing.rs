@@ -13,7 +13,7 @@ use aerodb_sql::{
 use crate::catalog::sql::tables::{ID_FIELD, MappedTable};
 use crate::document::date_time::InCollection;
 use crate::document::filter::{FieldTest, Filter, FilterCondition, KeyHint, ValueSet, split_like};
-use crate::document::ids::format_integer_id;
+use crate::document::ids::{format_integer_id, span_decimal_id};
 use crate::document::json::{FieldPath, Value};
 use crate::document::order::StringOrder;
 use crate::document::sql_values::{StoredForm, write_value};
@@ -181,6 +181,13 @@ impl<'t> StoredField<'t> {
         let test = match (operator, value) {
             (IsNull, _) => FieldTest::Eq(Value::Null),
             (IsNotNull, _) if self.is_scalar() => FieldTest::Ne(Value::Null),
+            (Equal, SqlValue::Numeric(number))
+                if self.form == StoredForm::TextId
+                    && matches!(self.column_type, SqlType::Numeric(_)) =>
+            {
+                let ids = span_decimal_id(&number.to_string());
+                return Some(vec![FieldTest::Gte(ids.start.into()), FieldTest::Lt(ids.end.into())]);
+            }
             (Equal, _) => match self.encode(value) {
                 Some(stored) => FieldTest::Eq(stored),
                 None => return Some(vec![lower()?, upper()?]),

@@ -148,7 +148,7 @@ struct PostingsBuilder<'a> {
 
 struct UnsortedEntry {
     id_offset: usize,
-    id_length: u8,
+    id_length: u16,
     term: u32,
     weight: WordWeight,
 }
@@ -186,7 +186,8 @@ impl SegmentBuilder for PostingsBuilder<'_> {
         if self.is_one_term {
             self.segment.list.push(id, weight);
         } else {
-            let (id_offset, id_length) = (self.unsorted_ids.len(), id.len() as u8);
+            let id_offset = self.unsorted_ids.len();
+            let id_length = id.len() as u16;
             let term = (terms.len() - 1) as u32;
             self.unsorted.push(UnsortedEntry { id_offset, id_length, term, weight });
             self.unsorted_ids.extend_from_slice(id);

@@ -133,5 +133,9 @@ pub(super) fn describe_findings(findings: &RowFindings) -> impl Iterator<Item = 
         (findings.other_users, other_users),
         (findings.replaced_nuls, "NUL characters, which have become U+FFFD".to_owned()),
     ];
-    counts.into_iter().filter(|(count, _)| *count > 0).map(|(count, it)| format!("{it} ({count})"))
+    let found = counts.into_iter().filter(|(count, _)| *count > 0);
+    let repeated = findings.repeated_keys.iter().map(|key| {
+        format!("the uniqueness of the key {key}: merge its rows before loading the dump")
+    });
+    found.map(|(count, it)| format!("{it} ({count})")).chain(repeated)
 }

@@ -40,6 +40,10 @@ enum RowForm {
 /// What the rows so far have shown.
 #[derive(Default)]
 pub(super) struct RowFindings {
+    /// The keys that several rows spell differently, as `1.5` and `1.50`.
+    pub(super) repeated_keys: Vec<String>,
+    /// The latest `numeric` key, with its collection. Rows come in the order of their IDs.
+    last_decimal_key: String,
     pub(super) other_users: u64,
     pub(super) users_with_factors: u64,
     pub(super) replaced_nuls: u64,
@@ -64,6 +68,17 @@ fn is_uuid(text: &str) -> bool {
 /// Older files and imported identities have no UUID, and their tables need a primary key.
 fn generate_uuid() -> SqlValue {
     SqlValue::Uuid(rand::random())
+}
+
+impl RowFindings {
+    fn add_decimal_key(&mut self, collection: &str, id: &str) {
+        const REPORTED_KEYS_MAX: usize = 20;
+        let key = format!("{} of {collection}", aerodb_engine::ids::trim_decimal_id(id));
+        if key == self.last_decimal_key && self.repeated_keys.len() < REPORTED_KEYS_MAX {
+            self.repeated_keys.push(key.clone());
+        }
+        self.last_decimal_key = key;
+    }
 }
 
 impl RowSource {
@@ -164,6 +179,9 @@ impl RowSource {
                 findings.other_users += 1;
             }
             RowForm::Columns(mapped, positions) => {
+                if mapped.decimal_id_column().is_some() {
+                    findings.add_decimal_key(&self.collection.name, id);
+                }
                 let row = mapped.read_row(body).map_err(|error| {
                     let (name, reason) = (&self.collection.name, &error.message);
                     Problem::internal(format!("cannot dump document {id:?} of {name}: {reason}"))

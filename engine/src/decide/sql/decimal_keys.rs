@@ -1,0 +1,39 @@
+//! Finds a row by a `numeric` primary key. The row's ID keeps the key's trailing zeros, so a lookup
+//! by ID would miss `1.50` for `1.5`.
+
+use aerodb_sql::{ScanCondition, ScanRequest, SqlMeter, SqlValue, TableField};
+
+use super::host::{HostError, OverlayHost};
+use crate::catalog::policy::DocumentAccess;
+use crate::catalog::sql::MappedTable;
+use crate::query::sql;
+
+impl OverlayHost<'_, '_> {
+    /// The ID of a row with the `numeric` key of `values`, other than the row `own_id`. It is `None`
+    /// for a table with any other key.
+    pub(super) fn find_equal_decimal_key(
+        &self,
+        table: &MappedTable,
+        values: &[SqlValue],
+        own_id: Option<&str>,
+        meter: &mut SqlMeter,
+    ) -> Result<Option<String>, HostError> {
+        let Some(column) = table.decimal_id_column().filter(|at| !values[*at].is_null()) else {
+            return Ok(None);
+        };
+        let field = TableField::Column(column);
+        let conditions = [ScanCondition::equal(&field, values[column].clone())];
+        let mut cursor = None;
+        loop {
+            let request = ScanRequest { cursor, ..ScanRequest::new(&table.table, &conditions) };
+            let page =
+                sql::scan_page(&self.source(), table, &request, &DocumentAccess::Open, meter)?;
+            let mut others = page.rows.iter().filter(|row| Some(&*row.key) != own_id);
+            let equal = others.find(|row| row.values[column] == values[column]);
+            if equal.is_some() || page.next.is_none() {
+                return Ok(equal.map(|row| row.key.to_string()));
+            }
+            cursor = page.next;
+        }
+    }
+}

@@ -4,7 +4,7 @@
 //! One reader applies all statements. The server uses [`plan_statements`] and [`plan_files`], which
 //! refuse whatever would be lost. `aerodb move` uses [`read_source`] and [`plan_adoption`], which
 //! skip and report it, and close the access that it restricted. `aerodb check` uses
-//! [`check_migrations`], which reports all of it.
+//! [`CheckReport`] for what a temporary node refuses.
 //!
 //! Each directory is a layer, which imports only those before it: `syntax`, `model`, `rendering`,
 //! `translation`, `derivation`, `system_catalog`, `commands`, `planning`, `migration`, `export`,
@@ -45,8 +45,9 @@ pub use migration::test_script::{
     TestAction, TestInclude, TestLibrary, TestStatement, find_test_includes, read_test_script,
 };
 pub use migration::{
-    CheckReport, MigrationInputs, MigrationStep, MigrationSteps, PlanReviewer, RowSelection,
-    SqlDiagnostic, StepAction, TemporaryColumn, check_migrations, plan_migration,
+    CheckReport, CodeFindings, FileOutline, MigrationInputs, MigrationStep, MigrationSteps,
+    PlanReviewer, ReportedError, RowSelection, SqlDiagnostic, StepAction, TemporaryColumn,
+    inspect_code, plan_migration,
 };
 pub use model::CopyOnWrite;
 pub use model::columns::{CollectionColumn, ColumnKind};

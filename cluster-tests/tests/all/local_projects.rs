@@ -358,3 +358,69 @@ async fn a_new_project_of_either_format_starts() {
         app.run(&["stop"], 0);
     }
 }
+
+/// The file, line and cause of each diagnostic in a section of the report of `aerodb check`.
+fn list_diagnostics(output: &str, section: &str) -> Value {
+    let mut values = serde_json::Deserializer::from_str(output).into_iter::<Value>();
+    let report = values.next().unwrap().unwrap();
+    let diagnostics = report[section].as_array().unwrap_or_else(|| panic!("{output}")).iter();
+    diagnostics.map(|it| json!([it["file"], it["line"], it["caused_by"]])).collect()
+}
+
+#[test]
+fn check_reports_every_refusal_including_those_that_depend_on_rows() {
+    let app = SupabaseRepository::create();
+    app.write(
+        "migrations/2_a.sql",
+        "begin;
+         create function f() returns int language plv8 as 'return 1';
+         create aggregate total(int) (sfunc = int4pl, stype = int);
+         alter table notes add column body text;
+         commit;",
+    );
+    app.write(
+        "migrations/3_b.sql",
+        "create view bodies as select body from notes;
+         create view ones as select f();
+         insert into notes values (1);",
+    );
+    let output = app.run(&["check", "--output", "json"], 1);
+    let expected = json!([
+        ["2_a.sql", 2, null],
+        ["2_a.sql", 3, null],
+        ["3_b.sql", 2, "function f"],
+        ["seed.sql", 1, null]
+    ]);
+    assert_eq!(list_diagnostics(&output, "refused"), expected, "{output}");
+}
+
+#[test]
+fn check_binds_the_statements_that_no_call_reaches() {
+    let app = SupabaseRepository::create();
+    assert!(app.run(&["check"], 0).contains("The SQL runs unchanged."));
+    app.write(
+        "migrations/2_a.sql",
+        "create table tags (id uuid primary key, label text unique);
+         create function f() returns void language plpgsql as $$ declare r record; begin
+           for r in select * from tags loop
+             if false then perform absent(r.label); end if;
+           end loop;
+           execute 'select 1 as one' into r;
+           perform r.one;
+           insert into tags values (null, '') on conflict (label) do nothing;
+           perform max(id) from tags;
+         end $$;
+         create function g() returns trigger language plpgsql as $$ begin
+           if tg_table_name = 'tags' then perform old.label; end if;
+           update storage.objects set owner = null where name = old.id::text;
+           return old;
+         end $$;
+         create trigger t before delete on tags for each row execute function g();
+         create trigger t before delete on notes for each row execute function g();",
+    );
+    let output = app.run(&["check", "--output", "json"], 1);
+    assert_eq!(list_diagnostics(&output, "refused"), json!([]), "{output}");
+    let failing = json!([["2_a.sql", 4, null], ["2_a.sql", 13, null]]);
+    assert_eq!(list_diagnostics(&output, "failing"), failing, "{output}");
+    assert_eq!(list_diagnostics(&output, "warnings"), json!([["2_a.sql", 9, null]]), "{output}");
+}

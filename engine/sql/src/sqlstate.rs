@@ -2,6 +2,7 @@
 
 #![allow(missing_docs, reason = "the names are PostgreSQL's condition names")]
 
+pub const WARNING: &str = "01000";
 pub const FEATURE_NOT_SUPPORTED: &str = "0A000";
 pub const INVALID_GRANTOR: &str = "0L000";
 pub const INVALID_GRANT_OPERATION: &str = "0LP01";

@@ -1,4 +1,4 @@
-//! Keeps a fork from sending anything out.
+//! Keeps a fork, or the node of `aerodb check`, from sending anything out.
 //!
 //! Email, webhooks, functions, OAuth, object stores and traces use different network libraries. A
 //! seccomp filter covers all of them, DNS and child processes included, and cannot be removed. The
@@ -31,10 +31,15 @@ pub(super) fn isolate_fork(data_dir: &Path) -> Result<(), UserError> {
     if !is_fork(data_dir) {
         return Ok(());
     }
+    block_outbound_connections()
+}
+
+/// Isolates this process for good.
+pub(super) fn block_outbound_connections() -> Result<(), UserError> {
     install(&mut build_filter(), libc::SECCOMP_FILTER_FLAG_TSYNC).map_err(|error| {
-        UserError::failed("cannot block the outbound connections of the fork")
+        UserError::failed("cannot block the outbound connections of the node")
             .why(format!("the kernel refused a seccomp filter: {error}"))
-            .remedy("run the fork on a system that supports seccomp")
+            .remedy("run it on a system that supports seccomp")
     })
 }
 

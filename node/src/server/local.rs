@@ -19,6 +19,9 @@ const DEFAULT_LOG: &str = "warn,s3s=off";
 pub(crate) async fn run_local_node(output: CommandOutput) -> anyhow::Result<()> {
     let spec = std::env::var(SPEC_VARIABLE).context("only `aerodb start` runs this command")?;
     let spec: LocalNodeSpec = serde_json::from_str(&spec)?;
+    if spec.is_isolated {
+        super::isolation::block_outbound_connections()?;
+    }
     let layer = ConfigLayer {
         log: spec.log.or_else(|| Some(DEFAULT_LOG.to_owned())),
         log_format: spec.log_format.or(Some(LogFormat::Human)),

@@ -35,6 +35,9 @@ pub(crate) struct LocalNodeSpec {
     pub(crate) keys: Option<LocalKeys>,
     pub(crate) origins: Vec<String>,
     pub(crate) private_networks: Vec<String>,
+    /// Whether the node cannot open any connection.
+    #[serde(default)]
+    pub(crate) is_isolated: bool,
     pub(crate) log: Option<String>,
     pub(crate) log_format: Option<LogFormat>,
 }

@@ -19,7 +19,9 @@ use aerodb_proto::SqlNotice;
 use aerodb_sql::{SourcePosition, SqlResult};
 use serde::{Deserialize, Serialize};
 
-pub use check::{CheckReport, SqlDiagnostic, check_migrations};
+pub use check::{
+    CheckReport, CodeFindings, FileOutline, ReportedError, SqlDiagnostic, inspect_code,
+};
 
 use crate::commands::blocks::BlockContext;
 use crate::commands::buckets::MigrationBucket;

@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::inspection::PlanFacts;
 use super::{QueryBinder, bind_and_optimize};
 use crate::catalog::SearchPath;
 use crate::limits::with_stack;
@@ -24,6 +25,9 @@ use crate::{
 /// The errors found so far, keyed by `(statement line, statement column, query)`.
 type BodyErrors = BTreeMap<(u64, u64, QueryId), SqlError>;
 
+/// Finds an error that only the host knows in the plan of a statement.
+type PlanCheck<'a> = &'a dyn Fn(&PlanFacts) -> SqlResult<()>;
+
 struct BodyWalker<'a> {
     catalog: &'a SqlCatalog,
     program: &'a ProgramSyntax,
@@ -39,17 +43,18 @@ struct BodyWalker<'a> {
     errors: BodyErrors,
     /// Collects the plans, if the caller needs them.
     queries: Option<Vec<BoundQuery>>,
+    check: Option<PlanCheck<'a>>,
 }
 
 impl SqlCatalog {
     /// Lists the errors that statements of `function` raise whenever a call reaches them. Positions
     /// refer to the function's source. Dynamic SQL in `EXECUTE` is not checked.
-    pub fn list_body_errors(&self, function: &SqlFunction) -> Vec<SqlError> {
+    pub fn list_body_errors(&self, function: &SqlFunction, check: PlanCheck<'_>) -> Vec<SqlError> {
         let triggers = self.list_calling_triggers(function);
         if function.is_trigger() && triggers.is_empty() {
             return Vec::new();
         }
-        let errors = contain_panics(|| self.bind_body(function, &triggers));
+        let errors = contain_panics(|| self.bind_body(function, &triggers, check));
         let errors = errors.map_or_else(|error| vec![error], |it| it.into_values().collect());
         if !errors.is_empty() {
             return errors;
@@ -85,6 +90,7 @@ impl SqlCatalog {
         &self,
         function: &SqlFunction,
         triggers: &[(&SqlTrigger, Arc<RowType>)],
+        check: PlanCheck<'_>,
     ) -> SqlResult<BodyErrors> {
         let program = &function.syntax.program;
         let path = function.syntax.options.search_path.as_deref();
@@ -104,14 +110,29 @@ impl SqlCatalog {
             walker.types[first..first + 2].fill(row);
             // Keep only the errors that all triggers share. A function that serves several tables
             // can have branches that are valid for only one of them.
+            walker.check = Some(check);
             let mut errors = walker.collect_errors();
             errors.retain(|key, _| common.as_ref().is_none_or(|it| it.contains_key(key)));
             common = Some(errors);
         }
         match common {
             Some(errors) => Ok(errors),
-            None => Ok(BodyWalker::new(self, program, &parameters, path)?.collect_errors()),
+            None => {
+                let mut walker = BodyWalker::new(self, program, &parameters, path)?;
+                walker.check = Some(check);
+                Ok(walker.collect_errors())
+            }
         }
+    }
+}
+
+impl SqlStatement {
+    /// Whether a query or `DO` block directly calls a function with this name, in any schema.
+    pub fn has_call_of(&self, name: &str) -> bool {
+        let (TopLevelSyntax::Query(program) | TopLevelSyntax::Do(program)) = &self.0 else {
+            return false;
+        };
+        program.summary.calls.iter().any(|called| called.name == name)
     }
 }
 
@@ -133,6 +154,7 @@ impl<'a> BodyWalker<'a> {
             position: SourcePosition::default(),
             errors: BodyErrors::new(),
             queries: None,
+            check: None,
         })
     }
 
@@ -156,6 +178,7 @@ impl<'a> BodyWalker<'a> {
             match bind_and_optimize(&mut binder, syntax) {
                 Ok(query) => {
                     let row_type = query.row_type.clone();
+                    self.check_plan(id, &query);
                     if let Some(queries) = &mut self.queries {
                         queries.push(query);
                     }
@@ -171,6 +194,15 @@ impl<'a> BodyWalker<'a> {
             self.record(id, error);
         }
         None
+    }
+
+    fn check_plan(&mut self, id: QueryId, query: &BoundQuery) {
+        let Some(check) = self.check else { return };
+        let mut facts = PlanFacts::default();
+        self.catalog.add_facts(query, &mut facts);
+        if let Err(error) = check(&facts) {
+            self.record(id, error);
+        }
     }
 
     fn bind_each(&mut self, ids: impl IntoIterator<Item = QueryId>) {

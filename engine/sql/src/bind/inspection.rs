@@ -15,8 +15,8 @@ use crate::syntax::program::ProgramSyntax;
 use crate::syntax::tree::{JoinKind, SetOperator, SubqueryKind};
 use crate::view::find_program;
 use crate::{
-    SqlCatalog, SqlFunction, SqlResult, SqlStatement, SqlTable, SqlType, SqlValue, SqlView,
-    contain_panics,
+    RowOperation, SqlCatalog, SqlFunction, SqlResult, SqlStatement, SqlTable, SqlType, SqlValue,
+    SqlView, contain_panics,
 };
 
 /// The built-in functions whose result depends on the caller.
@@ -32,6 +32,10 @@ pub struct PlanFacts {
     pub views: Vec<Arc<SqlView>>,
     /// The user-defined functions that it calls.
     pub functions: Vec<Arc<SqlFunction>>,
+    /// The stored tables that it writes.
+    pub writes: Vec<(Arc<SqlTable>, RowOperation)>,
+    /// The calls that PostgreSQL lacks, such as `max(uuid)`.
+    pub unportable_calls: Vec<String>,
     /// Whether a `LIMIT 1` without `ORDER BY` chooses among rows that can differ.
     pub has_unordered_limit: bool,
     /// For `SELECT condition FROM table`, the condition and the table's first slot.
@@ -142,9 +146,17 @@ fn unwrap_expr(mut expr: &BoundExpr) -> &BoundExpr {
 impl SqlCatalog {
     /// Describes a query that only reads.
     pub fn inspect_query(&self, source: &str) -> SqlResult<PlanFacts> {
-        let statement = SqlStatement::parse(source)?;
+        self.inspect_statement(&SqlStatement::parse(source)?)
+    }
+
+    /// Describes the query of a view.
+    pub fn inspect_view(&self, view: &SqlView) -> SqlResult<PlanFacts> {
+        self.inspect_statement(&view.query)
+    }
+
+    fn inspect_statement(&self, statement: &SqlStatement) -> SqlResult<PlanFacts> {
         contain_panics(|| {
-            let program = find_program(&statement)?;
+            let program = find_program(statement)?;
             let types = vec![SqlType::Void; program.variables.len()];
             let query = bind_query(self, None, program, 0, &types).0?;
             let mut facts = PlanFacts::default();
@@ -213,7 +225,7 @@ impl SqlCatalog {
         program.summary.calls.iter().flat_map(|name| self.find_functions(name, path)).collect()
     }
 
-    fn add_facts(&self, query: &BoundQuery, facts: &mut PlanFacts) {
+    pub(super) fn add_facts(&self, query: &BoundQuery, facts: &mut PlanFacts) {
         facts.views.extend(query.views.iter().map(|used| used.view.clone()));
         let mut inspector = PlanInspector {
             catalog: self,
@@ -226,6 +238,17 @@ impl SqlCatalog {
             inspector.visit_expr(output, ValueUse::Result);
         }
     }
+}
+
+/// The signature of `call`, if PostgreSQL has no such aggregate.
+fn describe_unportable(call: &AggregateCall) -> Option<String> {
+    let is_called = |name: &&str| builtins::find_overloads(name).contains(call.function);
+    let name = ["min", "max"].into_iter().find(is_called)?;
+    let is_missing = matches!(
+        call.result,
+        SqlType::Uuid | SqlType::Bool | SqlType::Json | SqlType::Jsonb | SqlType::Vector(_)
+    );
+    is_missing.then(|| format!("{name}({})", call.result))
 }
 
 fn reads_identity(function: &BuiltInFunction) -> bool {
@@ -328,6 +351,12 @@ impl PlanInspector<'_> {
                 expr_usage = ValueUse::Filter;
             }
             PlanNode::Choice(_) => inputs.truncate(1),
+            PlanNode::Modify(modify) if !modify.has_instead_trigger => {
+                self.facts.writes.push((modify.table.clone(), modify.operation));
+            }
+            PlanNode::Aggregate { calls, .. } | PlanNode::Window { calls, .. } => {
+                self.facts.unportable_calls.extend(calls.iter().filter_map(describe_unportable));
+            }
             // Computed rows restrict the tables that they are joined to.
             PlanNode::Barrier(_) | PlanNode::Expand { .. } => expr_usage = ValueUse::Filter,
             PlanNode::Project(input, outputs, _) if matches!(**input, PlanNode::Unit) => {

@@ -6,7 +6,7 @@
 //! API key with limited permissions.
 
 use aerodb_proto::{SQLSTATE_UNAVAILABLE, SqlClosedAccess};
-use aerodb_sql::{ErrorKind, SqlCaller, SqlError, SqlResult, sqlstate};
+use aerodb_sql::{ErrorKind, RowOperation, SqlCaller, SqlError, SqlResult, sqlstate};
 
 use crate::catalog::Catalog;
 use crate::catalog::credential::{AccessOperation, Principal};
@@ -74,6 +74,20 @@ pub fn authorize_definer(who: &Principal) -> SqlResult<()> {
     }
     let message = "scoped keys and read-only operators cannot call security definer functions";
     Err(with_hint(SqlError::new("42501", message), "Call it as a user, or with the service key."))
+}
+
+/// Refuses a write that SQL cannot make under any role, such as one to `storage.objects`.
+///
+/// # Errors
+/// The error that the write would raise.
+pub fn check_write_support(table: &MappedTable, operation: RowOperation) -> SqlResult<()> {
+    let operation = match operation {
+        RowOperation::Insert => AccessOperation::Insert,
+        RowOperation::Update => AccessOperation::Update,
+        RowOperation::Delete => AccessOperation::Delete,
+    };
+    decide_access(table, &Principal::Service, operation, true)?;
+    table.check_writable()
 }
 
 /// The access of `who` to `table`, or `None` if the table's policies decide. `is_definer` is true

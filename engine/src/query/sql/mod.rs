@@ -18,7 +18,8 @@ mod trace;
 
 pub use crate::document::filter::comparison::{ColumnComparison, JsonStep, quote_string};
 pub use access::{
-    affects_no_rows, authorize_definer, check_privilege, describe_caller, is_delete_unread,
+    affects_no_rows, authorize_definer, check_privilege, check_write_support, describe_caller,
+    is_delete_unread,
 };
 pub(crate) use access::{check_available, decide_access};
 pub use aerodb_sql as interpreter;

@@ -9,6 +9,7 @@ mod directory;
 mod files;
 mod project;
 mod rehearsal;
+mod replay;
 mod session;
 mod single;
 

@@ -6,6 +6,7 @@
 mod cache;
 mod control;
 mod detach;
+mod isolated;
 mod node;
 mod session;
 mod status;
@@ -22,6 +23,7 @@ use crate::shared::local_node::{
 use crate::shared::node_config::LogFormat;
 use crate::shared::output::CommandOutput;
 pub(crate) use control::{ResetCommand, StopCommand, reset, stop};
+pub(crate) use isolated::IsolatedNode;
 use session::LocalSession;
 pub(crate) use status::{StatusCommand, status};
 

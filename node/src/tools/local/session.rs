@@ -173,6 +173,7 @@ impl LocalSession {
             keys: self.options.has_local_keys.then(|| config.read_keys()).transpose()?,
             origins: self.options.origins.clone(),
             private_networks: self.options.private_networks.clone(),
+            is_isolated: false,
             log: self.options.log.clone(),
             log_format: self.options.log_format,
         };

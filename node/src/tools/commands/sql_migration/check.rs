@@ -1,14 +1,16 @@
-//! `aerodb check`: reports whether the SQL of a Supabase project runs, without a cluster.
+//! `aerodb check`: reports whether the SQL of a Supabase project runs, on a temporary node.
 
-use aerodb_ddl::{CheckReport, SqlDiagnostic, SqlFile, check_migrations};
+use aerodb_ddl::{CheckReport, SqlDiagnostic};
 use clap::Args;
 use serde_json::json;
 
 use super::directory::{MigrationDirectory, SkippedFile};
 use super::files::{MigrationFile, parse_version, read_seeds};
+use super::replay::ReplayedProject;
 use super::session::MigrationSession;
 use crate::shared::dev_project::ProjectLayout;
 use crate::shared::exit::UserError;
+use crate::shared::os::StopSignals;
 use crate::shared::output::CommandOutput;
 use crate::tools::local::ProjectLocationArgs;
 use crate::tools::postgres_rules::PostgresRules;
@@ -24,7 +26,10 @@ pub(crate) struct CheckCommand {
     no_seed: bool,
 }
 
-pub(crate) fn check_project(command: &CheckCommand, output: CommandOutput) -> anyhow::Result<()> {
+pub(crate) async fn check_project(
+    command: &CheckCommand,
+    output: CommandOutput,
+) -> anyhow::Result<()> {
     let root = command.location.find()?;
     if ProjectLayout::detect(&root)? == ProjectLayout::Native {
         let error = UserError::usage(format!("{} is an AeroDB project", root.display()));
@@ -46,7 +51,15 @@ pub(crate) fn check_project(command: &CheckCommand, output: CommandOutput) -> an
     if !command.no_seed {
         files.extend(read_seeds(&root, &config.find_seed_files()?.paths)?);
     }
-    let report = check_files(&files, true)?;
+    let check = async {
+        ReplayedProject::replay(&files, PostgresRules::On, output).await?.inspect_code().await
+    };
+    // An interrupted check must still delete the node's data.
+    let mut signals = StopSignals::listen()?;
+    let report = tokio::select! {
+        report = check => report?,
+        () = signals.stop() => return Err(UserError::failed("the check was interrupted").into()),
+    };
     let (verdict, summary) = judge(&report, files.len());
     let result = json!({
         "verdict": verdict,
@@ -54,12 +67,14 @@ pub(crate) fn check_project(command: &CheckCommand, output: CommandOutput) -> an
         "function_count": report.function_count,
         "refused": report.refused,
         "failing": report.failing,
+        "warnings": report.warnings,
         "stopped_at": report.stopped_at,
     });
     output.result(&result, || {
         let refused = render_section("Statements that stop a migration", &report.refused);
         let failing = render_section("Statements that fail if they are reached", &report.failing);
-        format!("{refused}{failing}{summary}")
+        let warnings = render_section("Statements that work only in AeroDB", &report.warnings);
+        format!("{refused}{failing}{warnings}{summary}")
     })?;
     if report.refused.is_empty() && report.failing.is_empty() {
         return Ok(());
@@ -80,7 +95,8 @@ pub(super) async fn print_all_refusals(
         return;
     }
     let Ok(rules) = PostgresRules::read(session.client).await else { return };
-    let Ok(report) = check_files(files, rules != PostgresRules::Off) else { return };
+    let Ok(replayed) = ReplayedProject::replay(files, rules, session.output).await else { return };
+    let report = replayed.report;
     // If an applied file is refused, the cluster has definitions that the files do not create.
     let is_pending = |it: &SqlDiagnostic| pending.iter().any(|file| file.file_name == it.file);
     let causes = report.refused.iter().filter(|it| it.caused_by.is_none());
@@ -88,25 +104,6 @@ pub(super) async fn print_all_refusals(
         let title = "Statements that would stop the migrations of an empty cluster";
         session.output.note(render_section(title, &report.refused).trim_end());
     }
-}
-
-pub(super) fn check_files(
-    files: &[MigrationFile],
-    has_postgres_rules: bool,
-) -> anyhow::Result<CheckReport> {
-    let sources = files.iter().map(|it| SqlFile { name: &it.file_name, content: &it.sql });
-    let (sources, now) = (sources.collect::<Vec<_>>(), jiff::Timestamp::now().as_microsecond());
-    let mut report = check_migrations(&sources, has_postgres_rules, now)?;
-    report.refused.extend(files.iter().filter(|it| it.is_duplicate).map(|it| SqlDiagnostic {
-        file: it.file_name.clone(),
-        line: 1,
-        object: "the file".to_owned(),
-        sqlstate: "42710".to_owned(),
-        message: "another file has the same version".to_owned(),
-        alternative: Some("Give it a version of its own.".to_owned()),
-        caused_by: None,
-    }));
-    Ok(report)
 }
 
 /// The verdict, and its sentence.

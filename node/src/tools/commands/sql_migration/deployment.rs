@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
-use super::check::check_files;
 use super::files::FileState;
 use super::project::{ConfigScope, MigrationProject};
+use super::replay::ReplayedProject;
 use super::session::MigrationSession;
 use super::{RunOptions, list_pending};
 use crate::shared::client::ClusterClient;
@@ -60,7 +60,9 @@ impl<'a> SqlDeployment<'a> {
         let status = self.session.read().await?;
         let mut applied = self.project.files.clone();
         applied.retain(|file| status.find_state(file) == FileState::Applied);
-        let own = check_files(&applied, true)?.is_published;
+        let replayed =
+            ReplayedProject::replay(&applied, PostgresRules::On, self.session.output).await?;
+        let own = replayed.list_publications().await?;
         for table in definitions["tables"].as_array().into_iter().flatten() {
             let schema = table["schema"].as_str().unwrap_or_default();
             let name = table["name"].as_str().unwrap_or_default();

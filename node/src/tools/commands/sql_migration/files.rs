@@ -50,6 +50,7 @@ pub(super) struct MigrationStatus {
     pub(super) needs_migration: bool,
     pub(super) dangers: Vec<String>,
     pub(super) atomicity: Vec<FileAtomicity>,
+    pub(super) code: aerodb_ddl::CodeFindings,
     pub(super) buckets: Vec<Value>,
     pub(super) restores: Vec<String>,
     pub(super) script: String,

@@ -34,7 +34,7 @@ fn has_status(error: &Error, status: u16) -> bool {
 }
 
 /// Whether the cluster, and not the file, has caused the error.
-fn is_temporary(error: &Error) -> bool {
+pub(super) fn is_temporary(error: &Error) -> bool {
     error.problem().is_none_or(|problem| [429, 503, 504].contains(&problem.status))
 }
 
@@ -57,7 +57,7 @@ impl MigrationSession<'_> {
         Ok(current.ok_or_else(|| UserError::failed("no migration is unfinished"))?)
     }
 
-    async fn post(&self, body: &Value) -> Result<MigrationStatus, Error> {
+    pub(super) async fn post(&self, body: &Value) -> Result<MigrationStatus, Error> {
         // Every action can be repeated.
         let request = ApiRequest::read_with_body(MIGRATIONS).raw_json(body.to_string());
         self.client.send(&request).await?.json()
@@ -116,15 +116,34 @@ impl MigrationSession<'_> {
         }
     }
 
-    /// Applies a file, or joins the run that has started it.
-    pub(super) async fn apply(&self, file: &MigrationFile) -> anyhow::Result<()> {
+    /// Starts a file. The inner error is the cluster's refusal.
+    async fn start(&self, file: &MigrationFile) -> anyhow::Result<Result<MigrationStatus, Error>> {
         let snapshot = self.take_snapshot("migration-step", None).await?;
         let start = json!({ "action": "start", "file": file, "snapshot": snapshot });
         let started = self.post(&start).await;
         if self.read().await?.current.is_none_or(|current| current.snapshot != snapshot) {
             self.delete_snapshot(&snapshot).await;
         }
-        let started = started.map_err(|error| match error.problem() {
+        Ok(started)
+    }
+
+    /// Applies a file to a temporary node. If that refuses it, undoes it and returns the error.
+    pub(super) async fn attempt(&self, file: &MigrationFile) -> anyhow::Result<Option<Error>> {
+        if let Err(error) = self.start(file).await? {
+            return Ok(Some(error));
+        }
+        let Some(error) = self.run_steps(&file.version).await? else { return Ok(None) };
+        // A migration that has written rows cannot be abandoned, and is reverted below.
+        let _ = self.act("abandon", &file.version).await;
+        if let Some(current) = self.read().await?.current {
+            self.revert(&current).await?;
+        }
+        Ok(Some(error))
+    }
+
+    /// Applies a file, or joins the run that has started it.
+    pub(super) async fn apply(&self, file: &MigrationFile) -> anyhow::Result<()> {
+        let started = self.start(file).await?.map_err(|error| match error.problem() {
             // An atomic file has failed.
             Some(problem) if problem.body["step_line"].is_u64() && !is_temporary(&error) => {
                 describe_failure(&file.version, problem).remedy(UNCHANGED).into()
@@ -139,13 +158,21 @@ impl MigrationSession<'_> {
 
     /// Runs the remaining steps of a migration that has started.
     pub(super) async fn complete(&self, version: &str) -> anyhow::Result<()> {
+        match self.run_steps(version).await? {
+            Some(error) => Err(self.explain_failure(version, error).await),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns the error of the step that fails, if any.
+    async fn run_steps(&self, version: &str) -> anyhow::Result<Option<Error>> {
         loop {
             let status = match self.act("advance", version).await {
                 Ok(status) => status,
-                Err(error) => return Err(self.explain_failure(version, error).await),
+                Err(error) => return Ok(Some(error)),
             };
             if status.applied.iter().any(|applied| applied.version == version) {
-                return Ok(());
+                return Ok(None);
             }
             let current =
                 status.current.filter(|it| it.version == version && it.phase != "reverting");
@@ -163,7 +190,7 @@ impl MigrationSession<'_> {
             }
             self.act("finish", version).await?;
             self.delete_snapshot(&current.snapshot).await;
-            return Ok(());
+            return Ok(None);
         }
     }
 

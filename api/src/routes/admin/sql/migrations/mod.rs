@@ -76,6 +76,8 @@ pub(crate) enum SqlMigrationRequest {
         postgres_rules: bool,
         schemas: Vec<SqlMigrationFile>,
     },
+    /// Binds all functions and views, and the `DO` statements in `blocks`, without running them.
+    Inspect { blocks: Vec<String> },
     /// Records the files as applied without running them.
     Mark { files: Vec<SqlMigrationFile> },
     /// Applies an atomic file, or makes another one the current migration. `snapshot` has the rows
@@ -115,6 +117,10 @@ pub(crate) struct SqlMigrationStatus {
     unprotected: Vec<String>,
     /// For `check`, whether each file is atomic.
     atomicity: Vec<MigrationAtomicity>,
+    /// For `inspect`, the statements that would fail, or that PostgreSQL would refuse.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<Object>)]
+    code: Option<aerodb_ddl::CodeFindings>,
     /// For `advance`, the buckets that a `ready` migration still needs.
     #[schema(value_type = Vec<Object>)]
     buckets: Vec<Value>,
@@ -204,6 +210,10 @@ pub(in crate::routes::admin) async fn change(
         SqlMigrationRequest::DiffSchemas { files, postgres_rules, schemas } => {
             let compare = move || diff::diff_schemas(&view, &files, &schemas, postgres_rules);
             status = run_planner(&state, &caller, compare).await?;
+        }
+        SqlMigrationRequest::Inspect { blocks } => {
+            let inspect = move || Ok(aerodb_ddl::inspect_code(view.sql_schema(), &blocks));
+            status.code = Some(run_planner(&state, &caller, inspect).await?);
         }
         SqlMigrationRequest::Mark { files } => {
             check_idle(&view)?;

@@ -1,0 +1,93 @@
+//! Divides a file into statements, so that a node can apply those around one that it refuses.
+
+use std::ops::Range;
+
+use aerodb_sql::SqlResult;
+
+use crate::commands::script::{StatementKind, classify_script};
+use crate::migration::dumps::expand_copies;
+
+/// The statements of a file, without transaction control.
+pub struct FileOutline {
+    pub(super) statements: Vec<OutlinedStatement>,
+}
+
+#[derive(Clone)]
+pub(super) struct OutlinedStatement {
+    pub(super) file: String,
+    pub(super) line: u64,
+    pub(super) text: String,
+    pub(super) role: StatementRole,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum StatementRole {
+    /// It applies to the rest of the file.
+    Setting,
+    Definition,
+    /// A `DO` block that only reads and writes rows.
+    DataBlock,
+    /// A `SELECT`, a `CALL` or another `DO` block, which can create definitions.
+    Call,
+    Data,
+}
+
+impl FileOutline {
+    /// Fails if the file cannot be split.
+    pub fn read(name: &str, content: &str) -> SqlResult<Self> {
+        let script = expand_copies(content.trim_start_matches('\u{feff}'))?;
+        let mut statements = Vec::new();
+        for statement in classify_script(&script)? {
+            let role = match (statement.kind, statement.command.as_str()) {
+                (StatementKind::Begin | StatementKind::Commit | StatementKind::Rollback, _) => {
+                    continue;
+                }
+                (_, "SET" | "RESET") => StatementRole::Setting,
+                (StatementKind::Data, "DO") => StatementRole::DataBlock,
+                (_, "SELECT" | "CALL" | "DO") => StatementRole::Call,
+                (StatementKind::Definition, _) => StatementRole::Definition,
+                _ => StatementRole::Data,
+            };
+            statements.push(OutlinedStatement {
+                file: name.to_owned(),
+                line: statement.position.line,
+                text: statement.text.to_owned(),
+                role,
+            });
+        }
+        Ok(Self { statements })
+    }
+
+    /// The positions of all statements.
+    pub fn span(&self) -> Range<usize> {
+        0..self.statements.len()
+    }
+
+    /// A script with the statements of `part` and the settings before them, each on its own line of
+    /// the file.
+    pub fn render(&self, part: &Range<usize>) -> String {
+        let mut script = String::new();
+        let mut line = 1;
+        for (position, statement) in self.statements[..part.end].iter().enumerate() {
+            if position < part.start && statement.role != StatementRole::Setting {
+                continue;
+            }
+            script.extend((line..statement.line).map(|_| '\n'));
+            script.push_str(&statement.text);
+            script.push(';');
+            line = line.max(statement.line) + statement.text.matches('\n').count() as u64;
+        }
+        script
+    }
+
+    /// Divides a `part` that has failed, so that the statement on `line` stands alone. Without a
+    /// line, the one in the middle does.
+    pub fn divide(&self, part: Range<usize>, line: Option<u64>) -> Vec<Range<usize>> {
+        let on_line =
+            line.and_then(|line| part.clone().rfind(|at| self.statements[*at].line <= line));
+        let suspect = on_line.unwrap_or(part.start.midpoint(part.end));
+        let parts =
+            [part.start..suspect, suspect..part.end.min(suspect + 1), suspect + 1..part.end];
+        parts.into_iter().filter(|it| !it.is_empty()).collect()
+    }
+}

@@ -1,0 +1,158 @@
+//! Applies files to a temporary node, and continues after each statement that it refuses.
+
+use std::collections::BTreeMap;
+
+use aerodb_ddl::{CheckReport, FileOutline, POSTGRES_RULES_ON, ReportedError};
+use aerodb_engine::sql::interpreter::sqlstate;
+use serde_json::json;
+
+use super::files::{MigrationFile, parse_version};
+use super::session::{MigrationSession, is_temporary};
+use crate::shared::client::Error;
+use crate::shared::output::CommandOutput;
+use crate::tools::local::IsolatedNode;
+use crate::tools::postgres_rules::{PostgresRules, run_sql};
+
+/// The check stops after this many, because each costs further attempts.
+const REFUSALS_MAX: usize = 500;
+const PUBLICATIONS_QUERY: &str = "select schemaname, tablename, (schemaname, tablename) in (
+    select schemaname, tablename from pg_publication_tables where pubname = 'supabase_realtime'
+    ) from pg_tables";
+
+/// A temporary node that has applied all that it accepts of some files.
+pub(super) struct ReplayedProject {
+    node: IsolatedNode,
+    output: CommandOutput,
+    pub(super) report: CheckReport,
+}
+
+impl ReplayedProject {
+    pub(super) async fn replay(
+        files: &[MigrationFile],
+        rules: PostgresRules,
+        output: CommandOutput,
+    ) -> anyhow::Result<Self> {
+        let node = IsolatedNode::start().await?;
+        if rules != PostgresRules::Off {
+            run_sql(node.client(), POSTGRES_RULES_ON).await?;
+        }
+        let session = MigrationSession { client: node.client(), output };
+        // A real run plans all migrations before it applies one, and can be refused already then.
+        let migrations: Vec<_> =
+            files.iter().filter(|it| parse_version(&it.version).is_some()).collect();
+        let planned = session.post(&json!({ "action": "check", "files": migrations })).await;
+        let mut report = CheckReport::default();
+        for file in files {
+            if file.is_duplicate {
+                report.refuse_file(&file.file_name, describe_duplicate());
+            }
+            replay_file(&session, file, &mut report).await?;
+            if report.stopped_at.is_some() {
+                break;
+            }
+        }
+        if let Err(error) = planned
+            && report.refused.is_empty()
+        {
+            let version = error.problem().and_then(|it| it.body["version"].as_str());
+            let file = files.iter().find(|it| Some(it.version.as_str()) == version);
+            report.refuse_file(file.map_or("", |it| &it.file_name), read_refusal(error)?);
+        }
+        Ok(Self { node, output, report })
+    }
+
+    /// Completes the report with the errors in functions, views and blocks.
+    pub(super) async fn inspect_code(mut self) -> anyhow::Result<CheckReport> {
+        if self.report.stopped_at.is_none() {
+            let session = MigrationSession { client: self.node.client(), output: self.output };
+            let request = json!({ "action": "inspect", "blocks": self.report.list_blocks() });
+            self.report.add_findings(session.post(&request).await?.code);
+        }
+        Ok(self.report)
+    }
+
+    /// For the schema and name of each table, whether it is in `supabase_realtime`.
+    pub(super) async fn list_publications(
+        &self,
+    ) -> anyhow::Result<BTreeMap<(String, String), bool>> {
+        let mut response = run_sql(self.node.client(), PUBLICATIONS_QUERY).await?;
+        let rows: Vec<(String, String, bool)> =
+            serde_json::from_value(response["results"][0]["rows"].take())?;
+        Ok(rows
+            .into_iter()
+            .map(|(schema, name, is_published)| ((schema, name), is_published))
+            .collect())
+    }
+}
+
+/// Applies a file. If it fails, applies ever smaller parts of it to find each failing statement.
+async fn replay_file(
+    session: &MigrationSession<'_>,
+    file: &MigrationFile,
+    report: &mut CheckReport,
+) -> anyhow::Result<()> {
+    let mut outline = match FileOutline::read(&file.file_name, &file.sql) {
+        Ok(outline) => outline,
+        Err(error) => {
+            report.refuse_file(&file.file_name, error.into());
+            report.stopped_at = Some(file.file_name.clone());
+            return Ok(());
+        }
+    };
+    let whole = if file.is_duplicate { &MigrationFile::of_script(&file.sql) } else { file };
+    if let Some(file_error) = attempt(session, whole).await? {
+        let known_count = report.refused.len();
+        let mut parts = outline.divide(outline.span(), file_error.line);
+        while !parts.is_empty() {
+            if report.refused.len() >= REFUSALS_MAX {
+                report.stopped_at = Some(file.file_name.clone());
+                break;
+            }
+            let part = parts.remove(0);
+            match attempt(session, &MigrationFile::of_script(&outline.render(&part))).await? {
+                None => {}
+                Some(error) if part.len() == 1 => {
+                    report.refuse_statement(&mut outline, part.start, error)
+                }
+                Some(error) => parts = [outline.divide(part, error.line), parts].concat(),
+            }
+        }
+        if report.refused.len() == known_count {
+            report.refuse_file(&file.file_name, file_error);
+        }
+    }
+    report.add_file(outline);
+    Ok(())
+}
+
+async fn attempt(
+    session: &MigrationSession<'_>,
+    file: &MigrationFile,
+) -> anyhow::Result<Option<ReportedError>> {
+    session.attempt(file).await?.map(read_refusal).transpose()
+}
+
+/// Fails if the node, and not the SQL, has caused `error`.
+fn read_refusal(error: Error) -> anyhow::Result<ReportedError> {
+    let problem = match error.problem() {
+        Some(problem) if !is_temporary(&error) => problem,
+        _ => return Err(error.into()),
+    };
+    let mut refusal =
+        serde_json::from_value(problem.body["sql"].clone()).unwrap_or_else(|_| ReportedError {
+            sqlstate: sqlstate::INVALID_OBJECT_DEFINITION.to_owned(),
+            message: problem.reason(),
+            ..ReportedError::default()
+        });
+    refusal.line = problem.body["step_line"].as_u64().or(refusal.line);
+    Ok(refusal)
+}
+
+fn describe_duplicate() -> ReportedError {
+    ReportedError {
+        sqlstate: sqlstate::DUPLICATE_OBJECT.to_owned(),
+        message: "another file has the same version".to_owned(),
+        hint: Some("Give it a version of its own.".to_owned()),
+        line: None,
+    }
+}

@@ -179,6 +179,7 @@ fn has_same_environment(before: &DefinitionModel, after: &DefinitionModel) -> bo
         publication,
         schema_usage,
         default_privileges,
+        default_service_revocations,
         statement_timeouts_ms,
         native_collections,
         service_policies,
@@ -225,6 +226,7 @@ fn has_same_environment(before: &DefinitionModel, after: &DefinitionModel) -> bo
         && *publication == after.publication
         && *schema_usage == after.schema_usage
         && *default_privileges == after.default_privileges
+        && *default_service_revocations == after.default_service_revocations
         && *statement_timeouts_ms == after.statement_timeouts_ms
         && *native_collections == after.native_collections
         && *service_policies == after.service_policies

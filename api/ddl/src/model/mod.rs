@@ -79,6 +79,8 @@ pub(crate) struct DefinitionModel {
     /// Pairs of a schema and a role with `USAGE` on it.
     pub(crate) schema_usage: BTreeSet<(String, String)>,
     pub(crate) default_privileges: BTreeSet<DefaultPrivilege>,
+    /// The `service_revocations` of new tables and views in `public`.
+    pub(crate) default_service_revocations: Vec<String>,
     /// The `statement_timeout` of roles. It is stored only with `postgres_rules`.
     pub(crate) statement_timeouts_ms: BTreeMap<String, u64>,
     pub(crate) enums: BTreeMap<ObjectKey, Vec<String>>,
@@ -161,6 +163,8 @@ pub(crate) struct TableDeclaration {
     /// Pairs of a role and an operation.
     pub(crate) grants: BTreeSet<(String, &'static str)>,
     pub(crate) column_grants: column_grants::ColumnGrants,
+    /// The privileges that were revoked from `service_role` under PostgreSQL's rules, sorted.
+    pub(crate) service_revocations: Vec<String>,
     pub(crate) origin: StatementOrigin,
     /// One of the current statements created it.
     pub(crate) is_new: bool,

@@ -327,7 +327,9 @@ fn client(command: AerodbCommand, output: CommandOutput) -> anyhow::Result<()> {
         AerodbCommand::Stop(command) => on_one_core(local::stop(command, output)),
         AerodbCommand::Status(command) => on_one_core(local::status(command, output)),
         AerodbCommand::Deploy(command) => on_one_core(project::deploy(command, output)),
-        AerodbCommand::Check(command) => sql_migration::check_project(&command, output).await,
+        AerodbCommand::Check(command) => {
+            on_one_core(sql_migration::check_project(&command, output))
+        }
         AerodbCommand::Quickstart(command) => on_one_core(quickstart::run(command, output)),
         AerodbCommand::Dashboard(command) => on_one_core(dashboard::run(command, output)),
         AerodbCommand::Cert(command) => cert::run(command, output),

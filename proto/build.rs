@@ -4,6 +4,7 @@
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let files = [
         "backup.proto",
+        "collection_parts.proto",
         "command.proto",
         "log.proto",
         "peer.proto",

@@ -145,6 +145,8 @@ pub(crate) type ModelTable = CopyOnWrite<TableDeclaration>;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct TableDeclaration {
+    /// The name of its collection, if that does not follow from its own name.
+    pub(crate) collection: Option<String>,
     pub(crate) columns: Vec<ModelColumn>,
     pub(crate) primary_key: Vec<String>,
     pub(crate) primary_key_name: String,

@@ -131,8 +131,8 @@ impl RecordedChange<'_> {
             }
             findings.retain(|finding| match finding.outcome() {
                 SqlUpgradeOutcome::Changed => before.policies == derived.policies,
-                SqlUpgradeOutcome::Kept => false,
-                SqlUpgradeOutcome::Ambiguous => true,
+                SqlUpgradeOutcome::Kept | SqlUpgradeOutcome::Rebuilt => false,
+                SqlUpgradeOutcome::Ambiguous | SqlUpgradeOutcome::Rebound => true,
             });
         }
         let translation = encode_translation(after, findings);

@@ -30,6 +30,7 @@ pub(crate) fn encode_table(
     table: &ModelTable,
 ) -> SqlTableDeclaration {
     let TableDeclaration {
+        collection,
         columns,
         primary_key,
         primary_key_name,
@@ -60,6 +61,7 @@ pub(crate) fn encode_table(
         columns: columns.iter().cloned().collect(),
     });
     SqlTableDeclaration {
+        collection: collection.clone(),
         columns: columns.iter().map(|column| encode_column(model, table, column)).collect(),
         primary_key: primary_key.clone(),
         primary_key_name: primary_key_name.clone(),
@@ -87,6 +89,7 @@ pub(crate) fn decode_table(
     already_decoded: Option<&DefinitionModel>,
 ) -> SqlResult<()> {
     let SqlTableDeclaration {
+        collection,
         columns,
         primary_key,
         primary_key_name,
@@ -116,6 +119,7 @@ pub(crate) fn decode_table(
     }
     let inexact = columns.iter().filter(|column| column.is_inexact);
     let table = ModelTable::from(TableDeclaration {
+        collection: collection.clone(),
         columns: columns.iter().map(decode_column).collect::<SqlResult<_>>()?,
         primary_key: primary_key.clone(),
         primary_key_name: primary_key_name.clone(),

@@ -34,6 +34,7 @@ pub fn encode_translation(
         references: Value::Array(references).to_string().into(),
         policies: Value::Array(policies).to_string().into(),
         findings,
+        table: None,
     }
 }
 
@@ -46,6 +47,7 @@ pub fn decode_translation(collection: &str, record: &SqlTranslation) -> SqlResul
         policies,
         translator_version: _,
         findings: _,
+        table: _,
     } = record;
     Ok(CollectionPlan {
         name: collection.to_owned(),

@@ -48,7 +48,7 @@ fn describe_findings(collection: &Collection, translation: &SqlTranslation) -> V
                  native policy, which SQL statements do not change. Delete it unless you created \
                  it.",
             ),
-            SqlUpgradeOutcome::Ambiguous => continue,
+            _ => continue,
         };
         findings.push(AdvisorFinding {
             kind,

@@ -149,5 +149,7 @@ fn name_outcome(finding: &proto::SqlUpgradeFinding) -> &'static str {
         SqlUpgradeOutcome::Changed => "changed",
         SqlUpgradeOutcome::Kept => "kept",
         SqlUpgradeOutcome::Ambiguous => "ambiguous",
+        SqlUpgradeOutcome::Rebound => "rebound",
+        SqlUpgradeOutcome::Rebuilt => "rebuilt",
     }
 }

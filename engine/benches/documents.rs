@@ -181,6 +181,7 @@ impl EngineBench {
             search_indexes,
             max_affected: 0,
             action: Some(Action::Patch(patch)),
+            listed: None,
         }));
     }
 }

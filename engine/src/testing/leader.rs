@@ -133,6 +133,7 @@ impl TestLeader {
             search_indexes,
             max_affected: 0,
             action: Some(action),
+            listed: None,
         }))
     }
 

@@ -146,6 +146,7 @@ impl DocumentReader<'_> {
             search_indexes,
             max_affected,
             action: Some(action),
+            listed: None,
         }))
     }
 }

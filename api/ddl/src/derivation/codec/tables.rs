@@ -241,6 +241,7 @@ fn encode_foreign_key(key: &ForeignKey) -> SqlForeignKeyDeclaration {
         on_update,
         assigned_on_delete,
         timing: encode_timing(timing).into(),
+        creation_order: 0,
     }
 }
 
@@ -254,6 +255,7 @@ fn decode_foreign_key(record: &SqlForeignKeyDeclaration) -> SqlResult<ForeignKey
         on_update,
         assigned_on_delete,
         timing,
+        creation_order: _,
     } = record.clone();
     Ok(ForeignKey {
         name,

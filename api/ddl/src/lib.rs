@@ -31,7 +31,6 @@ pub use adoption::{
 pub use aerodb_engine::ids::format_integer_id;
 pub use commands::blocks::{BlockContext, RowSampler};
 pub use commands::buckets::MigrationBucket;
-pub use commands::data_statements::list_write_targets;
 pub use commands::script::{
     ScriptStatement, StatementKind, classify_script, split_mixed_statement,
 };
@@ -62,6 +61,7 @@ pub use model::source_schema::{
 };
 pub use planning::catalog_provider::install_system_catalog;
 pub use planning::exposure::CatalogExposure;
+pub use planning::lenient::find_defined_object;
 pub use planning::restrictions::{AccessSnapshot, EarlyRestrictions, list_early_restrictions};
 pub use planning::stored_state::PlannerCache;
 pub use planning::table_changes::CollectionOrigins;

@@ -11,6 +11,7 @@ mod function;
 mod identity;
 mod lookup;
 mod own_writes;
+mod reachable_code;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock, PoisonError, RwLock};

@@ -65,8 +65,10 @@ pub use session::{QueryResult, SqlSession, contain_panics, is_panic_contained};
 pub use session_state::SessionState;
 pub use syntax::definitions::{DefinitionName, SqlStatement, is_tuning_setting};
 pub use syntax::dialect::MeteredDialect;
+pub use syntax::facts::{CodeFacts, CodeFeature};
+pub use syntax::plpgsql::outline::{OutlineKind, StatementOutline};
 pub use syntax::tokens::{check_nesting, split_script};
-pub use syntax::tree::SortDirection;
+pub use syntax::tree::{QualifiedName, SortDirection};
 pub use table::{
     ColumnDefinition, ColumnSource, DomainColumn, IndexDefinition, IndexKind, SqlTable,
     TableDefinition,

@@ -6,7 +6,6 @@ use super::closing::AccessClosure;
 use super::dependents::list_hidden_tables;
 use super::source::SourceDatabase;
 use super::{AdoptionPlanner, CLOSING_TRIGGER, find_collection, find_defined, find_key};
-use crate::commands::data_statements::list_write_targets;
 use crate::derivation::service_policies::render_channel_function;
 use crate::model::names::is_app_schema;
 use crate::model::plan::{CollectionPlan, NoteCause, NoteKind, NoteSubject, PlanNote, ProjectPlan};
@@ -299,9 +298,11 @@ impl AdoptionPlanner<'_> {
                 continue;
             }
             has_callable = true;
-            let targets = list_write_targets(&function.source.text);
-            if let Some(key) =
-                self.closed_writes.keys().find(|key| targets.contains(&key.1.to_lowercase()))
+            let targets = aerodb_sql::CodeFacts::of_script(&function.source.text).writes;
+            if let Some(key) = self
+                .closed_writes
+                .keys()
+                .find(|key| targets.iter().any(|it| it.can_mean(&key.0, &key.1)))
             {
                 let text =
                     format!("it writes to {}, whose guard is not migrated, so it can fail", key.1);

@@ -13,21 +13,17 @@ mod tests;
 mod text_uses;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Range;
 use std::sync::Arc;
 
-use aerodb_sql::{SqlResult, TableDefinition};
+use aerodb_sql::{CodeFacts, CodeFeature, QualifiedName, SqlResult, SqlStatement, TableDefinition};
 use serde_json::{Map, Value};
 
-pub(crate) use deferral::has_definitions;
-
-use super::data_statements::list_write_targets;
 use super::reader::DefinitionReader;
 use super::script::{ScriptStatement, StatementKind, find_block_body, shift_error};
 use crate::syntax::cursor::{START, advance_position};
-use crate::syntax::tokens::{TokenCursor, tokenize};
 use crate::system_catalog::uses_catalog;
-use deferral::{DividedBlock, KnownFunctions, divide_block};
+pub(crate) use deferral::calls_defining;
+use deferral::{DividedBlock, calls_with_effects};
 use host::BlockHost;
 
 /// Returns the rows that a table has before the migration, with each column as text.
@@ -43,7 +39,9 @@ pub struct BlockContext {
     /// The settings of each bucket, by ID.
     pub buckets: BTreeMap<String, Map<String, Value>>,
     /// The tables that the file has written to so far, whose earlier rows predict nothing.
-    pub written_tables: BTreeSet<String>,
+    pub written_tables: BTreeSet<QualifiedName>,
+    /// The number of queries of blocks so far whose results depend on rows.
+    pub row_assumptions: usize,
     /// Without one, tables are taken for empty.
     pub sampler: Option<Arc<RowSampler>>,
 }
@@ -62,12 +60,12 @@ impl DefinitionReader {
         context: &mut BlockContext,
     ) -> SqlResult<Option<Vec<String>>> {
         let text = statement.text;
-        let is_planned = |range: &Range<usize>| {
-            let body = &text[range.clone()];
-            statement.kind == StatementKind::Definition
-                || self.list_known_functions(body).calls_defining(TokenCursor(&tokenize(body)))
-        };
-        if let Some(range) = find_block_body(text).filter(is_planned) {
+        let is_definition = statement.kind == StatementKind::Definition;
+        let facts = if is_definition { CodeFacts::default() } else { CodeFacts::of_script(text) };
+        let has_calls = !facts.calls.is_empty();
+        let defines =
+            is_definition || (has_calls && calls_defining(&facts, self.compile()?.catalog()));
+        if defines && let Some(range) = find_block_body(text) {
             let (origin, mut host) = (
                 advance_position(START, &text[..range.start]),
                 BlockHost::new(self, Some(context)),
@@ -75,57 +73,30 @@ impl DefinitionReader {
             host.run_body(&text[range]).map_err(|error| shift_error(error, origin))?;
             return Ok(Some(host.effects));
         }
-        if statement.kind == StatementKind::Definition {
+        if is_definition {
             return self.apply(text).map(|()| None);
         }
-        let tokens = tokenize(text);
-        let (tokens, functions) = (TokenCursor(&tokens), self.list_known_functions(text));
-        let calls_defining = functions.calls_defining(tokens);
-        if !calls_defining && !uses_catalog(tokens) {
-            context.written_tables.extend(list_write_targets(text));
+        if !defines && !uses_catalog(&facts) {
+            context.written_tables.extend(facts.writes);
             return Ok(None);
         }
-        let mut host = BlockHost::new(self, Some(context));
         // Nobody sees the result of a query that only lists definitions.
-        if !tokens.starts_with("select") || functions.calls_any(tokens) {
-            let body = format!("begin execute {}; end", statements::quote_text(text));
-            host.run_divided(DividedBlock { body, parts: Vec::new() })?;
+        if statement.command == "SELECT"
+            && facts.writes.is_empty()
+            && !calls_with_effects(&facts, self.compile()?.catalog())
+        {
+            return Ok(Some(Vec::new()));
         }
+        let mut host = BlockHost::new(self, Some(context));
+        let body = format!("begin execute {}; end", statements::quote_text(text));
+        host.run_divided(DividedBlock { body, ..DividedBlock::default() })?;
         Ok(Some(host.effects))
     }
-
-    /// The functions that `sql` may call.
-    fn list_known_functions(&mut self, sql: &str) -> KnownFunctions {
-        self.collect_routines();
-        let (mut known, tokens) = (KnownFunctions::default(), tokenize(sql));
-        if TokenCursor(&tokens).calls().next().is_none() {
-            return known;
-        }
-        for function in &self.model.functions {
-            let head = tokenize(function.source.split_inclusive('(').next().unwrap_or_default());
-            let Some(called) = TokenCursor(&head).calls().last() else { continue };
-            if tokens.iter().any(|it| it.name() == Some(called.name.as_str()))
-                && is_defining(&function.source)
-            {
-                known.defining.insert(called.name.clone());
-            }
-            known.all.insert(called.name);
-        }
-        known
-    }
-
-    fn divide_block(&mut self, body: &str) -> SqlResult<DividedBlock> {
-        self.spend(self.model.functions.len() + body.len() / 64)?;
-        divide_block(body, &self.list_known_functions(body))
-    }
 }
 
-/// Whether a `CREATE FUNCTION` statement has a body that executes definitions.
+/// Whether a statement creates a function that executes definitions.
 pub(crate) fn is_defining(source: &str) -> bool {
-    TokenCursor(&tokenize(source)).literals().any(|it| has_definitions(TokenCursor(&tokenize(it))))
-}
-
-/// Whether a statement that a block has left verifies what the block assumed about rows.
-pub(crate) fn assumes_rows(statement: &str) -> bool {
-    statement.contains(host::WRONG_ASSUMPTION)
+    SqlStatement::parse(source).is_ok_and(|statement| {
+        statement.function_facts().is_some_and(|facts| facts.has(CodeFeature::Definition))
+    })
 }

@@ -7,7 +7,7 @@ mod comments;
 mod composite_types;
 mod constraints;
 pub(crate) mod data_statements;
-mod database_settings;
+pub(crate) mod database_settings;
 pub(crate) mod dependencies;
 mod domains;
 mod drops;

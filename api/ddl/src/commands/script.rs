@@ -1,8 +1,9 @@
 //! Splits a script into statements and classifies them.
 
-use aerodb_sql::{SourcePosition, SqlError, SqlResult, split_script};
+use aerodb_sql::{
+    CodeFeature, SourcePosition, SqlError, SqlResult, StatementOutline, split_script,
+};
 
-use super::blocks::has_definitions;
 use crate::syntax::cursor::{START, advance_position, refuse};
 use crate::syntax::tokens::{TokenCursor, tokenize};
 use crate::system_catalog::uses_catalog;
@@ -159,8 +160,12 @@ pub(super) fn clears_search_path(mut statement: TokenCursor<'_>) -> bool {
 /// catalog.
 pub(super) fn find_definition_block(text: &str) -> Option<std::ops::Range<usize>> {
     let range = find_block_body(text)?;
-    let body = tokenize(&text[range.clone()]);
-    (has_definitions(TokenCursor(&body)) || uses_catalog(TokenCursor(&body))).then_some(range)
+    // A block that does not parse can have definitions too. The planner reports its error.
+    let Ok(outline) = StatementOutline::parse_block(&text[range.clone()]) else {
+        return Some(range);
+    };
+    let facts = outline.collect_facts();
+    (facts.has(CodeFeature::Definition) || uses_catalog(&facts)).then_some(range)
 }
 
 /// The byte range of a `DO` block's dollar-quoted body.

@@ -7,8 +7,8 @@ use aerodb_proto::{SqlColumnSource, SqlTableSchema};
 use aerodb_sql::names::list_row_references;
 use aerodb_sql::system::{SystemCatalog, SystemContext};
 use aerodb_sql::{
-    QueryResult, ScanPage, ScanRequest, SqlCaller, SqlError, SqlHost, SqlLimits, SqlMeter,
-    SqlResult, SqlSession, SqlStatement, SqlType, SqlValue,
+    CodeFacts, CodeFeature, QueryResult, ScanPage, ScanRequest, SqlCaller, SqlError, SqlHost,
+    SqlLimits, SqlMeter, SqlResult, SqlSession, SqlStatement, SqlType, SqlValue,
 };
 
 use super::foreign_keys::is_service_key;
@@ -22,7 +22,6 @@ use crate::rendering::{quote_key, render_type};
 use crate::syntax::cursor::refuse;
 use crate::syntax::names::ObjectKey;
 use crate::syntax::signatures::TEMPORARY_SCHEMA;
-use crate::syntax::tokens::flatten_tokens;
 use crate::syntax::trigger_events::TriggerEvents;
 
 /// The work of one query on a database without rows.
@@ -88,6 +87,8 @@ pub(crate) fn refuse_level_9_forms(model: &DefinitionModel) -> SqlResult<()> {
     let has_column = |test: &dyn Fn(&ModelColumn) -> bool| {
         model.tables.values().flat_map(|it| &it.columns).any(test)
     };
+    let functions: Vec<_> =
+        model.functions.iter().map(|it| CodeFacts::of_script(&it.source)).collect();
     let what = if named.any(|key| !model.enums.contains_key(key)) {
         "a nested composite type"
     } else if model.domains.values().any(|it| model.is_composite(&it.base))
@@ -114,12 +115,9 @@ pub(crate) fn refuse_level_9_forms(model: &DefinitionModel) -> SqlResult<()> {
         "a sequence with CYCLE or MAXVALUE"
     } else if model.tables.values().flat_map(|it| &it.indexes).any(|it| it.is_primary) {
         "a primary key of type citext or with a name such as _id"
-    } else if model.functions.iter().any(|it| declares_regclass(&it.source)) {
+    } else if functions.iter().any(|it| it.has(CodeFeature::RelationVariable)) {
         "the type regclass"
-    } else if model.functions.iter().any(|it| {
-        let tokens = flatten_tokens(&it.source);
-        tokens.windows(2).any(|pair| pair[0].is("=") && pair[1].is("pg_context"))
-    }) {
+    } else if functions.iter().any(|it| it.has(CodeFeature::CallStack)) {
         "GET DIAGNOSTICS with PG_CONTEXT"
     } else if model.schemas.contains(TEMPORARY_SCHEMA) {
         "a temporary function"
@@ -153,12 +151,6 @@ pub(crate) fn refuse_level_10_forms(model: &DefinitionModel) -> SqlResult<()> {
         return Ok(());
     };
     Err(refuse(&format!("{what} below feature level 10"), "Finish the upgrade of all nodes."))
-}
-
-/// Earlier versions know the type only as a cast of a literal.
-fn declares_regclass(source: &str) -> bool {
-    let tokens = flatten_tokens(source);
-    tokens.windows(2).any(|pair| pair[1].is("regclass") && !pair[0].is(":"))
 }
 
 fn check_foreign_keys(model: &DefinitionModel, table: &ModelTable) -> SqlResult<()> {

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use aerodb_sql::names::CatalogObject;
-use aerodb_sql::{SqlCatalog, SqlResult};
+use aerodb_sql::{CodeFacts, SqlCatalog, SqlResult};
 
 use super::comments::dump_comments;
 use super::needs::bind_definitions;
@@ -21,7 +21,6 @@ use crate::model::{DefinitionModel, ValueSource, describe_key, name_collection};
 use crate::planning::StoredCatalog;
 use crate::rendering::{quote_key, quote_name, quote_string};
 use crate::syntax::names::ObjectKey;
-use crate::syntax::tokens::{TokenCursor, tokenize};
 
 /// The definitions of a dump.
 #[derive(Debug, Default)]
@@ -245,12 +244,12 @@ fn select_objects(
 
 /// A body in a string is bound only when it runs, so this is a guess. It only adds a remark.
 fn find_body_problem(model: &DefinitionModel, source: &str) -> Option<&'static str> {
-    let tokens = tokenize(source);
-    let body: Vec<_> = TokenCursor(&tokens).literals().flat_map(tokenize).collect();
-    if TokenCursor(&body).read_tables().any(|name| model.is_native(&name.resolve())) {
+    let facts = CodeFacts::of_script(source);
+    let is_read = |name: &String| facts.reads.iter().any(|it| it.can_mean("public", name));
+    if model.native_collections.keys().any(is_read) {
         return Some("it reads a schemaless collection");
     }
-    let uses_jobs = TokenCursor(&body).calls().any(|name| name.resolve().0 == "jobs");
+    let uses_jobs = facts.calls.iter().any(|it| it.schema.as_deref() == Some("jobs"));
     uses_jobs.then_some("it uses delayed jobs")
 }
 

@@ -77,7 +77,10 @@ pub(super) fn list_fixed_parts(source: &str) -> (Vec<String>, usize) {
     let mut cursor = TokenCursor(&tokens);
     cursor.take_until(&["("]);
     let parameters = cursor.parenthesized().unwrap_or_default();
-    let defaults = parameters.iter().filter(|it| it.contains("default") || it.contains("="));
+    let defaults = parameters.into_iter().filter_map(|mut parameter| {
+        parameter.take_until(&["default", "="]);
+        parameter.0.first()
+    });
     cursor.eat("returns");
     let result = cursor.take_until(&OPTION_WORDS).0.iter().map(|token| token.text.clone());
     (result.collect(), defaults.count())
@@ -90,8 +93,11 @@ fn describe_trigger(trigger: PlainTrigger) -> SchemaObject {
     let name = quote_name(rule.unwrap_or(&stored_name));
     let create = if rule.is_some() {
         let tokens = tokenize(&source);
-        let event = TokenCursor(&tokens).after_each("before").find_map(|mut after| after.name());
-        let event = event.unwrap_or_default();
+        let mut cursor = TokenCursor(&tokens);
+        cursor.eat_any(&["create trigger", "create or replace trigger"]);
+        cursor.name();
+        cursor.eat("before");
+        let event = cursor.name().unwrap_or_default();
         format!("create rule {name} as on {event} to {table} do instead nothing")
     } else {
         source

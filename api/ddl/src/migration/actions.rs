@@ -5,9 +5,9 @@ use std::ops::ControlFlow;
 use sqlparser::ast::{Expr, FunctionArg, FunctionArgExpr, FunctionArguments, visit_expressions};
 
 use super::rewrite::{ColumnMove, read_move};
-use super::{eat_table_head, read_table_head};
+use super::{adds_primary_key, eat_table_head, read_table_head};
 use crate::syntax::cursor::StatementCursor;
-use crate::syntax::tokens::{TokenCursor, tokenize};
+use crate::syntax::tokens::tokenize;
 use crate::translation::sql::parse_expression;
 
 /// An action that changes the type of a column.
@@ -37,7 +37,7 @@ fn try_split(text: &str) -> Option<Vec<String>> {
     let mut cursor = StatementCursor::new(text, &tokens);
     let (_, table) = read_table_head(&mut cursor)?;
     // The primary key can be missing only within one statement.
-    if TokenCursor(&tokens).contains("primary key") {
+    if adds_primary_key(cursor) {
         return None;
     }
     let head = &text[..cursor.offset()];

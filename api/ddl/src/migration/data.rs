@@ -1,17 +1,21 @@
 //! Checks a migration's data statements, and finds those that can run in batches.
 
-use aerodb_sql::SqlResult;
+use std::collections::BTreeSet;
+
+use aerodb_sql::{CodeFacts, CodeFeature, SqlCatalog, SqlResult};
 
 use super::{MigrationPlanner, RowSelection, StepAction};
-use crate::commands::data_statements::{check_statement, list_write_targets};
+use crate::commands::data_statements::check_statement;
 use crate::commands::script::ScriptStatement;
 use crate::derivation::CatalogDerivation;
 use crate::derivation::records::describe_table;
 use crate::model::{DefinitionModel, name_collection};
 use crate::planning::stored_state::StoredState;
 use crate::rendering::{quote_always, quote_key};
-use crate::syntax::cursor::StatementCursor;
-use crate::syntax::tokens::{TokenCursor, tokenize};
+use crate::syntax::cursor::{StatementCursor, refuse};
+use crate::syntax::names::ObjectKey;
+use crate::syntax::tokens::tokenize;
+use crate::system_catalog::find_printed_source;
 
 /// The size up to which consecutive statements share a transaction.
 const TRANSACTION_BYTES_MAX: usize = 8 << 10;
@@ -25,7 +29,6 @@ impl MigrationPlanner<'_, '_> {
         let stored = StoredState::load(self.catalog).map_err(|failure| failure.error)?;
         let derivation = stored.derivation;
         let CatalogDerivation { model, compiled, .. } = &*derivation;
-        self.function_targets = None;
         for statement in group {
             let text = statement.text;
             if statement.command == "TRUNCATE" {
@@ -41,11 +44,16 @@ impl MigrationPlanner<'_, '_> {
             let first_part = parts.as_ref().filter(|_| text.len() > CHECKED_BYTES_MAX);
             check_statement(compiled, first_part.map_or(text, |parts| &parts[0]))
                 .map_err(|error| statement.locate_error(error))?;
-            self.note_writes(model, text);
-            if self.plan_assumed(compiled, statement)? {
+            let facts = CodeFacts::of_script(first_part.map_or(text, |parts| &parts[0]));
+            self.note_writes(&derivation, text, &facts);
+            let mut with_calls = facts.clone();
+            compiled.catalog().add_called_code(&mut with_calls);
+            check_printed_sources(compiled.catalog(), &with_calls)
+                .map_err(|error| statement.locate_error(error))?;
+            if self.plan_assumed(&with_calls, statement)? {
                 continue;
             }
-            if !is_replica && let Some(action) = read_batched_write(model, text) {
+            if !is_replica && let Some(action) = read_batched_write(model, text, &facts) {
                 self.push(statement.position, action);
                 continue;
             }
@@ -67,7 +75,8 @@ impl MigrationPlanner<'_, '_> {
     }
 
     /// Notes the tables that a statement may fill or empty.
-    fn note_writes(&mut self, model: &DefinitionModel, text: &str) {
+    fn note_writes(&mut self, derivation: &CatalogDerivation, text: &str, facts: &CodeFacts) {
+        let CatalogDerivation { model, compiled, .. } = derivation;
         let tokens = tokenize(text);
         let mut cursor = StatementCursor::new(text, &tokens);
         let verb = cursor.eat_any(&["insert into", "update", "delete from"]);
@@ -80,25 +89,45 @@ impl MigrationPlanner<'_, '_> {
             return;
         }
         // Any function may run, through a call or a trigger.
-        let direct = list_write_targets(text);
-        let sources = model.functions.iter().map(|it| it.source.as_str());
-        let indirect = self
-            .function_targets
-            .get_or_insert_with(|| sources.flat_map(list_write_targets).collect());
+        let functions = compiled.catalog().functions();
+        let indirect: BTreeSet<_> =
+            functions.flat_map(|it| &it.facts().writes).map(|it| &it.name).collect();
         for key in model.tables.keys() {
-            let (name, collection) = (key.1.to_lowercase(), name_collection(key));
+            let collection = name_collection(key);
+            let is_direct = facts.writes.iter().any(|it| it.can_mean(&key.0, &key.1));
             let is_own = own.as_ref() == Some(&collection);
-            if is_own && verb == Some("insert into") && !cursor.tokens.contains("select") {
+            if is_own && verb == Some("insert into") && !facts.has(CodeFeature::InsertedQuery) {
                 inputs.uncertain.remove(&collection);
                 inputs.populated.insert(collection);
-            } else if (direct.contains(&name) || indirect.contains(&name))
+            } else if (is_direct || indirect.contains(&key.1))
                 && (inputs.populated.insert(collection.clone())
-                    || (direct.contains(&name) && !matches!(verb, Some("insert into" | "update"))))
+                    || (is_direct && !matches!(verb, Some("insert into" | "update"))))
             {
                 inputs.uncertain.insert(collection);
             }
         }
     }
+}
+
+/// Refuses writes that can depend on a definition which PostgreSQL prints differently. The leader
+/// runs functions without following such text.
+fn check_printed_sources(catalog: &SqlCatalog, facts: &CodeFacts) -> SqlResult<()> {
+    if facts.writes.is_empty() {
+        return Ok(());
+    }
+    let mut reachable = facts.clone();
+    catalog.add_reachable_code(&mut reachable);
+    for function in catalog.list_called_functions(&reachable) {
+        if let Some(source) = find_printed_source(function.facts()) {
+            let name = function.name().1;
+            let what = format!(
+                "a write in a migration whose function {name} reads {source}, which PostgreSQL \
+                 prints differently,"
+            );
+            return Err(refuse(&what, "Read it in a DO block, or select the object by its name."));
+        }
+    }
+    Ok(())
 }
 
 /// Divides a long `INSERT ... VALUES` into statements that each fit into a transaction.
@@ -111,21 +140,34 @@ fn split_insert(model: &DefinitionModel, text: &str, is_replica: bool) -> Option
     let table = model.tables.get(&key);
     (table.is_some() || is_replica).then_some(())?;
     let is_recursive = table.is_some_and(|it| it.foreign_keys.iter().any(|it| it.table == key));
-    let reads_itself = cursor.tokens.read_tables().any(|name| name.resolve() == key);
     if !cursor.is_at("values") {
         cursor.take_until(&["values", "select", "with"]);
     }
-    (cursor.eat("values") && !is_recursive && !reads_itself).then_some(())?;
+    (cursor.eat("values") && !is_recursive).then_some(())?;
     let head = &text[..cursor.offset()];
     let rows = cursor.read_list(StatementCursor::take_group).ok()?;
     (cursor.is_done() || cursor.is_at("on conflict") || cursor.is_at("returning")).then_some(())?;
     let (tail, bytes) = (&text[cursor.offset()..], cursor.offset() - head.len());
     let count = (TRANSACTION_BYTES_MAX * rows.len() / bytes).clamp(1, INSERT_ROWS_MAX);
-    Some(rows.chunks(count).map(|rows| format!("{head}({}) {tail}", rows.join("), ("))).collect())
+    let parts: Vec<_> =
+        rows.chunks(count).map(|rows| format!("{head}({}) {tail}", rows.join("), ("))).collect();
+    let reads_itself = parts.iter().any(|part| reads_table(&CodeFacts::of_script(part), &key));
+    (!reads_itself).then_some(parts)
+}
+
+fn reads_table(facts: &CodeFacts, (schema, name): &ObjectKey) -> bool {
+    facts
+        .reads
+        .iter()
+        .any(|it| it.schema.as_deref().unwrap_or("public") == schema && it.name == *name)
 }
 
 /// An `UPDATE` or `DELETE` whose effect on a row does not depend on the table's other rows.
-fn read_batched_write(model: &DefinitionModel, text: &str) -> Option<StepAction> {
+fn read_batched_write(
+    model: &DefinitionModel,
+    text: &str,
+    facts: &CodeFacts,
+) -> Option<StepAction> {
     let tokens = tokenize(text);
     let mut cursor = StatementCursor::new(text, &tokens);
     let verb = cursor.eat_any(&["update", "delete from"])?;
@@ -133,28 +175,19 @@ fn read_batched_write(model: &DefinitionModel, text: &str) -> Option<StepAction>
     let key = cursor.read_key().ok()?;
     let table = model.tables.get(&key)?;
     let column = table.primary_key.first()?;
-    let rest = cursor.tokens;
-    let reads_itself = rest.positions().any(|mut at| {
-        at.eat_any(&["from", "join", "using", ","])
-            && at.qualified_name().is_some_and(|name| name.resolve() == key)
-    });
     // A cascade within the table would delete rows that later batches still have to match.
     let is_recursive = verb != "update" && table.foreign_keys.iter().any(|it| it.table == key);
-    if reads_itself || is_recursive || rest.contains("returning") {
+    if reads_table(facts, &key)
+        || is_recursive
+        || facts.has(CodeFeature::Returning)
+        || facts.assigned_columns.contains(column)
+    {
         return None;
     }
     let has_alias =
         !cursor.is_done() && !["set", "using", "where"].iter().any(|it| cursor.is_at(it));
     cursor.eat("as");
     let alias = if has_alias { cursor.read_name().ok()? } else { key.1.clone() };
-    let mut clauses = cursor.tokens;
-    let assigns_key = |mut assignment: TokenCursor<'_>| {
-        assignment.take_until(&["="]).0.iter().any(|it| it.name() == Some(column.as_str()))
-    };
-    if clauses.eat("set") && clauses.take_until(&["where"]).split(",").into_iter().any(assigns_key)
-    {
-        return None;
-    }
     if !cursor.is_at("where") {
         cursor.take_until(&["where"]);
     }

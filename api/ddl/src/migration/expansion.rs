@@ -1,16 +1,15 @@
 //! Replaces the statements of a file that the planner runs itself by their plain results.
 
-use aerodb_sql::{SqlError, SqlResult};
+use aerodb_sql::{CodeFacts, SqlError, SqlResult};
 
 use super::{MigrationPlanner, PlacedStatement};
-use crate::commands::blocks::is_defining;
+use crate::commands::blocks::{calls_defining, is_defining};
 use crate::commands::buckets::list_changes;
-use crate::commands::data_statements::list_write_targets;
 use crate::commands::script::{ScriptStatement, StatementKind};
 use crate::model::extensions::QUEUE_EXTENSION;
 use crate::planning::stored_state::StoredState;
 use crate::syntax::cursor::StatementCursor;
-use crate::syntax::tokens::{TokenCursor, tokenize};
+use crate::syntax::tokens::tokenize;
 use crate::system_catalog::uses_catalog;
 
 /// The statements that all blocks of one file produce.
@@ -24,17 +23,26 @@ fn installs_queues(text: &str) -> bool {
 }
 
 impl MigrationPlanner<'_, '_> {
-    fn needs_expansion(&self, statements: &[ScriptStatement<'_>]) -> bool {
-        let stored = self.catalog.definitions.functions.iter().map(|it| it.source.as_str());
-        let created = statements.iter().filter(|it| it.command.starts_with("CREATE"));
-        let can_call = |it: &ScriptStatement<'_>| ["SELECT", "CALL", "DO"].contains(&&*it.command);
-        statements.iter().any(|it| match it.kind {
-            StatementKind::Definition => {
-                it.command == "DO" || (it.command == "CREATE EXTENSION" && installs_queues(it.text))
+    fn needs_expansion(&self, statements: &[ScriptStatement<'_>]) -> SqlResult<bool> {
+        let mut facts = CodeFacts::default();
+        for statement in statements {
+            match (statement.kind, statement.command.as_str()) {
+                (StatementKind::Definition, "DO") => return Ok(true),
+                (_, "CREATE EXTENSION") if installs_queues(statement.text) => return Ok(true),
+                (StatementKind::Definition, _) => {}
+                _ => facts.merge(&CodeFacts::of_script(statement.text)),
             }
-            _ => uses_catalog(TokenCursor(&tokenize(it.text))),
-        }) || (statements.iter().any(can_call)
-            && stored.chain(created.map(|it| it.text)).any(is_defining))
+        }
+        if facts.calls.is_empty() {
+            return Ok(uses_catalog(&facts));
+        }
+        let stored = StoredState::load(self.catalog).map_err(|failure| failure.error)?;
+        let mut routines = statements
+            .iter()
+            .filter(|it| matches!(&*it.command, "CREATE FUNCTION" | "CREATE PROCEDURE"));
+        Ok(uses_catalog(&facts)
+            || calls_defining(&facts, stored.derivation.compiled.catalog())
+            || routines.any(|it| is_defining(it.text)))
     }
 
     /// Runs blocks, and statements on the catalog or on buckets. What they produce has their
@@ -44,7 +52,7 @@ impl MigrationPlanner<'_, '_> {
         statements: &[ScriptStatement<'_>],
     ) -> SqlResult<Vec<PlacedStatement>> {
         let keep = |it: &ScriptStatement<'_>| (it.text.to_owned(), it.position);
-        if !self.needs_expansion(statements) {
+        if !self.needs_expansion(statements)? {
             return Ok(statements.iter().map(keep).collect());
         }
         let stored = StoredState::load(self.catalog).map_err(|failure| failure.error)?;
@@ -54,7 +62,8 @@ impl MigrationPlanner<'_, '_> {
         let mut expanded_bytes = 0;
         for (index, statement) in statements.iter().enumerate() {
             if self.inputs.is_transaction && statement.kind == StatementKind::Data {
-                self.inputs.blocks.written_tables.extend(list_write_targets(statement.text));
+                let targets = CodeFacts::of_script(statement.text).writes;
+                self.inputs.blocks.written_tables.extend(targets);
                 expanded.push(keep(statement));
                 continue;
             }

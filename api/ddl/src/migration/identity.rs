@@ -1,15 +1,11 @@
 //! Keeps a statement that sets the role or the JWT claims in one transaction with the data
 //! statements after it, because a later step would run as the owner again.
 
-use std::collections::BTreeSet;
-
-use aerodb_engine::sql::SqlSchema;
-use aerodb_sql::{SourcePosition, SqlResult, is_identity_setting};
+use aerodb_sql::{CodeFacts, SourcePosition, SqlResult, is_identity_setting};
 
 use super::{MigrationPlanner, StepAction};
 use crate::commands::script::ScriptStatement;
 use crate::syntax::cursor::refuse;
-use crate::syntax::tokens::{TokenCursor, TokenKind, tokenize};
 
 const END_OF_TRANSACTION: &str = "select aerodb_guards.end_local_identity()";
 
@@ -22,38 +18,17 @@ pub(super) struct IdentitySection {
     step: Option<usize>,
 }
 
-/// Whether a statement, or a function that it calls, may set the role or the claims.
-fn may_change_identity(compiled: &SqlSchema, text: &str) -> bool {
-    let (mut unread, mut seen) = (vec![text], BTreeSet::new());
-    while let Some(source) = unread.pop() {
-        let mut tokens = tokenize(source);
-        if TokenCursor(&tokens).eat_any(&["do", "create"]) {
-            let body: Vec<_> = TokenCursor(&tokens).literals().flat_map(tokenize).collect();
-            let dynamic: Vec<_> = TokenCursor(&body).literals().flat_map(tokenize).collect();
-            tokens.extend(body.into_iter().chain(dynamic));
-        }
-        let sets_identity = tokens.windows(4).any(|call| {
-            let is_constant = call[2].kind == TokenKind::Literal && !call[3].is("|");
-            call[0].name() == Some("set_config")
-                && call[1].is("(")
-                && (!is_constant || is_identity_setting(&call[2].text.to_lowercase()))
-        });
-        if sets_identity {
-            return true;
-        }
-        for called in TokenCursor(&tokens).calls().filter(|it| seen.insert(it.name.clone())) {
-            let overloads = compiled.catalog().functions().filter(|it| it.name().1 == called.name);
-            unread.extend(overloads.map(|it| it.source()));
-        }
-    }
-    false
+/// Whether code may set the role or the claims.
+fn may_change_identity(facts: &CodeFacts) -> bool {
+    facts.changed_settings.iter().any(|name| name.as_deref().is_none_or(is_identity_setting))
 }
 
 impl MigrationPlanner<'_, '_> {
-    /// Plans a data statement if it belongs to the section. Returns whether it does.
+    /// Plans a data statement if it belongs to the section. Returns whether it does. `facts`
+    /// include the functions that it calls.
     pub(super) fn plan_assumed(
         &mut self,
-        compiled: &SqlSchema,
+        facts: &CodeFacts,
         statement: &ScriptStatement<'_>,
     ) -> SqlResult<bool> {
         let position = statement.position;
@@ -63,7 +38,7 @@ impl MigrationPlanner<'_, '_> {
         self.identity.commits.drain(..passed);
         let is_replica = self.replica_sections.contains(position);
         if self.identity.step.is_none() {
-            if !may_change_identity(compiled, statement.text) {
+            if !may_change_identity(facts) {
                 return Ok(false);
             }
             self.identity.step = Some(self.planned.steps.len());

@@ -18,7 +18,7 @@ use crate::planning::column_edits::follow_column;
 use crate::planning::rewrites::changes_id_counter;
 use crate::rendering::{quote_always, quote_key, quote_string};
 use crate::syntax::cursor::StatementCursor;
-use crate::syntax::tokens::{TokenCursor, tokenize};
+use crate::syntax::tokens::tokenize;
 
 /// A table and all definitions, before and after one statement.
 pub(super) struct KeyChange<'k> {
@@ -143,7 +143,7 @@ pub(super) fn join_key_statements(first: &str, second: &str) -> Option<String> {
         && drop.is_at("drop constraint")
         && add.is_at("add")
         && first[..drop.offset()].trim() == second[..add.offset()].trim()
-        && TokenCursor(&tokens[1]).contains("primary key");
+        && super::adds_primary_key(add);
     let end = tokens[0].iter().rfind(|token| !token.is(";"))?.end;
     is_pair.then(|| format!("{}, {}", &first[..end], &second[add.offset()..]))
 }

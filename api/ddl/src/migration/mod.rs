@@ -29,13 +29,15 @@ use crate::commands::script::{
     ScriptStatement, StatementKind, classify_constraint_modes, classify_script, classify_statement,
 };
 use crate::commands::table_copies::expand_script;
+use crate::commands::tables::COLUMN_OPTIONS;
+use crate::model::name_collection;
 use crate::planning::stored_state::StoredState;
 use crate::planning::{
     DefinitionError, DefinitionPlan, StoredCatalog, plan_statements, run_guarded,
 };
 use crate::syntax::cursor::{START, StatementCursor, refuse};
 use crate::syntax::names::ObjectKey;
-use crate::syntax::tokens::{TokenCursor, tokenize};
+use crate::syntax::tokens::tokenize;
 use dumps::{ReplicaSections, SkippedStatement};
 
 /// The steps of one migration.
@@ -171,7 +173,6 @@ pub fn plan_migration(
         review,
         planned,
         awaits_builds: false,
-        function_targets: None,
         replica_sections: ReplicaSections::default(),
         identity: identity::IdentitySection::default(),
     };
@@ -187,8 +188,6 @@ struct MigrationPlanner<'p, 'r> {
     planned: MigrationSteps,
     /// Whether the latest definitions add a constraint that is validated in the background.
     awaits_builds: bool,
-    /// The tables that functions write to, while one group of data statements is planned.
-    function_targets: Option<BTreeSet<String>>,
     replica_sections: ReplicaSections,
     identity: identity::IdentitySection,
 }
@@ -379,11 +378,17 @@ impl MigrationPlanner<'_, '_> {
         self.commit(plan)
     }
 
-    fn names_populated_table(&self, text: &str) -> bool {
+    /// Whether an `ALTER TABLE` or `CREATE INDEX` can concern a table with rows.
+    fn can_change_populated_table(&self, text: &str) -> bool {
         let tokens = tokenize(text);
-        let mut names = tokens.iter().filter_map(|token| token.name());
-        // The collection of a table outside `public` starts with its schema.
-        names.any(|name| self.inputs.populated.iter().any(|it| it.ends_with(name)))
+        let mut cursor = StatementCursor::new(text, &tokens);
+        // A change of a key also concerns the tables at the other end of its references.
+        if eat_table_head(&mut cursor) {
+            return cursor.eat_any(&["enable", "disable", "force", "owner to"]).is_none();
+        }
+        cursor.take_until(&["on"]);
+        cursor.eat_any(&["on only", "on"]);
+        cursor.read_key().is_ok_and(|key| self.inputs.populated.contains(&name_collection(&key)))
     }
 
     fn plan_definitions(&mut self, group: &[ScriptStatement<'_>]) -> SqlResult<()> {
@@ -394,8 +399,8 @@ impl MigrationPlanner<'_, '_> {
         }
         let has_renames = all.iter().any(|(text, _)| {
             let tokens = tokenize(text);
-            let tokens = TokenCursor(&tokens);
-            tokens.contains("rename to") || tokens.contains("set schema")
+            let mut cursor = StatementCursor::new(text, &tokens);
+            eat_table_head(&mut cursor) && cursor.eat_any(&["rename to", "set schema"]).is_some()
         });
         let (mut pending, mut statements) = (Vec::new(), group.iter().peekable());
         while let Some(statement) = statements.next() {
@@ -407,7 +412,7 @@ impl MigrationPlanner<'_, '_> {
                 match statement.command.as_str() {
                     "ALTER TABLE" | "CREATE INDEX" => {
                         // An earlier statement may have given the rows another name.
-                        has_renames || self.names_populated_table(statement.text)
+                        has_renames || self.can_change_populated_table(statement.text)
                     }
                     command => command.starts_with("DROP") || command.starts_with("ALTER"),
                 } && !["POLICY", "TRIGGER"].iter().any(|it| statement.command.ends_with(it));
@@ -439,4 +444,16 @@ fn read_table_head(cursor: &mut StatementCursor<'_>) -> Option<ObjectKey> {
     cursor.eat("if exists");
     cursor.eat("only");
     cursor.read_key().ok()
+}
+
+/// Whether one of the actions of an `ALTER TABLE` adds a primary key, or a column with one.
+fn adds_primary_key(actions: StatementCursor<'_>) -> bool {
+    actions.tokens.split(",").into_iter().any(|tokens| {
+        let mut action = StatementCursor { tokens, ..actions };
+        let mut has_clause = action.eat("add");
+        while has_clause && !action.is_at("primary key") {
+            has_clause = !action.take_until(&COLUMN_OPTIONS).is_empty();
+        }
+        has_clause
+    })
 }

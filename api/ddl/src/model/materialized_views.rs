@@ -4,7 +4,7 @@ use aerodb_sql::MATERIALIZED_SCHEMA;
 
 use super::{DefinitionModel, name_collection};
 use crate::syntax::names::ObjectKey;
-use crate::syntax::tokens::{TokenCursor, tokenize};
+use crate::syntax::triggers::find_argument;
 
 /// The function of the trigger. Its argument is the name of the view with the query.
 pub(crate) const GUARD_FUNCTION: &str = "aerodb_guards.materialized_view";
@@ -15,8 +15,7 @@ impl DefinitionModel {
     pub(crate) fn find_query_view(&self, key: &ObjectKey) -> Option<ObjectKey> {
         self.tables.get(key)?;
         let mut triggers = self.triggers.get(&name_collection(key))?.iter();
-        let (_, call) = triggers.find_map(|source| source.split_once(GUARD_FUNCTION))?;
-        let name = TokenCursor(&tokenize(call)).literals().next()?.to_owned();
+        let name = triggers.find_map(|source| find_argument(source, GUARD_FUNCTION))?;
         Some((MATERIALIZED_SCHEMA.to_owned(), name))
     }
 }

@@ -6,15 +6,17 @@ use std::collections::BTreeMap;
 use aerodb_proto::SqlTableSchema;
 
 use super::{DefinitionError, SqlFile, StoredCatalog, StoredCollection};
+use crate::commands::database_settings::read_setting_name;
 use crate::commands::reader::DefinitionReader;
 use crate::commands::script::{ScriptStatement, classify_script};
 use crate::derivation::codec::{decode_identities, decode_shared, decode_table};
 use crate::derivation::records::holds_decimals;
 use crate::model::{DefinitionModel, name_collection};
+use crate::rendering::settings::AUTO_ENABLE_RLS;
 use crate::rendering::{is_generated, render_table_head};
-use crate::syntax::cursor::refuse;
+use crate::syntax::cursor::{StatementCursor, refuse};
 use crate::syntax::names::ObjectKey;
-use crate::syntax::tokens::{TokenCursor, tokenize};
+use crate::syntax::tokens::{SqlToken, TokenCursor, tokenize};
 
 /// A statement, and the file that contains it.
 pub(crate) type FileStatement<'s> = (&'s str, ScriptStatement<'s>);
@@ -95,13 +97,32 @@ pub(super) fn check_order_independent(
 }
 
 fn is_schema_wide(statement: &ScriptStatement<'_>) -> bool {
-    TokenCursor(&tokenize(statement.text)).contains("in schema")
+    let tokens = tokenize(statement.text);
+    let mut cursor = TokenCursor(&tokens);
+    cursor.take_until(&["on"]);
+    cursor.starts_with("on all")
+}
+
+/// The action of `ALTER TYPE` or `ALTER DATABASE`.
+fn find_action(tokens: &[SqlToken]) -> TokenCursor<'_> {
+    let mut cursor = TokenCursor(tokens);
+    cursor.eat_any(&["alter type", "alter database"]);
+    cursor.qualified_name();
+    cursor
 }
 
 /// Whether a statement about a type cannot be one that a column needs.
 fn can_follow_tables(statement: &ScriptStatement<'_>) -> bool {
+    let actions =
+        ["add attribute", "alter attribute", "drop attribute", "rename attribute", "owner to"];
+    find_action(&tokenize(statement.text)).eat_any(&actions)
+}
+
+fn sets_automatic_rls(statement: &ScriptStatement<'_>) -> bool {
     let tokens = tokenize(statement.text);
-    ["attribute", "owner to"].iter().any(|phrase| TokenCursor(&tokens).contains(phrase))
+    let mut action = StatementCursor { text: statement.text, tokens: find_action(&tokens) };
+    action.eat_any(&["set", "reset"]).is_some()
+        && read_setting_name(&mut action).is_ok_and(|name| name == AUTO_ENABLE_RLS)
 }
 
 /// Statements about one kind of object keep their order within a file.
@@ -109,7 +130,7 @@ fn rank_statement(statement: &ScriptStatement<'_>) -> usize {
     let (verb, object) = statement.command.split_once(' ').unwrap_or((&statement.command, ""));
     match (verb, object) {
         // Files state the row-level security of each table, which this setting must not change.
-        (_, "DATABASE") if statement.text.to_ascii_lowercase().contains("auto_enable_rls") => 10,
+        (_, "DATABASE") if sets_automatic_rls(statement) => 10,
         (_, "DATABASE" | "SCHEMA" | "EXTENSION" | "ROLE") => 0,
         (_, "DEFAULT PRIVILEGES") => 1,
         // A composite type can contain the row type of a table.

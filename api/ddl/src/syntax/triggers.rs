@@ -89,3 +89,14 @@ pub(crate) fn read_plain_trigger(stored: &str) -> SqlResult<PlainTrigger> {
         (switch_trigger(stored, &parts, true)?, is_disabled(stored, &parts));
     Ok(PlainTrigger { name: parts.name, table: parts.table, source, is_disabled })
 }
+
+/// The first argument with which a trigger calls `function`, a name with its schema.
+pub(crate) fn find_argument(source: &str, function: &str) -> Option<String> {
+    let tokens = tokenize(source);
+    let mut cursor = StatementCursor::new(source, &tokens);
+    cursor.take_until(&["execute function"]);
+    cursor.expect("execute function").ok()?;
+    let (schema, name) = cursor.read_key().ok()?;
+    cursor.expect("(").ok()?;
+    if format!("{schema}.{name}") == function { cursor.read_string().ok() } else { None }
+}

@@ -21,7 +21,7 @@ mod source_access;
 mod tests;
 mod texts;
 
-use std::collections::BTreeSet;
+use aerodb_sql::{CodeFacts, QualifiedName};
 
 pub(crate) use approximate_text::{
     ApproximateText, ApproximateTexts, DEFINITION_COLUMN, ScannedTexts, TextPattern,
@@ -30,32 +30,39 @@ pub(crate) use feature_level::refuse_catalog_uses;
 pub(crate) use functions::prints_definition;
 pub(crate) use snapshot::CatalogSnapshot;
 
-use crate::syntax::tokens::TokenCursor;
+use declarations::{INFORMATION_SCHEMA, PG_CATALOG, SystemRelation};
 
-/// Whether SQL names `storage.buckets`.
-pub(crate) fn names_buckets(tokens: TokenCursor<'_>) -> bool {
-    tokens
-        .positions()
-        .any(|mut at| at.name() == Some("storage") && at.eat(".") && at.name() == Some("buckets"))
+/// The source columns that always have PostgreSQL's text, because it stores them as written.
+const VERBATIM_COLUMNS: [&str; 5] =
+    ["description", "proconfig", "prosrc", "routine_definition", "tgargs"];
+
+fn find_system_relation(name: &QualifiedName) -> Option<&'static SystemRelation> {
+    let relation = declarations::find_declaration(&name.name)?;
+    (name.schema.as_deref().unwrap_or(PG_CATALOG) == relation.schema).then_some(relation)
 }
 
-/// Whether a statement of a migration runs in the planner, because it names a system relation, a
+/// Whether code reads or writes `storage.buckets`.
+pub(crate) fn uses_buckets(facts: &CodeFacts) -> bool {
+    facts.relations().any(|it| it.schema.as_deref() == Some("storage") && it.name == "buckets")
+}
+
+/// Whether a statement of a migration runs in the planner, because it uses a system relation, a
 /// function that reads one, or `storage.buckets`. The leader has the same catalog.
-pub(crate) fn uses_catalog(tokens: TokenCursor<'_>) -> bool {
-    let is_relation = |name: &str| {
-        name == "information_schema"
-            || (name.starts_with("pg_")
-                && declarations::find_declaration(name).is_some_and(|it| it.table.is_some()))
+pub(crate) fn uses_catalog(facts: &CodeFacts) -> bool {
+    let mut relations = facts.relations().filter_map(find_system_relation);
+    let reads_definitions = |call: &QualifiedName| {
+        call.can_mean(PG_CATALOG, &call.name) && functions::reads_definitions(&call.name)
     };
-    tokens.0.iter().filter_map(|token| token.name()).any(is_relation)
-        || tokens.calls().any(|call| functions::reads_definitions(&call.name))
-        || names_buckets(tokens)
+    relations.any(|it| it.table.is_some() || it.schema == INFORMATION_SCHEMA)
+        || facts.calls.iter().any(reads_definitions)
+        || uses_buckets(facts)
 }
 
-/// Whether SQL may read text that PostgreSQL prints differently. Only the planner checks its uses.
-pub(crate) fn may_read_source(tokens: TokenCursor<'_>) -> bool {
-    let names: BTreeSet<_> = tokens.0.iter().filter_map(|token| token.name()).collect();
-    let relations = names.iter().filter_map(|name| declarations::find_declaration(name));
-    relations.flat_map(|it| &it.columns).any(|it| it.is_source && names.contains(it.name))
-        || names.iter().any(|name| prints_definition(name))
+/// A column or function through which code can read text that PostgreSQL prints differently. Only
+/// the planner checks the uses of such text.
+pub(crate) fn find_printed_source(facts: &CodeFacts) -> Option<&str> {
+    let columns = facts.reads.iter().filter_map(find_system_relation).flat_map(|it| &it.columns);
+    let mut printed = columns.filter(|it| it.is_source && !VERBATIM_COLUMNS.contains(&it.name));
+    let column = printed.find(|it| facts.identifiers.contains(it.name)).map(|it| it.name);
+    column.or_else(|| facts.calls.iter().map(|it| &*it.name).find(|it| prints_definition(it)))
 }

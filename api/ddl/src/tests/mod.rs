@@ -21,7 +21,6 @@ use aerodb_proto::{SqlDefinitions, SqlNotice};
 use aerodb_sql::SqlResult;
 use serde_json::json;
 
-use crate::commands::data_statements::list_write_targets;
 use crate::commands::script::{StatementKind, classify_script};
 use crate::migration::plan_migration;
 use crate::planning::{
@@ -528,11 +527,4 @@ fn migrations_and_files_refuse_transaction_options() {
     };
     let failure = plan_migration(&mut stored, &mut populated, content, &mut review);
     assert_eq!(failure.unwrap_err().code, "0A000");
-}
-
-#[test]
-fn tables_that_are_only_read_are_not_write_targets() {
-    let script = "insert into public.a select * from b; -- update c
-        do $$ begin delete from only \"D\" using e; truncate table f, g; end $$";
-    assert_eq!(Vec::from_iter(list_write_targets(script)), ["a", "d", "f", "g"]);
 }

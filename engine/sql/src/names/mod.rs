@@ -8,7 +8,7 @@ mod edits;
 mod objects;
 mod quoting;
 mod row_expressions;
-mod source_tokens;
+pub(crate) mod source_tokens;
 
 use std::collections::BTreeSet;
 

@@ -67,10 +67,10 @@ impl TokenSpan {
     }
 }
 
-pub(super) struct SourceTokens(Vec<SourceToken>);
+pub(crate) struct SourceTokens(Vec<SourceToken>);
 
 impl SourceTokens {
-    pub(super) fn read(source: &str) -> SqlResult<Self> {
+    pub(crate) fn read(source: &str) -> SqlResult<Self> {
         let mut characters = source.chars();
         let mut location = Location::new(1, 1);
         let mut find_offset = |target: Location| {
@@ -96,6 +96,11 @@ impl SourceTokens {
     /// The index of the token that starts at `position`.
     pub(super) fn find(&self, position: SourcePosition) -> Option<usize> {
         self.0.binary_search_by_key(&position, |token| token.position).ok()
+    }
+
+    /// The byte offset of the token that starts at `position`, or 0 if there is none.
+    pub(crate) fn find_offset(&self, position: SourcePosition) -> usize {
+        self.find(position).map_or(0, |index| self.0[index].bytes.start)
     }
 
     pub(super) fn token(&self, index: usize) -> &Token {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
+use super::facts::CodeFacts;
 use super::plpgsql::{ProgramParser, ReturnRules, separate_ranges};
 use super::program::{ProgramSyntax, StatementKind};
 use super::tokens::{TokenCursor, parse_expression, tokenize, tokenize_at, with_parser_stack};
@@ -130,6 +131,7 @@ pub(crate) struct FunctionSyntax {
     /// `None` if the output parameters give the result.
     pub(crate) returns: Option<TypeSyntax>,
     pub(crate) options: FunctionOptions,
+    pub(crate) facts: CodeFacts,
     pub(crate) program: ProgramSyntax,
 }
 
@@ -191,6 +193,7 @@ pub(crate) fn parse_standalone(
 ) -> SqlResult<ProgramSyntax> {
     let mut program =
         ProgramParser::new(&[], "", variables, ReturnRules::default())?.parse_sql(false)?;
+    program.summary.facts = Some(Box::default());
     let query = parse_expression(tokens, &mut program.summary)?;
     program.queries.push((query, variables.len().checked_sub(1)));
     program.positional.clear();
@@ -521,15 +524,17 @@ fn read_function(
     options.search_path = program.search_path.take().or(options.search_path);
     program.is_resolved_early |= is_atomic;
     program.positional.retain(|&slot| is_visible(&parameters[slot]));
-    Ok(FunctionSyntax {
+    let function = FunctionSyntax {
         source: source.to_owned(),
         name,
         position,
         parameters,
         returns,
         options,
+        facts: CodeFacts::default(),
         program,
-    })
+    };
+    Ok(function.with_facts())
 }
 
 /// Reads `CREATE TRIGGER` from the name on.

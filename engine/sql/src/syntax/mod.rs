@@ -4,6 +4,7 @@
 pub(crate) mod conditions;
 pub(crate) mod definitions;
 pub(crate) mod dialect;
+pub(crate) mod facts;
 mod firing;
 pub(crate) mod json_path;
 mod lower_call;

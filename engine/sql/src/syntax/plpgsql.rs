@@ -8,6 +8,7 @@ mod commands;
 mod control_flow;
 mod cursors;
 mod diagnostics;
+pub(crate) mod outline;
 mod temporary_tables;
 
 use sqlparser::tokenizer::{Token, TokenWithSpan};
@@ -48,6 +49,8 @@ pub(crate) struct ProgramParser<'a> {
     /// Whether queries and DDL statements are kept as unparsed source for the host to run, as in a
     /// migration's `DO` block.
     is_delegated: bool,
+    /// Present while the outline of a delegated block is recorded.
+    outline: Option<&'a mut outline::OutlineRecorder>,
     /// Whether the function is read-only, which also applies to its `EXECUTE` statements.
     pub(crate) is_stable: bool,
     /// Whether it is a procedure, in which PostgreSQL can end the transaction.
@@ -73,9 +76,11 @@ impl<'a> ProgramParser<'a> {
             cursors: Vec::new(),
             is_function: !name.is_empty(),
             is_delegated: false,
+            outline: None,
             is_stable: false,
             is_procedure: false,
         };
+        parser.program.summary.facts = parser.is_function.then(Box::default);
         for parameter in parameters {
             let label = Some(name.to_owned());
             let slot = parser.declare(VariableSyntax {
@@ -180,6 +185,7 @@ impl<'a> ProgramParser<'a> {
 
     /// Stores a query as unparsed source for the host to run.
     fn delegate(&mut self, source: String) -> QueryId {
+        self.record_command(&source);
         self.program.delegated.push((source, self.scope));
         self.program.delegated.len() - 1
     }
@@ -282,6 +288,7 @@ impl<'a> ProgramParser<'a> {
         self.enclosing.push((label.clone(), false));
         let body = self.read_statements()?;
         let (mut handlers, mut sqlstate_slot) = (Vec::new(), 0);
+        self.record_handlers();
         if self.cursor.eat("exception") {
             sqlstate_slot = self.declare_typed("sqlstate", SqlType::Text)?;
             self.declare_typed("sqlerrm", SqlType::Text)?;
@@ -294,6 +301,7 @@ impl<'a> ProgramParser<'a> {
                 handlers.push((codes, self.read_statements()?));
             }
         }
+        self.record_handlers();
         self.read_end("end", label.as_ref())?;
         self.enclosing.pop();
         self.scope = scope;
@@ -309,13 +317,16 @@ impl<'a> ProgramParser<'a> {
     fn read_statements(&mut self) -> SqlResult<StatementList> {
         self.depth += 1;
         check_syntax_depth(self.depth)?;
+        self.record_list();
         let mut statements = Vec::new();
         let ends = ["end", "else", "elsif", "elseif", "when", "exception"];
         while !self.cursor.is_done() && !ends.iter().any(|end| self.cursor.is_at(end)) {
             let position = self.cursor.position();
             if !self.cursor.eat("null") {
+                self.record_start();
                 let kind =
                     with_stack(|| self.read_statement()).map_err(|error| error.at(position))?;
+                self.record_end(&kind);
                 statements.push(ProgramStatement { kind, position });
             }
             self.cursor.expect(";")?;
@@ -419,6 +430,7 @@ impl<'a> ProgramParser<'a> {
         let Some((variable, fields)) = self.program.resolve_path(self.scope, &path) else {
             bail!("42601", "\"{}\" is not a known variable", path.join("."));
         };
+        self.record_target(variable, fields);
         if self.program.variables[variable].is_constant {
             bail!("22005", "variable \"{}\" is declared CONSTANT", path.join("."));
         }

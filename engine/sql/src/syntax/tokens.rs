@@ -228,6 +228,9 @@ pub(crate) fn parse_query(
                 too_complex("parse_attempts_per_token_max", PARSE_ATTEMPTS_PER_TOKEN_MAX)
             }
             Ok(statement) if next.token == Token::EOF => {
+                if let Some(facts) = &mut summary.facts {
+                    facts.add_tree(&statement);
+                }
                 let mut lowering = TreeLowering::new(summary, start);
                 return lowering
                     .lower_statement(&statement)

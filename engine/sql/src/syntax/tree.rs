@@ -7,9 +7,11 @@ use crate::{RowOperation, SourcePosition, SqlType, SqlValue};
 
 /// The name of a table, function, type or sequence.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct QualifiedName {
-    pub(crate) schema: Option<String>,
-    pub(crate) name: String,
+pub struct QualifiedName {
+    /// The schema, if one is written.
+    pub schema: Option<String>,
+    /// The name.
+    pub name: String,
 }
 
 impl fmt::Display for QualifiedName {
@@ -31,6 +33,8 @@ pub(crate) enum TypeSyntax {
 /// The references found by parsing, before name resolution.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SyntaxSummary {
+    /// The parser adds to these if they are present. Most statements only run, and need none.
+    pub(crate) facts: Option<Box<super::facts::CodeFacts>>,
     pub(crate) calls: BTreeSet<QualifiedName>,
     pub(crate) has_writes: bool,
     /// The tables, views and CTEs that the SQL names.

@@ -82,6 +82,7 @@ impl OwnerRole {
                 using: build_template(&grant.using),
                 check: Some(build_template(&grant.check)),
                 lookup_collections: Vec::new(),
+                reads_tables: Default::default(),
                 has_predicates: !grant.using.is_empty() || !grant.check.is_empty(),
             }));
         }

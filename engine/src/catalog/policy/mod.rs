@@ -128,6 +128,8 @@ struct ParsedPolicy {
     /// The collections that its `$from` lookups read, including nested lookups.
     lookup_collections: Vec<String>,
     has_predicates: bool,
+    /// Whether a predicate reads a table, for each [`PolicySide`]. Computed at its first use.
+    reads_tables: [std::sync::OnceLock<bool>; 2],
 }
 
 /// The version of a document that a policy is evaluated on.
@@ -342,6 +344,7 @@ impl CollectionPolicies {
                 check,
                 lookup_collections,
                 has_predicates,
+                reads_tables: Default::default(),
                 definition,
             }))
         };
@@ -373,7 +376,7 @@ impl CollectionPolicies {
     /// if another one matches every document.
     ///
     /// PostgreSQL skips such policies too, but still reports infinite recursion in a permissive
-    /// policy's subquery. A permissive policy that may have a subquery is therefore kept.
+    /// policy's subquery. A permissive policy that reads a table is therefore kept.
     fn is_redundant(
         &self,
         policy: &ParsedPolicy,
@@ -386,7 +389,8 @@ impl CollectionPolicies {
                 && other.applies_to(operation, principal)
                 && other.template(side).as_object().is_some_and(<[_]>::is_empty)
         };
-        let can_have_subquery = |source: &str| source.to_ascii_lowercase().contains("from");
+        let reads_table =
+            |source: &str| !aerodb_sql::CodeFacts::of_expression(source).reads.is_empty();
         if policy.definition.restrictive {
             return !self.has_permissive_policy(principal, operation);
         }
@@ -394,7 +398,8 @@ impl CollectionPolicies {
         let predicates = list_predicates(policy.template(side));
         !predicates.is_empty()
             && self.all.iter().any(allows_all_documents)
-            && !predicates.into_iter().any(can_have_subquery)
+            && !*policy.reads_tables[side as usize]
+                .get_or_init(|| predicates.into_iter().any(reads_table))
     }
 
     /// The predicates that decide what `principal` can read.

@@ -7,7 +7,7 @@
 //! that it is stored again unchanged until a statement replaces or drops it.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use aerodb_proto::{
     Collection, RunSql, SqlCall, SqlDefinitions, SqlFunctionSource, SqlSequence, SqlViewSource,
@@ -76,7 +76,8 @@ pub struct SqlSchema {
     broken: Vec<BrokenStatement>,
     /// The problems of types, tables and views, followed by one for each of `broken`.
     problems: Vec<DefinitionProblem>,
-    reads_request: bool,
+    /// Computed at its first use, because it parses the policies.
+    reads_request: OnceLock<bool>,
     /// The custom roles that own functions, by name.
     owner_roles: BTreeMap<String, Arc<OwnerRole>>,
 }
@@ -122,20 +123,18 @@ impl SqlSchema {
         for source in &definitions.service_triggers {
             schema.add_statement(source, StatementOwner::Services, previous);
         }
-        let tables = collections.iter().flat_map(|it| &it.sql_table).map(|it| &it.source);
-        let functions = definitions.functions.iter().map(|it| &it.source);
-        let views = definitions.views.iter().map(|it| &it.query);
-        let mut sources = tables.chain(functions).chain(views).chain([&definitions.source]);
-        schema.reads_request = sources.any(|source| mentions_request(source));
         schema.catalog.reset_default_grantees();
         schema.update_trigger_failures();
         schema
     }
 
-    /// Whether any definition mentions an HTTP request setting, such as `request.headers`. Reads
-    /// build these settings only then, so a policy that computes such a name at run time fails.
+    /// Whether any definition can read an HTTP request setting, such as `request.headers`. Reads
+    /// build these settings only then.
     pub fn reads_request(&self) -> bool {
-        self.reads_request
+        *self.reads_request.get_or_init(|| {
+            let tables = self.table_inputs.values().filter_map(|it| it.sql_table.as_deref());
+            super::request_use::is_request_read(&self.catalog, &self.stored, tables)
+        })
     }
 
     /// The settings that limit what the API serves.
@@ -675,20 +674,4 @@ fn is_user_defined(name: &str, resolved: &SqlType) -> bool {
         // A domain resolves to its base type.
         _ => name.contains('.'),
     }
-}
-
-fn mentions_request(source: &str) -> bool {
-    const NAMES: [&str; 7] = [
-        "request.headers",
-        "request.method",
-        "request.path",
-        "storage.operation",
-        "\"storage\".\"operation\"",
-        "allow_only_operation",
-        "allow_any_operation",
-    ];
-    let source = source.to_ascii_lowercase();
-    // Each name contains one of these, which most sources lack.
-    (source.contains("request.") || source.contains("operation"))
-        && NAMES.iter().any(|name| source.contains(name))
 }

@@ -279,8 +279,11 @@ impl TableDraft {
             draft.layout.deferrable.clone_from(&table.deferrable);
             // A materialized view is stored as a table, and is recognized by its generated guard
             // trigger.
+            let mut functions = table.triggers.iter().filter_map(|source| {
+                aerodb_sql::SqlStatement::parse(source).ok()?.trigger_function()
+            });
             draft.layout.is_materialized =
-                table.triggers.iter().any(|it| it.contains("aerodb_guards.materialized_view("));
+                functions.any(|it| it.schema == "aerodb_guards" && it.name == "materialized_view");
             if !table.primary_key_name.is_empty() {
                 draft.layout.primary_key_name.clone_from(&table.primary_key_name);
             }

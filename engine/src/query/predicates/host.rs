@@ -9,8 +9,7 @@ use std::sync::Arc;
 
 use aerodb_sql::system::SystemCatalog;
 use aerodb_sql::{
-    ErrorKind, FieldUse, STORAGE_OPERATION_SETTING, ScanPage, ScanRequest, SqlCaller, SqlError,
-    SqlHost, SqlMeter, SqlResult,
+    ErrorKind, FieldUse, ScanPage, ScanRequest, SqlCaller, SqlError, SqlHost, SqlMeter, SqlResult,
 };
 
 use super::{PredicateRun, PredicateScope, fail_policy};
@@ -18,6 +17,7 @@ use crate::base::work::{WORK_STEPS_MAX, WorkMeter};
 use crate::catalog::credential::{AccessOperation, Principal};
 use crate::catalog::policy::{AccessPath, DocumentAccess, PolicySide};
 use crate::catalog::sql::MappedTable;
+use crate::catalog::sql::request_use::REQUEST_SETTINGS;
 use crate::document::filter::Filter;
 use crate::document::query_error::QueryError;
 use crate::query::sql::{self, ScanError, ScanSource};
@@ -28,9 +28,6 @@ const POLICY_STEPS: u64 = 200;
 const REREAD_STEPS: u64 = 20;
 /// The steps of filter evaluation that count as one SQL step.
 const FILTER_STEPS_PER_STEP: u64 = 32;
-/// Settings that describe the HTTP request, which a subscription does not have.
-const REQUEST_SETTINGS: [&str; 4] =
-    ["request.headers", "request.method", "request.path", STORAGE_OPERATION_SETTING];
 
 /// A caller's read access to a table that a predicate looks into.
 pub(super) struct LookupAccess {

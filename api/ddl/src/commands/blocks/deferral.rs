@@ -7,22 +7,12 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use aerodb_sql::SqlResult;
+use aerodb_sql::{CodeFacts, CodeFeature, OutlineKind, SqlCatalog, SqlResult, StatementOutline};
 
-use crate::syntax::cursor::{StatementCursor, exceed};
-use crate::syntax::tokens::{SqlToken, TokenCursor, tokenize};
 use crate::system_catalog::uses_catalog;
 
 /// The function that a marker calls, with the index of its part.
 pub(super) const MARKER: &str = "aerodb_deferred";
-/// The nesting of blocks, conditions and loops.
-const BLOCK_DEPTH_MAX: usize = 64;
-/// The first words of definitions.
-const DEFINITION_VERBS: [&str; 8] =
-    ["create", "alter", "drop", "grant", "revoke", "comment on", "notify pgrst", "analyze"];
-/// The first words of statements that always concern rows.
-const ROW_VERBS: [&str; 9] =
-    ["insert", "update", "delete", "merge", "truncate", "refresh", "call", "perform", "execute"];
 /// The variable that also stands for `ROW_COUNT`.
 const FOUND: &str = "found";
 /// The target of `RETURN`, among those of `EXIT` and `CONTINUE`. The innermost loop is "".
@@ -30,27 +20,17 @@ const BLOCK_END: &str = " ";
 
 type NameSet = BTreeSet<String>;
 
-/// The app's functions, by name.
-#[derive(Default)]
-pub(crate) struct KnownFunctions {
-    pub(crate) all: NameSet,
-    /// Those that execute definitions.
-    pub(crate) defining: NameSet,
+/// Whether code calls a function that executes definitions.
+pub(crate) fn calls_defining(facts: &CodeFacts, catalog: &SqlCatalog) -> bool {
+    catalog.list_called_functions(facts).iter().any(|it| it.facts().has(CodeFeature::Definition))
 }
 
-impl KnownFunctions {
-    pub(crate) fn calls_defining(&self, tokens: TokenCursor<'_>) -> bool {
-        tokens.calls().any(|call| self.defining.contains(&call.name))
-    }
-
-    /// Whether SQL calls a function that may read or write rows.
-    pub(crate) fn calls_any(&self, tokens: TokenCursor<'_>) -> bool {
-        tokens.calls().any(|call| {
-            call.schema.is_some_and(|it| it != "pg_catalog")
-                || self.all.contains(&call.name)
-                || ["nextval", "setval"].contains(&call.name.as_str())
-        })
-    }
+/// Whether code calls a function that may read or write rows.
+pub(super) fn calls_with_effects(facts: &CodeFacts, catalog: &SqlCatalog) -> bool {
+    let is_stateful = facts.calls.iter().any(|call| {
+        !call.can_mean("pg_catalog", &call.name) || matches!(&*call.name, "nextval" | "setval")
+    });
+    is_stateful || !catalog.list_called_functions(facts).is_empty()
 }
 
 /// A statement, with what it and the statements inside it do.
@@ -64,7 +44,8 @@ struct BlockNode {
     is_loop: bool,
     /// Whether it has a definition or a loop, which an error would undo or end.
     has_sequels: bool,
-    is_notice: bool,
+    /// The names that it reports, if it is a notice.
+    reported: NameSet,
     needs_planner: bool,
     touches_rows: bool,
     /// The names that it may read before it assigns them.
@@ -76,68 +57,6 @@ struct BlockNode {
     jumps: NameSet,
 }
 
-/// Whether a statement is a definition.
-pub(super) fn starts_definition(mut tokens: TokenCursor<'_>) -> bool {
-    tokens.eat_any(&DEFINITION_VERBS) && !tokens.eat_any(&[":", "="])
-}
-
-fn is_definition_text(text: &str) -> bool {
-    let tokens = tokenize(text);
-    starts_definition(TokenCursor(&tokens)) || TokenCursor(&tokens).starts_with("do")
-}
-
-/// Whether a statement is an `EXECUTE` whose string is not visibly a data statement.
-fn may_execute_definition(mut tokens: TokenCursor<'_>) -> bool {
-    if !tokens.eat("execute") || tokens.contains("into") || tokens.contains("using") {
-        return false;
-    }
-    tokens.eat("format (");
-    let first = TokenCursor(tokens.0.get(..1).unwrap_or_default()).literals().next();
-    first.is_none_or(|text| {
-        !TokenCursor(&tokenize(text)).eat_any(&ROW_VERBS)
-            && !TokenCursor(&tokenize(text)).eat_any(&["select", "with"])
-    })
-}
-
-/// Whether a body has a definition, or a string that it may execute as one.
-pub(crate) fn has_definitions(body: TokenCursor<'_>) -> bool {
-    let starts = |mut at: TokenCursor<'_>| {
-        at.eat_any(&["begin", "then", "else", "loop", ";"]) && starts_definition(at)
-    };
-    body.positions().any(starts)
-        || (body.contains("execute") && body.literals().any(is_definition_text))
-}
-
-/// The variables that a simple statement or the head of a loop assigns.
-fn list_targets(tokens: TokenCursor<'_>) -> Vec<String> {
-    let mut at = tokens;
-    if at.eat_any(&["for", "foreach"]) {
-        return at.take_until(&["in"]).names();
-    }
-    if at.eat_any(&["get diagnostics", "get current diagnostics", "get stacked diagnostics"]) {
-        return at.names();
-    }
-    if let Some(name) = at.name()
-        && !["select", "return", "perform", "execute", "if", "elsif", "while"].contains(&name)
-        && at.eat_any(&[": =", "=", "[", "."])
-    {
-        return vec![name.to_owned()];
-    }
-    let mut targets = Vec::new();
-    for pair in
-        tokens.positions().filter(|it| !it.starts_with("insert") && !it.starts_with("merge"))
-    {
-        let mut at = TokenCursor(&pair.0[1..]);
-        let mut has_next = at.eat("into");
-        at.eat("strict");
-        while has_next && let Some(name) = at.qualified_name() {
-            targets.push(name.schema.unwrap_or(name.name));
-            has_next = at.eat(",");
-        }
-    }
-    targets
-}
-
 /// The names that `list` may read before it assigns them, if `live` are read after it.
 fn list_live(list: &[BlockNode], mut live: NameSet) -> NameSet {
     for node in list.iter().rev() {
@@ -147,160 +66,61 @@ fn list_live(list: &[BlockNode], mut live: NameSet) -> NameSet {
     live
 }
 
-struct BlockReader<'t> {
-    cursor: StatementCursor<'t>,
-    functions: &'t KnownFunctions,
-}
-
-impl<'t> BlockReader<'t> {
-    /// Reads the part of a statement before `stop`, and notes in `node` what it does.
-    fn read_fragment(&mut self, node: &mut BlockNode, stop: &str) -> TokenCursor<'t> {
-        let start = self.cursor.tokens.0;
-        if !self.cursor.is_at(stop) {
-            self.cursor.take_until(&[stop]);
+impl BlockNode {
+    /// What `statement` does itself.
+    fn describe_head(statement: &StatementOutline, catalog: &SqlCatalog) -> Self {
+        let StatementOutline { kind, facts, .. } = statement;
+        let defines = *kind == OutlineKind::Definition || calls_defining(facts, catalog);
+        let is_loop = matches!(kind, OutlineKind::Loop(_));
+        let mut node = Self {
+            range: statement.bytes.clone(),
+            handlers: statement.handlers.clone(),
+            is_loop,
+            has_sequels: defines || is_loop,
+            needs_planner: defines || uses_catalog(facts),
+            touches_rows: *kind == OutlineKind::Command
+                || facts.has(CodeFeature::DynamicSql)
+                || facts.relations().next().is_some()
+                || calls_with_effects(facts, catalog),
+            reads: facts.identifiers.clone(),
+            assigns: statement.targets.clone(),
+            ..Self::default()
+        };
+        match kind {
+            OutlineKind::Command => node.assigns.extend([FOUND.to_owned()]),
+            OutlineKind::Return => node.jumps.extend([BLOCK_END.to_owned()]),
+            OutlineKind::Exit(label) => node.jumps.extend([label.clone().unwrap_or_default()]),
+            OutlineKind::Notice => node.reported = std::mem::take(&mut node.reads),
+            _ => {}
         }
-        let tokens = TokenCursor(&start[..start.len() - self.cursor.tokens.0.len()]);
-        let is_dynamic = tokens.contains("execute");
-        let executes_definition = may_execute_definition(tokens);
-        let defines = starts_definition(tokens)
-            || executes_definition
-            || self.functions.calls_defining(tokens);
-        node.has_sequels |= defines || stop == "loop";
-        node.needs_planner |= defines
-            || uses_catalog(tokens)
-            || (is_dynamic && tokens.literals().any(|it| uses_catalog(TokenCursor(&tokenize(it)))));
-        let reads_table = tokens
-            .after_each("from")
-            .chain(tokens.after_each("join"))
-            .any(|mut at| at.qualified_name().is_some() && !at.starts_with("("));
-        node.touches_rows |= is_dynamic
-            || reads_table
-            || ROW_VERBS.iter().any(|verb| tokens.starts_with(verb))
-            || self.functions.calls_any(tokens);
-        if starts_definition(tokens) {
-            return tokens;
+        if statement.lists.is_empty() {
+            node.overwrites.clone_from(&node.assigns);
         }
-        let mut names: Vec<_> = tokens.0.iter().filter_map(SqlToken::name).collect();
-        let targets = if matches!(stop, ";" | "loop") { list_targets(tokens) } else { Vec::new() };
-        let is_partial = tokens.0.get(1).is_some_and(|it| it.is(".") || it.is("["));
-        for target in targets.iter().filter(|_| !is_partial) {
-            if let Some(at) = names.iter().position(|name| name == target) {
-                names.swap_remove(at);
-            }
-        }
-        let names = names.into_iter().map(|name| if name == "row_count" { FOUND } else { name });
-        node.reads.extend(names.map(str::to_owned));
-        node.assigns.extend(targets);
-        tokens
+        node
     }
 
-    fn read_simple(&mut self, node: &mut BlockNode) {
-        let mut tokens = self.read_fragment(node, ";");
-        if ROW_VERBS.iter().chain(&["select", "with"]).any(|verb| tokens.starts_with(verb)) {
-            node.assigns.insert(FOUND.to_owned());
-        }
-        node.overwrites.clone_from(&node.assigns);
-        if tokens.eat("return") {
-            node.jumps.insert(BLOCK_END.to_owned());
-        } else if tokens.eat_any(&["exit", "continue"]) {
-            node.jumps.insert(tokens.name().filter(|it| *it != "when").unwrap_or("").to_owned());
-        } else if tokens.eat("raise")
-            && tokens.eat_any(&["notice", "warning", "info", "log", "debug"])
-        {
-            node.is_notice = true;
-            node.reads.clear();
-        }
-    }
-
-    fn read_declarations(&mut self, node: &mut BlockNode) -> SqlResult<()> {
-        while !self.cursor.eat("begin") {
-            if self.cursor.eat("declare") {
-                continue;
-            }
-            self.cursor.read_name()?;
-            self.cursor.eat("constant");
-            self.read_fragment(node, ";");
-            self.cursor.expect(";")?;
-        }
-        Ok(())
-    }
-
-    /// Reads `WHEN ... THEN` or `ELSIF ... THEN` with their statements, and `ELSE`.
-    fn read_branches(&mut self, node: &mut BlockNode, depth: usize) -> SqlResult<()> {
-        while self.cursor.eat_any(&["if", "elsif", "elseif", "when"]).is_some() {
-            self.read_fragment(node, "then");
-            self.cursor.expect("then")?;
-            node.lists.push(self.read_list(depth)?);
-        }
-        if self.cursor.eat("else") {
-            node.lists.push(self.read_list(depth)?);
-        }
-        Ok(())
-    }
-
-    fn read_list(&mut self, depth: usize) -> SqlResult<Vec<BlockNode>> {
-        if depth > BLOCK_DEPTH_MAX {
-            return Err(exceed("block_depth_max", BLOCK_DEPTH_MAX));
-        }
-        let ends = ["end", "else", "elsif", "elseif", "when", "exception"];
-        let mut list = Vec::new();
-        while !self.cursor.is_done() && !ends.iter().any(|end| self.cursor.is_at(end)) {
-            list.push(self.read_statement(depth + 1)?);
-        }
-        Ok(list)
-    }
-
-    fn read_statement(&mut self, depth: usize) -> SqlResult<BlockNode> {
-        let (start, mut node, mut label) = (self.cursor.offset(), BlockNode::default(), None);
-        if self.cursor.eat("< <") {
-            label = Some(self.cursor.read_name()?);
-            self.cursor.expect("> >")?;
-        }
-        let is_at = |words: &[&str]| words.iter().any(|word| self.cursor.is_at(word));
-        if is_at(&["declare", "begin"]) {
-            self.read_declarations(&mut node)?;
-            node.lists.push(self.read_list(depth)?);
-            let clause = self.cursor.offset();
-            if self.cursor.eat("exception") {
-                self.read_branches(&mut node, depth)?;
-                node.handlers = Some(clause..self.cursor.offset());
-            }
-        } else if is_at(&["loop", "while", "for", "foreach"]) {
-            self.read_fragment(&mut node, "loop");
-            self.cursor.expect("loop")?;
-            node.is_loop = true;
-            node.lists.push(self.read_list(depth)?);
-        } else if is_at(&["if", "case"]) {
-            if self.cursor.eat("case") {
-                self.read_fragment(&mut node, "when");
-            }
-            self.read_branches(&mut node, depth)?;
-        } else {
-            self.read_simple(&mut node);
-        }
-        if !node.lists.is_empty() {
-            self.cursor.expect("end")?;
-            self.cursor.eat_any(&["if", "case", "loop"]);
-            self.cursor.tokens.name();
-        }
-        node.range = start..self.cursor.offset() + 1;
-        if !self.cursor.is_done() {
-            self.cursor.expect(";")?;
-        }
-        let loop_variables = node.assigns.clone();
-        for list in &node.lists {
-            node.reads.extend(list_live(list, NameSet::new()).difference(&loop_variables).cloned());
-            for inner in list {
+    fn describe(statement: &StatementOutline, catalog: &SqlCatalog) -> Self {
+        let mut node = Self::describe_head(statement, catalog);
+        for list in &statement.lists {
+            let list: Vec<_> = list.iter().map(|inner| Self::describe(inner, catalog)).collect();
+            let live = list_live(&list, NameSet::new());
+            node.reads.extend(live.difference(&statement.targets).cloned());
+            for inner in &list {
                 node.needs_planner |= inner.needs_planner;
                 node.touches_rows |= inner.touches_rows;
                 node.has_sequels |= inner.has_sequels;
                 node.assigns.extend(inner.assigns.iter().cloned());
                 node.jumps.extend(inner.jumps.iter().cloned());
             }
+            node.lists.push(list);
         }
-        let is_loop = node.is_loop;
-        node.jumps.retain(|it| Some(it) != label.as_ref() && !(is_loop && it.is_empty()));
-        Ok(node)
+        if let OutlineKind::Block(Some(label)) | OutlineKind::Loop(Some(label)) = &statement.kind {
+            node.jumps.remove(label);
+        }
+        if node.is_loop {
+            node.jumps.remove("");
+        }
+        node
     }
 }
 
@@ -310,6 +130,8 @@ pub(super) struct DividedBlock {
     pub(super) body: String,
     /// The statements of each part, with their semicolons.
     pub(super) parts: Vec<Vec<String>>,
+    /// Whether what remains of the block reads `FOUND` or `ROW_COUNT`.
+    pub(super) reads_row_count: bool,
 }
 
 #[derive(Default)]
@@ -364,20 +186,17 @@ impl<'n> BlockDivider<'n> {
         self.parts.extend(Some((&series[first..], None)).filter(|part| !part.0.is_empty()));
         let mut unread: Vec<_> = series[..first].iter().collect();
         while let Some(node) = unread.pop() {
-            self.notices.extend(Some(node).filter(|it| it.is_notice));
+            self.notices.extend(Some(node).filter(|it| !it.reported.is_empty()));
             unread.extend(node.lists.iter().flatten());
         }
     }
 }
 
 /// Replaces the parts of `body` that concern rows. Lines keep their numbers.
-pub(super) fn divide_block(body: &str, functions: &KnownFunctions) -> SqlResult<DividedBlock> {
-    let tokens = tokenize(body);
-    let mut reader = BlockReader { cursor: StatementCursor::new(body, &tokens), functions };
-    if reader.cursor.eat("# variable_conflict") {
-        reader.cursor.read_name()?;
-    }
-    let (block, mut divider) = (reader.read_statement(0)?, BlockDivider::default());
+pub(super) fn divide_block(body: &str, catalog: &SqlCatalog) -> SqlResult<DividedBlock> {
+    let outline = StatementOutline::parse_block(body)?;
+    let block = BlockNode::describe(&outline, catalog);
+    let mut divider = BlockDivider::default();
     divider.divide_node(&block, &NameSet::new(), true);
     let mut edits: Vec<(Range<usize>, String)> = Vec::new();
     let mut divided = DividedBlock::default();
@@ -395,11 +214,11 @@ pub(super) fn divide_block(body: &str, functions: &KnownFunctions) -> SqlResult<
         unknown.extend(part.iter().flat_map(|node| &node.assigns).map(String::as_str));
     }
     for notice in divider.notices {
-        let tokens = tokenize(body.get(notice.range.clone()).unwrap_or_default());
-        if tokens.iter().filter_map(SqlToken::name).any(|name| unknown.contains(name)) {
+        if notice.reported.iter().any(|name| unknown.contains(name.as_str())) {
             edits.push((notice.range.clone(), "null;".to_owned()));
         }
     }
+    divided.reads_row_count = reads_row_count(&outline, &edits);
     edits.sort_by_key(|(range, _)| range.start);
     let mut copied = 0;
     for (range, replacement) in edits {
@@ -413,4 +232,13 @@ pub(super) fn divide_block(body: &str, functions: &KnownFunctions) -> SqlResult<
     }
     divided.body.push_str(&body[copied..]);
     Ok(divided)
+}
+
+/// Whether a statement that none of `edits` replaces reads `FOUND` or `ROW_COUNT`.
+fn reads_row_count(statement: &StatementOutline, edits: &[(Range<usize>, String)]) -> bool {
+    let is_replaced = edits.iter().any(|(range, _)| range.contains(&statement.bytes.start));
+    let mut inner = statement.lists.iter().flatten();
+    !is_replaced
+        && (statement.facts.identifiers.contains(FOUND)
+            || inner.any(|it| reads_row_count(it, edits)))
 }

@@ -9,19 +9,19 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use aerodb_sql::system::SystemCatalog;
 use aerodb_sql::{
-    BlockQuery, ErrorKind, FieldUse, QueryResult, RowOperation, RowType, ScanPage, ScanRequest,
-    SqlCaller, SqlCatalog, SqlError, SqlHost, SqlLimits, SqlMeter, SqlResult, SqlSession, SqlTable,
-    SqlType, SqlValue, StoredRow, sqlstate,
+    BlockQuery, CodeFacts, CodeFeature, ErrorKind, FieldUse, QualifiedName, QueryResult,
+    RowOperation, RowType, ScanPage, ScanRequest, SqlCaller, SqlCatalog, SqlError, SqlHost,
+    SqlLimits, SqlMeter, SqlResult, SqlSession, SqlTable, SqlType, SqlValue, StoredRow, sqlstate,
 };
 use sha2::{Digest, Sha256};
 
 use super::BlockContext;
 use super::bucket_table::{BUCKET_TABLE, is_bucket_table};
-use super::deferral::{DividedBlock, MARKER};
+use super::deferral::{DividedBlock, MARKER, divide_block};
 use super::statements::{insert_parameters, quote_text, render_scan, render_statements};
 use super::text_uses::check_text_uses;
 use crate::commands::buckets::{build_row, write_row};
-use crate::commands::data_statements::{check_statement, list_write_targets};
+use crate::commands::data_statements::check_statement;
 use crate::commands::materialized_views::split_creation;
 use crate::commands::reader::DefinitionReader;
 use crate::commands::script::{StatementKind, classify_script, find_definition_block};
@@ -30,7 +30,8 @@ use crate::rendering::quote_key;
 use crate::syntax::cursor::{advise, exceed, refuse};
 use crate::syntax::tokens::{TokenCursor, tokenize};
 use crate::system_catalog::{
-    ApproximateTexts, CatalogSnapshot, ScannedTexts, may_read_source, names_buckets, uses_catalog,
+    ApproximateTexts, CatalogSnapshot, ScannedTexts, find_printed_source, uses_buckets,
+    uses_catalog,
 };
 
 /// The work of a block's control flow, and of each of its queries.
@@ -48,7 +49,7 @@ const EXECUTE_DEPTH_MAX: usize = 8;
 const EXPANSION_BYTES_MAX: usize = 8 << 20;
 /// The errors of a name that only the app's definitions can have.
 const UNKNOWN_NAME_CODES: [&str; 4] = ["42P01", "42704", "42883", "3F000"];
-pub(super) const WRONG_ASSUMPTION: &str = "raise exception 'the definitions of this DO block depend on rows, \
+const WRONG_ASSUMPTION: &str = "raise exception 'the definitions of this DO block depend on rows, \
     which differ from those that it was planned for' using errcode = '0A000', hint = 'Move the definitions out \
     of the condition or loop that reads the rows.';";
 
@@ -80,6 +81,8 @@ pub(super) struct BlockHost<'h> {
     scanned_texts: Arc<Mutex<ScannedTexts>>,
     /// Whether the leader can repeat the running query.
     is_repeatable: bool,
+    /// Whether the running query calls `current_setting`.
+    reads_settings: bool,
     /// The scans of tables that the running query has made, each as a query.
     assumed_scans: BTreeSet<String>,
     /// Whether the running query has read the clock or drawn random bytes.
@@ -102,20 +105,26 @@ fn refuse_mixed_write() -> SqlError {
 /// The error of a definition, as a block receives it. PostgreSQL may accept syntax that the planner
 /// rejects, so a handler that caught such an error could silently skip a constraint or a policy.
 fn classify_failure(mut error: SqlError, definition: &str) -> SqlError {
-    // PostgreSQL has no `IF NOT EXISTS` for these.
-    const INVALID: [&str; 4] = [
-        "constraint if not exists",
-        "policy if not exists",
-        "trigger if not exists",
-        "type if not exists",
-    ];
     error.position = None;
-    let tokens = tokenize(definition);
-    let is_invalid = INVALID.iter().any(|phrase| TokenCursor(&tokens).contains(phrase));
-    if error.code == "42601" && !is_invalid {
+    if error.code == sqlstate::SYNTAX_ERROR && !has_invalid_existence_test(definition) {
         return error.with_kind(ErrorKind::Unsupported);
     }
     error
+}
+
+/// Whether a definition has `IF NOT EXISTS` where PostgreSQL rejects it too.
+fn has_invalid_existence_test(definition: &str) -> bool {
+    let tokens = tokenize(definition);
+    let mut cursor = TokenCursor(&tokens);
+    if cursor.eat_any(&["create policy", "create trigger", "create type"]) {
+        return cursor.starts_with("if not exists");
+    }
+    if !cursor.eat_any(&["alter table if exists", "alter table"]) {
+        return false;
+    }
+    cursor.eat("only");
+    cursor.qualified_name();
+    cursor.split(",").iter().any(|action| action.starts_with("add constraint if not exists"))
 }
 
 fn build_result(value: Option<bool>) -> SqlResult<QueryResult> {
@@ -143,6 +152,7 @@ impl<'h> BlockHost<'h> {
             approximations: ApproximateTexts::new(),
             scanned_texts: Arc::default(),
             is_repeatable: false,
+            reads_settings: false,
             assumed_scans: BTreeSet::new(),
             is_volatile: Cell::new(false),
             caller: SqlCaller { role: "postgres".to_owned(), claims: None, is_owner: true },
@@ -150,7 +160,8 @@ impl<'h> BlockHost<'h> {
     }
 
     pub(super) fn run_body(&mut self, body: &str) -> SqlResult<()> {
-        let divided = self.reader.divide_block(body)?;
+        self.reader.spend(self.reader.model.functions.len() + body.len() / 64)?;
+        let divided = divide_block(body, self.reader.compile()?.catalog())?;
         self.run_divided(divided)
     }
 
@@ -205,7 +216,9 @@ impl<'h> BlockHost<'h> {
     /// Adds data statements. Unknown names fail now, so that a handler can catch the error.
     fn defer(&mut self, statements: Vec<String>) -> SqlResult<()> {
         let context = self.context.as_mut().ok_or_else(require_migration)?;
-        context.written_tables.extend(statements.iter().flat_map(|it| list_write_targets(it)));
+        context
+            .written_tables
+            .extend(statements.iter().flat_map(|it| CodeFacts::of_script(it).writes));
         for statement in statements {
             check_statement(self.reader.compile()?, &statement).map_err(|mut error| {
                 error.position = None;
@@ -217,18 +230,25 @@ impl<'h> BlockHost<'h> {
     }
 
     /// Defers a write that `EXECUTE` computed, or whose row count the block uses later.
-    fn defer_write(&mut self, query: &BlockQuery<'_>, tokens: TokenCursor<'_>) -> SqlResult<()> {
-        if tokens.contains("returning") {
+    fn defer_write(&mut self, query: &BlockQuery<'_>, facts: &CodeFacts) -> SqlResult<()> {
+        if facts.has(CodeFeature::Returning) {
             let what = "RETURNING a value on which definitions depend";
             return Err(refuse(what, "Write the rows and the definitions in separate blocks."));
         }
         let variables = query.variables();
         let mut statements = vec![insert_parameters(query.source(), &variables) + ";"];
-        let body = tokenize(self.blocks.last().map_or("", |block| &block.body));
-        if body.iter().any(|token| token.is("found") || token.is("row_count")) {
-            statements.push(format!("if found then {WRONG_ASSUMPTION} end if;"));
+        if self.blocks.last().is_some_and(|block| block.reads_row_count) {
+            statements.push(self.assume_false("found"));
         }
         self.defer(render_statements(&statements, &variables))
+    }
+
+    /// Returns a statement that fails if `condition` on rows is true.
+    fn assume_false(&mut self, condition: &str) -> String {
+        if let Some(context) = &mut self.context {
+            context.row_assumptions += 1;
+        }
+        format!("if {condition} then {WRONG_ASSUMPTION} end if;")
     }
 
     fn run_in(
@@ -253,8 +273,8 @@ impl<'h> BlockHost<'h> {
     fn run_query(&mut self, query: &BlockQuery<'_>, source: &str) -> SqlResult<QueryResult> {
         // An empty catalog would return null for a setting of the database.
         let model = &self.reader.model;
-        let has_settings = !model.database_settings.is_empty()
-            || (model.postgres_rules && source.contains("current_setting"));
+        let has_settings =
+            !model.database_settings.is_empty() || (model.postgres_rules && self.reads_settings);
         if self.catalog.is_none() && !has_settings {
             match self.run_in(&SqlCatalog::default(), query, source) {
                 Err(error) if UNKNOWN_NAME_CODES.contains(&error.code.as_str()) => {}
@@ -288,7 +308,7 @@ impl<'h> BlockHost<'h> {
                 conditions.push(self.render_change_test(query, &digest)?);
             }
         }
-        let statement = format!("if {} then {WRONG_ASSUMPTION} end if;", conditions.join(" or "));
+        let statement = self.assume_false(&conditions.join(" or "));
         self.defer(render_statements(&[statement], &variables))
     }
 
@@ -301,9 +321,9 @@ impl<'h> BlockHost<'h> {
     }
 
     fn sample_rows(&mut self, table: &SqlTable) -> Vec<StoredRow> {
-        // A name with a placeholder of `format` can be that of any table.
-        let is_own =
-            |name: &String| name.contains('%') || name.eq_ignore_ascii_case(&table.definition.name);
+        let is_own = |name: &QualifiedName| {
+            name.is_computed() || name.can_mean(&table.definition.schema, &table.definition.name)
+        };
         // A sample lacks undeclared fields, which the verification of a scan would not notice.
         if table.definition.is_schemaless && !self.is_repeatable {
             return Vec::new();
@@ -343,15 +363,16 @@ impl SqlHost for BlockHost<'_> {
             self.defer(render_statements(part, &query.variables()))?;
             return build_result(Some(false));
         }
-        let (tokens, effect_count) = (TokenCursor(&tokens), self.effects.len());
-        let is_write = !tokens.starts_with("select") && !list_write_targets(source).is_empty();
-        let needs_planner =
-            names_buckets(tokens) || (uses_catalog(tokens) && may_read_source(tokens));
+        let effect_count = self.effects.len();
+        let facts = CodeFacts::of_script(source);
+        let is_write = !facts.writes.is_empty();
+        let needs_planner = uses_buckets(&facts) || find_printed_source(&facts).is_some();
         if is_write && !needs_planner {
-            self.defer_write(query, tokens)?;
+            self.defer_write(query, &facts)?;
             return build_result(None);
         }
-        self.is_repeatable = !is_write && !uses_catalog(tokens);
+        self.is_repeatable = !is_write && !uses_catalog(&facts);
+        self.reads_settings = !facts.read_settings.is_empty();
         let was_repeatable = self.is_repeatable;
         let result = self.run_query(query, source);
         let scanned =
@@ -368,7 +389,7 @@ impl SqlHost for BlockHost<'_> {
         }
         // A missing column of a view is a missing feature, which no handler may hide.
         result.map_err(|error| match error.code.as_str() {
-            sqlstate::UNDEFINED_COLUMN if uses_catalog(tokens) => {
+            sqlstate::UNDEFINED_COLUMN if uses_catalog(&facts) => {
                 let what = format!("this query of the catalog ({})", error.message);
                 refuse(&what, "Use the views and columns that the SQL reference lists.")
             }

@@ -359,7 +359,7 @@ fn a_condition_can_read_both_the_catalog_and_rows() {
            then create schema core; end if;
          end $$",
     );
-    assert!(super::assumes_rows(&statements[0]), "{statements:?}");
+    assert_eq!(cluster.1.blocks.row_assumptions, 1, "{statements:?}");
     assert_eq!(statements[1..], ["create schema core"]);
 }
 
@@ -442,4 +442,25 @@ fn a_write_that_reads_the_catalog_runs_on_the_leader() {
     let mut cluster = TestCluster::create();
     let write = "insert into teams select 1, policyname from pg_policies";
     assert_eq!(cluster.list_statements(write), [write]);
+}
+
+#[test]
+fn a_function_on_the_leader_cannot_write_according_to_approximate_text() {
+    let script = "create function flag() returns void language sql
+          as $$ insert into teams select 1, 'x' from pg_policies where qual like '%::text%' $$;
+        select flag()";
+    let error = TestCluster::create().migrate(script).unwrap_err();
+    assert!(error.message.contains("prints differently"), "{error}");
+}
+
+#[test]
+fn names_and_strings_do_not_decide_where_a_statement_runs() {
+    let mut cluster = TestCluster::create();
+    for statement in [
+        "select 1 / id as pg_class from teams",
+        "do $$ declare pg_type int := 1; begin delete from teams where id = pg_type; end $$",
+        "do $$ begin raise notice 'drop them'; execute 'delete from teams'; end $$",
+    ] {
+        assert_eq!(cluster.list_statements(statement), [statement]);
+    }
 }

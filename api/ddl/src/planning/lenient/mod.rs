@@ -10,18 +10,19 @@ mod subject;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use aerodb_sql::{SqlError, SqlResult, contain_panics};
+use aerodb_sql::{CodeFacts, SqlError, SqlResult, contain_panics};
 
+pub use subject::find_defined_object;
 pub(crate) use subject::{ObjectKind, StatementAction, StatementSubject, list_column_names};
 
-use crate::commands::blocks::{BlockContext, assumes_rows};
+use crate::commands::blocks::BlockContext;
 use crate::commands::reader::DefinitionReader;
 use crate::commands::script::{ScriptStatement, StatementKind, classify_statement};
 use crate::commands::type_changes::read_new_key;
+use crate::model::is_key;
 use crate::model::names::is_app_schema;
 use crate::model::roles::is_built_in;
 use crate::model::source_schema::{PolicyStatement, ROW_OPERATIONS};
-use crate::model::{is_key, mentions};
 use crate::rendering::{quote_key, render_policy};
 use crate::syntax::cursor::{START, StatementCursor, refuse};
 use crate::syntax::names::ObjectKey;
@@ -123,9 +124,10 @@ impl LenientReader {
 
     fn expand(&mut self, statement: &ScriptStatement<'_>) -> SqlResult<Vec<String>> {
         self.reader.steps = 0;
+        self.context.row_assumptions = 0;
         let effects = contain_panics(|| self.reader.expand_statement(statement, &mut self.context));
         let effects = effects?.unwrap_or_else(|| vec![statement.text.to_owned()]);
-        if self.has_foreign_rows && effects.iter().any(|it| assumes_rows(it)) {
+        if self.has_foreign_rows && self.context.row_assumptions > 0 {
             let what = "a block whose definitions depend on rows";
             return Err(refuse(what, "Migrate from a dump of the database, or from its URL."));
         }
@@ -275,11 +277,14 @@ impl LenientReader {
 
     fn follow_rename(&mut self, subject: &StatementSubject, text: &str) {
         let tokens = tokenize(text);
-        let mut cursors = TokenCursor(&tokens).positions();
-        let renamed = cursors.find_map(|tokens| {
-            read_new_key(&mut StatementCursor { text, tokens }, &subject.key).ok().flatten()
-        });
-        let Some(to) = renamed else { return };
+        let mut cursor = StatementCursor::new(text, &tokens);
+        cursor.eat_any(&["alter materialized", "alter foreign", "alter"]);
+        cursor.tokens.name();
+        cursor.eat("if exists");
+        cursor.eat("only");
+        cursor.tokens.qualified_name();
+        cursor.tokens.parenthesized();
+        let Ok(Some(to)) = read_new_key(&mut cursor, &subject.key) else { return };
         let namespace = subject.kind.find_namespace();
         let rename = |kind: ObjectKind, key: &mut ObjectKey| {
             if kind.find_namespace() == namespace && *key == subject.key {
@@ -344,8 +349,10 @@ impl LenientReader {
         self.replaced_types.retain(|(key, column), _| {
             !is_dropped(&StatementSubject::new(ObjectKind::Column, key, column))
         });
-        if overloads > 0 && subject.kind.is_whole() && mentions(text, "cascade") {
-            self.close_dropped_policies(&subject.key.1);
+        let cascades =
+            tokenize(text).iter().rfind(|it| !it.is(";")).is_some_and(|it| it.is("cascade"));
+        if overloads > 0 && subject.kind.is_whole() && cascades {
+            self.close_dropped_policies(subject);
         }
         overloads > 0
     }
@@ -405,10 +412,21 @@ impl LenientReader {
                 .is_some_and(|all| all.iter().all(|it| it.name != subject.name))
     }
 
-    /// `CASCADE` has dropped the policies that use the skipped object `name`.
-    fn close_dropped_policies(&mut self, name: &str) {
+    /// `CASCADE` has dropped the policies that use the skipped object `dropped`.
+    fn close_dropped_policies(&mut self, dropped: &StatementSubject) {
+        let (schema, name) = &dropped.key;
+        let is_dependent = |condition: &String| {
+            let facts = CodeFacts::of_expression(condition);
+            match dropped.kind {
+                ObjectKind::Function => facts.calls.iter().any(|it| it.can_mean(schema, name)),
+                ObjectKind::Table | ObjectKind::View => {
+                    facts.reads.iter().any(|it| it.can_mean(schema, name))
+                }
+                _ => facts.identifiers.contains(name),
+            }
+        };
         for (key, policy) in self.list_policies() {
-            if policy.using.iter().chain(&policy.check).any(|it| mentions(it, name)) {
+            if policy.using.iter().chain(&policy.check).any(is_dependent) {
                 let message = format!("`CASCADE` drops the policy together with {name}");
                 self.skip_policy(&key, &policy, SqlError::new("2BP01", message));
             }
@@ -419,12 +437,16 @@ impl LenientReader {
     fn refuse_policy(&mut self, mut part: SkippedPart) {
         let tokens = tokenize(&part.text);
         let mut head = TokenCursor(&tokens).take_until(&["using", "with"]);
-        let operation = head.after_each("for").find_map(|mut it| it.name());
+        head.take_until(&["on"]);
+        head.eat("on");
+        head.qualified_name();
+        let restrictive = head.eat("as") && head.name() != Some("permissive");
+        let operation = if head.eat("for") { head.name() } else { None };
         let operation = ROW_OPERATIONS.into_iter().find(|it| Some(*it) == operation);
         let mut header = PolicyStatement {
             name: part.subject.name.clone(),
             operation: operation.unwrap_or("all").to_owned(),
-            restrictive: head.contains("as restrictive"),
+            restrictive,
             ..PolicyStatement::default()
         };
         head.take_until(&["to"]);

@@ -130,15 +130,16 @@ impl StatementSubject {
 
     fn read_statement(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
         if cursor.eat("alter default privileges") {
-            (self.action, self.kind) = if cursor.tokens.contains("revoke") {
-                (StatementAction::Revoke, ObjectKind::Other)
-            } else {
-                (StatementAction::Grant, ObjectKind::Inert)
-            };
-            if let Some(mut schemas) = cursor.tokens.after_each("in schema").next()
-                && let Some(schema) = schemas.name().filter(|_| !schemas.starts_with(","))
-            {
-                schema.clone_into(&mut self.key.0);
+            self.action = StatementAction::Revoke;
+            while let Some(clause) = cursor.eat_any(&["for role", "for user", "in schema"]) {
+                let names = cursor.read_list(StatementCursor::read_name)?;
+                if let ("in schema", [schema]) = (clause, &names[..]) {
+                    self.key.0.clone_from(schema);
+                }
+            }
+            if cursor.is_at("grant") {
+                self.action = StatementAction::Grant;
+                self.kind = ObjectKind::Inert;
             }
             return Ok(());
         }
@@ -159,17 +160,24 @@ impl StatementSubject {
             return self.read_privilege_object(cursor);
         }
         let result = self.read_object(cursor);
-        if let [.., owner, to, role] = cursor.tokens.0
-            && self.action == StatementAction::Alter
-            && owner.is("owner")
-            && to.is("to")
-            && !cursor.tokens.contains(",")
-            && !cursor.tokens.contains("rename")
+        if self.action == StatementAction::Alter
+            && let Some(role) = self.read_new_owner(*cursor)
         {
             self.action = StatementAction::SetOwner;
-            self.name.clone_from(&role.text);
+            self.name = role;
         }
         result
+    }
+
+    /// Reads `OWNER TO`, if that is the only action of the statement.
+    fn read_new_owner(&self, mut cursor: StatementCursor<'_>) -> Option<String> {
+        // The names of these kinds have not been read.
+        if matches!(self.kind, ObjectKind::Role | ObjectKind::Inert | ObjectKind::Other) {
+            cursor.take_until(&["owner to"]);
+        }
+        cursor.expect("owner to").ok()?;
+        let role = cursor.read_name().ok()?;
+        cursor.is_done().then_some(role)
     }
 
     /// Reads what follows `CREATE`, `ALTER` or `DROP`.
@@ -356,4 +364,9 @@ pub(super) fn split_alteration(text: &str) -> Option<(ObjectKey, Vec<std::ops::R
 pub(super) fn take_item(cursor: &mut StatementCursor<'_>) -> std::ops::Range<usize> {
     let start = cursor.offset();
     start..start + cursor.take_until(&[","]).len()
+}
+
+/// The schema and name of the table, function or other object that a definition is about.
+pub fn find_defined_object(statement: &str) -> (String, String) {
+    StatementSubject::read(statement).key
 }

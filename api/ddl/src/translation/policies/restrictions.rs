@@ -1,6 +1,10 @@
 //! Everything besides policies and table grants that restricts access to a table. If it is not
 //! migrated, the operations that it affects stay closed, and the report says why.
 
+use std::collections::BTreeSet;
+
+use aerodb_sql::{CodeFacts, CodeFeature, QualifiedName};
+
 use super::denials::{PolicyFailure, list_policy_failures};
 use super::describe_callers;
 use super::facts::DatabaseFacts;
@@ -9,8 +13,8 @@ use super::guards::{guard_checks, guard_triggers};
 use crate::model::names::{is_app_schema, is_app_table};
 use crate::model::plan::{NoteCause, NoteKind, NoteSubject, PlanNote};
 use crate::model::source_schema::{AccessRestriction, DatabaseSchema, ROW_OPERATIONS, TableSchema};
-use crate::syntax::tokens::{TokenCursor, tokenize};
-use crate::translation::routines::{find_routines, may_use_schema, raises_error};
+use crate::syntax::tokens::WrittenName;
+use crate::translation::routines::{find_routines, may_use_schema};
 
 /// What policies may open on a table, and a note for each restriction that keeps something closed.
 pub(in crate::translation) fn restricted_access(
@@ -143,9 +147,7 @@ fn hidden_keys(table: &TableSchema, access: &TableAccess) -> Vec<AccessRestricti
 /// PostgREST's `db_pre_request` function can reject any request.
 fn pre_request_check(table: &TableSchema, schema: &DatabaseSchema) -> Option<AccessRestriction> {
     let setting = schema.pre_request.as_ref().filter(|_| is_app_schema(&table.schema))?;
-    let call = tokenize(&format!("{}()", setting.text));
-    let is_known = TokenCursor(&call).calls().any(|it| !find_routines(schema, &it).is_empty());
-    (!is_known || raises_error(schema, &call)).then(|| AccessRestriction {
+    can_reject(schema, &setting.text).then(|| AccessRestriction {
         operations: ROW_OPERATIONS.to_vec(),
         role: None,
         subject: format!("function {}", setting.text).into(),
@@ -158,4 +160,28 @@ fn pre_request_check(table: &TableSchema, schema: &DatabaseSchema) -> Option<Acc
                 .to_owned(),
         place: setting.place.clone(),
     })
+}
+
+/// Whether `function` is unknown, or it or a function that it calls raises an error on purpose.
+fn can_reject(schema: &DatabaseSchema, function: &str) -> bool {
+    let find_called = |facts: CodeFacts| {
+        let names = facts
+            .calls
+            .into_iter()
+            .map(|QualifiedName { schema, name }| WrittenName { schema, name });
+        names.flat_map(|name| find_routines(schema, &name)).collect::<Vec<_>>()
+    };
+    let mut pending = find_called(CodeFacts::of_expression(&format!("{function}()")));
+    let is_unknown = pending.is_empty();
+    let mut seen = BTreeSet::new();
+    while let Some(routine) = pending.pop() {
+        if is_app_schema(&routine.name.0) && seen.insert(&routine.source.text) {
+            let facts = CodeFacts::of_script(&routine.source.text);
+            if facts.has(CodeFeature::DeliberateError) || facts.has(CodeFeature::InvalidSyntax) {
+                return true;
+            }
+            pending.extend(find_called(facts));
+        }
+    }
+    is_unknown
 }

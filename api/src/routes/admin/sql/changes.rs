@@ -151,22 +151,22 @@ pub(in crate::routes::admin) fn check_function_names<'a>(
     view: &StateView,
     files: impl Iterator<Item = &'a String>,
 ) -> Result<(), Problem> {
-    let schema = std::cell::LazyCell::new(|| stored::compile_catalog(wanted, view));
-    let may_define = |name: &str| {
-        let mut heads =
-            wanted.definitions.functions.iter().filter_map(|it| it.source.split_once('('));
-        // A comment before the name can contain a parenthesis too.
-        heads.any(|(head, _)| {
-            head.to_lowercase().contains(&name.to_lowercase()) || head.contains(['-', '*'])
-        })
+    // Most functions are unchanged, and have been parsed already.
+    let parsed = view.sql_schema().catalog().functions().map(|it| (it.source(), it.name()));
+    let parsed: std::collections::BTreeMap<_, _> = parsed.collect();
+    let name_function = |source: &str| match parsed.get(source) {
+        Some(&(schema, name)) => (schema.to_owned(), name.to_owned()),
+        None => aerodb_ddl::find_defined_object(source),
     };
+    let defined: Vec<_> =
+        wanted.definitions.functions.iter().map(|it| name_function(&it.source)).collect();
     let taken = files.filter_map(|file| match file.split_once('/')? {
         ("queries", name) => Some((name, "a stored query")),
         ("functions", name) => Some((name, "a JavaScript or WebAssembly function")),
         _ => None,
     });
     for (name, owner) in taken.chain([("transaction", "the built-in transaction endpoint")]) {
-        if may_define(name) && schema.has_function("public", name) {
+        if defined.contains(&("public".to_owned(), name.to_owned())) {
             let message = format!(
                 "function \"{name}\" has the same RPC name as {owner}; rename the function"
             );

@@ -1,11 +1,11 @@
 //! Errors of a script: which statement failed, where it is, and what was committed before it.
 
-use aerodb_engine::sql::interpreter::SqlError;
+use aerodb_ddl::find_defined_object;
+use aerodb_engine::sql::interpreter::{SqlError, sqlstate};
 use aerodb_engine::sql::to_failure;
 use aerodb_proto as proto;
 use serde_json::Value;
 
-use super::redaction::contains_word;
 use super::script::{OwnedStatement, ScriptTransaction};
 use aerodb_api_http::error::{Code, Problem};
 
@@ -52,7 +52,7 @@ impl ScriptFailure {
     }
 
     /// A failure of a transaction of definitions. If no single statement caused it, it is
-    /// attributed to the last one that names the affected object.
+    /// attributed to the last one about the affected object.
     pub(super) fn of_definitions(
         problem: Problem,
         transaction: &ScriptTransaction,
@@ -60,8 +60,8 @@ impl ScriptFailure {
     ) -> Self {
         let mut range = transaction.statements.clone();
         let object = problem.member(OBJECT).and_then(Value::as_str);
-        let named = object
-            .and_then(|name| range.rfind(|index| contains_word(&statements[*index].text, name)));
+        let named =
+            object.and_then(|name| range.rfind(|index| is_about(&statements[*index], name)));
         let statement =
             named.or(find_statement(&problem, transaction)).unwrap_or(transaction.statements.start);
         Self { problem, statement, committed: transaction.committed_before, is_relative: false }
@@ -118,6 +118,12 @@ impl ScriptFailure {
     }
 }
 
+/// Whether a definition is about the function or the collection `object`.
+fn is_about(statement: &OwnedStatement, object: &str) -> bool {
+    let (schema, name) = find_defined_object(&statement.text);
+    object == name || object == format!("{schema}_{name}")
+}
+
 fn find_statement(problem: &Problem, transaction: &ScriptTransaction) -> Option<usize> {
     let index = problem.member(STATEMENT).and_then(Value::as_u64)?;
     transaction.statements.clone().nth(usize::try_from(index).ok()?)
@@ -134,6 +140,7 @@ fn choose_sqlstate(problem: &Problem) -> &'static str {
         (Code::CollectionNotFound, _) => "42P01",
         (Code::CollectionReferenced, _) => "2BP01",
         (Code::Conflict, _) => "40001",
+        (Code::QueryTooExpensive, _) => sqlstate::QUERY_CANCELED,
         (_, 400) => "42P17",
         (_, 401 | 403) => "42501",
         (_, 413) => "54000",

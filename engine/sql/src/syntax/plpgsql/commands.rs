@@ -63,6 +63,7 @@ impl ProgramParser<'_> {
             .refused_verbs
             .extend(ADMINISTRATIVE_VERBS.into_iter().find(is_first_word));
         self.program.summary.is_dynamic = true;
+        self.record_feature(crate::CodeFeature::DynamicSql);
         self.program.summary.has_writes |= !self.is_stable;
         self.read_expression(&[stops, &["using"]].concat())
     }

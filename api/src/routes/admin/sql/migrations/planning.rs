@@ -5,14 +5,16 @@ use std::sync::Arc;
 
 use aerodb_ddl::{
     BlockContext, CatalogExposure, CollectionChange, DefinitionPlan, MigrationInputs,
-    MigrationStep, StepAction, StoredCatalog, StoredCollection, list_write_targets, plan_migration,
+    MigrationStep, StepAction, StoredCatalog, StoredCollection, plan_migration,
 };
 use aerodb_engine::StateView;
 use aerodb_engine::credential::USERS;
-use aerodb_engine::sql::interpreter::{SqlError, SqlResult};
+use aerodb_engine::sql::interpreter::{
+    CodeFacts, CodeFeature, QualifiedName, SqlCatalog, SqlError, SqlResult,
+};
+use serde_json::Value;
 
 use super::super::errors::{convert_error, sql_problem};
-use super::super::redaction::contains_word;
 use super::super::undo::DefinitionUndo;
 use super::super::{builds, changes, stored};
 use super::atomic::{NO_TRANSACTION, describe_atomicity};
@@ -62,7 +64,10 @@ pub(super) fn check_files(
         atomicity.push(describe_atomicity(&file.version, &plan, view));
         let script = plan.script;
         if has_users || !cluster.populated_at_start.is_empty() {
-            let deletes = script.steps.iter().filter(|step| can_delete_rows(&step.action));
+            let deletes = script
+                .steps
+                .iter()
+                .filter(|step| read_facts(&step.action).has(CodeFeature::Deletion));
             let describe = |step: &MigrationStep| {
                 format!("{}: line {} can delete rows", file.version, step.line)
             };
@@ -100,15 +105,19 @@ fn list_table_warnings(catalog: &StoredCatalog) -> SqlResult<BTreeSet<String>> {
     Ok(CatalogExposure::load(catalog)?.list_table_warnings())
 }
 
-/// Whether a step has a `DELETE`. The planner has turned each `TRUNCATE` into one.
-fn can_delete_rows(action: &StepAction) -> bool {
+/// What the data statements of a step do.
+fn read_facts(action: &StepAction) -> CodeFacts {
+    let mut facts = CodeFacts::default();
     match action {
         StepAction::Run(statements) | StepAction::Load(statements) => {
-            statements.iter().any(|it| contains_word(it, "delete"))
+            statements.iter().for_each(|statement| facts.merge(&CodeFacts::of_script(statement)));
         }
-        StepAction::Write { head, .. } => contains_word(head, "delete"),
-        StepAction::Define { .. } | StepAction::Verify { .. } => false,
+        StepAction::Write { head, rows, .. } => {
+            facts = CodeFacts::of_script(&format!("{head} where ({})", rows.filter));
+        }
+        StepAction::Define { .. } | StepAction::Verify { .. } => {}
     }
+    facts
 }
 
 /// Describes the loss of a table or of columns by `change`.
@@ -137,27 +146,31 @@ pub(super) fn plan_start(
     let has_moves = plan.script.steps.iter().any(is_move);
     let translated = if has_moves { stored::read_translations(&before)? } else { BTreeMap::new() };
     let mut moved = Vec::new();
+    let catalog = view.sql_schema().catalog();
     for step in &plan.script.steps {
         let StepAction::Define { temporary: Some(column), .. } = &step.action else { continue };
         let found = before.collections.iter().find(|it| it.name == column.collection);
-        moved.extend(found.map(|it| name_table(it).to_owned()));
+        moved.extend(found.map(|it| name_table(it)));
         // A policy must not decide on a column whose values are being moved.
-        let name = format!("\"{}\"", column.collection);
-        let table = found.map(|it| name_table(it).to_lowercase());
-        let reads_table = |policy: String| {
-            let is_named = |table: &String| policy.to_lowercase().contains(table);
-            policy.contains(&name) || (policy.contains("$sql") && table.iter().any(is_named))
+        let reads_table = |policy: &Value| {
+            has_operand(policy, &|operator, operand| match operator {
+                "$from" => operand == column.collection,
+                "$sql" => can_use_tables(catalog, CodeFacts::of_expression(operand), &moved),
+                _ => false,
+            })
         };
-        let readers = translated.values().filter(|it| {
-            it.name != changes::OBJECTS
-                && it.policies.iter().any(|policy| reads_table(policy.to_string()))
-        });
+        let readers = translated
+            .values()
+            .filter(|it| it.name != changes::OBJECTS && it.policies.iter().any(reads_table));
         plan.closed.extend(readers.map(|it| it.name.clone()).chain([column.collection.clone()]));
     }
     let moves_values = !moved.is_empty();
-    let readers = list_dependent_functions(view, moved);
+    let readers = catalog
+        .functions()
+        .filter(|it| moves_values && can_use_tables(catalog, it.facts().clone(), &moved));
+    let readers: BTreeSet<_> = readers.map(|function| function.source()).collect();
     let kept = before.definitions.functions.iter().filter(|it| {
-        cluster.catalog.definitions.functions.contains(it) && !readers.contains(&it.source)
+        cluster.catalog.definitions.functions.contains(it) && !readers.contains(it.source.as_str())
     });
     plan.open_functions = kept.map(compute_fingerprint).collect();
     // A view shows the rows of the views and tables beneath it, so it stays open only if no view
@@ -165,7 +178,7 @@ pub(super) fn plan_start(
     if before.definitions.views == cluster.catalog.definitions.views && !moves_values {
         plan.open_functions.extend(before.definitions.views.iter().map(compute_view_fingerprint));
     }
-    plan.affected = list_affected(view, &before, &file.sql, &plan);
+    plan.affected = list_affected(view, &before, &plan);
     plan.start_revision = view.revision();
     let sequences = before.definitions.sequences.iter();
     plan.sequences = sequences.map(|it| (it.schema.clone(), it.name.clone())).collect();
@@ -194,6 +207,7 @@ pub(in crate::routes::admin::sql) fn read_inputs(
         seed: rand::random(),
         buckets: buckets.collect(),
         written_tables: BTreeSet::new(),
+        row_assumptions: 0,
         sampler: Some(super::samples::create_sampler(state, caller, view)),
     };
     Ok(MigrationInputs { populated, blocks, ..MigrationInputs::default() })
@@ -310,23 +324,35 @@ fn loses_guard(before: &StoredCatalog, change: &CollectionChange) -> bool {
     })
 }
 
-/// The name by which SQL refers to a collection, without its schema.
-fn name_table(found: &StoredCollection) -> &str {
-    found.table.as_ref().map(|it| &it.name).filter(|it| !it.is_empty()).unwrap_or(&found.name)
+/// The name by which SQL refers to a collection.
+fn name_table(found: &StoredCollection) -> QualifiedName {
+    let table = found.table.as_ref();
+    let name = table.map(|it| &it.name).filter(|it| !it.is_empty()).unwrap_or(&found.name);
+    let schema = table.map(|it| it.schema.clone()).filter(|it| !it.is_empty());
+    QualifiedName { schema, name: name.clone() }
 }
 
-/// The sources of the functions that mention one of `names`, directly or through other functions.
-fn list_dependent_functions(view: &StateView, mut names: Vec<String>) -> BTreeSet<String> {
-    let (schema, mut sources) = (view.sql_schema(), BTreeSet::new());
-    while let Some(name) = names.pop() {
-        for function in schema.catalog().functions() {
-            let source = function.source();
-            if contains_word(source, &name) && sources.insert(source.to_owned()) {
-                names.push(function.name().1.to_owned());
-            }
-        }
+fn can_mean_table(written: &QualifiedName, table: &QualifiedName) -> bool {
+    written.can_mean(table.schema.as_deref().unwrap_or("public"), &table.name)
+}
+
+/// Whether code can use one of `tables`, directly or through functions, views and triggers.
+fn can_use_tables(catalog: &SqlCatalog, mut facts: CodeFacts, tables: &[QualifiedName]) -> bool {
+    catalog.add_reachable_code(&mut facts);
+    facts.has(CodeFeature::DynamicSql)
+        || facts.relations().any(|name| tables.iter().any(|table| can_mean_table(name, table)))
+}
+
+/// Whether `test` holds for an operator of a policy and its string operand.
+fn has_operand(policy: &Value, test: &dyn Fn(&str, &str) -> bool) -> bool {
+    match policy {
+        Value::Array(items) => items.iter().any(|item| has_operand(item, test)),
+        Value::Object(members) => members.iter().any(|(key, value)| match value {
+            Value::String(operand) => test(key, operand),
+            nested => has_operand(nested, test),
+        }),
+        _ => false,
     }
-    sources
 }
 
 /// The collections that the script drops or writes to, directly or through functions, triggers and
@@ -334,38 +360,22 @@ fn list_dependent_functions(view: &StateView, mut names: Vec<String>) -> BTreeSe
 fn list_affected(
     view: &StateView,
     before: &StoredCatalog,
-    sql: &str,
     plan: &MigrationPlan,
 ) -> BTreeSet<String> {
-    let split_words = |text: &str| -> Vec<String> {
-        let words = text.split(|c: char| !c.is_alphanumeric() && c != '_' && c != '-');
-        words.flat_map(|word| word.split('-').chain([word])).map(str::to_lowercase).collect()
-    };
-    let schema = view.sql_schema();
-    let mut words: BTreeSet<String> = split_words(sql).into_iter().collect();
-    let (mut targets, mut affected) = (list_write_targets(sql), BTreeSet::new());
-    // A block can compute statements that the file does not spell out.
+    let mut facts = CodeFacts::default();
     for step in &plan.script.steps {
-        let statements = match &step.action {
-            StepAction::Write { head, .. } => std::slice::from_ref(head),
-            StepAction::Run(statements) | StepAction::Load(statements) => statements.as_slice(),
-            _ => &[],
-        };
-        targets.extend(statements.iter().flat_map(|it| list_write_targets(it)));
-        words.extend(statements.iter().flat_map(|it| split_words(it)));
+        facts.merge(&read_facts(&step.action));
+        // The functions and triggers that the file creates can run in its later steps.
+        if let StepAction::Define { statements, .. } = &step.action {
+            statements.iter().for_each(|statement| facts.merge(&CodeFacts::of_script(statement)));
+        }
     }
+    let mut affected = BTreeSet::new();
     loop {
-        let known = (words.len(), targets.len(), affected.len());
-        if targets.contains("users") {
-            words.extend(before.definitions.service_triggers.iter().flat_map(|it| split_words(it)));
-        }
-        for function in schema.catalog().functions() {
-            if words.contains(&function.name().1.to_lowercase()) {
-                words.extend(split_words(function.source()));
-                targets.extend(list_write_targets(function.source()));
-            }
-        }
+        let known = affected.len();
+        view.sql_schema().catalog().add_reachable_code(&mut facts);
         for found in &before.collections {
+            let table = name_table(found);
             let cascades = view.collection(&found.name).is_some_and(|collection| {
                 let mut references =
                     collection.indexes.iter().filter_map(|it| it.reference.as_ref());
@@ -373,14 +383,13 @@ fn list_affected(
             });
             if cascades
                 || plan.affected.contains(&found.name)
-                || targets.contains(&name_table(found).to_lowercase())
+                || facts.writes.iter().any(|name| can_mean_table(name, &table))
             {
                 affected.insert(found.name.clone());
-                let triggers = found.table.iter().flat_map(|table| &table.triggers);
-                words.extend(triggers.flat_map(|trigger| split_words(trigger)));
+                facts.writes.insert(table);
             }
         }
-        if known == (words.len(), targets.len(), affected.len()) {
+        if known == affected.len() {
             return affected;
         }
     }

@@ -2,12 +2,15 @@
 //!
 //! A literal can reach Vault through functions, views and triggers. These are followed by the words
 //! in their definitions, which can only overestimate, except for names that dynamic SQL assembles.
+//! A syntax tree would miss the secrets in comments and in misspelled statements, which must be
+//! hidden too. Only the refusal of a file follows its syntax.
 
 use std::collections::BTreeSet;
 
 use aerodb_engine::StateView;
+use aerodb_engine::sql::interpreter::CodeFacts;
 
-use super::super::redaction::{RedactedValues, contains_word, redact_literals};
+use super::super::redaction::contains_word;
 
 const STORING_FUNCTIONS: [&str; 2] = ["create_secret", "update_secret"];
 
@@ -18,7 +21,9 @@ pub(super) fn may_store_secrets(view: &StateView, sql: &str) -> bool {
 
 /// Like [`may_store_secrets`], but certain enough to refuse a file that cannot be encrypted.
 pub(super) fn calls_vault(view: &StateView, sql: &str) -> bool {
-    reaches_vault(view, sql, has_storing_call)
+    let mut facts = CodeFacts::of_script(sql);
+    view.sql_schema().catalog().add_reachable_code(&mut facts);
+    has_storing_call(&facts)
 }
 
 fn mentions_storing(text: &str) -> bool {
@@ -26,9 +31,9 @@ fn mentions_storing(text: &str) -> bool {
         || (contains_word(text, "vault") && contains_word(text, "secrets"))
 }
 
-fn has_storing_call(text: &str) -> bool {
-    let code = redact_literals(text, RedactedValues::Strings).replace('"', "");
-    STORING_FUNCTIONS.iter().any(|name| contains_word(&code, &format!("vault.{name}")))
+fn has_storing_call(facts: &CodeFacts) -> bool {
+    let mut calls = facts.calls.iter().filter(|call| call.schema.as_deref() == Some("vault"));
+    calls.any(|call| STORING_FUNCTIONS.contains(&call.name.as_str()))
 }
 
 /// Whether the errors of `sql` can quote existing secrets.
@@ -84,7 +89,8 @@ mod tests {
             ("select valut.create_secret('hush')", (true, false)),
             (r#"do $$ begin perform "vault".UPDATE_SECRET(a, b); end $$"#, (true, true)),
         ] {
-            assert_eq!((mentions_storing(sql), has_storing_call(sql)), expected, "{sql}");
+            let has_call = has_storing_call(&CodeFacts::of_script(sql));
+            assert_eq!((mentions_storing(sql), has_call), expected, "{sql}");
         }
     }
 }

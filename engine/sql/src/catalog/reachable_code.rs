@@ -1,0 +1,66 @@
+//! Extends the facts of code by those of the functions, views and triggers that it can run.
+
+use std::collections::BTreeSet;
+
+use super::{SqlCatalog, SqlFunction};
+use crate::{CodeFacts, QualifiedName};
+
+impl SqlFunction {
+    /// What its body and its defaults do themselves.
+    pub fn facts(&self) -> &CodeFacts {
+        &self.syntax.facts
+    }
+}
+
+impl SqlCatalog {
+    /// The functions that `facts` call directly. A call stands for all overloads.
+    pub fn list_called_functions(&self, facts: &CodeFacts) -> Vec<&SqlFunction> {
+        let is_called =
+            |key: &(String, String)| facts.calls.iter().any(|it| it.can_mean(&key.0, &key.1));
+        let called = self.functions.iter().filter(|(key, _)| is_called(key));
+        called.flat_map(|(_, overloads)| overloads).map(|function| &**function).collect()
+    }
+
+    /// Adds the facts of the functions that `facts` call, directly or indirectly.
+    pub fn add_called_code(&self, facts: &mut CodeFacts) {
+        let mut known_calls = 0;
+        while known_calls < facts.calls.len() {
+            known_calls = facts.calls.len();
+            for function in self.list_called_functions(facts) {
+                facts.merge(function.facts());
+            }
+        }
+    }
+
+    /// Like [`Self::add_called_code`], but also follows views, and the triggers of written tables.
+    pub fn add_reachable_code(&self, facts: &mut CodeFacts) {
+        let count_names = |it: &CodeFacts| it.calls.len() + it.reads.len() + it.writes.len();
+        let mut known_names = 0;
+        while known_names < count_names(facts) {
+            known_names = count_names(facts);
+            self.add_called_code(facts);
+            for trigger in self.all_triggers() {
+                let QualifiedName { schema, name } = &trigger.syntax.table;
+                if has_name(&facts.writes, schema.as_deref().unwrap_or("public"), name) {
+                    facts.calls.insert(trigger.syntax.function.clone());
+                }
+            }
+            for ((schema, name), view) in &self.views {
+                let Ok(program) = crate::view::find_program(&view.query) else { continue };
+                let summary = &program.summary;
+                let is_written = has_name(&facts.writes, schema, name);
+                if is_written {
+                    facts.writes.extend(summary.relations.iter().cloned());
+                }
+                if is_written || has_name(&facts.reads, schema, name) {
+                    facts.reads.extend(summary.relations.iter().cloned());
+                    facts.calls.extend(summary.calls.iter().cloned());
+                }
+            }
+        }
+    }
+}
+
+fn has_name(names: &BTreeSet<QualifiedName>, schema: &str, name: &str) -> bool {
+    names.iter().any(|written| written.can_mean(schema, name))
+}

@@ -1,0 +1,100 @@
+//! What code reads, writes and calls, according to its syntax trees.
+//!
+//! A body in a string is bound only when it runs, and a migration can create the objects that its
+//! later statements use. These facts therefore need no catalog, and have names as they are written.
+
+mod scripts;
+mod templates;
+#[cfg(test)]
+mod tests;
+mod visitor;
+
+use std::collections::BTreeSet;
+
+use super::tree::QualifiedName;
+use templates::COMPUTED_NAME;
+
+/// Something that code has or does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum CodeFeature {
+    /// A statement such as `CREATE` or `GRANT`, which can also be in a string for `EXECUTE`.
+    Definition,
+    /// `EXECUTE`.
+    DynamicSql,
+    /// `DELETE`, `TRUNCATE`, or a `MERGE` that deletes.
+    Deletion,
+    /// A write with `RETURNING`.
+    Returning,
+    /// An `INSERT` of the rows of a query, of which there may be none.
+    InsertedQuery,
+    /// `RAISE EXCEPTION`, `ASSERT` or `INTO STRICT`.
+    DeliberateError,
+    /// `GET DIAGNOSTICS` of `PG_CONTEXT`.
+    CallStack,
+    /// A parameter, result or variable of type `regclass`.
+    RelationVariable,
+    /// A statement that does not parse, so the facts are incomplete.
+    InvalidSyntax,
+}
+
+/// The facts about a statement, a function or a script.
+#[derive(Clone, Debug, Default)]
+pub struct CodeFacts {
+    /// The tables, views and CTEs in `FROM` and `USING`.
+    pub reads: BTreeSet<QualifiedName>,
+    /// The targets of writes.
+    pub writes: BTreeSet<QualifiedName>,
+    /// The called functions.
+    pub calls: BTreeSet<QualifiedName>,
+    /// The columns that an `UPDATE` assigns.
+    pub assigned_columns: BTreeSet<String>,
+    /// All identifiers of its queries, which include the columns and variables that they read.
+    pub identifiers: BTreeSet<String>,
+    /// The lowercase names that it passes to `current_setting`. `None` is a computed one.
+    pub read_settings: BTreeSet<Option<String>>,
+    /// Likewise for `set_config`.
+    pub changed_settings: BTreeSet<Option<String>>,
+    pub(super) features: BTreeSet<CodeFeature>,
+    /// The strings that it builds, until [`Self::add_executed_strings`] has parsed them.
+    templates: Vec<String>,
+    /// The template of the first query's value, if that is a string.
+    first_value: Option<String>,
+}
+
+impl CodeFacts {
+    /// Whether the code has `feature`.
+    pub fn has(&self, feature: CodeFeature) -> bool {
+        self.features.contains(&feature)
+    }
+
+    /// The relations that it reads or writes.
+    pub fn relations(&self) -> impl Iterator<Item = &QualifiedName> {
+        self.reads.iter().chain(&self.writes)
+    }
+
+    /// Adds the facts of further code.
+    pub fn merge(&mut self, other: &Self) {
+        self.reads.extend(other.reads.iter().cloned());
+        self.writes.extend(other.writes.iter().cloned());
+        self.calls.extend(other.calls.iter().cloned());
+        self.assigned_columns.extend(other.assigned_columns.iter().cloned());
+        self.identifiers.extend(other.identifiers.iter().cloned());
+        self.read_settings.extend(other.read_settings.iter().cloned());
+        self.changed_settings.extend(other.changed_settings.iter().cloned());
+        self.features.extend(&other.features);
+        self.templates.extend_from_slice(&other.templates);
+    }
+}
+
+impl QualifiedName {
+    /// Whether it names the object `schema.name` under some search path.
+    pub fn can_mean(&self, schema: &str, name: &str) -> bool {
+        let is_schema = |written: &str| written == schema || written.contains(COMPUTED_NAME);
+        self.name == name && self.schema.as_deref().is_none_or(is_schema)
+    }
+
+    /// Whether dynamic SQL computes a part of the name, so that it can be that of any object.
+    pub fn is_computed(&self) -> bool {
+        self.name.contains(COMPUTED_NAME)
+    }
+}

@@ -1,0 +1,191 @@
+//! Collects the facts of scripts, blocks and the strings that `EXECUTE` can run.
+
+use sqlparser::dialect::PostgreSqlDialect;
+use sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer};
+
+use super::{CodeFacts, CodeFeature};
+use crate::syntax::definitions::{FunctionSyntax, TopLevelSyntax};
+use crate::syntax::plpgsql::outline::StatementOutline;
+use crate::syntax::tokens::{TokenCursor, parse_query, starts_query, tokenize};
+use crate::syntax::tree::{SyntaxSummary, TypeSyntax};
+use crate::{ObjectClass, SqlResult, SqlStatement, SqlType, StructuredType};
+use crate::{contain_panics, split_script};
+
+/// The first words of definitions.
+const DEFINITION_VERBS: [&str; 6] = ["create", "alter", "drop", "grant", "revoke", "comment on"];
+/// What precedes the target of a write.
+const WRITE_VERBS: [&str; 6] =
+    ["insert into", "merge into", "update", "delete from", "truncate", "refresh materialized view"];
+/// The start of a statement that is read if the whole is too large to parse.
+const HEAD_BYTES: usize = 1024;
+
+impl CodeFacts {
+    /// The facts of statements, including the functions, triggers and policies that they create.
+    pub fn of_script(script: &str) -> Self {
+        let mut facts = Self::default();
+        for source in split_script(script).unwrap_or_else(|_| vec![script]) {
+            if contain_panics(|| facts.add_statement(source)).is_err() {
+                facts.features.insert(CodeFeature::InvalidSyntax);
+                let head = tokenize_start(&source[..source.floor_char_boundary(HEAD_BYTES)]);
+                facts.add_write_targets(TokenCursor::new(&head));
+            }
+            facts.templates.clear();
+        }
+        facts
+    }
+
+    /// The facts of an expression.
+    pub fn of_expression(source: &str) -> Self {
+        Self::of_script(&format!("select ({source}\n)"))
+    }
+
+    fn add_statement(&mut self, source: &str) -> SqlResult<()> {
+        let tokens = tokenize(source)?;
+        let mut cursor = TokenCursor::new(&tokens);
+        if cursor.eat_any(&["do language plpgsql", "do"]).is_some() {
+            self.merge(&StatementOutline::parse_block(&cursor.read_string()?)?.collect_facts());
+            return Ok(());
+        }
+        self.add_command(&tokens);
+        if cursor.eat_any(&["create or replace", "create"]).is_none() {
+            return Ok(());
+        }
+        match cursor.eat_any(&["policy", "function", "procedure", "trigger", "constraint trigger"])
+        {
+            Some("policy") => self.add_policy(cursor),
+            Some(_) => self.add_routine(&SqlStatement::parse(source)?),
+            None => {}
+        }
+        Ok(())
+    }
+
+    fn add_routine(&mut self, statement: &SqlStatement) {
+        match &statement.0 {
+            TopLevelSyntax::CreateFunction { function, .. } => self.merge(&function.facts),
+            TopLevelSyntax::CreateTrigger { trigger, .. } => {
+                self.calls.insert(trigger.function.clone());
+                if let Some(facts) =
+                    trigger.condition.as_ref().and_then(|it| it.summary.facts.as_ref())
+                {
+                    self.merge(facts);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Reads what follows `CREATE POLICY`.
+    fn add_policy(&mut self, mut cursor: TokenCursor<'_>) {
+        const CLAUSES: [&str; 2] = ["using", "with check"];
+        cursor.take_until(&CLAUSES);
+        while cursor.eat_any(&CLAUSES).is_some() {
+            let select = TokenWithSpan::wrap(Token::make_keyword("SELECT"));
+            self.add_command(&[&[select], cursor.take_until(&CLAUSES)].concat());
+        }
+    }
+
+    /// Adds a query, a write or a definition, without looking into the bodies that it defines.
+    pub(in crate::syntax) fn add_command(&mut self, tokens: &[TokenWithSpan]) {
+        let cursor = TokenCursor::new(tokens);
+        if DEFINITION_VERBS.iter().any(|verb| cursor.is_at(verb)) {
+            self.features.insert(CodeFeature::Definition);
+            return;
+        }
+        if starts_query(&cursor) {
+            let facts = Some(Box::new(std::mem::take(self)));
+            let mut summary = SyntaxSummary { facts, ..SyntaxSummary::default() };
+            let parsed = parse_query(tokens.to_vec(), &mut summary);
+            *self = *summary.facts.unwrap_or_default();
+            if parsed.is_err() {
+                self.features.insert(CodeFeature::InvalidSyntax);
+            }
+        }
+        self.add_write_targets(cursor);
+    }
+
+    /// Reads the start of a write. The rest of a template need not be valid.
+    fn add_write_targets(&mut self, mut cursor: TokenCursor<'_>) {
+        let Some(verb) = cursor.eat_any(&WRITE_VERBS) else { return };
+        if matches!(verb, "delete from" | "truncate") {
+            self.features.insert(CodeFeature::Deletion);
+        }
+        cursor.eat_any(&["table", "concurrently"]);
+        let targets = cursor.read_list(",", |cursor| {
+            cursor.eat("only");
+            cursor.read_qualified()
+        });
+        self.writes.extend(targets.unwrap_or_default());
+    }
+
+    /// If the code has `EXECUTE`, adds each of its strings that is a statement. Any of them can get
+    /// there through a variable.
+    pub(in crate::syntax) fn add_executed_strings(&mut self) {
+        let templates = std::mem::take(&mut self.templates);
+        if !self.has(CodeFeature::DynamicSql) {
+            return;
+        }
+        let mut executed = Self::default();
+        for template in templates {
+            for statement in tokenize_start(&template).split(|it| it.token == Token::SemiColon) {
+                if TokenCursor::new(statement).is_at("do") {
+                    executed.features.insert(CodeFeature::Definition);
+                }
+                executed.add_command(statement);
+            }
+        }
+        executed.templates.clear();
+        executed.features.remove(&CodeFeature::InvalidSyntax);
+        self.merge(&executed);
+    }
+
+    /// Whether the value of the first expression is a string with a query or a write.
+    pub(in crate::syntax) fn builds_data_statement(&self) -> bool {
+        let tokens = tokenize_start(self.first_value.as_deref().unwrap_or_default());
+        let cursor = TokenCursor::new(&tokens);
+        starts_query(&cursor) || WRITE_VERBS.iter().any(|verb| cursor.is_at(verb))
+    }
+}
+
+impl SqlStatement {
+    /// The facts of the function that the statement creates.
+    pub fn function_facts(&self) -> Option<&CodeFacts> {
+        let TopLevelSyntax::CreateFunction { function, .. } = &self.0 else { return None };
+        Some(&function.facts)
+    }
+}
+
+impl FunctionSyntax {
+    /// Completes the facts that the parser has collected for the body and the defaults.
+    pub(in crate::syntax) fn with_facts(mut self) -> Self {
+        self.facts = *self.program.summary.facts.take().unwrap_or_default();
+        for default in self.parameters.iter_mut().filter_map(|it| it.default.as_mut()) {
+            self.facts.merge(&default.summary.facts.take().unwrap_or_default());
+        }
+        self.facts.add_executed_strings();
+        let variables = self.program.variables.iter().filter_map(|it| it.declared.as_ref());
+        let parameters = self.parameters.iter().map(|parameter| &parameter.declared);
+        if variables.chain(parameters).chain(&self.returns).any(is_regclass) {
+            self.facts.features.insert(CodeFeature::RelationVariable);
+        }
+        self
+    }
+}
+
+fn is_regclass(declared: &TypeSyntax) -> bool {
+    match declared {
+        TypeSyntax::Array(element) => is_regclass(element),
+        TypeSyntax::BuiltIn(SqlType::Structured(StructuredType::ObjectName(class))) => {
+            *class == ObjectClass::Relation
+        }
+        _ => false,
+    }
+}
+
+/// The tokens before the first lexical error, such as a string that a later fragment closes.
+fn tokenize_start(source: &str) -> Vec<TokenWithSpan> {
+    let mut tokens = Vec::new();
+    let _ =
+        Tokenizer::new(&PostgreSqlDialect {}, source).tokenize_with_location_into_buf(&mut tokens);
+    tokens.retain(|token| !matches!(token.token, Token::Whitespace(_)));
+    tokens
+}

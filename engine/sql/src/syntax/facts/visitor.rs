@@ -1,0 +1,163 @@
+//! Collects the facts of one query. It visits the tree of `sqlparser`, which also exists for a query
+//! that the interpreter refuses, such as one in a branch that is never taken.
+
+use std::collections::BTreeSet;
+use std::ops::ControlFlow;
+use std::ptr;
+
+use sqlparser::ast::{
+    AssignmentTarget, BinaryOperator, Expr, FromTable, FunctionArg, FunctionArguments, Ident,
+    MergeAction, ObjectName, SelectItem, SetExpr, Statement, TableFactor, TableObject, Update,
+    Visit, Visitor,
+};
+
+use super::templates::{COMPUTED_NAME, build_first_argument, build_template};
+use super::{CodeFacts, CodeFeature};
+use crate::syntax::tree::QualifiedName;
+
+struct FactCollector<'f> {
+    facts: &'f mut CodeFacts,
+    /// The tables that are written, by memory address.
+    targets: BTreeSet<*const TableFactor>,
+    /// The expressions whose templates are part of their parent's, by memory address.
+    fragments: BTreeSet<*const Expr>,
+}
+
+impl CodeFacts {
+    pub(in crate::syntax) fn add_tree(&mut self, statement: &Statement) {
+        if self.first_value.is_none() {
+            let value = find_single_value(statement).and_then(build_template);
+            self.first_value = Some(value.unwrap_or_default());
+        }
+        let mut collector =
+            FactCollector { facts: self, targets: BTreeSet::new(), fragments: BTreeSet::new() };
+        let _ = statement.visit(&mut collector);
+    }
+}
+
+fn find_single_value(statement: &Statement) -> Option<&Expr> {
+    let Statement::Query(query) = statement else { return None };
+    let SetExpr::Select(select) = &*query.body else { return None };
+    let [SelectItem::UnnamedExpr(value)] = &select.projection[..] else { return None };
+    Some(value)
+}
+
+fn fold_case(ident: &Ident) -> String {
+    if ident.quote_style.is_some() { ident.value.clone() } else { ident.value.to_ascii_lowercase() }
+}
+
+pub(super) fn convert_name(written: &ObjectName) -> QualifiedName {
+    let mut parts = written.0.iter().rev().filter_map(|part| part.as_ident()).map(fold_case);
+    let name = parts.next().unwrap_or_default();
+    QualifiedName { schema: parts.next(), name }
+}
+
+impl FactCollector<'_> {
+    fn add_call(&mut self, name: &ObjectName, arguments: &[FunctionArg]) {
+        let name = convert_name(name);
+        let read_setting = || {
+            let setting = build_first_argument(arguments)?;
+            (!setting.contains(COMPUTED_NAME)).then(|| setting.to_lowercase())
+        };
+        if name.can_mean("pg_catalog", "current_setting") {
+            self.facts.read_settings.insert(read_setting());
+        } else if name.can_mean("pg_catalog", "set_config") {
+            self.facts.changed_settings.insert(read_setting());
+        }
+        self.facts.calls.insert(name);
+    }
+
+    fn add_update(&mut self, update: &Update) {
+        self.targets.insert(ptr::from_ref(&update.table.relation));
+        for assignment in &update.assignments {
+            let columns = match &assignment.target {
+                AssignmentTarget::ColumnName(column) => std::slice::from_ref(column),
+                AssignmentTarget::Tuple(columns) => columns.as_slice(),
+            };
+            let names = columns.iter().filter_map(|column| column.0.first()?.as_ident());
+            self.facts.assigned_columns.extend(names.map(fold_case));
+        }
+    }
+}
+
+impl Visitor for FactCollector<'_> {
+    type Break = ();
+
+    fn pre_visit_statement(&mut self, statement: &Statement) -> ControlFlow<()> {
+        let has_returning = match statement {
+            Statement::Insert(insert) => {
+                if let TableObject::TableName(name) = &insert.table {
+                    self.facts.writes.insert(convert_name(name));
+                }
+                if insert.source.as_ref().is_some_and(|it| !matches!(*it.body, SetExpr::Values(_)))
+                {
+                    self.facts.features.insert(CodeFeature::InsertedQuery);
+                }
+                insert.returning.is_some()
+            }
+            Statement::Update(update) => {
+                self.add_update(update);
+                update.returning.is_some()
+            }
+            Statement::Delete(delete) => {
+                let (FromTable::WithFromKeyword(from) | FromTable::WithoutKeyword(from)) =
+                    &delete.from;
+                self.targets.extend(from.iter().map(|table| ptr::from_ref(&table.relation)));
+                self.facts.features.insert(CodeFeature::Deletion);
+                delete.returning.is_some()
+            }
+            Statement::Merge(merge) => {
+                self.targets.insert(ptr::from_ref(&merge.table));
+                if merge.clauses.iter().any(|it| matches!(it.action, MergeAction::Delete { .. })) {
+                    self.facts.features.insert(CodeFeature::Deletion);
+                }
+                merge.output.is_some()
+            }
+            _ => false,
+        };
+        if has_returning {
+            self.facts.features.insert(CodeFeature::Returning);
+        }
+        ControlFlow::Continue(())
+    }
+
+    fn pre_visit_table_factor(&mut self, factor: &TableFactor) -> ControlFlow<()> {
+        match factor {
+            TableFactor::Table { name, args: Some(list), .. } => self.add_call(name, &list.args),
+            TableFactor::Function { name, args, .. } => self.add_call(name, args),
+            TableFactor::Table { name, .. } if self.targets.contains(&ptr::from_ref(factor)) => {
+                self.facts.writes.insert(convert_name(name));
+            }
+            TableFactor::Table { name, .. } => {
+                self.facts.reads.insert(convert_name(name));
+            }
+            _ => {}
+        }
+        ControlFlow::Continue(())
+    }
+
+    fn pre_visit_expr(&mut self, expr: &Expr) -> ControlFlow<()> {
+        if !self.fragments.remove(&ptr::from_ref(expr)) {
+            self.facts.templates.extend(build_template(expr));
+        }
+        match expr {
+            Expr::Nested(inner)
+            | Expr::Cast { expr: inner, .. }
+            | Expr::BinaryOp { left: inner, op: BinaryOperator::StringConcat, .. } => {
+                self.fragments.insert(ptr::from_ref(&**inner));
+            }
+            Expr::Function(call) => {
+                if let FunctionArguments::List(list) = &call.args {
+                    self.add_call(&call.name, &list.args);
+                }
+            }
+            _ => {}
+        }
+        ControlFlow::Continue(())
+    }
+
+    fn pre_visit_ident(&mut self, ident: &Ident) -> ControlFlow<()> {
+        self.facts.identifiers.insert(fold_case(ident));
+        ControlFlow::Continue(())
+    }
+}

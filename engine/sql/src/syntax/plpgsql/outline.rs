@@ -1,0 +1,205 @@
+//! Records the structure of a `DO` block while it is parsed: where each statement is, and what it
+//! reads, assigns and jumps to. The planner of migrations divides a block along these lines.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+use super::{ProgramParser, ReturnRules, separate_ranges};
+use crate::names::source_tokens::SourceTokens;
+use crate::syntax::facts::{CodeFacts, CodeFeature};
+use crate::syntax::program::{RowCommand, StatementKind};
+use crate::syntax::tokens::{tokenize, with_parser_stack};
+use crate::{SqlResult, contain_panics};
+
+/// The role of a statement in its block.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum OutlineKind {
+    /// A block with this label. Its first list is the body, and the others are handlers.
+    Block(Option<String>),
+    /// A loop with this label.
+    Loop(Option<String>),
+    /// `EXIT` or `CONTINUE` with this label.
+    Exit(Option<String>),
+    /// `RETURN`.
+    Return,
+    /// A query, a write or a call, which sets `FOUND`.
+    Command,
+    /// A definition, or an `EXECUTE` that may run one.
+    Definition,
+    /// A `RAISE` that only reports a message.
+    Notice,
+    /// Any other statement.
+    #[default]
+    Other,
+}
+
+/// A statement of a block.
+#[derive(Debug, Default)]
+pub struct StatementOutline {
+    /// What it is.
+    pub kind: OutlineKind,
+    /// Its bytes in the body, with the semicolon.
+    pub bytes: Range<usize>,
+    /// The bytes of its `EXCEPTION` clause.
+    pub handlers: Option<Range<usize>>,
+    /// The lists of statements inside it.
+    pub lists: Vec<Vec<StatementOutline>>,
+    /// The facts of its own queries and expressions. `ROW_COUNT` counts as the identifier `found`.
+    pub facts: CodeFacts,
+    /// The variables that it assigns itself.
+    pub targets: BTreeSet<String>,
+}
+
+pub(super) struct OutlineRecorder {
+    tokens: SourceTokens,
+    current: StatementOutline,
+    /// The statements around `current`, outermost first.
+    enclosing: Vec<StatementOutline>,
+}
+
+impl StatementOutline {
+    /// Parses the body of a `DO` block.
+    pub fn parse_block(body: &str) -> SqlResult<Self> {
+        let tokens = separate_ranges(tokenize(body)?);
+        let mut parser = ProgramParser::new(&tokens, "", &[], ReturnRules::default())?;
+        let current = Self { kind: OutlineKind::Block(None), ..Self::default() };
+        let mut recorder =
+            OutlineRecorder { tokens: SourceTokens::read(body)?, current, enclosing: Vec::new() };
+        parser.is_delegated = true;
+        parser.outline = Some(&mut recorder);
+        contain_panics(|| with_parser_stack(|| parser.parse_plpgsql(false)))?;
+        Ok(recorder.current)
+    }
+
+    /// The facts of this statement and of all those inside it.
+    pub fn collect_facts(&self) -> CodeFacts {
+        let mut facts = CodeFacts::default();
+        let mut pending = vec![self];
+        while let Some(statement) = pending.pop() {
+            if statement.kind == OutlineKind::Notice {
+                // The arguments of a message are never executed.
+                let mut own = statement.facts.clone();
+                own.add_executed_strings();
+                facts.merge(&own);
+            } else {
+                facts.merge(&statement.facts);
+            }
+            pending.extend(statement.lists.iter().flatten());
+        }
+        facts.add_executed_strings();
+        facts
+    }
+
+    fn classify(&self, kind: &StatementKind) -> OutlineKind {
+        match kind {
+            _ if self.facts.has(CodeFeature::Definition) => OutlineKind::Definition,
+            // The loop over a cursor is wrapped in a block that assigns its arguments.
+            StatementKind::Block(block) => match &block.body[..] {
+                [first, .., last] if first.position == last.position => self.classify(&last.kind),
+                _ => OutlineKind::Block(block.label.clone()),
+            },
+            StatementKind::Loop { label, .. } => OutlineKind::Loop(label.clone()),
+            StatementKind::Exit { label, .. } => OutlineKind::Exit(label.clone()),
+            StatementKind::Return(_) => OutlineKind::Return,
+            StatementKind::Query { query: RowCommand::Dynamic(_, parameters), into, .. }
+                if parameters.is_empty()
+                    && into.is_empty()
+                    && !self.facts.builds_data_statement() =>
+            {
+                OutlineKind::Definition
+            }
+            StatementKind::Query { .. } => OutlineKind::Command,
+            StatementKind::Raise(raise) if raise.level.is_some() => OutlineKind::Notice,
+            _ => OutlineKind::Other,
+        }
+    }
+}
+
+impl ProgramParser<'_> {
+    /// Adds a fact about the function, or about the current statement of an outlined block.
+    pub(super) fn record_feature(&mut self, feature: CodeFeature) {
+        if let Some(recorder) = &mut self.outline {
+            recorder.current.facts.features.insert(feature);
+        } else if let Some(facts) = &mut self.program.summary.facts {
+            facts.features.insert(feature);
+        }
+    }
+
+    pub(super) fn record_list(&mut self) {
+        if let Some(recorder) = &mut self.outline {
+            recorder.current.lists.push(Vec::new());
+        }
+    }
+
+    /// Records a query or a definition of the current statement.
+    pub(super) fn record_command(&mut self, source: &str) {
+        if let Some(recorder) = &mut self.outline {
+            recorder.current.facts.add_command(&tokenize(source).unwrap_or_default());
+        }
+    }
+
+    /// Records an assignment to `variable`, or to its `fields`. The cursor is after their names.
+    pub(super) fn record_target(&mut self, variable: usize, fields: &[String]) {
+        let Some(recorder) = &mut self.outline else { return };
+        let name = &self.program.variables[variable].name;
+        recorder.current.targets.insert(name.clone());
+        if !fields.is_empty() || self.cursor.is_at("[") {
+            recorder.current.facts.identifiers.insert(name.clone());
+        }
+    }
+
+    /// Records the start of an `EXCEPTION` clause, or its end, if the cursor is at either.
+    pub(super) fn record_handlers(&mut self) {
+        let Some(recorder) = &mut self.outline else { return };
+        let offset = recorder.tokens.find_offset(self.cursor.position());
+        if let Some(clause) = &mut recorder.current.handlers {
+            clause.end = offset;
+        } else if self.cursor.is_at("exception") {
+            recorder.current.handlers = Some(offset..offset);
+        }
+    }
+
+    pub(super) fn record_start(&mut self) {
+        let Some(recorder) = &mut self.outline else { return };
+        recorder.enclosing.push(std::mem::take(&mut recorder.current));
+        recorder.current.bytes.start = recorder.tokens.find_offset(self.cursor.position());
+        // This signal to PostgREST announces that definitions have changed.
+        if self.cursor.is_at("notify pgrst") {
+            self.record_feature(CodeFeature::Definition);
+        }
+    }
+
+    /// Completes the current statement. The cursor is at its semicolon.
+    pub(super) fn record_end(&mut self, kind: &StatementKind) {
+        let reads_diagnostic = |name: &str| matches!(kind, StatementKind::Diagnostics(items) if items.iter().any(|it| it.1 == name));
+        match kind {
+            StatementKind::Definition(source) => self.record_command(source),
+            StatementKind::Refused(verb) if !matches!(*verb, "truncate" | "reindex") => {
+                self.record_feature(CodeFeature::Definition);
+            }
+            StatementKind::Raise(raise) if raise.level.is_some() => {}
+            StatementKind::Raise(_)
+            | StatementKind::Reraise
+            | StatementKind::Assert(..)
+            | StatementKind::Query { is_strict: true, .. } => {
+                self.record_feature(CodeFeature::DeliberateError);
+            }
+            _ if reads_diagnostic("pg_context") => self.record_feature(CodeFeature::CallStack),
+            _ => {}
+        }
+        let Some(recorder) = &mut self.outline else { return };
+        let parent = recorder.enclosing.pop().unwrap_or_default();
+        let mut statement = std::mem::replace(&mut recorder.current, parent);
+        statement.bytes.end = recorder.tokens.find_offset(self.cursor.position()) + 1;
+        statement.kind = statement.classify(kind);
+        if statement.facts.has(CodeFeature::DynamicSql) {
+            statement.facts.add_executed_strings();
+        }
+        if reads_diagnostic("row_count") {
+            statement.facts.identifiers.insert("found".to_owned());
+        }
+        if let Some(list) = recorder.current.lists.last_mut() {
+            list.push(statement);
+        }
+    }
+}

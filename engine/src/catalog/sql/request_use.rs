@@ -1,0 +1,40 @@
+//! Determines whether SQL definitions can read the settings that describe an HTTP request.
+
+use aerodb_proto::{SqlDefinitions, SqlTableSchema};
+use aerodb_sql::{CodeFacts, CodeFeature, STORAGE_OPERATION_SETTING, SqlCatalog};
+
+/// The settings that exist only if a definition reads them.
+pub(crate) const REQUEST_SETTINGS: [&str; 4] =
+    ["request.headers", "request.method", "request.path", STORAGE_OPERATION_SETTING];
+/// The functions of the schema `storage` that read one of them.
+const STORAGE_FUNCTIONS: [&str; 3] = ["operation", "allow_only_operation", "allow_any_operation"];
+
+pub(super) fn is_request_read<'t>(
+    catalog: &SqlCatalog,
+    definitions: &SqlDefinitions,
+    mut tables: impl Iterator<Item = &'t SqlTableSchema>,
+) -> bool {
+    let is_in_script = |source: &str| reads_request(&CodeFacts::of_script(source));
+    let is_in_expression =
+        |source: &str| !source.is_empty() && reads_request(&CodeFacts::of_expression(source));
+    let mut domain_checks = definitions.domains.iter().flat_map(|domain| &domain.checks);
+    catalog.functions().any(|function| reads_request(function.facts()))
+        || catalog.all_triggers().any(|trigger| is_in_script(trigger.source()))
+        || definitions.views.iter().any(|view| is_in_script(&view.query))
+        || domain_checks.any(|check| is_in_expression(&check.expression))
+        || is_in_script(&definitions.source)
+        || tables.any(|table| {
+            is_in_script(&table.source)
+                || table.columns.iter().any(|column| is_in_expression(&column.expression))
+                || table.checks.iter().any(|check| is_in_expression(&check.expression))
+        })
+}
+
+fn reads_request(facts: &CodeFacts) -> bool {
+    let is_called = |name: &&str| facts.calls.iter().any(|call| call.can_mean("storage", name));
+    let mut settings = facts.read_settings.iter().map(Option::as_deref);
+    settings.any(|name| name.is_none_or(|name| REQUEST_SETTINGS.contains(&name)))
+        || STORAGE_FUNCTIONS.iter().any(is_called)
+        || facts.has(CodeFeature::DynamicSql)
+        || facts.has(CodeFeature::InvalidSyntax)
+}

@@ -112,7 +112,7 @@ impl Projection {
         let shown = |(key, value): &(String, Value)| {
             let projected = match ALWAYS_SHOWN.contains(&key.as_str()) {
                 true => Some(value.clone()),
-                false => self.tree.child(key).and_then(|child| child.project(value)),
+                false => project_member(&[&self.tree], key, value),
             };
             projected.map(|projected| (key.clone(), projected))
         };
@@ -147,35 +147,47 @@ impl PathTree {
     fn child(&self, key: &str) -> Option<&PathTree> {
         self.children.iter().find(|(segment, _)| segment.name() == key).map(|(_, child)| child)
     }
+}
 
-    fn project(&self, value: &Value) -> Option<Value> {
-        match value {
-            _ if self.whole => Some(value.clone()),
-            Value::Object(entries) => Some(self.project_object(entries)),
-            Value::Array(items) => Some(self.project_array(items)),
-            _ => None,
+/// The parts of `value` that any of `trees` selects. Several trees reach an array element that is
+/// selected both by position and by field.
+fn project(trees: &[&PathTree], value: &Value) -> Option<Value> {
+    match value {
+        _ if trees.is_empty() => None,
+        _ if trees.iter().any(|tree| tree.whole) => Some(value.clone()),
+        Value::Object(entries) => {
+            let shown = |(key, value): &(String, Value)| {
+                project_member(trees, key, value).map(|value| (key.clone(), value))
+            };
+            Some(Value::Object(entries.iter().filter_map(shown).collect()))
+        }
+        Value::Array(items) => {
+            let shown = |(position, item)| project_element(trees, position, item);
+            Some(Value::Array(items.iter().enumerate().filter_map(shown).collect()))
+        }
+        _ => None,
+    }
+}
+
+fn project_member(trees: &[&PathTree], key: &str, value: &Value) -> Option<Value> {
+    if let [tree] = trees {
+        return project(&[tree.child(key)?], value);
+    }
+    let children: Vec<_> = trees.iter().filter_map(|tree| tree.child(key)).collect();
+    project(&children, value)
+}
+
+fn project_element(trees: &[&PathTree], position: usize, item: &Value) -> Option<Value> {
+    let mut reaching = Vec::new();
+    for tree in trees {
+        let by_position = tree.children.iter().find(|it| it.0.index() == Some(position));
+        reaching.extend(by_position.map(|(_, child)| child));
+        let has_names = tree.children.iter().any(|(segment, _)| segment.index().is_none());
+        if has_names && matches!(item, Value::Object(_)) {
+            reaching.push(*tree);
         }
     }
-
-    fn project_object(&self, entries: &[(String, Value)]) -> Value {
-        let shown =
-            |(key, value): &(String, Value)| Some((key.clone(), self.child(key)?.project(value)?));
-        Value::Object(entries.iter().filter_map(shown).collect())
-    }
-
-    fn project_array(&self, items: &[Value]) -> Value {
-        let has_names = self.children.iter().any(|(segment, _)| segment.index().is_none());
-        let shown = |(position, item): (usize, &Value)| {
-            let by_position =
-                self.children.iter().find(|(segment, _)| segment.index() == Some(position));
-            match (by_position, item) {
-                (Some((_, child)), _) => child.project(item),
-                (None, Value::Object(entries)) if has_names => Some(self.project_object(entries)),
-                _ => None,
-            }
-        };
-        Value::Array(items.iter().enumerate().filter_map(shown).collect())
-    }
+    project(&reaching, item)
 }
 
 #[cfg(test)]
@@ -214,6 +226,8 @@ mod tests {
         check("a.0", document, r#"{"a":[{"b":1,"c":2}]}"#);
         check("a.4.c,a.2", document, r#"{"a":[5,{"c":4}]}"#);
         check("a.0,a.c", document, r#"{"a":[{"b":1,"c":2},{"c":3},{"c":4}]}"#);
+        check("a.0.b,a.c", document, r#"{"a":[{"b":1,"c":2},{"c":3},{"c":4}]}"#);
+        check("a.0.b.x,a.b.y", r#"{"a":[{"b":{"x":1,"y":2}}]}"#, r#"{"a":[{"b":{"x":1,"y":2}}]}"#);
         check("a.3.b", document, r#"{"a":[[{"b":9}]]}"#);
         check("a.b", r#"{"a":[]}"#, r#"{"a":[]}"#);
         check("a.0", r#"{"a":{"0":1,"1":2}}"#, r#"{"a":{"0":1}}"#);

@@ -679,6 +679,8 @@ impl ApiState {
     ) -> Result<proto::Outcome, Problem> {
         let mut command = write.command(caller.map(Caller::identity));
         command.skips_triggers = caller.is_some_and(|caller| caller.skips_triggers);
+        let request_settings = caller.and_then(|caller| caller.request_settings.as_deref());
+        command.request_settings = request_settings.cloned().unwrap_or_default();
         self.submit_command(caller, command).await
     }
 

@@ -44,6 +44,7 @@ use crate::base::work::WorkMeter;
 use crate::catalog::credential::Principal;
 use crate::document::body;
 use crate::engine::Engine;
+use crate::query::sql::WRITE_RESULT_BYTES_MAX;
 use crate::query::view::StateView;
 use crate::storage::error::Error;
 pub use journal::WriteHold;
@@ -68,6 +69,7 @@ pub(super) struct DetachedState {
     pub(super) snapshot: Arc<RecordingSnapshot>,
     pub(super) limits: Arc<Limits>,
     pub(super) sql_limits: SqlLimits,
+    pub(super) result_bytes_max: usize,
     /// The tables whose rows are all in the overlay ([`Overlay::load_rows`]).
     pub(super) loaded_tables: BTreeSet<u32>,
     /// The size of those rows.
@@ -151,6 +153,13 @@ impl DetachedRun {
     pub fn is_large(&self) -> bool {
         matches!(&self.0, RunResult::Staged(run) if run.is_large)
     }
+
+    fn has_large_result(&self) -> bool {
+        match &self.0 {
+            RunResult::Read(outcome) => outcome.result.as_ref().is_some_and(is_large_result),
+            RunResult::Staged(run) => is_large_result(&run.result),
+        }
+    }
 }
 
 impl Decider {
@@ -196,6 +205,14 @@ impl Decider {
         time_ms: u64,
     ) -> Result<Result<CommandVerdict, WriteHold>, Error> {
         let journal = self.journal.take();
+        if idempotency_key.is_some()
+            && run.has_large_result()
+            && !self.overlay.has_capacity_for_large_result()
+        {
+            let detail = "the idempotency key store has no capacity for a result of this size: \
+                          return less, retry later, or send the request without a key";
+            return Ok(Ok(self.refuse(refusal("idempotency_full", detail))));
+        }
         let decided = match run.0 {
             RunResult::Read(Outcome { result: Some(result), revision, .. })
                 if !matches!(result, outcome::Result::Refusal(_)) =>
@@ -273,6 +290,12 @@ impl Decider {
 }
 
 impl Overlay {
+    /// The maximum size of a command's SQL results. Only large writes can exceed the ordinary limit.
+    /// They commit one at a time, which bounds the results in the unapplied log.
+    pub(super) fn result_bytes_max(&self) -> usize {
+        self.detached.as_ref().map_or(WRITE_RESULT_BYTES_MAX, |state| state.result_bytes_max)
+    }
+
     /// Computes the effects on the worker, which checks unique indexes and saves the decide task
     /// most of that work.
     pub(super) fn prepare_commit(&mut self) -> Result<(), DecideError> {
@@ -304,6 +327,11 @@ impl OverlayWriter<'_> {
             self.meter.raise_limit(self.limits.command_steps_max.saturating_add(added));
         }
     }
+}
+
+/// Whether only a large write can return `result`.
+fn is_large_result(result: &outcome::Result) -> bool {
+    matches!(result, outcome::Result::Sql(it) if it.encoded_len() > WRITE_RESULT_BYTES_MAX)
 }
 
 fn measure_effects(effects: &[Effect]) -> usize {

@@ -86,6 +86,12 @@ $$;
 create function pgmq.send_batch(queue_name text, msgs jsonb[], headers jsonb[], delay timestamptz)
 returns setof bigint language plpgsql as $$
 begin
+  -- A row grows when it is read or archived, and must still fit into a document then.
+  if exists (select from unnest(msgs, headers) given (body, head)
+             where octet_length(concat(body, head)) > 1048000) then
+    raise exception 'a message and its headers can have at most 1048000 bytes'
+      using errcode = '22001', hint = 'Store the content elsewhere, and send a reference to it.';
+  end if;
   return query execute format(
     'with sent as (
        insert into pgmq.%I (vt, message, headers)
@@ -150,17 +156,34 @@ returns setof bigint language sql as $$
   select * from pgmq.send_batch(queue_name, msgs, headers, now() + delay * interval '1 second')
 $$;
 
+-- It returns fewer than `qty` messages once they exceed 6 MiB. A read that exceeded the limit of a
+-- result would change nothing, and so fail again on every attempt.
 create function pgmq.read(queue_name text, vt integer, qty integer, conditional jsonb default '{}')
 returns setof pgmq.message_record language plpgsql as $$
+declare
+  queued text := pgmq.format_table_name(queue_name, 'q');
+  waiting bigint[];
+  taken integer := 0;
+  bytes bigint := 0;
+  item pgmq.message_record;
 begin
-  return query execute format(
-    'with hidden as (
-       update pgmq.%1$I set vt = $1, read_ct = read_ct + 1
-       where msg_id in (select msg_id from pgmq.%1$I
-                        where vt <= now() and ($3 or message @> $4) order by msg_id limit $2)
-       returning msg_id, read_ct, enqueued_at, vt, message, headers)
-     select * from hidden order by msg_id', pgmq.format_table_name(queue_name, 'q'))
-    using now() + vt * interval '1 second', qty, conditional = '{}'::jsonb, conditional;
+  execute format(
+    'select array(select msg_id from pgmq.%I where vt <= now() and ($1 or message @> $2)
+                  order by msg_id limit $3)', queued)
+    into waiting using coalesce(conditional = '{}'::jsonb, true), conditional, qty;
+  while taken < cardinality(waiting) and bytes <= 6291456 loop
+    for item in execute format(
+      'with hidden as (
+         update pgmq.%I set vt = $1, read_ct = read_ct + 1 where msg_id = any($2)
+         returning msg_id, read_ct, enqueued_at, vt, message, headers)
+       select * from hidden order by msg_id', queued)
+      using now() + vt * interval '1 second', waiting[taken + 1 : taken + 8]
+    loop
+      bytes := bytes + 200 + octet_length(concat(item.message, item.headers));
+      return next item;
+    end loop;
+    taken := taken + 8;
+  end loop;
 end $$;
 
 create function pgmq.pop(queue_name text) returns setof pgmq.message_record language plpgsql as $$

@@ -18,7 +18,7 @@ use super::definitions::{self, DefinitionSteps};
 use super::staged_catalog::StagedCatalog;
 use super::{
     BATCH_ADVICE, DetachedState, RecordingSnapshot, RunResult, StagedRun, builds, check_entry_size,
-    may_write_large, measure_effects,
+    is_large_result, may_write_large, measure_effects,
 };
 use crate::base::work::WorkMeter;
 use crate::catalog::credential::Principal;
@@ -28,6 +28,7 @@ use crate::decide::sql::StatementSteps;
 use crate::decide::writer::{CommitStamp, OverlayWriter};
 use crate::decide::{Decider, caller, refusal};
 use crate::engine::Engine;
+use crate::query::sql::{READ_RESULT_BYTES_MAX, WRITE_RESULT_BYTES_MAX};
 use crate::query::view::StateView;
 use crate::storage::error::Error;
 
@@ -89,6 +90,7 @@ impl OpenRun {
             snapshot: Arc::new(RecordingSnapshot::new(snapshot, meta.revision, is_cancelled)),
             limits: decider.limits.clone(),
             sql_limits: SqlLimits::DETACHED,
+            result_bytes_max: WRITE_RESULT_BYTES_MAX,
             loaded_tables: BTreeSet::new(),
             loaded_bytes: 0,
             effect_bytes: 0,
@@ -118,6 +120,7 @@ impl OpenRun {
             context.decider.limits = Arc::new(state.limits.for_large_write());
             state.limits = context.decider.limits.clone();
             state.sql_limits = SqlLimits::LARGE;
+            state.result_bytes_max = READ_RESULT_BYTES_MAX;
         }
         Ok(())
     }
@@ -237,9 +240,10 @@ impl OpenRun {
             writes: overlay.take_staged(),
             sql: std::mem::take(&mut overlay.sql),
             catalog,
-            result,
             is_large: count > ordinary.bulk_documents_max
-                || effect_bytes > ordinary.transaction_bytes_max,
+                || effect_bytes > ordinary.transaction_bytes_max
+                || is_large_result(&result),
+            result,
         })))
     }
 }

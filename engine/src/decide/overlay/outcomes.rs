@@ -26,6 +26,11 @@ impl Overlay {
         self.idempotency_bytes < self.engine.limits().idempotency_bytes_max
     }
 
+    /// Large results get half of the store, so that a few requests cannot fill it for everyone.
+    pub(in crate::decide) fn has_capacity_for_large_result(&self) -> bool {
+        self.idempotency_bytes < self.engine.limits().idempotency_bytes_max / 2
+    }
+
     pub(in crate::decide) fn remember_idempotency(&mut self, seq: u64, record: IdempotencyRecord) {
         self.idempotency_bytes += record.encoded_len() as u64;
         self.prune_queue.push_back((seq, OverlayKey::Idempotency(record.key.to_vec())));

@@ -50,9 +50,7 @@ use super::writer::OverlayWriter;
 use super::{OperationDecision, system};
 use crate::catalog::credential::{AccessOperation, Principal};
 use crate::catalog::sql::SqlSchema;
-use crate::query::sql::{
-    NoticeLog, SqlOutput, SqlRandom, WRITE_RESULT_BYTES_MAX, execute_with_state,
-};
+use crate::query::sql::{NoticeLog, SqlOutput, SqlRandom, execute_with_state};
 use crate::query::sql::{SqlTrace, run_traced, trace_session};
 use assumed_callers::{ASSUMED_CALLERS_MAX, AssumedCallers};
 use host::OverlayHost;
@@ -323,8 +321,8 @@ pub(super) fn run(
     };
     let _settings = is_script(request, principal).then(crate::catalog::policy::SettingScope::begin);
     let mut notices = NoticeLog::default();
-    let results =
-        run_request(writer, request, principal, &mut notices, WRITE_RESULT_BYTES_MAX, None)?;
+    let bytes_max = writer.overlay.result_bytes_max();
+    let results = run_request(writer, request, principal, &mut notices, bytes_max, None)?;
     // Refuse any write by a read-only caller here. Table privileges are not enough, because they do
     // not cover sequences and HTTP requests.
     if writer.overlay.staged_count() > 0 && is_read_only(principal, writer.overlay.catalog().sql())

@@ -9,7 +9,7 @@ use crate::catalog::sql::to_refusal;
 use crate::decide::error::DecideError;
 use crate::decide::refusal;
 use crate::decide::writer::OverlayWriter;
-use crate::query::sql::{NoticeLog, WRITE_RESULT_BYTES_MAX};
+use crate::query::sql::NoticeLog;
 
 /// What the steps of one transaction share.
 #[derive(Default)]
@@ -41,7 +41,7 @@ impl StatementSteps {
         };
         let position = self.position();
         let request = RunSql { statements: step.statements.clone(), ..RunSql::default() };
-        let bytes_max = WRITE_RESULT_BYTES_MAX.saturating_sub(self.result_bytes);
+        let bytes_max = writer.overlay.result_bytes_max().saturating_sub(self.result_bytes);
         let mut internal = step.is_internal.then(|| self.session.without_identity());
         let session = internal.as_mut().unwrap_or(&mut self.session);
         writer.overlay.sql.skips_triggers = step.skips_triggers;

@@ -23,10 +23,10 @@ use crate::catalog::credential::Principal;
 use crate::catalog::sql::errors::{to_refusal, truncate_text};
 use crate::catalog::sql::schema::SqlSchema;
 
-/// The maximum result size of a request that can write. Such results are stored in the Raft log, so
-/// that a retry gets the same response.
+/// The maximum result size of an ordinary write. Such results are stored in the Raft log, so that a
+/// retry gets the same response.
 pub const WRITE_RESULT_BYTES_MAX: usize = 256 << 10;
-/// The maximum result size of a read-only request.
+/// The maximum result size of a read-only request, and of a large write.
 pub const READ_RESULT_BYTES_MAX: usize = 16 << 20;
 /// The maximum number of notices that a request returns. Further ones are only counted.
 const NOTICES_MAX: usize = 64;

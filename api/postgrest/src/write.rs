@@ -200,20 +200,18 @@ impl RowWrite<'_> {
         }
     }
 
-    /// The rows that the request can write by one operation each. An update or a delete can be a
-    /// large write, as far as its operations fit in one command.
+    /// The rows that the request can write by one operation each. The operations of an update or
+    /// a delete must fit in one command.
     fn count_rows_max(&self) -> usize {
         /// The size of an operation besides its collection and its patch, with a UUID as its ID.
         const OPERATION_BYTES: usize = 56;
         let limits = self.state.limits();
-        if self.action == AccessOperation::Insert
-            || self.caller.is_anonymous()
-            || self.state.feature_level() < proto::FEATURE_LEVEL_9
-        {
-            return limits.bulk_documents_max;
+        let rows_max = preparation::find_rows_max(self.state, self.caller);
+        if self.action == AccessOperation::Insert {
+            return rows_max;
         }
         let bytes = OPERATION_BYTES + self.collection.len() + self.text.len();
-        let fitting = limits.large_documents_max.min(limits.command_bytes_max / bytes);
+        let fitting = rows_max.min(limits.command_bytes_max / bytes);
         fitting.max(limits.bulk_documents_max)
     }
 

@@ -14,6 +14,10 @@ pub(super) fn check_response_size(
     command: &Command,
     bytes_max: usize,
 ) -> Result<OperationDecision, DecideError> {
+    // One statement names each row once, so `transaction_bytes_max` bounds its response.
+    if matches!(&command.op, Some(proto::command::Op::Transaction(it)) if it.is_one_statement) {
+        return Ok(decision);
+    }
     let (OperationDecision::Change { result, .. }
     | OperationDecision::Internal { result, .. }
     | OperationDecision::Noop { result, .. }) = &mut decision;

@@ -75,7 +75,7 @@ impl<'a> RowWrite<'a> {
             }
             _ => &body.bytes,
         };
-        check_size(bytes, action, state.limits())?;
+        check_size(bytes, action, find_rows_max(state, caller), state.limits())?;
         let text = body.bytes.clone();
         let body = prepare::body(bytes, &state.write_limits(collection)).map_err(Problem::from)?;
         let (types, defaults) = columns_of(state, collection, query.columns.is_some())?;
@@ -137,10 +137,24 @@ impl<'a> RowWrite<'a> {
     }
 }
 
+/// The rows that one request can write. Anonymous callers cannot make large writes.
+pub(super) fn find_rows_max(state: &ApiState, caller: &Caller) -> usize {
+    if caller.is_anonymous() || state.feature_level() < proto::FEATURE_LEVEL_9 {
+        state.limits().bulk_documents_max
+    } else {
+        state.limits().large_documents_max
+    }
+}
+
 /// Refuses a body that no write can take, before parsing multiplies its size.
-fn check_size(body: &[u8], action: AccessOperation, limits: &Limits) -> Result<(), Problem> {
+fn check_size(
+    body: &[u8],
+    action: AccessOperation,
+    rows_max: usize,
+    limits: &Limits,
+) -> Result<(), Problem> {
     if action == AccessOperation::Insert && body.trim_ascii_start().starts_with(b"[") {
-        return Ok(prepare::check_document_count(body, limits.bulk_documents_max)?);
+        return Ok(prepare::check_document_count(body, rows_max)?);
     }
     // Each value takes at least one byte of a document.
     let max = limits.document_bytes_max;

@@ -58,6 +58,7 @@ mod readiness;
 mod receiver;
 mod record;
 mod redaction;
+mod redirects;
 mod required_variables;
 mod run;
 mod secrets;

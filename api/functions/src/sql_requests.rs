@@ -12,8 +12,9 @@ use aerodb_raft::ReadConsistency;
 use axum::body::Body;
 use axum::extract::{Path, Request, State};
 use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
 use futures::future::{BoxFuture, ready};
-use futures::{FutureExt, TryFutureExt, TryStreamExt};
+use futures::{FutureExt, TryStreamExt};
 use http::{HeaderName, HeaderValue, StatusCode, header};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
@@ -22,6 +23,7 @@ use utoipa::ToSchema;
 
 use super::node::{FunctionHost, HostServices};
 use super::own_url::OwnUrl;
+use super::redirects::{REDIRECTS_MAX, build_redirected};
 use aerodb_api_core::audit::{redact_url, with_audit_entry};
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::outbox::{self, JobOutcome, OutboxJob};
@@ -60,7 +62,7 @@ struct QueuedRequest {
 
 impl QueuedRequest {
     /// `id` is the same for every attempt, so that the receiver can detect duplicates.
-    fn build(&self, id: &str) -> Result<Request, &'static str> {
+    fn build(&self, id: &str) -> Result<Request<Bytes>, &'static str> {
         let mut url = self.url.split('#').next().unwrap_or_default().to_owned();
         for (name, value) in list_members(self.parameters.as_ref()) {
             url.push(if url.contains('?') { '&' } else { '?' });
@@ -69,7 +71,7 @@ impl QueuedRequest {
         let rounded = (!self.body.is_null()).then(|| self.body.to_string());
         let json = self.exact_body.clone().or(rounded);
         let has_body = json.is_some();
-        let body = json.map_or_else(Body::empty, Body::from);
+        let body = json.map(Bytes::from).unwrap_or_default();
         let request = Request::builder().method(self.method.as_str()).uri(url);
         let request = request.header(header::USER_AGENT, "AeroDB").header("webhook-id", id);
         let mut request = request.body(body).map_err(|_| "the URL is invalid")?;
@@ -137,15 +139,64 @@ pub(super) fn send(state: ApiState, job: OutboxJob) -> BoxFuture<'static, JobOut
 struct Delivery {
     serving: HostServices,
     own_url: OwnUrl,
-    /// It is not retried if the receiver may have got it.
+    /// As with pg_net, it follows redirects, and is not retried if the receiver may have got it.
     is_sent_once: bool,
     /// It can contain Vault secrets.
     is_sealed: bool,
 }
 
+impl Delivery {
+    /// Sends `request`, and those that it is redirected to. Returns `None` after the `deadline`.
+    async fn follow(&self, mut request: Request<Bytes>, deadline: Instant) -> Option<JobOutcome> {
+        // Once a request has left the node, no redirect can bypass the network restrictions.
+        let mut is_own = true;
+        for redirects in 0..=REDIRECTS_MAX {
+            is_own &= self.own_url.find_target(request.uri()).is_some();
+            let sending = self.send_one(request.clone().map(Body::from), is_own);
+            let response = match timeout_at(deadline, sending).await.ok()? {
+                Ok(response) => response,
+                Err(error) => return Some(self.judge_error(error, redirects)),
+            };
+            let status = response.status();
+            let next = build_redirected(request, &response);
+            if is_own {
+                // No socket buffers the body, and a function fails if it cannot write it.
+                let body = response.into_body().into_data_stream();
+                drop(timeout_at(deadline, body.try_for_each(|_| ready(Ok(())))).await);
+            }
+            match next {
+                Some(next) if self.is_sent_once => request = next,
+                _ => return Some(judge_status(status, |error| self.fail_after_sending(error))),
+            }
+        }
+        Some(JobOutcome::Hopeless(format!("there were more than {REDIRECTS_MAX} redirects")))
+    }
+
+    async fn send_one(&self, request: Request, is_own: bool) -> Result<Response, OutgoingError> {
+        if is_own {
+            self.serving.send(&self.own_url, request).await
+        } else {
+            Ok(self.serving.outgoing.send(request).await?.map(Body::new))
+        }
+    }
+
+    fn judge_error(&self, error: OutgoingError, redirects: usize) -> JobOutcome {
+        let error = if self.is_sealed { hide_host(error) } else { error };
+        let message = error.to_string();
+        match error {
+            OutgoingError::Url | OutgoingError::Private(_) => JobOutcome::Hopeless(message),
+            OutgoingError::Http(_) => self.fail_after_sending(message),
+            _ if redirects > 0 => self.fail_after_sending(message),
+            _ => JobOutcome::Failed(message),
+        }
+    }
+
+    fn fail_after_sending(&self, error: String) -> JobOutcome {
+        if self.is_sent_once { JobOutcome::Hopeless(error) } else { JobOutcome::Failed(error) }
+    }
+}
+
 async fn send_with(delivery: Delivery, id: &str, data: Value) -> JobOutcome {
-    let Delivery { serving, own_url, is_sent_once, is_sealed } = delivery;
-    let fail_after_sending = if is_sent_once { JobOutcome::Hopeless } else { JobOutcome::Failed };
     let Ok(queued) = serde_json::from_value::<QueuedRequest>(data) else {
         return JobOutcome::Hopeless("the parameters and headers must be JSON objects".to_owned());
     };
@@ -153,30 +204,11 @@ async fn send_with(delivery: Delivery, id: &str, data: Value) -> JobOutcome {
         Ok(request) => request,
         Err(error) => return JobOutcome::Hopeless(error.to_owned()),
     };
-    let is_own = own_url.find_target(request.uri()).is_some();
-    let deadline = Instant::now() + Duration::from_millis(queued.timeout_ms);
-    let sending =
-        serving.send(&own_url, request).map_err(|it| if is_sealed { hide_host(it) } else { it });
-    match timeout_at(deadline, sending).await {
-        Ok(Ok(response)) => {
-            let status = response.status();
-            if is_own {
-                // No socket buffers the body, and a function fails if it cannot write it.
-                let body = response.into_body().into_data_stream();
-                drop(timeout_at(deadline, body.try_for_each(|_| ready(Ok(())))).await);
-            }
-            judge_status(status, fail_after_sending)
-        }
-        Ok(Err(error @ (OutgoingError::Url | OutgoingError::Private(_)))) => {
-            JobOutcome::Hopeless(error.to_string())
-        }
-        Ok(Err(error @ OutgoingError::Http(_))) => fail_after_sending(error.to_string()),
-        Ok(Err(error)) => JobOutcome::Failed(error.to_string()),
-        Err(_) => fail_after_sending(format!(
-            "the receiver did not respond within {} ms",
-            queued.timeout_ms
-        )),
-    }
+    let timeout_ms = queued.timeout_ms;
+    let deadline = Instant::now() + Duration::from_millis(timeout_ms);
+    delivery.follow(request, deadline).await.unwrap_or_else(|| {
+        delivery.fail_after_sending(format!("the receiver did not respond within {timeout_ms} ms"))
+    })
 }
 
 /// Errors are stored, and the host of a sealed request can be a Vault secret.
@@ -189,11 +221,11 @@ fn hide_host(error: OutgoingError) -> OutgoingError {
     }
 }
 
-fn judge_status(status: StatusCode, fail_temporarily: fn(String) -> JobOutcome) -> JobOutcome {
+fn judge_status(status: StatusCode, fail_temporarily: impl Fn(String) -> JobOutcome) -> JobOutcome {
     let error = format!("the receiver returned {status}");
     match status.as_u16() {
         200..300 => JobOutcome::Done,
-        300..400 => JobOutcome::Hopeless(format!("{error}; redirects are not followed")),
+        300..400 => JobOutcome::Hopeless(format!("{error}; the redirect was not followed")),
         408 | 425 | 429 | 500.. => fail_temporarily(error),
         _ => JobOutcome::Hopeless(error),
     }
@@ -352,7 +384,7 @@ mod tests {
             std::future::pending::<()>().await;
         });
         let opened = OutgoingClient::new(&["127.0.0.0/8".parse().unwrap()]);
-        let error = "the receiver returned 307 Temporary Redirect; redirects are not followed";
+        let error = "the receiver returned 307 Temporary Redirect; the redirect was not followed";
         assert_eq!(
             send_with(deliver_with(opened), "1", queue(&url)).await,
             JobOutcome::Hopeless(error.into())

@@ -83,13 +83,18 @@ fn check_selected(
 }
 
 impl Embedder<'_> {
+    fn needs_privileges(&self) -> bool {
+        self.caller.is_bound_by_policies()
+            || (self.caller.is_service() && self.state.catalog().has_postgres_rules())
+    }
+
     /// Checks everything that `items` select from `collection` and from embedded resources.
     pub(super) fn check_privileges(
         &self,
         collection: &str,
         items: &[SelectItem],
     ) -> Result<(), RestFailure> {
-        if !self.caller.is_bound_by_policies() {
+        if !self.needs_privileges() {
             return Ok(());
         }
         check_selected(self.state, self.caller, collection, items)?;
@@ -102,7 +107,10 @@ impl Embedder<'_> {
         collection: &str,
         items: &[SelectItem],
     ) -> Result<(), RestFailure> {
-        for item in items.iter().filter(|_| self.caller.is_bound_by_policies()) {
+        if !self.needs_privileges() {
+            return Ok(());
+        }
+        for item in items {
             let SelectItem::Embedded(wanted) = item else { continue };
             // Embedding reports an unknown relation itself.
             let Ok((target, relation)) = self.relation(collection, wanted) else { continue };

@@ -143,18 +143,14 @@ pub(super) async fn resolve_relation(
     name: String,
 ) -> Result<String, RestFailure> {
     let name = find_relation(state, parts, name).await?;
-    if caller.is_service() && get_schema(parts) != EXPOSED_SCHEMA {
-        check_service_privilege(&state.catalog(), &name, &parts.method)?;
+    if caller.is_service() {
+        check_service_privilege(&state.catalog(), &name, parts)?;
     }
     Ok(name)
 }
 
-fn check_service_privilege(
-    catalog: &Catalog,
-    name: &str,
-    method: &Method,
-) -> Result<(), RestError> {
-    let operation = match method.as_str() {
+fn check_service_privilege(catalog: &Catalog, name: &str, parts: &Parts) -> Result<(), RestError> {
+    let operation = match parts.method.as_str() {
         "POST" | "PUT" => "insert",
         "PATCH" => "update",
         "DELETE" => "delete",
@@ -162,6 +158,7 @@ fn check_service_privilege(
     };
     if let Some(found) = catalog.get(name)
         && let Some(table) = &found.sql_table
+        && table.schema == get_schema(parts)
         && table.service_denials.iter().any(|denied| denied == operation)
     {
         let message = format!("permission denied for table {}", table.name);

@@ -383,6 +383,12 @@ pub trait SqlHost {
     /// before each statement, because scans return whole rows.
     fn authorize_fields(&self, uses: &[FieldUse]) -> SqlResult<()>;
 
+    /// Whether the running code has the privileges of `service_role`, and not the owner's rights
+    /// that the service key has in scripts.
+    fn is_service_request(&self) -> bool {
+        false
+    }
+
     /// Turns policies off while code runs with the owner's rights (`security definer`), or back on.
     fn set_definer(&mut self, is_definer: bool);
 

@@ -3,6 +3,7 @@
 use aerodb_engine::StateView;
 use aerodb_engine::credential::AccessOperation;
 use aerodb_engine::field_access::FieldAccess;
+use aerodb_engine::sql::{check_service_revocation, to_failure};
 use aerodb_raft::ReadConsistency;
 
 use super::{check_open, find_field_access};
@@ -31,12 +32,27 @@ pub fn find_granted_fields(
     table: &str,
     operation: AccessOperation,
 ) -> Result<FieldAccess, Problem> {
+    check_service_privilege(state, caller, table, operation)?;
     let view = state.local()?;
     view.check_privilege(table, &caller.who(&view)?, operation)?;
     match view.collection(table) {
         Some(collection) => find_field_access(&view, caller, &collection, operation),
         None => Ok(FieldAccess::default()),
     }
+}
+
+/// Refuses what was revoked from `service_role`, if `caller` has that role.
+fn check_service_privilege(
+    state: &ApiState,
+    caller: &Caller,
+    table: &str,
+    operation: AccessOperation,
+) -> Result<(), Problem> {
+    if !caller.is_service() {
+        return Ok(());
+    }
+    Ok(check_service_revocation(&state.catalog(), table, operation)
+        .map_err(|it| to_failure(&it))?)
 }
 
 /// As [`check_open`], for a write to `table` that also needs the privileges `others`.
@@ -47,6 +63,9 @@ pub async fn authorize_table_write(
     action: AccessOperation,
     others: &[AccessOperation],
 ) -> Result<WriteScope, Problem> {
+    for operation in others {
+        check_service_privilege(state, caller, table, *operation)?;
+    }
     let check = |view: &StateView| -> Result<(), Problem> {
         let (who, mut needed) = (caller.who(view)?, std::iter::once(&action).chain(others));
         Ok(needed.try_for_each(|operation| view.check_privilege(table, &who, *operation))?)

@@ -9,6 +9,7 @@ use super::reader::DefinitionReader;
 use crate::model::names::{EXTENSIONS_SCHEMA, is_app_schema};
 use crate::model::roles::is_internal_role;
 use crate::model::sequence_grants::SEQUENCE_PRIVILEGES;
+use crate::model::service_revocations::change_revocations;
 use crate::model::source_schema::{COLUMN_OPERATIONS, ROW_OPERATIONS};
 use crate::model::{API_ROLES, CHANNEL_OPERATIONS, ModelTable, is_key, report_missing_relation};
 use crate::syntax::cursor::{StatementCursor, exceed, refuse};
@@ -17,8 +18,8 @@ use crate::syntax::names::ObjectKey;
 /// The roles in one statement.
 const ROLES_MAX: usize = 64;
 pub(crate) const SERVICE_ROLE_WARNING: &str = "REVOKE from service_role is not enforced for \
-    views, columns, the schema public and its tables, or in SQL scripts; for other schemas, it \
-    needs aerodb.postgres_rules";
+    columns, sequences and the schema public, or in SQL scripts and the native API; for tables, \
+    views and other schemas, it needs aerodb.postgres_rules";
 const PRIVILEGES: [&str; 16] = [
     "all privileges",
     "all",
@@ -104,6 +105,23 @@ impl PrivilegeChange {
         let is_tracked = schema != "public" && self.roles.iter().any(|role| role == "service_role");
         let operations = ROW_OPERATIONS.into_iter().filter(|it| is_tracked && self.includes(it));
         operations.map(|operation| ("service_role".to_owned(), operation)).collect()
+    }
+
+    /// The operations that `service_role` gains or loses. Its column privileges are not tracked, so
+    /// a grant on a column counts for the whole table.
+    fn list_service_operations(&self) -> Vec<&'static str> {
+        if self.roles.iter().all(|role| role != "service_role") {
+            return Vec::new();
+        }
+        let is_granted_on_column = |operation: &str| {
+            self.is_granted
+                && COLUMN_OPERATIONS.contains(&operation)
+                && self.columns.iter().any(|it| it.0 == operation || it.0.starts_with("all"))
+        };
+        ROW_OPERATIONS
+            .into_iter()
+            .filter(|it| self.includes(it) || is_granted_on_column(it))
+            .collect()
     }
 
     fn list_sequence_grants(&self) -> Vec<(String, &'static str)> {
@@ -241,6 +259,7 @@ impl DefinitionReader {
         let grants = change.list_table_grants();
         let entries = grants.len() + change.columns.len() * (1 + change.roles.len());
         self.spend(objects.len() * (1 + entries) / 8)?;
+        self.change_service_revocations(&objects, &change);
         self.change_view_privileges(&mut objects, &grants, is_granted, !change.columns.is_empty())?;
         for key in &objects {
             let table = self.edit_table(key, "Control access to it with `aerodb policy`.")?;
@@ -251,12 +270,38 @@ impl DefinitionReader {
         Ok(())
     }
 
+    /// Records what `service_role` loses or regains on tables and views.
+    fn change_service_revocations(&mut self, objects: &[ObjectKey], change: &PrivilegeChange) {
+        let operations = change.list_service_operations();
+        if !self.model.postgres_rules || operations.is_empty() {
+            return;
+        }
+        // Outside `public`, the file of a table starts by undoing the default privileges.
+        let is_reset = self.is_reading_files && !change.is_granted && change.privileges == ["all"];
+        for key in objects {
+            if let Some(view) = self.model.views.get_mut(key) {
+                change_revocations(&mut view.service_revocations, &operations, change.is_granted);
+            } else if let Some(table) = self.model.tables.get_mut(key)
+                && (key.0 == "public" || !is_reset)
+            {
+                change_revocations(&mut table.service_revocations, &operations, change.is_granted);
+            }
+        }
+        if change.is_granted && !change.columns.is_empty() {
+            let message = "a column privilege of service_role applies to the whole table";
+            self.notify("warning", message.to_owned());
+        }
+    }
+
     /// Reports the parts of a `REVOKE` that are not enforced. `cursor` is at its objects.
     fn review_revocation(
         &mut self,
         mut cursor: StatementCursor<'_>,
         change: &PrivilegeChange,
     ) -> SqlResult<()> {
+        let is_enforced_for_service = self.model.postgres_rules
+            && change.columns.is_empty()
+            && !["schema", "sequence", "all sequences"].iter().any(|kind| cursor.is_at(kind));
         let kind = cursor.eat_any(&["schema", "all functions in schema", "all routines in schema"]);
         let mut schemas = Vec::new();
         if kind.is_some() {
@@ -267,7 +312,7 @@ impl DefinitionReader {
         cursor.expect("from")?;
         let roles = read_roles(&mut cursor)?;
         let names = |role: &str| roles.iter().any(|it| it == role);
-        if names("service_role") {
+        if names("service_role") && !is_enforced_for_service {
             self.warn_of_service_role();
         }
         if !schemas.iter().any(|name| name == EXTENSIONS_SCHEMA || name == "net") {
@@ -447,7 +492,10 @@ impl DefinitionReader {
         let kind = cursor.eat_any(&["tables", "functions", "routines", "sequences", "types"]);
         let kind = kind.ok_or_else(|| cursor.refuse_next("Grant on each object."))?;
         change.read_grantees(cursor, self.model.postgres_rules)?;
-        if verb == "revoke" && change.roles.iter().any(|role| role == "service_role") {
+        if verb == "revoke"
+            && change.roles.iter().any(|role| role == "service_role")
+            && (!self.model.postgres_rules || kind == "sequences")
+        {
             self.warn_of_service_role();
         }
         // A table's or function's file resets these roles, and so cannot depend on the defaults.
@@ -476,6 +524,10 @@ impl DefinitionReader {
                 continue;
             }
             change.apply(&mut self.model.default_privileges, entries);
+            if kind == "tables" && schema == "public" && self.model.postgres_rules {
+                let revoked = &mut self.model.default_service_revocations;
+                change_revocations(revoked, &change.list_service_operations(), change.is_granted);
+            }
             if kind == "tables" {
                 let grants = change.list_service_grants(schema).into_iter();
                 let entries = grants.map(|(role, it)| (schema.clone(), role, it));

@@ -55,6 +55,10 @@ impl DefinitionReader {
         }
         if !is_on {
             remove_auth_grants(&mut self.model);
+            if self.model.clear_service_revocations() {
+                let message = "service_role regains the privileges that were revoked from it";
+                self.notify("warning", message.to_owned());
+            }
         }
         (self.model.postgres_rules, self.is_stale) = (is_on, true);
         Ok(true)

@@ -58,6 +58,7 @@ impl DefinitionReader {
         let grants = defaults.filter(|(_, privilege)| *privilege != "execute").collect();
         let table = ModelTable::from(TableDeclaration {
             grants,
+            service_revocations: self.model.list_default_revocations(&key.0),
             has_row_security: self.model.api_settings.secures_new_tables,
             origin: self.origin,
             is_new: true,

@@ -92,12 +92,14 @@ impl DefinitionReader {
         view.query = pinned.map_err(|error| shift_error(error, position))?;
         if let Some(existing) = existing {
             (view.grantees, view.write_grants) = (existing.grantees, existing.write_grants);
+            view.service_revocations = existing.service_revocations;
             let added = self.list_added_columns(&key, &view)?;
             return self.add_objects(&added, |reader| reader.replace_view(&key, view));
         }
         let mut defaults = self.model.list_defaults(&key.0);
         defaults.retain(|(role, privilege)| role != "service_role" && *privilege != "execute");
         change_grants(&mut view, &defaults, true);
+        view.service_revocations = self.model.list_default_revocations(&key.0);
         self.compile()?.add_view(&view).map_err(|mut error| {
             error.position = None;
             error

@@ -261,7 +261,7 @@ fn list_deferrable(table: &ModelTable) -> BTreeMap<String, SqlDeferral> {
     described.collect()
 }
 
-/// The operations that `service_role` has no privilege for. In `public`, it has all of them.
+/// The operations that `service_role` has no privilege for. In `public`, it needs no grant.
 fn list_service_denials(
     model: &DefinitionModel,
     key: &ObjectKey,
@@ -270,7 +270,9 @@ fn list_service_denials(
     let mut denials = ROW_OPERATIONS.to_vec();
     denials.retain(|operation| {
         let is_held = |role: &str| table.grants.contains(&(role.to_owned(), *operation));
-        let is_granted = key.0 == "public" || is_held("service_role") || is_held("public");
+        let is_revoked = table.service_revocations.iter().any(|it| it == operation);
+        let is_granted =
+            (key.0 == "public" && !is_revoked) || is_held("service_role") || is_held("public");
         !is_granted || !model.can_service_use(&key.0)
     });
     denials.into_iter().map(str::to_owned).collect()

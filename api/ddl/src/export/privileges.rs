@@ -10,7 +10,7 @@ use crate::model::sequence_grants::{SEQUENCE_PRIVILEGES, list_default_grants};
 use crate::model::source_schema::ROW_OPERATIONS;
 use crate::model::view_grants::list_view_grants;
 use crate::model::{API_ROLES, DefinitionModel};
-use crate::rendering::{list_names, quote_key, quote_name};
+use crate::rendering::{list_names, quote_key, quote_name, render_default_revocations};
 use crate::syntax::names::ObjectKey;
 use crate::syntax::tokens::{TokenCursor, tokenize};
 use crate::syntax::triggers::read_plain_trigger;
@@ -55,6 +55,22 @@ pub(super) fn describe_privileges(key: &ObjectKey, target: &str, grants: GrantSe
     object
 }
 
+/// The privileges on a table or view, without those that were `revoked` from `service_role`.
+fn describe_relation_privileges(
+    key: &ObjectKey,
+    mut grants: GrantSet,
+    revoked: &[String],
+) -> SchemaObject {
+    grants.retain(|(role, held)| role != SERVICE_ROLE || revoked.iter().all(|it| it != held));
+    let target = format!("table {}", quote_key(key));
+    let mut object = describe_privileges(key, &target, grants);
+    if !revoked.is_empty() {
+        // This includes `TRUNCATE`, which the default privileges of the target may have granted.
+        object.create[0] = format!("revoke all on {target} from {}", API_ROLES.join(", "));
+    }
+    object
+}
+
 /// The new privileges of an object replace only those of Supabase's roles.
 fn revoke_from_custom_roles<'r>(
     privileges: &mut SchemaObject,
@@ -93,7 +109,7 @@ pub(super) fn add_privileges(model: &DefinitionModel, objects: &mut Vec<SchemaOb
     for (key, table) in &model.tables {
         let mut grants = grant_to_service(if key.0 == "public" { &ROW_OPERATIONS } else { &[] });
         grants.extend(table.grants.iter().cloned());
-        let mut object = describe_privileges(key, &format!("table {}", quote_key(key)), grants);
+        let mut object = describe_relation_privileges(key, grants, &table.service_revocations);
         object.create.extend(table.column_grants.render(key));
         revoke_from_custom_roles(&mut object, table.column_grants.list_holders().map(|it| &it.0));
         objects.push(object);
@@ -105,7 +121,7 @@ pub(super) fn add_privileges(model: &DefinitionModel, objects: &mut Vec<SchemaOb
             operation == "select" || view.is_invoker || is_replaced(model, key, operation)
         };
         grants.extend(list_view_grants(view).into_iter().filter(|(_, it)| is_safe(it)));
-        objects.push(describe_privileges(key, &format!("table {}", quote_key(key)), grants));
+        objects.push(describe_relation_privileges(key, grants, &view.service_revocations));
     }
     for (key, sequence) in &model.sequences {
         let mut grants = grant_to_service(&SEQUENCE_PRIVILEGES);
@@ -161,6 +177,7 @@ pub(super) fn render_default_privileges(model: &DefinitionModel) -> Vec<String> 
             .push(format!("{head} in schema public revoke all on {kind} from anon, authenticated"));
         statements.push(format!("{head} in schema public grant all on {kind} to service_role"));
     }
+    statements.extend(render_default_revocations(model));
     if !model.default_privileges.contains(&(String::new(), "public".to_owned(), "execute")) {
         statements.push(format!("{head} revoke execute on functions from public"));
     }

@@ -16,6 +16,7 @@ pub(crate) mod plan;
 pub(crate) mod publications;
 pub(crate) mod roles;
 pub(crate) mod sequence_grants;
+pub(crate) mod service_revocations;
 pub(crate) mod source_schema;
 pub(crate) mod view_grants;
 

@@ -230,6 +230,11 @@ fn describe_wanted(
         check_storage(&reader.model, table).map_err(attribute(table.origin))?;
     }
     let has_older_nodes = old.stored.is_below_level_9 || old.stored.is_below_level_10;
+    if has_older_nodes && reader.model.clear_service_revocations() {
+        let message = "REVOKE from service_role is not enforced below feature level 10; run it \
+                       again after the upgrade";
+        reader.notify("warning", message.to_owned());
+    }
     if has_older_nodes && remove_type_bounds(&mut reader.model) {
         let message = "a sequence maximum of 32767 or 2147483647 is not enforced below feature \
                        level 10; declare it again after the upgrade";

@@ -69,7 +69,9 @@ pub fn render_definitions_file(definitions: &SqlDefinitions) -> String {
         }
         sections.push(join_statements(&statements));
     }
-    sections.extend(definitions.views.iter().map(render_view));
+    let declaration = definitions.declaration.as_ref();
+    let defaults = declaration.map_or(&[][..], |it| &it.default_service_revocations);
+    sections.extend(definitions.views.iter().map(|view| render_view(view, defaults)));
     sections.push(join_statements(&definitions.service_triggers));
     sections.extend(
         definitions.event_triggers.iter().map(|it| join_statements(&render_event_trigger(it))),
@@ -94,7 +96,19 @@ pub(crate) fn render_event_trigger(trigger: &aerodb_proto::SqlEventTrigger) -> V
     statements
 }
 
-fn render_view(view: &SqlViewSource) -> String {
+/// The statements that turn the `defaults` of a new relation into its own revocations.
+fn render_service_revocations(name: &str, defaults: &[String], revoked: &[String]) -> Vec<String> {
+    let granted = defaults.iter().filter(|operation| !revoked.contains(operation));
+    let mut statements: Vec<_> = granted
+        .map(|operation| format!("grant {operation} on table {name} to service_role"))
+        .collect();
+    if !revoked.is_empty() {
+        statements.push(format!("revoke {} on table {name} from service_role", revoked.join(", ")));
+    }
+    statements
+}
+
+fn render_view(view: &SqlViewSource, default_revocations: &[String]) -> String {
     let name = quote_key(&(view.schema.clone(), view.name.clone()));
     let mut head = format!("create view {name}");
     if !view.columns.is_empty() {
@@ -106,6 +120,11 @@ fn render_view(view: &SqlViewSource) -> String {
         format!("{head} as\n{}{check}", view.query),
         format!("revoke all on table {name} from public, anon, authenticated"),
     ];
+    statements.extend(render_service_revocations(
+        &name,
+        default_revocations,
+        &view.service_revocations,
+    ));
     let held = list_view_grants(view);
     let grants = group_grants(held.iter().map(|(role, it)| (role, *it)));
     statements
@@ -156,6 +175,8 @@ pub(crate) fn render_table(model: &DefinitionModel, key: &ObjectKey, table: &Mod
     let grants = group_grants(table.grants.iter().map(|(role, it)| (role, *it)));
     statements
         .extend(grants.map(|(what, roles)| format!("grant {what} on table {name} to {roles}")));
+    let defaults = model.list_default_revocations(&key.0);
+    statements.extend(render_service_revocations(&name, &defaults, &table.service_revocations));
     statements.extend(table.column_grants.render(key));
     if table.has_row_security {
         statements.push(format!("alter table {name} enable row level security"));
@@ -336,6 +357,7 @@ pub(crate) fn render_definitions(model: &DefinitionModel) -> String {
     statements.extend(model.database_settings.iter().map(|name| render_database_setting(name)));
     statements.extend(render_privileges(model));
     statements.extend(model.postgres_rules.then(|| POSTGRES_RULES_ON.to_owned()));
+    statements.extend(render_default_revocations(model));
     statements.extend(access::render_role_access(model));
     statements.extend(model.publication.render());
     for (key, labels) in &model.enums {
@@ -366,6 +388,13 @@ pub(crate) fn render_definitions(model: &DefinitionModel) -> String {
         statements.extend(policies.iter().map(|it| render_policy(it, &quote_key(key))));
     }
     join_statements(&statements)
+}
+
+/// The statement that withholds privileges on new tables from `service_role`, if any.
+pub(crate) fn render_default_revocations(model: &DefinitionModel) -> Option<String> {
+    let revoked = model.default_service_revocations.join(", ");
+    let head = "alter default privileges in schema public";
+    (!revoked.is_empty()).then(|| format!("{head} revoke {revoked} on tables from service_role"))
 }
 
 /// `FROM CURRENT` is the form of the statement that has no value.

@@ -15,7 +15,12 @@ impl<'a> SqlSession<'a> {
             }
             let grantees =
                 write.map_or(&definition.grantees, |it| &definition.writers[it as usize]);
-            if !as_owner && !self.is_granted(grantees) {
+            let is_granted = if self.host.is_service_request() {
+                grantees.contains("service_role") || grantees.contains("public")
+            } else {
+                self.is_granted(grantees)
+            };
+            if !as_owner && !is_granted {
                 bail!("42501", "permission denied for view {}", definition.name);
             }
             // A write with the view owner's rights would bypass the table's policies. Refuse it

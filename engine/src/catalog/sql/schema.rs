@@ -317,16 +317,20 @@ impl SqlSchema {
     }
 
     fn compile_view(&mut self, view: &SqlViewSource, previous: Option<&Self>) -> SqlResult<()> {
+        let find_service = |operation: &str| {
+            let is_revoked = view.service_revocations.iter().any(|it| it == operation);
+            (!is_revoked).then(|| "service_role".to_owned())
+        };
         let definition = ViewDefinition {
             schema: view.schema.clone(),
             name: view.name.clone(),
             columns: view.columns.clone(),
             is_invoker: view.is_invoker,
-            grantees: view.grantees.iter().cloned().chain(["service_role".to_owned()]).collect(),
+            grantees: view.grantees.iter().cloned().chain(find_service("select")).collect(),
             // Each write grant is stored as an operation and a role, such as `insert anon`.
             writers: ["insert ", "update ", "delete "].map(|operation| {
                 let roles = view.write_grants.iter().filter_map(|it| it.strip_prefix(operation));
-                roles.map(str::to_owned).collect()
+                roles.map(str::to_owned).chain(find_service(operation.trim_end())).collect()
             }),
             has_check_option: view.has_check_option,
         };

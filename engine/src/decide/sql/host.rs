@@ -301,7 +301,21 @@ impl SqlHost for OverlayHost<'_, '_> {
         }
     }
 
+    fn is_service_request(&self) -> bool {
+        let Some(principal @ Principal::Service) = self.principal() else {
+            return false;
+        };
+        let has_set_role = self
+            .assumed
+            .is_some_and(|slots| slots.original.is_none_or(|it| !std::ptr::eq(it, principal)));
+        let is_script = self.request.is_some_and(|request| super::is_script(request, principal));
+        !self.is_definer && !self.has_auth_role && (has_set_role || !is_script)
+    }
+
     fn authorize_fields(&self, uses: &[aerodb_sql::FieldUse]) -> SqlResult<()> {
+        if self.is_service_request() {
+            return sql::authorize_service_uses(self.writer.overlay.catalog(), self.schema, uses);
+        }
         if self.is_definer {
             return Ok(());
         }
@@ -369,6 +383,12 @@ impl SqlHost for OverlayHost<'_, '_> {
     }
 
     fn scan(&mut self, request: &ScanRequest<'_>, meter: &mut SqlMeter) -> SqlResult<ScanPage> {
+        // A query such as `count(*)` uses no field.
+        if request.purpose.is_none() && self.is_service_request() {
+            let collection = &self.schema.mapped(request.table)?.collection;
+            let select = AccessOperation::Select;
+            sql::check_service_revocation(self.writer.overlay.catalog(), collection, select)?;
+        }
         self.attempt_read(meter, |host, meter| host.scan_rows(request, meter))
     }
 

@@ -12,6 +12,7 @@ pub(crate) mod population;
 mod random;
 mod render;
 mod scan;
+mod service_privileges;
 #[cfg(test)]
 mod tests;
 mod trace;
@@ -34,6 +35,8 @@ pub use random::SqlRandom;
 pub(crate) use scan::{
     ScanError, ScanSource, decode_row, describe_access, estimate_rows, scan_page,
 };
+pub(crate) use service_privileges::authorize_service_uses;
+pub use service_privileges::check_service_revocation;
 pub use trace::{LimitUse, SqlObserver, SqlOrigin, SqlTrace, TracedScan};
 pub(crate) use trace::{run_traced, trace_page, trace_session};
 

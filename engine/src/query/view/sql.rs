@@ -273,6 +273,9 @@ impl ReadingHost<'_> {
         operation: AccessOperation,
     ) -> SqlResult<Rc<DocumentAccess>> {
         let view = self.view;
+        if self.is_service_request() {
+            sql::check_service_revocation(&view.catalog, &table.collection, operation)?;
+        }
         let who = self.principal();
         if let Some(access) = sql::decide_access(table, who, operation, self.is_definer)? {
             return Ok(Rc::new(access));
@@ -357,7 +360,15 @@ impl SqlHost for ReadingHost<'_> {
         Ok(found.map(|it| it.revision))
     }
 
+    fn is_service_request(&self) -> bool {
+        let is_script = self.run.call.is_none() && !self.run.is_generated;
+        !is_script && !self.is_definer && matches!(self.principal(), Principal::Service)
+    }
+
     fn authorize_fields(&self, uses: &[aerodb_sql::FieldUse]) -> SqlResult<()> {
+        if self.is_service_request() {
+            return sql::authorize_service_uses(&self.view.catalog, self.schema, uses);
+        }
         if self.is_definer {
             return Ok(());
         }

@@ -62,6 +62,10 @@ pub(crate) fn print_acl(grants: &BTreeSet<Grant>) -> Vec<String> {
     items.into_iter().map(print).collect()
 }
 
+fn revoke_from_service(grants: &mut BTreeSet<Grant>, revoked: &[String]) {
+    grants.retain(|(role, held)| role != SERVICE_ROLE || revoked.iter().all(|it| it != held));
+}
+
 impl CatalogSnapshot {
     pub(crate) fn list_relation_grants(&self, relation: &RelationEntry) -> BTreeSet<Grant> {
         let key = &relation.key;
@@ -82,8 +86,10 @@ impl CatalogSnapshot {
             if relation.schema() != "public" {
                 grants.retain(|(role, _)| role != SERVICE_ROLE);
             }
+            revoke_from_service(&mut grants, &table.service_revocations);
             grants.extend(table.grants.iter().cloned());
         } else if let Some(view) = self.find_view(relation) {
+            revoke_from_service(&mut grants, &view.service_revocations);
             grants.extend(list_view_grants(view));
         } else if is_key(key, "realtime", "messages") {
             grants.extend(self.model.channel_grants.iter().cloned());

@@ -204,6 +204,8 @@ pub struct ScanRequest<'a> {
     pub table: &'a SqlTable,
     /// The write that the rows are read for, whose policies apply too. `FOR UPDATE` is an update.
     pub purpose: Option<RowOperation>,
+    /// The write reads none of the table's columns, so it needs no permission to select the rows.
+    pub is_blind_write: bool,
     /// Conditions to narrow the scan with. The host can ignore any; the interpreter checks them.
     pub conditions: &'a [ScanCondition<'a>],
     /// The preferred order. The host reports in [`ScanPage::ordered_keys`] how many of its keys the
@@ -228,6 +230,7 @@ impl<'a> ScanRequest<'a> {
         Self {
             table,
             purpose: None,
+            is_blind_write: false,
             conditions,
             order: None,
             search: None,

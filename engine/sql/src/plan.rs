@@ -445,6 +445,8 @@ pub(crate) struct ScanPlan {
     pub(crate) base: usize,
     /// The write that the rows are read for, which selects the policies. `None` for a plain read.
     pub(crate) purpose: Option<RowOperation>,
+    /// The write reads none of the table's columns, so it needs no permission to select the rows.
+    pub(crate) is_blind_write: bool,
     pub(crate) conditions: Vec<ConditionPlan>,
     pub(crate) order: Option<ScanOrder>,
     pub(crate) search: Option<SearchPlan>,

@@ -65,6 +65,7 @@ pub(super) fn scan_table(
         table: table.clone(),
         base,
         purpose,
+        is_blind_write: false,
         conditions: Vec::new(),
         order: None,
         search: None,

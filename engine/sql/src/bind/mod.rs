@@ -8,6 +8,7 @@
 //! rows of CTEs and subqueries are kept in numbered *buffers*. The binder allocates both.
 
 mod barrier;
+mod blind_writes;
 mod bodies;
 mod call;
 mod definitions;

@@ -119,6 +119,7 @@ impl QueryBinder<'_> {
                 plan.is_returned |= self.read_slots[first_read..]
                     .iter()
                     .any(|slot| (plan.base..=marker).contains(slot));
+                self.mark_blind_write(&mut plan);
             }
         }
         plan.reads_earlier_rows = self.is_written(table);

@@ -162,6 +162,7 @@ impl<'a> QueryBinder<'a> {
         if simple.is_some() {
             self.check_rules(&plan, modify)?;
             self.record_writes(&plan);
+            self.mark_blind_write(&mut plan);
         }
         let (table, mut written) = (plan.table.clone(), PlanNode::Modify(Box::new(plan)));
         if let Some(simple) = simple.filter(|_| modify.returning.is_some()) {

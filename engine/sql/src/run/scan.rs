@@ -198,6 +198,7 @@ impl<'a> SqlSession<'a> {
         let mut candidates_left = limit.filter(|_| is_nearest);
         let mut request = ScanRequest {
             purpose: scan.purpose,
+            is_blind_write: scan.is_blind_write,
             order: scan.order.as_ref().filter(|_| frame.ordered_keys.contains_key(&scan.base)),
             search: search.as_ref(),
             columns: used_slots

@@ -124,7 +124,11 @@ impl OverlayHost<'_, '_> {
         meter: &mut SqlMeter,
     ) -> Result<ScanPage, HostError> {
         let table = self.schema.mapped(request.table)?;
-        let mut access = self.find_access(table, AccessOperation::Select, PolicySide::Before)?;
+        let mut access = if request.is_blind_write && request.purpose.is_some() {
+            Rc::new(DocumentAccess::Open)
+        } else {
+            self.find_access(table, AccessOperation::Select, PolicySide::Before)?
+        };
         // A scan for an `UPDATE` or `DELETE` returns only the rows that may also be written.
         if let Some(purpose) = request.purpose {
             let writable = self.find_access(table, to_access(purpose), PolicySide::Before)?;

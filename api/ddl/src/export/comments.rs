@@ -70,7 +70,7 @@ pub(super) fn diff_comments(
                 replaced.contains(&(key.clone(), None))
                     || replaced.contains(&(key.clone(), Some(part.name.clone())))
             }
-            ObjectName::Schema(_) | ObjectName::Role(_) => false,
+            _ => false,
         };
         let present = old.identities.find_comment(object, part);
         if present != new.identities.find_comment(object, part) || is_replaced {

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use aerodb_sql::names::{CatalogObject, InputType};
 use aerodb_sql::{SqlCatalog, SqlFunction};
 
-pub(crate) use aerodb_proto::SqlPartKind as PartKind;
+pub(crate) use aerodb_proto::{SqlAnnotationKind as AnnotationKind, SqlPartKind as PartKind};
 
 use crate::syntax::names::ObjectKey;
 
@@ -27,6 +27,10 @@ const ID_STEP: u32 = 4;
 pub(crate) enum ObjectName {
     Schema(String),
     Role(String),
+    Extension(String),
+    /// A server or a wrapper exists as long as it has an identity.
+    ForeignServer(String),
+    ForeignWrapper(String),
     /// A table, partition, view or sequence.
     Relation(ObjectKey),
     /// An enum, a domain or a composite type.
@@ -84,6 +88,8 @@ pub(crate) struct PartIdentity {
     pub(crate) id: u32,
     /// Empty if there is none.
     pub(crate) comment: String,
+    /// The clauses that have no effect, but that the system catalog reports.
+    pub(crate) annotations: BTreeMap<AnnotationKind, Vec<String>>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -156,6 +162,9 @@ fn hash_name(object: &ObjectName, part: &ObjectPart) -> u32 {
     let mut words: Vec<&str> = match object {
         ObjectName::Schema(name) => vec!["schema", name],
         ObjectName::Role(name) => vec!["role", name],
+        ObjectName::Extension(name) => vec!["extension", name],
+        ObjectName::ForeignServer(name) => vec!["server", name],
+        ObjectName::ForeignWrapper(name) => vec!["wrapper", name],
         ObjectName::Relation(key) => vec!["relation", &key.0, &key.1],
         ObjectName::Type(key) => vec!["type", &key.0, &key.1],
         ObjectName::Function { key, .. } => vec!["function", &key.0, &key.1],

@@ -111,7 +111,11 @@ impl DefinitionModel {
                 PartKind::Trigger => catalog.is_some(),
                 PartKind::Constraint | PartKind::Index | PartKind::Policy => true,
             };
-            if is_type || identity.list_comments().any(|(part, _)| is_checked(part)) {
+            let mut described = identity
+                .parts
+                .iter()
+                .filter(|(_, known)| !known.comment.is_empty() || !known.annotations.is_empty());
+            if is_type || described.any(|(part, _)| is_checked(part)) {
                 let existing = self.list_parts(object, catalog);
                 let parts = &mut Arc::make_mut(identity).parts;
                 parts.retain(|part, _| !is_checked(part) || existing.contains(part));
@@ -123,8 +127,14 @@ impl DefinitionModel {
     /// Without a `catalog`, every function counts as existing.
     pub(crate) fn has_object(&self, object: &ObjectName, catalog: Option<&SqlCatalog>) -> bool {
         match object {
-            ObjectName::Schema(name) => name == "public" || self.schemas.contains(name),
+            ObjectName::Schema(name) => {
+                name == "public"
+                    || !super::names::is_app_schema(name)
+                    || self.schemas.contains(name)
+            }
             ObjectName::Role(name) => self.roles.contains(name),
+            ObjectName::Extension(name) => self.extensions.contains(name),
+            ObjectName::ForeignServer(_) | ObjectName::ForeignWrapper(_) => true,
             ObjectName::Relation(key) => self.has_relation(key) || self.is_service_relation(key),
             ObjectName::Type(key) => self.has_type(key),
             ObjectName::Function { .. } => {
@@ -174,6 +184,13 @@ impl DefinitionModel {
 
 impl ObjectIdentity {
     fn inherit_ids(&mut self, stored: &Self) {
+        // Rendered files omit the clauses that have no effect.
+        for (part, known) in &stored.parts {
+            for (kind, values) in &known.annotations {
+                let annotations = &mut self.parts.entry(part.clone()).or_default().annotations;
+                annotations.entry(*kind).or_insert_with(|| values.clone());
+            }
+        }
         for (part, known) in stored.parts.iter().filter(|(part, _)| part.kind != PartKind::Column) {
             self.parts.entry(part.clone()).or_default().id = known.id;
         }

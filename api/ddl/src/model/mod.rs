@@ -29,7 +29,8 @@ use aerodb_sql::{SqlError, SqlResult};
 
 pub use copy_on_write::CopyOnWrite;
 pub(crate) use identities::{
-    CatalogIdentities, ObjectIdentity, ObjectName, ObjectPart, PartIdentity, PartKind,
+    AnnotationKind, CatalogIdentities, ObjectIdentity, ObjectName, ObjectPart, PartIdentity,
+    PartKind,
 };
 
 use crate::syntax::names::{NAME_BYTES_MAX, ObjectKey};

@@ -56,10 +56,16 @@ impl DefinitionModel {
     /// has defined something on it.
     pub(crate) fn list_shared_objects(&self, catalog: &SqlCatalog) -> Vec<ObjectName> {
         let mut objects: Vec<_> = self.schemas.iter().cloned().map(ObjectName::Schema).collect();
-        let public = ObjectName::Schema("public".to_owned());
-        if self.identities.find_comment(&public, &ObjectPart::WHOLE).is_some() {
-            objects.push(public);
-        }
+        let recorded = self.identities.objects.iter().filter(|(object, identity)| {
+            let is_commented = || identity.list_comments().next().is_some();
+            match object {
+                ObjectName::ForeignServer(_) | ObjectName::ForeignWrapper(_) => true,
+                ObjectName::Schema(_) | ObjectName::Extension(_) => is_commented(),
+                ObjectName::Relation(key) => is_commented() && self.is_service_relation(key),
+                _ => false,
+            }
+        });
+        objects.extend(recorded.map(|(object, _)| object.clone()));
         objects.extend(self.roles.iter().cloned().map(ObjectName::Role));
         let types = self.enums.keys().chain(self.domains.keys()).chain(self.composite_types.keys());
         objects.extend(types.cloned().map(ObjectName::Type));
@@ -101,7 +107,12 @@ impl DefinitionModel {
                 let checks = self.domains.get(key).into_iter().flat_map(|domain| &domain.checks);
                 parts.extend(checks.map(|it| ObjectPart::new(PartKind::Constraint, &it.name)));
             }
-            ObjectName::Schema(_) | ObjectName::Role(_) | ObjectName::Function { .. } => {}
+            ObjectName::Schema(_)
+            | ObjectName::Role(_)
+            | ObjectName::Extension(_)
+            | ObjectName::ForeignServer(_)
+            | ObjectName::ForeignWrapper(_)
+            | ObjectName::Function { .. } => {}
         }
         parts
     }

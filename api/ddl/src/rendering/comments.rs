@@ -8,6 +8,7 @@ use crate::model::{DefinitionModel, ObjectName, ObjectPart, PartKind};
 use crate::syntax::cursor::StatementCursor;
 use crate::syntax::names::ObjectKey;
 use crate::syntax::tokens::tokenize;
+use crate::syntax::triggers::RULE_PREFIX;
 
 pub(crate) fn render_comment(target: &str, comment: Option<&str>) -> String {
     format!("comment on {target} is {}", comment.map_or_else(|| "null".to_owned(), quote_string))
@@ -29,6 +30,11 @@ pub(crate) fn render_comment_target(
     let key = match object {
         ObjectName::Schema(name) => return Ok(format!("schema {}", quote_name(name))),
         ObjectName::Role(name) => return Ok(format!("role {}", quote_name(name))),
+        ObjectName::Extension(name) => return Ok(format!("extension {}", quote_name(name))),
+        ObjectName::ForeignServer(name) => return Ok(format!("server {}", quote_name(name))),
+        ObjectName::ForeignWrapper(name) => {
+            return Ok(format!("foreign data wrapper {}", quote_name(name)));
+        }
         ObjectName::Function { .. } => {
             let head =
                 RoutineHead::read(object.find_function(catalog).map_or("", |it| it.source()))?;
@@ -48,7 +54,10 @@ pub(crate) fn render_comment_target(
         PartKind::Constraint if is_type => format!("constraint {name} on domain {parent}"),
         PartKind::Constraint => format!("constraint {name} on {parent}"),
         PartKind::Policy => format!("policy {name} on {parent}"),
-        PartKind::Trigger => format!("trigger {name} on {parent}"),
+        PartKind::Trigger => match part.name.strip_prefix(RULE_PREFIX) {
+            Some(rule) => format!("rule {} on {parent}", quote_name(rule)),
+            None => format!("trigger {name} on {parent}"),
+        },
     })
 }
 

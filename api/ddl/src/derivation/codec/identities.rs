@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use aerodb_proto::{SqlObjectIdentity, SqlObjectKind, SqlPartIdentity, SqlTypeName};
+use aerodb_proto::{SqlAnnotation, SqlObjectIdentity, SqlObjectKind, SqlPartIdentity, SqlTypeName};
 use aerodb_sql::SqlResult;
 use aerodb_sql::names::InputType;
 
 use super::elements::{decode_name, encode_name, report_invalid};
 use crate::model::{
-    CatalogIdentities, ObjectIdentity, ObjectName, ObjectPart, PartIdentity, PartKind,
+    AnnotationKind, CatalogIdentities, ObjectIdentity, ObjectName, ObjectPart, PartIdentity,
+    PartKind,
 };
 
 /// Encodes the `existing` parts of an object. `render_target` names one in `COMMENT ON`.
@@ -21,12 +22,13 @@ pub(crate) fn encode_identity(
 ) -> SqlResult<SqlObjectIdentity> {
     let ObjectIdentity { parts, last_column_number } = identity;
     let mut records = Vec::new();
-    for (part, PartIdentity { id, comment }) in parts {
+    for (part, PartIdentity { id, comment, annotations }) in parts {
         if existing.contains(part) {
             records.push(SqlPartIdentity {
                 kind: part.kind.into(),
                 name: part.name.clone(),
                 id: *id,
+                annotations: annotations.iter().map(encode_annotation).collect(),
                 comment: comment.clone(),
                 comment_target: if comment.is_empty() {
                     String::new()
@@ -39,6 +41,15 @@ pub(crate) fn encode_identity(
     let (kind, key, inputs) = match object.clone() {
         ObjectName::Schema(name) => (SqlObjectKind::Schema, (String::new(), name), Vec::new()),
         ObjectName::Role(name) => (SqlObjectKind::Role, (String::new(), name), Vec::new()),
+        ObjectName::Extension(name) => {
+            (SqlObjectKind::Extension, (String::new(), name), Vec::new())
+        }
+        ObjectName::ForeignServer(name) => {
+            (SqlObjectKind::ForeignServer, (String::new(), name), Vec::new())
+        }
+        ObjectName::ForeignWrapper(name) => {
+            (SqlObjectKind::ForeignWrapper, (String::new(), name), Vec::new())
+        }
         ObjectName::Relation(key) => (SqlObjectKind::Relation, key, Vec::new()),
         ObjectName::Type(key) => (SqlObjectKind::Type, key, Vec::new()),
         ObjectName::Function { key, inputs } => (SqlObjectKind::Function, key, inputs),
@@ -62,6 +73,9 @@ pub(crate) fn decode_identities(
         let object = match SqlObjectKind::try_from(*kind).map_err(|_| report_invalid("kind"))? {
             SqlObjectKind::Schema => ObjectName::Schema(key.1),
             SqlObjectKind::Role => ObjectName::Role(key.1),
+            SqlObjectKind::Extension => ObjectName::Extension(key.1),
+            SqlObjectKind::ForeignServer => ObjectName::ForeignServer(key.1),
+            SqlObjectKind::ForeignWrapper => ObjectName::ForeignWrapper(key.1),
             SqlObjectKind::Relation => ObjectName::Relation(key),
             SqlObjectKind::Type => ObjectName::Type(key),
             SqlObjectKind::Function => {
@@ -73,11 +87,18 @@ pub(crate) fn decode_identities(
             continue;
         }
         let mut decoded = BTreeMap::new();
-        for SqlPartIdentity { kind, name, id, comment, comment_target: _ } in parts {
+        for SqlPartIdentity { kind, name, id, comment, annotations, comment_target: _ } in parts {
             let kind = PartKind::try_from(*kind).map_err(|_| report_invalid("kind"))?;
             decoded.insert(
                 ObjectPart::new(kind, name),
-                PartIdentity { id: *id, comment: comment.clone() },
+                PartIdentity {
+                    id: *id,
+                    comment: comment.clone(),
+                    annotations: annotations
+                        .iter()
+                        .map(decode_annotation)
+                        .collect::<SqlResult<_>>()?,
+                },
             );
         }
         let identity = ObjectIdentity { parts: decoded, last_column_number: *last_column_number };
@@ -93,4 +114,13 @@ fn encode_input(InputType { element: (schema, name), is_array }: InputType) -> S
 fn decode_input(record: &SqlTypeName) -> InputType {
     let SqlTypeName { schema, name, is_array } = record.clone();
     InputType { element: (schema, name), is_array }
+}
+
+fn encode_annotation((kind, values): (&AnnotationKind, &Vec<String>)) -> SqlAnnotation {
+    SqlAnnotation { kind: (*kind).into(), values: values.clone() }
+}
+
+fn decode_annotation(record: &SqlAnnotation) -> SqlResult<(AnnotationKind, Vec<String>)> {
+    let kind = AnnotationKind::try_from(record.kind).map_err(|_| report_invalid("kind"))?;
+    Ok((kind, record.values.clone()))
 }

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use super::ObjectAddress;
+use super::{ObjectAddress, find_extension_oid};
 use crate::model::{ObjectName, ObjectPart, PartKind};
+use crate::syntax::triggers::RULE_PREFIX;
 use crate::system_catalog::snapshot::CatalogSnapshot;
 
 impl CatalogSnapshot {
@@ -37,10 +38,16 @@ impl CatalogSnapshot {
             (_, PartKind::Index) => stored("pg_class"),
             (_, PartKind::Constraint) => stored("pg_constraint"),
             (_, PartKind::Policy) => stored("pg_policy"),
+            (_, PartKind::Trigger) if part.name.starts_with(RULE_PREFIX) => stored("pg_rewrite"),
             (_, PartKind::Trigger) => stored("pg_trigger"),
             (ObjectName::Type(_), _) => stored("pg_type"),
             (ObjectName::Function { .. }, _) => stored("pg_proc"),
             (ObjectName::Role(_), _) => stored("pg_authid"),
+            (ObjectName::ForeignServer(_), _) => stored("pg_foreign_server"),
+            (ObjectName::ForeignWrapper(_), _) => stored("pg_foreign_data_wrapper"),
+            (ObjectName::Extension(name), _) => {
+                Some(ObjectAddress::new("pg_extension", find_extension_oid(name)))
+            }
             (ObjectName::Schema(name), _) => {
                 Some(ObjectAddress::new("pg_namespace", self.find_schema_oid(name)))
             }

@@ -287,6 +287,7 @@ pub(super) fn column_of(document: &Value, column: &SelectedColumn) -> Value {
 pub(super) fn as_selected(value: Value, as_text: bool) -> Value {
     match value {
         Value::String(_) | Value::Null => value,
+        Value::Verbatim(_) => Value::Null,
         other if as_text => Value::String(text(&other)),
         other => other,
     }

@@ -76,6 +76,7 @@ pub use table::{
 pub use value::collation::{build_sort_key, collate_text};
 pub use value::decimal::ExactDecimal;
 pub use value::json::JsonValue;
+pub use value::json_text::JsonText;
 pub use value::object_ids::ObjectClass;
 pub use value::structured::{StructuredType, StructuredValue};
 pub use value::time::TimeInterval;

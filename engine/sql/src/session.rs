@@ -12,8 +12,8 @@ use crate::run::QueryContext;
 use crate::run::write::RowChange;
 use crate::syntax::definitions::{FunctionSyntax, TopLevelSyntax};
 use crate::{
-    ErrorKind, JsonValue, RowType, SessionZone, SqlCatalog, SqlFunction, SqlHost, SqlLimits,
-    SqlMeter, SqlResult, SqlStatement, SqlType, SqlValue,
+    ErrorKind, JsonText, JsonValue, RowType, SessionZone, SqlCatalog, SqlFunction, SqlHost,
+    SqlLimits, SqlMeter, SqlResult, SqlStatement, SqlType, SqlValue,
 };
 
 /// The rows that a statement returned.
@@ -208,27 +208,26 @@ impl<'a> SqlSession<'a> {
                 .collect();
             let zone = session.meter.zone.clone();
             let inputs = session.meter.convert(0, |charge| {
-                let arguments = JsonValue::parse_within(arguments, false, charge)?;
-                if let Some((_, error)) = denied.iter().find(|it| arguments.get(it.0).is_some()) {
+                let arguments = JsonText::parse(arguments)?;
+                if let Some((_, error)) =
+                    denied.iter().find(|it| arguments.find_member(it.0).is_some())
+                {
                     return Err(error.clone());
                 }
                 let read = |(name, input, _): (&str, &SqlType, bool)| {
-                    arguments
-                        .get(name)
-                        .map(|it| {
-                            if session.catalog.has_postgres_rules
-                                && matches!(input.element(), Some(SqlType::Json | SqlType::Jsonb))
-                                && matches!(it, JsonValue::Array(_))
-                            {
-                                return SqlValue::read_json_dimensions(it, charge);
-                            }
-                            SqlValue::from_json_within(
-                                &zone.resolve_json(it, input)?,
-                                input,
-                                charge,
-                            )
-                        })
-                        .transpose()
+                    let Some(text) = arguments.find_member(name) else { return Ok(None) };
+                    let has_dimensions = session.catalog.has_postgres_rules
+                        && input.element().is_some_and(SqlType::is_json);
+                    let value = if has_dimensions {
+                        let json = SqlValue::parse_within(text, &SqlType::Json, charge)?;
+                        json.populate(input, &SqlValue::Null, charge)
+                    } else if !zone.is_utc() && input.has_time_zone() {
+                        let json = JsonValue::parse_within(text, charge)?;
+                        SqlValue::from_json_within(&zone.resolve_json(&json, input)?, input, charge)
+                    } else {
+                        SqlValue::parse_rendered(text, input, charge)
+                    };
+                    value.map(Some)
                 };
                 function.inputs().map(read).collect::<SqlResult<Vec<_>>>()
             })?;

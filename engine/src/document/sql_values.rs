@@ -6,11 +6,12 @@
 //! arbitrary-precision decimal. `SqlType::Dynamic` is the type of a field without a declared type.
 
 use aerodb_sql::{
-    ConversionCharge, ExactDecimal, JsonValue, SqlError, SqlResult, SqlType, SqlValue,
+    ConversionCharge, ExactDecimal, JsonText, JsonValue, SqlError, SqlResult, SqlType, SqlValue,
+    sqlstate,
 };
 
 use crate::document::ids::{format_integer_id, parse_integer_id};
-use crate::document::json::Value;
+use crate::document::json::{self, Value, VerbatimJson};
 
 /// The estimated memory of any converted JSON value, and the additional memory of an integer.
 /// Conversions report such estimates to a `charge` callback, which fails if a budget is exceeded.
@@ -41,32 +42,33 @@ enum NumberPrecision {
     Scaled,
 }
 
-/// A stored value as the interpreter's JSON.
-pub(crate) fn to_sql_json(value: &Value) -> JsonValue {
-    read_json(value, false)
+/// What a column preserves of its values.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct ColumnFidelity {
+    /// Whether numbers that exceed 64 bits are stored exactly instead of rounded.
+    pub(crate) is_exact: bool,
+    /// Whether JSON `null` and the text of `json` are stored as [`VerbatimJson`].
+    pub(crate) is_verbatim: bool,
 }
 
-/// Converts stored JSON. With `keeps_order`, objects keep their key order, as the type `json`
-/// requires.
-fn read_json(value: &Value, keeps_order: bool) -> JsonValue {
-    let read = |value: &Value| read_json(value, keeps_order);
+/// A stored value as the interpreter's JSON.
+pub(crate) fn to_sql_json(value: &Value) -> JsonValue {
     match value {
         Value::Null => JsonValue::Null,
+        Value::Verbatim(verbatim) => {
+            let plain = json::parse(verbatim.as_str().as_bytes(), &json::EXACT);
+            plain.as_ref().map_or(JsonValue::Null, to_sql_json)
+        }
         Value::Bool(value) => JsonValue::Bool(*value),
         // Every stored number is within the range of `numeric`.
         Value::Int(_) | Value::UInt(_) | Value::Float(_) | Value::Decimal(_) => {
             value.to_decimal().map_or(JsonValue::Null, JsonValue::Number)
         }
         Value::String(text) => JsonValue::String(text.as_str().into()),
-        Value::Array(items) => JsonValue::array(items.iter().map(read).collect()),
+        Value::Array(items) => JsonValue::array(items.iter().map(to_sql_json).collect()),
         Value::Object(members) => {
-            let members =
-                members.iter().map(|(name, it)| (name.as_str().into(), read(it))).collect();
-            if keeps_order {
-                JsonValue::ordered_object(members)
-            } else {
-                JsonValue::object(members)
-            }
+            let members = members.iter().map(|(name, it)| (name.as_str().into(), to_sql_json(it)));
+            JsonValue::object(members.collect())
         }
     }
 }
@@ -87,6 +89,7 @@ fn estimate_bytes(value: &Value) -> usize {
             Value::Float(float) => ExactDecimal::estimate_weight(*float),
             Value::Decimal(decimal) => ExactDecimal::weigh_digits(decimal.digits().len()),
             Value::String(text) => text.len(),
+            Value::Verbatim(verbatim) => verbatim.as_str().len() * JSON_VALUE_BYTES,
             Value::Array(items) => items.iter().map(estimate_bytes).sum(),
             Value::Object(members) => {
                 members.iter().map(|(name, value)| name.len() + estimate_bytes(value)).sum()
@@ -96,11 +99,11 @@ fn estimate_bytes(value: &Value) -> usize {
 
 /// The interpreter's JSON as a schemaless document stores it. Numbers are rounded to 64 bits.
 pub(crate) fn from_sql_json(json: &JsonValue) -> SqlResult<Value> {
-    write_json(json, NumberPrecision::Rounded, false)
+    write_json(json, NumberPrecision::Rounded)
 }
 
-fn write_json(json: &JsonValue, precision: NumberPrecision, keeps_order: bool) -> SqlResult<Value> {
-    let write = |json: &JsonValue| write_json(json, precision, keeps_order);
+fn write_json(json: &JsonValue, precision: NumberPrecision) -> SqlResult<Value> {
+    let write = |json: &JsonValue| write_json(json, precision);
     Ok(match json {
         JsonValue::Null => Value::Null,
         JsonValue::Bool(value) => Value::Bool(*value),
@@ -113,11 +116,58 @@ fn write_json(json: &JsonValue, precision: NumberPrecision, keeps_order: bool) -
         },
         JsonValue::Array(items) => Value::Array(items.iter().map(write).collect::<SqlResult<_>>()?),
         JsonValue::Object(_) => {
-            let members = json.list_members(keeps_order);
+            let members = json.members().iter();
             let members = members.map(|(name, json)| Ok((name.to_string(), write(json)?)));
             Value::Object(members.collect::<SqlResult<_>>()?)
         }
     })
+}
+
+/// Converts `json` with its keys in their order, but without its spacing and duplicate keys.
+fn write_json_text(text: &JsonText, precision: NumberPrecision) -> SqlResult<Value> {
+    let mut value = json::parse(text.to_compact()?.as_bytes(), &json::EXACT).map_err(|error| {
+        let message = format!("the JSON cannot be stored in a document: {}", error.message);
+        SqlError::new(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, message)
+    })?;
+    if precision == NumberPrecision::Rounded {
+        round_numbers(&mut value);
+    }
+    Ok(value)
+}
+
+fn round_numbers(value: &mut Value) {
+    match value {
+        Value::Decimal(decimal) => *value = Value::Float(decimal.to_float()),
+        Value::Array(items) => items.iter_mut().for_each(round_numbers),
+        Value::Object(members) => members.iter_mut().for_each(|(_, it)| round_numbers(it)),
+        _ => {}
+    }
+}
+
+/// Replaces the parts of `stored` that would not be read back as the JSON in `value`.
+fn preserve_json(value: &SqlValue, stored: &mut Value) -> SqlResult<()> {
+    match (value, stored) {
+        (SqlValue::Json(JsonValue::Null), stored) => {
+            *stored = Value::Verbatim(VerbatimJson::null())
+        }
+        (SqlValue::JsonText(text), stored)
+            if stored.is_null() || stored.to_bytes() != text.as_str().as_bytes() =>
+        {
+            *stored = Value::Verbatim(VerbatimJson::encode(text)?);
+        }
+        (SqlValue::Array(values), Value::Array(items)) => {
+            for (value, item) in values.iter().zip(items) {
+                preserve_json(value, item)?;
+            }
+        }
+        (SqlValue::Row(_, values), Value::Object(members)) => {
+            for (value, (_, member)) in values.iter().zip(members) {
+                preserve_json(value, member)?;
+            }
+        }
+        _ => {}
+    }
+    Ok(())
 }
 
 /// Converts a decimal with all its digits, including trailing zeros.
@@ -180,8 +230,18 @@ pub(crate) fn read_value_within(
         (_, SqlType::Dynamic) if form == StoredForm::IntegerId => {
             to_sql_json_within(&parse_integer_ids(stored), charge).map(SqlValue::Json)
         }
-        (_, SqlType::Json) => {
-            charge(estimate_bytes(stored)).map(|()| SqlValue::Json(read_json(stored, true)))
+        (Value::Verbatim(text), SqlType::Json) => {
+            SqlValue::parse_within(&text.decode(), column_type, charge)
+        }
+        (_, SqlType::Json) => SqlValue::parse_within(&stored.to_string(), column_type, charge),
+        (Value::Object(_), SqlType::Row(row))
+            if column_type.holds(&SqlType::Json) || stored.has_verbatim() =>
+        {
+            charge(row.fields().len() * size_of::<SqlValue>())?;
+            let values = row.fields().iter().map(|(name, field_type)| {
+                read_plain_value(stored.get(name).unwrap_or(&Value::Null), field_type, charge)
+            });
+            Ok(SqlValue::row(row, values.collect::<SqlResult<_>>()?))
         }
         (_, SqlType::Jsonb | SqlType::Dynamic) => {
             to_sql_json_within(stored, charge).map(SqlValue::Json)
@@ -199,7 +259,7 @@ pub(crate) fn read_value_within(
         (Value::Bool(value), SqlType::Bool) => Ok(SqlValue::Bool(*value)),
         (Value::Float(float), SqlType::Float8) if *float != 0.0 => Ok(SqlValue::Float(*float)),
         (Value::Array(items), SqlType::Array(element))
-            if !items.iter().any(|item| matches!(item, Value::Array(_))) =>
+            if element.is_json() || !items.iter().any(|item| matches!(item, Value::Array(_))) =>
         {
             charge(items.len() * size_of::<SqlValue>())?;
             let items = items.iter().map(|item| read_value_within(item, element, form, charge));
@@ -228,16 +288,20 @@ pub(crate) fn write_value(
     write_form(value, column_type, form, NumberPrecision::Exact)
 }
 
-/// The JSON that stores `value` in a column. Unless the column `is_exact`, numbers are rounded to
-/// 64 bits.
+/// The JSON that stores `value` in a column.
 pub(crate) fn store_value(
     value: &SqlValue,
     column_type: &SqlType,
     form: StoredForm,
-    is_exact: bool,
+    fidelity: ColumnFidelity,
 ) -> SqlResult<Value> {
-    let precision = if is_exact { NumberPrecision::Scaled } else { NumberPrecision::Rounded };
-    write_form(value, column_type, form, precision)
+    let precision =
+        if fidelity.is_exact { NumberPrecision::Scaled } else { NumberPrecision::Rounded };
+    let mut stored = write_form(value, column_type, form, precision)?;
+    if fidelity.is_verbatim {
+        preserve_json(value, &mut stored)?;
+    }
+    Ok(stored)
 }
 
 fn write_form(
@@ -291,7 +355,8 @@ fn write_plain(
             }
             (stored, _) => stored,
         },
-        (SqlValue::Json(json), _) => write_json(json, precision, *column_type == SqlType::Json)?,
+        (SqlValue::Json(json), _) => write_json(json, precision)?,
+        (SqlValue::JsonText(text), _) => write_json_text(text, precision)?,
         (SqlValue::Text(text), _) => Value::from(&**text),
         (SqlValue::Row(row_type, values), _) => {
             let members =
@@ -341,7 +406,8 @@ mod tests {
         ] {
             let value = SqlValue::parse(text, column).unwrap();
             let stored = [true, false].map(|is_exact| {
-                let stored = store_value(&value, column, StoredForm::Plain, is_exact);
+                let fidelity = ColumnFidelity { is_exact, ..ColumnFidelity::default() };
+                let stored = store_value(&value, column, StoredForm::Plain, fidelity);
                 stored.map_or_else(|error| error.code.clone(), |it| it.to_string())
             });
             assert_eq!(stored, [exact, rounded]);

@@ -28,9 +28,7 @@ impl SqlSession<'_> {
         match self.settings.get(CLAIMS) {
             None => Ok(self.host.caller().claims.clone()),
             Some(text) if text.is_empty() => Ok(None),
-            Some(text) => {
-                self.meter.convert(0, |it| JsonValue::parse_within(text, false, it)).map(Some)
-            }
+            Some(text) => self.meter.convert(0, |it| JsonValue::parse_within(text, it)).map(Some),
         }
     }
 

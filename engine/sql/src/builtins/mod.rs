@@ -26,7 +26,9 @@ pub(crate) mod http;
 mod identity;
 mod jobs;
 mod json;
+mod json_build;
 mod json_path;
+mod json_read;
 mod json_schema;
 mod math;
 mod ordered_sets;
@@ -411,7 +413,9 @@ static REGISTRY: LazyLock<FunctionRegistry> = LazyLock::new(|| {
         identity::register,
         jobs::register,
         json::register,
+        json_build::register,
         json_path::register,
+        json_read::register,
         json_schema::register,
         math::register,
         ordered_sets::register,

@@ -109,15 +109,11 @@ impl SqlValue {
                 Self::from_json(&json?, target)?
             }
             _ if self.is_infinite() => Self::parse(&self.to_string(), target)?,
-            (Json(json), To::Jsonb | To::Text) if *source == To::Json => {
+            (JsonText(json), To::Jsonb) => {
                 charge_formatting(&self, meter)?;
-                if *target == To::Text {
-                    Self::text(format!("{json:#}"))
-                } else {
-                    Json(json.normalize())
-                }
+                Json(json.to_jsonb()?)
             }
-            (Text(_), To::Text) | (Json(_), To::Json | To::Jsonb) | (Row(..), To::Record) => self,
+            (Text(_), To::Text) | (Json(_), To::Jsonb) | (Row(..), To::Record) => self,
             (Numeric(_), To::Numeric(None)) | (Float(_), To::Float8) | (Real(_), To::Float4) => {
                 self
             }
@@ -196,6 +192,7 @@ impl SqlValue {
                 | To::Float4
                 | To::Float8,
             ) => match (json, *target == To::Bool) {
+                (JsonValue::Null, _) => Null,
                 (JsonValue::Bool(value), true) => Bool(*value),
                 (JsonValue::Number(number), false) => {
                     Numeric(number.clone()).cast(source, target, meter)?

@@ -3,7 +3,7 @@
 
 use std::cmp::Ordering;
 
-use crate::{ConversionCharge, JsonValue, SqlResult, SqlValue};
+use crate::{SqlResult, SqlValue};
 
 /// The maximum number of dimensions of an array, as in PostgreSQL.
 pub(super) const DIMENSIONS_MAX: usize = 6;
@@ -19,23 +19,6 @@ impl SqlValue {
             bail!("22P02", "multidimensional arrays must have sub-arrays with matching dimensions");
         }
         Ok(Self::array(if inner.contains(&0) { Vec::new() } else { items }))
-    }
-
-    /// Reads an array of JSON values as `json_to_record` does: if the first item is an array too,
-    /// the items are another dimension.
-    pub(crate) fn read_json_dimensions(
-        json: &JsonValue,
-        charge: ConversionCharge<'_>,
-    ) -> SqlResult<Self> {
-        let JsonValue::Array(items) = json else { bail!("22P02", "expected JSON array") };
-        charge(items.len() * size_of::<Self>())?;
-        let is_nested = matches!(items.first(), Some(JsonValue::Array(_)));
-        let read = |item: &JsonValue| match item {
-            _ if is_nested => Self::read_json_dimensions(item, charge),
-            JsonValue::Null => Ok(Self::Null),
-            _ => Ok(Self::Json(item.clone())),
-        };
-        Self::build_rectangular(items.iter().map(read).collect::<SqlResult<_>>()?)
     }
 
     /// The length of each dimension. A value that is not an array has none.

@@ -1,16 +1,15 @@
-//! JSON with exact numbers and the key order of `jsonb`. An object of type `json` also remembers
-//! the order in which its keys were written.
+//! The type `jsonb`: JSON with exact numbers and sorted keys.
 
+use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::fmt::{self, Write};
 use std::sync::Arc;
 
 use super::{ITEM_BYTES, SharedList};
 use crate::limits::check_value_depth;
-use crate::{ConversionCharge, ExactDecimal, SqlError, SqlResult, limit_conversion};
+use crate::{ConversionCharge, ExactDecimal, SqlError, SqlResult, limit_conversion, sqlstate};
 
-/// A JSON value. `Display` writes it as PostgreSQL writes `jsonb`, and `{:#}` keeps the written
-/// order of keys.
+/// A JSON value. `Display` writes it as PostgreSQL writes `jsonb`.
 #[derive(Clone, Debug)]
 pub enum JsonValue {
     /// `null`.
@@ -51,69 +50,23 @@ impl JsonValue {
         }))
     }
 
-    /// Like [`Self::object`], but remembers the order of `members`.
-    pub fn ordered_object(members: Vec<(Arc<str>, Self)>) -> Self {
-        let keys: Vec<_> = members.iter().map(|(key, _)| key.clone()).collect();
-        let mut object = Self::object(members);
-        let mut is_listed = vec![false; keys.len()];
-        let order = keys.iter().filter_map(|key| object.find_member(key));
-        let order: Box<[usize]> =
-            order.filter(|at| !std::mem::replace(&mut is_listed[*at], true)).collect();
-        if let Self::Object(list) = &mut object
-            && let Some(content) = Arc::get_mut(&mut list.0)
-        {
-            content.size.0 += size_of_val(&*order);
-            content.order = order;
-        }
-        object
-    }
-
-    /// The members of an object in `jsonb` order or, with `keeps_order`, in their written order if
-    /// the object has one.
-    pub fn list_members(&self, keeps_order: bool) -> impl Iterator<Item = &(Arc<str>, Self)> {
-        let order: &[usize] = match self {
-            Self::Object(list) if keeps_order => &list.0.order,
-            _ => &[],
-        };
-        let members = self.members();
-        (0..members.len()).map(move |at| &members[order.get(at).copied().unwrap_or(at)])
-    }
-
-    /// The value as `jsonb`, which forgets the written order of keys.
-    pub(crate) fn normalize(&self) -> Self {
-        match self {
-            Self::Array(items) => Self::array(items.iter().map(Self::normalize).collect()),
-            Self::Object(members) => {
-                Self::object(members.iter().map(|it| (it.0.clone(), it.1.normalize())).collect())
-            }
-            scalar => scalar.clone(),
-        }
-    }
-
     /// Parses JSON text.
     pub fn parse(text: &str) -> SqlResult<Self> {
-        Self::parse_within(text, false, &mut limit_conversion())
+        Self::parse_within(text, &mut limit_conversion())
     }
 
-    /// Parses JSON, and charges for its values. `keeps_order` reads it as `json`, not `jsonb`.
-    pub fn parse_within(
-        text: &str,
-        keeps_order: bool,
-        charge: ConversionCharge<'_>,
-    ) -> SqlResult<Self> {
-        JsonReader { rest: text, charge, skips_members: false, keeps_order }.read_all()
+    /// Parses JSON, and charges for its values.
+    pub fn parse_within(text: &str, charge: ConversionCharge<'_>) -> SqlResult<Self> {
+        JsonReader::new(text, charge).read_all()
     }
 
     /// The member names of a JSON object. Its values are neither built nor validated.
     pub fn list_member_names(text: &str) -> SqlResult<Vec<Arc<str>>> {
-        let mut reader = JsonReader {
-            rest: text,
-            charge: &mut |_| Ok(()),
-            skips_members: true,
-            keeps_order: false,
-        };
+        let mut charge = |_| Ok(());
+        let mut reader = JsonReader::new(text, &mut charge);
+        reader.skips_members = true;
         if !reader.skip_space().starts_with('{') {
-            bail!("22023", "expected a JSON object");
+            bail!(sqlstate::INVALID_PARAMETER_VALUE, "expected a JSON object");
         }
         Ok(reader.read_all()?.members().iter().map(|(name, _)| name.clone()).collect())
     }
@@ -193,7 +146,12 @@ impl Ord for JsonValue {
     }
 }
 
-fn write_string(f: &mut fmt::Formatter<'_>, text: &str) -> fmt::Result {
+/// Appends `text` as a JSON string.
+pub(crate) fn append_quoted(text: &str, output: &mut String) {
+    write_string(output, text).expect("writing to a string does not fail");
+}
+
+fn write_string(f: &mut impl Write, text: &str) -> fmt::Result {
     f.write_char('"')?;
     for character in text.chars() {
         match character {
@@ -228,7 +186,7 @@ impl fmt::Display for JsonValue {
             }
             Self::Object(_) => {
                 f.write_char('{')?;
-                for (index, (key, value)) in self.list_members(f.alternate()).enumerate() {
+                for (index, (key, value)) in self.members().iter().enumerate() {
                     f.write_str(separator(index))?;
                     write_string(f, key)?;
                     f.write_str(": ")?;
@@ -241,21 +199,33 @@ impl fmt::Display for JsonValue {
 }
 
 fn invalid_json() -> SqlError {
-    error!("22P02", "invalid input syntax for type json")
+    error!(sqlstate::INVALID_TEXT_REPRESENTATION, "invalid input syntax for type json")
 }
 
-struct JsonReader<'a> {
-    rest: &'a str,
-    charge: ConversionCharge<'a>,
+pub(super) struct JsonReader<'a> {
+    pub(super) rest: &'a str,
+    pub(super) charge: ConversionCharge<'a>,
     /// Whether the value of each member is read as `null`.
     skips_members: bool,
-    keeps_order: bool,
+    allows_nul: bool,
 }
 
-impl JsonReader<'_> {
-    fn read_all(&mut self) -> SqlResult<JsonValue> {
+impl<'a> JsonReader<'a> {
+    pub(super) fn new(text: &'a str, charge: ConversionCharge<'a>) -> Self {
+        Self { rest: text, charge, skips_members: false, allows_nul: false }
+    }
+
+    pub(super) fn allowing_nul(self) -> Self {
+        Self { allows_nul: true, ..self }
+    }
+
+    pub(super) fn read_all(&mut self) -> SqlResult<JsonValue> {
         let value = self.read_value(0)?;
-        if self.skip_space().is_empty() { Ok(value) } else { Err(invalid_json()) }
+        self.expect_end().map(|()| value)
+    }
+
+    pub(super) fn expect_end(&mut self) -> SqlResult<()> {
+        if self.skip_space().is_empty() { Ok(()) } else { Err(invalid_json()) }
     }
 
     /// Advances to the comma or brace that ends a member.
@@ -278,17 +248,17 @@ impl JsonReader<'_> {
         Err(invalid_json())
     }
 
-    fn skip_space(&mut self) -> &str {
+    pub(super) fn skip_space(&mut self) -> &str {
         self.rest = self.rest.trim_start_matches([' ', '\t', '\n', '\r']);
         self.rest
     }
 
-    fn eat(&mut self, prefix: &str) -> bool {
+    pub(super) fn eat(&mut self, prefix: &str) -> bool {
         self.skip_space();
         self.rest.strip_prefix(prefix).map(|rest| self.rest = rest).is_some()
     }
 
-    fn expect(&mut self, prefix: &str) -> SqlResult<()> {
+    pub(super) fn expect(&mut self, prefix: &str) -> SqlResult<()> {
         if self.eat(prefix) { Ok(()) } else { Err(invalid_json()) }
     }
 
@@ -310,17 +280,13 @@ impl JsonReader<'_> {
 
     fn read_value(&mut self, depth: usize) -> SqlResult<JsonValue> {
         check_value_depth(depth)?;
-        let value = if self.eat("\"") {
-            JsonValue::String(self.read_string()?)
+        let value = if self.skip_space().starts_with('"') {
+            JsonValue::String(self.read_string()?.into())
         } else if self.eat("[") {
             JsonValue::array(self.read_list("]", |reader| reader.read_value(depth + 1))?)
         } else if self.eat("{") {
-            let build =
-                if self.keeps_order { JsonValue::ordered_object } else { JsonValue::object };
-            build(self.read_list("}", |reader| {
-                reader.expect("\"")?;
-                let key = reader.read_string()?;
-                reader.expect(":")?;
+            JsonValue::object(self.read_list("}", |reader| {
+                let key: Arc<str> = reader.read_key()?.into();
                 (reader.charge)(ITEM_BYTES + key.len())?;
                 if reader.skips_members {
                     return reader.skip_member().map(|()| (key, JsonValue::Null));
@@ -334,29 +300,42 @@ impl JsonReader<'_> {
         } else if self.eat("false") {
             JsonValue::Bool(false)
         } else {
-            self.read_number()?
+            JsonValue::Number(ExactDecimal::parse(self.read_number()?)?)
         };
         (self.charge)(ITEM_BYTES + if value.is_scalar() { value.measure().0 } else { ITEM_BYTES })?;
         Ok(value)
     }
 
-    fn read_number(&mut self) -> SqlResult<JsonValue> {
+    pub(super) fn read_number(&mut self) -> SqlResult<&'a str> {
         let end = self.rest.find(|c| !matches!(c, '0'..='9' | '-' | '+' | '.' | 'e' | 'E'));
         let (number, rest) = self.rest.split_at(end.unwrap_or(self.rest.len()));
         self.rest = rest;
         let unsigned = number.strip_prefix('-').unwrap_or(number);
-        let starts_with_digit = |text: &str| text.starts_with(|c: char| c.is_ascii_digit());
-        if !starts_with_digit(unsigned)
-            || unsigned.strip_prefix('0').is_some_and(starts_with_digit)
-            || unsigned.split_once('.').is_some_and(|(_, fraction)| !starts_with_digit(fraction))
-        {
-            return Err(invalid_json());
-        }
-        ExactDecimal::parse(number).map(JsonValue::Number)
+        let (mantissa, exponent) = unsigned.split_once(['e', 'E']).unwrap_or((unsigned, "0"));
+        let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, "0"));
+        let exponent = exponent.strip_prefix(['+', '-']).unwrap_or(exponent);
+        let is_digits = |text: &str| !text.is_empty() && text.bytes().all(|it| it.is_ascii_digit());
+        let is_valid = [whole, fraction, exponent].into_iter().all(is_digits)
+            && (whole == "0" || !whole.starts_with('0'));
+        if is_valid { Ok(number) } else { Err(invalid_json()) }
     }
 
-    fn read_string(&mut self) -> SqlResult<Arc<str>> {
-        let (mut text, mut characters) = (String::new(), self.rest.chars());
+    /// Reads the key of a member, and its colon.
+    pub(super) fn read_key(&mut self) -> SqlResult<Cow<'a, str>> {
+        let key = self.read_string()?;
+        self.expect(":").map(|()| key)
+    }
+
+    pub(super) fn read_string(&mut self) -> SqlResult<Cow<'a, str>> {
+        self.expect("\"")?;
+        let end = self.rest.bytes().position(|byte| matches!(byte, b'"' | b'\\' | ..b' '));
+        let (plain, rest) = self.rest.split_at(end.ok_or_else(invalid_json)?);
+        if let Some(rest) = rest.strip_prefix('"') {
+            self.rest = rest;
+            return Ok(plain.into());
+        }
+        let mut text = plain.to_owned();
+        let mut characters = rest.chars();
         let read_unit = |characters: &mut std::str::Chars<'_>| {
             (0..4).try_fold(0, |unit, _| Some(unit * 16 + characters.next()?.to_digit(16)?))
         };
@@ -373,8 +352,11 @@ impl JsonReader<'_> {
                     Some('f') => '\u{c}',
                     Some('u') => {
                         let mut code = read_unit(&mut characters).ok_or_else(invalid_json)?;
-                        if code == 0 {
-                            bail!("22P05", "unsupported Unicode escape sequence");
+                        if code == 0 && !self.allows_nul {
+                            bail!(
+                                sqlstate::UNTRANSLATABLE_CHARACTER,
+                                "unsupported Unicode escape sequence"
+                            );
                         }
                         // A high surrogate must be followed by an escaped low surrogate.
                         if (0xD800..0xDC00).contains(&code) {

@@ -7,6 +7,8 @@ mod date_input;
 pub(crate) mod decimal;
 mod dimensions;
 pub(crate) mod json;
+mod json_access;
+pub(crate) mod json_text;
 pub(crate) mod object_ids;
 pub(crate) mod range;
 pub(crate) mod stored;
@@ -21,7 +23,7 @@ use std::ops::Deref;
 use std::sync::Arc;
 
 use self::object_ids::ArrayForm;
-use crate::{EnumType, ExactDecimal, JsonValue, RowType, StructuredValue, TimeInterval};
+use crate::{EnumType, ExactDecimal, JsonText, JsonValue, RowType, StructuredValue, TimeInterval};
 
 /// The overhead that a list, and each of its items, counts for in the memory budget.
 const ITEM_BYTES: usize = 16;
@@ -61,8 +63,10 @@ pub enum SqlValue {
     TimestampTz(i64),
     /// `interval`.
     Interval(TimeInterval),
-    /// `json`, `jsonb` or a dynamically typed field.
+    /// `jsonb` or a dynamically typed field.
     Json(JsonValue),
+    /// `json`.
+    JsonText(JsonText),
     /// `vector`.
     Vector(Arc<[f32]>),
     /// `char(n)`, a network address, `timetz`, `point` or a range.
@@ -84,8 +88,6 @@ struct ListContent<T> {
     items: Vec<T>,
     /// The approximate size in bytes, and the nesting depth.
     size: (usize, usize),
-    /// The positions of the members of a `json` object, in their written order. Otherwise empty.
-    order: Box<[usize]>,
     form: ArrayForm,
 }
 
@@ -94,12 +96,7 @@ impl<T> SharedList<T> {
         let size = items.iter().map(measure).fold((ITEM_BYTES, 1), |(bytes, depth), item| {
             (item.0.saturating_add(bytes).saturating_add(ITEM_BYTES), depth.max(item.1 + 1))
         });
-        Self(Arc::new(ListContent {
-            items,
-            size,
-            order: Box::default(),
-            form: ArrayForm::Ordinary,
-        }))
+        Self(Arc::new(ListContent { items, size, form: ArrayForm::Ordinary }))
     }
 
     fn measure(&self) -> (usize, usize) {
@@ -167,6 +164,7 @@ impl SqlValue {
             Self::Numeric(number) => (number.weight(), 0),
             Self::Vector(vector) => (vector.len() * 4, 0),
             Self::Json(json) => json.measure(),
+            Self::JsonText(json) => json.measure(),
             Self::Structured(value) => (value.text.len() + Self::count_bytes(&value.parts), 0),
             Self::Array(items) | Self::Row(_, items) => items.measure(),
             _ => (0, 0),
@@ -259,6 +257,7 @@ impl Ord for SqlValue {
             (Bytes(a), Bytes(b)) => a.cmp(b),
             (Interval(a), Interval(b)) => a.total_micros().cmp(&b.total_micros()),
             (Json(a), Json(b)) => a.compare_documents(b),
+            (Self::JsonText(a), Self::JsonText(b)) => a.as_str().cmp(b.as_str()),
             (Vector(a), Vector(b)) => a.partial_cmp(b).unwrap_or(Ordering::Equal),
             (Enum(_, a), Enum(_, b)) => a.cmp(b),
             (Structured(a), Structured(b)) => a.parts.cmp(&b.parts),

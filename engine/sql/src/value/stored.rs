@@ -28,6 +28,7 @@ impl SqlValue {
             Self::Timestamp(micros) => string(format_timestamp(*micros, 'T', "")),
             Self::TimestampTz(micros) => string(format_timestamp(*micros, 'T', "+00:00")),
             Self::Json(json) => json.clone(),
+            Self::JsonText(json) => json.to_jsonb()?,
             Self::Array(items) => {
                 JsonValue::array(items.iter().map(Self::to_json).collect::<SqlResult<_>>()?)
             }
@@ -100,7 +101,8 @@ impl SqlValue {
     ) -> SqlResult<Self> {
         Ok(match (json, target) {
             (JsonValue::Null, _) => Self::Null,
-            (_, SqlType::Json | SqlType::Jsonb | SqlType::Dynamic) => Self::Json(json.clone()),
+            (_, SqlType::Json) => Self::parse_within(&json.to_string(), target, charge)?,
+            (_, SqlType::Jsonb | SqlType::Dynamic) => Self::Json(json.clone()),
             (JsonValue::String(text), SqlType::Text) => Self::Text(text.clone()),
             // Accept an unanalyzed `tsvector` here too, because stored rows that a function returns
             // are read back from JSON.
@@ -145,9 +147,7 @@ impl RowType {
         charge(self.fields.len() * size_of::<SqlValue>() + self.name_bytes)?;
         let mut read = |(name, field_type): &(String, SqlType)| {
             if name == UNDECLARED_FIELDS {
-                let is_undeclared = |key: &str| key == name || self.find(key).is_none();
-                let rest = document.members().iter().filter(|(key, _)| is_undeclared(key));
-                return Ok(SqlValue::Json(JsonValue::object(rest.cloned().collect())));
+                return Ok(self.collect_undeclared(document));
             }
             SqlValue::from_json_within(
                 document.get(name).unwrap_or(&JsonValue::Null),
@@ -160,6 +160,13 @@ impl RowType {
             values.push(read(field)?);
         }
         Ok(values)
+    }
+
+    /// The members of `document` that are not fields, as an object.
+    pub(super) fn collect_undeclared(&self, document: &JsonValue) -> SqlValue {
+        let is_undeclared = |key: &str| key == UNDECLARED_FIELDS || self.find(key).is_none();
+        let rest = document.members().iter().filter(|(key, _)| is_undeclared(key));
+        SqlValue::Json(JsonValue::object(rest.cloned().collect()))
     }
 
     /// The document that stores a row.

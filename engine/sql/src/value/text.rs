@@ -8,8 +8,8 @@ use super::dimensions::DIMENSIONS_MAX;
 use super::object_ids::ArrayForm;
 use super::time::{self, DAY, DateTimeInput};
 use crate::{
-    ConversionCharge, ExactDecimal, JsonValue, RowType, SqlResult, SqlType, SqlValue, TimeInterval,
-    limit_conversion,
+    ConversionCharge, ExactDecimal, JsonText, JsonValue, RowType, SqlResult, SqlType, SqlValue,
+    TimeInterval, limit_conversion,
 };
 
 /// The maximum number of dimensions of a vector, as in pgvector.
@@ -104,6 +104,7 @@ impl fmt::Display for SqlValue {
             Self::TimestampTz(micros) => f.write_str(&time::format_timestamp(*micros, ' ', "+00")),
             Self::Interval(interval) => write!(f, "{interval}"),
             Self::Json(json) => write!(f, "{json}"),
+            Self::JsonText(json) => f.write_str(json.as_str()),
             Self::Vector(vector) => {
                 let parts: Vec<_> = vector.iter().map(|x| Self::Real(*x).to_string()).collect();
                 write!(f, "[{}]", parts.join(","))
@@ -357,10 +358,8 @@ impl SqlValue {
                 time::round_timestamp(Self::parse(text, &target.base())?, *digits)?
             }
             SqlType::Interval => Self::Interval(TimeInterval::parse(text)?),
-            SqlType::Json | SqlType::Jsonb => {
-                let keeps_order = *target == SqlType::Json;
-                return JsonValue::parse_within(text, keeps_order, charge).map(Self::Json);
-            }
+            SqlType::Json => return JsonText::parse_within(text, charge).map(Self::JsonText),
+            SqlType::Jsonb => return JsonValue::parse_within(text, charge).map(Self::Json),
             SqlType::Vector(dimensions) => {
                 let inner = trimmed.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
                 let parts = inner.ok_or_else(invalid)?.split(',');

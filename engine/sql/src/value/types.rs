@@ -59,7 +59,7 @@ pub enum SqlType {
     },
     /// `interval`.
     Interval,
-    /// `json`, which is normalized like `jsonb` but keeps the order of its keys.
+    /// `json`, which keeps its text.
     Json,
     /// `jsonb`.
     Jsonb,
@@ -343,6 +343,7 @@ impl SqlValue {
             Self::TimestampTz(_) => SqlType::TimestampTz,
             Self::Interval(_) => SqlType::Interval,
             Self::Json(_) => SqlType::Jsonb,
+            Self::JsonText(_) => SqlType::Json,
             Self::Vector(_) => SqlType::Vector(None),
             Self::Structured(value) => SqlType::Structured(value.kind),
             Self::Enum(enum_type, _) => SqlType::Enum(enum_type.clone()),

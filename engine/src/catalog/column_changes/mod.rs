@@ -154,8 +154,8 @@ fn copy_members<'c>(
         }
     }
     // Slow path: the ID or a member name contains a JSON escape, so parse the document.
-    let document = json::parse(stored, &json::STORED)
-        .map_err(|error| Error::malformed("a document", error))?;
+    let document =
+        json::parse_row(stored).map_err(|error| Error::malformed("a document", error))?;
     body.clear();
     body.push(b'{');
     for (name, value) in document.as_object().unwrap_or_default() {

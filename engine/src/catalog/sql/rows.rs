@@ -3,6 +3,7 @@
 //! A *schemaless* table is a collection without SQL column definitions. Its rows end with one extra
 //! JSON value, which holds all undeclared fields.
 
+use aerodb_proto::NewDocument;
 use aerodb_sql::{
     ConversionCharge, ErrorKind, JsonValue, SqlError, SqlResult, SqlType, SqlValue, StoredRow,
     TableField,
@@ -10,15 +11,17 @@ use aerodb_sql::{
 
 use super::service_views;
 use super::tables::{ID_FIELD, MappedTable, TableKind};
+use crate::base::limits::Limits;
 use crate::document::ids::join_key;
-use crate::document::input::{check_id, check_key};
+use crate::document::input::{self, check_id, check_key};
 use crate::document::json::{self, Value};
 use crate::document::sql_values::{
-    StoredForm, from_sql_json, read_value_within, store_value, to_sql_json, to_sql_json_within,
+    ColumnFidelity, StoredForm, from_sql_json, read_value_within, store_value, to_sql_json,
+    to_sql_json_within,
 };
 
 pub(crate) fn parse_document(body: &[u8]) -> SqlResult<Value> {
-    json::parse(body, &json::STORED).map_err(|error| {
+    json::parse_row(body).map_err(|error| {
         let error = SqlError::new("XX001", format!("a stored document is corrupted: {error}"));
         error.with_kind(ErrorKind::Unsupported)
     })
@@ -62,9 +65,9 @@ impl MappedTable {
         Ok(StoredRow { values, key: id.unwrap_or("").into() })
     }
 
-    /// Replaces SQL `NULL` with JSON `null` in `NOT NULL` JSON columns. Both are stored as `null`,
-    /// but such a column can only hold the latter. Skips the `assigned` fields, because a `null`
-    /// sent in a request means SQL `NULL`.
+    /// Replaces SQL `NULL` with JSON `null` in `NOT NULL` JSON columns. Before feature level 10,
+    /// both were stored as `null`. Skips the `assigned` fields, because a `null` sent in a request
+    /// means SQL `NULL`.
     pub(crate) fn restore_json_nulls(
         &self,
         values: &mut [SqlValue],
@@ -80,7 +83,7 @@ impl MappedTable {
                     .iter()
                     .any(|it| matches!(it, TableField::Column(position) if *position == at))
             {
-                values[at] = SqlValue::Json(JsonValue::Null);
+                values[at] = SqlValue::parse("null", &column.column_type).unwrap_or_default();
             }
         }
     }
@@ -228,7 +231,32 @@ impl MappedTable {
     pub fn write_column(&self, at: usize, value: &SqlValue) -> SqlResult<Value> {
         let column_type = &self.table.definition.columns[at].column_type;
         let storage = &self.layout.columns[at];
-        store_value(value, column_type, storage.form, storage.is_exact)
+        let fidelity = ColumnFidelity {
+            is_exact: storage.is_exact,
+            is_verbatim: self.layout.keeps_json_verbatim && storage.form == StoredForm::Plain,
+        };
+        store_value(value, column_type, storage.form, fidelity)
+    }
+
+    /// Validates the `fields` that [`Self::write_fields`] returned, and builds their document.
+    ///
+    /// # Errors
+    /// When the ID or the fields exceed `limits`.
+    pub fn prepare_document(
+        &self,
+        id: &str,
+        fields: &Value,
+        limits: &Limits,
+    ) -> Result<NewDocument, input::Error> {
+        let limits = self.adjust_limits(limits);
+        let bytes = fields.to_bytes();
+        let mut document = input::put(id, &bytes, &limits)?;
+        // Validation removes white space, and with it the verbatim forms.
+        if fields.has_verbatim() {
+            input::check_document_size(bytes.len(), &limits)?;
+            document.fields = bytes.into();
+        }
+        Ok(document)
     }
 
     /// Whether an update can reuse the existing JSON, `stored`, for a column whose new value is
@@ -246,12 +274,9 @@ impl MappedTable {
             }
             _ => false,
         };
-        // `==` ignores the scale of a number and the order of keys, so compare those explicitly.
-        let is_same = |old: SqlValue| match (&definition.columns[at].column_type, &old, value) {
-            (SqlType::Json, SqlValue::Json(old), SqlValue::Json(new)) => {
-                format!("{old:#}") == format!("{new:#}")
-            }
-            (_, SqlValue::Numeric(old), SqlValue::Numeric(new)) => {
+        // `==` ignores the scale of a number, so compare that explicitly.
+        let is_same = |old: SqlValue| match (&old, value) {
+            (SqlValue::Numeric(old), SqlValue::Numeric(new)) => {
                 old == new && old.scale() == new.scale()
             }
             _ => old == *value,
@@ -292,8 +317,11 @@ impl MappedTable {
                     let stored = self.write_column(at, &values[at])?;
                     if matches!(
                         values[at],
-                        SqlValue::Numeric(_) | SqlValue::Json(_) | SqlValue::Array(_)
-                    ) && !self.is_stored_verbatim(at, &stored)
+                        SqlValue::Numeric(_)
+                            | SqlValue::Json(_)
+                            | SqlValue::Array(_)
+                            | SqlValue::JsonText(_)
+                    ) && !self.is_stored_exactly(at, &stored)
                     {
                         values[at] = self.read_column(at, &stored)?;
                     }
@@ -321,7 +349,7 @@ impl MappedTable {
     }
 
     /// Whether `stored` is a `jsonb` object that reads back as the value that was written.
-    fn is_stored_verbatim(&self, at: usize, stored: &Value) -> bool {
+    fn is_stored_exactly(&self, at: usize, stored: &Value) -> bool {
         self.table.definition.columns[at].column_type == SqlType::Jsonb
             && matches!(stored, Value::Object(_))
             && has_only_small_integers(stored)
@@ -361,7 +389,7 @@ fn has_only_small_integers(value: &Value) -> bool {
     match value {
         Value::Null | Value::Bool(_) | Value::String(_) => true,
         Value::Int(number) => i32::try_from(*number).is_ok(),
-        Value::UInt(_) | Value::Float(_) | Value::Decimal(_) => false,
+        Value::UInt(_) | Value::Float(_) | Value::Verbatim(_) | Value::Decimal(_) => false,
         Value::Array(items) => items.iter().all(has_only_small_integers),
         Value::Object(members) => members.iter().all(|(_, it)| has_only_small_integers(it)),
     }

@@ -76,6 +76,8 @@ pub(crate) struct ColumnStorage {
 pub(crate) struct TableLayout {
     /// One for each column.
     pub(crate) columns: Vec<ColumnStorage>,
+    /// Whether JSON `null` and the text of `json` have their own stored form.
+    pub(crate) keeps_json_verbatim: bool,
     /// The columns that a document's ID is derived from.
     pub(crate) primary_key: Vec<usize>,
     primary_key_name: String,
@@ -343,6 +345,8 @@ impl TableDraft {
         catalog: &SqlCatalog,
     ) -> SqlResult<Self> {
         let mut draft = Self::named_after(collection);
+        // The form needs feature level 10, at which the leader gives every table a declaration.
+        draft.layout.keeps_json_verbatim = table.declaration.is_some();
         for column in &table.columns {
             let column_type = catalog.parse_type(&column.sql_type)?;
             let is_id = matches!(&table.primary_key[..], [only] if *only == column.name);

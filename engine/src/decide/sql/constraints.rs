@@ -154,6 +154,7 @@ impl OverlayHost<'_, '_> {
         let mut conflicting_id = equal_id.or(table.derive_id(values)?);
         if let Some(native) = table.native_index(position) {
             let mut fields = table.write_fields(&mut values.to_vec(), None)?;
+            fields.expand_verbatim();
             if let (Value::Object(members), Some(id)) = (&mut fields, conflicting_id.take()) {
                 members.push(("id".to_owned(), Value::String(id)));
             }

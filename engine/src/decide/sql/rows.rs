@@ -23,7 +23,6 @@ use crate::decide::refusal;
 use crate::decide::stored::parse_stored;
 use crate::decide::target::TargetCollection;
 use crate::document::body;
-use crate::prepare;
 use crate::query::sql;
 use crate::storage::state::record::DocumentRecord;
 
@@ -319,8 +318,7 @@ impl OverlayHost<'_, '_> {
             // refuse.
             return Ok(NewDocument { id, fields: fields.to_bytes().into() });
         }
-        let limits = table.adjust_limits(self.writer.limits);
-        prepare::put(&id, &fields.to_bytes(), &limits).map_err(|error| {
+        table.prepare_document(&id, &fields, self.writer.limits).map_err(|error| {
             let message = format!("the row cannot be stored in {:?}: {error}", target.name);
             SqlError::new("22023", message).into()
         })

@@ -14,8 +14,8 @@
 use std::sync::Arc;
 
 use aerodb_sql::{
-    EnumType, JsonValue, ScalarExpression, ScanOperator, SqlError, SqlLimits, SqlResult, SqlType,
-    SqlValue, StructuredType, limit_conversion, translate_regex,
+    EnumType, ScalarExpression, ScanOperator, SqlError, SqlLimits, SqlResult, SqlType, SqlValue,
+    StructuredType, limit_conversion, translate_regex,
 };
 
 use super::typed_shortcut::TypedShortcut;
@@ -214,7 +214,7 @@ impl TypedComparison {
     /// The field as a SQL value, unless it has another type or `meter` stops the conversion.
     fn convert_field(&self, stored: &Value, meter: impl Metering) -> Option<SqlValue> {
         if self.has_json_null && stored.is_null() {
-            return Some(SqlValue::Json(JsonValue::Null));
+            return SqlValue::parse("null", &self.column_type).ok();
         }
         let mut limit = limit_conversion();
         let mut charge = |bytes: usize| {
@@ -235,7 +235,7 @@ impl TypedTest {
         let ColumnComparison { steps, operator, literal, .. } = &bound.comparison;
         // A null test needs no conversion, which is expensive for a vector or a large document.
         if steps.is_empty() && operator == "is" && literal.ends_with("null") {
-            let is_null = stored.is_null() && !bound.has_json_null;
+            let is_null = *stored == Value::Null && !bound.has_json_null;
             return (is_null == (literal == "null")) != bound.is_negated;
         }
         // An index scan skips fields that fail a hint. Rejecting them here too gives the same

@@ -117,6 +117,7 @@ impl TypedShortcut {
         let result = match (self, value) {
             // A stored null can be JSON `null` or SQL `NULL`, which only the interpreter can tell.
             (Self::JsonContains(_) | Self::JsonCompares(..), Value::Null) => return None,
+            (_, Value::Verbatim(_)) => return None,
             (_, Value::Null) => return Some(decide_for_null()),
             (Self::TextIsNull(result), _) => !*result,
             (Self::JsonContains(inner), _) => contains(value, inner, meter)?,

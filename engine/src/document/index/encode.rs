@@ -44,7 +44,7 @@ pub(super) const NESTED_ARRAY_START: &[u8] = &[ARRAY, ARRAY];
 /// Appends `value`.
 pub(crate) fn encode(value: &Value, out: &mut Vec<u8>) {
     match value {
-        Value::Null => out.push(NULL),
+        Value::Null | Value::Verbatim(_) => out.push(NULL),
         Value::Bool(false) => out.push(FALSE),
         Value::Bool(true) => out.push(TRUE),
         Value::Int(int) => encode_integer(i128::from(*int), out),
@@ -232,7 +232,7 @@ pub(crate) fn string_start(text: &str, out: &mut Vec<u8>) {
 /// The first and the last tag of the values that have the type of `value`.
 pub(crate) fn tags(value: &Value) -> (u8, u8) {
     match value {
-        Value::Null => (NULL, NULL),
+        Value::Null | Value::Verbatim(_) => (NULL, NULL),
         Value::Bool(_) => (FALSE, TRUE),
         Value::Int(_) | Value::UInt(_) | Value::Float(_) | Value::Decimal(_) => (NUMBER, NUMBER),
         Value::String(_) => (STRING, STRING),
@@ -287,7 +287,7 @@ impl EntryRole {
         }
         let EntryRole::Whole(floats) = self else { return self };
         match value {
-            Value::Decimal(_) => EntryRole::Inexact,
+            Value::Verbatim(_) | Value::Decimal(_) => EntryRole::Inexact,
             Value::Float(float) if *float == 0.0 && float.is_sign_negative() => EntryRole::Inexact,
             Value::Float(float) if float.fract() == 0.0 => {
                 floats.with(field).map_or(EntryRole::Inexact, EntryRole::Whole)

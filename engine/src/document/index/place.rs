@@ -36,7 +36,7 @@ impl PlaceField {
         self.path.any(document, &mut |value| {
             match (parse_geo_point(value), value) {
                 (Some(place), _) => add(place),
-                (None, Value::Null) => {}
+                (None, Value::Null | Value::Verbatim(_)) => {}
                 (None, Value::Array(items)) => {
                     let places = items.iter().map(parse_geo_point);
                     places.for_each(|place| place.map_or_else(|| is_wrong = true, &mut add));

@@ -37,7 +37,7 @@ impl CompiledIndex {
         let Some(field) = self.fields.first() else { return found };
         field.path.any(document, &mut |value| {
             match value {
-                Value::Null => {}
+                Value::Null | Value::Verbatim(_) => {}
                 Value::Array(items) => items.iter().for_each(|item| found.collect_ids(item)),
                 value => found.collect_ids(value),
             }

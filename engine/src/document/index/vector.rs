@@ -48,7 +48,7 @@ impl VectorField {
         let (mut entries, mut problem) = (IndexEntries::new(), None);
         self.path.any(document, &mut |value| {
             match (read_vector(value), value) {
-                (_, Value::Null) => {}
+                (_, Value::Null | Value::Verbatim(_)) => {}
                 (Some(vector), _) if vector.len() == self.dimensions => {
                     let mut key = self.centers.group_of(&vector).to_be_bytes().to_vec();
                     key.extend(PackedVector::pack(&vector));

@@ -300,15 +300,17 @@ pub(crate) fn document(
     fields.retain(|(name, _)| !SYSTEM_FIELDS.contains(&name.as_str()));
     check_document_fields(&fields, limits)?;
     let fields = Value::Object(fields).to_bytes();
-    if fields.len() > limits.document_bytes_max {
-        let message = format!(
-            "the document is {} bytes, which exceeds the limit of {}",
-            fields.len(),
-            limits.document_bytes_max
-        );
-        return Err(Error::new(InputErrorKind::TooLarge, "document_too_large", "", message));
-    }
+    check_document_size(fields.len(), limits)?;
     Ok(NewDocument { id, fields: fields.into() })
+}
+
+pub(crate) fn check_document_size(bytes: usize, limits: &Limits) -> Result<(), Error> {
+    let bytes_max = limits.document_bytes_max;
+    if bytes <= bytes_max {
+        return Ok(());
+    }
+    let message = format!("the document is {bytes} bytes, which exceeds the limit of {bytes_max}");
+    Err(Error::new(InputErrorKind::TooLarge, "document_too_large", "", message))
 }
 
 fn object(value: Value) -> Result<Vec<(String, Value)>, Error> {

@@ -14,6 +14,7 @@ mod path;
 mod splice;
 mod stored;
 mod value;
+mod verbatim;
 mod write;
 
 #[cfg(test)]
@@ -26,7 +27,9 @@ pub use parse::{DEPTH_CEILING, EXACT, Error, JsonErrorKind, Limits, STORED, pars
 pub use path::{FieldPath, PATH_BYTES_MAX, PATH_SEGMENTS_MAX, PathError, PathMatch, PathSegment};
 pub use stored::{RawMember, each_member, member_as_text, members_as_text};
 pub use value::{JsonType, Value};
+pub use verbatim::VerbatimJson;
 
 pub(crate) use floats::read_floats;
+pub(crate) use parse::parse_row;
 pub(crate) use splice::{SpliceResult, splice};
 pub(crate) use write::write_string;

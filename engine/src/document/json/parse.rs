@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use jiter::{Jiter, JiterError, JiterErrorType, JsonErrorType, Peek};
 
-use super::{NumberMode, Value};
+use super::{NumberMode, Value, VerbatimJson};
 
 /// The upper bound of any depth limit. Much of the engine recurses over values and must never
 /// overflow the stack.
@@ -108,6 +108,11 @@ pub fn parse(bytes: &[u8], limits: &Limits) -> Result<Value, Error> {
     JsonParser::new(bytes, limits).run()
 }
 
+/// Parses a stored document, or one of its values, and keeps the text of its `json` columns.
+pub(crate) fn parse_row(bytes: &[u8]) -> Result<Value, Error> {
+    JsonParser { keeps_text: true, ..JsonParser::new(bytes, &STORED) }.run()
+}
+
 /// An array or object whose end has not been seen.
 enum OpenContainer {
     Array(Vec<Value>),
@@ -128,6 +133,8 @@ pub(super) struct JsonParser<'j> {
     depth_max: usize,
     numbers: NumberMode,
     open: Vec<OpenContainer>,
+    /// Whether every [`VerbatimJson`] is kept, and not only `null`.
+    keeps_text: bool,
 }
 
 impl<'j> JsonParser<'j> {
@@ -138,6 +145,7 @@ impl<'j> JsonParser<'j> {
             depth_max: limits.depth_max.min(DEPTH_CEILING),
             numbers: limits.numbers,
             open: Vec::new(),
+            keeps_text: false,
         }
     }
 
@@ -173,6 +181,12 @@ impl<'j> JsonParser<'j> {
 
     /// Parses the scalar that starts with `peek`, or opens the array or object.
     fn begin_value(&mut self, peek: Peek) -> Result<ParserState, Error> {
+        if let Some(start) = self.find_verbatim(peek) {
+            self.jiter.known_skip(peek).map_err(|error| self.error(error))?;
+            let end = VerbatimJson::find_end(self.bytes, self.jiter.current_index());
+            let json = VerbatimJson::from_stored(&self.bytes[start..end]);
+            return Ok(ParserState::Closed(Value::Verbatim(json)));
+        }
         let scalar = match peek {
             Peek::Array => return self.begin_array(),
             Peek::Object => return self.begin_object(),
@@ -182,6 +196,16 @@ impl<'j> JsonParser<'j> {
             _ => return self.number(peek).map(ParserState::Closed),
         };
         scalar.map(ParserState::Closed).map_err(|error| self.error(error))
+    }
+
+    /// The start of the next value, if it is a [`VerbatimJson`] to keep.
+    #[inline]
+    fn find_verbatim(&self, peek: Peek) -> Option<usize> {
+        if self.keeps_text || (matches!(peek, Peek::Null) && self.numbers == NumberMode::Stored) {
+            VerbatimJson::find_start(&self.bytes[..self.jiter.current_index()])
+        } else {
+            None
+        }
     }
 
     fn begin_array(&mut self) -> Result<ParserState, Error> {
@@ -219,6 +243,7 @@ impl<'j> JsonParser<'j> {
                 let mut next = self.jiter.array_step().map_err(|error| self.error(error))?;
                 // Numbers bypass the stack of open containers, because a vector has hundreds.
                 while let Some(peek) = next
+                    && self.find_verbatim(peek).is_none()
                     && matches!(
                         self.bytes.get(self.jiter.current_index()),
                         Some(b'-' | b'0'..=b'9')

@@ -6,8 +6,8 @@
 
 use memchr::{memchr, memchr2, memchr3};
 
-use super::Value;
-use super::parse::{STORED, parse};
+use super::parse::{STORED, parse, parse_row};
+use super::{Value, VerbatimJson};
 
 /// The input is not in the stored form, or has an escape where the scanner does not support one.
 #[derive(Debug)]
@@ -29,6 +29,7 @@ impl RawMember<'_> {
     pub(crate) fn parse_into(&self, target: &mut Value) -> Option<()> {
         match plain_text(self.value) {
             Some(text) => target.set_string(text),
+            None if memchr(b'\t', self.value).is_some() => *target = parse_row(self.value).ok()?,
             None => *target = value(self.value).ok()?,
         }
         Some(())
@@ -181,6 +182,10 @@ fn value_end(bytes: &[u8], at: usize) -> Result<usize, FastPathMiss> {
     match bytes.get(at) {
         Some(b'"') => string_end(bytes, at + 1),
         Some(b'{' | b'[') => nested_end(bytes, at),
+        Some(b' ') => {
+            let first_token = VerbatimJson::find_end(bytes, at);
+            Ok(VerbatimJson::find_end(bytes, value_end(bytes, first_token)?))
+        }
         Some(_) => {
             let rest = &bytes[at..];
             let length = rest

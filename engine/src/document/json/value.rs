@@ -3,7 +3,7 @@
 use std::cmp::{Ordering, Reverse};
 use std::collections::BinaryHeap;
 
-use super::DecimalNumber;
+use super::{DecimalNumber, VerbatimJson};
 
 /// A JSON value. An object keeps its keys in the order in which they were given.
 ///
@@ -34,6 +34,10 @@ pub enum Value {
     Array(Vec<Value>),
     /// An object.
     Object(Vec<(String, Value)>),
+    /// A JSON value of a SQL column that the other variants would change: `null` as opposed to SQL
+    /// `NULL`, or the exact text of `json`. Only rows are parsed into the latter, so filters and
+    /// indexes meet only the former, and treat it as null.
+    Verbatim(VerbatimJson),
 }
 
 /// The JSON type of a value, in which all numbers have one type. Declared in sort order.
@@ -97,9 +101,10 @@ impl Value {
     }
 
     /// Its type.
-    pub const fn kind(&self) -> JsonType {
+    pub fn kind(&self) -> JsonType {
         match self {
             Value::Null => JsonType::Null,
+            Value::Verbatim(json) => json.kind(),
             Value::Bool(_) => JsonType::Boolean,
             Value::Int(_) | Value::UInt(_) | Value::Float(_) | Value::Decimal(_) => {
                 JsonType::Number
@@ -111,8 +116,9 @@ impl Value {
     }
 
     /// Whether this is `null`.
-    pub const fn is_null(&self) -> bool {
-        matches!(self, Value::Null)
+    #[inline]
+    pub fn is_null(&self) -> bool {
+        self.kind() == JsonType::Null
     }
 
     /// The value, if it is a non-negative integer.
@@ -173,6 +179,7 @@ impl Value {
     pub(crate) fn heap_bytes(&self) -> usize {
         match self {
             Value::String(text) => text.len(),
+            Value::Verbatim(json) => json.as_str().len(),
             Value::Decimal(decimal) => decimal.digits().len(),
             Value::Array(items) => items.iter().map(Value::memory_bytes).sum(),
             Value::Object(entries) => entries

@@ -27,6 +27,7 @@ impl Value {
                 append(out, format_args!("{float:?}"));
             }
             Value::Decimal(decimal) => decimal.write(out),
+            Value::Verbatim(json) => out.extend_from_slice(json.as_str().as_bytes()),
             Value::String(text) => write_string(text, out),
             Value::Array(items) => write_array(items, out),
             Value::Object(entries) => write_object(entries, out),

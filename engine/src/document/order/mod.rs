@@ -330,7 +330,7 @@ impl SortKey {
 
     fn compare(&self, a: &Value, b: &Value) -> Ordering {
         let ordering = self.direction.apply(self.path.compare_values(a, b));
-        match *a == Value::Null || *b == Value::Null {
+        match a.is_null() || b.is_null() {
             true if !self.has_index_null_order() => ordering.reverse(),
             _ => ordering,
         }

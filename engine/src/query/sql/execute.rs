@@ -13,8 +13,8 @@ use aerodb_proto::{
     Refusal, RunSql, SqlCall, SqlNotice, SqlResultColumn, SqlResultSet, SqlResults,
 };
 use aerodb_sql::{
-    ErrorKind, JsonValue, SessionState, SessionZone, SqlError, SqlFunction, SqlHost, SqlLimits,
-    SqlResult, SqlSession, SqlStatement, SqlType, SqlValue,
+    ErrorKind, SessionState, SessionZone, SqlError, SqlFunction, SqlHost, SqlLimits, SqlResult,
+    SqlSession, SqlStatement, SqlType, SqlValue,
 };
 use prost::Message;
 
@@ -252,9 +252,8 @@ impl RequestExecution<'_> {
             if function.returns_set() { value } else { SqlValue::array(vec![value]) }
         } else {
             self.session.meter().convert(0, |charge| {
-                let json =
-                    JsonValue::parse_within(&String::from_utf8_lossy(returned), true, charge)?;
-                SqlValue::from_json_within(&json, &array_type, charge)
+                let text = String::from_utf8_lossy(returned);
+                SqlValue::parse_rendered(&text, &array_type, charge)
             })?
         };
         Ok((rows, array_type))

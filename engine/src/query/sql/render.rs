@@ -90,6 +90,10 @@ impl ResultWriter {
                     writer.write_value(&value)
                 })
             }
+            SqlValue::JsonText(json) => {
+                self.json.extend_from_slice(json.to_compact()?.as_bytes());
+                Ok(())
+            }
             other => self.write_json(&other.to_json()?),
         }
     }
@@ -100,7 +104,7 @@ impl ResultWriter {
                 return self.write_list(*b"[]", items.iter(), Self::write_json);
             }
             JsonValue::Object(_) => {
-                return self.write_list(*b"{}", json.list_members(true), |writer, (name, json)| {
+                return self.write_list(*b"{}", json.members(), |writer, (name, json)| {
                     writer.write_name(name);
                     writer.write_json(json)
                 });

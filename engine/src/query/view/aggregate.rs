@@ -113,7 +113,7 @@ impl Aggregate {
         let value = match self.path() {
             None => None,
             Some(path) => match read_single_value(path, document)? {
-                Value::Null => return Ok(0),
+                Value::Null | Value::Verbatim(_) => return Ok(0),
                 value => Some(value),
             },
         };

@@ -44,7 +44,7 @@ impl Scalar {
             Value::Float(value) => number(*value),
             Value::Decimal(value) => number(value.to_float()),
             Value::String(text) => Some(Self::Text(text.as_str().into())),
-            Value::Null | Value::Array(_) | Value::Object(_) => None,
+            Value::Null | Value::Verbatim(_) | Value::Array(_) | Value::Object(_) => None,
         }
     }
 }

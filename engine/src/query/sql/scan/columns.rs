@@ -3,9 +3,7 @@
 //! Decoding counts against the interpreter's budget of *SQL steps*. A `charge` is a callback that
 //! receives the bytes that a conversion builds, and fails if they exceed the budget.
 
-use aerodb_sql::{
-    ConversionCharge, JsonValue, SqlMeter, SqlResult, SqlType, SqlValue, StoredRow, TableField,
-};
+use aerodb_sql::{ConversionCharge, SqlMeter, SqlResult, SqlType, SqlValue, StoredRow, TableField};
 
 use crate::base::time::RFC3339_BYTES;
 use crate::catalog::sql::tables::{ID_FIELD, MappedTable, TableKind};
@@ -179,7 +177,7 @@ fn convert_value(
     match (stored, &column.column_type) {
         // In a `NOT NULL` column, a stored null can only be the JSON value `null`.
         (Value::Null, SqlType::Json | SqlType::Jsonb) if column.is_not_null => {
-            Some(SqlValue::Json(JsonValue::Null))
+            SqlValue::parse("null", &column.column_type).ok()
         }
         (_, column_type) => {
             read_value_within(stored, column_type, table.layout.columns[at].form, charge).ok()

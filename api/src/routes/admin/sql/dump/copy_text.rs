@@ -1,6 +1,6 @@
 //! Rows in the text format of PostgreSQL's `COPY`.
 
-use aerodb_engine::sql::interpreter::{SqlType, SqlValue};
+use aerodb_engine::sql::interpreter::SqlValue;
 
 /// A page of rows.
 #[derive(Default)]
@@ -11,32 +11,30 @@ pub(super) struct CopyText {
 }
 
 impl CopyText {
-    pub(super) fn push_row<'v>(&mut self, row: impl Iterator<Item = (&'v SqlValue, &'v SqlType)>) {
-        for (at, (value, column_type)) in row.enumerate() {
+    pub(super) fn push_row<'v>(&mut self, row: impl Iterator<Item = &'v SqlValue>) {
+        for (at, value) in row.enumerate() {
             self.text.extend((at > 0).then_some('\t'));
             if value.is_null() {
                 self.text.push_str("\\N");
             } else {
-                let is_json = match column_type {
-                    SqlType::Array(element) => **element == SqlType::Json,
-                    scalar => *scalar == SqlType::Json,
-                };
-                let text = self.spell_json(value, is_json).to_string();
+                let text = self.spell_json(value).to_string();
                 self.push_escaped(&text);
             }
         }
         self.text.push('\n');
     }
 
-    /// `value`, with the JSON in it as text. The type `json` keeps the order of its keys.
-    fn spell_json(&mut self, value: &SqlValue, keeps_order: bool) -> SqlValue {
+    /// `value`, with the JSON in it as text.
+    fn spell_json(&mut self, value: &SqlValue) -> SqlValue {
         match value {
-            SqlValue::Json(json) => {
-                let text = if keeps_order { format!("{json:#}") } else { json.to_string() };
-                SqlValue::text(replace_nul_escapes(text, &mut self.replaced_nuls))
+            SqlValue::Json(_) | SqlValue::JsonText(_) => {
+                SqlValue::text(replace_nul_escapes(value.to_string(), &mut self.replaced_nuls))
             }
             SqlValue::Array(items) => {
-                SqlValue::array(items.iter().map(|it| self.spell_json(it, keeps_order)).collect())
+                SqlValue::array(items.iter().map(|it| self.spell_json(it)).collect())
+            }
+            SqlValue::Row(row_type, fields) => {
+                SqlValue::row(row_type, fields.iter().map(|it| self.spell_json(it)).collect())
             }
             other => other.clone(),
         }

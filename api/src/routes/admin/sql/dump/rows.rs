@@ -160,8 +160,7 @@ impl RowSource {
         let read_hash = |findings: &mut RowFindings| {
             if is_admin { Ok(SqlValue::text("")) } else { read_password_hash(view, id, findings) }
         };
-        let mut push =
-            |row: Vec<SqlValue>| page.push_row(row.iter().map(|it| (it, &SqlType::Text)));
+        let mut push = |row: Vec<SqlValue>| page.push_row(row.iter());
         match &self.form {
             RowForm::Document => push(self.read_document(&document, findings)),
             RowForm::OtherUser if !is_uuid(id) => {
@@ -205,7 +204,7 @@ impl RowSource {
                         _ => {}
                     }
                 }
-                page.push_row(positions.iter().map(|at| (&values[*at], &columns[*at].column_type)));
+                page.push_row(positions.iter().map(|at| &values[*at]));
             }
         }
         Ok(())

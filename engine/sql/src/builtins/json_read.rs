@@ -1,0 +1,209 @@
+//! The functions and operators that read the parts of `json` and `jsonb`, or convert them to rows.
+
+use super::json::resolve_index;
+use super::{CallContext, FunctionRegistry};
+use crate::SqlValue::{self, Int, Json, JsonText, Null, Text};
+use crate::{JsonValue, SqlResult, SqlType, sqlstate};
+
+/// The keys of a `json` object that are compared in one step.
+const KEYS_PER_STEP: usize = 8;
+
+/// The member that a string selects, or the element that an integer selects.
+fn find_child(
+    context: &mut CallContext<'_, '_>,
+    json: &SqlValue,
+    step: &SqlValue,
+) -> SqlResult<SqlValue> {
+    let found = match (json, step) {
+        (Json(JsonValue::Array(items)), Int(index)) => {
+            return Ok(
+                resolve_index(items.len(), *index).map_or(Null, |at| Json(items[at].clone()))
+            );
+        }
+        (Json(json), Text(key)) => return Ok(json.get(key).cloned().map_or(Null, Json)),
+        (JsonText(text), Int(index)) if text.type_name() == "array" => {
+            resolve_index(json.count_json_entries(), *index).and_then(|at| text.find_entry(at))
+        }
+        (JsonText(text), Text(key)) if text.type_name() == "object" => {
+            context.meter().spend(json.count_json_entries() / KEYS_PER_STEP)?;
+            text.find_member(key)
+        }
+        _ => None,
+    };
+    let Some(text) = found else { return Ok(Null) };
+    context.meter().convert(0, |charge| SqlValue::parse_within(text, &SqlType::Json, charge))
+}
+
+/// Converts `found` to text if the call returns that.
+fn return_part(context: &mut CallContext<'_, '_>, found: SqlValue) -> SqlResult<SqlValue> {
+    if *context.result != SqlType::Text {
+        return Ok(found);
+    }
+    if !matches!(found, Json(JsonValue::String(_))) {
+        context.meter().reserve(found.measure().0)?;
+    }
+    found.unquote_json()
+}
+
+/// `->` and `->>`.
+fn extract_child(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<SqlValue> {
+    let found = match a {
+        // PostgreSQL stores a `jsonb` scalar as a one-element array.
+        [Json(json), Int(0 | -1)] if json.is_scalar() => a[0].clone(),
+        _ => find_child(context, &a[0], &a[1])?,
+    };
+    return_part(context, found)
+}
+
+/// `#>` and its variants, in which a step is a key or an index, depending on the value.
+fn extract_path(
+    context: &mut CallContext<'_, '_>,
+    json: &SqlValue,
+    path: &[SqlValue],
+) -> SqlResult<SqlValue> {
+    let mut found = match json {
+        JsonText(text) if path.is_empty() => {
+            context.meter().reserve(json.measure().0)?;
+            SqlValue::json_text(text.as_str().trim_ascii())?
+        }
+        other => other.clone(),
+    };
+    for step in path {
+        let step = match (step, found.json_type_name()) {
+            (Text(index), "array") => index.trim_ascii_start().parse().map_or(Null, Int),
+            (Int(key), "object") => SqlValue::text(key.to_string()),
+            _ => step.clone(),
+        };
+        found = find_child(context, &found, &step)?;
+        if found.is_null() {
+            break;
+        }
+    }
+    return_part(context, found)
+}
+
+fn list_elements(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<SqlValue> {
+    a[0].require_json_type("array")?;
+    let is_text = *context.result == SqlType::Text;
+    let entries = a[0].list_json_entries()?.into_iter();
+    context.collect(entries.map(|(_, item)| if is_text { item.unquote_json() } else { Ok(item) }))
+}
+
+fn list_members(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<SqlValue> {
+    a[0].require_json_type("object")?;
+    let SqlType::Row(entry) = context.result else { return Ok(Null) };
+    let is_text = entry.fields[1].1 == SqlType::Text;
+    context.collect(a[0].list_json_entries()?.into_iter().map(|(key, value)| {
+        let value = if is_text { value.unquote_json()? } else { value };
+        Ok(SqlValue::row(entry, vec![SqlValue::text(key), value]))
+    }))
+}
+
+/// Converts JSON objects to rows of `target`. Missing fields are copied from the row `base`.
+fn populate_rows(
+    context: &mut CallContext<'_, '_>,
+    target: &SqlType,
+    base: &SqlValue,
+    objects: &[SqlValue],
+) -> SqlResult<Vec<SqlValue>> {
+    let row_type = match (target, base) {
+        (SqlType::Row(row_type), _) | (SqlType::Record, SqlValue::Row(row_type, _)) => row_type,
+        _ => bail!(
+            sqlstate::FEATURE_NOT_SUPPORTED,
+            "the function needs a row type or a column definition list"
+        ),
+    };
+    let base = base.clone().cast(&base.natural_type(), target, context.meter())?;
+    let zone = context.zone().clone();
+    let reads_local_times = !zone.is_utc() && target.has_time_zone();
+    context.meter().convert(0, |charge| {
+        let rows = objects.iter().map(|object| {
+            if reads_local_times {
+                let resolved = Json(zone.resolve_json(&object.to_json()?, target)?);
+                resolved.populate_row(row_type, &base, charge)
+            } else {
+                object.populate_row(row_type, &base, charge)
+            }
+        });
+        rows.collect()
+    })
+}
+
+fn populate_record(
+    context: &mut CallContext<'_, '_>,
+    target: &SqlType,
+    base: &SqlValue,
+    json: &SqlValue,
+) -> SqlResult<SqlValue> {
+    if json.is_null() {
+        return base.clone().cast(&base.natural_type(), target, context.meter());
+    }
+    let mut rows = populate_rows(context, target, base, std::slice::from_ref(json))?;
+    Ok(rows.pop().unwrap_or_default())
+}
+
+fn populate_records(
+    context: &mut CallContext<'_, '_>,
+    base: &SqlValue,
+    json: &SqlValue,
+) -> SqlResult<SqlValue> {
+    if json.is_null() {
+        return Ok(Null);
+    }
+    json.require_json_type("array")?;
+    let objects: Vec<_> = json.list_json_entries()?.into_iter().map(|(_, item)| item).collect();
+    populate_rows(context, context.result, base, &objects).map(SqlValue::array)
+}
+
+pub(super) fn register(r: &mut FunctionRegistry) {
+    r.add_accessor(
+        "->",
+        "jsonb, text -> jsonb; jsonb, int4 -> jsonb; json, text -> json; json, int4 -> json",
+        extract_child,
+    );
+    r.add_accessor(
+        "->>",
+        "jsonb, text -> text; jsonb, int4 -> text; json, text -> text; json, int4 -> text",
+        extract_child,
+    );
+    for (name, signatures) in [
+        ("[]", "jsonb, text -> jsonb; jsonb, int4 -> jsonb"),
+        ("json*_extract_path", "jsonb, text... -> jsonb"),
+        ("json*_extract_path_text", "jsonb, text... -> text"),
+    ] {
+        r.add_accessor(name, signatures, |c, a| extract_path(c, &a[0], &a[1..]));
+    }
+    for (name, signatures) in [
+        ("#>", "jsonb, text[] -> jsonb; json, text[] -> json"),
+        ("#>>", "jsonb, text[] -> text; json, text[] -> text"),
+    ] {
+        r.add_accessor(name, signatures, |c, a| {
+            a[1].require_one_dimension()?;
+            extract_path(c, &a[0], a[1].items())
+        });
+    }
+    r.add_accessor("json*_typeof", "jsonb -> text", |_, a| {
+        Ok(SqlValue::text(a[0].json_type_name()))
+    });
+    r.add_accessor("json*_array_length", "jsonb -> int4", |_, a| {
+        a[0].require_json_type("array")?;
+        Ok(Int(a[0].count_json_entries() as i64))
+    });
+    r.add("json*_array_elements", "jsonb -> setof jsonb", list_elements);
+    r.add("json*_array_elements_text", "jsonb -> setof text", list_elements);
+    r.add("json*_object_keys", "jsonb -> setof text", |c, a| {
+        a[0].require_json_type("object")?;
+        c.collect(a[0].list_json_entries()?.into_iter().map(|(key, _)| Ok(SqlValue::text(key))))
+    });
+    r.add("json_each", "json -> setof entry json", list_members);
+    r.add("jsonb_each", "jsonb -> setof entry jsonb", list_members);
+    r.add("json*_each_text", "jsonb -> setof entry text", list_members);
+    r.add("json*_to_record", "jsonb -> record", |c, a| populate_record(c, c.result, &Null, &a[0]));
+    r.add("json*_to_recordset", "jsonb -> setof record", |c, a| populate_records(c, &Null, &a[0]));
+    r.add_non_strict("json*_populate_record", "T, jsonb -> T", |c, a| {
+        populate_record(c, c.result, &a[0], &a[1])
+    });
+    r.add_non_strict("json*_populate_recordset", "T, jsonb -> setof T", |c, a| {
+        populate_records(c, &a[0], &a[1])
+    });
+}

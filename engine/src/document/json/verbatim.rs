@@ -1,0 +1,147 @@
+//! The stored form of JSON `null`, and of the exact text of `json`, in the columns of SQL tables.
+//!
+//! Documents are returned as they are stored, so the form must be the same value to every JSON
+//! parser. It therefore differs from ordinary JSON only in white space, which canonical documents
+//! never contain:
+//!
+//! - The value starts with a space and a tab. Without them, `null` is SQL `NULL`.
+//! - A byte that readers must not see is written as a tab and its eight bits, with a space for 0
+//!   and a tab for 1. Such bytes are line breaks, which would split a line of an export or an event
+//!   stream, tabs, and the members that a duplicate key overrides.
+//!
+//! Being part of its member, the form is renamed, hidden and erased with the column. Writing it
+//! needs feature level 10.
+
+use aerodb_sql::{JsonText, SqlResult};
+
+use super::{JsonType, Value};
+
+const MARKER: &str = " \t";
+
+/// A value in the form that this module describes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct VerbatimJson(Box<str>);
+
+impl VerbatimJson {
+    pub(crate) fn null() -> Self {
+        Self(format!("{MARKER}null").into())
+    }
+
+    pub(crate) fn encode(json: &JsonText) -> SqlResult<Self> {
+        let mut stored = String::from(MARKER);
+        let mut overridden = json.list_overridden()?.into_iter().peekable();
+        for (at, character) in json.as_str().char_indices() {
+            overridden.next_if(|range| range.end <= at);
+            if character >= ' ' && overridden.peek().is_none_or(|range| at < range.start) {
+                stored.push(character);
+                continue;
+            }
+            for byte in character.encode_utf8(&mut [0; 4]).bytes() {
+                stored.push('\t');
+                stored.extend(
+                    (0..8).rev().map(|bit| if (byte >> bit) & 1 == 1 { '\t' } else { ' ' }),
+                );
+            }
+        }
+        Ok(Self(stored.into()))
+    }
+
+    /// The text that was encoded.
+    pub(crate) fn decode(&self) -> String {
+        let mut text = Vec::with_capacity(self.0.len());
+        let mut bytes = self.0.bytes().skip(MARKER.len());
+        while let Some(byte) = bytes.next() {
+            text.push(if byte == b'\t' {
+                bytes.by_ref().take(8).fold(0, |all, bit| (all << 1) | u8::from(bit == b'\t'))
+            } else {
+                byte
+            });
+        }
+        String::from_utf8_lossy(&text).into_owned()
+    }
+
+    /// The start of the form, if the value after `before` has it.
+    #[inline]
+    pub(super) fn find_start(before: &[u8]) -> Option<usize> {
+        if !matches!(before.last(), Some(b' ' | b'\t')) {
+            return None;
+        }
+        let start = before.trim_ascii_end().len();
+        before[start..].starts_with(MARKER.as_bytes()).then_some(start)
+    }
+
+    /// The end of the form whose last token ends at `at`.
+    pub(super) fn find_end(bytes: &[u8], at: usize) -> usize {
+        bytes.len() - bytes[at..].trim_ascii_start().len()
+    }
+
+    pub(super) fn from_stored(stored: &[u8]) -> Self {
+        Self(String::from_utf8_lossy(stored).into())
+    }
+
+    /// The stored form, which is valid JSON.
+    pub(crate) fn as_str(&self) -> &str {
+        &self.0
+    }
+
+    pub(super) fn kind(&self) -> JsonType {
+        match self.0.as_bytes().trim_ascii_start() {
+            [b'{', ..] => JsonType::Object,
+            [b'[', ..] => JsonType::Array,
+            [b'"', ..] => JsonType::String,
+            [b't' | b'f', ..] => JsonType::Boolean,
+            [b'n', ..] => JsonType::Null,
+            _ => JsonType::Number,
+        }
+    }
+}
+
+impl Value {
+    /// Replaces each [`Value::Verbatim`] with the ordinary value that filters and indexes see.
+    pub(crate) fn expand_verbatim(&mut self) {
+        if self.has_verbatim()
+            && let Ok(plain) = super::parse(&self.to_bytes(), &super::STORED)
+        {
+            *self = plain;
+        }
+    }
+
+    /// Whether it is or contains a [`Value::Verbatim`].
+    pub(crate) fn has_verbatim(&self) -> bool {
+        match self {
+            Self::Verbatim(_) => true,
+            Self::Array(items) => items.iter().any(Self::has_verbatim),
+            Self::Object(members) => members.iter().any(|(_, value)| value.has_verbatim()),
+            _ => false,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::{EXACT, STORED, members_as_text, parse, parse_row};
+    use super::*;
+
+    #[test]
+    fn only_rows_see_the_text_of_a_verbatim_value() {
+        for text in ["null", " null\n", "1e2 ", "{\"é\": {\"b\":1,\"b\":2},\r\n\t\"é\" : [1, 2]} "]
+        {
+            let json = JsonText::parse(text).unwrap();
+            let verbatim = VerbatimJson::encode(&json).unwrap();
+            assert_eq!(verbatim.decode(), text);
+            let build = |value: Value| {
+                let nested = Value::Array(vec![value.clone(), value.clone()]);
+                Value::Object(vec![("a".to_owned(), value), ("b".to_owned(), nested)])
+            };
+            let row = build(Value::Verbatim(verbatim.clone()));
+            let plain = build(parse(json.to_compact().unwrap().as_bytes(), &EXACT).unwrap());
+            let body = row.to_bytes();
+            assert!(!body.contains(&b'\n'));
+            assert_eq!(parse_row(&body).unwrap(), row);
+            assert_eq!(members_as_text(&body).unwrap()[0], ("a", verbatim.as_str().as_bytes()));
+            assert!(parse(&body, &STORED).unwrap().equals(&plain));
+            // A client cannot send the form.
+            assert_eq!(parse(&body, &EXACT).unwrap(), plain);
+        }
+    }
+}

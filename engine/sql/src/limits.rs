@@ -16,6 +16,10 @@ pub(crate) const CHAIN_TOKENS_MAX: usize = 2_000;
 pub(crate) const SYNTAX_DEPTH_MAX: usize = 100;
 /// Tables, subqueries and functions in the `FROM` clauses of one statement.
 pub(crate) const RELATIONS_MAX: usize = 200;
+/// Grouping sets in one `GROUP BY`, as in PostgreSQL.
+pub(crate) const GROUPING_SETS_MAX: usize = 4_096;
+/// Keys in all the sets that are built to expand the `GROUP BY` clauses of one statement.
+pub(crate) const GROUPING_SET_KEYS_MAX: usize = 100_000;
 /// Expressions that `sqlparser` may try for each token. Its backtracking can be exponential.
 pub(crate) const PARSE_ATTEMPTS_PER_TOKEN_MAX: usize = 32;
 /// Expressions and columns that one statement expands to.

@@ -41,6 +41,8 @@ pub(crate) struct BoundExpr {
     pub(crate) result: SqlType,
     /// Receives the type to which a string literal is converted, while names are recorded.
     pub(crate) inferred_type: Option<Arc<std::sync::OnceLock<SqlType>>>,
+    /// The name of its domain, of which `result` is the base type. Only `pg_typeof` reads it.
+    pub(crate) domain: Option<Arc<str>>,
 }
 
 /// Equality ignores `result`, because a cast that leaves the value unchanged only changes that
@@ -61,6 +63,8 @@ pub(crate) enum ExprKind {
     Let,
     /// The value that the enclosing `Let` computed.
     Subject,
+    /// Returns the operand, and also writes it to this slot for later expressions.
+    Store(usize),
     /// A field of the row operand, by position.
     Field(usize),
     /// A member of the object that holds undeclared fields.
@@ -176,7 +180,7 @@ impl ValueComparison {
 
 impl BoundExpr {
     pub(crate) fn new(kind: ExprKind, operands: Vec<Self>, result: SqlType) -> Self {
-        Self { kind, operands, result, inferred_type: None }
+        Self { kind, operands, result, inferred_type: None, domain: None }
     }
 
     pub(crate) fn constant(value: SqlValue, result: SqlType) -> Self {
@@ -332,6 +336,8 @@ pub(crate) enum PlanNode {
     Aggregate {
         input: Box<PlanNode>,
         keys: Vec<BoundExpr>,
+        /// Empty for a plain `GROUP BY`, whose keys are computed again from `carried`.
+        sets: Vec<GroupingSet>,
         calls: Vec<AggregateCall>,
         carried: Vec<usize>,
     },
@@ -347,6 +353,8 @@ pub(crate) enum PlanNode {
         input: Box<PlanNode>,
         limit: Option<Box<BoundExpr>>,
         offset: Option<Box<BoundExpr>>,
+        /// The slots of the sort keys, under `WITH TIES`.
+        ties: Vec<usize>,
     },
     /// Both sides write `slots`. With a `work_buffer`, the right side is a recursive term.
     SetOperation {
@@ -548,6 +556,17 @@ impl SortPlan {
         let (deferred, carried) = (Vec::new(), Vec::new());
         Self { input, slots, keys, ordered_scan: None, deferred, carried, is_by_distance: false }
     }
+}
+
+/// One of the ways in which an aggregation groups its rows.
+#[derive(Clone, Debug)]
+pub(crate) struct GroupingSet {
+    /// Whether each key is in the set. The others are null.
+    pub(crate) members: Vec<bool>,
+    /// The slot that receives each key.
+    pub(crate) key_slots: Arc<[usize]>,
+    /// The slot and the result of each call of `GROUPING`.
+    pub(crate) masks: Vec<(usize, i64)>,
 }
 
 /// A call of an aggregate or window function.

@@ -252,17 +252,20 @@ fn choose_pattern_operator<'s>(symbol: &'s str, left: &SqlType) -> &'s str {
     }
 }
 
-/// Resolves a boolean operator on strings, such as `LIKE`, for use with `ANY` or `ALL`.
-pub(super) fn find_text_predicate(
+/// Resolves a boolean operator, such as `LIKE`, for use with `ANY` or `ALL`. Also returns the types
+/// of its operands.
+pub(super) fn find_predicate(
     symbol: &str,
     left: &SqlType,
     right: &SqlType,
-) -> SqlResult<&'static BuiltInFunction> {
+) -> SqlResult<(ElementTest, [SqlType; 2])> {
     let candidate = resolve_built_in(choose_pattern_operator(symbol, left), &[left, right], true)?;
-    let is_textual = candidate.parameters.iter().all(|parameter| parameter.1 == SqlType::Text);
+    let types = [0, 1].map(|at: usize| candidate.parameters[at].1.clone());
     match candidate.target {
-        CallTarget::BuiltIn(function) if is_textual && candidate.result == SqlType::Bool => {
-            Ok(function)
+        CallTarget::BuiltIn(function)
+            if candidate.result == SqlType::Bool && types[1].element().is_none() =>
+        {
+            Ok((ElementTest::BuiltIn(function), types))
         }
         _ => refuse!(format!("{symbol} with ANY or ALL"), "Use EXISTS over unnest."),
     }
@@ -471,15 +474,8 @@ impl QueryBinder<'_> {
                     });
                     return Ok((call?, false));
                 }
-                ("pg_typeof", 1) => {
-                    return Ok((
-                        BoundExpr::constant(
-                            SqlValue::text(arguments[0].result.to_string()),
-                            SqlType::Text,
-                        ),
-                        false,
-                    ));
-                }
+                ("pg_typeof", 1) => return Ok((self.bind_type_of(&arguments[0]), false)),
+                ("grouping", 1..) => return Ok((self.bind_grouping_call(arguments)?, false)),
                 _ => {}
             }
         }
@@ -683,8 +679,11 @@ impl QueryBinder<'_> {
         let Some(sets) = &mut self.pending.sets else {
             bail!("0A000", "set-returning functions are not allowed in this clause")
         };
-        if bound.reads(|slot| sets.iter().any(|set| set.slots.contains(&slot))) {
-            refuse!("nesting set-returning functions", "Move the inner one to FROM.");
+        // Equal calls share a slot, so that one can be both an output and a key.
+        if !bound.is_volatile()
+            && let Some(same) = sets.iter().find(|set| set.call == bound)
+        {
+            return Ok(BoundExpr::slot(same.slots.start, bound.result));
         }
         let output = BoundExpr::slot(slot, bound.result.clone());
         sets.push(SetCall { call: bound, returns_set, slots: slot..slot + 1, is_spread: false });

@@ -10,7 +10,7 @@ use crate::syntax::rewrite::ALL_FIELDS;
 use crate::syntax::tree::{QuerySyntax, SubqueryKind, SyntaxExpr, TypeSyntax};
 use crate::value::types::{CastContext, TypeCategory};
 use crate::value::zone::is_local_literal;
-use crate::{RowType, SqlResult, SqlType, SqlValue, UNDECLARED_FIELDS};
+use crate::{RowType, SqlResult, SqlType, SqlValue, UNDECLARED_FIELDS, sqlstate};
 
 /// Binds `(row).name`. A schemaless row falls back to its undeclared fields.
 pub(super) fn read_field(row: BoundExpr, name: &str) -> SqlResult<BoundExpr> {
@@ -217,7 +217,34 @@ fn bind_in_list(mut operands: Vec<BoundExpr>, items_min: usize) -> SqlResult<Bou
 impl QueryBinder<'_> {
     pub(super) fn bind_expr(&mut self, expr: &SyntaxExpr) -> SqlResult<BoundExpr> {
         self.count_nodes(1)?;
-        with_stack(|| self.bind_node(expr))
+        let mut bound = with_stack(|| self.bind_node(expr))?;
+        bound.domain = self.find_domain_name(expr, &bound);
+        Ok(bound)
+    }
+
+    /// Binds one value of `SET (a, b) = row`. The first evaluates the row, and keeps it in a slot.
+    fn bind_assigned_field(
+        &mut self,
+        row: Option<&SyntaxExpr>,
+        index: usize,
+        count: usize,
+    ) -> SqlResult<BoundExpr> {
+        let mut source = self.assigned_row.clone();
+        if let Some(row) = row {
+            let row = self.bind_expr(row)?;
+            let slot = self.allocate_slots(1)?;
+            let result = row.result.clone();
+            self.assigned_row = Some(BoundExpr::slot(slot, result.clone()));
+            source = Some(BoundExpr::new(ExprKind::Store(slot), vec![row], result));
+        }
+        if let Some(source) = source
+            && let SqlType::Row(row_type) = source.result.clone()
+            && row_type.fields.len() == count
+        {
+            let result = row_type.fields[index].1.or_text();
+            return Ok(BoundExpr::new(ExprKind::Field(index), vec![source], result));
+        }
+        bail!(sqlstate::SYNTAX_ERROR, "number of columns does not match number of values")
     }
 
     pub(super) fn bind_all<'e>(
@@ -374,11 +401,14 @@ impl QueryBinder<'_> {
             SyntaxExpr::Quantified { left, operator, is_all, right } => {
                 self.bind_quantified(left, operator, *is_all, right)
             }
+            SyntaxExpr::AssignedField { row, index, count } => {
+                self.bind_assigned_field(row.as_deref(), *index, *count)
+            }
             SyntaxExpr::Subquery(kind, query) => {
                 let subquery = self.bind_subquery(*kind, query)?;
                 let result = match kind {
                     SubqueryKind::Exists => SqlType::Bool,
-                    SubqueryKind::Scalar | SubqueryKind::Assigned => subquery.output.result.clone(),
+                    SubqueryKind::Scalar | SubqueryKind::Row => subquery.output.result.clone(),
                     SubqueryKind::Array | SubqueryKind::Rows => {
                         make_array_type(&subquery.output.result)?
                     }
@@ -445,11 +475,7 @@ impl QueryBinder<'_> {
         query: &QuerySyntax,
     ) -> SqlResult<BoundSubquery> {
         let volatile_before = self.volatile_calls;
-        let writing_before = self.writing_calls;
         let (bound, outer_slots) = self.track_outer(|this| this.bind_statement(query, false))?;
-        if matches!(kind, SubqueryKind::Assigned) && self.writing_calls > writing_before {
-            refuse!("a subquery for several columns that writes", "Use UPDATE ... FROM.");
-        }
         let is_volatile = self.volatile_calls > volatile_before && !outer_slots.is_empty();
         let row_type = describe_columns(&bound.columns)?;
         let mut columns: Vec<_> = bound.columns.into_iter().map(|(_, column)| column).collect();
@@ -458,7 +484,7 @@ impl QueryBinder<'_> {
             _ if columns.len() == 1 => {
                 BoundExpr { result: row_type.fields[0].1.clone(), ..columns.remove(0) }
             }
-            SubqueryKind::Rows => build_row(columns)?,
+            SubqueryKind::Row | SubqueryKind::Rows => build_row(columns)?,
             _ => bail!("42601", "subquery must return only one column"),
         };
         Ok(BoundSubquery {
@@ -482,22 +508,20 @@ impl QueryBinder<'_> {
     ) -> SqlResult<BoundExpr> {
         let left = self.bind_expr(left)?;
         let is_lenient = self.is_lenient();
-        // Returns the test for one element, and the type to which both sides are cast.
-        let choose_test = |element: &SqlType| match choose_comparison(symbol, &left) {
-            Some(comparison) if is_lenient => Ok((
-                ElementTest::Compare(comparison),
-                find_comparison_type(&left.result, element).unwrap_or(SqlType::Text),
-            )),
-            Some(comparison) => Ok((
-                ElementTest::Compare(comparison),
-                require_comparison_type(symbol, &left.result, element)?,
-            )),
-            None => super::call::find_text_predicate(symbol, &left.result, element)
-                .map(|it| (ElementTest::BuiltIn(it), SqlType::Text)),
+        // Returns the test for one element, and the types to which the two sides are cast.
+        let choose_test = |element: &SqlType| {
+            let Some(comparison) = choose_comparison(symbol, &left) else {
+                return super::call::find_predicate(symbol, &left.result, element);
+            };
+            let common = match require_comparison_type(symbol, &left.result, element) {
+                Err(_) if is_lenient => SqlType::Text,
+                other => other?,
+            };
+            Ok((ElementTest::Compare(comparison), [common.clone(), common]))
         };
         let (test, common, array) = if let SyntaxExpr::Subquery(SubqueryKind::Rows, query) = right {
             let mut subquery = self.bind_subquery(SubqueryKind::Rows, query)?;
-            let (test, common) = choose_test(&subquery.output.result)?;
+            let (test, [left_type, common]) = choose_test(&subquery.output.result)?;
             subquery.output = convert(subquery.output, &common)?;
             // `= ANY (subquery)` is a membership test, which can look up one key (a probe) instead
             // of comparing with every row.
@@ -506,7 +530,7 @@ impl QueryBinder<'_> {
                 subquery.probe = self.plan_probe(&subquery)?;
             }
             let array = self.finish_subquery(subquery, common.to_array())?;
-            (if is_search { ElementTest::Search } else { test }, common, array)
+            (if is_search { ElementTest::Search } else { test }, left_type, array)
         } else {
             let array = self.bind_expr(right)?;
             let element = if array.result.is_untyped() {
@@ -514,11 +538,11 @@ impl QueryBinder<'_> {
             } else {
                 array.result.element()
             };
-            let (test, common) = choose_test(element.ok_or_else(|| {
+            let (test, [left_type, common]) = choose_test(element.ok_or_else(|| {
                 error!("42809", "ANY and ALL require an array on the right side")
             })?)?;
             let array = convert(array, &common.to_array())?;
-            (test, common, array)
+            (test, left_type, array)
         };
         Ok(combine(ExprKind::Quantified { test, is_all }, vec![convert(left, &common)?, array]))
     }
@@ -563,6 +587,15 @@ impl QueryBinder<'_> {
             }
             "in" if self.logical_rules.is_some() => bind_in_list(self.relax_operands(operands)?, 1),
             "in" => bind_in_list(operands, 2),
+            "between symmetric" => {
+                let swapped = [0, 2, 1].map(|at: usize| self.record_use(operands[at].clone()));
+                let swapped = swapped.into_iter().collect::<SqlResult<_>>()?;
+                let tests = vec![
+                    self.bind_operator("between", operands)?,
+                    self.bind_operator("between", swapped)?,
+                ];
+                Ok(combine(ExprKind::Or, tests))
+            }
             "between" => {
                 let (subject, low, high) =
                     (operands.remove(0), operands.remove(0), operands.remove(0));

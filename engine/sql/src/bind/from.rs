@@ -20,7 +20,7 @@ use crate::syntax::program::TRANSITION_TABLES;
 use crate::syntax::tree::{
     AliasSyntax, CallSyntax, FromSyntax, JoinKind, QualifiedName, SyntaxExpr,
 };
-use crate::{RowOperation, RowType, SqlResult, SqlTable, SqlType, SqlValue};
+use crate::{RowOperation, RowType, SqlResult, SqlTable, SqlType, SqlValue, sqlstate};
 
 /// A bound `FROM` item: the plan for its rows, and the names that it brings into scope.
 pub(super) type BoundFrom = (PlanNode, NameScope);
@@ -124,6 +124,7 @@ impl QueryBinder<'_> {
             is_scalar: false,
         };
         self.note_item(&relation, &table.row_type);
+        self.track_column_domains(&relation);
         Ok(relation)
     }
 
@@ -166,7 +167,41 @@ impl QueryBinder<'_> {
             FromSyntax::Join { sides, kind, on, using } => {
                 self.bind_join(sides, *kind, on.as_ref(), using.as_deref(), clause_start)
             }
+            FromSyntax::AliasedJoin(join, alias) => {
+                let (plan, scope) = self.bind_from(join, clause_start)?;
+                self.copy_columns(plan, &scope.columns, alias)
+            }
+            FromSyntax::AliasedUsing { join, alias, column_count } => {
+                let (plan, mut scope) = self.bind_from(join, clause_start)?;
+                if scope.relations.iter().any(|relation| relation.name == *alias) {
+                    bail!(
+                        sqlstate::DUPLICATE_ALIAS,
+                        "table name \"{alias}\" specified more than once"
+                    );
+                }
+                let alias = AliasSyntax { name: alias.clone(), columns: Vec::new() };
+                let (plan, named) =
+                    self.copy_columns(plan, &scope.columns[..*column_count], &alias)?;
+                scope.relations.extend(named.relations);
+                Ok((plan, scope))
+            }
         })
+    }
+
+    /// Makes `columns` of a join visible as the relation `alias`.
+    fn copy_columns(
+        &mut self,
+        plan: PlanNode,
+        columns: &[(String, BoundExpr)],
+        alias: &AliasSyntax,
+    ) -> SqlResult<BoundFrom> {
+        let mut outputs = Vec::new();
+        for (name, column) in columns {
+            self.note_implied(column);
+            outputs.push((name.clone(), self.record_use(column.clone())?));
+        }
+        let (output, base) = self.project(plan, outputs, columns.len())?;
+        self.name_relation(output.plan, describe_columns(columns)?, base, "", Some(alias))
     }
 
     /// Makes the rows of `plan`, whose slots start at `base`, visible under `alias` or `name`.

@@ -36,9 +36,12 @@ impl<'p> LogicalConverter<'p> {
         output: Option<&'p BoundExpr>,
     ) -> Result<LogicalQuery, OpaqueQuery> {
         let mut is_limited = false;
-        if let PlanNode::Limit { input, limit, offset } = plan {
+        if let PlanNode::Limit { input, limit, offset, ties } = plan {
             let count = limit.as_ref().map(|limit| &limit.kind);
-            if offset.is_some() || !matches!(count, Some(ExprKind::Constant(SqlValue::Int(1..)))) {
+            if offset.is_some()
+                || !ties.is_empty()
+                || !matches!(count, Some(ExprKind::Constant(SqlValue::Int(1..))))
+            {
                 return Err(OpaqueQuery::Sliced);
             }
             is_limited = true;
@@ -186,7 +189,7 @@ impl<'p> LogicalConverter<'p> {
                     SubqueryKind::Scalar => SubqueryUse::Scalar,
                     SubqueryKind::Exists => SubqueryUse::Exists,
                     SubqueryKind::Array | SubqueryKind::Rows => SubqueryUse::Rows,
-                    SubqueryKind::Assigned => return None,
+                    SubqueryKind::Row => return None,
                 };
                 let output = (usage != SubqueryUse::Exists).then_some(&subquery.output);
                 LogicalExpr::Subquery(usage, Box::new(self.convert_query(&subquery.plan, output)))

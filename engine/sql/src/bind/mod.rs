@@ -11,10 +11,12 @@ mod barrier;
 mod blind_writes;
 mod bodies;
 mod call;
+mod column_names;
 mod definitions;
 mod expr;
 mod field_uses;
 mod from;
+mod grouping;
 mod inspection;
 mod joins;
 mod logical_form;
@@ -32,11 +34,13 @@ mod select;
 mod semi_join;
 mod stable;
 mod system_columns;
+mod type_names;
 mod unordered_limits;
 mod view;
 mod view_writes;
 mod walk;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 pub use definitions::ExpressionContext;
@@ -91,6 +95,8 @@ struct PendingCalls {
     aggregates: Option<Vec<AggregateCall>>,
     windows: Option<Vec<AggregateCall>>,
     sets: Option<Vec<SetCall>>,
+    /// Allowed wherever aggregates are.
+    groupings: Vec<grouping::GroupingCall>,
     /// The first slot of this query. Lower slots belong to enclosing queries.
     first_slot: usize,
 }
@@ -130,6 +136,10 @@ struct QueryBinder<'a> {
     volatile_calls: usize,
     /// The locking clauses of the innermost query, each with the table that its `OF` names, if any.
     locks: Vec<Option<String>>,
+    /// The slot that holds the row of the latest `SET (a, b) = row`.
+    assigned_row: Option<BoundExpr>,
+    /// The name of the domain of each slot that is known to have one.
+    slot_domains: BTreeMap<usize, Arc<str>>,
     slot_count: usize,
     buffer_count: usize,
     node_count: usize,
@@ -286,6 +296,8 @@ impl<'a> QueryBinder<'a> {
             writing_calls: 0,
             volatile_calls: 0,
             locks: Vec::new(),
+            assigned_row: None,
+            slot_domains: BTreeMap::new(),
             slot_count: 0,
             buffer_count: 0,
             node_count: 0,

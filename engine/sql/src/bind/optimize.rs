@@ -78,10 +78,15 @@ pub(super) fn estimate_access_class(
             estimate_access_class(input, &all, with_filters)
         }
         PlanNode::Project(input, outputs, base) => {
+            // A lookup would compute volatile outputs again for each row that it is joined to.
             let is_stable = !outputs.iter().any(BoundExpr::is_volatile);
-            rate_rewritten(input, &|it| substitute(it, outputs, *base).filter(|_| is_stable))
+            rate_rewritten(input, &|it| {
+                if is_stable { substitute(it, outputs, *base) } else { None }
+            })
         }
-        PlanNode::Aggregate { keys, .. } if keys.is_empty() => AccessClass::Computed,
+        PlanNode::Aggregate { keys, sets, .. } if keys.is_empty() || !sets.is_empty() => {
+            AccessClass::Computed
+        }
         PlanNode::Aggregate { input, keys, calls, .. } => {
             rate_passing(input, &|it| can_push_below_aggregate(it, keys, calls))
         }
@@ -146,7 +151,7 @@ fn can_push_below_windows(
 /// Whether `condition` is the same for all rows of `input` that have equal `keys`.
 fn can_push_below_distinct(condition: &BoundExpr, input: &PlanNode, keys: &[usize]) -> bool {
     let columns = match input {
-        PlanNode::Sort(sort) => sort.slots.clone(),
+        PlanNode::Sort(sort) if sort.carried.is_empty() => sort.slots.clone(),
         PlanNode::Project(_, outputs, base) => *base..*base + outputs.len(),
         _ => return false,
     };
@@ -202,20 +207,20 @@ pub(super) fn optimize(plan: PlanNode, mut conditions: Vec<BoundExpr>) -> PlanNo
             }
             PlanNode::Project(input, mut outputs, base) => {
                 let mut pushed = Vec::new();
-                if !outputs.iter().any(BoundExpr::is_volatile) {
-                    conditions.retain(|it| {
-                        substitute(it, &outputs, base).map(|it| pushed.push(it)).is_none()
-                    });
-                }
+                conditions.retain(|it| {
+                    substitute(it, &outputs, base).map(|it| pushed.push(it)).is_none()
+                });
                 let input = descend(input, pushed);
                 if !matches!(*input, PlanNode::Unit | PlanNode::Modify(_)) {
                     cache_stable_parts(&mut outputs);
                 }
                 PlanNode::Project(input, outputs, base)
             }
-            PlanNode::Aggregate { input, mut keys, mut calls, carried } => {
+            PlanNode::Aggregate { input, mut keys, sets, mut calls, carried } => {
                 let pushed = conditions
-                    .extract_if(.., |it| can_push_below_aggregate(it, &keys, &calls))
+                    .extract_if(.., |it| {
+                        sets.is_empty() && can_push_below_aggregate(it, &keys, &calls)
+                    })
                     .collect();
                 let mut input = optimize(*input, pushed);
                 if keys.is_empty() {
@@ -227,10 +232,13 @@ pub(super) fn optimize(plan: PlanNode, mut conditions: Vec<BoundExpr>) -> PlanNo
                     cache_stable_parts(&mut call.arguments);
                     cache_stable_parts(call.filter.as_mut_slice());
                 }
-                PlanNode::Aggregate { input: Box::new(input), keys, calls, carried }
+                PlanNode::Aggregate { input: Box::new(input), keys, sets, calls, carried }
             }
             PlanNode::Sort(mut sort) => {
-                sort.input = optimize(sort.input, std::mem::take(&mut conditions));
+                sort.defer_outputs(ExprKind::is_volatile);
+                let deferred: Vec<_> = sort.deferred.iter().map(|(slot, _)| *slot).collect();
+                let pushed = conditions.extract_if(.., |it| !reads_any(it, &deferred)).collect();
+                sort.input = optimize(sort.input, pushed);
                 // Assume that there is no limit. A `Limit` node above repeats the request with
                 // `true`.
                 sort.request_order(false);
@@ -264,13 +272,13 @@ pub(super) fn optimize(plan: PlanNode, mut conditions: Vec<BoundExpr>) -> PlanNo
                     .collect();
                 PlanNode::Distinct(descend(input, pushed), slots)
             }
-            PlanNode::Limit { input, limit, offset } => {
+            PlanNode::Limit { input, limit, offset, ties } => {
                 let mut input = descend(input, Vec::new());
                 if let (PlanNode::Sort(sort), Some(_)) = (&mut *input, &limit) {
-                    sort.request_order(true);
-                    sort.defer_outputs();
+                    sort.request_order(ties.is_empty());
+                    sort.defer_costly_outputs();
                 }
-                PlanNode::Limit { input, limit, offset }
+                PlanNode::Limit { input, limit, offset, ties }
             }
             // Push nothing into a recursive CTE, which has a work buffer: a row that fails the
             // conditions can still produce matching rows in the next iteration.

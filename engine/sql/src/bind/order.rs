@@ -110,18 +110,22 @@ impl SortPlan {
         }
     }
 
-    /// Postpones the subqueries and user-defined calls that are not sort keys, so that they are
-    /// evaluated only for the rows that the sort returns.
-    pub(super) fn defer_outputs(&mut self) {
+    /// Postpones the subqueries and user-defined calls, for a sort under a limit.
+    pub(super) fn defer_costly_outputs(&mut self) {
+        self.defer_outputs(|kind| {
+            matches!(kind, ExprKind::Subquery(_) | ExprKind::Exists(_) | ExprKind::Call(..))
+        });
+    }
+
+    /// Postpones the outputs that are not sort keys and have a part that passes `test`. They are
+    /// then evaluated in the sort's order, and only for the rows that it returns.
+    pub(super) fn defer_outputs(&mut self, mut test: impl FnMut(&ExprKind) -> bool) {
         let PlanNode::Project(_, outputs, base) = &mut self.input else { return };
-        if *base != self.slots.start || outputs.iter().any(BoundExpr::is_volatile) {
+        if *base != self.slots.start {
             return;
         }
         for (at, output) in outputs.iter_mut().enumerate() {
-            let is_costly = output.any(&mut |kind| {
-                matches!(kind, ExprKind::Subquery(_) | ExprKind::Exists(_) | ExprKind::Call(..))
-            });
-            if is_costly && self.keys.iter().all(|key| key.0 != at) {
+            if output.any(&mut test) && self.keys.iter().all(|key| key.0 != at) {
                 // The sort must keep the values that the postponed expression reads.
                 output.reads(|slot| {
                     self.carried.push(slot);
@@ -131,6 +135,7 @@ impl SortPlan {
                 self.deferred.push((*base + at, std::mem::replace(output, null)));
             }
         }
+        self.deferred.sort_by_key(|(slot, _)| *slot);
         self.carried.sort_unstable();
         self.carried.dedup();
     }
@@ -153,5 +158,10 @@ pub(super) fn rewrite_min_max(input: PlanNode, calls: &[AggregateCall]) -> PlanN
     let mut sort = SortPlan::new(input, slot..slot + 1, vec![(0, direction)]);
     sort.request_order(true);
     let limit = Some(Box::new(BoundExpr::constant(SqlValue::Int(1), SqlType::Int8)));
-    PlanNode::Limit { input: Box::new(PlanNode::Sort(Box::new(sort))), limit, offset: None }
+    PlanNode::Limit {
+        input: Box::new(PlanNode::Sort(Box::new(sort))),
+        limit,
+        offset: None,
+        ties: Vec::new(),
+    }
 }

@@ -13,7 +13,7 @@ use super::{PendingCalls, QueryBinder, QueryOutput, VisibleCte, describe_columns
 use crate::limits::with_stack;
 use crate::plan::*;
 use crate::syntax::tree::*;
-use crate::{SqlResult, SqlType, SqlValue};
+use crate::{SqlResult, SqlType, SqlValue, sqlstate};
 
 pub(super) type NamedExprs = Vec<(String, BoundExpr)>;
 
@@ -57,6 +57,18 @@ pub(super) fn sort_rows(
     } else {
         PlanNode::Sort(Box::new(SortPlan::new(input, slots, keys)))
     }
+}
+
+/// The slots of the keys by which `plan`, a query with `ORDER BY`, is sorted.
+fn list_sort_slots(plan: &PlanNode) -> Vec<usize> {
+    match plan {
+        PlanNode::Sort(sort) => sort.keys.iter().map(|(at, _)| sort.slots.start + at).collect(),
+        other => other.list_inputs().into_iter().flat_map(list_sort_slots).collect(),
+    }
+}
+
+fn is_write(query: &QuerySyntax) -> bool {
+    matches!(query.body, QueryBody::Modify(_))
 }
 
 /// References to consecutive slots from `base` on, with the names and types of `columns`.
@@ -113,7 +125,12 @@ impl QueryBinder<'_> {
                 bail!("0A000", "a data-modifying statement must be at the top level")
             }
             QueryBody::Values(rows) => self.bind_values(rows),
-            QueryBody::Nested(inner) => self.bind_statement(inner, false),
+            QueryBody::Invalid(error) => Err(error.clone()),
+            // Parentheses around a whole statement do not make it a subquery.
+            QueryBody::Nested(inner) => {
+                let is_whole = query.ctes.is_empty() && query.limit.is_none() && !is_write(inner);
+                self.bind_statement(inner, can_write && is_whole)
+            }
             QueryBody::SetOperation { operator, is_all, sides } => {
                 self.bind_set_operation(*operator, *is_all, sides)
             }
@@ -140,7 +157,11 @@ impl QueryBinder<'_> {
                 query.limit.as_ref().map(&mut bind).transpose()?,
                 query.offset.as_ref().map(bind).transpose()?,
             );
-            output.plan = PlanNode::Limit { input: Box::new(output.plan), limit, offset };
+            if query.has_ties && query.order.is_empty() {
+                bail!(sqlstate::SYNTAX_ERROR, "WITH TIES cannot be specified without ORDER BY");
+            }
+            let ties = if query.has_ties { list_sort_slots(&output.plan) } else { Vec::new() };
+            output.plan = PlanNode::Limit { input: Box::new(output.plan), limit, offset, ties };
         }
         // Tables that a CTE writes are read first, so that the statement does not see the writes.
         if ctes.iter().any(|cte| cte.is_write) {
@@ -162,7 +183,8 @@ impl QueryBinder<'_> {
         is_recursive: bool,
         can_write: bool,
     ) -> SqlResult<Arc<BoundCte>> {
-        let is_write = matches!(query.body, QueryBody::Modify(_));
+        let has_nested_write = query.ctes.iter().any(|(_, nested)| is_write(nested));
+        let is_write = is_write(query);
         let is_bare = query.ctes.is_empty()
             && query.order.is_empty()
             && query.limit.is_none()
@@ -173,7 +195,7 @@ impl QueryBinder<'_> {
             {
                 this.bind_recursion(alias, *is_all, sides)
             }
-            _ => this.bind_statement(query, can_write && is_write && query.ctes.is_empty()),
+            _ => this.bind_statement(query, can_write && is_write && !has_nested_write),
         })?;
         let (row_type, buffer) = (
             rename_fields(describe_columns(&output.columns)?, Some(alias))?,

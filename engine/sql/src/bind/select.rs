@@ -6,102 +6,98 @@
 //! The projection computes a list of `outputs` into slots (see `plan`). The first `visible` ones
 //! are the select list. Sort and `DISTINCT ON` keys that are not in it follow as hidden columns.
 
+use std::collections::BTreeSet;
+
+use super::grouping::{BoundGrouping, check_grouping};
 use super::query::{NamedExprs, find_output, name_slots, sort_rows};
 use super::{NameScope, QueryBinder, QueryOutput};
-use crate::limits::with_stack;
-use crate::names::{NamePin, NameTarget};
 use crate::plan::*;
 use crate::syntax::tree::*;
-use crate::{IndexKind, SqlResult, SqlType, TableField};
+use crate::{SqlResult, SqlType, sqlstate};
 
-/// The name that PostgreSQL gives to an output column.
-fn derive_column_name(expr: &SyntaxExpr) -> Option<String> {
-    match expr {
-        SyntaxExpr::Name(path, _) => path.last().cloned(),
-        SyntaxExpr::Field(_, name, _) => Some(name.clone()),
-        SyntaxExpr::Call(call) => Some(call.name.name.clone()),
-        SyntaxExpr::Cast(operand, _) => derive_column_name(operand),
-        SyntaxExpr::Operator(symbol, operands, _) if symbol.starts_with('[') => {
-            derive_column_name(&operands[0])
+/// The parts of a `SELECT` that are evaluated after aggregation.
+struct SelectTail {
+    having: Vec<BoundExpr>,
+    windows: Vec<AggregateCall>,
+    sets: Vec<SetCall>,
+    outputs: NamedExprs,
+    visible: usize,
+    /// Positions in `outputs`.
+    sort_keys: Vec<(usize, SortDirection)>,
+    distinct: Option<Vec<usize>>,
+}
+
+fn reads_sets(expr: &BoundExpr, sets: &[SetCall]) -> bool {
+    expr.reads(|slot| sets.iter().any(|set| set.slots.contains(&slot)))
+}
+
+impl SelectTail {
+    fn list_exprs(&mut self) -> impl Iterator<Item = &mut BoundExpr> {
+        let window_inputs = self
+            .windows
+            .iter_mut()
+            .flat_map(|it| it.arguments.iter_mut().chain(&mut it.filter).chain(&mut it.order));
+        let outputs = self.outputs.iter_mut().map(|(_, output)| output);
+        outputs
+            .chain(&mut self.having)
+            .chain(self.sets.iter_mut().map(|it| &mut it.call))
+            .chain(window_inputs)
+    }
+
+    /// Those of `slots` that its expressions read. A node that buffers rows must carry them along.
+    fn list_read_slots(&mut self, slots: impl IntoIterator<Item = usize>) -> Vec<usize> {
+        let mut needed = BTreeSet::new();
+        for expr in self.list_exprs() {
+            expr.reads(|slot| {
+                needed.insert(slot);
+                false
+            });
         }
-        SyntaxExpr::Case { .. } => Some("case".to_owned()),
-        SyntaxExpr::Array(_) | SyntaxExpr::Subquery(SubqueryKind::Array, _) => {
-            Some("array".to_owned())
-        }
-        SyntaxExpr::Subquery(SubqueryKind::Exists, _) => Some("exists".to_owned()),
-        SyntaxExpr::Subquery(_, query) => match &query.body {
-            QueryBody::Select(select)
-                if let [SelectItem::Expr(only, alias)] = &select.items[..] =>
-            {
-                alias.clone().or_else(|| derive_column_name(only))
+        slots.into_iter().filter(|slot| needed.contains(slot)).collect()
+    }
+
+    /// Removes the set-returning calls that `keys` need, including those in their arguments.
+    fn take_key_sets(&mut self, keys: &[BoundExpr]) -> Vec<SetCall> {
+        let mut taken: Vec<SetCall> = Vec::new();
+        for at in (0..self.sets.len()).rev() {
+            let mut readers = keys.iter().chain(taken.iter().map(|set| &set.call));
+            if readers.any(|reader| reads_sets(reader, &self.sets[at..=at])) {
+                taken.insert(0, self.sets.remove(at));
             }
-            _ => None,
-        },
-        _ => None,
+        }
+        taken
     }
-}
 
-/// Fails if a key of `GROUP BY` is volatile, or uses a call that is computed after grouping.
-fn check_group_keys(
-    keys: &[BoundExpr],
-    aggregates: &[AggregateCall],
-    windows: &[AggregateCall],
-    sets: &[SetCall],
-) -> SqlResult<()> {
-    let is_computed = |slot: usize| aggregates.iter().chain(windows).any(|it| it.slot == slot);
-    if keys.iter().any(|key| key.reads(is_computed)) {
-        bail!("42803", "aggregate and window functions are not allowed in GROUP BY");
+    fn is_key(&self, output: usize) -> bool {
+        self.sort_keys.iter().any(|key| key.0 == output)
+            || self.distinct.iter().flatten().any(|key| *key == output)
     }
-    if keys.iter().any(|key| {
-        key.any(&mut |kind| matches!(kind, ExprKind::BuiltIn(it) if it.is_volatile))
-            || key.reads(|slot| sets.iter().any(|it| it.slots.contains(&slot)))
-    }) {
-        refuse!("a volatile or set-returning function in GROUP BY", "Compute it in a subquery.");
-    }
-    Ok(())
-}
 
-/// Fails if `expr` reads one of the `ungrouped` slots outside the expressions in `keys`.
-fn check_grouping(expr: &BoundExpr, keys: &[BoundExpr], ungrouped: &[usize]) -> SqlResult<()> {
-    if keys.contains(expr) {
-        return Ok(());
+    /// Whether volatile outputs must wait for a sort that cannot defer them itself, because they
+    /// return sets or `DISTINCT ON` follows.
+    fn must_sort_first(&self) -> bool {
+        let mut is_volatile = self.sets.iter().any(|set| set.call.is_volatile());
+        if self.sort_keys.is_empty() || (!is_volatile && self.distinct.is_none()) {
+            return false;
+        }
+        for (at, (_, output)) in self.outputs.iter().enumerate() {
+            if !self.is_key(at) {
+                is_volatile |= output.is_volatile();
+            } else if reads_sets(output, &self.sets) {
+                return false;
+            }
+        }
+        is_volatile
     }
-    if expr.operands.is_empty() && expr.reads(|slot| ungrouped.contains(&slot)) {
-        bail!("42803", "a column must appear in GROUP BY or be used in an aggregate function");
-    }
-    with_stack(|| {
-        expr.operands.iter().try_for_each(|operand| check_grouping(operand, keys, ungrouped))
-    })
-}
 
-/// The slots of `scope` that `exprs` read.
-fn list_read_slots(scope: &NameScope, exprs: &[&BoundExpr]) -> Vec<usize> {
-    let mut needed = std::collections::BTreeSet::new();
-    for expr in exprs {
-        expr.reads(|slot| {
-            needed.insert(slot);
-            false
-        });
+    fn remove_duplicates(&self, rows: PlanNode, base: usize) -> PlanNode {
+        match &self.distinct {
+            Some(keys) => {
+                PlanNode::Distinct(Box::new(rows), keys.iter().map(|at| base + at).collect())
+            }
+            None => rows,
+        }
     }
-    scope.list_slots().into_iter().filter(|slot| needed.contains(slot)).collect()
-}
-
-/// The slots of `scope` that can differ within a group. Grouping by a table's primary key fixes all
-/// of its columns.
-fn list_ungrouped(scope: &NameScope, keys: &[BoundExpr]) -> Vec<usize> {
-    let is_key = |slot: usize| keys.iter().any(|key| key.as_slot() == Some(slot));
-    let mut varying = scope.clone();
-    varying.relations.retain(|relation| {
-        let indexes = relation.table.iter().flat_map(|table| &table.definition.indexes);
-        let is_grouped = |field: &TableField| match field {
-            TableField::Column(at) => is_key(relation.base + at),
-            TableField::Undeclared(_) => false,
-        };
-        !indexes
-            .filter(|index| index.kind == IndexKind::Primary)
-            .any(|index| index.fields.iter().all(is_grouped))
-    });
-    varying.list_slots().into_iter().filter(|slot| !is_key(*slot)).collect()
 }
 
 impl QueryBinder<'_> {
@@ -131,63 +127,136 @@ impl QueryBinder<'_> {
         let sort_keys = sort_keys.collect::<SqlResult<Vec<_>>>()?;
         let distinct = self.bind_distinct(select, &mut outputs, visible, &sort_keys)?;
         let aggregates = self.pending.aggregates.take().unwrap_or_default();
-        let (windows, sets) = (
-            self.pending.windows.take().unwrap_or_default(),
-            self.pending.sets.take().unwrap_or_default(),
-        );
-        let keys = select
-            .group
-            .iter()
-            .map(|key| self.bind_group_key(key, &outputs[..visible]))
-            .collect::<SqlResult<Vec<_>>>()?;
+        let windows = self.pending.windows.take().unwrap_or_default();
+        let grouping = self.bind_grouping(&select.group, &outputs[..visible])?;
+        let sets = self.pending.sets.take().unwrap_or_default();
         let scope = self.scopes.pop().unwrap_or_default();
+        self.pin_column_names(select);
 
-        // Aggregation and windows buffer rows, and must carry along the input columns that later
-        // expressions read.
-        let window_inputs =
-            windows.iter().flat_map(|it| it.arguments.iter().chain(&it.filter).chain(&it.order));
-        let later_exprs: Vec<_> = outputs
-            .iter()
-            .map(|it| &it.1)
-            .chain(&having)
-            .chain(sets.iter().map(|it| &it.call))
-            .chain(window_inputs)
-            .collect();
-        let mut carried = list_read_slots(&scope, &later_exprs);
-        if !aggregates.is_empty() || !keys.is_empty() || select.having.is_some() {
-            check_group_keys(&keys, &aggregates, &windows, &sets)?;
-            let ungrouped = list_ungrouped(&scope, &keys);
-            later_exprs.iter().try_for_each(|expr| check_grouping(expr, &keys, &ungrouped))?;
-            let inputs = carried.clone();
-            carried.extend(aggregates.iter().map(|call| call.slot));
-            plan = PlanNode::Aggregate {
-                input: Box::new(plan),
-                keys,
-                calls: aggregates,
-                carried: inputs,
-            };
-            plan = PlanNode::Filter(Box::new(plan), having);
+        let mut tail = SelectTail { having, windows, sets, outputs, visible, sort_keys, distinct };
+        let mut available = scope.list_slots();
+        let has_calls = !aggregates.is_empty() || !self.pending.groupings.is_empty();
+        if has_calls || !select.group.sets.is_empty() || select.having.is_some() {
+            self.check_aggregation(&grouping, &aggregates, &scope, &mut tail)?;
+            plan = self.plan_aggregation(plan, grouping, aggregates, &mut tail, &mut available)?;
         }
-        if !windows.is_empty() {
-            plan = PlanNode::Window { input: Box::new(plan), calls: windows, carried };
+        if !tail.windows.is_empty() {
+            let carried = tail.list_read_slots(available.iter().copied());
+            let calls = std::mem::take(&mut tail.windows);
+            available.extend(calls.iter().map(|call| call.slot));
+            plan = PlanNode::Window { input: Box::new(plan), calls, carried };
         }
-        if !sets.is_empty() {
+        if tail.must_sort_first() {
+            plan = self.sort_before_outputs(plan, &mut tail, available)?;
+        }
+        plan = self.expand_sets(plan, std::mem::take(&mut tail.sets))?;
+        let width = tail.outputs.len();
+        let (mut output, base) =
+            self.project(plan, std::mem::take(&mut tail.outputs), tail.visible)?;
+        let sorted =
+            sort_rows(output.plan, base..base + width, std::mem::take(&mut tail.sort_keys));
+        output.plan = tail.remove_duplicates(sorted, base);
+        Ok(output)
+    }
+
+    /// Fails if the aggregation reads what is computed after it, or `tail` an ungrouped column.
+    fn check_aggregation(
+        &self,
+        grouping: &BoundGrouping,
+        aggregates: &[AggregateCall],
+        scope: &NameScope,
+        tail: &mut SelectTail,
+    ) -> SqlResult<()> {
+        let is_computed = |slot: usize| {
+            aggregates.iter().chain(&tail.windows).any(|call| call.slot == slot)
+                || self.pending.groupings.iter().any(|call| call.slot == slot)
+        };
+        let mut inputs = grouping.keys.iter().chain(super::walk::list_operands(aggregates));
+        if inputs.any(|input| input.reads(is_computed)) {
+            bail!(
+                sqlstate::GROUPING_ERROR,
+                "aggregate and window functions are not allowed in GROUP BY or in an aggregate"
+            );
+        }
+        let key_sets = tail.take_key_sets(&grouping.keys);
+        let mut ungrouped = grouping.list_ungrouped(scope);
+        ungrouped.extend(key_sets.iter().map(|set| set.slots.start));
+        tail.list_exprs().try_for_each(|expr| check_grouping(expr, &grouping.keys, &ungrouped))?;
+        tail.sets.splice(0..0, key_sets);
+        Ok(())
+    }
+
+    /// Adds the aggregation and `HAVING`, and appends the slots that it writes to `available`.
+    fn plan_aggregation(
+        &mut self,
+        input: PlanNode,
+        grouping: BoundGrouping,
+        calls: Vec<AggregateCall>,
+        tail: &mut SelectTail,
+        available: &mut Vec<usize>,
+    ) -> SqlResult<PlanNode> {
+        let key_sets = tail.take_key_sets(&grouping.keys);
+        let is_plain = grouping.sets.len() == 1
+            && key_sets.is_empty()
+            && self.pending.groupings.is_empty()
+            && !grouping.keys.iter().any(BoundExpr::is_volatile);
+        let input = Box::new(self.expand_sets(input, key_sets)?);
+        let sets = if is_plain { Vec::new() } else { self.plan_grouping_sets(&grouping)? };
+        let carried = tail.list_read_slots(available.iter().copied());
+        available.extend(calls.iter().map(|call| call.slot));
+        if let Some(set) = sets.first() {
+            tail.list_exprs().for_each(|expr| grouping.replace_keys(expr, &set.key_slots));
+            available.extend(set.key_slots.iter());
+            available.extend(set.masks.iter().map(|(slot, _)| slot));
+        }
+        let groups = PlanNode::Aggregate { input, keys: grouping.keys, sets, calls, carried };
+        Ok(PlanNode::Filter(Box::new(groups), std::mem::take(&mut tail.having)))
+    }
+
+    /// Expands set-returning calls side by side, with one node for each level of nesting.
+    fn expand_sets(
+        &mut self,
+        mut plan: PlanNode,
+        mut pending: Vec<SetCall>,
+    ) -> SqlResult<PlanNode> {
+        while !pending.is_empty() {
+            let slots: BTreeSet<_> = pending.iter().map(|set| set.slots.start).collect();
+            let calls = pending
+                .extract_if(.., |set| !set.call.reads(|slot| slots.contains(&slot)))
+                .collect();
             plan = PlanNode::Expand {
                 input: Box::new(plan),
-                calls: sets,
+                calls,
                 ordinal_slot: self.allocate_slots(1)?,
             };
         }
-        let width = outputs.len();
-        let (mut output, base) = self.project(plan, outputs, visible)?;
-        output.plan = sort_rows(output.plan, base..base + width, sort_keys);
-        if let Some(distinct) = distinct {
-            output.plan = PlanNode::Distinct(
-                Box::new(output.plan),
-                distinct.iter().map(|at| base + at).collect(),
-            );
+        Ok(plan)
+    }
+
+    /// Computes only the keys of `tail`, and applies its sort and `DISTINCT ON`.
+    fn sort_before_outputs(
+        &mut self,
+        input: PlanNode,
+        tail: &mut SelectTail,
+        available: Vec<usize>,
+    ) -> SqlResult<PlanNode> {
+        let width = tail.outputs.len();
+        let base = self.allocate_slots(width)?;
+        let mut keys = vec![BoundExpr::constant(crate::SqlValue::Null, SqlType::Unknown); width];
+        for (at, key) in keys.iter_mut().enumerate() {
+            if tail.is_key(at) {
+                let (_, output) = &mut tail.outputs[at];
+                let sorted = BoundExpr::slot(base + at, output.result.clone());
+                *key = std::mem::replace(output, sorted);
+            }
         }
-        Ok(output)
+        let keyed = PlanNode::Project(Box::new(input), keys, base);
+        let mut sort =
+            SortPlan::new(keyed, base..base + width, std::mem::take(&mut tail.sort_keys));
+        sort.carried = tail.list_read_slots(available);
+        let plan = tail.remove_duplicates(PlanNode::Sort(Box::new(sort)), base);
+        tail.distinct = None;
+        Ok(plan)
     }
 
     /// The positions in `outputs` of the keys of `DISTINCT`, if the query has that clause.
@@ -222,10 +291,7 @@ impl QueryBinder<'_> {
         for item in items {
             let columns = match item {
                 SelectItem::Expr(expr, alias) => {
-                    let name = alias
-                        .clone()
-                        .or_else(|| derive_column_name(expr))
-                        .unwrap_or("?column?".to_owned());
+                    let name = alias.clone().unwrap_or_else(|| self.name_column(expr));
                     if alias.is_none() {
                         self.note_implicit_alias(expr);
                     }
@@ -243,7 +309,9 @@ impl QueryBinder<'_> {
             if let SelectItem::Star(row, position) = item {
                 self.pin_star(row.as_ref(), &columns, *position)?;
             }
-            for (name, column) in columns {
+            for (name, mut column) in columns {
+                column.domain =
+                    column.as_slot().and_then(|slot| self.slot_domains.get(&slot).cloned());
                 self.note_implied(&column);
                 outputs.push((name, self.record_use(column)?));
             }
@@ -291,6 +359,7 @@ impl QueryBinder<'_> {
         );
         for ((_, column), (_, output)) in columns.iter_mut().zip(&outputs) {
             column.inferred_type.clone_from(&output.inferred_type);
+            self.slot_domains.extend(column.as_slot().zip(output.domain.clone()));
         }
         let plan = PlanNode::Project(
             Box::new(input),
@@ -315,25 +384,5 @@ impl QueryBinder<'_> {
             outputs.push((String::new(), key));
             outputs.len() - 1
         }))
-    }
-
-    fn bind_group_key(
-        &mut self,
-        key: &SyntaxExpr,
-        outputs: &[(String, BoundExpr)],
-    ) -> SqlResult<BoundExpr> {
-        // Unlike in `ORDER BY`, a column of the input wins over one of the output.
-        let mut inputs = self.scopes.last().into_iter().flat_map(|scope| &scope.columns);
-        let is_input = matches!(key, SyntaxExpr::Name(path, _) if inputs.any(|it| it.0 == path[0]));
-        match if is_input { None } else { find_output(key, outputs)? } {
-            Some(at) => {
-                self.note_target(NameTarget::Output(at));
-                if let SyntaxExpr::Name(_, position) = key {
-                    self.add_pin(*position, NamePin::Replace((at + 1).to_string()));
-                }
-                self.record_use(outputs[at].1.clone())
-            }
-            None => self.bind_expr(key),
-        }
     }
 }

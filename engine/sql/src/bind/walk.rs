@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use crate::limits::{COPIED_NODES_MAX, with_stack};
 use crate::plan::*;
 
-fn list_operands(calls: &[AggregateCall]) -> impl Iterator<Item = &BoundExpr> {
+pub(super) fn list_operands(calls: &[AggregateCall]) -> impl Iterator<Item = &BoundExpr> {
     calls.iter().flat_map(|it| it.arguments.iter().chain(&it.filter).chain(&it.order))
 }
 

@@ -459,7 +459,10 @@ pub(crate) fn find_function(name: &QualifiedName) -> &'static [BuiltInFunction] 
 
 pub(crate) fn is_function(name: &QualifiedName) -> bool {
     !find_function(name).is_empty()
-        || matches!(name.name.as_str(), "coalesce" | "nullif" | "row" | "pg_typeof")
+        || matches!(
+            name.name.as_str(),
+            "coalesce" | "nullif" | "row" | "pg_typeof" | "grouping" | "merge_action"
+        )
 }
 
 pub(crate) fn is_writing(name: &QualifiedName) -> bool {

@@ -46,6 +46,9 @@ impl BoundNames {
     pub(crate) fn pin_view(&self, source: &str) -> SqlResult<String> {
         let mut editor = SourceEditor::new(self, source)?;
         for (position, pin) in &self.pins {
+            if matches!(pin, NamePin::Alias { .. }) {
+                editor.apply_pin(*position, pin);
+            }
             if matches!(pin, NamePin::Expand(_) | NamePin::Qualify { has_rivals: true, .. })
                 && editor.apply_pin(*position, pin).is_none()
             {
@@ -135,6 +138,11 @@ impl<'n> SourceEditor<'n> {
             }
             NamePin::Qualify { relation, .. } => {
                 self.edits.push(self.tokens.insert_before(index, format!("{relation}.")));
+            }
+            NamePin::Alias { item, name } => {
+                let last = self.tokens.find_operand_item_end(index, *item)?;
+                self.edits
+                    .push(self.tokens.insert_after(last, format!(" as {}", quote_name(name))));
             }
             NamePin::Replace(text) => {
                 let name = self.tokens.name(path.last)?;

@@ -104,6 +104,8 @@ pub(crate) enum NamePin {
     Expand(String),
     /// Prefixes a column with its relation. `has_rivals` says that other relations are in scope.
     Qualify { relation: String, has_rivals: bool },
+    /// Adds an alias to the item with this number in the list of a `SELECT`.
+    Alias { item: usize, name: String },
     /// Replaces a dotted name.
     Replace(String),
     /// Qualifies a call, and casts its arguments to the types of the chosen overload.

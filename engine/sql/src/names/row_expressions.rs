@@ -49,6 +49,7 @@ fn list_operands(expr: &SyntaxExpr) -> Vec<&SyntaxExpr> {
         SyntaxExpr::Constant(..)
         | SyntaxExpr::Name(..)
         | SyntaxExpr::Parameter(_)
+        | SyntaxExpr::AssignedField { .. }
         | SyntaxExpr::Default => Vec::new(),
         SyntaxExpr::Call(call) => call.arguments.iter().collect(),
         SyntaxExpr::Operator(_, operands, _)

@@ -189,6 +189,34 @@ impl SourceTokens {
         None
     }
 
+    /// The last token of the item with this `number` after the word `SELECT`. The item must be a
+    /// single operand, such as a cast or a `CASE`.
+    pub(super) fn find_operand_item_end(&self, select: usize, number: usize) -> Option<usize> {
+        let mut start = select + 1;
+        for _ in 0..number {
+            start = self.find_item_end(start, 0, &[]) + 2;
+        }
+        let mut depth = 0;
+        for index in start..=self.0.len() {
+            let is_end = matches!(
+                self.token(index),
+                Token::Comma | Token::SemiColon | Token::RParen | Token::EOF
+            ) || self.is_keyword(index, &SELECT_LIST_ENDS);
+            // `DISTINCT ON` and `WITH TIME ZONE` belong to the item.
+            let continues =
+                self.is_keyword(index - 1, &["distinct"]) || self.is_keyword(index, &["with"]);
+            if depth == 0 && is_end && !continues {
+                return Some(index - 1);
+            }
+            depth += self.depth_change(index);
+            if !self.is_keyword(index - 1, &["as"]) {
+                depth += isize::from(self.is_keyword(index, &["case"]));
+                depth -= isize::from(self.is_keyword(index, &["end"]));
+            }
+        }
+        None
+    }
+
     /// The values of the arguments that follow the function name at `name`.
     pub(super) fn list_arguments(&self, name: usize) -> Option<Vec<TokenSpan>> {
         if *self.token(name + 1) != Token::LParen {

@@ -6,14 +6,38 @@
 //!
 //! A call's input for one row is a flat list: `[sort keys.., passes FILTER, arguments..]`.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::rows::{compare_rows, count_collation_steps};
 use super::{QueryFrame, RowList, RowSink, count_row_bytes};
 use crate::builtins::{AggregateKind, CallContext, FunctionBody, add_values};
 use crate::limits::BYTES_PER_STEP;
-use crate::plan::{AggregateCall, BoundExpr, PlanNode};
+use crate::plan::{AggregateCall, BoundExpr, GroupingSet, PlanNode};
 use crate::{SqlResult, SqlSession, SqlValue};
+
+/// The fields of [`PlanNode::Aggregate`] that form its groups.
+#[derive(Clone, Copy)]
+pub(super) struct RowGrouping<'p> {
+    pub(super) keys: &'p [BoundExpr],
+    pub(super) sets: &'p [GroupingSet],
+    pub(super) carried: &'p [usize],
+}
+
+impl RowGrouping<'_> {
+    /// Identifies a group of the set with this `number`: the keys of the set, then the number.
+    fn identify_group<'k>(&self, number: usize, keys: &'k [SqlValue]) -> Cow<'k, [SqlValue]> {
+        let Some(set) = self.sets.get(number) else { return Cow::Borrowed(keys) };
+        let keep = |(key, is_member): (&SqlValue, &bool)| {
+            if *is_member { key.clone() } else { SqlValue::Null }
+        };
+        keys.iter().zip(&set.members).map(keep).chain([SqlValue::Int(number as i64)]).collect()
+    }
+
+    fn is_empty_set(&self, number: usize) -> bool {
+        self.sets.get(number).map_or(self.keys.is_empty(), |set| !set.members.contains(&true))
+    }
+}
 
 /// The running state of one aggregate call in one group or window frame.
 #[derive(Clone, Default)]
@@ -169,11 +193,14 @@ impl<'a> SqlSession<'a> {
         &mut self,
         frame: &mut QueryFrame<'_>,
         input: &PlanNode,
-        keys: &[BoundExpr],
+        grouping: RowGrouping<'_>,
         calls: &[AggregateCall],
-        carried: &[usize],
         sink: RowSink<'_, 'a>,
     ) -> SqlResult<bool> {
+        let RowGrouping { keys, sets, carried } = grouping;
+        let set_count = sets.len().max(1);
+        // The groups of the current row: one in each set.
+        let mut row_groups = vec![0; set_count];
         let mut group_by_key = BTreeMap::<Vec<SqlValue>, usize>::new();
         // Each group has the values of its `carried` slots, and one state for each call.
         let mut groups: Vec<(Vec<SqlValue>, Vec<AggregateState>)> = Vec::new();
@@ -183,31 +210,51 @@ impl<'a> SqlSession<'a> {
         self.run_plan(frame, input, &mut |session, frame| {
             key.clear();
             session.eval_into(frame, keys, &mut key)?;
-            session.charge_lookup(&key)?;
-            let at = group_by_key.get(&key).copied().unwrap_or(groups.len());
-            if at == groups.len() {
-                session.meter.retain(calls.len() * size_of::<AggregateState>())?;
-                group_by_key.insert(session.retain_row(key.clone())?, at);
-                groups
-                    .push((session.retain_row(frame.save(carried.iter().copied()))?, new_states()));
+            for (number, at) in row_groups.iter_mut().enumerate() {
+                let key = grouping.identify_group(number, &key);
+                session.charge_lookup(&key)?;
+                *at = group_by_key.get(&*key).copied().unwrap_or(groups.len());
+                if *at == groups.len() {
+                    session.meter.retain(calls.len() * size_of::<AggregateState>())?;
+                    group_by_key.insert(session.retain_row(key.into_owned())?, *at);
+                    groups.push((
+                        session.retain_row(frame.save(carried.iter().copied()))?,
+                        new_states(),
+                    ));
+                }
             }
-            for (call, state) in calls.iter().zip(&mut groups[at].1) {
+            for (position, call) in calls.iter().enumerate() {
                 session.read_input(frame, call, &mut values)?;
-                session.add_input(call, state, &values)?;
+                for at in &row_groups {
+                    session.add_input(call, &mut groups[*at].1[position], &values)?;
+                }
             }
             Ok(true)
         })?;
-        // Without `GROUP BY`, even an empty input has one group.
-        if keys.is_empty() && groups.is_empty() {
-            group_by_key.insert(Vec::new(), 0);
-            groups.push((Vec::new(), new_states()));
+        // A set without keys has one group even if the input is empty.
+        if groups.is_empty() {
+            let nulls = vec![SqlValue::Null; keys.len()];
+            self.meter.spend(sets.len() * (1 + keys.len()))?;
+            for number in (0..set_count).filter(|number| grouping.is_empty_set(*number)) {
+                self.meter.retain(number.min(1) * calls.len() * size_of::<AggregateState>())?;
+                group_by_key
+                    .insert(grouping.identify_group(number, &nulls).into_owned(), groups.len());
+                groups.push((vec![SqlValue::Null; carried.len()], new_states()));
+            }
         }
-        for at in group_by_key.into_values() {
-            let (row, states) = std::mem::take(&mut groups[at]);
+        for (key, at) in group_by_key {
+            let (mut row, states) = std::mem::take(&mut groups[at]);
+            let mut key_slots: &[usize] = &[];
+            if let Some(number) = key.get(keys.len()) {
+                let set = &sets[number.int() as usize];
+                set.masks.iter().for_each(|(slot, mask)| frame.slots[*slot] = SqlValue::Int(*mask));
+                key_slots = &set.key_slots;
+                row.extend(key);
+            }
             for (call, mut state) in calls.iter().zip(states) {
                 frame.slots[call.slot] = self.finish_aggregate(call, &mut state)?;
             }
-            if !self.emit_rows(frame, [row], carried.iter().copied(), sink)? {
+            if !self.emit_rows(frame, [row], carried.iter().chain(key_slots).copied(), sink)? {
                 return Ok(false);
             }
         }

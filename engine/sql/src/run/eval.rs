@@ -131,6 +131,10 @@ impl SqlSession<'_> {
                 frame.subject = outer;
                 value
             }
+            ExprKind::Store(slot) => {
+                frame.slots[*slot] = self.eval(frame, &operands[0])?;
+                frame.slots[*slot].clone()
+            }
             ExprKind::Field(at) => {
                 self.eval(frame, &operands[0])?.items().get(*at).cloned().unwrap_or_default()
             }
@@ -344,7 +348,7 @@ impl SqlSession<'_> {
         }
         frame.rows_wanted = (subquery.kind == SubqueryKind::Exists).then_some(1);
         let value = match subquery.kind {
-            SubqueryKind::Scalar | SubqueryKind::Assigned => {
+            SubqueryKind::Scalar | SubqueryKind::Row => {
                 self.eval_single(frame, &subquery.plan, &subquery.output)?
             }
             SubqueryKind::Exists => {

@@ -95,8 +95,9 @@ impl<'a> SqlSession<'a> {
                 let chosen = self.choose_join(frame, candidates)?;
                 self.run_plan(frame, chosen, sink)
             }
-            PlanNode::Aggregate { input, keys, calls, carried } => {
-                self.run_aggregate(frame, input, keys, calls, carried, sink)
+            PlanNode::Aggregate { input, keys, sets, calls, carried } => {
+                let grouping = super::aggregate::RowGrouping { keys, sets, carried };
+                self.run_aggregate(frame, input, grouping, calls, sink)
             }
             PlanNode::Window { input, calls, carried } => {
                 self.run_window(frame, input, calls, carried, sink)
@@ -112,8 +113,8 @@ impl<'a> SqlSession<'a> {
                     }
                 })
             }
-            PlanNode::Limit { input, limit, offset } => {
-                self.run_limit(frame, input, limit.as_deref(), offset.as_deref(), sink)
+            PlanNode::Limit { input, limit, offset, ties } => {
+                self.run_limit(frame, input, limit.as_deref(), offset.as_deref(), ties, sink)
             }
             PlanNode::SetOperation { operator, is_all, sides, slots, work_buffer } => {
                 match operator {
@@ -282,6 +283,7 @@ impl<'a> SqlSession<'a> {
         input: &PlanNode,
         limit: Option<&BoundExpr>,
         offset: Option<&BoundExpr>,
+        ties: &[usize],
         sink: RowSink<'_, 'a>,
     ) -> SqlResult<bool> {
         let mut read = |count: Option<&BoundExpr>, code: &str| match count
@@ -300,13 +302,21 @@ impl<'a> SqlSession<'a> {
         let (end, mut count, mut wants_more) =
             (limit.map(|limit| limit.saturating_add(offset)), 0, true);
         frame.rows_wanted = end;
+        let mut last_keys = None;
         let limited: RowSink<'_, 'a> = &mut |session, frame| {
             count += 1;
+            if !ties.is_empty() && end.is_some_and(|end| count >= end) {
+                let keys = frame.save(ties.iter().copied());
+                session.charge_lookup(&keys)?;
+                if *last_keys.get_or_insert_with(|| keys.clone()) != keys {
+                    return Ok(false);
+                }
+            }
             wants_more = count <= offset || sink(session, frame)?;
-            Ok(wants_more && Some(count) != end)
+            Ok(wants_more && (Some(count) != end || !ties.is_empty()))
         };
         match input {
-            PlanNode::Sort(sort) => self.run_sort(frame, sort, end, limited)?,
+            PlanNode::Sort(sort) if ties.is_empty() => self.run_sort(frame, sort, end, limited)?,
             _ => self.run_plan(frame, input, limited)?,
         };
         Ok(wants_more)

@@ -523,6 +523,7 @@ fn read_function(
     };
     options.search_path = program.search_path.take().or(options.search_path);
     program.is_resolved_early |= is_atomic;
+    program.parameter_types = parameters.iter().map(|it| it.declared.clone()).collect();
     program.positional.retain(|&slot| is_visible(&parameters[slot]));
     let function = FunctionSyntax {
         source: source.to_owned(),

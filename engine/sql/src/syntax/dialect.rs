@@ -10,6 +10,7 @@ use sqlparser::keywords::Keyword;
 use sqlparser::parser::{Parser, ParserError};
 use sqlparser::tokenizer::Token;
 
+use super::normalize::{ALL_ELEMENTS, ANY_ELEMENT};
 use super::tokens::is_token;
 
 /// Uses of `ISNULL` in one statement.
@@ -39,6 +40,32 @@ fn is_at_unicode_name(parser: &Parser) -> bool {
         && (prefix.span.end, ampersand.span.end) == (ampersand.span.start, name.span.start)
 }
 
+impl MeteredDialect {
+    /// Parses the operands that start with a quantifier or with `[A]SYMMETRIC`, and the empty
+    /// grouping set.
+    fn parse_special_operand(&self, parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
+        let next = parser.peek_token_ref();
+        let Token::Word(word) = &next.token else {
+            let is_empty = parser.consume_tokens(&[Token::LParen, Token::RParen]);
+            return is_empty.then(|| Ok(Expr::Tuple(Vec::new())));
+        };
+        let is_quantifier = [ANY_ELEMENT, ALL_ELEMENTS].contains(&word.value.as_str());
+        let is_bound = matches!(word.keyword, Keyword::SYMMETRIC | Keyword::ASYMMETRIC)
+            && is_token(&parser.get_current_token().token, "between");
+        if !is_quantifier && !is_bound {
+            return None;
+        }
+        let prefix = word.to_ident(next.span);
+        parser.advance_token();
+        let operand = if is_quantifier {
+            parser.parse_prefix()
+        } else {
+            parser.parse_subexpr(self.prec_value(Precedence::Between))
+        };
+        Some(operand.map(|operand| Expr::Prefixed { prefix, value: Box::new(operand) }))
+    }
+}
+
 /// Forwards the methods that `PostgreSqlDialect` overrides.
 macro_rules! forward {
     ($($name:ident($($argument:ident: $type:ty),*) -> $result:ty;)*) => {$(
@@ -57,6 +84,9 @@ impl Dialect for MeteredDialect {
         if is_at_unicode_name(parser) {
             let message = "U& names are not supported: write the characters themselves";
             return Some(Err(ParserError::ParserError(message.to_owned())));
+        }
+        if let Some(operand) = self.parse_special_operand(parser) {
+            return Some(operand);
         }
         let (op, precedence) = match &parser.peek_token_ref().token {
             // Parse `NOT EXISTS (...) op x` as `NOT (EXISTS (...) op x)`. `sqlparser` would apply
@@ -117,6 +147,16 @@ impl Dialect for MeteredDialect {
             | Token::TwoWayArrow => Some(Ok(self.prec_value(Precedence::PgOther))),
             _ => PostgreSqlDialect {}.get_next_precedence(parser),
         }
+    }
+
+    /// A keyword is a column label without `AS`, unless it can end a select list.
+    fn is_column_alias(&self, keyword: &Keyword, _: &mut Parser) -> bool {
+        use Keyword::*;
+        let ends = [
+            FROM, INTO, WHERE, GROUP, HAVING, WINDOW, ORDER, LIMIT, OFFSET, FETCH, FOR, UNION,
+            INTERSECT, EXCEPT, ON, RETURNING, WITH,
+        ];
+        !ends.contains(keyword)
     }
 
     forward! {

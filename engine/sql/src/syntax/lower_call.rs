@@ -209,7 +209,13 @@ impl TreeLowering<'_> {
         let is_descending = match sort {
             None | Some(ast::OrderBySort::Asc) => false,
             Some(ast::OrderBySort::Desc) => true,
-            Some(ast::OrderBySort::Using(_)) => refuse!("ORDER BY ... USING", "Use ASC or DESC."),
+            Some(ast::OrderBySort::Using(operator)) => {
+                match operator.to_string().trim_start_matches("pg_catalog.") {
+                    "<" => false,
+                    ">" => true,
+                    other => refuse!(format!("ORDER BY ... USING {other}"), "Use ASC or DESC."),
+                }
+            }
         };
         Ok((
             expr,

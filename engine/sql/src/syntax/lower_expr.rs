@@ -9,11 +9,12 @@ use std::rc::Rc;
 
 use sqlparser::ast::{self, Expr, Spanned};
 
-use super::rewrite::{ALL_FIELDS, ALL_PATTERNS, ANY_ELEMENT};
+use super::normalize::ALL_ELEMENTS;
+use super::rewrite::ALL_FIELDS;
 use super::tokens::{TokenCursor, locate, tokenize, with_parser_stack};
 use super::tree::*;
 use crate::limits::{PLAN_NODES_MAX, check_syntax_depth, too_complex, with_stack};
-use crate::{ExactDecimal, SourcePosition, SqlError, SqlResult, SqlType, SqlValue};
+use crate::{ExactDecimal, SourcePosition, SqlError, SqlResult, SqlType, SqlValue, sqlstate};
 
 /// The error hint for the syntax of other SQL dialects.
 pub(super) const OTHER_DIALECT_HINT: &str = "Use PostgreSQL's syntax.";
@@ -25,6 +26,8 @@ pub(super) struct TreeLowering<'a> {
     pub(super) position: SourcePosition,
     /// The number of `FROM` items and CTEs so far, for the limit on relations.
     pub(super) relations: usize,
+    /// The size of the grouping sets so far, for their limit.
+    pub(super) grouping_set_keys: usize,
     /// The `WINDOW` clause of the innermost `SELECT`.
     pub(super) windows: BTreeMap<String, Rc<ast::WindowSpec>>,
     /// The number of nodes lowered so far. It needs its own limit, because each use of a named
@@ -119,7 +122,15 @@ pub(super) fn strip_path_cast(expr: &Expr) -> &Expr {
 
 impl<'a> TreeLowering<'a> {
     pub(super) fn new(summary: &'a mut SyntaxSummary, position: SourcePosition) -> Self {
-        Self { summary, position, relations: 0, windows: BTreeMap::new(), nodes: 0, depth: 0 }
+        Self {
+            summary,
+            position,
+            relations: 0,
+            grouping_set_keys: 0,
+            windows: BTreeMap::new(),
+            nodes: 0,
+            depth: 0,
+        }
     }
 
     /// Calls `lower` one level deeper, and enforces the limits on the tree's depth and size.
@@ -210,6 +221,7 @@ impl<'a> TreeLowering<'a> {
         arguments: Vec<SyntaxExpr>,
     ) -> CallSyntax {
         self.summary.calls.insert(name.clone());
+        self.summary.inspects_types |= name.name == "pg_typeof";
         CallSyntax {
             name,
             arguments,
@@ -249,7 +261,7 @@ impl<'a> TreeLowering<'a> {
     fn lower_quantified(
         &mut self,
         left: &Expr,
-        operator: &ast::BinaryOperator,
+        operator: String,
         is_all: bool,
         right: &Expr,
     ) -> SqlResult<SyntaxExpr> {
@@ -258,7 +270,23 @@ impl<'a> TreeLowering<'a> {
             Expr::Subquery(query) => self.lower_subquery(SubqueryKind::Rows, query)?,
             array => self.lower_expr(array)?,
         });
-        Ok(SyntaxExpr::Quantified { left, operator: self.lower_symbol(operator)?, is_all, right })
+        Ok(SyntaxExpr::Quantified { left, operator, is_all, right })
+    }
+
+    /// Lowers `left symbol right`, where `right` can start with `ANY` or `ALL`.
+    fn lower_binary(&mut self, left: &Expr, symbol: &str, right: &Expr) -> SqlResult<SyntaxExpr> {
+        if let Expr::Prefixed { prefix, value } = right {
+            let is_all = prefix.value == ALL_ELEMENTS;
+            return self.lower_quantified(left, symbol.to_owned(), is_all, value);
+        }
+        let left = self.lower_expr(left)?;
+        let mut right = self.lower_expr(right)?;
+        let is_row = matches!(&left, SyntaxExpr::Row(_))
+            || matches!(&left, SyntaxExpr::Call(call) if call.is_row_constructor());
+        if is_row && let SyntaxExpr::Subquery(kind @ SubqueryKind::Scalar, _) = &mut right {
+            *kind = SubqueryKind::Row;
+        }
+        Ok(self.make_operator(symbol, vec![left, right]))
     }
 
     fn lower_symbol(&self, operator: &ast::BinaryOperator) -> SqlResult<String> {
@@ -281,22 +309,10 @@ impl<'a> TreeLowering<'a> {
         pattern: &Expr,
         escape: Option<&Expr>,
     ) -> SqlResult<SyntaxExpr> {
+        let Some(escape) = escape else { return self.lower_binary(text, operator, pattern) };
         let text = self.lower_expr(text)?;
-        let pattern = match escape {
-            Some(escape) => self.lower_built_in("like_escape", [pattern, escape])?,
-            None => self.lower_expr(pattern)?,
-        };
-        Ok(match pattern {
-            // `rewrite` encodes `LIKE ALL (array)` as a call of `ALL_PATTERNS`.
-            SyntaxExpr::Call(mut call)
-                if call.name.name == ALL_PATTERNS && call.arguments.len() == 1 =>
-            {
-                self.summary.calls.remove(&call.name);
-                let (left, right) = (Box::new(text), Box::new(call.arguments.remove(0)));
-                SyntaxExpr::Quantified { left, operator: operator.to_owned(), is_all: true, right }
-            }
-            pattern => self.make_operator(operator, vec![text, pattern]),
-        })
+        let pattern = self.lower_built_in("like_escape", [pattern, escape])?;
+        Ok(self.make_operator(operator, vec![text, pattern]))
     }
 
     /// Whether `collation` sorts by code point, as opposed to being a name of the default
@@ -425,7 +441,16 @@ impl<'a> TreeLowering<'a> {
                 )
             }
             Expr::Between { expr, negated, low, high } => {
-                let test = self.lower_operator("between", [&**expr, low, high])?;
+                let (symbol, low) = match &**low {
+                    Expr::Prefixed { prefix, value }
+                        if prefix.value.eq_ignore_ascii_case("symmetric") =>
+                    {
+                        ("between symmetric", value)
+                    }
+                    Expr::Prefixed { prefix: _, value } => ("between", value),
+                    _ => ("between", low),
+                };
+                let test = self.lower_operator(symbol, [&**expr, low, high])?;
                 self.negate_if(*negated, test)
             }
             Expr::BinaryOp { left: _, op: chained @ (Binary::And | Binary::Or), right: _ } => {
@@ -453,19 +478,10 @@ impl<'a> TreeLowering<'a> {
                 self.lower_operator("@?", [&**left, strip_path_cast(right)])?
             }
             Expr::BinaryOp { left, op, right } => {
-                let left = self.lower_expr(left)?;
-                let (symbol, right) = (self.lower_symbol(op)?, self.lower_expr(right)?);
-                match right {
-                    // `rewrite` encodes `% ANY (array)` as a call of `ANY_ELEMENT`.
-                    SyntaxExpr::Call(mut call)
-                        if call.name.name == ANY_ELEMENT && call.arguments.len() == 1 =>
-                    {
-                        self.summary.calls.remove(&call.name);
-                        let (left, right) = (Box::new(left), Box::new(call.arguments.remove(0)));
-                        SyntaxExpr::Quantified { left, operator: symbol, is_all: false, right }
-                    }
-                    right => self.make_operator(&symbol, vec![left, right]),
-                }
+                let symbol = self
+                    .lower_symbol(op)
+                    .map_err(|error| error.at(with_parser_stack(|| locate(left.span()))))?;
+                self.lower_binary(left, &symbol, right)?
             }
             Expr::Like { negated, any: false, expr, pattern, escape_char } => self.lower_like(
                 if *negated { "!~~" } else { "~~" },
@@ -479,15 +495,6 @@ impl<'a> TreeLowering<'a> {
                 pattern,
                 escape_char.as_deref(),
             )?,
-            Expr::Like { negated, any: true, expr, pattern, escape_char: None } => {
-                let operator = if *negated { Binary::PGNotLikeMatch } else { Binary::PGLikeMatch };
-                self.lower_quantified(expr, &operator, false, pattern)?
-            }
-            Expr::ILike { negated, any: true, expr, pattern, escape_char: None } => {
-                let operator =
-                    if *negated { Binary::PGNotILikeMatch } else { Binary::PGILikeMatch };
-                self.lower_quantified(expr, &operator, false, pattern)?
-            }
             Expr::SimilarTo { negated, expr, pattern, escape_char } => {
                 let text = self.lower_expr(expr)?;
                 let arguments = [&**pattern].into_iter().chain(escape_char.as_deref());
@@ -501,10 +508,10 @@ impl<'a> TreeLowering<'a> {
                 self.lower_expr(expr)?
             }
             Expr::AnyOp { left, compare_op, right, is_some: _ } => {
-                self.lower_quantified(left, compare_op, false, right)?
+                self.lower_quantified(left, self.lower_symbol(compare_op)?, false, right)?
             }
             Expr::AllOp { left, compare_op, right } => {
-                self.lower_quantified(left, compare_op, true, right)?
+                self.lower_quantified(left, self.lower_symbol(compare_op)?, true, right)?
             }
             Expr::UnaryOp { op: Unary::Not, expr } => self.lower_operator("not", [&**expr])?,
             Expr::UnaryOp { op: op @ (Unary::Minus | Unary::Plus | Unary::BitwiseNot), expr } => {
@@ -633,6 +640,9 @@ impl<'a> TreeLowering<'a> {
                 self.negate_if(*negated, test)
             }
             Expr::Subquery(query) => self.lower_subquery(SubqueryKind::Scalar, query)?,
+            Expr::Tuple(fields) if fields.is_empty() => {
+                bail!(sqlstate::SYNTAX_ERROR, "syntax error at or near \")\"")
+            }
             Expr::Tuple(fields) => SyntaxExpr::Row(self.lower_all(fields, |this, field| {
                 let value = this.lower_expr(field)?;
                 Ok(if matches!(field, Expr::QualifiedWildcard(..)) {
@@ -645,14 +655,12 @@ impl<'a> TreeLowering<'a> {
                 SyntaxExpr::Array(self.lower_all(elem, Self::lower_expr)?)
             }
             other => {
-                let (what, alternative) = match other {
-                    Expr::GroupingSets(_) | Expr::Cube(_) | Expr::Rollup(_) => {
-                        ("a grouping set", "Combine queries with UNION ALL.")
-                    }
-                    _ => ("this form of expression", "Use a function or an operator."),
-                };
+                let error = SqlError::unsupported(
+                    "this form of expression",
+                    "Use a function or an operator.",
+                );
                 let position = with_parser_stack(|| locate(other.span()));
-                return Err(SqlError::unsupported(what, alternative).at(position));
+                return Err(error.at(position));
             }
         })
     }

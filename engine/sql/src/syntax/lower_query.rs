@@ -8,11 +8,13 @@ use std::rc::Rc;
 use sqlparser::ast;
 
 use super::lower_expr::{OTHER_DIALECT_HINT, TreeLowering, lower_type, refuse_clauses};
+use super::lower_grouping::match_call;
+use super::normalize::{OMITTED_ALIAS, QUERY_MARKER, ROWS_FROM, WITH_TIES};
 use super::rewrite::ALL_FIELDS;
 use super::tokens::locate;
 use super::tree::*;
 use crate::limits::{RELATIONS_MAX, too_complex};
-use crate::{SqlResult, SqlType, SqlValue};
+use crate::{ErrorKind, SqlResult, sqlstate};
 
 /// Refuses clauses of other dialects, given as optional or repeated fields.
 macro_rules! refuse_foreign {
@@ -36,7 +38,53 @@ fn cross_join(left: FromSyntax, right: FromSyntax) -> FromSyntax {
 }
 
 impl TreeLowering<'_> {
-    pub(super) fn lower_statement(&mut self, statement: &ast::Statement) -> SqlResult<QuerySyntax> {
+    /// Lowers a whole statement. When it creates a PL/pgSQL function, PostgreSQL checks only the
+    /// grammar, so other mistakes are raised when the statement is reached.
+    pub(super) fn lower_outermost(&mut self, statement: &ast::Statement) -> SqlResult<QuerySyntax> {
+        match self.lower_statement(statement).map_err(|error| error.at(self.position)) {
+            Err(error)
+                if self.summary.is_resolved_late
+                    && error.kind == ErrorKind::Ordinary
+                    && error.code != sqlstate::SYNTAX_ERROR =>
+            {
+                Ok(QueryBody::Invalid(error).into())
+            }
+            other => other,
+        }
+    }
+
+    /// Lowers the items of `WITH`. Under `RECURSIVE`, an item can read a later one, so it is moved
+    /// after the items that it names.
+    fn lower_ctes(&mut self, with: &ast::With) -> SqlResult<Vec<(AliasSyntax, QuerySyntax)>> {
+        let ast::With { with_token: _, recursive, cte_tables } = with;
+        let mut pending = Vec::new();
+        // `[NOT] MATERIALIZED` is ignored: every CTE is materialized, which gives the same rows.
+        for ast::Cte { alias, query, from, materialized: _, closing_paren_token: _ } in cte_tables {
+            refuse_foreign!(from);
+            if alias.name.value == QUERY_MARKER {
+                continue;
+            }
+            self.count_relation()?;
+            let alias = self.lower_alias(alias)?;
+            let earlier = std::mem::take(&mut self.summary.relations);
+            let query = self.descend(|this| this.lower_query(query));
+            let mut named = std::mem::replace(&mut self.summary.relations, earlier);
+            self.summary.relations.extend(named.iter().cloned());
+            named.retain(|it| *recursive && it.schema.is_none() && it.name != alias.name);
+            pending.push((alias, query?, named));
+        }
+        let mut ordered = Vec::new();
+        while !pending.is_empty() {
+            let is_pending =
+                |named: &QualifiedName| pending.iter().any(|(alias, ..)| alias.name == named.name);
+            let ready = pending.iter().position(|(.., named)| !named.iter().any(is_pending));
+            let (alias, query, _) = pending.remove(ready.unwrap_or(0));
+            ordered.push((alias, query));
+        }
+        Ok(ordered)
+    }
+
+    fn lower_statement(&mut self, statement: &ast::Statement) -> SqlResult<QuerySyntax> {
         let modify = match statement {
             ast::Statement::Query(query) => return self.lower_query(query),
             ast::Statement::Insert(insert) => self.lower_insert(insert)?,
@@ -61,21 +109,12 @@ impl TreeLowering<'_> {
             format_clause,
             pipe_operators,
         } = query;
-        refuse_foreign!(for_clause, settings, format_clause, pipe_operators);
+        refuse_foreign!(fetch, for_clause, settings, format_clause, pipe_operators);
         let outer_windows = std::mem::take(&mut self.windows);
         let mut lowered = self.lower_body(body)?;
-        if let Some(ast::With { with_token: _, recursive, cte_tables }) = with {
-            lowered.is_recursive = *recursive;
-            // `[NOT] MATERIALIZED` is ignored: every CTE is materialized, which gives the same
-            // rows.
-            lowered.ctes = self.lower_all(
-                cte_tables,
-                |this, ast::Cte { alias, query, from, materialized: _, closing_paren_token: _ }| {
-                    refuse_foreign!(from);
-                    this.count_relation()?;
-                    Ok((this.lower_alias(alias)?, this.descend(|this| this.lower_query(query))?))
-                },
-            )?;
+        if let Some(with) = with {
+            lowered.is_recursive = with.recursive;
+            lowered.ctes = self.lower_ctes(with)?;
         }
         match order_by {
             None => {}
@@ -88,21 +127,13 @@ impl TreeLowering<'_> {
             None => {}
             Some(ast::LimitClause::LimitOffset { limit, offset, limit_by }) => {
                 refuse_foreign!(limit_by);
-                lowered.limit = self.lower_optional(limit.as_ref())?;
+                let tied = limit.as_ref().and_then(|count| match_call(count, WITH_TIES)?.pop());
+                lowered.has_ties = tied.is_some();
+                lowered.limit = self.lower_optional(tied.or(limit.as_ref()))?;
                 lowered.offset = self
                     .lower_optional(offset.as_ref().map(|ast::Offset { value, rows: _ }| value))?;
             }
             Some(_) => refuse!("LIMIT with a comma", "Use LIMIT ... OFFSET."),
-        }
-        match fetch {
-            None => {}
-            Some(ast::Fetch { with_ties: false, percent: false, quantity })
-                if lowered.limit.is_none() =>
-            {
-                let one = SyntaxExpr::constant(SqlValue::Int(1), SqlType::Int4);
-                lowered.limit = Some(self.lower_optional(quantity.as_ref())?.unwrap_or(one));
-            }
-            Some(_) => refuse!("this form of FETCH", "Use LIMIT, or filter on rank()."),
         }
         // The lock strength, `NOWAIT` and `SKIP LOCKED` are ignored: writes run serially, so no row
         // is ever locked by another transaction.
@@ -111,7 +142,7 @@ impl TreeLowering<'_> {
                 of.as_ref().map(|table| this.lower_column(table)).transpose()
             })?;
         self.windows = outer_windows;
-        let has_tail = order_by.is_some() || limit_clause.is_some() || fetch.is_some();
+        let has_tail = order_by.is_some() || limit_clause.is_some();
         if matches!(lowered.body, QueryBody::Modify(_)) && (has_tail || !locks.is_empty()) {
             refuse!("ORDER BY or LIMIT in a write", "Select the keys in a subquery.");
         }
@@ -168,8 +199,7 @@ impl TreeLowering<'_> {
                     return this.lower_statement(statement);
                 }
                 SetExpr::Merge(_) => refuse!("MERGE", "Use INSERT ... ON CONFLICT."),
-                SetExpr::Table(_) => refuse!("TABLE", "Use SELECT * FROM."),
-                SetExpr::SetOperation { .. } | SetExpr::Values(_) => {
+                SetExpr::Table(_) | SetExpr::SetOperation { .. } | SetExpr::Values(_) => {
                     refuse!("this form of query", OTHER_DIALECT_HINT)
                 }
             }))
@@ -231,14 +261,6 @@ impl TreeLowering<'_> {
             refuse!("GROUP BY ALL", "List the expressions.");
         };
         refuse_foreign!(modifiers);
-        // Parentheses in `GROUP BY` make a list of keys, not a row. `GROUP BY ()` becomes `HAVING
-        // true`, which also puts all rows in one group.
-        let keys = group.iter().flat_map(|key| match key {
-            ast::Expr::Tuple(keys) => &keys[..],
-            key => std::slice::from_ref(key),
-        });
-        let one_group = (!group.is_empty() && keys.clone().next().is_none())
-            .then_some(SyntaxExpr::constant(SqlValue::Bool(true), SqlType::Bool));
         Ok(SelectSyntax {
             distinct: match distinct {
                 None | Some(ast::Distinct::All) => None,
@@ -248,8 +270,9 @@ impl TreeLowering<'_> {
             items: self.lower_all(projection, Self::lower_item)?,
             from: self.lower_from(from)?,
             filter: self.lower_optional(selection.as_ref())?,
-            group: self.lower_all(keys, Self::lower_expr)?,
-            having: self.lower_optional(having.as_ref())?.or(one_group),
+            group: self.lower_grouping(group)?,
+            having: self.lower_optional(having.as_ref())?,
+            position: locate(select_token.0.span),
         })
     }
 
@@ -289,9 +312,10 @@ impl TreeLowering<'_> {
             opt_except,
             opt_replace,
             opt_rename,
-            opt_alias,
+            // PostgreSQL ignores the label in `row.* AS label`.
+            opt_alias: _,
         } = options;
-        refuse_foreign!(opt_ilike, opt_exclude, opt_except, opt_replace, opt_rename, opt_alias);
+        refuse_foreign!(opt_ilike, opt_exclude, opt_except, opt_replace, opt_rename);
         Ok(SelectItem::Star(row, super::tokens::locate(wildcard_token.0.span)))
     }
 
@@ -341,16 +365,21 @@ impl TreeLowering<'_> {
                 JoinConstraint::On(condition) => {
                     (Some(self.lower_expr(condition)?), Some(Vec::new()))
                 }
-                JoinConstraint::Using(columns) => {
+                JoinConstraint::Using(columns) | JoinConstraint::UsingAlias(columns, _) => {
                     (None, Some(self.lower_all(columns, Self::lower_column)?))
                 }
                 JoinConstraint::None => bail!("42601", "syntax error: JOIN needs ON or USING"),
                 JoinConstraint::Natural => (None, None),
-                JoinConstraint::UsingAlias(_, _) => {
-                    refuse!("this join condition", "Use ON or USING (columns).")
-                }
             };
             left = FromSyntax::Join { sides: Box::new([left, right]), kind, on, using };
+            if let JoinConstraint::UsingAlias(columns, alias) = constraint {
+                let alias = self.lower_ident(alias)?;
+                left = FromSyntax::AliasedUsing {
+                    join: Box::new(left),
+                    alias,
+                    column_count: columns.len(),
+                };
+            }
         }
         Ok(left)
     }
@@ -417,16 +446,48 @@ impl TreeLowering<'_> {
                 })?;
                 (calls, alias, with_ordinality)
             }
-            TableFactor::NestedJoin { table_with_joins, alias: None } => {
-                return self.descend(|this| this.lower_joins(table_with_joins));
+            TableFactor::NestedJoin { table_with_joins, alias } => {
+                let join = self.descend(|this| this.lower_joins(table_with_joins))?;
+                return Ok(match lower_alias(self, alias)? {
+                    Some(alias) => FromSyntax::AliasedJoin(Box::new(join), alias),
+                    None => join,
+                });
             }
             _ => refuse!("this item in FROM", "Use a table, a subquery or a function."),
         };
-        Ok(FromSyntax::Functions {
-            calls,
-            alias: lower_alias(self, alias)?,
-            has_ordinality: *has_ordinality,
-        })
+        let calls = self.expand_rows_from(calls)?;
+        let mut alias = lower_alias(self, alias)?;
+        if let (Some(alias), Some(first)) = (&mut alias, calls.first())
+            && alias.name == OMITTED_ALIAS
+        {
+            alias.name.clone_from(&first.name.name);
+        }
+        Ok(FromSyntax::Functions { calls, alias, has_ordinality: *has_ordinality })
+    }
+
+    /// Replaces `ROWS FROM (calls)` by its calls, and `unnest(a, b)` by one call for each array.
+    fn expand_rows_from(&mut self, mut calls: Vec<CallSyntax>) -> SqlResult<Vec<CallSyntax>> {
+        if let Some(list) = calls.pop_if(|call| call.name.name == ROWS_FROM) {
+            self.summary.calls.remove(&list.name);
+            for argument in list.arguments {
+                let SyntaxExpr::Call(call) = argument else {
+                    refuse!("this item of ROWS FROM", "List only function calls.")
+                };
+                calls.push(*call);
+            }
+        }
+        let mut expanded = Vec::new();
+        for call in calls {
+            if call.name.schema.is_none() && call.name.name == "unnest" && call.arguments.len() > 1
+            {
+                for array in call.arguments {
+                    expanded.push(self.make_call(call.name.clone(), vec![array]));
+                }
+            } else {
+                expanded.push(call);
+            }
+        }
+        Ok(expanded)
     }
 
     fn lower_column(&mut self, name: &ast::ObjectName) -> SqlResult<String> {
@@ -436,42 +497,29 @@ impl TreeLowering<'_> {
         }
     }
 
-    /// The value of `column` in `SET (columns) = (query)`. The query runs once for each column.
-    fn lower_subquery_column(
-        &mut self,
-        query: &ast::Query,
-        columns: &[String],
-        column: &str,
-    ) -> SqlResult<SyntaxExpr> {
-        self.count_relation()?;
-        // Set the earlier calls aside, so that only the subquery's calls are checked for
-        // volatility.
-        let mut calls = std::mem::take(&mut self.summary.calls);
-        let query = Box::new(self.lower_query(query)?);
-        if self
-            .summary
-            .calls
-            .iter()
-            .flat_map(crate::builtins::find_function)
-            .any(|it| it.is_volatile)
-        {
-            refuse!("a volatile subquery for several columns", "Use UPDATE ... FROM.");
-        }
-        calls.extend(std::mem::take(&mut self.summary.calls));
-        self.summary.calls = calls;
-        let is_repeated = columns.len() > 1;
-        // Build `(SELECT column FROM (query) AS "assigned row" (columns))`.
-        let (name, columns) = ("assigned row", columns.iter().map(|it| (it.clone(), None)));
-        let alias = Some(AliasSyntax { name: name.to_owned(), columns: columns.collect() });
-        let value = SyntaxExpr::Name(vec![name.to_owned(), column.to_owned()], self.position);
-        let select = SelectSyntax {
-            items: vec![SelectItem::Expr(value, None)],
-            from: Some(FromSyntax::Subquery { query, alias, is_lateral: false }),
-            ..Default::default()
+    /// The values of `SET (columns) = row`, which assigns `count` columns.
+    fn lower_assigned_row(&mut self, row: &ast::Expr, count: usize) -> SqlResult<Vec<SyntaxExpr>> {
+        let is_spread = |value: &SyntaxExpr| matches!(value, SyntaxExpr::Field(_, name, _) if name == ALL_FIELDS);
+        let row = match self.lower_expr(row)? {
+            SyntaxExpr::Call(call) if call.is_row_constructor() => SyntaxExpr::Row(call.arguments),
+            other => other,
         };
-        let query = QuerySyntax::from(QueryBody::Select(Box::new(select)));
-        let kind = if is_repeated { SubqueryKind::Assigned } else { SubqueryKind::Scalar };
-        Ok(SyntaxExpr::Subquery(kind, Box::new(query)))
+        let mut row = Some(Box::new(match row {
+            SyntaxExpr::Row(values) if values.len() == count && !values.iter().any(is_spread) => {
+                return Ok(values);
+            }
+            value @ SyntaxExpr::Subquery(SubqueryKind::Scalar, _) if count == 1 => {
+                return Ok(vec![value]);
+            }
+            SyntaxExpr::Subquery(SubqueryKind::Scalar, query) => {
+                SyntaxExpr::Subquery(SubqueryKind::Row, query)
+            }
+            row @ SyntaxExpr::Row(_) => row,
+            _ => refuse!("this assignment to several columns", "Use ROW() or a subquery."),
+        }));
+        Ok((0..count)
+            .map(|index| SyntaxExpr::AssignedField { row: row.take(), index, count })
+            .collect())
     }
 
     /// Lowers the `SET` and `WHERE` clauses of a write.
@@ -482,38 +530,15 @@ impl TreeLowering<'_> {
     ) -> SqlResult<ChangeSyntax> {
         let mut lowered = Vec::new();
         for ast::Assignment { target, value } in assignments {
-            if let (ast::AssignmentTarget::Tuple(names), ast::Expr::Subquery(query)) =
-                (target, value)
-            {
-                let names = self.lower_all(names, Self::lower_column)?;
-                for name in &names {
-                    lowered.push((name.clone(), self.lower_subquery_column(query, &names, name)?));
+            match target {
+                ast::AssignmentTarget::ColumnName(name) => {
+                    lowered.push((self.lower_column(name)?, self.lower_expr(value)?));
                 }
-                continue;
-            }
-            let value = match self.lower_expr(value)? {
-                SyntaxExpr::Call(call)
-                    if call.name.name == "row"
-                        && matches!(target, ast::AssignmentTarget::Tuple(_)) =>
-                {
-                    SyntaxExpr::Row(call.arguments)
-                }
-                other => other,
-            };
-            match (target, value) {
-                (ast::AssignmentTarget::ColumnName(name), value) => {
-                    lowered.push((self.lower_column(name)?, value))
-                }
-                (ast::AssignmentTarget::Tuple(names), SyntaxExpr::Row(values))
-                    if names.len() == values.len() =>
-                {
+                ast::AssignmentTarget::Tuple(names) => {
+                    let values = self.lower_assigned_row(value, names.len())?;
                     lowered
                         .extend(self.lower_all(names, Self::lower_column)?.into_iter().zip(values));
                 }
-                _ => refuse!(
-                    "this assignment to several columns",
-                    "Assign each column, or use UPDATE ... FROM."
-                ),
             }
         }
         Ok(ChangeSyntax { assignments: lowered, filter: self.lower_optional(filter)? })

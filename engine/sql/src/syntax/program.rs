@@ -46,6 +46,8 @@ pub(crate) enum NameConflict {
 pub(crate) struct ProgramSyntax {
     /// The parameters come first, then `found`.
     pub(crate) variables: Vec<VariableSyntax>,
+    /// The types of a function's parameters, as they are written.
+    pub(crate) parameter_types: Vec<TypeSyntax>,
     /// The variables that `$1`, `$2` and so on refer to.
     pub(crate) positional: Vec<usize>,
     /// The position of the variable `FOUND`.

@@ -2,7 +2,7 @@
 //! back as source.
 //!
 //! Some syntax is encoded as a reserved quoted name, which later stages recognize. For example,
-//! `x LIKE ALL (a)` becomes `x LIKE "all patterns"(a)`.
+//! `(row).*` becomes `(row)."all fields"`.
 
 use sqlparser::tokenizer::{Span, Token, TokenWithSpan};
 
@@ -10,10 +10,6 @@ use super::tokens::TokenCursor;
 
 /// The name that marks the argument after `VARIADIC`.
 pub(crate) const VARIADIC_ARGUMENT: &str = "variadic argument";
-/// The function that marks the operand of `LIKE ALL`.
-pub(super) const ALL_PATTERNS: &str = "all patterns";
-/// The function that marks the operand of `% ANY`.
-pub(super) const ANY_ELEMENT: &str = "any element";
 /// The field that stands for the `*` of `(row).*`.
 pub(crate) const ALL_FIELDS: &str = "all fields";
 const LOCK_STRENGTHS: [&str; 4] = ["for update", "for share", "for no key update", "for key share"];
@@ -62,10 +58,6 @@ pub(super) fn rewrite_query(tokens: &[TokenWithSpan]) -> Vec<TokenWithSpan> {
         if is_word && !follows_period {
             if let Some(lock) = read_lock(&mut cursor) {
                 locks.push((depth, lock));
-                continue;
-            }
-            if output.last().is_some_and(|last| last.token == Token::Mod) && cursor.eat("any") {
-                append(&mut output, vec![quote_name(ANY_ELEMENT)], next.span);
                 continue;
             }
             if let Some(replacement) = read_replacement(&mut cursor) {
@@ -146,15 +138,11 @@ fn read_lock(cursor: &mut TokenCursor<'_>) -> Option<Vec<Token>> {
     Some(if tokens.is_empty() { words[..2].to_vec() } else { tokens })
 }
 
-/// Consumes `VARIADIC`, `LIKE ALL` or an `ON CONFLICT` target, and returns the tokens that replace
+/// Consumes `VARIADIC` or an `ON CONFLICT` target, and returns the tokens that replace
 /// it.
 fn read_replacement(cursor: &mut TokenCursor<'_>) -> Option<Vec<Token>> {
     if cursor.eat("variadic") {
         return Some(vec![quote_name(VARIADIC_ARGUMENT), Token::RArrow]);
-    }
-    if let Some(phrase) = cursor.eat_any(&["like all", "ilike all"]) {
-        let operator = Token::make_keyword(if phrase == "like all" { "LIKE" } else { "ILIKE" });
-        return Some(vec![operator, quote_name(ALL_PATTERNS)]);
     }
     if !cursor.is_at("on conflict (") {
         return None;

@@ -14,14 +14,39 @@ use crate::limits::{
     SOURCE_BYTES_MAX, SYNTAX_DEPTH_MAX, too_complex,
 };
 use crate::value::structured::{PADDED_CHARS_MAX, StructuredType};
-use crate::{SourcePosition, SqlError, SqlResult, SqlType};
+use crate::{SourcePosition, SqlError, SqlResult, SqlType, sqlstate};
 
 /// Ordinary names in PostgreSQL, which `sqlparser` would read as the syntax of other dialects.
-const FOREIGN_KEYWORDS: [Keyword; 18] = {
+const FOREIGN_KEYWORDS: [Keyword; 27] = {
     use Keyword::*;
     [
-        TOP, QUALIFY, PREWHERE, SETTINGS, FORMAT, MINUS, OUTPUT, GLOBAL, PIVOT, UNPIVOT, SAMPLE,
-        PRIOR, CONNECT, OPEN, SEMI, ANTI, VIEW, CLUSTER,
+        TOP,
+        QUALIFY,
+        PREWHERE,
+        SETTINGS,
+        FORMAT,
+        MINUS,
+        OUTPUT,
+        GLOBAL,
+        PIVOT,
+        UNPIVOT,
+        SAMPLE,
+        PRIOR,
+        CONNECT,
+        OPEN,
+        SEMI,
+        ANTI,
+        VIEW,
+        CLUSTER,
+        CUBE,
+        ROLLUP,
+        ASOF,
+        MATCH_CONDITION,
+        MATCH_RECOGNIZE,
+        DISTRIBUTE,
+        SORT,
+        TRY_CAST,
+        SAFE_CAST,
     ]
 };
 /// Stack for `sqlparser`, whose frames are large.
@@ -177,6 +202,7 @@ pub(crate) fn starts_query(cursor: &TokenCursor<'_>) -> bool {
         "insert",
         "update",
         "delete",
+        "table",
         "call",
         "refresh",
         "set constraints",
@@ -203,6 +229,7 @@ pub(crate) fn parse_query(
         tokens = super::rewrite::rewrite_set_constraints(cursor)?;
     }
     check_chain_length(&tokens)?;
+    tokens = super::normalize::normalize_clauses(&tokens)?;
     tokens = super::rewrite::rewrite_query(&tokens);
     if is_token(&tokens[0].token, "call") {
         // A procedure is a function without a result.
@@ -232,9 +259,7 @@ pub(crate) fn parse_query(
                     facts.add_tree(&statement);
                 }
                 let mut lowering = TreeLowering::new(summary, start);
-                return lowering
-                    .lower_statement(&statement)
-                    .map_err(|error| error.at(lowering.position));
+                return lowering.lower_outermost(&statement);
             }
             Ok(_) => error!("42601", "syntax error at or near \"{next}\""),
             Err(ParserError::RecursionLimitExceeded) => {
@@ -504,8 +529,13 @@ impl<'a> TokenCursor<'a> {
 impl QualifiedName {
     pub(crate) fn from_parts(mut parts: Vec<String>) -> SqlResult<Self> {
         match (parts.pop(), parts.pop()) {
-            (Some(name), schema) if parts.is_empty() => Ok(Self { schema, name }),
-            _ => refuse!("a name with a database", "Write schema.name."),
+            (Some(name), schema) if parts.is_empty() || parts == ["postgres"] => {
+                Ok(Self { schema, name })
+            }
+            _ => bail!(
+                sqlstate::FEATURE_NOT_SUPPORTED,
+                "cross-database references are not implemented: write schema.name"
+            ),
         }
     }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use crate::{RowOperation, SourcePosition, SqlType, SqlValue};
+use crate::{RowOperation, SourcePosition, SqlError, SqlType, SqlValue};
 
 /// The name of a table, function, type or sequence.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -41,6 +41,8 @@ pub(crate) struct SyntaxSummary {
     pub(crate) relations: BTreeSet<QualifiedName>,
     /// Whether it has `EXECUTE`, which can compute any name.
     pub(crate) is_dynamic: bool,
+    /// Whether it calls `pg_typeof`.
+    pub(crate) inspects_types: bool,
     /// The first words of statements such as `CREATE` and `GRANT`, which a function can contain but
     /// not run.
     pub(crate) refused_verbs: BTreeSet<&'static str>,
@@ -76,6 +78,12 @@ pub(crate) enum SyntaxExpr {
         right: Box<SyntaxExpr>,
     },
     Subquery(SubqueryKind, Box<QuerySyntax>),
+    /// One of the `count` values of `SET (a, b) = row`. Only the first has the `row`.
+    AssignedField {
+        row: Option<Box<SyntaxExpr>>,
+        index: usize,
+        count: usize,
+    },
 }
 
 impl SyntaxExpr {
@@ -87,8 +95,8 @@ impl SyntaxExpr {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SubqueryKind {
     Scalar,
-    /// One column of `SET (a, b) = (query)`. The query runs once for each column.
-    Assigned,
+    /// At most one row of any width, which is assigned or compared with a row constructor.
+    Row,
     Exists,
     Array,
     /// The operand of `IN`, `ANY` or `ALL`.
@@ -156,6 +164,8 @@ pub(crate) struct QuerySyntax {
     pub(crate) body: QueryBody,
     pub(crate) order: Vec<OrderSyntax>,
     pub(crate) limit: Option<SyntaxExpr>,
+    /// Whether the limit also keeps the rows that sort equal to its last one.
+    pub(crate) has_ties: bool,
     pub(crate) offset: Option<SyntaxExpr>,
     /// The tables of `FOR UPDATE OF`. `None` stands for all.
     pub(crate) locks: Vec<Option<String>>,
@@ -170,6 +180,7 @@ impl From<QueryBody> for QuerySyntax {
             body,
             order,
             limit: None,
+            has_ties: false,
             offset: None,
             locks: Vec::new(),
         }
@@ -181,8 +192,14 @@ pub(crate) enum QueryBody {
     Select(Box<SelectSyntax>),
     Values(Vec<Vec<SyntaxExpr>>),
     Nested(Box<QuerySyntax>),
-    SetOperation { operator: SetOperator, is_all: bool, sides: Box<[QuerySyntax; 2]> },
+    SetOperation {
+        operator: SetOperator,
+        is_all: bool,
+        sides: Box<[QuerySyntax; 2]>,
+    },
     Modify(Box<ModifySyntax>),
+    /// A statement of a PL/pgSQL function that raises this error when it is reached.
+    Invalid(SqlError),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -199,8 +216,19 @@ pub(crate) struct SelectSyntax {
     pub(crate) items: Vec<SelectItem>,
     pub(crate) from: Option<FromSyntax>,
     pub(crate) filter: Option<SyntaxExpr>,
-    pub(crate) group: Vec<SyntaxExpr>,
+    pub(crate) group: GroupingSyntax,
     pub(crate) having: Option<SyntaxExpr>,
+    /// The position of the word `SELECT`.
+    pub(crate) position: SourcePosition,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct GroupingSyntax {
+    pub(crate) keys: Vec<SyntaxExpr>,
+    /// The grouping sets, as positions in `keys`. A plain `GROUP BY` has one.
+    pub(crate) sets: Vec<Vec<usize>>,
+    /// Whether duplicate sets are removed.
+    pub(crate) is_distinct: bool,
 }
 
 #[derive(Debug)]
@@ -242,6 +270,14 @@ pub(crate) enum FromSyntax {
         on: Option<SyntaxExpr>,
         /// `None` is `NATURAL`.
         using: Option<Vec<String>>,
+    },
+    /// `(join) AS alias`, which hides the relations of the join.
+    AliasedJoin(Box<FromSyntax>, AliasSyntax),
+    /// `join USING (columns) AS alias`, which adds a relation with those `column_count` columns.
+    AliasedUsing {
+        join: Box<FromSyntax>,
+        alias: String,
+        column_count: usize,
     },
 }
 

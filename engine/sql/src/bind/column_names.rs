@@ -1,0 +1,118 @@
+//! Names the output columns that have no alias.
+//!
+//! Released versions did not name a column after the type of a cast, a row constructor or the
+//! `ELSE` of a `CASE`. Stored definitions keep those names, and a new view gets explicit aliases.
+
+use super::QueryBinder;
+use super::recorder::RecordedSource;
+use crate::names::NamePin;
+use crate::syntax::tree::*;
+use crate::{SqlType, StructuredType};
+
+const UNNAMED_COLUMN: &str = "?column?";
+
+#[derive(Clone, Copy, PartialEq)]
+enum NamingRules {
+    Postgres,
+    Stored,
+}
+
+/// The name of a type in `pg_type`.
+fn name_built_in(built_in: &SqlType) -> String {
+    let name = match built_in {
+        SqlType::Bool => "bool",
+        SqlType::Int2 => "int2",
+        SqlType::Int4 => "int4",
+        SqlType::Int8 => "int8",
+        SqlType::Float4 => "float4",
+        SqlType::Float8 => "float8",
+        SqlType::Varchar(_) => "varchar",
+        SqlType::Structured(StructuredType::Char(_)) => "bpchar",
+        other => {
+            let name = other.to_string();
+            return name.replace(" without time zone", "").replace(" with time zone", "tz");
+        }
+    };
+    name.to_owned()
+}
+
+fn name_type(syntax: &TypeSyntax) -> Option<String> {
+    match syntax {
+        TypeSyntax::BuiltIn(built_in) => Some(name_built_in(built_in)),
+        TypeSyntax::Named(name, _) => Some(name.name.clone()),
+        TypeSyntax::Array(element) => name_type(element),
+        TypeSyntax::TypeOf(..) => None,
+    }
+}
+
+/// The name of `expr` that an enclosing cast keeps.
+fn find_own_name(expr: &SyntaxExpr, rules: NamingRules) -> Option<String> {
+    let is_stored = rules == NamingRules::Stored;
+    match expr {
+        SyntaxExpr::Name(path, _) => path.last().cloned(),
+        SyntaxExpr::Field(_, name, _) => Some(name.clone()),
+        SyntaxExpr::Call(call) => Some(call.name.name.clone()),
+        SyntaxExpr::Cast(operand, _) => find_own_name(operand, rules),
+        SyntaxExpr::Operator(symbol, operands, _) if symbol.starts_with('[') => {
+            find_own_name(&operands[0], rules)
+        }
+        SyntaxExpr::Case { .. } if is_stored => Some("case".to_owned()),
+        SyntaxExpr::Case { otherwise, .. } => find_own_name(otherwise, rules),
+        SyntaxExpr::Row(_) if !is_stored => Some("row".to_owned()),
+        SyntaxExpr::Array(_) | SyntaxExpr::Subquery(SubqueryKind::Array, _) => {
+            Some("array".to_owned())
+        }
+        SyntaxExpr::Subquery(SubqueryKind::Exists, _) => Some("exists".to_owned()),
+        SyntaxExpr::Subquery(_, query) => name_only_column(query, rules),
+        _ => None,
+    }
+}
+
+fn name_only_column(query: &QuerySyntax, rules: NamingRules) -> Option<String> {
+    match &query.body {
+        QueryBody::Select(select) if let [SelectItem::Expr(only, alias)] = &select.items[..] => {
+            Some(alias.clone().unwrap_or_else(|| derive_name(only, rules)))
+        }
+        _ if rules == NamingRules::Stored => None,
+        QueryBody::Nested(inner) => name_only_column(inner, rules),
+        QueryBody::SetOperation { sides, .. } => name_only_column(&sides[0], rules),
+        QueryBody::Values(_) => Some("column1".to_owned()),
+        _ => None,
+    }
+}
+
+fn derive_name(expr: &SyntaxExpr, rules: NamingRules) -> String {
+    let name = find_own_name(expr, rules).or_else(|| match expr {
+        _ if rules == NamingRules::Stored => None,
+        SyntaxExpr::Cast(_, target) => name_type(target),
+        SyntaxExpr::Case { .. } => Some("case".to_owned()),
+        SyntaxExpr::Operator(symbol, operands, _) if symbol.starts_with('[') => {
+            Some(derive_name(&operands[0], rules))
+        }
+        _ => None,
+    });
+    name.unwrap_or_else(|| UNNAMED_COLUMN.to_owned())
+}
+
+impl QueryBinder<'_> {
+    pub(super) fn name_column(&self, expr: &SyntaxExpr) -> String {
+        let is_stored = self.view.depth > 0
+            || self.program.is_resolved_early
+            || self.is_recording(RecordedSource::Expression);
+        derive_name(expr, if is_stored { NamingRules::Stored } else { NamingRules::Postgres })
+    }
+
+    /// Records the aliases with which a new view keeps PostgreSQL's names once it is stored.
+    pub(super) fn pin_column_names(&mut self, select: &SelectSyntax) {
+        if !self.is_recording(RecordedSource::NewView) {
+            return;
+        }
+        for (item, syntax) in select.items.iter().enumerate() {
+            let SelectItem::Expr(expr, None) = syntax else { continue };
+            let name = derive_name(expr, NamingRules::Postgres);
+            if name != derive_name(expr, NamingRules::Stored) {
+                self.add_pin(select.position, NamePin::Alias { item, name });
+            }
+        }
+    }
+}

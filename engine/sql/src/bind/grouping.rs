@@ -1,0 +1,201 @@
+//! Binds `GROUP BY`, grouping sets and the function `GROUPING`.
+//!
+//! After a plain `GROUP BY`, expressions compute the keys again from a group's first row. That is
+//! impossible if a key is volatile, returns a set, or is missing from a grouping set. The
+//! aggregation then writes the keys to slots, and the expressions are changed to read those.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::query::find_output;
+use super::{NameScope, QueryBinder};
+use crate::limits::with_stack;
+use crate::names::{NamePin, NameTarget};
+use crate::plan::*;
+use crate::syntax::tree::{GroupingSyntax, SyntaxExpr};
+use crate::{IndexKind, SqlResult, SqlType, TableField, sqlstate};
+
+/// The arguments of `GROUPING`, whose result has one bit for each.
+const GROUPING_ARGUMENTS_MAX: usize = 31;
+
+/// A call of `GROUPING`.
+pub(super) struct GroupingCall {
+    arguments: Vec<BoundExpr>,
+    pub(super) slot: usize,
+}
+
+/// A bound `GROUP BY` clause.
+pub(super) struct BoundGrouping {
+    /// The distinct keys.
+    pub(super) keys: Vec<BoundExpr>,
+    /// For each grouping set, whether it has each key.
+    pub(super) sets: Vec<Vec<bool>>,
+}
+
+/// Fails if `expr` reads one of the `ungrouped` slots outside the expressions in `keys`.
+pub(super) fn check_grouping(
+    expr: &BoundExpr,
+    keys: &[BoundExpr],
+    ungrouped: &[usize],
+) -> SqlResult<()> {
+    if keys.contains(expr) {
+        return Ok(());
+    }
+    if expr.operands.is_empty() && expr.reads(|slot| ungrouped.contains(&slot)) {
+        bail!(
+            sqlstate::GROUPING_ERROR,
+            "a column must appear in GROUP BY or be used in an aggregate function"
+        );
+    }
+    with_stack(|| {
+        expr.operands.iter().try_for_each(|operand| check_grouping(operand, keys, ungrouped))
+    })
+}
+
+impl BoundGrouping {
+    /// The slots of `scope` that can differ within a group. If every set has a table's primary
+    /// key, that fixes all of its columns.
+    pub(super) fn list_ungrouped(&self, scope: &NameScope) -> Vec<usize> {
+        let find_key = |slot: usize| self.keys.iter().position(|key| key.as_slot() == Some(slot));
+        let mut varying = scope.clone();
+        varying.relations.retain(|relation| {
+            let indexes = relation.table.iter().flat_map(|table| &table.definition.indexes);
+            let is_grouped = |field: &TableField| match field {
+                TableField::Column(at) => find_key(relation.base + at)
+                    .is_some_and(|key| self.sets.iter().all(|set| set[key])),
+                TableField::Undeclared(_) => false,
+            };
+            !indexes
+                .filter(|index| index.kind == IndexKind::Primary)
+                .any(|index| index.fields.iter().all(is_grouped))
+        });
+        varying.list_slots().into_iter().filter(|slot| find_key(*slot).is_none()).collect()
+    }
+
+    /// Makes `expr` read the keys from `slots`. A constant is a key only as a whole output.
+    pub(super) fn replace_keys(&self, expr: &mut BoundExpr, slots: &[usize]) {
+        if let Some(key) = self.keys.iter().position(|key| *key == *expr) {
+            *expr = BoundExpr::slot(slots[key], expr.result.clone());
+            return;
+        }
+        for operand in &mut expr.operands {
+            if !matches!(operand.kind, ExprKind::Constant(_) | ExprKind::Variable(_)) {
+                with_stack(|| self.replace_keys(operand, slots));
+            }
+        }
+    }
+
+    /// The result of `call` in the set with these `members`.
+    fn compute_mask(&self, call: &GroupingCall, members: &[bool]) -> SqlResult<i64> {
+        let mut mask = 0;
+        for argument in &call.arguments {
+            let Some(key) = self.keys.iter().position(|key| key == argument) else {
+                bail!(
+                    sqlstate::GROUPING_ERROR,
+                    "arguments to GROUPING must be grouping expressions of the same query"
+                )
+            };
+            mask = 2 * mask + i64::from(!members[key]);
+        }
+        Ok(mask)
+    }
+}
+
+impl QueryBinder<'_> {
+    pub(super) fn bind_grouping(
+        &mut self,
+        syntax: &GroupingSyntax,
+        outputs: &[(String, BoundExpr)],
+    ) -> SqlResult<BoundGrouping> {
+        let mut keys = Vec::new();
+        let mut positions = Vec::new();
+        for key in &syntax.keys {
+            let key = self.bind_group_key(key, outputs)?;
+            self.count_nodes(keys.len() / 64)?;
+            let known = keys.iter().position(|known| *known == key);
+            positions.push(known.unwrap_or(keys.len()));
+            if known.is_none() {
+                keys.push(key);
+            }
+        }
+        self.count_nodes(syntax.sets.len().saturating_sub(1) * (1 + keys.len()))?;
+        let mut sets = Vec::new();
+        let mut seen = BTreeSet::new();
+        for set in &syntax.sets {
+            let mut members = vec![false; keys.len()];
+            set.iter().for_each(|key| members[positions[*key]] = true);
+            if !syntax.is_distinct || seen.insert(members.clone()) {
+                sets.push(members);
+            }
+        }
+        if sets.is_empty() {
+            sets.push(Vec::new());
+        }
+        Ok(BoundGrouping { keys, sets })
+    }
+
+    fn bind_group_key(
+        &mut self,
+        key: &SyntaxExpr,
+        outputs: &[(String, BoundExpr)],
+    ) -> SqlResult<BoundExpr> {
+        // Unlike in `ORDER BY`, a column of the input wins over one of the output.
+        let mut inputs = self.scopes.last().into_iter().flat_map(|scope| &scope.columns);
+        let is_input = matches!(key, SyntaxExpr::Name(path, _) if inputs.any(|it| it.0 == path[0]));
+        match if is_input { None } else { find_output(key, outputs)? } {
+            Some(at) => {
+                self.note_target(NameTarget::Output(at));
+                if let SyntaxExpr::Name(_, position) = key {
+                    self.add_pin(*position, NamePin::Replace((at + 1).to_string()));
+                }
+                self.record_use(outputs[at].1.clone())
+            }
+            None => self.bind_expr(key),
+        }
+    }
+
+    /// Binds `GROUPING(arguments)` as the slot to which the aggregation writes its result.
+    pub(super) fn bind_grouping_call(&mut self, arguments: Vec<BoundExpr>) -> SqlResult<BoundExpr> {
+        if arguments.len() > GROUPING_ARGUMENTS_MAX {
+            bail!(sqlstate::TOO_MANY_ARGUMENTS, "GROUPING must have fewer than 32 arguments");
+        }
+        if arguments.iter().all(|it| it.reads(|slot| slot < self.pending.first_slot)) {
+            refuse!("GROUPING of the columns of an outer query", "Compute it in the outer query.");
+        }
+        if self.pending.aggregates.is_none() {
+            bail!(sqlstate::GROUPING_ERROR, "GROUPING is not allowed in this clause");
+        }
+        if let Some(same) = self.pending.groupings.iter().find(|it| it.arguments == arguments) {
+            return Ok(BoundExpr::slot(same.slot, SqlType::Int4));
+        }
+        let slot = self.allocate_slots(1)?;
+        self.pending.groupings.push(GroupingCall { arguments, slot });
+        Ok(BoundExpr::slot(slot, SqlType::Int4))
+    }
+
+    /// Gives each key a slot. A column of this query keeps its own, where subqueries read it.
+    pub(super) fn plan_grouping_sets(
+        &mut self,
+        grouping: &BoundGrouping,
+    ) -> SqlResult<Vec<GroupingSet>> {
+        let calls = std::mem::take(&mut self.pending.groupings);
+        self.count_nodes(calls.len() * grouping.sets.len())?;
+        let base = self.allocate_slots(grouping.keys.len())?;
+        let choose_slot = |(key, spare): (&BoundExpr, usize)| {
+            key.as_slot().filter(|slot| *slot >= self.pending.first_slot).unwrap_or(spare)
+        };
+        let key_slots: Arc<[usize]> = grouping.keys.iter().zip(base..).map(choose_slot).collect();
+        let mut sets = Vec::new();
+        for members in &grouping.sets {
+            let masks =
+                calls.iter().map(|call| Ok((call.slot, grouping.compute_mask(call, members)?)));
+            let masks = masks.collect::<SqlResult<_>>()?;
+            sets.push(GroupingSet {
+                members: members.clone(),
+                key_slots: key_slots.clone(),
+                masks,
+            });
+        }
+        Ok(sets)
+    }
+}

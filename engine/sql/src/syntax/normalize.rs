@@ -1,0 +1,349 @@
+//! Rewrites the clauses of PostgreSQL's query grammar that `sqlparser` lacks into forms that it
+//! reads, and refuses those that the interpreter does not support, so that they are not reported
+//! as syntax errors. As in `rewrite`, some become reserved quoted names that lowering recognizes.
+
+use sqlparser::keywords::Keyword;
+use sqlparser::tokenizer::{Span, Token, TokenWithSpan};
+
+use super::tokens::{TokenCursor, is_token};
+use crate::SqlResult;
+
+/// The function that stands for `GROUPING SETS`.
+pub(super) const GROUPING_SETS: &str = "grouping sets";
+/// The first key of `GROUP BY DISTINCT`.
+pub(super) const DISTINCT_SETS: &str = "distinct sets";
+/// The function that marks the count of `FETCH ... WITH TIES`.
+pub(super) const WITH_TIES: &str = "with ties";
+/// The function that stands for `ROWS FROM`.
+pub(super) const ROWS_FROM: &str = "rows from";
+/// The alias before a column definition list that has none.
+pub(super) const OMITTED_ALIAS: &str = "omitted alias";
+/// A CTE whose `WITH` tells `sqlparser` that parentheses contain a query.
+pub(super) const QUERY_MARKER: &str = "query marker";
+/// The prefixes that stand for `ANY` and `ALL` after an operator that is not a comparison.
+pub(super) const ANY_ELEMENT: &str = "any element";
+pub(super) const ALL_ELEMENTS: &str = "all elements";
+/// The columns that stand for these clauses in the `INSERT` of `MERGE`.
+pub(super) const DEFAULT_VALUES: &str = "default values";
+pub(super) const OVERRIDING_SYSTEM: &str = "overriding system value";
+
+const QUERY_STARTS: [&str; 9] =
+    ["select", "with", "values", "table", "insert", "update", "delete", "merge", "("];
+const FETCH_ENDS: [&str; 4] = ["row only", "rows only", "row with ties", "rows with ties"];
+const XML_FUNCTIONS: [&str; 7] =
+    ["xmlelement", "xmlexists", "xmlforest", "xmlpi", "xmlroot", "xmlserialize", "xmltable"];
+
+fn quote(name: &str) -> Token {
+    Token::make_word(name, Some('"'))
+}
+
+fn keyword(word: &str) -> Token {
+    Token::make_keyword(word)
+}
+
+/// Whether `token` is an operator after which `sqlparser` does not read all forms of `ANY`.
+fn lacks_quantifiers(token: &Token) -> bool {
+    use Token::*;
+    match token {
+        Word(word) => matches!(word.keyword, Keyword::LIKE | Keyword::ILIKE),
+        Eq | Neq | Lt | LtEq | Gt | GtEq | LParen | Comma | EOF => false,
+        _ => true,
+    }
+}
+
+/// Whether `token` can continue an expression that starts with `row.*`.
+fn continues_row(token: &Token) -> bool {
+    use Token::*;
+    match token {
+        Word(word) => matches!(word.keyword, Keyword::IS | Keyword::IN | Keyword::NOT),
+        other => matches!(other, DoubleColon | Eq | Neq | Lt | LtEq | Gt | GtEq),
+    }
+}
+
+/// Normalizes one statement whose nesting has been checked.
+pub(super) fn normalize_clauses(tokens: &[TokenWithSpan]) -> SqlResult<Vec<TokenWithSpan>> {
+    let mut normalizer = ClauseNormalizer {
+        cursor: TokenCursor::new(tokens),
+        output: Vec::with_capacity(tokens.len()),
+        span: Span::empty(),
+        open_groups: Vec::new(),
+        closed_group: 0,
+        fetch_depths: Vec::new(),
+        merge_source: None,
+    };
+    while let Some(next) = normalizer.cursor.rest.first() {
+        normalizer.span = next.span;
+        let remaining = normalizer.cursor.rest.len();
+        normalizer.rewrite_next(&next.token)?;
+        if normalizer.cursor.rest.len() == remaining {
+            normalizer.emit([next.token.clone()]);
+            normalizer.cursor.advance();
+        }
+    }
+    Ok(normalizer.output)
+}
+
+/// The `USING` clause of a `MERGE`, as positions in the output.
+#[derive(Default)]
+struct MergeSource {
+    /// The number of parentheses around the statement.
+    depth: usize,
+    start: Option<usize>,
+    /// The last `ON` so far.
+    end: usize,
+    is_join: bool,
+}
+
+struct ClauseNormalizer<'t> {
+    cursor: TokenCursor<'t>,
+    output: Vec<TokenWithSpan>,
+    /// The span that emitted tokens get.
+    span: Span,
+    /// The positions in `output` of the parentheses that are open.
+    open_groups: Vec<usize>,
+    /// The position of the opening parenthesis that was closed last.
+    closed_group: usize,
+    /// The number of open parentheses inside each unfinished `FETCH` clause.
+    fetch_depths: Vec<usize>,
+    merge_source: Option<MergeSource>,
+}
+
+impl ClauseNormalizer<'_> {
+    fn emit(&mut self, tokens: impl IntoIterator<Item = Token>) {
+        for token in tokens {
+            match token {
+                Token::LParen => self.open_groups.push(self.output.len()),
+                Token::RParen => self.closed_group = self.open_groups.pop().unwrap_or(0),
+                _ => {}
+            }
+            self.output.push(TokenWithSpan::new(token, self.span));
+        }
+    }
+
+    /// Inserts tokens at a position after every open parenthesis.
+    fn insert(&mut self, position: usize, tokens: impl IntoIterator<Item = Token>) {
+        self.output.splice(position..position, tokens.into_iter().map(TokenWithSpan::wrap));
+    }
+
+    fn previous(&self) -> &Token {
+        self.output.last().map_or(&Token::EOF, |last| &last.token)
+    }
+
+    fn look_ahead(&self, distance: usize) -> &Token {
+        self.cursor.rest.get(distance).map_or(&Token::EOF, |next| &next.token)
+    }
+
+    /// Handles the syntax that starts with `next`. If this consumes nothing, `next` is copied.
+    fn rewrite_next(&mut self, next: &Token) -> SqlResult<()> {
+        match next {
+            // After `.` or `AS`, a keyword is an ordinary name.
+            Token::Word(_)
+                if *self.previous() == Token::Period || is_token(self.previous(), "as") => {}
+            Token::Word(word) if word.quote_style.is_none() => {
+                self.refuse_unsupported(word.keyword)?;
+                self.rewrite_merge(word.keyword)?;
+                self.rewrite_keyword(word.keyword);
+            }
+            Token::Period
+                if *self.look_ahead(1) == Token::Mul && continues_row(self.look_ahead(2)) =>
+            {
+                self.cursor.eat(". *");
+            }
+            Token::Mul
+                if continues_row(self.look_ahead(1))
+                    && !matches!(self.look_ahead(1), Token::Word(_) | Token::DoubleColon) =>
+            {
+                let what = format!("the operator *{}", self.look_ahead(1));
+                return Err(self.cursor.refuse(&what, "Compare the rows without the asterisk."));
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn refuse_unsupported(&self, word: Keyword) -> SqlResult<()> {
+        let cursor = &self.cursor;
+        let (what, alternative) = match word {
+            Keyword::SEARCH
+                if cursor.is_at("search depth first") || cursor.is_at("search breadth first") =>
+            {
+                ("SEARCH in a recursive query", "Compute a depth or a path, and sort by it.")
+            }
+            Keyword::CYCLE if self.is_at_cycle_clause() => {
+                ("CYCLE in a recursive query", "Keep the visited keys in an array.")
+            }
+            Keyword::WHERE if cursor.is_at("where current of") => {
+                ("WHERE CURRENT OF", "Compare the primary key.")
+            }
+            Keyword::COLLATION if cursor.is_at("collation for (") => ("COLLATION FOR", "Omit it."),
+            Keyword::RETURNING if cursor.is_at("returning with (") => {
+                ("RETURNING WITH", "Use the names old and new.")
+            }
+            Keyword::IS if cursor.is_at("is document") || cursor.is_at("is not document") => {
+                ("XML", "Use jsonb.")
+            }
+            _ if *self.look_ahead(1) == Token::LParen
+                && XML_FUNCTIONS.iter().any(|name| is_token(cursor.peek(), name)) =>
+            {
+                ("XML", "Use jsonb.")
+            }
+            _ => return Ok(()),
+        };
+        Err(cursor.refuse(what, alternative))
+    }
+
+    fn is_at_cycle_clause(&self) -> bool {
+        let mut ahead = self.cursor.clone();
+        ahead.advance();
+        *self.previous() == Token::RParen
+            && ahead.read_list(",", TokenCursor::read_name).is_ok()
+            && ahead.is_at("set")
+    }
+
+    fn rewrite_keyword(&mut self, word: Keyword) {
+        match word {
+            Keyword::TABLE
+                if matches!(self.look_ahead(1), Token::Word(_)) && self.can_start_query() =>
+            {
+                self.cursor.advance();
+                self.emit([keyword("SELECT")]);
+                // This `*` is not in the source, so it has no position.
+                self.insert(self.output.len(), [Token::Mul, keyword("FROM")]);
+            }
+            Keyword::GROUPING if self.cursor.eat("grouping sets (") => {
+                self.emit([quote(GROUPING_SETS), Token::LParen])
+            }
+            Keyword::GROUP if self.cursor.eat("group by") => {
+                self.emit([keyword("GROUP"), keyword("BY")]);
+                if self.cursor.eat_any(&["all", "distinct"]) == Some("distinct") {
+                    self.emit([quote(DISTINCT_SETS), Token::Comma]);
+                }
+            }
+            Keyword::FETCH if self.cursor.eat_any(&["fetch first", "fetch next"]).is_some() => {
+                self.emit([keyword("LIMIT"), Token::LParen]);
+                self.fetch_depths.push(self.open_groups.len());
+            }
+            Keyword::ROW | Keyword::ROWS
+                if self.fetch_depths.last() == Some(&self.open_groups.len()) =>
+            {
+                self.finish_fetch()
+            }
+            Keyword::ROWS if self.is_at_rows_from() => {
+                self.cursor.eat("rows from");
+                self.emit([quote(ROWS_FROM)]);
+            }
+            Keyword::AS if self.is_at_unnamed_columns() => {
+                self.cursor.advance();
+                self.emit([keyword("AS"), quote(OMITTED_ALIAS)]);
+            }
+            Keyword::ANY | Keyword::SOME | Keyword::ALL
+                if *self.look_ahead(1) == Token::LParen && lacks_quantifiers(self.previous()) =>
+            {
+                self.cursor.advance();
+                self.emit([quote(if word == Keyword::ALL { ALL_ELEMENTS } else { ANY_ELEMENT })]);
+            }
+            Keyword::VALUES if *self.look_ahead(1) == Token::LParen => {
+                self.mark_query(self.output.len())
+            }
+            Keyword::UNION
+            | Keyword::INTERSECT
+            | Keyword::EXCEPT
+            | Keyword::LIMIT
+            | Keyword::OFFSET
+                if *self.previous() == Token::RParen =>
+            {
+                self.mark_query(self.closed_group)
+            }
+            Keyword::FOR => {
+                self.cursor.eat("for read only");
+            }
+            _ => {}
+        }
+    }
+
+    /// False in `SELECT ... INTO TABLE name`, and for the column label in `SELECT 1 table FROM t`.
+    fn can_start_query(&self) -> bool {
+        let mut words = ["into", "temp", "temporary", "unlogged"].into_iter();
+        !words.any(|word| is_token(self.previous(), word)) && !is_token(self.look_ahead(1), "from")
+    }
+
+    /// False for a column that is named `rows` and precedes `FROM (subquery)`.
+    fn is_at_rows_from(&self) -> bool {
+        let mut ahead = self.cursor.clone();
+        ahead.eat("rows from (")
+            && ahead.eat_any(&QUERY_STARTS).is_none()
+            && ahead.read_qualified().is_ok()
+            && ahead.is_at("(")
+            && ["from", "join", "lateral", ","].iter().any(|word| is_token(self.previous(), word))
+    }
+
+    /// Whether `AS (name type)` follows a call.
+    fn is_at_unnamed_columns(&self) -> bool {
+        let mut ahead = self.cursor.clone();
+        *self.previous() == Token::RParen
+            && ahead.eat("as (")
+            && ahead.eat_any(&QUERY_STARTS).is_none()
+    }
+
+    /// Ends `FETCH FIRST count ROWS`, which becomes `LIMIT (count)`.
+    fn finish_fetch(&mut self) {
+        let Some(end) = self.cursor.eat_any(&FETCH_ENDS) else { return };
+        self.fetch_depths.pop();
+        if *self.previous() == Token::LParen {
+            self.emit([Token::Number("1".to_owned(), false)]);
+        }
+        self.emit([Token::RParen]);
+        if end.ends_with("ties") {
+            self.insert(self.closed_group, [quote(WITH_TIES)]);
+        }
+    }
+
+    /// Marks the query at `start` if it directly follows an open parenthesis. In an expression,
+    /// `sqlparser` recognizes a subquery only by `SELECT` or `WITH`.
+    fn mark_query(&mut self, start: usize) {
+        if self.open_groups.last().is_some_and(|open| open + 1 == start) {
+            let name = [keyword("WITH"), quote(QUERY_MARKER), keyword("AS")];
+            let body = [Token::LParen, keyword("SELECT"), keyword("NULL"), Token::RParen];
+            self.insert(start, name.into_iter().chain(body));
+        }
+    }
+
+    /// Puts parentheses around a join in the source of `MERGE`, and rewrites its `INSERT`.
+    fn rewrite_merge(&mut self, word: Keyword) -> SqlResult<()> {
+        let depth = self.open_groups.len();
+        if word == Keyword::MERGE && self.cursor.is_at("merge into") {
+            self.merge_source = Some(MergeSource { depth, ..MergeSource::default() });
+        }
+        let Some(source) = self.merge_source.as_mut().filter(|it| it.depth == depth) else {
+            return Ok(());
+        };
+        match (word, source.start) {
+            (Keyword::USING, None) => source.start = Some(self.output.len() + 1),
+            (Keyword::JOIN, _) => source.is_join = true,
+            (Keyword::ON, _) => source.end = self.output.len(),
+            (Keyword::MATCHED, Some(start)) if source.is_join && start < source.end => {
+                source.is_join = false;
+                let end = source.end;
+                self.insert(end, [Token::RParen]);
+                self.insert(start, [Token::LParen]);
+            }
+            (Keyword::THEN, _) if self.cursor.eat("then insert default values") => {
+                self.emit([keyword("THEN"), keyword("INSERT")]);
+                self.emit([Token::LParen, quote(DEFAULT_VALUES), Token::RParen]);
+                self.emit([keyword("VALUES"), Token::LParen, keyword("NULL"), Token::RParen]);
+            }
+            (Keyword::OVERRIDING, _) if self.cursor.is_at("overriding user value") => {
+                return Err(self.cursor.refuse("OVERRIDING USER VALUE", "Omit the column."));
+            }
+            (Keyword::OVERRIDING, _) if self.cursor.eat(OVERRIDING_SYSTEM) => {
+                if *self.previous() == Token::RParen {
+                    self.insert(self.output.len() - 1, [Token::Comma, quote(OVERRIDING_SYSTEM)]);
+                } else {
+                    self.emit([Token::LParen, quote(OVERRIDING_SYSTEM), Token::RParen]);
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}

@@ -158,7 +158,7 @@ fn check_service_privilege(catalog: &Catalog, name: &str, parts: &Parts) -> Resu
     };
     if let Some(found) = catalog.get(name)
         && let Some(table) = &found.sql_table
-        && table.schema == get_schema(parts)
+        && (table.schema.is_empty() || table.schema == get_schema(parts))
         && table.service_denials.iter().any(|denied| denied == operation)
     {
         let message = format!("permission denied for table {}", table.name);

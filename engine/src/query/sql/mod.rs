@@ -11,6 +11,7 @@ mod narrowing;
 pub(crate) mod population;
 mod random;
 mod render;
+mod row_forms;
 mod scan;
 mod service_privileges;
 #[cfg(test)]
@@ -32,6 +33,7 @@ pub(crate) use field_privileges::authorize_fields;
 pub use narrowing::is_indexable;
 pub(crate) use narrowing::narrow_conditions;
 pub use random::SqlRandom;
+pub use row_forms::{ParsedRow, RowCodec, RowForm, RowInput, parse_cell, render_json_value};
 pub(crate) use scan::{
     ScanError, ScanSource, decode_row, describe_access, estimate_rows, scan_page,
 };

@@ -54,6 +54,24 @@ pub fn write_name(name: &str, out: &mut Vec<u8>) {
     }
 }
 
+/// Appends a row as PostgreSQL's `COPY` writes it. `None` is `NULL`.
+pub fn write_copy_row<'c>(cells: impl IntoIterator<Item = Option<&'c str>>, out: &mut Vec<u8>) {
+    for (position, cell) in cells.into_iter().enumerate() {
+        if position > 0 {
+            out.push(b',');
+        }
+        match cell {
+            None => {}
+            // Without quotes, `\.` can end the data.
+            Some(text) if matches!(text, "" | "\\.") || text.contains([',', '"', '\r', '\n']) => {
+                in_quotes(text, out);
+            }
+            Some(text) => out.extend_from_slice(text.as_bytes()),
+        }
+    }
+    out.push(b'\n');
+}
+
 /// Whether a text comes through without quotes. Many programs drop white space around what has
 /// none.
 fn is_bare(text: &str) -> bool {

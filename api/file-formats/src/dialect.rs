@@ -10,7 +10,7 @@ pub(super) const SAMPLE_BYTES: usize = 1 << 18;
 /// How many rows of that.
 const ROWS_MAX: usize = 1_000;
 /// Supported separators, the most frequent one first.
-const SEPARATORS: [(u8, &str); 4] =
+pub(super) const SEPARATORS: [(u8, &str); 4] =
     [(b',', "comma"), (b';', "semicolon"), (b'\t', "tab"), (b'|', "pipe")];
 
 /// How a file is written.
@@ -82,7 +82,7 @@ fn declared_separator(sample: &[u8]) -> (Option<u8>, FilePosition) {
 }
 
 /// The place behind this many lines.
-fn behind_lines(sample: &[u8], lines: u64) -> FilePosition {
+pub(super) fn behind_lines(sample: &[u8], lines: u64) -> FilePosition {
     let mut at = FilePosition::START;
     let mut bytes = sample.iter().copied().enumerate().peekable();
     while at.line <= lines {

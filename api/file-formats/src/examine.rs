@@ -12,6 +12,7 @@ use super::encoding::not_utf8;
 use super::number::DecimalSeparator;
 use super::rows::{CsvReader, CsvRow};
 use super::schema::ColumnSchema;
+use super::sql_columns::{CellKind, SqlFileColumn};
 use super::types::{ColumnFormat, ColumnStatistics, ColumnType, NumberFormat, SampleValue};
 use super::{FileFormatError, FilePosition, RecordReadError};
 
@@ -41,6 +42,8 @@ pub struct TableOptions {
     pub schema: BTreeMap<String, ColumnSchema>,
     /// All values are texts.
     pub texts: bool,
+    /// The columns of the target, if it is a SQL table.
+    pub sql_columns: Vec<SqlFileColumn>,
 }
 
 /// Result of examining a file.
@@ -175,7 +178,7 @@ fn decide(
 ) -> Result<(), FileFormatError> {
     let CsvAnalysis { columns, notes, .. } = examined;
     let context = table.as_ref().map(|table| NumberFormat {
-        decimal: options.decimal.or_else(|| common_decimal(table, columns.separator)),
+        decimal: options.decimal.or_else(|| common_decimal(&table.columns, columns.separator)),
         separator: columns.separator,
         quotes_tell: !columns.all_quoted || table.has_bare_numbers,
     });
@@ -191,6 +194,14 @@ fn decide(
             (Some(ColumnType::Number), _) => ColumnFormat::Number(decimal_of(seen, options)),
             (Some(ColumnType::Boolean), _) => ColumnFormat::Boolean,
             (Some(ColumnType::Json), _) => ColumnFormat::Json,
+            _ if is_export
+                && options
+                    .sql_columns
+                    .iter()
+                    .any(|it| it.name == name && it.kind() == CellKind::Json) =>
+            {
+                ColumnFormat::JsonCell
+            }
             _ if options.texts || is_export || name == "id" => ColumnFormat::Cell,
             _ if options.references.contains(&name) => ColumnFormat::Id,
             (None, None) => ColumnFormat::Cell,
@@ -246,7 +257,7 @@ fn of_schema(
     })
 }
 
-fn two_kinds(name: &str, example: &SampleValue, or: &str) -> FileFormatError {
+pub(super) fn two_kinds(name: &str, example: &SampleValue, or: &str) -> FileFormatError {
     let SampleValue { line, text } = example;
     FileFormatError::new(
         format!("the number format of column '{name}' is ambiguous"),
@@ -258,12 +269,14 @@ fn two_kinds(name: &str, example: &SampleValue, or: &str) -> FileFormatError {
 }
 
 /// The decimal mark of all columns that have only one.
-fn common_decimal(table: &TableStatistics, separator: u8) -> Option<DecimalSeparator> {
+pub(super) fn common_decimal(
+    columns: &[ColumnStatistics],
+    separator: u8,
+) -> Option<DecimalSeparator> {
     // Between commas, numbers with a decimal comma stand in quotes, as lists do: they say nothing.
     let says_something =
         |mark: &DecimalSeparator| separator != b',' || *mark == DecimalSeparator::Point;
-    let mut marks =
-        table.columns.iter().filter_map(ColumnStatistics::decimal).filter(says_something);
+    let mut marks = columns.iter().filter_map(ColumnStatistics::decimal).filter(says_something);
     let mark = marks.next()?;
     marks.all(|other| other == mark).then_some(mark)
 }
@@ -277,7 +290,7 @@ fn decimal_of(
 }
 
 /// A column without a name is left out where it is empty, or numbers the rows.
-fn unnamed(
+pub(super) fn unnamed(
     column: usize,
     values: Option<&ColumnStatistics>,
     notes: &mut Vec<String>,

@@ -5,6 +5,7 @@
 pub mod cell;
 mod columns;
 mod csv;
+mod date_order;
 mod dates;
 mod dialect;
 mod document;
@@ -17,6 +18,9 @@ mod number;
 mod rows;
 mod scan;
 mod schema;
+mod sql_columns;
+mod sql_header;
+mod sql_rows;
 mod temp_file;
 mod types;
 
@@ -32,6 +36,8 @@ pub use json::{JsonArraySource, is_array};
 pub use jsonl::JsonlSource;
 pub use number::DecimalSeparator;
 pub use schema::{ColumnSchema, column_schemas};
+pub use sql_columns::SqlFileColumn;
+pub use sql_rows::{NullSyntax, SqlCsvAnalysis, SqlCsvLayout, SqlCsvSource, examine_sql_rows};
 pub use temp_file::TempFileReader;
 pub use types::ColumnType;
 

@@ -47,14 +47,29 @@ enum QuoteState {
 /// Rows of an input.
 pub(super) struct CsvReader<R> {
     input: BufReader<R>,
+    pub(super) kept: KeptLayout,
     at: FilePosition,
     separator: u8,
+}
+
+/// What a reader keeps, although it is only layout in most files. `COPY` writes both as data.
+#[derive(Clone, Copy, Debug, Default, serde::Serialize)]
+pub(super) struct KeptLayout {
+    /// The white space around unquoted values.
+    pub(super) has_white_space: bool,
+    /// Rows of this many empty values.
+    pub(super) empty_row_width: Option<usize>,
 }
 
 impl<R: Read> CsvReader<R> {
     /// Rows of an input that begins at a position of its file.
     pub(super) fn new(input: R, at: FilePosition, separator: u8) -> Self {
-        Self { input: BufReader::with_capacity(1 << 16, input), at, separator }
+        Self {
+            input: BufReader::with_capacity(1 << 16, input),
+            kept: KeptLayout::default(),
+            at,
+            separator,
+        }
     }
 
     /// Behind the last row.
@@ -67,8 +82,11 @@ impl<R: Read> CsvReader<R> {
         loop {
             let begun = self.at.clone();
             let mut row = FieldSplitter::new(self.separator);
+            row.keeps_white_space = self.kept.has_white_space;
             let Some(last_line) = self.read_row(&mut row, &begun)? else { return Ok(None) };
-            if row.fields.iter().any(|field| field.quoted || !field.bytes.is_empty()) {
+            if row.fields.iter().any(|field| field.quoted || !field.bytes.is_empty())
+                || self.kept.empty_row_width == Some(row.fields.len())
+            {
                 return Ok(Some(CsvRow {
                     line: begun.line,
                     last_line,
@@ -149,6 +167,7 @@ struct ConsumedBytes {
 /// Takes a row apart, piece by piece.
 struct FieldSplitter {
     separator: u8,
+    keeps_white_space: bool,
     fields: Vec<CsvField>,
     field: CsvField,
     place: QuoteState,
@@ -162,6 +181,7 @@ impl FieldSplitter {
     fn new(separator: u8) -> Self {
         Self {
             separator,
+            keeps_white_space: false,
             fields: Vec::new(),
             field: CsvField::default(),
             place: QuoteState::Start,
@@ -187,8 +207,12 @@ impl FieldSplitter {
                 }
                 (QuoteState::BehindQuote, b'"') => self.push(byte, QuoteState::Quoted),
                 (_, separator) if separator == self.separator => self.end_value(),
+                (QuoteState::Start, b' ' | b'\t') if self.keeps_white_space => {
+                    self.push(byte, QuoteState::Start)
+                }
                 (QuoteState::Start, b' ' | b'\t') => QuoteState::Start,
                 (QuoteState::Start, b'"') => {
+                    self.field.bytes.clear();
                     self.field.quoted = true;
                     QuoteState::Quoted
                 }
@@ -213,7 +237,7 @@ impl FieldSplitter {
         let mut field = std::mem::take(&mut self.field);
         if self.place == QuoteState::BehindValue {
             field.bytes.truncate(self.value_bytes);
-        } else if !field.quoted {
+        } else if !field.quoted && !self.keeps_white_space {
             let white =
                 field.bytes.iter().rev().take_while(|byte| matches!(byte, b' ' | b'\t')).count();
             field.bytes.truncate(field.bytes.len() - white);

@@ -31,6 +31,8 @@ pub enum ColumnType {
 pub(super) enum ColumnFormat {
     /// Each is what its own cell says, as exports write it.
     Cell,
+    /// Like `Cell`, for a SQL column, whose JSON can have any keys.
+    JsonCell,
     /// Texts.
     Text,
     /// Numbers.
@@ -53,7 +55,12 @@ impl ColumnFormat {
     pub(super) fn value(self, text: &str, is_text: bool) -> Result<Option<String>, String> {
         let wrong = |what| Err(format!("'{}' is {what}", shown(text)));
         match self {
-            Self::Cell => Ok(cell::read(text, is_text)),
+            Self::JsonCell
+                if text.starts_with(['[', '{']) && Self::Json.value(text, is_text).is_ok() =>
+            {
+                Ok(Some(text.to_owned()))
+            }
+            Self::Cell | Self::JsonCell => Ok(cell::read(text, is_text)),
             Self::Ignored => Ok(None),
             Self::Text | Self::Id if is_text => Ok(Some(quoted(text))),
             _ if text.is_empty() => Ok(None),
@@ -98,7 +105,7 @@ fn ids(text: &str) -> Option<String> {
 }
 
 /// A number without what says nothing: white space, a plus and zeros in front.
-fn plain(text: &str) -> &str {
+pub(super) fn plain(text: &str) -> &str {
     let text = text.trim();
     let text = text.strip_prefix('+').unwrap_or(text);
     let is_padded = |text: &str| {
@@ -138,7 +145,7 @@ fn has_two_decimals(text: &str) -> bool {
     })
 }
 
-fn shown(text: &str) -> String {
+pub(super) fn shown(text: &str) -> String {
     match text.char_indices().nth(SHOWN_CHARS) {
         Some((end, _)) => format!("{}…", &text[..end]),
         None => text.to_owned(),

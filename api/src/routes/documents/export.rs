@@ -9,6 +9,7 @@ use futures::stream;
 use http::{HeaderValue, StatusCode};
 
 use super::csv::{ColumnDiscovery, ExportColumns};
+use super::row_forms::RowExporter;
 use aerodb_api_core::access::{ListRequest, ListTotals, PageWalker};
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::request::negotiate::MediaFormat;
@@ -84,6 +85,33 @@ pub(super) async fn csv(
         Ok(rows)
     });
     Ok(marked(head, untrusted(typed(StatusCode::OK, MediaFormat::Csv.content_type(), body))))
+}
+
+/// The rows of a SQL table, as CSV or NDJSON.
+pub(super) async fn stream_rows(
+    state: &ApiState,
+    caller: &Caller,
+    name: &str,
+    request: ListRequest,
+    rows: RowExporter,
+    format: MediaFormat,
+) -> Result<Response, Problem> {
+    let (pages, head) = PageWalker::begin(state, caller, name, request).await?;
+    let is_csv = matches!(format, MediaFormat::Csv);
+    let mut header = is_csv.then(|| rows.render_csv_header());
+    let body = streamed(pages, move |page| {
+        let mut lines = header.take().unwrap_or_default();
+        for item in &page.items {
+            if is_csv {
+                rows.write_csv(item, &mut lines)?;
+            } else {
+                lines.extend_from_slice(&rows.render_json(item)?);
+                lines.push(b'\n');
+            }
+        }
+        Ok(lines)
+    });
+    Ok(marked(head, untrusted(typed(StatusCode::OK, format.content_type(), body))))
 }
 
 fn parse(item: &Bytes) -> Result<Value, Problem> {

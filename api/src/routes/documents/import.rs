@@ -7,11 +7,13 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use aerodb_engine::credential::AccessOperation;
+use aerodb_engine::sql::{RowCodec, RowForm};
 use aerodb_engine::{StateView, prepare};
 use aerodb_file_formats::{
     CsvAnalysis, CsvSource, FileFormatError, FilePosition, ImportRecord, JsonArraySource,
-    JsonlSource, RecordReadError, RecordSource, TableOptions, TempFileReader, TextEncoding,
-    Utf8Reader, ValueConversion, column_schemas, examine, is_array,
+    JsonlSource, RecordReadError, RecordSource, SqlCsvAnalysis, SqlCsvSource, TableOptions,
+    TempFileReader, TextEncoding, Utf8Reader, ValueConversion, column_schemas, examine,
+    examine_sql_rows, is_array,
 };
 use aerodb_proto::{Collection, Validation};
 use axum::body::Body;
@@ -29,7 +31,8 @@ use tokio_stream::wrappers::ReceiverStream;
 use utoipa::ToSchema;
 
 use super::file_options::FileOptions;
-use super::insert_stream::{self, SourceRecord};
+use super::insert_stream::{self, InsertMode, SourceRecord};
+use super::row_forms::{RowImporter, describe_columns};
 use super::user_addresses::{may_have_address, user_fields, with_user_ids};
 use aerodb_api_core::access::{check_open, new_id};
 use aerodb_api_core::caller::Caller;
@@ -71,6 +74,8 @@ pub(super) struct ImportMode {
     pub(super) dry_run: bool,
     /// How the file is written.
     pub(super) file: FileOptions,
+    /// The form of JSON records, and of a preview. CSV for a SQL table always has rows.
+    pub(super) form: Option<RowForm>,
 }
 
 /// Result of a dry run.
@@ -138,8 +143,16 @@ pub(super) async fn import(
         None if how.dry_run => (TableOptions::default(), Vec::new()),
         None => return Err(Problem::collection_not_found(&collection)),
     };
-    let table = how.file.apply(table);
+    let mut table = how.file.apply(table);
     drop(view);
+    let codec = RowCodec::find(&state.catalog(), &collection);
+    table.sql_columns = codec.as_ref().map(describe_columns).unwrap_or_default();
+    let rows = if how.form.is_some() || (codec.is_some() && is_table(&parts.headers)) {
+        let form = how.form.unwrap_or(RowForm::Json);
+        Some(RowImporter::open(&state, &caller, &collection, form).await?)
+    } else {
+        None
+    };
     let (name, charset) = media_type(&parts.headers).unwrap_or_default();
     let encoding = match charset.as_deref() {
         None => None,
@@ -152,11 +165,13 @@ pub(super) async fn import(
         encoding,
         is_table: name == "text/csv",
         id_field: how.file.id_field,
+        rows,
     };
     if how.dry_run {
         let view = state.read(&caller, aerodb_raft::ReadConsistency::Linearizable).await?.0;
+        let previews_rows = how.form.is_some();
         let task = panics::spawn_blocking(move || {
-            let trial = DocumentTrial { view, state, collection, user_fields };
+            let trial = DocumentTrial { view, state, collection, user_fields, previews_rows };
             dry_run(&trial, &upload, &table)
         });
         return serialized(StatusCode::OK, &task.await.map_err(Problem::from_join_error)??);
@@ -167,18 +182,18 @@ pub(super) async fn import(
         Err(problem) => drop(opened.send(Err(problem))),
         Ok(opened_file) => {
             // A receiver that is gone does not take records either.
-            drop(opened.send(Ok(())));
+            drop(opened.send(Ok(opened_file.rows)));
             send_all(&upload, opened_file.source, &records);
         }
     });
-    is_open.await.map_err(Problem::internal)??;
+    let rows = is_open.await.map_err(Problem::internal)??;
     insert_stream::insert_records(
         state,
         caller,
         collection,
         parts,
         ReceiverStream::new(lines),
-        how.upsert,
+        InsertMode { upsert: how.upsert, rows: rows.map(Arc::new) },
     )
     .await
 }
@@ -236,7 +251,7 @@ fn dry_run(
     upload: &UploadedFile,
     table: &TableOptions,
 ) -> Result<DryRunReport, Problem> {
-    let OpenedFile { mut source, records_line, mut notes } = upload.open(table)?;
+    let OpenedFile { mut source, records_line, mut notes, rows } = upload.open(table)?;
     if trial.view.collection(&trial.collection).is_some_and(|it| it.sql_table.is_some()) {
         let note = "a dry run does not evaluate SQL defaults, constraints or triggers, which can \
                     change or reject documents";
@@ -255,7 +270,7 @@ fn dry_run(
             Ok(None) => return Ok(found),
             Ok(Some(ImportRecord { line, last_line, content, .. })) => {
                 let content = content.map_err(with_parameters);
-                match content.and_then(|document| trial.check(document.json)) {
+                match content.and_then(|document| trial.check(document.json, rows.as_ref())) {
                     Ok(document) => found.accept(document),
                     Err(detail) => found.reject(1, RejectedRecord { line, last_line, detail }),
                 }
@@ -293,12 +308,22 @@ struct DocumentTrial {
     collection: String,
     /// Fields that refer to users, in which addresses become ids.
     user_fields: Vec<String>,
+    previews_rows: bool,
 }
 
 impl DocumentTrial {
     /// The document, if it could be inserted as far as it and the users can tell.
-    fn check(&self, mut json: Vec<u8>) -> Result<Box<RawValue>, String> {
-        let limits = &self.state.write_limits(&self.collection);
+    fn check(
+        &self,
+        mut json: Vec<u8>,
+        rows: Option<&RowImporter>,
+    ) -> Result<Box<RawValue>, String> {
+        let mut limits = self.state.write_limits(&self.collection);
+        if let Some(rows) = rows {
+            json = rows.preview_document(&json).map_err(|problem| problem.detail().to_owned())?;
+            limits = limits.with_any_nested_names();
+        }
+        let limits = &limits;
         let mut faults = Vec::new();
         if may_have_address(&self.user_fields, &json) {
             let json_limits = prepare::json_limits(limits);
@@ -318,6 +343,11 @@ impl DocumentTrial {
         faults.extend(violations.map(|found| format!("{} {}", found.path, found.message)));
         if !faults.is_empty() {
             return Err(faults.join("; ").trim().to_owned());
+        }
+        if self.previews_rows
+            && let Some(rows) = rows
+        {
+            json = rows.preview_row(&json).map_err(|problem| problem.detail().to_owned())?;
         }
         let text = String::from_utf8(json).map_err(|error| error.to_string())?;
         RawValue::from_string(text).map_err(|error| error.to_string())
@@ -361,6 +391,8 @@ struct UploadedFile {
     is_table: bool,
     /// The field that becomes the id.
     id_field: Option<String>,
+    /// Set if its records are rows.
+    rows: Option<RowImporter>,
 }
 
 /// The records of a file.
@@ -368,6 +400,7 @@ struct OpenedFile {
     source: Box<dyn RecordSource>,
     /// The line on which the first one may begin.
     records_line: u64,
+    rows: Option<RowImporter>,
     /// What may surprise.
     notes: Vec<String>,
 }
@@ -386,6 +419,20 @@ impl UploadedFile {
             Problem::new(Code::InvalidRecord, format!("cannot read the file as text: {error}"))
         };
         let text = |offset| Utf8Reader::at(self.bytes.clone(), self.encoding, offset);
+        let mut rows = self.rows.clone();
+        if self.is_table
+            && let Some(importer) = &mut rows
+        {
+            let analysis =
+                examine_sql_rows(&text, table, self.id_field.as_deref()).map_err(unusable)?;
+            importer.input.form = if analysis.is_some() { RowForm::Text } else { RowForm::Json };
+            if let Some(SqlCsvAnalysis { layout, notes, .. }) = analysis {
+                let at = layout.records.clone();
+                let records_line = at.line;
+                let source = SqlCsvSource::new(text(at.offset).map_err(unreadable)?, at, layout);
+                return Ok(OpenedFile { source: Box::new(source), records_line, notes, rows });
+            }
+        }
         if self.is_table {
             let CsvAnalysis { columns, notes, .. } = examine(&text, table).map_err(unusable)?;
             let at = columns.records().clone();
@@ -395,7 +442,7 @@ impl UploadedFile {
             let source =
                 CsvSource::new(input, at, Some(columns), values, id_field).map_err(unusable)?;
             let notes = notes.into_iter().map(with_parameters).collect();
-            return Ok(OpenedFile { source: Box::new(source), records_line, notes });
+            return Ok(OpenedFile { source: Box::new(source), records_line, notes, rows });
         }
         let mut beginning = Vec::new();
         text(0)
@@ -408,7 +455,7 @@ impl UploadedFile {
             }
             false => Box::new(JsonlSource::new(input, FilePosition::START, self.id_field.clone())),
         };
-        Ok(OpenedFile { source, records_line: FilePosition::START.line, notes: Vec::new() })
+        Ok(OpenedFile { source, records_line: FilePosition::START.line, notes: Vec::new(), rows })
     }
 
     /// All that is left of the file from the place where it is broken.

@@ -23,6 +23,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::insert_report::{self, ClientGone, ReportSender};
 use super::keyed_queue::{KeyedQueue, QueueTicket};
+use super::row_forms::RowImporter;
 use super::user_addresses::{may_have_address, user_fields, user_of_id, with_user_ids};
 use aerodb_api_core::access::{CallerWriter, DocumentReader, WriteResult, check_open, new_id};
 use aerodb_api_core::caller::Caller;
@@ -49,6 +50,14 @@ pub(super) struct SourceRecord {
     pub(super) document: Result<Bytes, Problem>,
 }
 
+/// How records are written.
+pub(super) struct InsertMode {
+    /// They replace the documents that have their IDs.
+    pub(super) upsert: bool,
+    /// Set if they are rows, and not documents.
+    pub(super) rows: Option<Arc<RowImporter>>,
+}
+
 /// Answers with a report that grows while lines come in.
 pub(super) async fn insert(
     state: ApiState,
@@ -56,7 +65,7 @@ pub(super) async fn insert(
     collection: String,
     parts: &Parts,
     body: Body,
-    upsert: bool,
+    mode: InsertMode,
 ) -> Result<Response, Problem> {
     // Refused before the client is asked for the body.
     idempotency::key(&parts.headers)?;
@@ -69,7 +78,7 @@ pub(super) async fn insert(
     let lines = lines(body, line_bytes_max, state.options().body_timeout);
     let records =
         lines.map(|(line, document)| SourceRecord { line, last_line: line, records: 1, document });
-    insert_records(state, caller, collection, parts, records, upsert).await
+    insert_records(state, caller, collection, parts, records, mode).await
 }
 
 /// Inserts documents one by one. Answers with a report that grows meanwhile.
@@ -79,7 +88,7 @@ pub(super) async fn insert_records(
     collection: String,
     parts: &Parts,
     records: impl Stream<Item = SourceRecord> + Send + 'static,
-    upsert: bool,
+    mode: InsertMode,
 ) -> Result<Response, Problem> {
     let key = idempotency::key(&parts.headers)?;
     check_collection(&state, &caller, &collection).await?;
@@ -90,7 +99,9 @@ pub(super) async fn insert_records(
     let user_fields =
         catalog.get(&collection).map(|it| user_fields(&caller, it)).unwrap_or_default();
     let body = BodyReservation::current();
-    let work = InsertContext { state, caller, collection, key, scope, upsert, user_fields, body };
+    let InsertMode { upsert, rows } = mode;
+    let work =
+        InsertContext { state, caller, collection, key, scope, upsert, rows, user_fields, body };
     panics::spawn(async move {
         // A client that went away takes the receiver with it, and the rest of its lines are not
         // read.
@@ -131,6 +142,7 @@ struct InsertContext {
     upsert: bool,
     /// Fields that refer to users, in which addresses become ids.
     user_fields: Vec<String>,
+    rows: Option<Arc<RowImporter>>,
     body: BodyReservation,
 }
 
@@ -226,8 +238,12 @@ impl InsertContext {
 
     /// The one document of a line, and the line.
     fn read(&self, line: Bytes) -> Result<(Bytes, InsertBody), Problem> {
-        let inserts =
-            prepare::insert(&line, &mut new_id, &self.state.write_limits(&self.collection))?;
+        let inserts = match &self.rows {
+            Some(rows) => rows.prepare(&line)?,
+            None => {
+                prepare::insert(&line, &mut new_id, &self.state.write_limits(&self.collection))?
+            }
+        };
         if inserts.many {
             return Err(Problem::new(Code::NotAnObject, "each line must be a JSON object"));
         }

@@ -1,10 +1,12 @@
 //! `GET /api/{collection}` and `POST /api/{collection}/query`: pages of documents, or all of them
 //! as a stream.
 
+use aerodb_engine::sql::RowForm;
 use axum::extract::{Request, State};
 use axum::response::Response;
 use http::{HeaderMap, StatusCode};
 
+use super::row_forms::{RowExporter, take_form};
 use super::{export, query};
 use aerodb_api_core::access::{self, ListRequest};
 use aerodb_api_core::caller::Caller;
@@ -52,6 +54,7 @@ const FORMS: [MediaFormat; 3] = [MediaFormat::Json, MediaFormat::NdJson, MediaFo
         ("count" = Option<String>, Query, description = "How to count matches: `exact` (may examine every match), `estimated` or `none` (default)"),
         ("as_of" = Option<String>, Query, description = "The revision or snapshot name to read at"),
         ("timeout_ms" = Option<u64>, Query, description = "The query timeout in milliseconds. The node's limit is both the default and the maximum"),
+        ("form" = Option<String>, Query, description = "For a SQL table, `row` returns rows as `to_jsonb` and `COPY` do, and `text` returns their values as strings. A JSON page then also has `columns`. The default is `document`"),
         FreshnessParams,
         ("Aerodb-Preview-Bytes" = Option<u64>, Header, description = "Truncate values longer than this in JSON responses. `_shortened` lists the truncated fields and their sizes in bytes"),
     ),
@@ -64,10 +67,11 @@ pub(super) async fn list(
     mut params: QueryParams,
     request: Request,
 ) -> Result<Response, Problem> {
+    let form = take_form(&mut params)?;
     as_of::resolve(&state, &mut params).await?;
     let list =
         query::list_from_params(params, request.headers(), &state.query_limits(), caller.id())?;
-    answer(&state, &caller, &name, list, request.headers()).await
+    answer(&state, &caller, &name, list, form, request.headers()).await
 }
 
 /// Queries documents.
@@ -78,6 +82,7 @@ pub(super) async fn list(
     post, path = "/api/{collection}/query", tag = "data", operation_id = "queryDocuments", security((), ("bearer" = ["user", "scoped"])),
     params(
         CollectionPath,
+        ("form" = Option<String>, Query, description = "For a SQL table, `row` returns rows as `to_jsonb` and `COPY` do, and `text` returns their values as strings. A JSON page then also has `columns`. The default is `document`"),
         FreshnessParams,
         ("as_of" = Option<String>, Query, description = "The revision or snapshot name to read at"),
         ("Aerodb-Preview-Bytes" = Option<u64>, Header, description = "Truncate values longer than this in JSON responses. `_shortened` lists the truncated fields and their sizes in bytes"),
@@ -96,20 +101,33 @@ pub(super) async fn query(
     let mut params = QueryParams::parse(parts.uri.query())?;
     let body = body::read_default_body(&state, &parts, body).await?;
     let bytes = if body.bytes.is_empty() { &b"{}"[..] } else { &body.bytes };
+    let form = take_form(&mut params)?;
     as_of::resolve_in_body(&state, &mut params, bytes).await?;
     let list =
         query::list_from_body(bytes, params, &parts.headers, &state.query_limits(), caller.id())?;
-    answer(&state, &caller, &name, list, &parts.headers).await
+    answer(&state, &caller, &name, list, form, &parts.headers).await
 }
 
 async fn answer(
     state: &ApiState,
     caller: &Caller,
     name: &str,
-    request: ListRequest,
+    mut request: ListRequest,
+    form: Option<RowForm>,
     headers: &HeaderMap,
 ) -> Result<Response, Problem> {
-    let response = match accept(headers, &FORMS) {
+    let format = accept(headers, &FORMS);
+    if let Some(form) = form {
+        let form = if matches!(format, MediaFormat::Csv) { RowForm::Text } else { form };
+        let rows = Box::pin(RowExporter::open(state, caller, name, &mut request, form)).await?;
+        let response = if matches!(format, MediaFormat::Csv | MediaFormat::NdJson) {
+            Box::pin(export::stream_rows(state, caller, name, request, rows, format)).await
+        } else {
+            Box::pin(list_rows(state, caller, name, request, rows)).await
+        };
+        return response.map(mark_read_only);
+    }
+    let response = match format {
         MediaFormat::NdJson => export::ndjson(state, caller, name, request).await,
         MediaFormat::Csv => export::csv(state, caller, name, request).await,
         MediaFormat::Json | MediaFormat::EventStream => {
@@ -131,4 +149,27 @@ async fn answer(
         }
     };
     response.map(mark_read_only)
+}
+
+async fn list_rows(
+    state: &ApiState,
+    caller: &Caller,
+    name: &str,
+    request: ListRequest,
+    rows: RowExporter,
+) -> Result<Response, Problem> {
+    let (documents, page) = access::list(state, caller, name, request).await?;
+    let at = ReadRevision { revision: page.revision, ..documents.at() };
+    let render = move || {
+        let items: Result<Vec<_>, Problem> =
+            page.items.iter().map(|item| rows.render_json(item)).collect();
+        rows.add_columns(&response::page(
+            &items?,
+            page.next_cursor.as_deref(),
+            page.count,
+            page.revision,
+        ))
+    };
+    let body = panics::spawn_blocking(render).await.map_err(Problem::from_join_error)??;
+    Ok(at.add_to(response::json(StatusCode::OK, body)))
 }

@@ -16,6 +16,7 @@ mod keyed_queue;
 mod list;
 pub(crate) mod offline;
 mod query;
+mod row_forms;
 mod spelling;
 mod transaction;
 mod user_addresses;

@@ -1,6 +1,8 @@
 //! Insert, replace, patch, delete. The node that took the request parses and checks the body; the
 //! leader decides.
 
+use std::sync::Arc;
+
 use aerodb_engine::credential::AccessOperation;
 use aerodb_engine::prepare;
 use aerodb_proto as proto;
@@ -12,6 +14,7 @@ use http::request::Parts;
 use http::{HeaderValue, StatusCode, header};
 
 use super::file_options::FileOptions;
+use super::row_forms::{RowImporter, take_form};
 use super::{import, insert_stream};
 use aerodb_api_core::access::{
     CallerWriter, WriteResult, check_open, check_revision_tests, new_id,
@@ -25,6 +28,7 @@ use aerodb_api_core::request::path::{CollectionPath, DocumentPath};
 use aerodb_api_core::request::{idempotency, precondition, prefer};
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
+use aerodb_api_http::panics;
 use aerodb_api_http::response::shapes::{DocumentShape, InsertShape, ProblemResponses};
 use aerodb_api_http::response::{self, ReadRevision};
 
@@ -47,6 +51,7 @@ const BODY_SLACK: usize = 2;
         CollectionPath,
         ("upsert" = Option<bool>, Query, description = "If `true`, replace existing documents that have the same ID"),
         ("dry_run" = Option<bool>, Query, description = "If `true`, preview the import of a file without writing anything. The collection does not have to exist"),
+        ("form" = Option<String>, Query, description = "For a SQL table, `row` takes rows as `to_jsonb` returns them, and `text` takes their values as strings in the format of `COPY`. A dry run then previews rows. The default is `document`"),
         ("separator" = Option<String>, Query, description = "The CSV separator: `comma`, `semicolon`, `tab` or `pipe`. Detected by default"),
         ("skip_lines" = Option<u64>, Query, description = "The number of CSV lines to skip before the header row. Detected by default"),
         ("decimal" = Option<String>, Query, description = "The CSV decimal separator: `point` or `comma`. Detected by default"),
@@ -73,6 +78,7 @@ pub(super) async fn insert(
     let (parts, body) = request.into_parts();
     let upsert = params.take_bool("upsert")?.unwrap_or(false);
     let dry_run = params.take_bool("dry_run")?.unwrap_or(false);
+    let form = take_form(&mut params)?;
     let is_file = dry_run || import::is_table(&parts.headers);
     let file = match is_file {
         true => FileOptions::take(&mut params)?,
@@ -95,14 +101,21 @@ pub(super) async fn insert(
             collection,
             &parts,
             body,
-            import::ImportMode { upsert, dry_run, file },
+            import::ImportMode { upsert, dry_run, file, form },
         )
         .await;
     }
+    let rows = match form {
+        Some(form) => {
+            Some(Arc::new(Box::pin(RowImporter::open(&state, &caller, &collection, form)).await?))
+        }
+        None => None,
+    };
     match body_form(&parts.headers)? {
         BodyFormat::Json => {}
         BodyFormat::NdJson => {
-            return insert_stream::insert(state, caller, collection, &parts, body, upsert).await;
+            let mode = insert_stream::InsertMode { upsert, rows };
+            return insert_stream::insert(state, caller, collection, &parts, body, mode).await;
         }
         BodyFormat::JsonPatch => {
             let detail = "a JSON Patch cannot be used to insert documents; use `PATCH \
@@ -113,7 +126,15 @@ pub(super) async fn insert(
     state.acquire_write()?;
     let body =
         body::read_body(&state, &parts.headers, body, state.limits().command_bytes_max).await?;
-    let inserts = prepare::insert(&body.bytes, &mut new_id, &state.write_limits(&collection))?;
+    let inserts = match rows {
+        Some(rows) => {
+            let json = body.bytes.clone();
+            panics::spawn_blocking(move || rows.prepare(&json))
+                .await
+                .map_err(Problem::from_join_error)??
+        }
+        None => prepare::insert(&body.bytes, &mut new_id, &state.write_limits(&collection))?,
+    };
     let written =
         writer(&state, &caller, &parts, &body)?.insert(collection, inserts, upsert).await?;
     let status = if upsert { StatusCode::OK } else { StatusCode::CREATED };

@@ -1,8 +1,9 @@
 //! The forms in which documents are written.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, BufWriter, Write};
 
+use aerodb_file_formats::{SqlFileColumn, cell};
 use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -11,6 +12,7 @@ use tempfile::NamedTempFile;
 use super::csv;
 use super::file::{ExportPaths, ExportTarget};
 use super::progress::ExportCounts;
+use crate::shared::exit::UserError;
 use crate::shared::output::data_output;
 
 /// The form of an export.
@@ -25,17 +27,34 @@ pub(crate) enum ExportFormat {
     Csv,
 }
 
+/// What the export of a SQL table contains.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum ExportForm {
+    /// Stored documents, with their IDs and system fields
+    #[default]
+    Document,
+    /// Rows of a SQL table, as PostgreSQL's COPY and to_jsonb write them
+    Row,
+}
+
 /// Writes documents to a target.
 pub(super) struct ExportWriter {
     format: ExportFormat,
+    form: ExportForm,
     target: ExportTarget,
     written: ExportCounts,
 }
 
 impl ExportWriter {
     /// Goes on behind what is `written`; at the beginning that is nothing.
-    pub(super) fn new(format: ExportFormat, target: ExportTarget, written: ExportCounts) -> Self {
-        Self { format, target, written }
+    pub(super) fn new(
+        format: ExportFormat,
+        form: ExportForm,
+        target: ExportTarget,
+        written: ExportCounts,
+    ) -> Self {
+        Self { format, form, target, written }
     }
 
     /// Output written so far.
@@ -43,8 +62,36 @@ impl ExportWriter {
         &self.written
     }
 
+    /// Adds the documents or rows of a page. Only rows have `columns`.
+    pub(super) fn write_page(
+        &mut self,
+        items: &[Box<RawValue>],
+        columns: &[SqlFileColumn],
+    ) -> anyhow::Result<()> {
+        if self.format != ExportFormat::Csv || self.form == ExportForm::Document {
+            return items.iter().try_for_each(|item| self.write(item));
+        }
+        let names = || columns.iter().map(|column| &column.name);
+        let mut lines = Vec::new();
+        if self.written.bytes == 0 {
+            self.written.header = names().cloned().collect();
+            cell::write_copy_row(names().map(|name| Some(name.as_str())), &mut lines);
+        } else if !names().eq(&self.written.header) {
+            let error = UserError::failed("the table's columns changed during the export");
+            return Err(error.remedy("use --restart to start over").into());
+        }
+        for item in items {
+            let row: BTreeMap<String, Option<String>> = serde_json::from_str(item.get())?;
+            cell::write_copy_row(names().map(|name| row.get(name)?.as_deref()), &mut lines);
+        }
+        self.target.write_all(&lines)?;
+        self.written.bytes += lines.len() as u64;
+        self.written.documents += items.len() as u64;
+        Ok(())
+    }
+
     /// Adds a document.
-    pub(super) fn write(&mut self, document: &RawValue) -> anyhow::Result<()> {
+    fn write(&mut self, document: &RawValue) -> anyhow::Result<()> {
         let bytes = match self.format {
             ExportFormat::Jsonl => write_line(&mut self.target, document)?,
             ExportFormat::Json => {
@@ -70,7 +117,7 @@ impl ExportWriter {
 
     /// Ends the export: with `paths` the file is there afterwards, under its name and on disk.
     pub(super) fn finish(mut self, paths: Option<&ExportPaths>) -> anyhow::Result<()> {
-        if self.format == ExportFormat::Csv {
+        if self.format == ExportFormat::Csv && self.form == ExportForm::Document {
             return self.finish_csv(paths);
         }
         if self.format == ExportFormat::Json {

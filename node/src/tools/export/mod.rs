@@ -11,6 +11,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use aerodb_api::PageSize;
+use aerodb_file_formats::SqlFileColumn;
 use clap::Args;
 use indicatif::ProgressBar;
 use serde::Deserialize;
@@ -23,7 +24,7 @@ use crate::shared::units;
 use crate::tools::commands::query_args::{self, AsOf};
 use crate::tools::progress_bar::build_bar;
 use file::{ExportPaths, ExportTarget};
-use format::{ExportFormat, ExportWriter};
+use format::{ExportForm, ExportFormat, ExportWriter};
 use progress::{ExportCounts, ExportPosition, ExportProgress, ExportSettings};
 
 /// The largest page that a node gives.
@@ -37,6 +38,9 @@ pub(crate) struct ExportCommand {
     /// Output format
     #[arg(long, short, value_enum, default_value = "jsonl")]
     format: ExportFormat,
+    /// Whether a SQL table is exported as documents or as rows
+    #[arg(long, value_enum, default_value = "document")]
+    form: ExportForm,
     /// Output file. The file appears only when the export is complete; rerun the command to resume
     /// an interrupted export [default: standard output]
     #[arg(long, value_name = "FILE")]
@@ -61,6 +65,8 @@ pub(crate) struct ExportCommand {
 #[derive(Deserialize)]
 struct ExportPage {
     items: Vec<Box<RawValue>>,
+    #[serde(default)]
+    columns: Vec<SqlFileColumn>,
     next_cursor: Option<String>,
     revision: Option<u64>,
     count: Option<u64>,
@@ -103,10 +109,12 @@ pub(crate) async fn run(command: ExportCommand, output: CommandOutput) -> anyhow
     }
     let target = match (&paths, command.format) {
         (Some(paths), _) => ExportTarget::part(paths, place.written.bytes)?,
-        (None, ExportFormat::Csv) => ExportTarget::unnamed()?,
-        (None, ExportFormat::Jsonl | ExportFormat::Json) => ExportTarget::stdout(),
+        (None, ExportFormat::Csv) if command.form == ExportForm::Document => {
+            ExportTarget::unnamed()?
+        }
+        (None, _) => ExportTarget::stdout(),
     };
-    let mut writer = ExportWriter::new(command.format, target, place.written.clone());
+    let mut writer = ExportWriter::new(command.format, command.form, target, place.written.clone());
     let mut progress = ExportProgress::new(paths.clone(), settings);
     let bar = bar(output, &place);
     let walked = walk(&mut pages, page, &mut place, &mut writer, &mut progress, &bar).await;
@@ -147,9 +155,7 @@ async fn walk(
                 now.revision
             );
         }
-        for document in &now.items {
-            writer.write(document)?;
-        }
+        writer.write_page(&now.items, &now.columns)?;
         place.written = writer.written().clone();
         place.cursor = now.next_cursor;
         bar.set_position(place.written.documents);
@@ -221,7 +227,9 @@ impl ExportPages<'_> {
         // How many documents there are now is kept. Others would all have to be looked at, for a
         // bar.
         let counts = first && command.filter.is_none() && command.as_of.is_none();
+        let form = if command.format == ExportFormat::Csv { "text" } else { "row" };
         let call = ApiRequest::get(format!("/api/{}", segment(&command.collection)))
+            .maybe_query("form", (command.form == ExportForm::Row).then_some(form))
             .maybe_query("filter", command.filter.clone())
             .maybe_query("select", command.select.clone())
             .maybe_query("as_of", command.as_of.as_ref().filter(|_| first).map(AsOf::to_string))

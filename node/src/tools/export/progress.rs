@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::ExportCommand;
 use super::file::ExportPaths;
-use super::format::{ExportFormat, ExportWriter};
+use super::format::{ExportForm, ExportFormat, ExportWriter};
 use crate::shared::exit::UserError;
 use crate::shared::units;
 use crate::tools::commands::query_args::AsOf;
@@ -24,6 +24,8 @@ const SAVE_EVERY: Duration = Duration::from_secs(1);
 pub(super) struct ExportSettings {
     collection: String,
     format: ExportFormat,
+    #[serde(default)]
+    form: ExportForm,
     filter: Option<String>,
     select: Option<String>,
     as_of: Option<AsOf>,
@@ -34,6 +36,7 @@ impl ExportSettings {
         Self {
             collection: command.collection.clone(),
             format: command.format,
+            form: command.form,
             filter: command.filter.clone(),
             select: command.select.clone(),
             as_of: command.as_of.clone(),
@@ -48,6 +51,9 @@ pub(super) struct ExportCounts {
     pub(super) bytes: u64,
     /// CSV: the columns of these documents.
     pub(super) columns: BTreeSet<String>,
+    /// CSV in the row form: the columns in the header.
+    #[serde(default)]
+    pub(super) header: Vec<String>,
 }
 
 /// How far an export is.

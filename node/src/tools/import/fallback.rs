@@ -40,18 +40,29 @@ pub(super) async fn send(
     command: &ImportCommand,
     identity: &ImportIdentity,
     record: &ImportRecord,
+    row_form: Option<&'static str>,
 ) -> Result<RecordOutcome, Error> {
     let document = match &record.content {
         Ok(document) => document,
         Err(why) => return Ok(RecordOutcome::Refused(why.clone())),
     };
     let key = identity.key("record", record.start, record.next.offset);
-    let call = call(&command.collection, command.on_conflict(), document).idempotency_key(key);
-    match client.send(&call).await {
+    let on_conflict = command.on_conflict();
+    let call = match row_form {
+        Some(form) => ApiRequest::post(format!("/api/{}", segment(&command.collection)))
+            .query("form", form)
+            .maybe_query("upsert", (on_conflict == OnConflict::Replace).then_some("true"))
+            .raw_json(document.json.clone()),
+        None => call(&command.collection, on_conflict, document),
+    };
+    match client.send(&call.idempotency_key(key)).await {
         Ok(answer) => Ok(RecordOutcome::Done(answer)),
         Err(error) => match error.problem() {
-            // `If-None-Match: *` failed: there is a document with this id.
-            Some(problem) if problem.status == 412 && command.on_conflict() == OnConflict::Skip => {
+            // There is a document with this ID, for which `If-None-Match: *` fails with 412.
+            Some(problem)
+                if on_conflict == OnConflict::Skip
+                    && (problem.status == 412 || problem.code() == "already_exists") =>
+            {
                 Ok(RecordOutcome::Skipped)
             }
             Some(problem) if problem.code() == "already_exists" => {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use aerodb_file_formats::{ColumnSchema, column_schemas};
+use aerodb_file_formats::{ColumnSchema, SqlFileColumn, column_schemas};
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
@@ -29,6 +29,8 @@ pub(super) struct ImportCollection {
     pub(super) references: Vec<String>,
     /// Types of its fields, by its schema.
     pub(super) schema: BTreeMap<String, ColumnSchema>,
+    /// Its columns, if it is a SQL table.
+    pub(super) sql_columns: Vec<SqlFileColumn>,
 }
 
 /// Asks the cluster where the records will go. Says so if there is no such collection.
@@ -63,13 +65,34 @@ pub(super) async fn target(
         Err(error) if error.problem().is_some() => Value::Null,
         Err(error) => return Err(error.into()),
     };
+    let may_be_table = description.is_null() || description["defined_in_sql"] == true;
+    let sql_columns =
+        if may_be_table { read_sql_columns(client, collection).await? } else { Vec::new() };
     let name = format!("{cluster}/{collection}/{}", incarnation(&description));
     Ok(ImportCollection {
         name,
         revision,
         references: references(&description),
         schema: schema(&description),
+        sql_columns,
     })
+}
+
+/// There are none for a schemaless collection, or if the node is too old to convert rows.
+async fn read_sql_columns(
+    client: &ClusterClient,
+    collection: &str,
+) -> anyhow::Result<Vec<SqlFileColumn>> {
+    #[derive(serde::Deserialize)]
+    struct RowPage {
+        columns: Vec<SqlFileColumn>,
+    }
+    let request = ApiRequest::get(format!("/api/{}", segment(collection)));
+    match client.send(&request.query("limit", "1").query("form", "row")).await {
+        Ok(response) => Ok(response.json::<RowPage>()?.columns),
+        Err(error) if error.problem().is_some_and(|it| it.status == 400) => Ok(Vec::new()),
+        Err(error) => Err(error.into()),
+    }
 }
 
 fn references(description: &Value) -> Vec<String> {

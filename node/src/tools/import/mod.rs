@@ -58,6 +58,7 @@ pub(crate) async fn run(command: ImportCommand, output: CommandOutput) -> anyhow
         progress,
         report,
         revision_before: target.revision,
+        row_form: plan.find_row_form(&target),
     };
     loop {
         let piece = tokio::select! {

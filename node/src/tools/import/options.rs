@@ -101,7 +101,7 @@ pub(crate) struct ImportCommand {
     #[arg(long, value_name = "MARK", value_parser = decimal, help_heading = "CSV")]
     pub(super) decimal: Option<DecimalSeparator>,
     /// Convert dates such as 31.12.2024 (day-first) or 12/31/2024 (month-first) to 2024-12-31
-    /// [default: no conversion]
+    /// [default: detected for the date columns of a SQL table, otherwise no conversion]
     #[arg(long, value_name = "ORDER", value_parser = dates, help_heading = "CSV")]
     pub(super) dates: Option<DateOrder>,
     /// Column type: text, number, boolean or json (repeatable) [default: number, boolean or json if

@@ -28,6 +28,8 @@ pub(super) struct BatchSender<'a> {
     pub(super) report: ImportReport,
     /// The cluster's revision before anything was sent.
     pub(super) revision_before: Option<u64>,
+    /// The form of the records, if they are rows of a SQL table.
+    pub(super) row_form: Option<&'static str>,
 }
 
 impl BatchSender<'_> {
@@ -77,6 +79,7 @@ impl BatchSender<'_> {
         let replaces = self.command.on_conflict() == OnConflict::Replace;
         let call = ApiRequest::post(format!("/api/{}", segment(&self.command.collection)))
             .maybe_query("upsert", replaces.then_some("true"))
+            .maybe_query("form", self.row_form)
             .raw_json(body(records))
             // The answer is not read, and would be stored with the key.
             .header("prefer", "return=minimal")
@@ -89,12 +92,21 @@ impl BatchSender<'_> {
     /// Sends the rest of a refused batch one by one, to find out which records are to blame.
     async fn send_each(&mut self, batch: &[ImportRecord]) -> anyhow::Result<()> {
         use futures::StreamExt;
-        let at_once = fallback::records_in_flight_max(batch, self.command);
+        let row_form = self.row_form;
+        // Only the node knows which rows have the same key.
+        let at_once = if row_form.is_some() {
+            1
+        } else {
+            fallback::records_in_flight_max(batch, self.command)
+        };
         let (client, command, identity) = (self.client, self.command, self.identity.clone());
-        let outcomes = futures::stream::iter(batch).map(|record| {
-            let identity = identity.clone();
-            async move { (record, fallback::send(client, command, &identity, record).await) }
-        });
+        let outcomes =
+            futures::stream::iter(batch).map(|record| {
+                let identity = identity.clone();
+                async move {
+                    (record, fallback::send(client, command, &identity, record, row_form).await)
+                }
+            });
         let mut outcomes = std::pin::pin!(outcomes.buffered(at_once));
         while let Some((record, outcome)) = outcomes.next().await {
             match outcome? {

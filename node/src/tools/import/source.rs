@@ -3,7 +3,8 @@
 
 use aerodb_file_formats::{
     CsvAnalysis, CsvColumns, CsvSource, FileFormatError, FilePosition, JsonArraySource,
-    JsonlSource, RecordSource, TableOptions, TextEncoding, ValueConversion, examine, is_array,
+    JsonlSource, RecordReadError, RecordSource, SqlCsvAnalysis, SqlCsvLayout, SqlCsvSource,
+    TableOptions, TextEncoding, ValueConversion, examine, examine_sql_rows, is_array,
 };
 
 use super::identity::ImportCollection;
@@ -30,6 +31,8 @@ enum InputForm {
     Array,
     /// A table.
     Table(Box<CsvColumns>),
+    /// The rows of a SQL table.
+    Rows(SqlCsvLayout),
 }
 
 impl ParsePlan {
@@ -70,9 +73,16 @@ impl ParsePlan {
             references: target.references.iter().cloned().collect(),
             schema: target.schema.clone(),
             texts: command.csv_strings,
+            sql_columns: target.sql_columns.clone(),
         };
-        let CsvAnalysis { columns, mut notes, undecoded, broken } =
-            examine(&|offset| input.text_from(offset), &options)?;
+        let open = |offset| input.text_from(offset);
+        if let Some(analysis) = examine_sql_rows(&open, &options, command.id_field.as_deref())? {
+            let SqlCsvAnalysis { layout, notes, undecoded, broken } = analysis;
+            check_readable(command, undecoded, broken)?;
+            let manner = in_encoding(&serde_json::json!(layout).to_string(), command);
+            return Ok(Self { form: InputForm::Rows(layout), manner, notes });
+        }
+        let CsvAnalysis { columns, mut notes, undecoded, broken } = examine(&open, &options)?;
         let has_id = command.id_field.is_some() || columns.names().iter().any(|name| name == "id");
         if let Some(name) =
             columns.names().iter().find(|name| !has_id && name.eq_ignore_ascii_case("id"))
@@ -81,25 +91,17 @@ impl ParsePlan {
                 "{name} is imported as a regular field; use --id-field {name} to make it the ID"
             ));
         }
-        // Nothing is sent of a file that is in another encoding, or that cannot be read to its end:
-        // the types of its columns may change with the correction.
-        match (undecoded, broken) {
-            (Some((line, why)), _) if command.on_error == OnError::Stop => {
-                Err(UserError::usage(format!("cannot decode the file as text at line {line}"))
-                    .why(why))
-            }
-            (_, Some(broken)) if command.on_error == OnError::Stop => Err(UserError::usage(
-                format!("cannot parse the file at line {}", broken.line),
-            )
-            .why(broken.why)
-            .remedy(
-                "nothing was imported: fix that line and rerun the command, or use --on-error \
-                 skip to import the rows before it",
-            )),
-            _ => {
-                let manner = in_encoding(&columns.manner(), command);
-                Ok(Self { form: InputForm::Table(Box::new(columns)), manner, notes })
-            }
+        check_readable(command, undecoded, broken)?;
+        let manner = in_encoding(&columns.manner(), command);
+        Ok(Self { form: InputForm::Table(Box::new(columns)), manner, notes })
+    }
+
+    /// The value of the parameter `form` for its records, unless they are documents.
+    pub(super) fn find_row_form(&self, target: &ImportCollection) -> Option<&'static str> {
+        match self.form {
+            InputForm::Rows(_) => Some("text"),
+            _ if target.sql_columns.is_empty() => None,
+            _ => Some("row"),
         }
     }
 
@@ -112,6 +114,7 @@ impl ParsePlan {
     ) -> Result<Box<dyn RecordSource>, UserError> {
         let at = match &self.form {
             InputForm::Table(columns) if at.offset == 0 => columns.records().clone(),
+            InputForm::Rows(layout) if at.offset == 0 => layout.records.clone(),
             _ => at,
         };
         let text = input.text_from(at.offset).map_err(|error| unreadable(&command.file, &error))?;
@@ -119,6 +122,7 @@ impl ParsePlan {
         Ok(match &self.form {
             InputForm::Objects => Box::new(JsonlSource::new(text, at, id_field)),
             InputForm::Array => Box::new(JsonArraySource::new(text, at, id_field)),
+            InputForm::Rows(layout) => Box::new(SqlCsvSource::new(text, at, layout.clone())),
             InputForm::Table(columns) => {
                 let values = if command.csv_strings {
                     ValueConversion::Texts
@@ -129,6 +133,28 @@ impl ParsePlan {
             }
         })
     }
+}
+
+/// Nothing is sent of a file that is in another encoding, or that cannot be read to its end: the
+/// types of its columns may change with the correction.
+fn check_readable(
+    command: &ImportCommand,
+    undecoded: Option<(u64, String)>,
+    broken: Option<RecordReadError>,
+) -> Result<(), UserError> {
+    if command.on_error == OnError::Skip {
+        return Ok(());
+    }
+    if let Some((line, why)) = undecoded {
+        return Err(
+            UserError::usage(format!("cannot decode the file as text at line {line}")).why(why)
+        );
+    }
+    let Some(RecordReadError { line, why }) = broken else { return Ok(()) };
+    Err(UserError::usage(format!("cannot parse the file at line {line}")).why(why).remedy(
+        "nothing was imported: fix that line and rerun the command, or use --on-error skip to \
+         import the rows before it",
+    ))
 }
 
 fn in_encoding(manner: &str, command: &ImportCommand) -> String {

@@ -7,6 +7,7 @@
 mod aggregates;
 mod client;
 mod column_privileges;
+mod csv_bodies;
 mod embed;
 mod embedded_lists;
 mod embedded_order;

@@ -57,7 +57,7 @@ const ROUNDS_MAX: usize = 20;
         ("on_conflict" = Option<String>, Query, description = "Columns of the unique index that detects duplicates"),
         ("Prefer" = Option<String>, Header, description = "`return=representation`, `resolution=merge-duplicates` or `resolution=ignore-duplicates`"),
     ),
-    request_body = DocumentShape,
+    request_body(content((DocumentShape = "application/json"), (String = "text/csv"))),
     responses((status = 201, body = Vec<DocumentShape>), (status = 200, description = "All rows already existed and were merged"), ProblemResponses)
 )]
 pub(super) async fn insert(

@@ -14,6 +14,7 @@ use serde_json::Value;
 use super::select::{QueryBuilder, WRITTEN_ROWS_SETTING};
 use super::source::{RowSource, find_source};
 use super::{check_readable, read_page};
+use crate::csv_bodies::convert_body;
 use crate::error::{RestError, RestFailure};
 use crate::profiles::{build_idempotency_key, get_schema, resolve_embedded, split_name};
 use crate::read::content_range;
@@ -258,7 +259,8 @@ pub(crate) async fn write_view(
     let body = read_body(state, &parts.headers, body, BODY_BYTES_MAX).await?;
     let mut write = ViewWrite { action, asked, preferences, given: GivenRows::default() };
     if action != AccessOperation::Delete {
-        write.given = write.read_rows(&body.bytes)?;
+        let json = convert_body(state, name, action, &parts.headers, body.bytes.clone()).await?;
+        write.given = write.read_rows(&json)?;
     }
     if state.catalog().get(name).is_some() {
         let mut operations = vec![action];

@@ -9,6 +9,7 @@ use http::request::Parts;
 
 use super::privileges::list_other_privileges;
 use super::{RowWrite, rules};
+use crate::csv_bodies::convert_body;
 use crate::embed::Embedder;
 use crate::error::{RestError, RestFailure};
 use crate::profiles::{build_idempotency_key, get_schema, resolve_embedded};
@@ -63,9 +64,11 @@ impl<'a> RowWrite<'a> {
         let mut query = UrlQuery::parse(&parts)?;
         resolve_embedded(&state.catalog(), get_schema(&parts), &mut query.items)?;
         check_aggregates(&state.catalog(), &query.items)?;
-        let body =
+        let mut body =
             body::read_body(state, &parts.headers, body, state.limits().command_bytes_max).await?;
         let key = build_idempotency_key(&parts, &body.bytes)?;
+        body.bytes =
+            convert_body(state, collection, action, &parts.headers, body.bytes.clone()).await?;
         let bytes = match action {
             AccessOperation::Delete if body.bytes.is_empty() => &b"{}"[..],
             _ if body.bytes.is_empty() => {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aerodb_engine::prepare::SystemWrite;
+use aerodb_engine::sql::{RowCodec, RowForm};
 use aerodb_engine::view::{FeedEvent, TRIGGER_POSITIONS, UnreadChanges};
 use aerodb_proto::precondition::Kind as Condition;
 use aerodb_proto::{Collection, FEATURE_LEVEL_10};
@@ -22,7 +23,7 @@ use super::node::FunctionHost;
 use super::queue::{ChangeKey, ChangeQueue};
 use super::receiver::{FailedAttempts, TriggerReceiver};
 use super::trigger_handover::{FINISH_TIME_MAX, wait_for_release};
-use super::triggers::{ChangeEvent, Trigger, TriggerPosition};
+use super::triggers::{ChangeEvent, RecordForm, Trigger, TriggerPosition};
 use aerodb_api_core::access::TypedCollection;
 use aerodb_api_core::outbox::JobOutcome;
 use aerodb_api_core::state::ApiState;
@@ -115,8 +116,15 @@ async fn follow(
             () = &mut overdue => break,
             part = changes.next(), if !queue.is_full() && !stop.is_cancelled() => match part {
                 Ok(Some((changes, revision))) => {
+                    let rows = match trigger {
+                        Trigger::Database { collection, form: RecordForm::Row, .. } => {
+                            RowCodec::find(&state.catalog(), collection)
+                        }
+                        _ => None,
+                    };
                     for change in changes {
-                        if let Some(event) = event(&place.function, trigger, &change) {
+                        let event = event(&place.function, trigger, &change, rows.as_ref());
+                        if let Some(event) = event {
                             let FeedEvent { revision, position, .. } = *change;
                             queue.add(ChangeKey { revision, position }, &change.id, event);
                         }
@@ -300,7 +308,12 @@ async fn see_to(
 
 /// The call for a change, in the form of Supabase's webhooks. `None`: the trigger does not ask for
 /// it.
-fn event(function: &str, trigger: &Trigger, change: &FeedEvent) -> Option<CallEvent> {
+fn event(
+    function: &str,
+    trigger: &Trigger,
+    change: &FeedEvent,
+    rows: Option<&RowCodec>,
+) -> Option<CallEvent> {
     let kind = ChangeEvent::of(change.kind);
     let image = |body: &Option<bytes::Bytes>| -> Value {
         body.as_ref().and_then(|body| serde_json::from_slice(body).ok()).unwrap_or_default()
@@ -337,7 +350,27 @@ fn event(function: &str, trigger: &Trigger, change: &FeedEvent) -> Option<CallEv
         headers.push(("ce-subject", change.id.clone()));
     }
     headers.extend(time.map(|time| ("ce-time", time)));
+    let body = rows.map_or_else(|| body.to_string(), |rows| render_row_payload(rows, change));
     Some(CallEvent::cloud(function, trigger.cause(), &headers, &body))
+}
+
+/// The payload for the row form. It is built as a string, so that numbers keep all their digits.
+fn render_row_payload(rows: &RowCodec, change: &FeedEvent) -> String {
+    let (schema, table) = rows.name();
+    let [record, old_record] = [&change.after, &change.before].map(|image| {
+        let Some(document) = image else { return "null".to_owned() };
+        let row = rows.render(document, RowForm::Json).unwrap_or_else(|_| {
+            tracing::warn!(table, "sending a document, because a column's type has changed since");
+            document.to_vec()
+        });
+        String::from_utf8_lossy(&row).into_owned()
+    });
+    format!(
+        r#"{{"type":"{}","schema":{},"table":{},"record":{record},"old_record":{old_record}}}"#,
+        ChangeEvent::of(change.kind).name().to_ascii_uppercase(),
+        json!(schema),
+        json!(table),
+    )
 }
 
 /// A user as a row of Supabase's table `auth.users`, without what only AeroDB needs.
@@ -373,7 +406,7 @@ mod tests {
             after: Some(stored.into()),
             before: None,
         };
-        let of = |kind| event("welcome", &Trigger::Signup {}, &change(kind));
+        let of = |kind| event("welcome", &Trigger::Signup {}, &change(kind), None);
         let signed_up = of(ChangeKind::Insert).unwrap();
         let body: Value = serde_json::from_slice(&signed_up.decoded().unwrap()).unwrap();
         assert_eq!((signed_up.id.as_str(), signed_up.cause.as_str()), ("9-1", "signup"));

@@ -74,7 +74,7 @@ impl CallEvent {
         function: &str,
         cause: &str,
         headers: &[(&str, String)],
-        body: &serde_json::Value,
+        body: &impl std::fmt::Display,
     ) -> Self {
         let id = headers
             .iter()

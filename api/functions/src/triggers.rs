@@ -40,6 +40,9 @@ pub(crate) enum Trigger {
         #[serde(deserialize_with = "crate::trigger_filter::deserialize")]
         #[schema(value_type = Option<Object>)]
         filter: Option<Value>,
+        /// The form of `record` and `old_record` for a SQL table. Defaults to `document`.
+        #[serde(default, skip_serializing_if = "RecordForm::is_document")]
+        form: RecordForm,
     },
     /// User sign-ups.
     Signup {},
@@ -61,6 +64,23 @@ pub(crate) enum ChangeEvent {
     Insert,
     Update,
     Delete,
+}
+
+/// How an event presents a row of a SQL table.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum RecordForm {
+    /// As the native API returns it.
+    #[default]
+    Document,
+    /// As `to_jsonb` returns it.
+    Row,
+}
+
+impl RecordForm {
+    fn is_document(&self) -> bool {
+        *self == Self::Document
+    }
 }
 
 fn utc() -> String {
@@ -234,7 +254,11 @@ pub(super) fn check_among(
             return refused(at, "kind", "the function already has an identical trigger".to_owned());
         }
         match trigger {
-            Trigger::Database { collection, events, filter } => {
+            Trigger::Database { collection, events, filter, form } => {
+                if *form == RecordForm::Row && feature_level < aerodb_proto::FEATURE_LEVEL_10 {
+                    let detail = "the row form needs feature level 10; upgrade all nodes first";
+                    return Err(Problem::new(Code::UpgradeUnfinished, detail));
+                }
                 check_collection_name(collection)?;
                 if !has_collection(collection) {
                     return Err(Problem::collection_not_found(collection));
@@ -322,8 +346,12 @@ mod tests {
     #[test]
     fn filter_that_older_nodes_cannot_parse_needs_level_8() {
         let filter = Some(serde_json::json!({ "at": { "$within": { "box": [170, 0, 190, 1] } } }));
-        let triggers =
-            [Trigger::Database { collection: "notes".into(), events: ChangeEvent::all(), filter }];
+        let triggers = [Trigger::Database {
+            collection: "notes".into(),
+            events: ChangeEvent::all(),
+            filter,
+            form: RecordForm::Document,
+        }];
         let check = |level| check_among(&|_| true, level, &triggers).map_err(|it| it.code());
         assert_eq!(check(aerodb_proto::FEATURE_LEVEL_7), Err(Code::UpgradeUnfinished));
         assert_eq!(check(aerodb_proto::FEATURE_LEVEL_8), Ok(()));

@@ -12,6 +12,7 @@ mod identity;
 mod lookup;
 mod own_writes;
 mod reachable_code;
+mod vector_trigger;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock, PoisonError, RwLock};
@@ -19,6 +20,7 @@ use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 pub use condition_inputs::ConditionInputs;
 pub use function::SqlFunction;
 
+pub(crate) use self::vector_trigger::VectorTrigger;
 use crate::builtins::RegexCache;
 use crate::plan::BoundQuery;
 use crate::syntax::definitions::TriggerSyntax;
@@ -92,6 +94,8 @@ pub(crate) enum TriggerAction {
     Function(ObjectKey),
     /// `moddatetime`, which sets the column at this position to the current time.
     SetTimestamp(usize),
+    /// `tsvector_update_trigger` or `tsvector_update_trigger_column`.
+    SetTextVector(VectorTrigger),
     /// `supabase_functions.http_request`.
     Webhook,
     /// `aerodb_guards.do_nothing`, the stored form of a `DO INSTEAD NOTHING` rule.

@@ -25,7 +25,10 @@ mod version;
 
 pub use analysis::{TextAnalysis, Word, WordKind};
 pub use language::TextLanguage;
-pub use postgres::{TextVector, WEIGHT_MARKS, is_source_text};
+pub use postgres::{
+    Connective, HeadlineOptions, RankOptions, TextQuery, TextVector, WEIGHT_MARKS, WorkCharge,
+    check_stemmer, is_source_text,
+};
 pub use postings::{BlockSummary, PostingCursor, PostingList};
 pub use relevance::{RelevanceScale, WeightSet, WordScores, WordWeight};
 pub use search::{SEARCH_BYTES_MAX, SEARCH_WORDS_MAX, SearchError, SearchSyntax, TextSearch};

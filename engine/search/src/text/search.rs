@@ -11,7 +11,9 @@ use std::sync::Arc;
 use super::analysis::{TextAnalysis, Word, WordKind};
 use super::expression;
 use super::phrase::find_joined_spellings;
-use super::postgres::{QueryNode, parse_query};
+use super::postgres::{
+    DEPTH_MAX, DISTANCE_MAX, QUERY_NODES_MAX, QueryNode, TextQuery, check_stemmer,
+};
 use super::prefilter::WordPrefilter;
 use super::term::{INNER_LETTERS_MIN, TermGroup, TermRange, compound_part, whole_form};
 
@@ -77,6 +79,15 @@ pub enum SearchError {
          bytes"
     )]
     TooManyWords,
+    /// A `tsquery` that is too large or too deeply nested.
+    #[error(
+        "search query is too complex: the limit is {QUERY_NODES_MAX} words and operators, and \
+         {DEPTH_MAX} levels of nesting"
+    )]
+    TooComplex,
+    /// A phrase operator whose distance is out of range.
+    #[error("the distance in a phrase operator must be between 0 and {DISTANCE_MAX}")]
+    InvalidDistance,
     /// An expression that is incomplete or has a misplaced operator.
     #[error("{0}")]
     Syntax(String),
@@ -95,7 +106,8 @@ impl SearchError {
     /// The SQLSTATE that reports it.
     pub const fn sqlstate(&self) -> &'static str {
         match self {
-            Self::TooManyWords => "54000",
+            Self::TooManyWords | Self::TooComplex => "54000",
+            Self::InvalidDistance => "22023",
             Self::Syntax(_) => "42601",
             Self::UnsupportedLanguage(_) => "0A000",
         }
@@ -146,9 +158,13 @@ impl TextSearch {
             return Err(SearchError::TooManyWords);
         }
         if analysis.is_postgres() {
-            let postgres_query = parse_query(analysis.language(), text, syntax)?.map(Arc::new);
-            let (text, root) = (text.to_owned(), postgres_query.as_ref().map(|it| it.widen()));
-            return Ok(Self { text, syntax, analysis, root, prefilter: None, postgres_query });
+            check_stemmer(analysis.language())?;
+            let query = TextQuery::analyze(analysis.language(), text, syntax)?;
+            return Ok(Self {
+                text: text.to_owned(),
+                syntax,
+                ..Self::from_query(&query, analysis)?
+            });
         }
         let root = match syntax {
             SearchSyntax::Web => {
@@ -168,6 +184,25 @@ impl TextSearch {
         Ok(Self { text: text.to_owned(), syntax, analysis, root, prefilter, postgres_query: None })
     }
 
+    /// A search for the lexemes of `query`, in texts whose `analysis` follows PostgreSQL. Its text
+    /// only describes it: parsing that would stem the lexemes again.
+    ///
+    /// # Errors
+    /// If it has more than [`SEARCH_WORDS_MAX`] lexemes.
+    pub fn from_query(query: &TextQuery, analysis: Arc<TextAnalysis>) -> Result<Self, SearchError> {
+        if query.list_lexemes().len() > SEARCH_WORDS_MAX {
+            return Err(SearchError::TooManyWords);
+        }
+        Ok(Self {
+            text: query.to_string(),
+            syntax: SearchSyntax::Expression,
+            analysis,
+            root: query.0.as_ref().map(|root| root.widen()),
+            prefilter: None,
+            postgres_query: query.0.clone(),
+        })
+    }
+
     /// The search as it was written.
     pub fn text(&self) -> &str {
         &self.text
@@ -185,7 +220,7 @@ impl TextSearch {
 
     /// The cost of matching a string, as a multiple of the cost of tokenizing it.
     pub fn work_factor(&self) -> usize {
-        1 + self.postgres_query.as_ref().map_or(0, |query| query.estimate_work(false) / 16)
+        TextQuery(self.postgres_query.clone()).work_factor()
     }
 
     /// Parses the search again with another analyzer. If that fails, the result matches nothing.

@@ -392,6 +392,23 @@ impl QueryBinder<'_> {
             {
                 common = Some(SqlType::TEXT_VECTOR)
             }
+            ("||", _)
+                if types.contains(&&SqlType::TEXT_QUERY) && types.contains(&&SqlType::Unknown) =>
+            {
+                common = Some(SqlType::TEXT_QUERY)
+            }
+            // Without the setting, the left string can be a `tsvector`, which takes a literal.
+            ("@@", [_, _])
+                if self.catalog.has_postgres_rules
+                    && types.iter().all(is_string)
+                    && *types[0] != SqlType::Dynamic =>
+            {
+                let words = operands.split_off(1);
+                operands.push(self.call_built_in("plainto_tsquery", words)?);
+            }
+            ("@@", [query, SqlType::Unknown]) if **query == SqlType::TEXT_QUERY => {
+                operands[1] = convert(operands[1].clone(), &SqlType::TEXT_VECTOR)?;
+            }
             ("||", _) if types.iter().any(is_string) && !types.iter().all(is_json_or_bytes) => {
                 common = Some(SqlType::Text)
             }
@@ -513,6 +530,9 @@ impl QueryBinder<'_> {
                 return Ok((convert(arguments.remove(0), &target)?, false));
             }
             Err(_) if name == "pg_sleep" => refuse!("the function pg_sleep", "Wait in the client."),
+            Err(_) if builtins::text_search::is_unsupported_function(name) => {
+                refuse!(format!("the function {name}"), "Use to_tsvector, unnest and replace.")
+            }
             Err(error) if error.code == "42883" && builtins::is_timescale_function(&call.name) => {
                 bail!("0A000", "the function {name} of TimescaleDB is not supported")
             }

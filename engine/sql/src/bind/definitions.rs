@@ -119,6 +119,14 @@ impl SqlCatalog {
         for (column, position) in syntax.columns.iter().zip(&positions.columns) {
             binder.note_object(CatalogObject::column(&key, column), NameForm::Word, *position);
         }
+        if let TriggerAction::SetTextVector(columns) = &trigger.action {
+            for (at, name) in syntax.arguments.iter().enumerate() {
+                if at != 1 || columns.configuration.is_some() {
+                    let column = CatalogObject::column(&key, name);
+                    binder.note_object(column, NameForm::Untracked, positions.arguments[at]);
+                }
+            }
+        }
         if let TriggerAction::SetTimestamp(_) = trigger.action {
             let column = CatalogObject::column(&key, &syntax.arguments[0]);
             binder.note_object(column, NameForm::Untracked, positions.arguments[0]);

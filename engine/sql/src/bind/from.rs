@@ -13,7 +13,6 @@ use super::expr::{compare, read_field, unify};
 use super::recorder::RecordedSource;
 use super::system_columns::SystemColumn;
 use super::{BoundRelation, NameScope, QueryBinder, describe_columns, find_column};
-use crate::builtins::text_query_type;
 use crate::limits::with_stack;
 use crate::plan::*;
 use crate::syntax::program::TRANSITION_TABLES;
@@ -387,9 +386,8 @@ impl QueryBinder<'_> {
                 bound.result = SqlType::Row(RowType::new(declared)?);
             }
             let start = fields.len();
-            // A row result is spread into one column per field. A `tsquery` stays one column,
-            // because it is a row only internally.
-            let is_spread = bound.result.is_row() && bound.result != text_query_type();
+            // A row result is spread into one column per field.
+            let is_spread = bound.result.is_row();
             match &bound.result {
                 SqlType::Row(row_type) if is_spread => {
                     fields.extend(row_type.fields.iter().cloned())

@@ -29,9 +29,12 @@ impl ScanPlan {
     /// Recognizes `column @@ query`, where the `tsquery` can be computed before the scan.
     pub(super) fn find_text_search(&self, condition: &BoundExpr) -> Option<SearchPlan> {
         let [a, b] = &condition.operands[..] else { return None };
-        // `@@` takes its operands in either order. The `tsquery` is the one with a row type.
-        let (text, query) = if a.result.is_row() { (b, a) } else { (a, b) };
-        if !is_call_of(condition, "@@") || !self.is_row_independent(query) {
+        // `@@` takes its operands in either order.
+        let (text, query) = if a.result == SqlType::TEXT_QUERY { (b, a) } else { (a, b) };
+        if !is_call_of(condition, "@@")
+            || query.result != SqlType::TEXT_QUERY
+            || !self.is_row_independent(query)
+        {
             return None;
         }
         let by_default = TextConversion::Analyzed(Some(TextLanguage::English));
@@ -43,8 +46,8 @@ impl ScanPlan {
             _ if text.result == SqlType::TEXT_VECTOR => (text, TextConversion::Stored),
             _ => (text, by_default),
         };
-        // Skip `jsonb`, because a text index does not contain the strings inside a JSON object.
-        if text.result == SqlType::Jsonb {
+        // Skip JSON, because a text index does not contain the strings inside a JSON object.
+        if matches!(text.result, SqlType::Json | SqlType::Jsonb) {
             return None;
         }
         let field = self.find_field(text)?;

@@ -98,7 +98,7 @@ type Trigram = [char; 3];
 /// The trigrams of each lowercase word, which is padded with two spaces before and one after it.
 fn list_trigrams(context: &mut CallContext<'_, '_>, text: &SqlValue) -> SqlResult<Vec<Trigram>> {
     context.meter().check_memory(text.str().len() * 4 * size_of::<Trigram>())?;
-    context.meter().spend(text.str().len() * 2)?;
+    context.spend(text.str().len() * 2)?;
     let mut trigrams = Vec::new();
     for word in text.str().split(|it: char| !it.is_alphanumeric()).filter(|it| !it.is_empty()) {
         let mut window = [' '; 3];
@@ -143,7 +143,7 @@ fn compute_word_similarity(
         if !is_in_word {
             continue;
         }
-        context.meter().spend(end - start)?;
+        context.spend(1 + end - start)?;
         // Try each later start, and keep the one with the greatest similarity.
         let (mut candidate_shared, mut distinct) = (shared, last_seen.len());
         let (previous_start, mut best_for_end) =

@@ -44,8 +44,7 @@ mod statistics;
 mod strings;
 mod structured;
 mod templates;
-mod text_search;
-mod text_vectors;
+pub(crate) mod text_search;
 mod vault;
 
 use std::cmp::Ordering;
@@ -60,7 +59,6 @@ pub use patterns::translate_regex;
 pub use settings::STORAGE_OPERATION_SETTING;
 pub(crate) use settings::SessionSettings;
 pub use signatures::{BuiltInSignature, list_built_in_signatures};
-pub(crate) use text_search::{read_text_query, text_query_type};
 
 use crate::catalog::SearchPath;
 use crate::plan::ValueComparison;
@@ -79,6 +77,12 @@ pub(crate) struct CallContext<'c, 'a> {
 impl CallContext<'_, '_> {
     fn meter(&mut self) -> &mut SqlMeter {
         &mut self.session.meter
+    }
+
+    /// Charges for a part of a long computation, and lets a timeout or cancellation stop it.
+    fn spend(&mut self, steps: usize) -> SqlResult<()> {
+        self.session.meter.spend(steps)?;
+        self.session.poll_interrupt()
     }
 
     fn zone(&self) -> &SessionZone {
@@ -232,12 +236,13 @@ fn parse_pattern(text: &str) -> TypePattern {
         ("T", _) => TypePattern::Element,
         ("T[]", _) => TypePattern::Array,
         ("any", _) => TypePattern::Any,
-        ("tsquery", _) => TypePattern::Exact(text_query_type()),
         (_, Some(exact)) => TypePattern::Exact(if name == text { exact } else { exact.to_array() }),
         _ if let Some(fields) = text.strip_prefix("row ") => {
             let fields = fields.split(' ').map(|field| {
                 let (name, type_name) = field.split_once(':').expect("a typed field");
-                (name.to_owned(), SqlType::from_name(type_name).expect("a known type"))
+                let element = type_name.trim_end_matches("[]");
+                let known = SqlType::from_name(element).expect("a known type");
+                (name.to_owned(), if element == type_name { known } else { known.to_array() })
             });
             let row_type = RowType::new(fields.collect()).expect("a small row type");
             TypePattern::Exact(SqlType::Row(row_type))
@@ -431,7 +436,6 @@ static REGISTRY: LazyLock<FunctionRegistry> = LazyLock::new(|| {
         structured::register,
         templates::register,
         text_search::register,
-        text_vectors::register,
         vault::register,
     ];
     modules.iter().for_each(|register| register(&mut registry));
@@ -501,7 +505,6 @@ pub(crate) fn reject_unsupported_function(name: &QualifiedName) -> SqlResult<()>
         (Some("pgsodium"), _) | (_, "pgp_pub_encrypt" | "pgp_pub_decrypt") => {
             "Handle secrets in a JavaScript function."
         }
-        (_, "ts_headline") => "Select _excerpts from the table through the API.",
         (_, other) if other.starts_with("jsonb_path_") && other.ends_with("_tz") => {
             "Use the function without _tz."
         }

@@ -255,6 +255,9 @@ impl SqlCatalog {
                 };
                 TriggerAction::SetTimestamp(column)
             }
+            (None, "tsvector_update_trigger" | "tsvector_update_trigger_column") => {
+                TriggerAction::SetTextVector(super::VectorTrigger::resolve(syntax, &table)?)
+            }
             (None, "http_request")
                 if key.0 == "supabase_functions" && syntax.arguments.len() >= 2 =>
             {

@@ -21,6 +21,7 @@ mod scan;
 mod search;
 mod semi_join;
 mod sort;
+mod vector_trigger;
 mod view;
 mod window;
 pub(crate) mod write;

@@ -1,11 +1,25 @@
 //! Turns a planned text or vector search into a request to the host.
 
+use aerodb_search::text::{TextAnalysis, TextSearch};
+
 use super::QueryFrame;
-use crate::builtins::read_text_query;
-use crate::plan::{ScanPlan, TextConversion};
+use crate::plan::{ScanPlan, SearchPlan, TextConversion};
+use crate::value::text_query::TextQueryValue;
 use crate::{ScanSearch, SearchKind, SqlResult, SqlSession, SqlValue};
 
 impl SqlSession<'_> {
+    /// The search that finds what `@@` matches, if there is one.
+    fn convert_query(&self, value: &TextQueryValue, plan: &SearchPlan) -> Option<TextSearch> {
+        if !self.catalog.has_postgres_rules {
+            return value.native.clone();
+        }
+        let analysis = match plan.conversion {
+            TextConversion::Stored => TextAnalysis::load_for_vectors(value.source_language()),
+            TextConversion::Analyzed(language) => TextAnalysis::load(language?, true),
+        };
+        TextSearch::from_query(&value.query, analysis).ok()
+    }
+
     /// Returns the search request for `scan`, if an index can serve it. A vector search is used
     /// only if the query has a limit (`is_limited`).
     pub(super) fn prepare_search<'p>(
@@ -23,20 +37,8 @@ impl SqlSession<'_> {
             (Some(distance), SqlValue::Vector(vector)) if vector.iter().any(|x| *x != 0.0) => {
                 Some(SearchKind::Nearest { distance, vector })
             }
-            (Some(_), _) => None,
-            (None, query) => {
-                let search = read_text_query(&query, plan.conversion == TextConversion::Stored);
-                // Use the index only if `to_tsvector` and the query have the same language. The
-                // index analyzes text in the query's language, whereas PostgreSQL uses that of
-                // `to_tsvector`.
-                let search = search.filter(|it| match plan.conversion {
-                    TextConversion::Analyzed(language) if it.analysis().is_postgres() => {
-                        language == Some(it.analysis().language())
-                    }
-                    _ => true,
-                });
-                search.map(SearchKind::Text)
-            }
+            (Some(_), _) | (None, SqlValue::Null) => None,
+            (None, query) => self.convert_query(query.text_query(), plan).map(SearchKind::Text),
         };
         let search = kind.map(|kind| ScanSearch { field: &plan.field, kind });
         Ok(search.filter(|search| self.host.can_search(&scan.table, search)))

@@ -92,6 +92,13 @@ fn matches_trigger_event(
     let columns = &trigger.syntax.columns;
     let is_assigned =
         |name: &String| table.find_field(name).is_ok_and(|field| assigned.contains(&&field));
+    // An update keeps the `tsvector` unless it assigns one of the source columns.
+    if operation == RowOperation::Update
+        && matches!(trigger.action, TriggerAction::SetTextVector(_))
+        && !trigger.syntax.arguments[2..].iter().any(is_assigned)
+    {
+        return false;
+    }
     trigger.fires_on(operation)
         && (operation != RowOperation::Update
             || columns.is_empty()
@@ -193,6 +200,9 @@ impl<'a> SqlSession<'a> {
                     .find_trigger_function(key)
                     .ok_or_else(|| error!("42883", "function {}() does not exist", key.1))?;
                 self.call_trigger(function, trigger, change, transitions)
+            }
+            TriggerAction::SetTextVector(columns) => {
+                self.update_text_vector(trigger, columns, &change.table, &change.new)
             }
             TriggerAction::SetTimestamp(column) => {
                 let (mut row, now) =

@@ -482,7 +482,6 @@ impl<'a> TokenCursor<'a> {
             "regconfig" | "regdictionary" => Some(SqlType::Text),
             // Dumps write the labels of `setweight` with this type.
             "char" if is_quoted => Some(SqlType::Text),
-            "tsquery" => Some(crate::builtins::text_query_type()),
             other => SqlType::from_name(other),
         };
         let built_in = built_in.filter(|_| is_system);

@@ -14,6 +14,7 @@ pub(crate) mod range;
 pub(crate) mod stored;
 pub(crate) mod structured;
 pub(crate) mod text;
+pub(crate) mod text_query;
 pub(crate) mod time;
 pub(crate) mod types;
 pub(crate) mod zone;
@@ -165,7 +166,7 @@ impl SqlValue {
             Self::Vector(vector) => (vector.len() * 4, 0),
             Self::Json(json) => json.measure(),
             Self::JsonText(json) => json.measure(),
-            Self::Structured(value) => (value.text.len() + Self::count_bytes(&value.parts), 0),
+            Self::Structured(value) => (value.count_bytes(), 0),
             Self::Array(items) | Self::Row(_, items) => items.measure(),
             _ => (0, 0),
         }

@@ -9,6 +9,7 @@ use aerodb_search::text::TextVector;
 
 use super::range::ValueRange;
 use super::text::{decode_hex, encode_hex};
+use super::text_query::TextQueryValue;
 use super::time::{DateTimeInput, MINUTE, format_time};
 use super::zone::format_offset;
 use crate::{ObjectClass, SqlResult, SqlType, SqlValue};
@@ -43,6 +44,8 @@ pub enum StructuredType {
     ObjectName(ObjectClass),
     /// `tsvector`.
     TextVector,
+    /// `tsquery`.
+    TextQuery,
     /// `int4range`.
     Int4Range,
     /// `int8range`.
@@ -64,9 +67,11 @@ pub struct StructuredValue {
     pub(crate) text: String,
     /// The parsed components, which also form the sort key.
     pub(crate) parts: Vec<SqlValue>,
+    /// The parsed form of a `tsquery`.
+    pub(crate) text_query: Option<Box<TextQueryValue>>,
 }
 
-const TYPE_NAMES: [(&str, StructuredType); 24] = [
+const TYPE_NAMES: [(&str, StructuredType); 25] = [
     ("bit", StructuredType::Bits(1)),
     ("character", StructuredType::Char(Some(1))),
     ("char", StructuredType::Char(Some(1))),
@@ -84,6 +89,7 @@ const TYPE_NAMES: [(&str, StructuredType); 24] = [
     ("regprocedure", StructuredType::ObjectName(ObjectClass::Signature)),
     ("regnamespace", StructuredType::ObjectName(ObjectClass::Schema)),
     ("regrole", StructuredType::ObjectName(ObjectClass::Role)),
+    ("tsquery", StructuredType::TextQuery),
     ("tsvector", StructuredType::TextVector),
     ("int4range", StructuredType::Int4Range),
     ("int8range", StructuredType::Int8Range),
@@ -104,7 +110,12 @@ impl StructuredType {
     }
 
     pub(crate) fn build(self, text: String, parts: Vec<SqlValue>) -> SqlValue {
-        SqlValue::Structured(Arc::new(StructuredValue { kind: self, text, parts }))
+        SqlValue::Structured(Arc::new(StructuredValue {
+            kind: self,
+            text,
+            parts,
+            text_query: None,
+        }))
     }
 
     pub(crate) fn parse(self, text: &str) -> SqlResult<SqlValue> {
@@ -112,6 +123,7 @@ impl StructuredType {
         let parsed = match self {
             Self::Char(length) => return pad_text(text, length),
             Self::Bits(length) => return read_bits(text, length, false),
+            Self::TextQuery => return TextQueryValue::parse(text),
             Self::TextVector => {
                 let vector = TextVector::parse(text).map(|it| build_text_vector(&it));
                 return vector
@@ -142,6 +154,11 @@ impl StructuredType {
 }
 
 impl StructuredValue {
+    pub(super) fn count_bytes(&self) -> usize {
+        let extra = self.text_query.as_ref().map_or(0, |it| it.count_extra_bytes());
+        self.text.len() + SqlValue::count_bytes(&self.parts) + extra
+    }
+
     /// The result of a cast to `text`, which can differ from the text form.
     pub(crate) fn cast_to_text(&self) -> SqlValue {
         match self.kind {

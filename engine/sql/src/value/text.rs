@@ -367,7 +367,7 @@ impl SqlValue {
                 build_vector(parts.map_err(|_| invalid())?, *dimensions)?
             }
             SqlType::Structured(kind) => {
-                if *target == SqlType::TEXT_VECTOR {
+                if *target == SqlType::TEXT_VECTOR || *target == SqlType::TEXT_QUERY {
                     charge(text.len() * super::structured::LEXEME_EXPANSION)?;
                 }
                 kind.parse(text)?

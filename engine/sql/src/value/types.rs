@@ -151,6 +151,7 @@ impl SqlType {
         Self::Structured(StructuredType::ObjectName(ObjectClass::Relation));
     /// `tsvector`. Without `aerodb.postgres_rules`, that name stands for `text`.
     pub const TEXT_VECTOR: Self = Self::Structured(StructuredType::TextVector);
+    pub(crate) const TEXT_QUERY: Self = Self::Structured(StructuredType::TextQuery);
 
     /// The built-in type with this name or alias.
     pub(crate) fn from_name(name: &str) -> Option<Self> {

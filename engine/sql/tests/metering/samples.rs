@@ -58,9 +58,9 @@ pub(crate) fn list_samples(sql_type: &SqlType) -> Vec<SqlValue> {
             let lists = [vec![], vec![last.clone()], vec![first.clone(); ITEMS], mixed];
             return lists.map(SqlValue::array).into();
         }
-        SqlType::Row(row) if row.find("query").is_some() => {
-            let build = |syntax| ["english", syntax, &"b ".repeat(30)].map(SqlValue::text).into();
-            return ["plain", "phrase"].map(|it| SqlValue::row(row, build(it))).into();
+        SqlType::Structured(StructuredType::TextQuery) => {
+            let chain = |operand: &str, operator: &str| [operand; 100].join(operator);
+            vec![chain("b", "&"), chain("w:*", "<->"), chain("a & b", "|")]
         }
         SqlType::Row(_) => {
             return vec![SqlValue::from_json(&JsonValue::object(Vec::new()), sql_type).unwrap()];

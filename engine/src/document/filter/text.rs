@@ -145,6 +145,13 @@ impl Filter {
         Self { conditions: search.ok().map(condition).into_iter().collect() }
     }
 
+    /// A filter that applies `search`, with its own analyzer, to the field at `path`.
+    pub(crate) fn of_search(path: FieldPath, search: TextSearch) -> Self {
+        let language = Some(search.analysis().name());
+        let tests = vec![FieldTest::Text(TextTest { search, language, is_forgiving: false })];
+        Self { conditions: vec![FilterCondition::Field { path, tests }] }
+    }
+
     /// Whether the filter contains `$text`, `$near` or `$within`. Their results do not depend on
     /// the document alone: text and vector searches use index settings, and the rounding of a
     /// great-circle distance depends on the machine.

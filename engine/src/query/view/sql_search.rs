@@ -57,14 +57,9 @@ pub(super) fn add_search(
     field: &str,
     search: &ScanSearch<'_>,
 ) -> SqlResult<()> {
-    let test = match &search.kind {
+    let mut filter = match &search.kind {
         SearchKind::Text(text) => {
-            let operand = build_object([
-                ("search", Value::from(text.text())),
-                ("syntax", Value::from(text.syntax().name())),
-                ("language", Value::from(text.analysis().name())),
-            ]);
-            ("$text", operand)
+            Filter::of_search(FieldPath::parse(field).map_err(reject_search)?, text.clone())
         }
         SearchKind::Nearest { distance, vector } => {
             query.order = SortOrder::parse(DISTANCE).map_err(reject_search)?;
@@ -73,11 +68,10 @@ pub(super) fn add_search(
                 ("vector", Value::Array(numbers.collect())),
                 ("distance", Value::from(*distance)),
             ]);
-            ("$near", operand)
+            let test = build_object([("$near", operand)]);
+            Filter::parse(&build_object([(field, test)])).map_err(reject_search)?
         }
     };
-    let mut filter =
-        Filter::parse(&build_object([(field, build_object([test]))])).map_err(reject_search)?;
     filter.conditions.extend(query.filter.take().into_iter().flat_map(|it| it.conditions));
     query.filter = Some(filter);
     Ok(())

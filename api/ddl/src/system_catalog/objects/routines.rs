@@ -16,9 +16,11 @@ use crate::system_catalog::declarations::{Oid, PG_CATALOG};
 use crate::system_catalog::snapshot::CatalogSnapshot;
 
 /// The functions that only triggers and `pg_type` refer to, with their schemas and results.
-const IMPLIED_FUNCTIONS: [(&str, &str, &str); 3] = [
+const IMPLIED_FUNCTIONS: [(&str, &str, &str); 5] = [
     (EXTENSIONS_SCHEMA, "moddatetime", "trigger"),
     ("supabase_functions", "http_request", "trigger"),
+    (PG_CATALOG, "tsvector_update_trigger", "trigger"),
+    (PG_CATALOG, "tsvector_update_trigger_column", "trigger"),
     (PG_CATALOG, "array_in", "anyarray"),
 ];
 

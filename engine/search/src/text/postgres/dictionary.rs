@@ -22,7 +22,7 @@ const FRENCH_VERB_ENDINGS: &str = "i ie ies ir ira irai iraient irais irait iras
 /// The lexeme of `token`, or `None` for a stop word.
 pub(super) fn find_lexeme(language: TextLanguage, token: &str, kind: TokenKind) -> Option<String> {
     let language = match (kind, language) {
-        (TokenKind::Verbatim, _) => TextLanguage::Simple,
+        (TokenKind::Verbatim | TokenKind::Number, _) => TextLanguage::Simple,
         (TokenKind::AsciiWord, TextLanguage::Russian) => TextLanguage::English,
         _ => language,
     };

@@ -20,7 +20,7 @@ pub const WEIGHT_MARKS: [char; 4] = ['\u{1}', '\u{2}', '\u{3}', '\u{4}'];
 /// The weight D. Weights are numbered from 0 (A) to 3 (D), like [`WEIGHT_MARKS`].
 pub(super) const DEFAULT_WEIGHT: usize = 3;
 /// The maximum length of a token. Longer tokens are ignored, as in PostgreSQL.
-const TOKEN_BYTES_MAX: usize = 2_046;
+pub(super) const TOKEN_BYTES_MAX: usize = 2_046;
 /// The largest position. Higher positions are clamped to it, as in PostgreSQL.
 pub(super) const POSITION_MAX: i32 = 16_383;
 
@@ -66,7 +66,7 @@ pub(super) fn analyze_text(
 ) -> i32 {
     let mut position = 0;
     each_token(text, &mut |range, kind| {
-        if range.len() <= TOKEN_BYTES_MAX {
+        if kind.has_position() && range.len() <= TOKEN_BYTES_MAX {
             position = POSITION_MAX.min(position + 1);
             if let Some(lexeme) = find_lexeme(language, &text[range.clone()], kind) {
                 visit(range, lexeme, position);

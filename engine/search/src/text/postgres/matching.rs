@@ -5,6 +5,7 @@
 //! ([`PhraseMatches`]), which operators shift and then intersect or unite.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
 
 use super::lexemes::each_lexeme;
 use super::query::{Connective, QueryLexeme, QueryNode};
@@ -14,41 +15,52 @@ use crate::text::TextAnalysis;
 /// Maps each lexeme (normalized word) that occurs in both the value and the query to its
 /// `(position, weight)` pairs. The list is empty if a `tsvector` stores no positions for the
 /// lexeme.
-type FoundLexemes = BTreeMap<String, Vec<(i32, usize)>>;
+pub(super) type FoundLexemes = BTreeMap<String, Vec<(i32, usize)>>;
 
 /// Where a part of a phrase matches.
 #[derive(Default)]
-struct PhraseMatches {
+pub(super) struct PhraseMatches {
     /// The positions at which a match ends.
-    ends: BTreeSet<i32>,
+    pub(super) ends: BTreeSet<i32>,
     /// Whether the set is negated, so that the part matches at every position except `ends`.
-    is_inverted: bool,
+    pub(super) is_inverted: bool,
     /// The distance from the first position of a match to its last.
-    width: i32,
+    pub(super) width: i32,
 }
 
 impl PhraseMatches {
-    fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.ends.is_empty() && !self.is_inverted
     }
 }
 
 impl QueryLexeme {
-    fn accepts(&self, lexeme: &str) -> bool {
+    pub(super) fn accepts(&self, lexeme: &str) -> bool {
         if self.is_prefix { lexeme.starts_with(&self.text) } else { lexeme == self.text }
+    }
+
+    pub(super) fn accepts_weight(&self, weight: usize) -> bool {
+        self.weights == 0 || self.weights & (1 << weight) != 0
+    }
+
+    /// The entries of `found` whose lexeme it accepts.
+    pub(super) fn find_entries<'f>(
+        &self,
+        found: &'f FoundLexemes,
+    ) -> impl Iterator<Item = (&'f String, &'f Vec<(i32, usize)>)> {
+        let following = (Bound::Included(self.text.as_str()), Bound::Unbounded);
+        found.range::<str, _>(following).take_while(move |it| self.accepts(it.0))
     }
 
     /// Collects the positions at which this query lexeme occurs with an accepted weight. Returns
     /// `None` if it occurs but its positions are unknown.
     fn find_positions(&self, found: &FoundLexemes) -> Option<BTreeSet<i32>> {
         let mut positions = BTreeSet::new();
-        for (_, occurrences) in found.range(self.text.clone()..).take_while(|it| self.accepts(it.0))
-        {
+        for (_, occurrences) in self.find_entries(found) {
             // Return `None` if this lexeme is stored without positions.
             occurrences.first()?;
-            let is_accepted =
-                |weight: usize| self.weights == 0 || self.weights & (1 << weight) != 0;
-            positions.extend(occurrences.iter().filter(|it| is_accepted(it.1)).map(|it| it.0));
+            positions
+                .extend(occurrences.iter().filter(|it| self.accepts_weight(it.1)).map(|it| it.0));
         }
         Some(positions)
     }
@@ -79,11 +91,11 @@ impl QueryNode {
         }
     }
 
-    fn evaluate(&self, found: &FoundLexemes) -> bool {
+    pub(super) fn evaluate(&self, found: &FoundLexemes) -> bool {
         match self {
-            Self::Lexeme(query_lexeme) => {
-                query_lexeme.find_positions(found).is_none_or(|it| !it.is_empty())
-            }
+            Self::Lexeme(query_lexeme) => query_lexeme.find_entries(found).any(|(_, positions)| {
+                positions.is_empty() || positions.iter().any(|it| query_lexeme.accepts_weight(it.1))
+            }),
             Self::Not(node) => !node.evaluate(found),
             Self::Pair(Connective::And, sides) => sides.iter().all(|side| side.evaluate(found)),
             Self::Pair(Connective::Or, sides) => sides.iter().any(|side| side.evaluate(found)),
@@ -95,7 +107,7 @@ impl QueryNode {
 
     /// Evaluates this node as an operand of a phrase. Returns `None` if the result depends on a
     /// lexeme whose positions are unknown.
-    fn find_phrase_matches(&self, found: &FoundLexemes) -> Option<PhraseMatches> {
+    pub(super) fn find_phrase_matches(&self, found: &FoundLexemes) -> Option<PhraseMatches> {
         let (connective, sides) = match self {
             Self::Lexeme(query_lexeme) => {
                 let ends = query_lexeme.find_positions(found)?;

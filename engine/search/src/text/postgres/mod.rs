@@ -2,24 +2,36 @@
 //! with a UTF-8 locale.
 //!
 //! `tokens` splits a string, `dictionary` turns a token into a lexeme, `lexemes` finds those of a
-//! value, `vector` is `tsvector`, `query` parses the four query syntaxes, and `matching` is `@@`.
+//! value, `vector` is `tsvector`, `query` parses the four query syntaxes, `query_value` is
+//! `tsquery`, and `matching` is `@@`. `ranking` and `headline` present the matches.
 
 mod dictionary;
+mod headline;
 mod lexemes;
 mod matching;
+mod native_ranking;
 mod query;
+mod query_value;
+mod ranking;
 mod stop_words;
 #[cfg(test)]
 mod tests;
 mod tokens;
 mod vector;
 
+pub use headline::HeadlineOptions;
 pub(super) use lexemes::each_lexeme;
 pub use lexemes::{WEIGHT_MARKS, is_source_text};
-pub(super) use query::{QueryNode, parse_query};
+pub use query::{Connective, check_stemmer};
+pub(super) use query::{DEPTH_MAX, DISTANCE_MAX, QUERY_NODES_MAX, QueryNode};
+pub use query_value::TextQuery;
+pub use ranking::RankOptions;
 pub use vector::TextVector;
 
 use super::analysis::{Word, WordKind};
+
+/// Receives the work of a computation in small units, and returns an error to abort it.
+pub type WorkCharge<'c, E> = &'c mut dyn FnMut(usize) -> Result<(), E>;
 
 /// An index term is a lexeme truncated to this many characters.
 const TERM_CHARS_MAX: usize = 64;

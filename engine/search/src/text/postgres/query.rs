@@ -1,19 +1,21 @@
-//! Parses queries as `to_tsquery`, `plainto_tsquery`, `phraseto_tsquery` and
-//! `websearch_to_tsquery` do.
+//! Parses `tsquery` literals, and queries as `to_tsquery`, `plainto_tsquery`, `phraseto_tsquery`
+//! and `websearch_to_tsquery` do.
 
 use super::lexemes::analyze_text;
 use super::tokens::{is_alphanumeric, is_space};
 use super::{TERM_CHARS_MAX, convert_to_word};
 use crate::text::search::SearchNode;
-use crate::text::{SEARCH_WORDS_MAX, SearchError, SearchSyntax, TextLanguage};
+use crate::text::{SearchError, SearchSyntax, TextLanguage};
 
 /// The maximum nesting of parentheses and negations.
-const DEPTH_MAX: usize = 32;
+pub(in crate::text) const DEPTH_MAX: usize = 32;
 /// The largest `N` in the phrase operator `<N>`, as in PostgreSQL.
-const DISTANCE_MAX: i32 = 16_384;
+pub(in crate::text) const DISTANCE_MAX: i32 = 16_384;
+/// The maximum number of lexemes and operators. It bounds the recursion over a query.
+pub(in crate::text) const QUERY_NODES_MAX: usize = 512;
 
 /// A `tsquery` without its stop words.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(in crate::text) enum QueryNode {
     Lexeme(QueryLexeme),
     Not(Box<QueryNode>),
@@ -28,9 +30,12 @@ pub(in crate::text) struct QueryLexeme {
     pub(super) weights: u8,
 }
 
+/// A binary operator of a `tsquery`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::text) enum Connective {
+pub enum Connective {
+    /// Both sides match.
     And,
+    /// Either side matches.
     Or,
     /// The right side starts this many positions after the left side ends.
     FollowedBy(i32),
@@ -45,6 +50,7 @@ impl QueryNode {
                 SearchNode::Beginning(convert_to_word(text, text))
             }
             Self::Lexeme(QueryLexeme { text, .. }) => SearchNode::Word(convert_to_word(text, text)),
+            Self::Not(node) if let Self::Not(restored) = &**node => restored.widen(),
             // A negation requires no term, and an empty conjunction matches everything.
             Self::Not(_) => SearchNode::All(Vec::new()),
             Self::Pair(Connective::Or, sides) => {
@@ -60,7 +66,7 @@ impl QueryNode {
             // Phrase operands and prefixes cost more, because their positions must be merged.
             Self::Lexeme(it) if is_in_phrase || it.is_prefix => 4,
             Self::Lexeme(_) => 1,
-            Self::Not(node) => node.estimate_work(is_in_phrase),
+            Self::Not(node) => 1 + node.estimate_work(is_in_phrase),
             Self::Pair(connective, sides) => {
                 let is_in_phrase = is_in_phrase || matches!(connective, Connective::FollowedBy(_));
                 sides.iter().map(|side| side.estimate_work(is_in_phrase)).sum()
@@ -89,10 +95,7 @@ struct QueryPart {
 
 impl QueryPart {
     fn negate(self) -> Self {
-        let node = self.node.map(|node| match node {
-            QueryNode::Not(negated) => *negated,
-            node => QueryNode::Not(Box::new(node)),
-        });
+        let node = self.node.map(|node| QueryNode::Not(Box::new(node)));
         Self { node, ..self }
     }
 
@@ -103,7 +106,7 @@ impl QueryPart {
         let pair = |connective, sides| Some(QueryNode::Pair(connective, Box::new(sides)));
         let (node, gaps) = match (connective, self.node, right.node) {
             (Connective::FollowedBy(distance), left, right) => {
-                let distance = left_gap + distance + right_gap;
+                let distance = DISTANCE_MAX.min(left_gap + distance + right_gap);
                 match (left, right) {
                     (None, None) => (None, (distance, distance)),
                     (None, right) => (right, (distance, after)),
@@ -122,15 +125,21 @@ impl QueryPart {
     }
 }
 
-/// Parses `text`. A query without lexemes is `None`, and matches nothing.
-pub(in crate::text) fn parse_query(
-    language: TextLanguage,
-    text: &str,
-    syntax: SearchSyntax,
-) -> Result<Option<QueryNode>, SearchError> {
+/// Fails if the stems of `language` differ from PostgreSQL's.
+pub fn check_stemmer(language: TextLanguage) -> Result<(), SearchError> {
     if language == TextLanguage::Finnish {
         return Err(SearchError::UnsupportedLanguage(language.name()));
     }
+    Ok(())
+}
+
+/// Parses `text`, and analyzes its words if there is a `language`. A query without lexemes is
+/// `None`, and matches nothing.
+pub(super) fn read_query(
+    language: Option<TextLanguage>,
+    text: &str,
+    syntax: SearchSyntax,
+) -> Result<Option<QueryNode>, SearchError> {
     let mut reader = QueryReader { language, text, rest: text, lexeme_count: 0 };
     reader.skip_spaces();
     let plain = QueryLexeme::default();
@@ -179,7 +188,8 @@ pub(super) fn read_operand(rest: &mut &str, is_delimiter: fn(char) -> bool) -> O
 
 /// A recursive descent parser. From lowest to highest precedence: `|`, `&`, `<N>`, `!`.
 struct QueryReader<'t> {
-    language: TextLanguage,
+    /// `None` for a literal, whose words are not analyzed.
+    language: Option<TextLanguage>,
     text: &'t str,
     /// What has not been read yet.
     rest: &'t str,
@@ -211,10 +221,14 @@ impl QueryReader<'_> {
         is_phrase: bool,
     ) -> Result<QueryPart, SearchError> {
         let mut lexemes = Vec::new();
-        analyze_text(self.language, text, &mut |_, text, position| lexemes.push((text, position)));
+        if let Some(language) = self.language {
+            analyze_text(language, text, &mut |_, text, position| lexemes.push((text, position)));
+        } else {
+            lexemes.push((text.to_owned(), 1));
+        }
         self.lexeme_count += lexemes.len();
-        if self.lexeme_count > SEARCH_WORDS_MAX {
-            return Err(SearchError::TooManyWords);
+        if self.lexeme_count > QUERY_NODES_MAX / 2 {
+            return Err(SearchError::TooComplex);
         }
         let (mut part, mut previous) = (QueryPart::default(), None);
         for (text, position) in lexemes {
@@ -255,7 +269,11 @@ impl QueryReader<'_> {
 
     fn read_web_operand(&mut self) -> Result<QueryPart, SearchError> {
         let rest = self.rest.trim_start_matches(|it| it == '-' || is_space(it) || is_operator(it));
-        let is_negated = self.rest[..self.rest.len() - rest.len()].matches('-').count() % 2 == 1;
+        let mut negations = self.rest[..self.rest.len() - rest.len()].matches('-').count();
+        // This syntax accepts any input, so a long row of dashes must not exceed the nesting limit.
+        if negations >= DEPTH_MAX {
+            negations %= 2;
+        }
         let word;
         (word, self.rest) = match rest.strip_prefix('"') {
             Some(quoted) => quoted.split_once('"').unwrap_or((quoted, "")),
@@ -266,7 +284,7 @@ impl QueryReader<'_> {
             }
         };
         let part = self.analyze(word, &QueryLexeme::default(), true)?;
-        Ok(if is_negated { part.negate() } else { part })
+        Ok((0..negations).fold(part, |part, _| part.negate()))
     }
 
     fn read_alternatives(&mut self, depth: usize) -> Result<QueryPart, SearchError> {
@@ -291,7 +309,10 @@ impl QueryReader<'_> {
             self.rest.strip_prefix('<').and_then(|it| it.split_once('>'))
         {
             let is_number = written.starts_with(|it: char| it.is_ascii_digit());
-            let distance = written.parse().ok().filter(|it| is_number && *it <= DISTANCE_MAX);
+            let distance = if is_number { written.parse::<i32>().ok() } else { None };
+            if distance > Some(DISTANCE_MAX) {
+                return Err(SearchError::InvalidDistance);
+            }
             let Some(distance) = distance.or((written == "-").then_some(1)) else {
                 return Err(self.reject(&format!("expected `<->`, or `<0>` to `<{DISTANCE_MAX}>`")));
             };

@@ -2,7 +2,7 @@
 //!
 //! Numbers, host names, email addresses and file paths are single tokens. A hyphenated word and a
 //! URL are followed by their parts. XML tags and entities, the contents of scripts and styles, and
-//! the protocol of a URL yield nothing.
+//! the protocol of a URL yield no lexemes.
 
 use std::ops::Range;
 
@@ -17,6 +17,19 @@ pub(super) enum TokenKind {
     Word,
     /// Anything else. It is never stemmed, and never a stop word.
     Verbatim,
+    /// A number or version, which is also kept verbatim.
+    Number,
+    /// An XML tag or comment.
+    Tag,
+    /// An XML entity, or the protocol of a URL.
+    Markup,
+}
+
+impl TokenKind {
+    /// Whether the token takes a position, as a lexeme or a stop word.
+    pub(super) fn has_position(self) -> bool {
+        !matches!(self, Self::Tag | Self::Markup)
+    }
 }
 
 /// Calls `visit` with the byte range of each token, in the order of their positions.
@@ -124,15 +137,23 @@ impl<'a> TokenReader<'a> {
     }
 
     fn emit(&mut self, start: usize, end: usize) -> usize {
-        (self.visit)(start..end, TokenKind::Verbatim);
+        self.emit_as(TokenKind::Verbatim, start, end)
+    }
+
+    fn emit_as(&mut self, kind: TokenKind, start: usize, end: usize) -> usize {
+        (self.visit)(start..end, kind);
         end
     }
 
     fn read(&mut self, start: usize, first: char) -> Option<usize> {
         let state = match first {
-            '<' => return self.read_tag(start),
+            '<' => return self.read_tag(start).map(|end| self.emit_as(TokenKind::Tag, start, end)),
             _ if self.is_in_script => return None,
-            '&' => return self.read_entity(start),
+            '&' => {
+                return self
+                    .read_entity(start)
+                    .map(|end| self.emit_as(TokenKind::Markup, start, end));
+            }
             '-' | '+' => return self.read_signed_number(start),
             '/' => PathState::Slash,
             '~' => PathState::Tilde,
@@ -146,7 +167,7 @@ impl<'a> TokenReader<'a> {
     /// whether it continues as a path, number, hyphenated word, protocol or email address.
     fn read_alphanumeric(&mut self, start: usize) -> usize {
         if let Some(end) = self.find_scientific_integer(start) {
-            return self.emit(start, end);
+            return self.emit_as(TokenKind::Number, start, end);
         }
         if let Some(end) = self.read_address(start) {
             return end;
@@ -162,7 +183,9 @@ impl<'a> TokenReader<'a> {
             [b'-', ..] => self.read_hyphenated(start, end),
             _ if kind == TokenKind::Word => None,
             [b'.', ..] => self.read_path(start, end + 1, PathState::NameDot),
-            [b':', b'/', b'/', ..] if kind == TokenKind::AsciiWord => Some(end + 3),
+            [b':', b'/', b'/', ..] if kind == TokenKind::AsciiWord => {
+                Some(self.emit_as(TokenKind::Markup, start, end + 3))
+            }
             [b'@', ..] if kind == TokenKind::Verbatim => {
                 self.find_email_domain(end + 1).map(|end| self.emit(start, end))
             }
@@ -200,7 +223,7 @@ impl<'a> TokenReader<'a> {
             (end, fractions) = (next, fractions + 1);
         }
         let end = self.find_exponent(end).filter(|_| fractions == 1).unwrap_or(end);
-        self.emit(start, end)
+        self.emit_as(TokenKind::Number, start, end)
     }
 
     fn read_signed_number(&mut self, start: usize) -> Option<usize> {
@@ -211,7 +234,7 @@ impl<'a> TokenReader<'a> {
             return Some(start + 1);
         }
         let end = self.find_exponent(end).unwrap_or(end);
-        Some(self.emit(start, end))
+        Some(self.emit_as(TokenKind::Number, start, end))
     }
 
     /// Scans ASCII labels that are joined by `.`, `-` or `_`. Returns the end of the longest host

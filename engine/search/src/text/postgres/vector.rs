@@ -14,7 +14,7 @@ pub(super) const ANALYZED_POSITIONS_MAX: usize = POSITIONS_MAX - 1;
 /// Lexemes, each with its ascending positions, if any. A position has a weight from 0 (A) to 3 (D).
 /// It is displayed in PostgreSQL's output format, such as `'cat':2A 'fat':1`.
 #[derive(Debug, Default)]
-pub struct TextVector(BTreeMap<String, Vec<(i32, usize)>>);
+pub struct TextVector(pub(super) BTreeMap<String, Vec<(i32, usize)>>);
 
 /// Adds a position after all others, unless it repeats the last one or the list is full.
 pub(super) fn push_position(list: &mut Vec<(i32, usize)>, added: (i32, usize), count_max: usize) {
@@ -54,7 +54,18 @@ impl TextVector {
 
     /// `to_tsvector` of a string, or of the strings of a JSON value.
     pub fn analyze(language: TextLanguage, strings: &[&str]) -> Self {
-        let (mut vector, mut offset) = (Self::default(), 0);
+        // Leave one position unused, so that a phrase cannot match across two strings.
+        Self::analyze_with_gap(language, strings, 1)
+    }
+
+    /// The vector of `tsvector_update_trigger`, in which phrases continue across columns.
+    pub fn analyze_columns(language: TextLanguage, strings: &[&str]) -> Self {
+        Self::analyze_with_gap(language, strings, 0)
+    }
+
+    fn analyze_with_gap(language: TextLanguage, strings: &[&str], gap: i32) -> Self {
+        let mut vector = Self::default();
+        let mut offset = 0;
         for string in strings {
             let mut has_lexemes = false;
             let count = analyze_text(language, string, &mut |_, lexeme, position| {
@@ -62,8 +73,7 @@ impl TextVector {
                 let added = (POSITION_MAX.min(offset + position), DEFAULT_WEIGHT);
                 push_position(vector.0.entry(lexeme).or_default(), added, ANALYZED_POSITIONS_MAX);
             });
-            // Leave one position unused, so that a phrase cannot match across two strings.
-            offset = POSITION_MAX.min(offset + count + i32::from(has_lexemes));
+            offset = POSITION_MAX.min(offset + count + gap * i32::from(has_lexemes));
         }
         vector
     }
@@ -86,6 +96,11 @@ impl TextVector {
     pub fn with_weight(mut self, weight: usize) -> Self {
         self.0.values_mut().flatten().for_each(|it| it.1 = weight);
         self
+    }
+
+    /// Keeps the lexemes for which `edit` returns true. It can remove positions and change weights.
+    pub fn retain(&mut self, mut edit: impl FnMut(&str, &mut Vec<(i32, usize)>) -> bool) {
+        self.0.retain(|lexeme, positions| edit(lexeme, positions));
     }
 
     /// Each lexeme with its positions, in order.
@@ -118,17 +133,23 @@ impl TextVector {
     }
 }
 
+/// Writes `lexeme` in quotes.
+pub(super) fn write_lexeme(f: &mut fmt::Formatter<'_>, lexeme: &str) -> fmt::Result {
+    f.write_char('\'')?;
+    for character in lexeme.chars() {
+        if matches!(character, '\\' | '\'') {
+            f.write_char(character)?;
+        }
+        f.write_char(character)?;
+    }
+    f.write_char('\'')
+}
+
 impl fmt::Display for TextVector {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (at, (lexeme, positions)) in self.entries().enumerate() {
-            f.write_str(if at == 0 { "'" } else { " '" })?;
-            for character in lexeme.chars() {
-                if matches!(character, '\\' | '\'') {
-                    f.write_char(character)?;
-                }
-                f.write_char(character)?;
-            }
-            f.write_char('\'')?;
+            f.write_str(if at == 0 { "" } else { " " })?;
+            write_lexeme(f, lexeme)?;
             for (at, (position, weight)) in positions.iter().enumerate() {
                 let separator = if at == 0 { ':' } else { ',' };
                 write!(f, "{separator}{position}{}", ["A", "B", "C", ""][*weight])?;

@@ -1,0 +1,39 @@
+//! Runs `tsvector_update_trigger`.
+
+use crate::builtins::CallContext;
+use crate::builtins::text_search::convert_columns;
+use crate::catalog::VectorTrigger;
+use crate::sqlstate::NULL_VALUE_NOT_ALLOWED;
+use crate::{SqlResult, SqlSession, SqlTable, SqlTrigger, SqlValue};
+
+impl SqlSession<'_> {
+    /// Returns the row `new` with its `tsvector` computed.
+    pub(super) fn update_text_vector(
+        &mut self,
+        trigger: &SqlTrigger,
+        columns: &VectorTrigger,
+        table: &SqlTable,
+        new: &SqlValue,
+    ) -> SqlResult<SqlValue> {
+        let mut row = new.items().to_vec();
+        let argument = &trigger.syntax.arguments[1];
+        let configuration = match columns.configuration.map(|at| &row[at]) {
+            Some(SqlValue::Null) => {
+                bail!(
+                    NULL_VALUE_NOT_ALLOWED,
+                    "configuration column \"{argument}\" must not be null"
+                )
+            }
+            Some(name) => name.to_string(),
+            None => argument.clone(),
+        };
+        let values = columns.sources.iter().map(|at| &row[*at]).filter(|it| !it.is_null());
+        self.meter.reserve(values.clone().map(|it| it.measure().0).sum())?;
+        let strings: Vec<String> = values.map(ToString::to_string).collect();
+        let strings: Vec<&str> = strings.iter().map(String::as_str).collect();
+        let result = &table.field_types[columns.target];
+        let mut context = CallContext { session: self, result, path: None };
+        row[columns.target] = convert_columns(&mut context, &configuration, &strings)?;
+        Ok(SqlValue::row(&table.row_type, row))
+    }
+}

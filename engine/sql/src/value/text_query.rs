@@ -1,0 +1,63 @@
+//! Values of the type `tsquery`.
+
+use std::sync::Arc;
+
+use aerodb_search::text::{SearchError, TextLanguage, TextQuery, TextSearch};
+
+use crate::{SqlError, SqlResult, SqlValue, StructuredType, StructuredValue};
+
+/// PostgreSQL's `default_text_search_config` in a Supabase project.
+pub(crate) const DEFAULT_LANGUAGE: TextLanguage = TextLanguage::English;
+
+/// A parsed `tsquery`, and how it was made. Only `query` is printed, compared and stored.
+#[derive(Debug)]
+pub(crate) struct TextQueryValue {
+    pub(crate) query: TextQuery,
+    /// The configuration that produced the lexemes. A literal has none.
+    pub(crate) language: Option<TextLanguage>,
+    /// Without `aerodb.postgres_rules`, the native search that decides what `to_tsquery` and its
+    /// variants match.
+    pub(crate) native: Option<TextSearch>,
+}
+
+pub(crate) fn report_query_error(cause: SearchError) -> SqlError {
+    match cause {
+        SearchError::Syntax(_) => error!(cause.sqlstate(), "syntax error in tsquery: {cause}"),
+        _ => error!(cause.sqlstate(), "{cause}"),
+    }
+}
+
+impl TextQueryValue {
+    pub(crate) fn parse(literal: &str) -> SqlResult<SqlValue> {
+        let query = TextQuery::parse(literal).map_err(report_query_error)?;
+        Ok(Self { query, language: None, native: None }.into_value())
+    }
+
+    /// The language in which a `tsvector` that holds source text is analyzed for this query.
+    pub(crate) fn source_language(&self) -> TextLanguage {
+        self.language.unwrap_or(DEFAULT_LANGUAGE)
+    }
+
+    pub(crate) fn into_value(self) -> SqlValue {
+        SqlValue::Structured(Arc::new(StructuredValue {
+            kind: StructuredType::TextQuery,
+            text: self.query.to_string(),
+            parts: vec![SqlValue::Bytes(self.query.build_sort_key().into())],
+            text_query: Some(Box::new(self)),
+        }))
+    }
+
+    /// The approximate memory that it takes besides the text form and the sort key.
+    pub(crate) fn count_extra_bytes(&self) -> usize {
+        self.native.as_ref().map_or(0, |search| 8 * search.text().len())
+    }
+}
+
+impl SqlValue {
+    pub(crate) fn text_query(&self) -> &TextQueryValue {
+        match self {
+            Self::Structured(value) if let Some(query) = &value.text_query => query,
+            other => other.panic_on_wrong_type(),
+        }
+    }
+}

@@ -40,6 +40,7 @@ pub use export::{
     SchemaAdvisor, SchemaDiff, SchemaFinding, TableRelationship, ViewExposure, describe_remainder,
     diff_catalogs, list_relationships, plan_dump, render_attempt,
 };
+pub use migration::script_parts::{ScriptPart, ScriptSplitter, ScriptSummary};
 pub use migration::test_script::{
     TestAction, TestInclude, TestLibrary, TestStatement, find_test_includes, read_test_script,
 };

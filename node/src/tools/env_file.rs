@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use crate::shared::exit::UserError;
-use crate::tools::commands::sql::read_script;
+use crate::tools::commands::sql::read_text_file;
 
 /// The size of a value after its references are expanded.
 const VALUE_BYTES_MAX: usize = 1 << 20;
-/// Placeholders for what the parser would misread. [`read_script`] refuses NUL in a file.
+/// Placeholders for what the parser would misread. [`read_text_file`] refuses NUL in a file.
 const HASH: &str = "\0h";
 const EQUALS: &str = "\0e";
 const ESCAPED_DOLLAR: &str = "\0d";
@@ -23,7 +23,7 @@ pub(crate) struct EnvFile {
 
 impl EnvFile {
     pub(crate) fn read(path: &Path) -> Result<Self, UserError> {
-        Self::parse(&read_script(path)?).map_err(|why| {
+        Self::parse(&read_text_file(path)?).map_err(|why| {
             let error = UserError::usage(format!("cannot read {}", path.display())).why(why);
             error.remedy("write each variable as NAME=VALUE, and a space before a comment")
         })

@@ -9,6 +9,7 @@ mod identity;
 mod integer_keys;
 mod key_changes;
 mod rewrite;
+pub(crate) mod script_parts;
 pub(crate) mod test_script;
 mod transaction;
 mod truncation;

@@ -21,6 +21,8 @@ pub struct SqlLexer {
     /// Parentheses since `VALUES`: the rows of an `INSERT`.
     rows: u64,
     in_values: bool,
+    /// Set at a `--` comment, for a caller that passes less than a whole line.
+    pub(crate) has_line_comment: bool,
 }
 
 #[derive(Debug, PartialEq)]
@@ -47,6 +49,7 @@ impl Default for SqlLexer {
             open_blocks: 0,
             rows: 0,
             in_values: false,
+            has_line_comment: false,
         }
     }
 }
@@ -60,6 +63,7 @@ impl SqlLexer {
             } else if line[at].is_ascii_whitespace() {
                 at += 1;
             } else if line[at..].starts_with(b"--") {
+                self.has_line_comment = true;
                 return line.len();
             } else if line[at..].starts_with(b"/*") {
                 self.context = LexerContext::Comment { depth: 1 };
@@ -89,7 +93,10 @@ impl SqlLexer {
                     self.context = LexerContext::Name;
                     at += 1;
                 }
-                b'-' if line.get(at + 1) == Some(&b'-') => return None,
+                b'-' if line.get(at + 1) == Some(&b'-') => {
+                    self.has_line_comment = true;
+                    return None;
+                }
                 b'/' if line.get(at + 1) == Some(&b'*') => {
                     self.context = LexerContext::Comment { depth: 1 };
                     at += 2;
@@ -150,6 +157,11 @@ impl SqlLexer {
     /// Rows of `VALUES` that have begun.
     pub fn rows(&self) -> u64 {
         self.rows
+    }
+
+    /// Whether the position is in a `VALUES` list, and outside its rows.
+    pub(crate) fn is_between_rows(&self) -> bool {
+        self.in_values && self.open_parentheses == 0 && self.context == LexerContext::Code
     }
 
     /// What is open at the end of the text, if that is no place to end.

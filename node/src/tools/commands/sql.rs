@@ -12,14 +12,19 @@ use serde_json::json;
 use serde_json::value::RawValue;
 use tokio::io::{AsyncBufReadExt, BufReader};
 
-pub(crate) use self::input::read_script;
+pub(crate) use self::input::{
+    ScriptChunks, ScriptFile, normalize_line_endings, read_script, read_text_file,
+};
 pub(super) use self::render::render_error;
 use self::render::{ScriptResponse, render_result};
 use self::statement_end::{InputState, scan_input};
-use super::sql_migration;
+use super::sql_migration::{self, ScriptContent};
 use crate::shared::client::{ApiRequest, ClusterClient, ConnectArgs, Error};
 use crate::shared::exit::UserError;
 use crate::shared::output::{self, CommandOutput};
+
+/// The size of a request to `/admin/sql`.
+const REQUEST_BYTES_MAX: usize = 1 << 20;
 
 /// Whether `script` has more than white space and comments.
 pub(super) fn has_statements(script: &str) -> bool {
@@ -60,15 +65,20 @@ pub(crate) struct SqlCommand {
 /// Runs the statements and prints their results.
 pub(crate) async fn run(command: SqlCommand, output: CommandOutput) -> anyhow::Result<()> {
     let script = match (&command.sql, &command.file) {
-        (Some(sql), _) => Some(sql.clone()),
-        (None, Some(file)) => Some(input::read_script(file)?),
+        (Some(sql), _) => Some(ScriptContent::Whole(sql.clone())),
+        (None, Some(file)) => Some(ScriptContent::read(file)?),
         (None, None) if std::io::stdin().is_terminal() => None,
-        (None, None) => Some(input::read_script(Path::new("-"))?),
+        (None, None) => Some(ScriptContent::read(Path::new("-"))?),
     };
     let client = command.connect.query_client(None)?;
     let runner = ScriptRunner { command: &command, client, output };
     match script {
-        Some(script) => runner.run_script(&script).await,
+        Some(ScriptContent::Whole(script))
+            if runner.build_body(&script).to_string().len() <= REQUEST_BYTES_MAX =>
+        {
+            runner.run_script(&script).await
+        }
+        Some(content) => runner.run_large(content).await,
         None => runner.run_interactively().await,
     }
 }
@@ -80,6 +90,32 @@ struct ScriptRunner<'a> {
 }
 
 impl ScriptRunner<'_> {
+    fn build_body(&self, script: &str) -> serde_json::Value {
+        let SqlCommand { dry_run, read_only, as_user, .. } = self.command;
+        let mut body = json!({ "sql": script, "dry_run": dry_run, "read_only": read_only });
+        if let Some(user) = as_user {
+            body["as_user"] = json!(user);
+        }
+        body
+    }
+
+    /// Runs a script that exceeds one request, as a migration.
+    async fn run_large(&self, content: ScriptContent) -> anyhow::Result<()> {
+        let command = self.command;
+        if command.read_only || command.as_user.is_some() {
+            let what = "with --read-only or --as-user, a script can have at most 1 MiB";
+            return Err(UserError::usage(what).remedy("split the script").into());
+        }
+        if !command.batched {
+            if matches!(&content, ScriptContent::Streamed(it) if it.summary.has_transaction) {
+                let error = UserError::usage("the script has BEGIN, but is too large to be atomic");
+                return Err(error.remedy("use --batched to commit it in parts").into());
+            }
+            self.output.note("the script exceeds 1 MiB, so it runs as a migration without results");
+        }
+        sql_migration::run_content(&self.client, content, command.dry_run, self.output).await
+    }
+
     async fn run_script(&self, script: &str) -> anyhow::Result<()> {
         let (SqlCommand { dry_run, read_only, .. }, output) = (self.command, self.output);
         // A migration would run with the operator's rights.
@@ -96,10 +132,7 @@ impl ScriptRunner<'_> {
         } else {
             ApiRequest::post("/admin/sql")
         };
-        let mut body = json!({ "sql": script, "dry_run": dry_run, "read_only": read_only });
-        if let Some(user) = &self.command.as_user {
-            body["as_user"] = json!(user);
-        }
+        let body = self.build_body(script);
         let response = self.client.send(&request.json(&body)?).await;
         if let Some(problem) = response.as_ref().err().and_then(Error::problem)
             && can_migrate

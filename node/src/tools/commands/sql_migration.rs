@@ -2,11 +2,13 @@
 
 mod authoring;
 mod check;
+mod content;
 mod default_grants;
 mod deployment;
 mod development;
 mod directory;
 mod files;
+mod parts;
 mod project;
 mod rehearsal;
 mod replay;
@@ -20,6 +22,7 @@ use serde_json::{Value, json};
 
 pub(super) use self::authoring::{DiffCommand, diff_database};
 pub(crate) use self::check::{CheckCommand, check_project};
+pub(super) use self::content::ScriptContent;
 use self::default_grants::{ExposureGuard, guard_exposure};
 pub(super) use self::deployment::SqlDeployment;
 pub(super) use self::development::DevMigrator;
@@ -27,6 +30,7 @@ use self::files::{
     CONFIGURATION_VERSION, FileState, MigrationFile, MigrationStatus, UNKNOWN_HISTORY,
     compare_files,
 };
+use self::parts::PART_PREFIX;
 use self::project::MigrationProject;
 use self::session::MigrationSession;
 pub(crate) use self::single::CheckedMigration;
@@ -40,6 +44,9 @@ use crate::tools::supabase_config::{REVOKE_DEFAULT_GRANTS, RemoteArgs};
 
 /// How long a request may take. One request checks all pending files, which can be hundreds.
 const CHECK_TIME: std::time::Duration = std::time::Duration::from_secs(600);
+
+/// The size of the files in one check, which leaves space for their encoding in the request.
+const CHECKED_BYTES_MAX: usize = 6 << 20;
 
 /// Commands for SQL migrations.
 #[derive(Debug, Subcommand)]
@@ -195,6 +202,7 @@ pub(crate) async fn run(command: MigrationCommand, output: CommandOutput) -> any
         MigrationCommand::Mark { through, source } => {
             let files = MigrationProject::read(&session, &source.dir).await?.files;
             let files = select_marked(files, &through, &session.read().await?)?;
+            let files: Vec<_> = files.iter().map(MigrationFile::to_record).collect();
             session.send(&json!({ "action": "mark", "files": files }), &files).await?;
             report(output, "marked", &list_versions(&files))
         }
@@ -271,6 +279,21 @@ async fn list_pending(
     Ok(pending)
 }
 
+/// The files to check in advance. The others are checked when they start: seeds that exceed the
+/// request, and the files from a partly applied one on, whose definitions may exist already.
+fn select_checked(pending: &[MigrationFile], status: &MigrationStatus) -> Vec<MigrationFile> {
+    let records = status.list_records();
+    let mut bytes = 0;
+    let checked = pending.iter().take_while(|file| {
+        bytes += file.sql.len();
+        let is_own_part =
+            |[version, name, _]: &[&str; 3]| version.starts_with(PART_PREFIX) && *name == file.name;
+        let has_started = file.streamed.is_some() && records.iter().any(is_own_part);
+        !has_started && (!file.is_seed() || bytes <= CHECKED_BYTES_MAX)
+    });
+    checked.cloned().collect()
+}
+
 /// Returns the versions that it has applied, or checked in a dry run.
 async fn apply_pending(
     session: &MigrationSession<'_>,
@@ -282,6 +305,12 @@ async fn apply_pending(
     let (pending, first_without_grants) = loop {
         let pending = list_pending(session, files, include_all).await?;
         let current = session.read().await?.current.map(|current| current.version);
+        if let Some(part) = current.as_ref().filter(|it| it.starts_with(PART_PREFIX))
+            && !is_dry_run
+        {
+            session.complete(part).await?;
+            continue;
+        }
         if let Some(version) = current.filter(|it| files.iter().any(|file| file.version == *it))
             && !is_dry_run
         {
@@ -289,7 +318,7 @@ async fn apply_pending(
             applied.push(version);
             continue;
         }
-        let mut planned = pending.clone();
+        let mut planned = select_checked(&pending, &session.read().await?);
         if !options.assumed.is_empty() {
             planned.insert(0, MigrationFile::of_configuration(options.assumed.join(";\n")));
         }
@@ -380,9 +409,25 @@ pub(super) async fn run_script(
     is_dry_run: bool,
     output: CommandOutput,
 ) -> anyhow::Result<()> {
-    let (session, files) =
-        (MigrationSession { client, output }, [MigrationFile::of_script(script)]);
-    let checked = session.send(&json!({ "action": "check", "files": files }), &files).await?;
+    run_content(client, ScriptContent::Whole(script.to_owned()), is_dry_run, output).await
+}
+
+/// Like [`run_script`], for a script of any size.
+pub(super) async fn run_content(
+    client: &ClusterClient,
+    content: ScriptContent,
+    is_dry_run: bool,
+    output: CommandOutput,
+) -> anyhow::Result<()> {
+    let session = MigrationSession { client, output };
+    let mut file = MigrationFile::of_script("").with_content(content);
+    if file.streamed.is_some() {
+        // Without a name of its own, any other script would erase the record of its parts.
+        "large script".clone_into(&mut file.name);
+    }
+    let files = [file];
+    let planned = select_checked(&files, &session.read().await?);
+    let checked = session.send(&json!({ "action": "check", "files": planned }), &files).await?;
     for notice in checked.notices {
         output.note(format!("WARNING:  {notice}"));
     }

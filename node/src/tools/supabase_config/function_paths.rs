@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use super::values::ConfigValues;
 use crate::shared::dev_project::find_config_file;
-use crate::tools::commands::sql::read_script;
+use crate::tools::commands::sql::read_text_file;
 
 #[derive(Default)]
 pub(crate) struct FunctionPaths {
@@ -19,7 +19,7 @@ pub(crate) fn read_function_paths(directory: &Path) -> BTreeMap<String, Function
     let root = directory.parent().filter(|_| directory.ends_with("functions"));
     let read = |root: &Path| {
         let file_name = find_config_file(root)?;
-        let text = read_script(&root.join(file_name)).ok()?;
+        let text = read_text_file(&root.join(file_name)).ok()?;
         let values = ConfigValues::parse(file_name, &text, BTreeMap::new()).ok()?;
         let functions = values.list_tables("functions").into_iter().map(|name| {
             let get = |key: &str| {

@@ -8,7 +8,7 @@ use super::SupabaseConfig;
 use crate::shared::dev_project::build_dev_auth_settings;
 use crate::shared::exit::UserError;
 use crate::shared::local_keys::{LocalKeys, PublicJwk};
-use crate::tools::commands::sql::read_script;
+use crate::tools::commands::sql::read_text_file;
 
 const DEFAULT_PORT: u16 = 54_321;
 const DEFAULT_SEED: &str = "seed.sql";
@@ -45,7 +45,7 @@ impl SupabaseConfig {
         let path = read("signing_keys_path")?.map(|path| self.directory.join(path));
         if let Some(path) = path.filter(|path| path.exists()) {
             let listed: Vec<PublicJwk> =
-                serde_json::from_str(&read_script(&path)?).map_err(|_| {
+                serde_json::from_str(&read_text_file(&path)?).map_err(|_| {
                     UserError::usage(format!("cannot read {}", path.display()))
                         .why("expected a JSON array of keys in the JWK format")
                 })?;

@@ -28,7 +28,7 @@ use aerodb_migration::is_app_schema;
 use crate::shared::dev_project::find_config_file;
 use crate::shared::exit::UserError;
 use crate::shared::output::CommandOutput;
-use crate::tools::commands::sql::read_script;
+use crate::tools::commands::sql::read_text_file;
 use crate::tools::env_file::EnvFile;
 use crate::tools::postgres_rules::PostgresRules;
 pub(crate) use changes::{
@@ -131,7 +131,7 @@ impl SupabaseConfig {
             let why = "config.jsonc also exists, which the Supabase CLI does not allow";
             return Err(describe_invalid(&path, why.to_owned()).remedy("delete one of them"));
         }
-        Self::parse_file(file_name, &read_script(&path)?, directory, output).map(Some)
+        Self::parse_file(file_name, &read_text_file(&path)?, directory, output).map(Some)
     }
 
     /// As [`Self::read`], but a missing file counts as an empty one.

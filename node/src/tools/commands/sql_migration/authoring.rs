@@ -104,11 +104,6 @@ pub(crate) async fn diff_database(
         (compare_with_schemas(&session, project, schemas).await?, FileState::Pending)
     };
     diff.notices.iter().for_each(|warning| output.note(format!("warning: {warning}")));
-    if diff.script.contains("\r\n") {
-        output.note(
-            "warning: CRLF becomes LF in a migration file; write E'\\r\\n' where a string needs it",
-        );
-    }
     let path = match name.filter(|_| !diff.script.is_empty()) {
         Some(name) => Some(save_migration(&session, &source.dir, name, &diff.script, state).await?),
         None => None,

@@ -14,7 +14,6 @@ use crate::shared::client::ClusterClient;
 use crate::shared::dev_project::ProjectLayout;
 use crate::shared::exit::UserError;
 use crate::shared::output::CommandOutput;
-use crate::tools::commands::sql::has_statements;
 
 /// Migrates one development node.
 pub(crate) struct DevMigrator<'a> {
@@ -46,7 +45,7 @@ impl DevMigrator<'_> {
         };
         project.is_development = true;
         // A file that was just created would be recorded as applied before it has been written.
-        project.files.retain(|file| has_statements(&file.sql));
+        project.files.retain(MigrationFile::has_statements);
         let files = &project.files;
         let status = session.read().await?;
         for file in files {
@@ -110,7 +109,7 @@ impl DevMigrator<'_> {
         status.renew_reverted_seeds(&mut seeds);
         for seed in seeds {
             let (state, label) = (status.find_state(&seed), seed.label());
-            if !has_statements(&seed.sql)
+            if !seed.has_statements()
                 || state == FileState::Applied
                 || declined.contains(&seed.version)
             {

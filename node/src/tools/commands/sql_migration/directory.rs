@@ -5,9 +5,9 @@ use std::path::Path;
 
 use serde::Serialize;
 
-use super::files::{MigrationFile, SEPARATORS, TIMESTAMP_DIGITS, compute_checksum, parse_version};
+use super::content::ScriptContent;
+use super::files::{MigrationFile, SEPARATORS, TIMESTAMP_DIGITS, parse_version};
 use crate::shared::exit::UserError;
-use crate::tools::commands::sql::read_script;
 
 /// The Supabase CLI skips a first file `VERSION_init.sql` from before this day.
 const FIRST_APPLIED_INIT: &str = "20211209";
@@ -48,9 +48,10 @@ impl MigrationDirectory {
             let (version, name) = stem.split_once(SEPARATORS).unwrap_or((&*stem, ""));
             let is_sql = path.extension().is_some_and(|it| it.eq_ignore_ascii_case("sql"));
             if is_sql && !path.is_dir() && parse_version(version).is_some() {
-                let (version, name, sql) =
-                    (version.to_owned(), name.to_owned(), read_script(&path)?);
-                found.push(MigrationFile { version, name, sql, file_name, ..Default::default() });
+                let version = version.to_owned();
+                let name = name.to_owned();
+                let file = MigrationFile { version, name, file_name, ..Default::default() };
+                found.push(file.with_content(ScriptContent::read(&path)?));
             } else if !file_name.starts_with('.') {
                 let reason = "expected a file named VERSION_NAME.sql";
                 directory.skipped.push(SkippedFile { file: file_name, reason });
@@ -103,14 +104,14 @@ impl MigrationDirectory {
 /// The version under which each file is recorded. A file keeps its record when it is edited or
 /// renamed, and when another file gets the same version.
 fn match_records(files: &[MigrationFile], records: &[[&str; 3]]) -> Vec<Option<String>> {
-    let checksums: Vec<_> = files.iter().map(|file| compute_checksum(&file.sql)).collect();
+    let checksums: Vec<_> = files.iter().map(MigrationFile::list_checksums).collect();
     let (mut versions, mut unclaimed) = (vec![None; files.len()], records.to_vec());
     for (compares_names, compares_content) in [(true, true), (true, false), (false, true)] {
-        for ((file, own_checksum), found) in files.iter().zip(&checksums).zip(&mut versions) {
+        for ((file, own_checksums), found) in files.iter().zip(&checksums).zip(&mut versions) {
             let is_own = |&[version, name, checksum]: &[&str; 3]| {
                 version.split(SEPARATORS).next() == Some(file.version.as_str())
                     && (!compares_names || name == file.name)
-                    && (!compares_content || checksum == own_checksum)
+                    && (!compares_content || own_checksums.iter().any(|own| own == checksum))
             };
             if found.is_none()
                 && let Some(at) = unclaimed.iter().position(is_own)
@@ -137,6 +138,7 @@ fn is_undo_script(file: &MigrationFile) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use super::super::files::compute_checksum;
     use super::*;
 
     /// Each file's content is its name. A record is a version, a name and a content. The result

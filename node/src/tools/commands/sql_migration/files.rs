@@ -1,13 +1,15 @@
 //! Migration files, and how they compare with the cluster's records.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
+use super::content::{ScriptContent, StreamedScript};
 use crate::shared::exit::UserError;
-use crate::tools::commands::sql::read_script;
+use crate::tools::commands::sql::{has_statements, normalize_line_endings};
 
 /// The start of a seed's version.
 const SEED_PREFIX: &str = "seed-";
@@ -31,7 +33,10 @@ pub(super) const TIMESTAMP_DIGITS: usize = 14;
 pub(super) struct MigrationFile {
     pub(super) version: String,
     pub(super) name: String,
+    /// If the file is `streamed`, only its definitions, which stand for it in checks and diffs.
     pub(super) sql: String,
+    #[serde(skip)]
+    pub(super) streamed: Option<Arc<StreamedScript>>,
     /// The name of the file in the directory.
     #[serde(skip)]
     pub(super) file_name: String,
@@ -159,7 +164,52 @@ impl MigrationFile {
             "invalid name {name:?}: expected letters, digits, underscores and hyphens"
         );
         let file_name = format!("{version}_{name}.sql");
-        Ok(Self { version, name, sql: sql.replace("\r\n", "\n"), file_name, ..Self::default() })
+        Ok(Self {
+            version,
+            name,
+            sql: normalize_line_endings(sql).into_owned(),
+            file_name,
+            ..Self::default()
+        })
+    }
+
+    /// This file with `content`.
+    pub(super) fn with_content(self, content: ScriptContent) -> Self {
+        match content {
+            ScriptContent::Whole(sql) => Self { sql, ..self },
+            ScriptContent::Streamed(script) => {
+                Self { sql: script.summary.definitions.clone(), streamed: Some(script), ..self }
+            }
+        }
+    }
+
+    /// What the cluster records. A comment with its checksum stands for a streamed file.
+    pub(super) fn to_record(&self) -> Self {
+        let mut record = self.clone();
+        if let Some(script) = record.streamed.take() {
+            record.sql = format!("-- applied in parts; SHA-256 {}", script.checksum);
+        }
+        record
+    }
+
+    /// The checksums under which this content can be recorded. The first identifies it. That one
+    /// ignores carriage returns, because version 0.2.0 removed them.
+    pub(super) fn list_checksums(&self) -> Vec<String> {
+        match &self.streamed {
+            Some(script) => vec![script.checksum.clone(), compute_checksum(&self.to_record().sql)],
+            None if self.sql.contains('\r') => {
+                vec![compute_checksum(&self.sql.replace("\r\n", "\n")), compute_checksum(&self.sql)]
+            }
+            None => vec![compute_checksum(&self.sql)],
+        }
+    }
+
+    pub(super) fn has_statements(&self) -> bool {
+        self.streamed.is_some() || has_statements(&self.sql)
+    }
+
+    pub(super) fn is_seed(&self) -> bool {
+        self.version.starts_with(SEED_PREFIX)
     }
 
     pub(super) fn of_script(script: &str) -> Self {
@@ -193,6 +243,10 @@ impl MigrationFile {
 }
 
 impl MigrationStatus {
+    pub(super) fn is_applied(&self, version: &str) -> bool {
+        self.applied.iter().any(|applied| applied.version == version)
+    }
+
     /// The version, name and checksum of each migration that is applied or unfinished.
     pub(super) fn list_records(&self) -> Vec<[&str; 3]> {
         let applied = self.applied.iter().map(|it| [&it.version, &it.name, &it.checksum]);
@@ -226,15 +280,15 @@ impl MigrationStatus {
 
     /// Gives a new version to each seed that has changed back to a content that ran earlier.
     pub(super) fn renew_reverted_seeds(&self, seeds: &mut [MigrationFile]) {
-        let checksums: Vec<_> = seeds.iter().map(|seed| compute_checksum(&seed.sql)).collect();
-        for (seed, checksum) in seeds.iter_mut().zip(&checksums) {
+        let checksums: Vec<_> = seeds.iter().map(MigrationFile::list_checksums).collect();
+        let all = checksums.concat();
+        for (seed, own) in seeds.iter_mut().zip(&checksums) {
             // A content that another file has now may have been recorded under this name.
             let latest = self.list_seeds().rfind(|it| {
-                it.checksum == *checksum
-                    || (it.name == seed.name && !checksums.contains(&it.checksum))
+                own.contains(&it.checksum) || (it.name == seed.name && !all.contains(&it.checksum))
             });
-            let runs = self.list_seeds().filter(|it| it.checksum == *checksum).count();
-            if runs > 0 && latest.is_some_and(|it| it.checksum != *checksum) {
+            let runs = self.list_seeds().filter(|it| own.contains(&it.checksum)).count();
+            if runs > 0 && latest.is_some_and(|it| !own.contains(&it.checksum)) {
                 seed.version = format!("{}-{runs}", seed.version);
             }
         }
@@ -246,7 +300,7 @@ impl MigrationStatus {
         let known = applied.map(|it| (&it.checksum, FileState::Applied));
         let latest = self.applied.iter().filter_map(|it| parse_version(&it.version)).max();
         match known.or(current.map(|it| (&it.checksum, FileState::Unfinished))) {
-            Some((checksum, state)) if *checksum == compute_checksum(&file.sql) => state,
+            Some((checksum, state)) if file.list_checksums().contains(checksum) => state,
             Some((checksum, state)) if *checksum == compute_checksum(SOURCE_CONTENT) => state,
             Some(_) => FileState::Changed,
             None if parse_version(&file.version).is_some_and(|own| Some(own) < latest) => {
@@ -276,13 +330,13 @@ pub(super) fn compute_checksum(text: &str) -> String {
 pub(super) fn read_seeds(root: &Path, paths: &[PathBuf]) -> Result<Vec<MigrationFile>, UserError> {
     let mut seeds: Vec<MigrationFile> = Vec::new();
     for path in paths {
-        let sql = read_script(path)?;
-        let version = format!("{SEED_PREFIX}{}", &compute_checksum(&sql)[..SEED_DIGITS]);
+        let seed = MigrationFile::default().with_content(ScriptContent::read(path)?);
+        let version = format!("{SEED_PREFIX}{}", &seed.list_checksums()[0][..SEED_DIGITS]);
         let relative = path.strip_prefix(root).ok().or(path.file_name().map(Path::new));
         let name = relative.unwrap_or(path).with_extension("").display().to_string();
         let file_name = path.strip_prefix(root).unwrap_or(path).display().to_string();
         if seeds.iter().all(|seed| seed.version != version) {
-            seeds.push(MigrationFile { version, name, sql, file_name, ..Default::default() });
+            seeds.push(MigrationFile { version, name, file_name, ..seed });
         }
     }
     Ok(seeds)

@@ -91,6 +91,15 @@ async fn replay_file(
     file: &MigrationFile,
     report: &mut CheckReport,
 ) -> anyhow::Result<()> {
+    if let Some(script) = &file.streamed {
+        if let Some(failure) = session.apply_parts(file, script).await? {
+            let refusal =
+                ReportedError { line: Some(failure.line), ..read_refusal(failure.error)? };
+            report.refuse_file(&file.file_name, refusal);
+            report.stopped_at = Some(file.file_name.clone());
+        }
+        return Ok(());
+    }
     let mut outline = match FileOutline::read(&file.file_name, &file.sql) {
         Ok(outline) => outline,
         Err(error) => {

@@ -117,7 +117,10 @@ impl MigrationSession<'_> {
     }
 
     /// Starts a file. The inner error is the cluster's refusal.
-    async fn start(&self, file: &MigrationFile) -> anyhow::Result<Result<MigrationStatus, Error>> {
+    pub(super) async fn start(
+        &self,
+        file: &MigrationFile,
+    ) -> anyhow::Result<Result<MigrationStatus, Error>> {
         let snapshot = self.take_snapshot("migration-step", None).await?;
         let start = json!({ "action": "start", "file": file, "snapshot": snapshot });
         let started = self.post(&start).await;
@@ -143,6 +146,9 @@ impl MigrationSession<'_> {
 
     /// Applies a file, or joins the run that has started it.
     pub(super) async fn apply(&self, file: &MigrationFile) -> anyhow::Result<()> {
+        if let Some(script) = &file.streamed {
+            return self.apply_streamed(file, script).await;
+        }
         let started = self.start(file).await?.map_err(|error| match error.problem() {
             // An atomic file has failed.
             Some(problem) if problem.body["step_line"].is_u64() && !is_temporary(&error) => {
@@ -165,7 +171,7 @@ impl MigrationSession<'_> {
     }
 
     /// Returns the error of the step that fails, if any.
-    async fn run_steps(&self, version: &str) -> anyhow::Result<Option<Error>> {
+    pub(super) async fn run_steps(&self, version: &str) -> anyhow::Result<Option<Error>> {
         loop {
             let status = match self.act("advance", version).await {
                 Ok(status) => status,
@@ -195,7 +201,7 @@ impl MigrationSession<'_> {
     }
 
     /// Has the cluster undo the migration if that is safe.
-    async fn explain_failure(&self, version: &str, error: Error) -> anyhow::Error {
+    pub(super) async fn explain_failure(&self, version: &str, error: Error) -> anyhow::Error {
         let Some(problem) = error.problem().filter(|_| !is_temporary(&error)) else {
             self.output.note("The migration is unfinished; run `aerodb migration resume`.");
             return error.into();

@@ -246,7 +246,7 @@ pub(in crate::routes::admin) async fn change(
                     .iter()
                     .all(|it| it.version != file.version);
             let result = runner.start(view, file.clone(), snapshot).await;
-            if is_new {
+            if is_new && !file.version.starts_with(records::PART_PREFIX) {
                 history.record(MigrationEvent::Started(&[file]), result.as_ref().err()).await;
             }
             status.notices = result?;

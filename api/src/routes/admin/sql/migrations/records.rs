@@ -22,6 +22,9 @@ const PROGRESS_ID: &str = "progress";
 const CHUNK_BYTES_MAX: usize = 256 << 10;
 /// The start of the versions of scripts that are not files.
 const SCRIPT_PREFIX: &str = "script-";
+/// The start of the versions of the parts in which a client applies a large file. They have the
+/// file's name, and are forgotten once the file itself is recorded.
+pub(super) const PART_PREFIX: &str = "part-";
 /// The scripts that the ledger remembers, so that their clients can see that they were applied.
 const SCRIPTS_MAX: usize = 100;
 
@@ -166,6 +169,10 @@ impl MigrationLedger {
 
     pub(super) fn record(&mut self, migration: AppliedMigration) {
         self.applied.retain(|it| it.version != migration.version);
+        if !migration.version.starts_with(PART_PREFIX) {
+            self.applied
+                .retain(|it| !it.version.starts_with(PART_PREFIX) || it.name != migration.name);
+        }
         self.applied.push(migration);
         let is_script = |it: &AppliedMigration| it.version.starts_with(SCRIPT_PREFIX);
         if self.applied.iter().filter(|it| is_script(it)).count() > SCRIPTS_MAX

@@ -1,0 +1,352 @@
+//! Divides a script of any size into parts that each run as a migration, in bounded memory.
+//!
+//! A part ends between statements, or between the rows of a long `INSERT` or `COPY`. It starts with
+//! the session settings of earlier parts. Each piece of an `INSERT` needs the clauses after its last
+//! row, so a script is read twice: for its [`ScriptSummary`], and then for its parts.
+
+use aerodb_sql::{SourcePosition, SqlError, SqlResult, sqlstate};
+
+use crate::commands::script::{ScriptStatement, StatementKind, classify_script};
+use crate::syntax::cursor::{StatementCursor, exceed, refuse};
+use crate::syntax::lexer::SqlLexer;
+use crate::syntax::targets::{InsertStart, copy_target, insert_start};
+use crate::syntax::tokens::tokenize;
+
+/// The size at which a part ends. One of twice this size is still atomic.
+const PART_BYTES: usize = 448 << 10;
+/// The size of a script that the planner accepts, and so of anything that cannot be divided.
+const SCRIPT_BYTES_MAX: usize = 4 << 20;
+/// The size of the settings that every part repeats.
+const SETTINGS_BYTES_MAX: usize = 64 << 10;
+
+/// A part, which is a complete script.
+#[derive(Debug)]
+pub struct ScriptPart {
+    /// Its statements.
+    pub sql: String,
+    /// What to add to one of its line numbers, to get that in the whole script.
+    pub line_offset: i64,
+}
+
+/// What the first pass finds out.
+#[derive(Clone, Debug, Default)]
+pub struct ScriptSummary {
+    /// The script's definitions, which can be checked before any part runs.
+    pub definitions: String,
+    /// Whether it has a `BEGIN`.
+    pub has_transaction: bool,
+    /// The number of its parts.
+    pub part_count: usize,
+    /// Its size once each `COPY` has become an `INSERT`.
+    expanded_bytes: usize,
+    /// What follows the rows of each `INSERT` that is divided.
+    insert_tails: Vec<String>,
+}
+
+impl ScriptSummary {
+    /// Whether the planner accepts the script undivided.
+    pub fn fits_one_migration(&self) -> bool {
+        self.expanded_bytes <= SCRIPT_BYTES_MAX
+    }
+}
+
+/// The statement that is being read. Its positions are in [`ScriptSplitter::text`].
+#[derive(Default)]
+struct OpenStatement {
+    start: usize,
+    line: u64,
+    /// What precedes the rows of an `INSERT ... VALUES`.
+    insert_head: Option<String>,
+    /// The end of its latest row.
+    row_end: usize,
+    is_divided: bool,
+}
+
+/// Takes the bytes of a script, and returns its parts.
+#[derive(Default)]
+pub struct ScriptSplitter {
+    lexer: SqlLexer,
+    /// The bytes since the last parenthesis, semicolon or line break.
+    segment: Vec<u8>,
+    /// The current part.
+    text: String,
+    /// The bytes that the `COPY` rows of `text` gain as an `INSERT`.
+    expansion_bytes: usize,
+    line_offset: i64,
+    /// The line breaks so far.
+    lines: u64,
+    statement: Option<OpenStatement>,
+    /// The statement whose rows are being read.
+    copy_head: Option<String>,
+    settings: Vec<String>,
+    known_tails: Vec<String>,
+    summary: ScriptSummary,
+    parts: Vec<ScriptPart>,
+}
+
+impl ScriptSplitter {
+    /// The splitter for the second pass. The first uses the default one, and discards its parts.
+    pub fn with_summary(summary: &ScriptSummary) -> Self {
+        Self { known_tails: summary.insert_tails.clone(), ..Self::default() }
+    }
+
+    /// Takes the next bytes, and returns the parts that they complete.
+    pub fn push(&mut self, mut bytes: &[u8]) -> SqlResult<Vec<ScriptPart>> {
+        while !bytes.is_empty() {
+            let end = if self.copy_head.is_some() || self.lexer.has_line_comment {
+                memchr::memchr(b'\n', bytes)
+            } else {
+                bytes.iter().position(|byte| matches!(byte, b'\n' | b'(' | b')' | b';'))
+            };
+            let (taken, rest) = bytes.split_at(end.map_or(bytes.len(), |at| at + 1));
+            self.segment.extend_from_slice(taken);
+            bytes = rest;
+            if self.text.len() + self.segment.len() > SCRIPT_BYTES_MAX {
+                return Err(self.locate(exceed("script_bytes_max", SCRIPT_BYTES_MAX)));
+            }
+            if end.is_some() {
+                self.take_segment().map_err(|error| self.locate(error))?;
+            }
+        }
+        Ok(std::mem::take(&mut self.parts))
+    }
+
+    /// Ends the script, and returns its remaining parts.
+    pub fn finish(mut self) -> SqlResult<(Vec<ScriptPart>, ScriptSummary)> {
+        let mut parts = self.push(b"\n")?;
+        if self.statement.is_some() {
+            parts.extend(self.push(b";")?);
+        }
+        if self.statement.is_some()
+            || self.copy_head.is_some()
+            || self.lexer.open_context().is_some()
+        {
+            let message =
+                "the file ends inside a statement or the rows of a COPY: it is incomplete";
+            return Err(self.locate(SqlError::new(sqlstate::SYNTAX_ERROR, message)));
+        }
+        self.end_part("");
+        parts.append(&mut self.parts);
+        Ok((parts, self.summary))
+    }
+
+    fn locate(&self, mut error: SqlError) -> SqlError {
+        error.position = Some(SourcePosition { line: self.lines + 1, column: 1 });
+        error
+    }
+
+    fn take_segment(&mut self) -> SqlResult<()> {
+        let segment = String::from_utf8(std::mem::take(&mut self.segment)).ok();
+        let Some(segment) = segment.filter(|text| !text.contains('\0')) else {
+            let message = "the line is not valid UTF-8; save the file as UTF-8";
+            return Err(SqlError::new(sqlstate::CHARACTER_NOT_IN_REPERTOIRE, message));
+        };
+        self.text += &segment;
+        self.summary.expanded_bytes += segment.len();
+        let is_copy_row = self.copy_head.is_some();
+        if !is_copy_row && !self.lexer.has_line_comment {
+            self.read_code(&segment)?;
+        }
+        if segment.ends_with('\n') {
+            self.lines += 1;
+            self.lexer.has_line_comment = false;
+        }
+        if is_copy_row {
+            self.read_copy_row(&segment);
+        }
+        let is_in_comment = self.lexer.has_line_comment || self.lexer.open_context().is_some();
+        if self.statement.is_none() && self.copy_head.is_none() && !is_in_comment && self.is_full()
+        {
+            self.end_part("");
+        }
+        Ok(())
+    }
+
+    fn is_full(&self) -> bool {
+        self.text.len() + self.expansion_bytes >= PART_BYTES
+    }
+
+    /// Completes the current part, and starts the next with the settings and `head`.
+    fn end_part(&mut self, head: &str) {
+        let next = self.settings.concat() + head;
+        let next_offset = self.lines.cast_signed() - next.matches('\n').count() as i64;
+        let sql = std::mem::replace(&mut self.text, next);
+        self.parts.push(ScriptPart { sql, line_offset: self.line_offset });
+        self.line_offset = next_offset;
+        self.expansion_bytes = 0;
+        self.summary.part_count += 1;
+    }
+
+    fn read_copy_row(&mut self, row: &str) {
+        if row.trim_end_matches(['\r', '\n']) == "\\." {
+            self.copy_head = None;
+            return;
+        }
+        // Each cell gains two quotes, and each quote is doubled.
+        let gained = 5 + 2 * row.matches('\t').count() + row.matches('\'').count();
+        self.expansion_bytes += gained;
+        self.summary.expanded_bytes += gained;
+        if self.is_full()
+            && let Some(head) = self.copy_head.clone()
+        {
+            self.text += "\\.\n";
+            self.end_part(&head);
+        }
+    }
+
+    /// Reads `segment`, which is the end of `text`.
+    fn read_code(&mut self, segment: &str) -> SqlResult<()> {
+        let mut at = 0;
+        if self.statement.is_none() {
+            at = self.lexer.skip_blanks(segment.as_bytes(), 0);
+            // A command of psql ends with its line.
+            self.lexer.has_line_comment |= segment[at..].starts_with('\\');
+            if at == segment.len() || self.lexer.has_line_comment {
+                return Ok(());
+            }
+        }
+        let mut statement = self.statement.take().unwrap_or_else(|| OpenStatement {
+            start: self.text.len() - segment.len() + at,
+            line: self.lines + 1,
+            ..OpenStatement::default()
+        });
+        let rows = self.lexer.rows();
+        if self.lexer.find_end(segment.as_bytes(), at).is_some() {
+            self.lexer.next_statement();
+            return self.end_statement(&statement);
+        }
+        if self.lexer.rows() > rows {
+            self.begin_row(&mut statement);
+        } else if segment.ends_with(')')
+            && self.lexer.is_between_rows()
+            && !self.lexer.has_line_comment
+        {
+            statement.row_end = self.text.len();
+        }
+        self.statement = Some(statement);
+        Ok(())
+    }
+
+    /// `text` ends with the parenthesis that opens a row of `VALUES`.
+    fn begin_row(&mut self, statement: &mut OpenStatement) {
+        let source = &self.text[statement.start..];
+        if self.lexer.rows() == 1 {
+            let is_insert = matches!(insert_start(source), InsertStart::Rows(_));
+            statement.insert_head = is_insert.then(|| source.to_owned());
+        } else if source.len() >= PART_BYTES
+            && let Some(head) = &statement.insert_head
+            && tokenize(&self.text[statement.row_end..]).first().is_some_and(|it| it.is(","))
+        {
+            let tail = self.known_tails.get(self.summary.insert_tails.len());
+            self.text.replace_range(statement.row_end.., tail.map_or(";", String::as_str));
+            self.end_part(head);
+            statement.start = self.text.len() - head.len();
+            statement.is_divided = true;
+        }
+    }
+
+    fn end_statement(&mut self, statement: &OpenStatement) -> SqlResult<()> {
+        if statement.is_divided {
+            let tail = &self.text[statement.row_end..];
+            if !starts_with_any(tail, &[";", "on conflict", "returning"]) {
+                return Err(refuse(
+                    "this clause in an INSERT of this size",
+                    "Split the statement.",
+                ));
+            }
+            self.summary.insert_tails.push(tail.to_owned());
+        }
+        if statement.insert_head.is_some() {
+            return Ok(());
+        }
+        let source = self.text[statement.start..].to_owned();
+        if copy_target(&source).is_some() {
+            self.copy_head = Some(source + "\n");
+            return Ok(());
+        }
+        classify_script(&source)?.iter().try_for_each(|it| self.record(it, statement.line))
+    }
+
+    /// Keeps a statement that matters beyond its own part.
+    fn record(&mut self, statement: &ScriptStatement<'_>, line: u64) -> SqlResult<()> {
+        const SETTERS: [&str; 4] =
+            ["set", "reset", "select set_config (", "select pg_catalog . set_config ("];
+        let source = format!("{}\n;", statement.text);
+        match statement.kind {
+            StatementKind::Rollback => {
+                return Err(refuse("ROLLBACK in a large file", "Remove it."));
+            }
+            StatementKind::Begin => self.summary.has_transaction = true,
+            // `COMMIT` ends the local settings before it.
+            kind if kind == StatementKind::Commit || starts_with_any(statement.text, &SETTERS) => {
+                self.settings.retain(|known| *known != source);
+                self.settings.push(source);
+                if self.settings.iter().map(String::len).sum::<usize>() > SETTINGS_BYTES_MAX {
+                    return Err(exceed("settings_bytes_max", SETTINGS_BYTES_MAX));
+                }
+            }
+            StatementKind::Definition => {
+                self.summary.definitions += &format!("/* line {line} */ {source}\n");
+                if self.summary.definitions.len() > SCRIPT_BYTES_MAX {
+                    return Err(exceed("definitions_bytes_max", SCRIPT_BYTES_MAX));
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+fn starts_with_any(text: &str, phrases: &[&'static str]) -> bool {
+    StatementCursor::new(text, &tokenize(text)).eat_any(phrases).is_some()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn split(script: &str) -> SqlResult<Vec<ScriptPart>> {
+        let mut first = ScriptSplitter::default();
+        first.push(script.as_bytes())?;
+        let mut second = ScriptSplitter::with_summary(&first.finish()?.1);
+        let mut parts = Vec::new();
+        for chunk in script.as_bytes().chunks(1_001) {
+            parts.extend(second.push(chunk)?);
+        }
+        parts.extend(second.finish()?.0);
+        Ok(parts)
+    }
+
+    #[test]
+    fn each_piece_of_an_insert_has_its_settings_and_clauses() {
+        let row = format!("('é); -- {}', f(1))", "x".repeat(100_000));
+        let rows = [row.as_str(); 12].join(", -- (a);\n");
+        let script = format!("set a = 1;\ninsert into t values {rows} on conflict (a) do nothing");
+        let parts = split(&script).unwrap();
+        let counts: Vec<_> = parts.iter().map(|part| part.sql.matches(&row).count()).collect();
+        assert_eq!(counts, [5, 5, 2]);
+        for part in &parts {
+            let statements = classify_script(&part.sql).unwrap();
+            assert_eq!(statements[0].text.trim(), "set a = 1");
+            assert!(statements[1].text.trim().ends_with("f(1)) on conflict (a) do nothing"));
+        }
+        assert_eq!(parts[1].line_offset, 5);
+    }
+
+    #[test]
+    fn each_piece_of_a_copy_is_complete() {
+        let rows = format!("it's;\t{}\n", "x".repeat(100_000)).repeat(7);
+        let parts = split(&format!("\\restrict a\ncopy t from stdin;\n{rows}\\.\n")).unwrap();
+        assert_eq!(parts.len(), 2);
+        for part in parts {
+            assert!(part.sql.contains("copy t from stdin;\nit's") && part.sql.contains("x\n\\.\n"));
+        }
+    }
+
+    #[test]
+    fn scripts_that_must_not_run_partly_are_refused_in_the_first_pass() {
+        for script in ["begin; select 1; rollback;", "select 'a", "copy t from stdin;\n1\n"] {
+            assert!(split(script).is_err(), "{script}");
+        }
+    }
+}

@@ -79,6 +79,8 @@ pub const SQL_PREDICATES: &str = "A policy with a `$sql` predicate";
 
 /// The name of the restrictive policy that makes a table outside `public` reachable only from SQL.
 pub const UNEXPOSED_POLICY: &str = "schema is not exposed";
+/// The start of the names of the generated policies that keep an updated row readable.
+pub const READABLE_POLICY: &str = "changed documents stay readable";
 /// The stored filter of the generated policies that match no document.
 pub(crate) const NO_DOCUMENTS: &[u8] = br#"{"id":{"$in":[]}}"#;
 
@@ -149,6 +151,8 @@ pub(crate) enum AccessPath {
     Direct,
     /// The policy is skipped. Used for SQL on a table outside `public`, or if `public` is hidden.
     Internal,
+    /// [`READABLE_POLICY`] is skipped too. Used for the new rows of an `UPDATE` that reads no column.
+    BlindUpdate,
 }
 
 impl AccessPath {
@@ -449,6 +453,12 @@ impl CollectionPolicies {
         for policy in applicable.filter(|policy| !policy.hides_schema()) {
             // It restricts fields and routes instead of rows.
             if is_hidden_key_policy(&policy.definition) && !self.sql_columns.is_empty() {
+                continue;
+            }
+            if path == AccessPath::BlindUpdate
+                && policy.definition.restrictive
+                && policy.definition.name.starts_with(READABLE_POLICY)
+            {
                 continue;
             }
             let template = policy.template(side);

@@ -82,6 +82,8 @@ pub(super) struct RunningStatement {
     outer_start: usize,
     /// The row being written is returned, so the caller must be allowed to read it.
     pub(super) is_row_returned: bool,
+    /// The table that the statement writes without reading any of its columns.
+    pub(super) blind_table: Option<u32>,
     pub(super) writes: StatementWrites,
     /// The rows of `auth.identities` and `auth.mfa_factors` that belonged to deleted users, and
     /// whose delete triggers have yet to fire.

@@ -81,7 +81,11 @@ impl OverlayHost<'_, '_> {
         Ok(match (self.guard(), overlay.catalog().get(&table.collection)) {
             (Some(guard), Some(collection)) => {
                 let target = TargetCollection::from(&**collection);
-                guard.resolve_access(overlay, (&target, AccessPath::of(table)), operation, side)?
+                let is_blind = (operation, side) == (AccessOperation::Update, PolicySide::After)
+                    && self.statement.blind_table == Some(table.id())
+                    && !self.statement.is_row_returned;
+                let path = if is_blind { AccessPath::BlindUpdate } else { AccessPath::of(table) };
+                guard.resolve_access(overlay, (&target, path), operation, side)?
             }
             _ => Rc::new(DocumentAccess::Closed),
         })
@@ -124,6 +128,7 @@ impl OverlayHost<'_, '_> {
     ) -> Result<ScanPage, HostError> {
         let table = self.schema.mapped(request.table)?;
         let mut access = if request.is_blind_write && request.purpose.is_some() {
+            self.statement.blind_table = Some(table.id());
             Rc::new(DocumentAccess::Open)
         } else {
             self.find_access(table, AccessOperation::Select, PolicySide::Before)?

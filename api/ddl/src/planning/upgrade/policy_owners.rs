@@ -5,7 +5,7 @@
 //! operation, and each alternative that reads an optional claim.
 
 use aerodb_engine::field_access::HIDDEN_KEY_POLICY;
-use aerodb_engine::policy::UNEXPOSED_POLICY;
+use aerodb_engine::policy::{READABLE_POLICY, UNEXPOSED_POLICY};
 use aerodb_proto::{Policy, PolicyOperation};
 use aerodb_sql::SqlResult;
 use serde_json::Value;
@@ -17,8 +17,6 @@ use crate::planning::ownership::OBJECTS;
 use crate::planning::{StoredCatalog, run_guarded};
 
 const NAME_BYTES_MAX: usize = 64;
-/// It is derived from all policies for `SELECT`.
-const READABLE_POLICY: &str = "changed documents stay readable";
 /// The restrictive policies that belong to no single SQL policy.
 const FIXED_NAMES: [&str; 3] = [READABLE_POLICY, UNEXPOSED_POLICY, HIDDEN_KEY_POLICY];
 

@@ -36,6 +36,7 @@ mod visibility;
 
 use std::collections::BTreeSet;
 
+use aerodb_engine::policy::READABLE_POLICY;
 use serde_json::{Map, Value};
 
 pub(super) use closed_access::{hide_unexposed, list_closed_access};
@@ -62,8 +63,6 @@ pub(crate) const USE_DUMP: &str =
     "run the migrations in PostgreSQL, then migrate from a dump of that database or from its URL";
 /// Bytes of a policy's name at most.
 const NAME_BYTES_MAX: usize = 64;
-/// The name of the policy that keeps an update from hiding its row.
-const READABLE_POLICY: &str = "changed documents stay readable";
 /// Policies of a collection at most.
 const POLICIES_MAX: usize = 64;
 

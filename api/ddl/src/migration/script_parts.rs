@@ -7,7 +7,7 @@
 use aerodb_sql::{SourcePosition, SqlError, SqlResult, sqlstate};
 
 use crate::commands::script::{ScriptStatement, StatementKind, classify_script};
-use crate::syntax::cursor::{StatementCursor, exceed, refuse};
+use crate::syntax::cursor::{StatementCursor, refuse};
 use crate::syntax::lexer::SqlLexer;
 use crate::syntax::targets::{InsertStart, copy_target, insert_start};
 use crate::syntax::tokens::tokenize;
@@ -102,7 +102,7 @@ impl ScriptSplitter {
             self.segment.extend_from_slice(taken);
             bytes = rest;
             if self.text.len() + self.segment.len() > SCRIPT_BYTES_MAX {
-                return Err(self.locate(exceed("script_bytes_max", SCRIPT_BYTES_MAX)));
+                return Err(self.locate(exceed("one statement", SCRIPT_BYTES_MAX)));
             }
             if end.is_some() {
                 self.take_segment().map_err(|error| self.locate(error))?;
@@ -282,19 +282,24 @@ impl ScriptSplitter {
                 self.settings.retain(|known| *known != source);
                 self.settings.push(source);
                 if self.settings.iter().map(String::len).sum::<usize>() > SETTINGS_BYTES_MAX {
-                    return Err(exceed("settings_bytes_max", SETTINGS_BYTES_MAX));
+                    return Err(exceed("the settings of a large file", SETTINGS_BYTES_MAX));
                 }
             }
             StatementKind::Definition => {
                 self.summary.definitions += &format!("/* line {line} */ {source}\n");
                 if self.summary.definitions.len() > SCRIPT_BYTES_MAX {
-                    return Err(exceed("definitions_bytes_max", SCRIPT_BYTES_MAX));
+                    return Err(exceed("the definitions of a file", SCRIPT_BYTES_MAX));
                 }
             }
             _ => {}
         }
         Ok(())
     }
+}
+
+fn exceed(what: &str, bytes_max: usize) -> SqlError {
+    let message = format!("{what} can have at most {bytes_max} bytes");
+    SqlError::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, message)
 }
 
 fn starts_with_any(text: &str, phrases: &[&'static str]) -> bool {

@@ -33,6 +33,17 @@ pub enum RowOperation {
     Delete,
 }
 
+impl RowOperation {
+    /// The operation that replaces the row `old` with `new`.
+    pub fn classify<Old, New>(old: Option<Old>, new: Option<New>) -> Self {
+        match (old, new) {
+            (None, _) => Self::Insert,
+            (_, None) => Self::Delete,
+            _ => Self::Update,
+        }
+    }
+}
+
 /// A column, or a field of a schemaless collection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TableField {
@@ -259,12 +270,10 @@ pub struct ScanPage {
 pub struct CascadeAction {
     /// The referencing table.
     pub table: Arc<SqlTable>,
-    /// The referencing row, as it is now.
-    pub row: StoredRow,
-    /// New values by field, or `None` to delete the row.
-    pub assignments: Option<Vec<(TableField, SqlValue)>>,
-    /// The assigned fields get their defaults instead.
-    pub assigns_defaults: bool,
+    /// The referencing row, as it is now. If there is none, only statement triggers fire.
+    pub row: Option<StoredRow>,
+    /// New values by field, where `None` is the default. Without a list, the row is deleted.
+    pub assignments: Option<Vec<(TableField, Option<SqlValue>)>>,
 }
 
 /// A request of `net.http_post` or a database webhook.
@@ -552,7 +561,7 @@ pub trait SqlHost {
     fn authorize_write(
         &mut self,
         _table: &SqlTable,
-        _operation: RowOperation,
+        _old: Option<&StoredRow>,
         _values: &[SqlValue],
         _is_returned: bool,
         _meter: &mut SqlMeter,
@@ -585,17 +594,18 @@ pub trait SqlHost {
         0
     }
 
-    /// Returns the next foreign key action, such as a cascading delete, that the writes since
-    /// `mark` require. Each action is returned once.
+    /// Enforces the keys of the statement's `writes`, until a foreign key requires an action such
+    /// as a cascading delete. Each action is returned once.
     fn next_cascade(
         &mut self,
-        _mark: usize,
+        _writes: std::ops::Range<usize>,
         _meter: &mut SqlMeter,
     ) -> SqlResult<Option<CascadeAction>> {
         Ok(None)
     }
 
-    /// Checks unique indexes (`23505`) and foreign keys (`23503`) for the writes since `mark`.
+    /// Runs the remaining checks of unique (`23505`) and foreign keys (`23503`) for the writes
+    /// since `mark`, after the last AFTER trigger.
     fn check_constraints(&mut self, _mark: usize, _meter: &mut SqlMeter) -> SqlResult<()> {
         Ok(())
     }

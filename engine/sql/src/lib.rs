@@ -60,7 +60,7 @@ pub use profile::{OperatorWork, ProfileEntry, QueryProfile};
 pub use run::condition::RowCondition;
 pub use run::dynamic::BlockQuery;
 pub use run::scalar::ScalarExpression;
-pub use run::write::phases::{HostWrite, RequestRegexes, RowVerdict};
+pub use run::write::typed_rows::{OpenStatement, RowConflict, RowWrite};
 pub use session::{QueryResult, SqlSession, contain_panics, is_panic_contained};
 pub use session_state::SessionState;
 pub use syntax::definitions::{DefinitionName, SqlStatement, is_tuning_setting};

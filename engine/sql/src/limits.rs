@@ -204,6 +204,12 @@ impl SqlMeter {
         increase
     }
 
+    /// Raises the limits on the rows that are read and written.
+    pub fn raise_row_limits(&mut self, read_rows: u64, written_rows: u64) {
+        self.limits.read_rows_max += read_rows;
+        self.limits.written_rows_max += written_rows;
+    }
+
     /// Counts steps, and fails beyond the limit.
     #[inline]
     pub fn spend(&mut self, steps: usize) -> SqlResult<()> {

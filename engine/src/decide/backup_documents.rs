@@ -11,6 +11,7 @@ use aerodb_proto as proto;
 use proto::{BackupDocument, NewDocument};
 
 use super::error::DecideError;
+use super::references::ReferenceChecks;
 use super::stored::parse_stored;
 use super::target::{CREATE_ADVICE, TargetCollection};
 use super::upkeep::DONE;
@@ -42,7 +43,9 @@ pub(super) fn restore_documents(
     for (collection, saved) in collections.into_iter().zip(&restore.documents) {
         omit_pending_references(writer, collection, saved)?;
     }
-    writer.enforce_and_finish(DONE)
+    // Nothing is deleted, and no SQL runs, so the rows of tables are checked as documents.
+    ReferenceChecks::default().check_new_ids(writer, |_| true)?;
+    writer.finish(DONE)
 }
 
 /// Stages `saved` unless the stored document equals it. Returns the ID of its collection.

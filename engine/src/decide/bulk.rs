@@ -98,6 +98,9 @@ pub(super) fn write(
     };
     // Check field permissions even if no document matches.
     change.iter().try_for_each(|change| writer.check_patched_fields(&target, change))?;
+    if matching.is_empty() {
+        writer.begin_filtered_write(&target, change.as_ref())?;
+    }
     let ids: Vec<&str> = matching.iter().map(String::as_str).collect();
     let (mut bytes, mut matched, mut directly_modified) = (0, 0, 0);
     for ids in ids.chunks(FETCH_BATCH_MAX) {
@@ -128,11 +131,10 @@ pub(super) fn write(
             }
         }
     }
-    let staged = writer.overlay.staged_count();
-    references::enforce(writer)?;
+    let cascaded = references::enforce(writer)?;
     // Omit cascaded changes from the count if policies apply to the caller (`guard`), because it
     // would reveal documents that they may not read.
-    let cascaded = if writer.guard.is_some() { 0 } else { writer.overlay.staged_count() - staged };
+    let cascaded = if writer.guard.is_some() { 0 } else { cascaded };
     let modified = directly_modified + cascaded as u64;
     writer.finish(outcome::Result::Affected(proto::Affected { matched, modified }))
 }

@@ -84,7 +84,7 @@ pub(super) fn expire(
     }
     // Check the foreign keys of the documents that `ON DELETE SET NULL` has rewritten. A foreign
     // key that is still being built skips changed documents, so it relies on this check.
-    reference_checks.check_new_ids(writer)?;
+    reference_checks.check_new_ids(writer, |collection| !writer.is_sql_table(collection))?;
     writer.finish(outcome::Result::Done(done))
 }
 
@@ -100,8 +100,8 @@ fn delete_with_cascades(
     let deleted = writer.delete_existing(target, id, Some(document)).and_then(|is_removed| {
         if is_removed {
             reference_checks.apply_deletion_rules(writer, vec![(target.id, id.to_owned())])?;
-            writer.fire_after_triggers()?;
         }
+        writer.end_last_statement()?;
         writer.check_deferred_constraints()?;
         Ok(is_removed)
     });
@@ -110,7 +110,7 @@ fn delete_with_cascades(
         // The trigger's own writes are kept.
         Ok(false) => Ok(Err(refusal("conflict", "a BEFORE DELETE trigger kept the document"))),
         Err(DecideError::Refused(refusal)) => {
-            writer.overlay.sql.native.discard_queued();
+            writer.overlay.sql.native.discard_statement();
             writer.overlay.roll_back();
             Ok(Err(refusal))
         }

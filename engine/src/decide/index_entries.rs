@@ -218,18 +218,21 @@ pub(super) fn claim_unique_values(
         for (key, index) in &changes.claimed {
             if overlay.owner(key)?.is_some_and(|owner| owner != *id) && !planted!("unique-ignored")
             {
-                let detail = format!("duplicate value violates unique index {index:?}");
-                return Err(Refusal {
-                    document_id: id.clone(),
-                    reason: ReasonKind::UniqueIndex(index.clone()).into_field(),
-                    ..refusal("unique_violation", detail)
-                }
-                .into());
+                return Err(refuse_duplicate(id, index).into());
             }
             overlay.stage_owner(key.clone(), Some(id.clone()));
         }
     }
     Ok(())
+}
+
+/// The refusal of the document `id`, whose value another document has in the unique `index`.
+pub(super) fn refuse_duplicate(id: &str, index: &str) -> Refusal {
+    Refusal {
+        document_id: id.to_owned(),
+        reason: ReasonKind::UniqueIndex(index.to_owned()).into_field(),
+        ..refusal("unique_violation", format!("duplicate value violates unique index {index:?}"))
+    }
 }
 
 fn refuse_unindexable(indexing_error: &IndexingError) -> Refusal {

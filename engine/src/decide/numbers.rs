@@ -23,6 +23,7 @@ use crate::document::order::list_sql_columns;
 use crate::document::query_error::QueryError;
 use crate::prepare::check_id;
 use crate::query::view::StateView;
+use crate::storage::state::record::DocumentRecord;
 
 /// The work budget, in steps, that is charged for skipping an ID that is already in use.
 const SKIP_STEPS: usize = 500;
@@ -102,6 +103,12 @@ pub fn taken_ids(taken: &Transacted, count: u64) -> Option<Vec<String>> {
     let document = taken.operations.first()?.document.as_ref()?;
     let last = json::parse(&document.body, &json::STORED).ok()?.get(LAST)?.as_u64()?;
     Some((last.checked_sub(count)? + 1..=last).map(format_counter_id).collect())
+}
+
+fn read_counter(counter: &DocumentRecord) -> Result<u64, DecideError> {
+    let mut members = MemberNames::default();
+    members.add_name(LAST);
+    Ok(parse_members(counter, &members)?.get(LAST).and_then(Value::as_u64).unwrap_or(0))
 }
 
 impl OverlayWriter<'_> {
@@ -229,9 +236,20 @@ impl OverlayWriter<'_> {
         let Some(document) = self.overlay.document(sequences.id, &target.id.to_string())? else {
             return Ok(0);
         };
-        let mut members = MemberNames::default();
-        members.add_name(LAST);
-        Ok(parse_members(&document, &members)?.get(LAST).and_then(Value::as_u64).unwrap_or(0))
+        read_counter(&document)
+    }
+
+    /// Whether the counter had not reached the integer `id` before this command. The command has
+    /// then assigned it, or [`Self::check_new_id`] refuses it.
+    pub(super) fn was_unassigned(
+        &self,
+        target: &TargetCollection,
+        id: &str,
+    ) -> Result<bool, DecideError> {
+        let Some(sequences) = self.overlay.catalog().get(SEQUENCES) else { return Ok(true) };
+        let counter = self.overlay.base(sequences.id, &target.id.to_string())?;
+        let last = counter.as_ref().map_or(Ok(0), read_counter)?;
+        Ok(parse_integer_id(id).is_none_or(|number| number.cast_unsigned() > last))
     }
 
     pub(super) fn set_last_number(

@@ -7,6 +7,8 @@
 //! command that adds a reference to a document that it deletes is therefore rejected, regardless of
 //! the deletion rule.
 //!
+//! A reference from or to a SQL table is a foreign key, which `sql::foreign_keys` enforces.
+//!
 //! Referring documents are found through the reference's index and its [`pending`] entries. Either
 //! can point to a document that has changed since, so each document is rechecked.
 
@@ -21,6 +23,7 @@ use aerodb_proto as proto;
 use proto::{Refusal, Violation};
 
 pub(super) use declare::{create_references, replace_references};
+pub(super) use deletions::{refuse_restricted, refuse_too_many};
 pub(super) use pending::{
     PendingReferrers, ReferenceEntry, ReferrerScan, list_added_references, list_reference_entries,
 };
@@ -41,27 +44,21 @@ use crate::storage::kv::KvSnapshot;
 use crate::storage::state::record::DocumentRecord;
 
 /// Applies the deletion rules and checks the references of a command whose operations are all
-/// staged.
+/// staged. This ends its SQL statement. Returns how many other documents the rules have changed.
 ///
 /// # Errors
 /// If a reference is violated.
-pub(super) fn enforce(writer: &mut OverlayWriter<'_>) -> Result<(), DecideError> {
+pub(super) fn enforce(writer: &mut OverlayWriter<'_>) -> Result<usize, DecideError> {
     writer.guard.iter().for_each(|guard| guard.begin_reference_checks());
     if !writer.overlay.catalog().has_references() || writer.overlay.staged_count() == 0 {
-        return Ok(());
+        writer.end_last_statement()?;
+        return Ok(writer.overlay.sql.native.cascaded_count);
     }
     let mut checks = ReferenceChecks::default();
     let deleted = writer.overlay.staged_deletions();
-    writer.overlay.sql.native.is_cascading = true;
-    let cascaded = checks.apply_deletion_rules(writer, deleted);
-    writer.overlay.sql.native.is_cascading = false;
-    cascaded?;
-    // If SQL has run, collect violations of deferred keys instead of failing: an AFTER trigger may
-    // still fix them.
-    checks.postponed = writer.overlay.sql.native.has_run.then(Vec::new);
-    checks.check_new_ids(writer).map_err(|error| writer.prefer_unique_violation(error))?;
-    checks.postponed.into_iter().flatten().for_each(|document| writer.defer_checks(document));
-    Ok(())
+    let changed = checks.apply_deletion_rules(writer, deleted)?;
+    checks.check_new_ids(writer, |collection| !writer.is_sql_table(collection))?;
+    Ok(changed + writer.overlay.sql.native.cascaded_count)
 }
 
 /// The caches and the lookup count of one command's reference checks.
@@ -75,9 +72,6 @@ pub(super) struct ReferenceChecks {
     retained: HashMap<(u32, u32, String), ReferencedIds>,
     /// The documents that are known to exist.
     existing_targets: HashSet<(u32, String)>,
-    /// The documents that violate a deferred foreign key, to be checked again after the AFTER
-    /// triggers. If this is `None`, a violation fails immediately.
-    postponed: Option<Vec<(u32, String)>>,
 }
 
 impl ReferenceChecks {
@@ -100,15 +94,22 @@ impl ReferenceChecks {
         Err(refusal("too_large", detail))
     }
 
-    /// Checks that every ID that the command adds belongs to an existing document.
-    pub(super) fn check_new_ids(&mut self, writer: &OverlayWriter<'_>) -> Result<(), DecideError> {
+    /// Checks that every ID that the command adds to the selected collections belongs to an
+    /// existing document.
+    pub(super) fn check_new_ids(
+        &mut self,
+        writer: &OverlayWriter<'_>,
+        is_selected: impl Fn(u32) -> bool,
+    ) -> Result<(), DecideError> {
         for ((collection, id), base, now) in writer.overlay.staged_writes() {
             for index in writer.overlay.catalog().indexes(*collection) {
                 let Some(reference) = index.reference() else { continue };
+                if !is_selected(*collection) {
+                    break;
+                }
                 let found = index.ids(&parse_members(now, &index.members)?);
                 if let Some(kind) = found.invalid_type {
-                    let message =
-                        format!("expected an ID, an array of IDs or null, found {}", kind.name());
+                    let message = describe_invalid_type(kind.name());
                     return Err(refuse_reference(writer, *collection, id, index, message).into());
                 }
                 if found.ids.len() > INDEX_ENTRIES_MAX {
@@ -129,12 +130,6 @@ impl ReferenceChecks {
                 };
                 for missing in found.ids.difference(&before.ids) {
                     if !self.target_exists(writer, reference.collection_id, missing)? {
-                        if let Some(postponed) = &mut self.postponed
-                            && writer.defers_reference(*collection, &index.definition.name)
-                        {
-                            postponed.push((*collection, id.clone()));
-                            continue;
-                        }
                         let message = describe_missing_target(missing, reference);
                         return Err(
                             refuse_reference(writer, *collection, id, index, message).into()
@@ -246,13 +241,17 @@ pub(super) fn exists(overlay: &Overlay, collection: u32, id: &str) -> Result<boo
     Ok(id.len() <= ROW_KEY_BYTES_MAX && overlay.document(collection, id)?.is_some())
 }
 
-fn describe_missing_target(id: &str, reference: &proto::Reference) -> String {
+pub(super) fn describe_invalid_type(kind: &str) -> String {
+    format!("expected an ID, an array of IDs or null, found {kind}")
+}
+
+pub(super) fn describe_missing_target(id: &str, reference: &proto::Reference) -> String {
     let id: String = id.chars().take(ID_BYTES_MAX).collect();
     // The dashboard's import page matches this text.
     format!("document {id:?} does not exist in collection {:?}", reference.collection)
 }
 
-fn refuse_reference(
+pub(super) fn refuse_reference(
     writer: &OverlayWriter<'_>,
     collection: u32,
     id: &str,

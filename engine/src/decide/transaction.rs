@@ -41,9 +41,12 @@ pub(super) fn transact(
             transaction.operations.iter().rposition(|operation| operation.id == id)
         })
     };
-    references::enforce(writer).map_err(add_index)?;
-    end_statement(writer, transaction, transaction.operations.len())
-        .map_err(|error| writer.prefer_unique_violation(error))?;
+    references::enforce(writer).map_err(|error| match &error {
+        DecideError::Refused(refused) if refused.sql.is_some() => {
+            blame_statement(error, transaction, transaction.operations.len())
+        }
+        _ => add_index(error),
+    })?;
     // With `is_read_back`, the response has each row as its operation left it, like `RETURNING`.
     for operated in operations.iter_mut().filter(|_| !transaction.is_read_back) {
         use_final_version(writer, operated)?;
@@ -51,19 +54,13 @@ pub(super) fn transact(
     writer.finish(outcome::Result::Transacted(proto::Transacted { operations })).map_err(add_index)
 }
 
-/// Fires the AFTER triggers of the statement that precedes the operation at `next`.
-fn end_statement(
-    writer: &mut OverlayWriter<'_>,
-    transaction: &Transaction,
-    next: usize,
-) -> Result<(), DecideError> {
-    writer.fire_after_triggers().map_err(|error| {
-        let done = &transaction.operations[..next];
-        match done.iter().rposition(|operation| !is_system(&operation.collection)) {
-            Some(index) if !transaction.is_one_statement => error.with_index(index),
-            _ => error,
-        }
-    })
+/// Attributes `error` to the statement that precedes the operation at `next`.
+fn blame_statement(error: DecideError, transaction: &Transaction, next: usize) -> DecideError {
+    let done = &transaction.operations[..next];
+    match done.iter().rposition(|operation| !is_system(&operation.collection)) {
+        Some(index) if !transaction.is_one_statement => error.with_index(index),
+        _ => error,
+    }
 }
 
 /// Stages the operations, and returns the result of each.
@@ -93,7 +90,9 @@ pub(super) fn stage(
             // not end the previous one: a service's writes, such as a user and their identity,
             // belong together.
             if !is_system(&operation.collection) {
-                end_statement(writer, transaction, index)?;
+                writer
+                    .end_operation()
+                    .map_err(|error| blame_statement(error, transaction, index))?;
             }
             writer.begin_statement()?;
         }
@@ -103,6 +102,7 @@ pub(super) fn stage(
         let options = InsertOptions {
             is_id_generated: is_listed(&transaction.generated_ids, index),
             on_conflict: transaction.on_conflict.as_ref(),
+            is_sql_insert: transaction.is_one_statement,
             ..InsertOptions::default()
         };
         let operated = target

@@ -330,6 +330,9 @@ impl OverlayWriter<'_> {
         if let Some(table) = self.find_sql_table(target, id, Some(&existing), None)? {
             return self.delete_sql_row((target, &table), id, existing);
         }
+        if self.is_foreign_key_target(target.id) {
+            self.record_deletion(target.id, id, existing.clone());
+        }
         self.overlay.stage_document(target.id, id, Some(existing), None);
         Ok(true)
     }
@@ -382,6 +385,18 @@ impl OverlayWriter<'_> {
         if existing.is_none() {
             self.check_new_id(target, &document.id)?;
         }
+        self.stage_version(target, document, body, created_ms, existing)
+    }
+
+    /// Like [`Self::stage_created_at`], for a document whose ID is already checked.
+    pub(super) fn stage_version(
+        &mut self,
+        target: &TargetCollection,
+        document: &NewDocument,
+        body: Bytes,
+        created_ms: u64,
+        existing: Option<DocumentRecord>,
+    ) -> Result<WrittenDocument, DecideError> {
         if self.principal.is_none() {
             // A node's own command, such as a step of a restore, cannot be split by a caller: the
             // budget applies to each of its documents.
@@ -445,7 +460,7 @@ impl OverlayWriter<'_> {
         &mut self,
         mut result: outcome::Result,
     ) -> Result<OperationDecision, DecideError> {
-        self.fire_after_triggers().map_err(|error| self.prefer_unique_violation(error))?;
+        self.end_last_statement()?;
         self.check_deferred_constraints()?;
         if let outcome::Result::Documents(written) = &mut result
             && self.overlay.sql.native.has_run

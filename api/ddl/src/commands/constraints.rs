@@ -337,6 +337,7 @@ impl DefinitionReader {
                 on_update = action;
             }
         }
+        let creation_order = self.model.rank_new_foreign_key();
         let table = self.edit_table(key, USE_COLLECTION_API)?;
         let stem = columns.join("_");
         let name = name
@@ -350,6 +351,7 @@ impl DefinitionReader {
             on_delete,
             on_update,
             assigned_on_delete,
+            creation_order,
             timing: ConstraintTiming::Immediate,
         });
         Ok(())

@@ -288,6 +288,8 @@ pub struct ForeignKey {
     pub assigned_on_delete: Vec<String>,
     /// When it is checked.
     pub timing: ConstraintTiming,
+    /// Its rank by the time of creation, in which keys are enforced. It is 0 if that is unknown.
+    pub creation_order: u32,
 }
 
 /// When a constraint is checked.

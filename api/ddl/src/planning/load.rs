@@ -261,6 +261,7 @@ fn import_sources(
     let mut model = load_native(stored);
     add_routines(&mut model, stored);
     let mut model = read_sources(model, &files)?;
+    model.inherit_key_order(None);
     for (key, record) in tables {
         let Some(table) = model.tables.get_mut(key) else { continue };
         table.is_new = false;

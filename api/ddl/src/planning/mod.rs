@@ -178,6 +178,7 @@ pub fn plan_earlier_files(
         reader.earlier = Some(old.derivation.clone());
         load::apply_files(&mut reader, &statements)
             .and_then(|_| {
+                reader.model.inherit_key_order(Some(&old.model));
                 reader.model.inherit_stored(&old.model, origins);
                 ownership::accept_kept_policies(&old, &mut reader.model);
                 plan_changes(&old, reader, Some(origins))

@@ -45,6 +45,7 @@ pub(super) fn check_round_trip(stored: &StoredCatalog) {
     let [decoded, imported] = [stored, &remove_typed_records(stored)].map(|catalog| {
         let mut model = run_guarded(|| load_stored(catalog)).unwrap();
         model.identities.objects.clear();
+        model.inherit_key_order(None);
         model
     });
     for (key, table) in &decoded.tables {

@@ -320,7 +320,7 @@ impl QueryBinder<'_> {
         // The predicates of partial indexes are unknown here. If several match, the executor tests
         // the clause's `WHERE` on the conflicting rows instead.
         let partial = bound.indexes.iter().filter(|at| table.definition.indexes[**at].is_partial);
-        if self.catalog.has_postgres_rules && partial.count() > 1 {
+        if partial.count() > 1 {
             self.scopes.push(target.clone());
             bound.predicate =
                 self.bind_condition(conflict.predicate.as_ref(), "argument of WHERE")?;

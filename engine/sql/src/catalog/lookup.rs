@@ -67,7 +67,9 @@ impl SqlCatalog {
             bail!("42703", "column \"{column}\" of relation \"{}\" does not exist", table.name);
         };
         let key = match &found.source {
-            ColumnSource::Default(source) | ColumnSource::Identity(source) => {
+            ColumnSource::Default(source) | ColumnSource::Identity(source)
+                if !source.is_empty() =>
+            {
                 let call = source.strip_prefix("nextval('").and_then(|it| it.strip_suffix("')"));
                 let Some(literal) = call else { return Ok(None) };
                 let name = QualifiedName::parse(&literal.replace("''", "'"))?;

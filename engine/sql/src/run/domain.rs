@@ -72,14 +72,13 @@ impl SqlCatalog {
 }
 
 impl SqlSession<'_> {
-    /// Fails if a column of a function's `result` violates its declared domain. The check runs only
-    /// if the setting `aerodb.postgres_rules` is on.
+    /// Fails if a column of a function's `result` violates its declared domain.
     pub(super) fn check_result_domains(
         &mut self,
         function: &SqlFunction,
         result: &SqlValue,
     ) -> SqlResult<()> {
-        if !self.catalog.has_postgres_rules || self.catalog.domains.is_empty() {
+        if self.catalog.domains.is_empty() {
             return Ok(());
         }
         let syntax = &function.syntax;

@@ -84,7 +84,7 @@ struct QueryFrame<'p> {
     /// A hint for the next scan: how many rows its consumer is likely to need.
     rows_wanted: Option<usize>,
     /// The writes whose AFTER triggers fire when the statement ends.
-    events: Vec<write::RowEvent>,
+    events: write::StatementEvents,
 }
 
 impl QueryFrame<'_> {

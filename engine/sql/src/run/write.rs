@@ -6,15 +6,18 @@
 //! 2. `run_before_write` runs BEFORE triggers, generated columns, policies and checks.
 //! 3. `store_write` passes the row to the host, and queues its AFTER triggers.
 //!
-//! [`SqlSession::finish_statement`] then runs cascades, checks unique and foreign keys, and fires
-//! the AFTER triggers.
+//! [`SqlSession::finish_statement`] then runs foreign key actions, constraint checks and AFTER
+//! triggers. Rows that do not come from SQL take the same steps, through [`typed_rows`].
 
-pub(crate) mod phases;
+mod generated;
 mod statements;
+pub(crate) mod typed_rows;
 mod views;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+
+pub(super) use statements::StatementEvents;
 
 use super::{QueryFrame, RowSink};
 use crate::catalog::TriggerAction;
@@ -36,10 +39,6 @@ pub(crate) struct RowChange {
     pub(super) new: SqlValue,
 }
 
-/// A queued change, with the AFTER triggers to fire for it as indexes into the table's trigger
-/// list.
-pub(super) type RowEvent = (RowChange, Vec<usize>);
-
 /// A row change that is not stored yet. An insert has no `old` row, and a delete has no `new` one.
 struct PendingWrite<'w> {
     table: &'w Arc<SqlTable>,
@@ -49,21 +48,22 @@ struct PendingWrite<'w> {
     assigned: Vec<&'w TableField>,
     /// Whether the statement reads the new row, so that read policies apply to it too.
     is_returned: bool,
-    /// A cascade is not subject to policies, and its BEFORE triggers run with the owner's rights.
-    is_cascade: bool,
+    cause: WriteCause,
+}
+
+/// Why a row is written.
+#[derive(Clone, Copy, PartialEq)]
+enum WriteCause {
+    Statement,
+    /// The host has supplied the row, and limits the number and size of such rows itself.
+    Host,
+    /// A foreign key action. No policy applies, and BEFORE triggers run with the owner's rights.
+    Cascade,
 }
 
 impl PendingWrite<'_> {
     fn operation(&self) -> RowOperation {
-        Self::classify(self.old.is_some(), self.new.is_some())
-    }
-
-    fn classify(has_old: bool, has_new: bool) -> RowOperation {
-        match (has_old, has_new) {
-            (false, _) => RowOperation::Insert,
-            (_, false) => RowOperation::Delete,
-            _ => RowOperation::Update,
-        }
+        RowOperation::classify(self.old.as_ref(), self.new.as_ref())
     }
 
     fn describe(&self) -> RowChange {
@@ -134,7 +134,7 @@ impl<'a> SqlSession<'a> {
             new: None,
             assigned: Vec::new(),
             is_returned: false,
-            is_cascade: false,
+            cause: WriteCause::Statement,
         };
         let Some(fields) = fields else { return Ok(write) };
         let columns = &table.definition.columns;
@@ -160,7 +160,19 @@ impl<'a> SqlSession<'a> {
             members.splice(0..0, rest.to_json()?.members().iter().cloned());
             *rest = self.meter.charge_value(SqlValue::Json(JsonValue::object(members)))?;
         }
-        for (at, column) in columns.iter().enumerate() {
+        self.complete_row(&mut write, row, &needs_default)?;
+        Ok(write)
+    }
+
+    /// Makes `row` the new row of `write`, with its defaults and without its generated values.
+    fn complete_row(
+        &mut self,
+        write: &mut PendingWrite<'_>,
+        mut row: Vec<SqlValue>,
+        needs_default: &[bool],
+    ) -> SqlResult<()> {
+        let table = write.table;
+        for (at, column) in table.definition.columns.iter().enumerate() {
             match (&column.source, &table.sources[at]) {
                 (ColumnSource::Generated(_), _) => row[at] = SqlValue::Null,
                 (_, Some(default)) if needs_default[at] => {
@@ -169,8 +181,11 @@ impl<'a> SqlSession<'a> {
                 _ => {}
             }
         }
+        if write.old.is_some() {
+            self.add_generated_fields(table, &mut write.assigned)?;
+        }
         write.new = Some(row);
-        Ok(write)
+        Ok(())
     }
 
     /// Whether triggers are enabled and the `WHEN` condition of `trigger`, if any, is true.
@@ -272,7 +287,7 @@ impl<'a> SqlSession<'a> {
     /// Runs BEFORE triggers, computes generated columns, and checks policies and constraints on the
     /// new row. Returns false if a trigger skips the row.
     fn run_before_write(&mut self, write: &mut PendingWrite<'_>) -> SqlResult<bool> {
-        let (table, operation) = (write.table, write.operation());
+        let table = write.table;
         if let (None, Some(row)) = (&write.old, &mut write.new) {
             self.host.prepare_insert(table, row, &mut self.meter)?;
         }
@@ -281,8 +296,9 @@ impl<'a> SqlSession<'a> {
         }
         let Some(row) = &mut write.new else { return Ok(true) };
         self.generate_columns(table, row, write.old.as_ref(), &write.assigned)?;
-        if !write.is_cascade {
-            self.host.authorize_write(table, operation, row, write.is_returned, &mut self.meter)?;
+        if write.cause != WriteCause::Cascade {
+            let old = write.old.as_ref();
+            self.host.authorize_write(table, old, row, write.is_returned, &mut self.meter)?;
         }
         self.check_row(table, row).map(|()| true)
     }
@@ -297,7 +313,7 @@ impl<'a> SqlSession<'a> {
                 self.check_domain_column(column, row)?;
             }
         }
-        let was_definer = self.set_definer(self.is_definer || write.is_cascade);
+        let was_definer = self.set_definer(self.is_definer || write.cause == WriteCause::Cascade);
         let is_kept = self.run_before_triggers(write);
         self.set_definer(was_definer);
         is_kept
@@ -310,7 +326,8 @@ impl<'a> SqlSession<'a> {
                 && let change = write.describe()
                 && self.meets_condition(trigger, &change)?
             {
-                if write.is_cascade && trigger.action == TriggerAction::DoNothing {
+                if write.cause == WriteCause::Cascade && trigger.action == TriggerAction::DoNothing
+                {
                     // PostgreSQL reports this as an internal error.
                     bail!(
                         "XX000",
@@ -326,56 +343,6 @@ impl<'a> SqlSession<'a> {
             }
         }
         Ok(true)
-    }
-
-    /// Computes the generated columns of `row`.
-    ///
-    /// As in PostgreSQL, an update keeps the stored value if it assigns none of the expression's
-    /// inputs and the table has no BEFORE UPDATE row trigger. Recomputing could give another
-    /// result, because a function in the expression may have been replaced.
-    fn generate_columns(
-        &mut self,
-        table: &SqlTable,
-        row: &mut [SqlValue],
-        old: Option<&StoredRow>,
-        assigned: &[&TableField],
-    ) -> SqlResult<()> {
-        let (catalog, columns) = (self.catalog, &table.definition.columns);
-        let can_change_row = |it: &SqlTrigger| {
-            it.syntax.is_before && it.syntax.firing.is_per_row && it.fires_on(RowOperation::Update)
-        };
-        for (at, column) in columns.iter().enumerate() {
-            if let (ColumnSource::Generated(text), Some(source)) =
-                (&column.source, &table.sources[at])
-            {
-                // Always recompute a null, because a migration may not have filled the column yet.
-                if let Some(old) =
-                    old.filter(|it| catalog.has_postgres_rules && !it.values[at].is_null())
-                    && !catalog.triggers(table).iter().any(can_change_row)
-                {
-                    self.meter.spend(columns.len() * (1 + text.len() / 256))?;
-                    let text = text.to_lowercase().replace("\"\"", "\"");
-                    let is_changed = |input: usize| {
-                        assigned.contains(&&TableField::Column(input))
-                            || (!matches!(columns[input].source, ColumnSource::Generated(_))
-                                && row[input] != old.values[input])
-                    };
-                    // A substring search approximates which columns the expression reads. A false
-                    // match only causes a recomputation.
-                    let is_read = |input: usize| {
-                        input == at || text.contains(&columns[input].name.to_lowercase())
-                    };
-                    if !(0..columns.len()).any(|input| is_read(input) && is_changed(input)) {
-                        row[at] = old.values[at].clone();
-                        continue;
-                    }
-                }
-                row[at] = self.with_zone(Some(crate::SessionZone::default()), |it| {
-                    it.evaluate_standalone(source, row, &table.field_types, &column.column_type)
-                })?;
-            }
-        }
-        Ok(())
     }
 
     /// Checks `NOT NULL` and the check constraints.
@@ -413,7 +380,7 @@ impl<'a> SqlSession<'a> {
         &mut self,
         mut write: PendingWrite<'_>,
         expected_writes: &mut u64,
-        events: &mut Vec<RowEvent>,
+        events: &mut StatementEvents,
     ) -> SqlResult<Vec<SqlValue>> {
         if let Some(old) = &write.old
             && *expected_writes != self.write_count
@@ -424,8 +391,10 @@ impl<'a> SqlSession<'a> {
                 "the row was already modified by an operation triggered by the current command; use an AFTER trigger"
             );
         }
-        let rows = write.new.iter().chain(write.old.as_ref().map(|old| &old.values));
-        self.meter.count_write(rows.map(|row| SqlValue::count_bytes(row)).sum())?;
+        if write.cause != WriteCause::Host {
+            let rows = write.new.iter().chain(write.old.as_ref().map(|old| &old.values));
+            self.meter.count_write(rows.map(|row| SqlValue::count_bytes(row)).sum())?;
+        }
         self.host.write_row(
             write.table,
             write.old.as_ref(),
@@ -434,21 +403,7 @@ impl<'a> SqlSession<'a> {
         )?;
         self.write_count += 1;
         *expected_writes += 1;
-        let mut firings = self.catalog.triggers(write.table).iter().map(|it| &it.syntax.firing);
-        let has_transitions = firings.any(|firing| !firing.transitions.is_empty());
-        // Transition tables need every changed row, even if no row trigger fires for it.
-        let mut event = has_transitions.then(|| (write.describe(), Vec::new()));
-        for (at, trigger) in self
-            .catalog
-            .triggers(write.table)
-            .iter()
-            .enumerate()
-            .filter(|(_, it)| write.matches_row_trigger(it, false))
-        {
-            let (change, triggers) = event.get_or_insert_with(|| (write.describe(), Vec::new()));
-            triggers.extend(self.meets_condition(trigger, change)?.then_some(at));
-        }
-        events.extend(event);
+        self.queue_after_triggers(&write, events)?;
         Ok(write.new.or(write.old.map(|old| old.values)).unwrap_or_default())
     }
 
@@ -456,7 +411,7 @@ impl<'a> SqlSession<'a> {
         &mut self,
         mut write: PendingWrite<'_>,
         expected_writes: &mut u64,
-        events: &mut Vec<RowEvent>,
+        events: &mut StatementEvents,
     ) -> SqlResult<Option<Vec<SqlValue>>> {
         self.run_before_write(&mut write)?
             .then(|| self.store_write(write, expected_writes, events))
@@ -526,7 +481,9 @@ impl<'a> SqlSession<'a> {
             frame.slots[slots.end] = SqlValue::Int(0);
             let stored = match &modify.conflict {
                 None => self.perform_write(write, &mut expected_writes, &mut frame.events)?,
-                Some(conflict) => self.upsert_row(frame, modify, conflict, write, &mut touched)?,
+                Some(conflict) => {
+                    self.upsert_row(frame, modify.base, conflict, write, &mut touched)?
+                }
             };
             if let Some(row) = stored.as_ref().filter(|_| !modify.view_checks.is_empty()) {
                 self.check_view_option(frame, modify, row)?;
@@ -538,15 +495,20 @@ impl<'a> SqlSession<'a> {
                 wants_more = self.emit_rows(frame, [row], slots.clone(), sink)?;
             }
         }
+        if update.is_some() {
+            self.end_writes((table, RowOperation::Update), &mut frame.events);
+        }
+        self.end_writes((table, modify.operation), &mut frame.events);
         Ok(wants_more)
     }
 
     /// Inserts a row with `ON CONFLICT`, and returns the stored row, if any. `touched` has the rows
-    /// that the statement has written, which it must not update again.
+    /// that the statement has written, which it must not update again. `base` is the first slot of
+    /// the existing row.
     fn upsert_row(
         &mut self,
         frame: &mut QueryFrame<'_>,
-        modify: &ModifyPlan,
+        base: usize,
         conflict: &ConflictPlan,
         mut write: PendingWrite<'_>,
         touched: &mut BTreeSet<Vec<SqlValue>>,
@@ -554,7 +516,8 @@ impl<'a> SqlSession<'a> {
         if !self.run_before_write(&mut write)? {
             return Ok(None);
         }
-        let (table, proposed) = (&modify.table, write.new.as_deref().unwrap_or_default());
+        let table = write.table;
+        let proposed = write.new.as_deref().unwrap_or_default();
         let mut existing = None;
         for &index in &conflict.indexes {
             let found = self.host.find_conflict(table, index, proposed, &mut self.meter)?;
@@ -564,7 +527,7 @@ impl<'a> SqlSession<'a> {
             let mut is_target = true;
             if table.definition.indexes[index].is_partial {
                 for values in [proposed, &row.values[..]] {
-                    frame.restore(modify.base.., values.iter().cloned());
+                    frame.restore(base.., values.iter().cloned());
                     is_target &= self.test_all(frame, &conflict.predicate)?;
                 }
             }
@@ -582,10 +545,7 @@ impl<'a> SqlSession<'a> {
                     bail!("21000", "ON CONFLICT DO UPDATE command cannot affect row a second time");
                 }
                 self.host.authorize_conflict(table, &existing, &mut self.meter)?;
-                frame.restore(
-                    modify.base..,
-                    existing.values.iter().cloned().chain([SqlValue::Int(1)]),
-                );
+                frame.restore(base.., existing.values.iter().cloned().chain([SqlValue::Int(1)]));
                 // Expose the proposed row as `excluded`. A non-null value in the slot after a row's
                 // fields marks the row as present.
                 frame.restore(
@@ -598,6 +558,7 @@ impl<'a> SqlSession<'a> {
                 let fields = self.eval_assignments(frame, assignments)?;
                 let update = PendingWrite {
                     is_returned: true,
+                    cause: write.cause,
                     ..self.prepare_write(table, Some(existing), Some(fields))?
                 };
                 self.perform_write(update, &mut expected_writes, &mut frame.events)?
@@ -605,40 +566,5 @@ impl<'a> SqlSession<'a> {
         };
         touched.extend(stored.clone());
         Ok(stored)
-    }
-
-    /// Runs cascades and constraint checks, and then fires the AFTER triggers in `events`. `mark`
-    /// is the result of the host's `mark_writes` at the start of the statement.
-    pub(super) fn finish_statement(
-        &mut self,
-        mark: usize,
-        mut events: Vec<RowEvent>,
-    ) -> SqlResult<()> {
-        while let Some(action) = self.host.next_cascade(mark, &mut self.meter)? {
-            let columns: Vec<_> =
-                action.assignments.iter().flatten().map(|(field, _)| field.clone()).collect();
-            let fields = action.assignments.map(|all| {
-                columns
-                    .iter()
-                    .zip(all)
-                    .map(|(field, (_, value))| (field, (!action.assigns_defaults).then_some(value)))
-                    .collect()
-            });
-            let mut expected_writes = self.write_count;
-            let write = PendingWrite {
-                is_cascade: true,
-                ..self.prepare_write(&action.table, Some(action.row), fields)?
-            };
-            self.begin_writes((write.table, write.operation()), &write.assigned, &mut events)?;
-            self.perform_write(write, &mut expected_writes, &mut events)?;
-        }
-        self.host.check_constraints(mark, &mut self.meter)?;
-        for (change, triggers) in events.iter().filter(|event| !event.0.is_statement()) {
-            triggers.iter().try_for_each(|at| self.fire_after_row(change, *at))?;
-        }
-        for (statement, triggers) in events.iter().filter(|event| event.0.is_statement()) {
-            self.fire_for_statement(statement, triggers, &events)?;
-        }
-        Ok(())
     }
 }

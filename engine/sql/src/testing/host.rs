@@ -292,12 +292,12 @@ impl SqlHost for MemoryHost {
     fn authorize_write(
         &mut self,
         table: &SqlTable,
-        operation: RowOperation,
+        old: Option<&StoredRow>,
         values: &[SqlValue],
         is_returned: bool,
         _: &mut SqlMeter,
     ) -> SqlResult<()> {
-        self.require(table, operation, values, is_returned)
+        self.require(table, RowOperation::classify(old, Some(values)), values, is_returned)
     }
 
     fn write_row(
@@ -324,7 +324,11 @@ impl SqlHost for MemoryHost {
         self.log.len()
     }
 
-    fn next_cascade(&mut self, mark: usize, _: &mut SqlMeter) -> SqlResult<Option<CascadeAction>> {
+    fn next_cascade(
+        &mut self,
+        writes: std::ops::Range<usize>,
+        _: &mut SqlMeter,
+    ) -> SqlResult<Option<CascadeAction>> {
         let find = |at: usize| {
             let write = &self.log[at];
             let deleted = write
@@ -343,23 +347,26 @@ impl SqlHost for MemoryHost {
                         && !write.cascaded.contains(&(number, (*id).clone()))
                 })?;
                 let assignments = (key.on_delete == Some("set null"))
-                    .then(|| vec![(TableField::Column(key.column), SqlValue::Null)]);
+                    .then(|| vec![(TableField::Column(key.column), Some(SqlValue::Null))]);
                 Some((
                     at,
                     number,
                     CascadeAction {
                         table: key.table.clone(),
-                        row: copy_row(row),
+                        row: Some(copy_row(row)),
                         assignments,
-                        assigns_defaults: false,
                     },
                 ))
             })
         };
-        Ok((mark..self.log.len()).find_map(find).map(|(at, number, action)| {
-            self.log[at].cascaded.push((number, action.row.key.clone()));
-            action
-        }))
+        Ok((writes.start..writes.end.min(self.log.len())).find_map(find).map(
+            |(at, number, action)| {
+                self.log[at]
+                    .cascaded
+                    .extend(action.row.iter().map(|row| (number, row.key.clone())));
+                action
+            },
+        ))
     }
 
     fn check_constraints(&mut self, mark: usize, _: &mut SqlMeter) -> SqlResult<()> {

@@ -148,7 +148,8 @@ impl MappedTable {
         self.layout.columns.iter().position(|column| column.field == ID_FIELD)
     }
 
-    /// The ID column, if it is a `numeric` without a scale, whose equal values can have different IDs.
+    /// The ID column, if it is a `numeric` without a scale, whose equal values can have different
+    /// IDs.
     pub fn decimal_id_column(&self) -> Option<usize> {
         let columns = &self.table.definition.columns;
         self.id_column().filter(|at| columns[*at].column_type == SqlType::Numeric(None))
@@ -373,9 +374,12 @@ impl TableDraft {
             };
             // An ID from the collection's counter is assigned after `NOT NULL` is checked, so such
             // a column must be declared nullable.
-            let uses_id_counter = is_id && collection.integer_ids && column.expression.is_empty();
+            let uses_id_counter = is_id
+                && collection.integer_ids
+                && column.expression.is_empty()
+                && column.source() != SqlColumnSource::Plain;
             let is_key = table.primary_key.contains(&column.name);
-            if uses_id_counter && column.source() != SqlColumnSource::Plain {
+            if uses_id_counter {
                 draft.layout.id_sequence =
                     Some(format!("{}_{}_seq", draft.definition.name, column.name));
             }
@@ -472,10 +476,10 @@ fn read_source(column: &SqlColumn) -> SqlResult<ColumnSource> {
             let message = format!("column \"{}\" was defined by a newer version", column.name);
             return Err(SqlError::new("0A000", message));
         }
+        Ok(SqlColumnSource::Identity) => ColumnSource::Identity(expression),
         Ok(_) if expression.is_empty() => ColumnSource::Plain,
         Ok(SqlColumnSource::Plain) => ColumnSource::Plain,
         Ok(SqlColumnSource::Default) => ColumnSource::Default(expression),
-        Ok(SqlColumnSource::Identity) => ColumnSource::Identity(expression),
         Ok(SqlColumnSource::Generated) => ColumnSource::Generated(expression),
     })
 }

@@ -4,11 +4,11 @@
 //! Checks read the current documents, so a write that was rolled back can safely stay queued.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use aerodb_sql::{RowOperation, SqlError, SqlHost, SqlMeter};
 
-use super::constraints::RowChange;
-use super::foreign_keys::KeyChange;
+use super::changes::DocumentChange;
 use super::host::{HostError, OverlayHost};
 use super::with_session;
 use crate::decide::DecideError;
@@ -25,8 +25,15 @@ pub(super) struct ConstraintModes {
 #[derive(Default)]
 pub(super) struct DeferredChecks {
     pub(super) modes: ConstraintModes,
-    pub(super) rows: Vec<(u32, String, RowChange)>,
-    pub(super) keys: Vec<KeyChange>,
+    changes: Vec<Arc<DocumentChange>>,
+}
+
+impl DeferredChecks {
+    pub(super) fn add(&mut self, change: &Arc<DocumentChange>) {
+        if self.changes.last().is_none_or(|last| !Arc::ptr_eq(last, change)) {
+            self.changes.push(change.clone());
+        }
+    }
 }
 
 impl OverlayHost<'_, '_> {
@@ -79,47 +86,27 @@ impl OverlayHost<'_, '_> {
     /// Checks the postponed writes against the constraints that are now immediate. The writes stay
     /// queued, because a rollback to a savepoint can make them invalid again.
     fn check_pending(&mut self, meter: &mut SqlMeter) -> Result<(), HostError> {
-        let DeferredChecks { rows, keys, .. } = &self.writer.overlay.sql.deferred;
-        let (row_count, key_count) = (rows.len(), keys.len());
-        meter.spend(row_count + key_count)?;
-        let (rows, keys) = (rows.clone(), keys.clone());
+        let changes = std::mem::take(&mut self.writer.overlay.sql.deferred.changes);
         self.begin_statement();
-        self.statement.writes.changes.extend(rows);
-        self.statement.keys.changes.extend(keys);
-        // This flag makes `check_statement` check references with `ON DELETE` actions too.
-        self.statement.writes.is_cascading = true;
-        let result = self.check_statement(meter).and_then(|()| self.check_keys(meter));
+        let result = changes.iter().try_for_each(|change| self.check_again(change, meter));
         self.end_statement();
-        // The checks have queued the writes that are still deferred a second time. Drop those
-        // copies.
-        self.writer.overlay.sql.deferred.rows.truncate(row_count);
-        self.writer.overlay.sql.deferred.keys.truncate(key_count);
+        self.writer.overlay.sql.deferred.changes = changes;
         result
+    }
+
+    fn check_again(
+        &mut self,
+        change: &Arc<DocumentChange>,
+        meter: &mut SqlMeter,
+    ) -> Result<(), HostError> {
+        meter.spend(1)?;
+        self.check_unique_keys(change, meter)?;
+        let tasks = self.list_key_tasks(change, meter, |_, _, _| true)?;
+        tasks.iter().try_for_each(|task| self.check_key(task, meter))
     }
 }
 
 impl OverlayWriter<'_> {
-    /// Whether the native reference `index` of `collection` is `INITIALLY DEFERRED`.
-    pub(in crate::decide) fn defers_reference(&self, collection: u32, index: &str) -> bool {
-        let table = self.overlay.catalog().sql().table(collection);
-        table
-            .and_then(|it| it.layout.deferrable.get(it.constraint_name(index)))
-            .is_some_and(|it| it.is_initially_deferred)
-    }
-
-    /// Whether a deferrable reference has `ON DELETE RESTRICT`, which is never deferred.
-    pub(in crate::decide) fn restricts_delete(&self, collection: u32, index: &str) -> bool {
-        let table = self.overlay.catalog().sql().table(collection);
-        table
-            .and_then(|it| it.layout.deferrable.get(it.constraint_name(index)))
-            .is_some_and(|it| it.restricts_delete)
-    }
-
-    /// Checks the references of a document again when the command ends.
-    pub(in crate::decide) fn defer_checks(&mut self, (collection, id): (u32, String)) {
-        self.overlay.sql.deferred.rows.push((collection, id, RowChange::Written { before: None }));
-    }
-
     /// Runs the deferred checks of the writes to `tables` now. The others stay deferred.
     pub(in crate::decide) fn check_deferred_writes(
         &mut self,
@@ -128,8 +115,7 @@ impl OverlayWriter<'_> {
         let all = &mut self.overlay.sql.deferred;
         let others = DeferredChecks {
             modes: all.modes.clone(),
-            rows: all.rows.extract_if(.., |(table, ..)| !tables.contains(table)).collect(),
-            keys: all.keys.extract_if(.., |change| !tables.contains(&change.table)).collect(),
+            changes: all.changes.extract_if(.., |it| !tables.contains(&it.collection)).collect(),
         };
         let result = self.check_deferred_constraints();
         self.overlay.sql.deferred = others;
@@ -138,8 +124,7 @@ impl OverlayWriter<'_> {
 
     /// Runs the checks that the command has deferred.
     pub(in crate::decide) fn check_deferred_constraints(&mut self) -> Result<(), DecideError> {
-        let DeferredChecks { rows, keys, .. } = &self.overlay.sql.deferred;
-        if rows.is_empty() && keys.is_empty() {
+        if self.overlay.sql.deferred.changes.is_empty() {
             return Ok(());
         }
         let result = with_session(self, |session| session.set_constraints(&[], false));

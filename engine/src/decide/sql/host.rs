@@ -9,14 +9,16 @@ use std::sync::LazyLock;
 use aerodb_proto::{NewDocument, Refusal, RunSql};
 use aerodb_sql::system::SystemCatalog;
 use aerodb_sql::{
-    CascadeAction, ErrorKind, HttpRequest, RowOperation, ScanPage, ScanRequest, SqlCaller,
-    SqlError, SqlHost, SqlMeter, SqlResult, SqlTable, SqlValue, StoredRow,
+    CascadeAction, ErrorKind, HttpRequest, ScanPage, ScanRequest, SqlCaller, SqlError, SqlHost,
+    SqlMeter, SqlResult, SqlTable, SqlValue, StoredRow,
 };
 
-use super::constraints::StatementWrites;
+use super::constraints::ConstraintQueue;
 use super::deferred::ConstraintModes;
+use super::native::{RequestedRow, ServiceRow};
 use super::shares::ACCESS_STEPS_MAX;
 use super::source::AppliedState;
+use super::staging::ProposedRow;
 use crate::catalog::credential::{AccessOperation, Principal};
 use crate::catalog::policy::PolicySide;
 use crate::catalog::sql::{SQL_COLLECTION, SqlSchema};
@@ -40,6 +42,8 @@ static NODE_CALLER: LazyLock<SqlCaller> =
 pub(super) enum HostError {
     Sql(SqlError),
     Native(DecideError),
+    /// The refusal of a native request, which reaches the caller as it is.
+    Request(Refusal),
 }
 
 impl From<SqlError> for HostError {
@@ -84,11 +88,16 @@ pub(super) struct RunningStatement {
     pub(super) is_row_returned: bool,
     /// The table that the statement writes without reading any of its columns.
     pub(super) blind_table: Option<u32>,
-    pub(super) writes: StatementWrites,
+    /// The row being written, if it was converted for the policies.
+    pub(super) proposed: Option<Box<ProposedRow>>,
+    /// Set while the row of a native request is written.
+    pub(super) requested: Option<Box<RequestedRow>>,
+    /// Set while a row is written that its service stores.
+    pub(super) service_row: Option<Box<ServiceRow>>,
+    pub(super) constraints: ConstraintQueue,
     /// The rows of `auth.identities` and `auth.mfa_factors` that belonged to deleted users, and
     /// whose delete triggers have yet to fire.
     pub(super) orphans: Vec<CascadeAction>,
-    pub(super) keys: super::foreign_keys::KeyWrites,
 }
 
 /// The host for one *run*: a single invocation of the SQL interpreter. `request` is `None` if the
@@ -207,6 +216,10 @@ impl<'h, 'w> OverlayHost<'h, 'w> {
         let failure = match work(self) {
             Ok(value) => return Ok(value),
             Err(HostError::Sql(error)) => return Err(error),
+            Err(HostError::Request(refusal)) => return Err(self.abort(refusal.into())),
+            Err(HostError::Native(failure)) if self.statement.requested.is_some() => {
+                return Err(self.abort(failure));
+            }
             // Remove the document ID: the caller did not name it, and may not be allowed to know
             // it.
             Err(HostError::Native(failure)) => failure.with_document_id(""),
@@ -220,8 +233,13 @@ impl<'h, 'w> OverlayHost<'h, 'w> {
             self.last_refusal = Some((refusal.clone(), error.clone()));
             return Err(error);
         }
+        Err(self.abort(failure))
+    }
+
+    /// Ends the run with `failure`, and returns an error that SQL cannot catch.
+    fn abort(&mut self, failure: DecideError) -> SqlError {
         self.fail(failure);
-        Err(SqlError::new("58000", "the host ended the call").with_kind(ErrorKind::Host))
+        SqlError::new("58000", "the host ended the call").with_kind(ErrorKind::Host)
     }
 
     /// Like [`Self::attempt`], but also raises the interpreter's work limit by the steps that
@@ -410,6 +428,9 @@ impl SqlHost for OverlayHost<'_, '_> {
 
     fn read_row(&mut self, table: &SqlTable, key: &str) -> SqlResult<Option<StoredRow>> {
         let table = self.schema.mapped(table)?;
+        if let Some(row) = &self.statement.service_row {
+            return Ok(row.old.clone());
+        }
         // The call has already been charged for reading or writing this row.
         self.attempt(|host| host.fetch_row(table, key, &mut |_| Ok(())))
     }
@@ -421,6 +442,10 @@ impl SqlHost for OverlayHost<'_, '_> {
         meter: &mut SqlMeter,
     ) -> SqlResult<()> {
         let table = self.schema.mapped(table)?;
+        // The writer has checked the permission of a native request, and assigned its ID.
+        if self.statement.constraints.is_native {
+            return Ok(());
+        }
         self.attempt(|host| host.begin_insert(table, values, meter))
     }
 
@@ -442,6 +467,9 @@ impl SqlHost for OverlayHost<'_, '_> {
         _: &mut SqlMeter,
     ) -> SqlResult<()> {
         let table = self.schema.mapped(table)?;
+        if self.statement.requested.is_some() {
+            return self.attempt(|host| host.redirect_request(&row.key));
+        }
         self.attempt(|host| host.authorize_existing(table, &row.key))?;
         self.record_reads(table, std::slice::from_ref(row));
         Ok(())
@@ -450,27 +478,34 @@ impl SqlHost for OverlayHost<'_, '_> {
     fn authorize_write(
         &mut self,
         table: &SqlTable,
-        operation: RowOperation,
+        old: Option<&StoredRow>,
         values: &[SqlValue],
         is_returned: bool,
         _: &mut SqlMeter,
     ) -> SqlResult<()> {
         let table = self.schema.mapped(table)?;
         self.statement.is_row_returned = is_returned;
-        self.attempt(|host| host.authorize_proposed(table, operation, values))
+        self.attempt(|host| host.authorize_proposed(table, old, values))
     }
 
     fn write_row(
         &mut self,
         table: &SqlTable,
         old: Option<&StoredRow>,
-        mut new: Option<&mut [SqlValue]>,
+        new: Option<&mut [SqlValue]>,
         meter: &mut SqlMeter,
     ) -> SqlResult<()> {
         let table = self.schema.mapped(table)?;
-        self.attempt(|host| host.route_row(table, old, new.as_deref_mut(), meter))?;
-        self.record_key_change(table, old, new.as_deref());
-        self.extend_budget(ACCESS_STEPS_MAX, meter);
+        self.statement.constraints.write_count += 1;
+        if let Some(row) = &mut self.statement.service_row {
+            row.accept(table, new);
+            return Ok(());
+        }
+        self.attempt(|host| host.route_row(table, old, new, meter))?;
+        // The rows of a native request have their own allowance.
+        if !self.statement.constraints.is_native {
+            self.extend_budget(ACCESS_STEPS_MAX, meter);
+        }
         Ok(())
     }
 
@@ -478,7 +513,6 @@ impl SqlHost for OverlayHost<'_, '_> {
         let outer_start = self.writer.overlay.begin_statement();
         let statement = RunningStatement { outer_start, ..RunningStatement::default() };
         self.outer_statements.push(std::mem::replace(&mut self.statement, statement));
-        self.adopt_native_changes();
     }
 
     fn end_statement(&mut self) {
@@ -486,20 +520,26 @@ impl SqlHost for OverlayHost<'_, '_> {
         self.statement = self.outer_statements.pop().unwrap_or_default();
     }
 
-    // Each statement keeps its own writes, so the position argument is not needed.
-    fn next_cascade(&mut self, _: usize, meter: &mut SqlMeter) -> SqlResult<Option<CascadeAction>> {
+    // Each statement counts its own writes, so the position of its start is not needed.
+    fn mark_writes(&self) -> usize {
+        self.statement.constraints.write_count
+    }
+
+    fn next_cascade(
+        &mut self,
+        writes: std::ops::Range<usize>,
+        meter: &mut SqlMeter,
+    ) -> SqlResult<Option<CascadeAction>> {
+        self.statement.proposed = None;
+        self.statement.constraints.is_cascading = true;
         if let Some(orphan) = self.statement.orphans.pop() {
-            self.statement.writes.is_cascading = true;
             return Ok(Some(orphan));
         }
-        self.attempt(|host| match host.find_key_action(meter)? {
-            None => host.find_cascade(meter),
-            action => Ok(action),
-        })
+        self.attempt(|host| host.enforce_keys(writes.end, meter))
     }
 
     fn check_constraints(&mut self, _: usize, meter: &mut SqlMeter) -> SqlResult<()> {
-        self.attempt(|host| host.check_statement(meter).and_then(|()| host.check_keys(meter)))
+        self.attempt(|host| host.check_last_keys(meter))
     }
 
     fn set_constraints(

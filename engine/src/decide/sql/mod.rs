@@ -1,9 +1,9 @@
 //! SQL that can write. It runs while a command is decided, over the overlay, so it is serializable
 //! without locks, and the log carries only its effects.
 //!
-//! [`run`] handles explicit function calls and statements. [`native`] runs defaults, checks and
-//! triggers for *native* writes, which come from the document API. In both cases the interpreter
-//! accesses data through an [`OverlayHost`].
+//! [`run`] handles explicit function calls and statements. [`native`] passes the rows of *native*
+//! writes, which come from the document API, to the same interpreter. It accesses data through an
+//! [`OverlayHost`].
 //!
 //! The interpreter counts work in *steps*, which three mechanisms limit:
 //!
@@ -13,6 +13,7 @@
 
 mod assumed_callers;
 mod auth_role;
+mod changes;
 mod constraints;
 mod cron;
 mod decimal_keys;
@@ -20,6 +21,7 @@ mod deferred;
 mod delayed_jobs;
 mod foreign_keys;
 mod host;
+mod index_lookups;
 pub(super) mod native;
 mod nul_characters;
 mod outbox;
@@ -28,8 +30,10 @@ mod sealing;
 mod sequences;
 mod shares;
 pub(super) mod source;
+mod staging;
 mod statistics;
 mod steps;
+mod unique_keys;
 mod users;
 mod vault;
 
@@ -110,6 +114,7 @@ impl SqlState {
             *self = Self { random, shares, ..Self::default() };
         }
         self.native = native::NativeState::default();
+        self.budget.rows = 0;
         self.has_secrets.set(false);
         self.skips_triggers = command.skips_triggers;
         self.request_settings = match &command.op {
@@ -127,11 +132,6 @@ impl SqlState {
     pub(super) fn adopt(&mut self, run: Self) {
         let (random, shares) = (self.random.take(), std::mem::take(&mut self.shares));
         *self = Self { random, shares, catalog_effects: Vec::new(), trace: None, ..run };
-    }
-
-    /// Adds the allowance for rows of a native write to the command's budget.
-    fn allow_rows(&mut self, rows: usize) {
-        self.budget.rows += rows as u64;
     }
 
     pub(super) fn take_written_collections(&mut self) -> BTreeSet<u32> {
@@ -163,7 +163,7 @@ impl SqlState {
     }
 }
 
-/// Runs one session for a native write. If it fails, the command must be refused or rolled back.
+/// Runs one session outside a SQL request. If it fails, the command must be refused or rolled back.
 fn with_session<T>(
     writer: &mut OverlayWriter<'_>,
     run: impl FnOnce(&mut SqlSession<'_>) -> SqlResult<T>,
@@ -190,7 +190,7 @@ fn with_host<'w, T>(
     let SqlState { shares, budget, .. } = &mut writer.overlay.sql;
     budget.detached_limits = detached_limits;
     let steps_max = budget.begin_run(shares, caller, now_ms);
-    let earlier_added_steps = budget.added_steps;
+    let earlier_budget = budget.steps_max();
     let steps_max = steps_max.min(writer.meter.remaining() / WORK_STEPS_PER_SQL_STEP);
     let limits = SqlLimits { steps_max, ..budget.limits() };
     let schema = writer.overlay.catalog().sql().clone();
@@ -221,7 +221,7 @@ fn with_host<'w, T>(
         return Err(error.into());
     }
     // Scans and written rows may have raised the limit while the SQL ran.
-    let steps_max = steps_max + writer.overlay.sql.budget.added_steps - earlier_added_steps;
+    let steps_max = steps_max + writer.overlay.sql.budget.steps_max() - earlier_budget;
     // Charge at most the limit, plus one step to record that it was exceeded. The interpreter can
     // report more, for parsing or for work that the limit prevented.
     let steps = steps.min(steps_max + u64::from(failure == Some(ErrorKind::Limit)));

@@ -1,38 +1,25 @@
-//! Reads and writes rows for SQL statements, with the privileges and policies of the caller or of a
-//! `SECURITY DEFINER` function. Writes pass through the same schema validation, size limits and
-//! file checks as native ones.
+//! Reads rows for SQL statements and authorizes their writes, with the privileges and policies of
+//! the caller or of a `SECURITY DEFINER` function.
 
 use std::rc::Rc;
 
-use aerodb_proto::{AuditScope, NewDocument, Refusal};
+use aerodb_proto::{AuditScope, Refusal};
 use aerodb_sql::{
-    ConversionCharge, ErrorKind, RowOperation, ScanPage, ScanRequest, SqlError, SqlMeter, SqlValue,
-    StoredRow,
+    ConversionCharge, RowOperation, ScanPage, ScanRequest, SqlError, SqlMeter, SqlValue, StoredRow,
 };
-use bytes::Bytes;
 
-use super::constraints::{RowChange, violate_unique};
 use super::host::{HostError, OverlayHost};
 use crate::catalog::credential::{AccessOperation, Principal};
 use crate::catalog::policy::{AccessPath, DocumentAccess, PolicySide};
 use crate::catalog::sql::{MappedTable, TableKind};
-use crate::decide::detached::BATCH_ADVICE;
 use crate::decide::error::DecideError;
 use crate::decide::numbers::format_counter_id;
-use crate::decide::refusal;
 use crate::decide::stored::parse_stored;
 use crate::decide::target::TargetCollection;
-use crate::document::body;
 use crate::query::sql;
-use crate::storage::state::record::DocumentRecord;
 
-/// SQL steps for converting and staging a row, and for each index that it has entries in.
-const WRITE_STEPS: usize = 48;
-const INDEX_STEPS: usize = 16;
 /// SQL steps for assigning an ID.
 const ID_STEPS: usize = 16;
-/// Bytes of a written document that count as one SQL step.
-const WRITTEN_BYTES_PER_STEP: usize = 16;
 
 fn to_access(operation: RowOperation) -> AccessOperation {
     match operation {
@@ -50,13 +37,16 @@ fn violate_policy(table: &MappedTable) -> HostError {
 
 /// Refuses the writes that no caller can make, such as those reserved for the auth and storage
 /// services.
-fn check_operation(table: &MappedTable, operation: RowOperation) -> Result<(), SqlError> {
+pub(super) fn check_operation(
+    table: &MappedTable,
+    operation: RowOperation,
+) -> Result<(), SqlError> {
     sql::decide_access(table, &Principal::Service, to_access(operation), true)?;
     table.check_writable()
 }
 
 impl OverlayHost<'_, '_> {
-    fn open_table(&self, table: &MappedTable) -> Result<TargetCollection, Refusal> {
+    pub(super) fn open_table(&self, table: &MappedTable) -> Result<TargetCollection, Refusal> {
         TargetCollection::find_any(self.writer.overlay, &table.collection, "nothing was written")
     }
 
@@ -234,42 +224,83 @@ impl OverlayHost<'_, '_> {
     }
 
     /// Checks policies before constraints and conflicts, whose errors would leak data to a caller
-    /// who may not insert the row. [`Self::stage_row`] checks the final document again.
+    /// who may not write the row.
     pub(super) fn authorize_proposed(
+        &mut self,
+        table: &MappedTable,
+        old: Option<&StoredRow>,
+        values: &[SqlValue],
+    ) -> Result<(), HostError> {
+        self.statement.proposed = None;
+        let operation = RowOperation::classify(old, Some(values));
+        if self.statement.service_row.is_none()
+            && (self.statement.requested.is_some() || self.has_conditions(table, operation)?)
+        {
+            self.statement.proposed = Some(Box::new(self.propose_row(table, old, values)?));
+        }
+        Ok(())
+    }
+
+    /// Whether the policies depend on the new row. Fails if they allow none.
+    fn has_conditions(
         &self,
         table: &MappedTable,
         operation: RowOperation,
-        values: &[SqlValue],
-    ) -> Result<(), HostError> {
+    ) -> Result<bool, HostError> {
         check_operation(table, operation)?;
-        let (checks, mut is_conditional) = (self.list_checks(operation), false);
-        for (operation, side) in &checks {
-            match *self.find_access(table, *operation, *side)? {
+        let mut is_conditional = false;
+        for (operation, side) in self.list_checks(operation) {
+            match *self.find_access(table, operation, side)? {
                 DocumentAccess::Open => {}
                 DocumentAccess::Closed => return Err(violate_policy(table)),
                 DocumentAccess::Where(_) => is_conditional = true,
             }
         }
-        if !is_conditional || operation != RowOperation::Insert {
-            return Ok(());
-        }
-        let id = match table.derive_id(values)? {
-            Some(id) => id,
-            None => format_counter_id(self.writer.last_number(&self.open_table(table)?)? + 1),
-        };
-        let fields = table.write_fields(&mut values.to_vec(), None)?.to_bytes().into();
-        self.require_access(table, &checks, &self.render(&NewDocument { id, fields }, None).0)
+        Ok(is_conditional)
     }
 
-    /// The stored form of `document`, and its creation time.
-    fn render(&self, document: &NewDocument, old: Option<&DocumentRecord>) -> (Bytes, u64) {
-        let stamp = self.writer.stamp;
-        let created_ms = old.map_or(stamp.time_ms, |old| old.created_ms);
-        (body::render(document, created_ms, stamp.time_ms, stamp.revision), created_ms)
+    /// Policies apply neither to the database owner's functions nor to foreign key actions.
+    pub(super) fn has_policies(&self) -> bool {
+        !self.is_definer && !self.statement.constraints.is_cascading
+    }
+
+    /// Checks the policies and the file names of a document that SQL writes.
+    pub(super) fn authorize_document(
+        &self,
+        table: &MappedTable,
+        operation: RowOperation,
+        id: &str,
+        body: &[u8],
+    ) -> Result<(), HostError> {
+        if !self.has_policies() {
+            return Ok(());
+        }
+        self.require_access(table, &self.list_checks(operation), body)?;
+        if let Some(guard) = self.guard() {
+            guard.check_file_names(self.writer.overlay, &self.open_table(table)?, id, body)?;
+        }
+        Ok(())
+    }
+
+    /// Tests a scanned row again if its policy runs SQL, because the rows that were written since
+    /// the scan can change a volatile function's result.
+    pub(super) fn authorize_again(
+        &self,
+        table: &MappedTable,
+        operation: RowOperation,
+        body: &[u8],
+    ) -> Result<(), HostError> {
+        if self.has_policies() && self.writer.overlay.catalog().has_postgres_rules() {
+            let access = self.find_access(table, to_access(operation), PolicySide::Before)?;
+            if access.runs_sql() && !self.test_access(&access, body)? {
+                return Err(violate_policy(table));
+            }
+        }
+        Ok(())
     }
 
     /// Generates an ID for a row that has no primary key value.
-    fn generate_id(&mut self, target: &TargetCollection) -> Result<String, HostError> {
+    pub(super) fn generate_id(&mut self, target: &TargetCollection) -> Result<String, HostError> {
         if target.integer_ids {
             return Ok(format_counter_id(self.writer.take_number(target)?));
         }
@@ -279,186 +310,8 @@ impl OverlayHost<'_, '_> {
         Ok(id.into_uuid().to_string())
     }
 
-    /// The document that stores `values`, which replace the row `old` if there is one.
-    fn build_document(
-        &mut self,
-        (table, target): (&MappedTable, &TargetCollection),
-        old: Option<(&StoredRow, &DocumentRecord)>,
-        values: &mut [SqlValue],
-    ) -> Result<NewDocument, HostError> {
-        let derived = table.derive_id(values)?;
-        let id = match (derived, old) {
-            // Keep the ID if the primary key is unchanged. A document that was written through the
-            // document API can have an ID that is not derived from its key.
-            (Some(id), Some((old, _))) if table.derive_id(&old.values)?.as_ref() == Some(&id) => {
-                old.key.to_string()
-            }
-            (Some(id), _) => id,
-            (None, _) => {
-                let id = match old {
-                    Some((old, _)) => old.key.to_string(),
-                    None => self.generate_id(target)?,
-                };
-                table.set_id(values, &id)?;
-                id
-            }
-        };
-        for message in table.describe_rounding(values) {
-            aerodb_sql::SqlHost::report_notice(self, "warning", &message);
-        }
-        let mut fields = table.write_fields(values, old.map(|(_, old)| &old.body[..]))?;
-        let definition = &table.table.definition;
-        if self.writer.overlay.sql.skips_triggers
-            && table.kind == TableKind::Collection
-            && !definition.is_schemaless
-            && let crate::document::json::Value::Object(members) = &mut fields
-        {
-            // A migration rewrites rows to remove the values of dropped columns.
-            members.retain(|(name, _)| table.find_column(name).is_some());
-        }
-        if table.kind != TableKind::Collection
-            && fields.depth() <= self.writer.limits.json_depth_max
-        {
-            // Skip the validation of field names: user metadata can have names that collections
-            // refuse.
-            return Ok(NewDocument { id, fields: fields.to_bytes().into() });
-        }
-        table.prepare_document(&id, &fields, self.writer.limits).map_err(|error| {
-            let message = format!("the row cannot be stored in {:?}: {error}", target.name);
-            SqlError::new("22023", message).into()
-        })
-    }
-
-    /// Inserts, updates or deletes a row. Its keys are checked when the statement ends.
-    pub(super) fn stage_row(
-        &mut self,
-        table: &MappedTable,
-        old: Option<&StoredRow>,
-        new: Option<&mut [SqlValue]>,
-        meter: &mut SqlMeter,
-    ) -> Result<(), HostError> {
-        let operation = match (old, &new) {
-            (None, _) => RowOperation::Insert,
-            (_, None) => RowOperation::Delete,
-            _ => RowOperation::Update,
-        };
-        check_operation(table, operation)?;
-        let target = self.open_table(table)?;
-        let indexes = self.writer.overlay.catalog().indexes(target.id).len();
-        meter.spend(WRITE_STEPS + indexes * INDEX_STEPS)?;
-        let existing = match old {
-            Some(old) => {
-                Some(self.writer.overlay.document(target.id, &old.key)?.ok_or_else(|| {
-                    SqlError::new("27000", "the row was already deleted by the current command")
-                })?)
-            }
-            None => None,
-        };
-        // Policies apply neither to the database owner's functions nor to foreign key actions.
-        let has_policies = !self.is_definer && !self.statement.writes.is_cascading;
-        let is_invoker = has_policies && self.owner_guard.is_none();
-        if has_policies
-            && let Some(existing) = &existing
-            && self.writer.overlay.catalog().has_postgres_rules()
-        {
-            // Test the old row again if its policy runs SQL, because the rows that were written
-            // since the scan can change a volatile function's result.
-            let access = self.find_access(table, to_access(operation), PolicySide::Before)?;
-            if access.runs_sql() && !self.test_access(&access, &existing.body)? {
-                return Err(violate_policy(table));
-            }
-        }
-        self.check_nul_characters(table, old, new.as_deref())?;
-        let Some(values) = new else {
-            if let Some((old, existing)) = old.zip(existing) {
-                self.stage_deletion(target.id, &old.key, existing, true);
-            }
-            return self.check_staged_size();
-        };
-        let document = self.build_document((table, &target), old.zip(existing.as_ref()), values)?;
-        let (body, created_ms) = self.render(&document, existing.as_ref());
-        meter.spend(body.len() / WRITTEN_BYTES_PER_STEP)?;
-        if has_policies {
-            self.require_access(table, &self.list_checks(operation), &body)?;
-            if let Some(guard) = self.guard() {
-                guard.check_file_names(self.writer.overlay, &target, &document.id, &body)?;
-            }
-        }
-        let replaced = match old.zip(existing) {
-            Some((old, existing)) if *old.key == *document.id => Some(existing),
-            moved => {
-                let own_id = old.map(|row| &*row.key);
-                if self.writer.overlay.document(target.id, &document.id)?.is_some()
-                    || self.find_equal_decimal_key(table, values, own_id, meter)?.is_some()
-                {
-                    return Err(violate_unique(table.primary_key_name()).into());
-                }
-                if let Some((old, existing)) = moved {
-                    self.stage_deletion(target.id, &old.key, existing, false);
-                }
-                None
-            }
-        };
-        // Remove the policy guard unless the caller's policies apply, so that a `SECURITY DEFINER`
-        // function can choose integer IDs as an operator can.
-        let guard = self.writer.guard;
-        self.writer.guard = guard.filter(|_| is_invoker);
-        let staged =
-            self.writer.stage_created_at(&target, &document, body, created_ms, replaced.clone());
-        self.writer.guard = guard;
-        staged.map_err(|error| match error {
-            DecideError::Refused(found)
-                if found.code == "schema_violation" && !is_invoker && !self.is_privileged() =>
-            {
-                // The violations quote values of a row that the caller may not be able to read.
-                let detail = format!("a row does not match the schema of {:?}", target.name);
-                refusal(&found.code, detail).into()
-            }
-            other => other,
-        })?;
-        if !self.statement.writes.is_cascading {
-            self.writer.overlay.sql.written_collections.insert(target.id);
-        }
-        if indexes > 0 {
-            let change = RowChange::Written { before: replaced };
-            self.statement.writes.add(target.id, document.id, change);
-        }
-        self.check_staged_size()
-    }
-
     /// Whether the caller can read every collection.
     pub(super) fn is_privileged(&self) -> bool {
         self.writer.principal.is_some_and(Principal::is_developer)
-    }
-
-    /// Stages a deletion. `cascades` is false if only the row's primary key changes.
-    fn stage_deletion(
-        &mut self,
-        collection: u32,
-        id: &str,
-        existing: DocumentRecord,
-        cascades: bool,
-    ) {
-        self.writer.overlay.stage_document(collection, id, Some(existing), None);
-        if !self.writer.overlay.catalog().referrers(collection).is_empty() {
-            self.statement.writes.add(collection, id.to_owned(), RowChange::Removed { cascades });
-        }
-    }
-
-    fn check_staged_size(&self) -> Result<(), HostError> {
-        if let Err(refused) = self.writer.overlay.check_large_count() {
-            let mut error = SqlError::new("54000", refused.detail).with_kind(ErrorKind::Limit);
-            error.hint = Some(BATCH_ADVICE.to_owned());
-            return Err(error.into());
-        }
-        self.writer.allow_work_for(self.writer.overlay.staged_count());
-        // The limit is doubled because `staged_bytes` includes the old versions.
-        let bytes_max = self.writer.limits.transaction_bytes_max;
-        if self.writer.overlay.staged_bytes() <= 2 * bytes_max {
-            return Ok(());
-        }
-        let detail =
-            format!("the rows that the transaction writes exceed {bytes_max} bytes: split it");
-        Err(refusal("too_large", detail).into())
     }
 }

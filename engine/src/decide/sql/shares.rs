@@ -2,7 +2,7 @@
 //! measured in interpreter *steps*. There are two limits.
 //!
 //! **Each command has a budget:** `base + request rows * ROW_STEPS + added steps`. Request rows are
-//! the documents of a document API write that run defaults, checks or triggers. Steps are added
+//! the rows of a document API write, including those of its foreign key actions. Steps are added
 //! while SQL runs, for each scan and for each row that SQL itself writes. A command that exceeds
 //! its budget is retried as a *detached run* on a worker thread, with a larger budget and no rate
 //! limit.
@@ -131,7 +131,7 @@ impl CommandBudget {
     }
 
     /// The steps that the command may spend in all.
-    fn steps_max(&self) -> u64 {
+    pub(super) fn steps_max(&self) -> u64 {
         // An overdrawn caller gets no steps per row, because it could otherwise keep the leader
         // busy with large failing requests.
         if self.is_overdrawn() {

@@ -5,7 +5,7 @@ use aerodb_sql::{
     CascadeAction, HIDDEN_PASSWORD_HASH, SqlError, SqlMeter, SqlValue, StoredRow, TableField,
 };
 
-use super::constraints::RowChange;
+use super::changes::DocumentVersion;
 use super::host::{HostError, OverlayHost, stage_system_document};
 use crate::catalog::credential::{SESSIONS, USER_SECRETS, USERS};
 use crate::catalog::sql::user_rows::read_user_rows;
@@ -48,7 +48,9 @@ impl OverlayHost<'_, '_> {
     ) -> Result<(), HostError> {
         match (table.kind, old, new.as_deref_mut()) {
             // The row was deleted with its user.
-            (kind, _, None) if kind.is_part_of_user() && self.statement.writes.is_cascading => {
+            (kind, _, None)
+                if kind.is_part_of_user() && self.statement.constraints.is_cascading =>
+            {
                 return Ok(());
             }
             (TableKind::AuthIdentities, _, new) => return self.stage_identity(old, new, meter),
@@ -167,9 +169,8 @@ impl OverlayHost<'_, '_> {
                 let table = part.table.clone();
                 self.statement.orphans.push(CascadeAction {
                     table,
-                    row,
+                    row: Some(row),
                     assignments: None,
-                    assigns_defaults: false,
                 });
             }
         }
@@ -248,7 +249,10 @@ impl OverlayHost<'_, '_> {
         let fields = write_identities(&user, old, new, self.writer.stamp.time_ms)?.to_bytes();
         let target = self.ensure_collection(&USERS)?;
         stage_system_document(self.writer, &target, (id.clone(), fields), Some(existing.clone()))?;
-        self.statement.writes.add(target.id, id, RowChange::Written { before: Some(existing) });
+        let overlay = &*self.writer.overlay;
+        let old = DocumentVersion::new(&id, existing);
+        let new = overlay.document(target.id, &id)?.map(|now| DocumentVersion::new(&id, now));
+        self.statement.constraints.add(overlay.catalog(), target.id, Some(old), new);
         Ok(())
     }
 }

@@ -209,7 +209,7 @@ fn trigger_error_of_a_set_null_action_precedes_a_restricting_reference() {
         }
         for (body, expected) in [
             ("raise exception 'frozen';", "P0001"),
-            ("raise exception 'invalid' using errcode = '23514';", "reference_violation"),
+            ("raise exception 'invalid' using errcode = '23514';", "23514"),
             ("return new;", "reference_violation"),
         ] {
             let table = with_triggers(vec![trigger("t", "before update", "trail", "f")]);
@@ -380,7 +380,9 @@ fn only_known_modules_stage_documents_without_triggers() {
             continue;
         }
         let source = std::fs::read_to_string(&path).unwrap();
-        let bypasses = source.contains(".stage_document(") || source.contains(".stage_created_at(");
+        let bypasses = [".stage_document(", ".stage_created_at(", ".stage_version("]
+            .iter()
+            .any(|call| source.contains(call));
         assert!(!bypasses, "{name} writes documents without running their triggers");
     }
 }

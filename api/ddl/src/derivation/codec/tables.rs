@@ -231,6 +231,7 @@ fn encode_foreign_key(key: &ForeignKey) -> SqlForeignKeyDeclaration {
         on_update,
         assigned_on_delete,
         timing,
+        creation_order,
     } = key.clone();
     SqlForeignKeyDeclaration {
         name,
@@ -241,7 +242,7 @@ fn encode_foreign_key(key: &ForeignKey) -> SqlForeignKeyDeclaration {
         on_update,
         assigned_on_delete,
         timing: encode_timing(timing).into(),
-        creation_order: 0,
+        creation_order,
     }
 }
 
@@ -255,13 +256,14 @@ fn decode_foreign_key(record: &SqlForeignKeyDeclaration) -> SqlResult<ForeignKey
         on_update,
         assigned_on_delete,
         timing,
-        creation_order: _,
+        creation_order,
     } = record.clone();
     Ok(ForeignKey {
         name,
         columns,
         table: decode_name(table.as_ref())?,
         referred: referenced,
+        creation_order,
         on_delete,
         on_update,
         assigned_on_delete,

@@ -1,102 +1,232 @@
-//! Fires statement-level triggers and deferred row triggers.
+//! The start and the end of a statement that writes: statement triggers, foreign key actions and
+//! AFTER triggers.
 //!
-//! A trigger is identified by its position in its table's trigger list. A statement is queued among
-//! the row events as a [`RowChange`] that has neither an old nor a new row.
+//! As in PostgreSQL, these form one queue in the order of the writes. A row's foreign keys come
+//! before its triggers, and the rows that an action writes join the end of the queue. The host
+//! keeps the keys, so each trigger has a *position*: the host's `mark_writes`, up to which the keys
+//! are enforced first. A trigger is identified by its index in its table's trigger list.
 
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use super::{RowChange, RowEvent, matches_trigger_event};
+use super::{PendingWrite, RowChange, WriteCause, matches_trigger_event};
 use crate::{
-    RowOperation, RowType, SqlResult, SqlSession, SqlTable, SqlType, SqlValue, TableField,
+    CascadeAction, RowOperation, RowType, SqlResult, SqlSession, SqlTable, SqlType, SqlValue,
+    TableField,
 };
 
-impl RowChange {
-    /// The change that stands for a whole statement.
-    pub(super) fn for_statement(table: &Arc<SqlTable>, operation: RowOperation) -> Self {
-        Self { table: table.clone(), operation, old: SqlValue::Null, new: SqlValue::Null }
+/// PostgreSQL enforces foreign keys by triggers with this prefix, and fires triggers in name order.
+const KEY_TRIGGER_PREFIX: &str = "RI_ConstraintTrigger";
+
+/// A table, and what a statement does to it.
+type WriteTarget<'t> = (&'t Arc<SqlTable>, RowOperation);
+
+/// An AFTER row trigger that waits to fire.
+struct RowEvent {
+    position: usize,
+    change: RowChange,
+    trigger: usize,
+}
+
+/// The statement triggers of one table and operation.
+struct TargetEvent {
+    /// It has neither an old nor a new row.
+    change: RowChange,
+    /// The BEFORE triggers that have had their turn.
+    before: BTreeSet<usize>,
+    /// The AFTER triggers that wait to fire, at `position`.
+    after: BTreeSet<usize>,
+    position: usize,
+    /// The written rows, if a trigger has transition tables.
+    transitions: Option<Vec<RowChange>>,
+}
+
+/// The AFTER triggers that a statement has queued.
+#[derive(Default)]
+pub(crate) struct StatementEvents {
+    rows: VecDeque<RowEvent>,
+    targets: Vec<TargetEvent>,
+}
+
+impl StatementEvents {
+    pub(super) fn is_empty(&self) -> bool {
+        self.rows.is_empty() && self.targets.is_empty()
     }
 
-    pub(super) fn is_statement(&self) -> bool {
-        self.old.is_null() && self.new.is_null()
+    fn find_target(&self, (table, operation): WriteTarget<'_>) -> Option<usize> {
+        let mut changes = self.targets.iter().map(|target| &target.change);
+        changes.position(|it| it.operation == operation && Arc::ptr_eq(&it.table, table))
     }
 
-    fn has_same_target(&self, other: &Self) -> bool {
-        self.operation == other.operation && Arc::ptr_eq(&self.table, &other.table)
+    /// The index of the target whose triggers are next, unless a row trigger precedes them.
+    fn find_due_target(&self) -> Option<usize> {
+        let waiting = self.targets.iter().enumerate().filter(|(_, it)| !it.after.is_empty());
+        let (at, target) = waiting.min_by_key(|(_, it)| it.position)?;
+        self.rows.front().is_none_or(|row| target.position < row.position).then_some(at)
     }
 }
 
 impl SqlSession<'_> {
-    /// The positions of the statement triggers that fire for `statement`.
-    pub(super) fn select_statement_triggers(
-        &mut self,
-        statement: &RowChange,
-        assigned: &[&TableField],
-        is_before: bool,
-    ) -> SqlResult<Vec<usize>> {
-        let mut selected = Vec::new();
-        for (at, trigger) in self.catalog.triggers(&statement.table).iter().enumerate() {
-            if !trigger.syntax.firing.is_per_row
-                && trigger.syntax.is_before == is_before
-                && matches_trigger_event(trigger, &statement.table, statement.operation, assigned)
-                && self.meets_condition(trigger, statement)?
-            {
-                selected.push(at);
-            }
-        }
-        Ok(selected)
-    }
-
-    /// Fires the BEFORE triggers of a statement and queues its AFTER triggers, once for each table
-    /// and operation.
+    /// Fires the BEFORE statement triggers that have not fired yet, and queues the AFTER ones.
     pub(super) fn begin_writes(
         &mut self,
-        (table, operation): (&Arc<SqlTable>, RowOperation),
+        (table, operation): WriteTarget<'_>,
         assigned: &[&TableField],
-        events: &mut Vec<RowEvent>,
+        events: &mut StatementEvents,
     ) -> SqlResult<()> {
-        if self.catalog.triggers(table).iter().all(|it| it.syntax.firing.is_per_row) {
+        let triggers = self.catalog.triggers(table);
+        if triggers.iter().all(|it| it.syntax.firing.is_per_row) {
             return Ok(());
         }
-        self.meter.spend(1 + events.len() / 16)?;
-        let statement = RowChange::for_statement(table, operation);
-        if events.iter().any(|(it, _)| it.is_statement() && it.has_same_target(&statement)) {
-            return Ok(());
+        self.meter.spend(triggers.len() + events.targets.len())?;
+        let mut assigned = assigned.to_vec();
+        if operation == RowOperation::Update {
+            self.add_generated_fields(table, &mut assigned)?;
         }
-        let before = self.select_statement_triggers(&statement, assigned, true)?;
-        self.fire_for_statement(&statement, &before, &[])?;
-        let after = self.select_statement_triggers(&statement, assigned, false)?;
-        events.push((statement, after));
+        let at = events.find_target((table, operation)).unwrap_or_else(|| {
+            let mut fired = triggers.iter().filter(|it| it.fires_on(operation));
+            let has_transitions = fired.any(|it| !it.syntax.firing.transitions.is_empty());
+            let table = table.clone();
+            events.targets.push(TargetEvent {
+                change: RowChange { table, operation, old: SqlValue::Null, new: SqlValue::Null },
+                before: BTreeSet::new(),
+                after: BTreeSet::new(),
+                position: usize::MAX,
+                transitions: has_transitions.then(Vec::new),
+            });
+            events.targets.len() - 1
+        });
+        let target = &mut events.targets[at];
+        for (at, trigger) in triggers.iter().enumerate() {
+            if trigger.syntax.firing.is_per_row
+                || !matches_trigger_event(trigger, table, operation, &assigned)
+            {
+                continue;
+            }
+            if !trigger.syntax.is_before {
+                target.after.insert(at);
+            } else if target.before.insert(at) {
+                self.fire_for_statement(target, at)?;
+            }
+        }
         Ok(())
     }
 
-    /// Fires the triggers at `positions`. Their transition tables are taken from `events`.
-    pub(super) fn fire_for_statement(
+    /// Moves the AFTER statement triggers of `target` to the end of the queue.
+    pub(super) fn end_writes(&self, target: WriteTarget<'_>, events: &mut StatementEvents) {
+        if let Some(at) = events.find_target(target) {
+            events.targets[at].position = self.host.mark_writes();
+            events.targets[at..].rotate_left(1);
+        }
+    }
+
+    /// Queues the AFTER row triggers of the row that was just stored.
+    pub(super) fn queue_after_triggers(
         &mut self,
-        statement: &RowChange,
-        positions: &[usize],
-        events: &[RowEvent],
+        write: &PendingWrite<'_>,
+        events: &mut StatementEvents,
     ) -> SqlResult<()> {
-        let rows_type = SqlType::Row(statement.table.row_type.clone()).to_array();
-        for at in positions {
-            let trigger = &self.catalog.triggers(&statement.table)[*at];
-            let (mut fields, mut tables) = (Vec::new(), Vec::new());
-            for (name, is_new) in &trigger.syntax.firing.transitions {
-                self.meter.spend(events.len())?;
-                let changes = events.iter().map(|event| &event.0);
-                let rows = changes
-                    .filter(|change| change.has_same_target(statement))
-                    .map(|change| if *is_new { &change.new } else { &change.old })
-                    .filter(|row| !row.is_null());
-                tables.push(SqlValue::array(rows.cloned().collect()));
-                fields.push((name.clone(), rows_type.clone()));
+        let mut described = None;
+        for (at, trigger) in self.catalog.triggers(write.table).iter().enumerate() {
+            if write.matches_row_trigger(trigger, false)
+                && let change = described.get_or_insert_with(|| write.describe())
+                && self.meets_condition(trigger, change)?
+            {
+                self.meter.retain(size_of::<RowEvent>())?;
+                let precedes_keys = trigger.name() < KEY_TRIGGER_PREFIX;
+                let position = self.host.mark_writes().saturating_sub(usize::from(precedes_keys));
+                events.rows.push_back(RowEvent { position, change: change.clone(), trigger: at });
             }
-            self.fire_trigger(trigger, statement, SqlValue::row(&RowType::new(fields)?, tables))?;
+        }
+        if let Some(at) = events.find_target((write.table, write.operation()))
+            && let Some(rows) = &mut events.targets[at].transitions
+        {
+            rows.push(described.unwrap_or_else(|| write.describe()));
         }
         Ok(())
+    }
+
+    /// Works through the queue. `mark` is the host's `mark_writes` at the start of the statement.
+    pub(in crate::run) fn finish_statement(
+        &mut self,
+        mark: usize,
+        mut events: StatementEvents,
+    ) -> SqlResult<()> {
+        loop {
+            let due_target = events.find_due_target();
+            let position = match due_target {
+                Some(at) => events.targets[at].position,
+                None => events.rows.front().map_or(usize::MAX, |row| row.position),
+            };
+            if let Some(action) = self.host.next_cascade(mark..position, &mut self.meter)? {
+                self.run_cascade(action, &mut events)?;
+            } else if let Some(at) = due_target {
+                for trigger in std::mem::take(&mut events.targets[at].after) {
+                    self.fire_for_statement(&events.targets[at], trigger)?;
+                }
+                // Once its transition tables were read, further actions begin a new statement.
+                if events.targets[at].transitions.is_some() {
+                    events.targets.remove(at);
+                }
+            } else if let Some(row) = events.rows.pop_front() {
+                self.fire_after_row(&row.change, row.trigger)?;
+            } else {
+                return self.host.check_constraints(mark, &mut self.meter);
+            }
+        }
+    }
+
+    fn run_cascade(
+        &mut self,
+        action: CascadeAction,
+        events: &mut StatementEvents,
+    ) -> SqlResult<()> {
+        let CascadeAction { table, row, assignments } = action;
+        let operation =
+            if assignments.is_some() { RowOperation::Update } else { RowOperation::Delete };
+        let assigned: Vec<_> = assignments.iter().flatten().map(|(field, _)| field).collect();
+        let mut expected_writes = self.write_count;
+        self.begin_writes((&table, operation), &assigned, events)?;
+        if row.is_some() {
+            let fields = assignments
+                .as_ref()
+                .map(|all| all.iter().map(|(field, value)| (field, value.clone())).collect());
+            let mut write = self.prepare_write(&table, row, fields)?;
+            write.cause = WriteCause::Cascade;
+            self.perform_write(write, &mut expected_writes, events)?;
+        }
+        self.end_writes((&table, operation), events);
+        Ok(())
+    }
+
+    /// Fires the statement trigger at index `at`, if its condition holds.
+    fn fire_for_statement(&mut self, target: &TargetEvent, at: usize) -> SqlResult<()> {
+        let statement = &target.change;
+        let trigger = &self.catalog.triggers(&statement.table)[at];
+        if !self.meets_condition(trigger, statement)? {
+            return Ok(());
+        }
+        let rows_type = SqlType::Row(statement.table.row_type.clone()).to_array();
+        let changes = target.transitions.as_deref().unwrap_or_default();
+        let mut fields = Vec::new();
+        let mut tables = Vec::new();
+        for (name, is_new) in &trigger.syntax.firing.transitions {
+            self.meter.spend(changes.len())?;
+            let rows = changes.iter().map(|it| if *is_new { &it.new } else { &it.old });
+            tables.push(SqlValue::array(rows.filter(|row| !row.is_null()).cloned().collect()));
+            fields.push((name.clone(), rows_type.clone()));
+        }
+        let transitions = SqlValue::row(&RowType::new(fields)?, tables);
+        self.fire_trigger(trigger, statement, transitions).map(drop)
+    }
+
+    /// Runs `SET CONSTRAINTS` for `names`, or for all constraints if there are none.
+    pub fn set_constraints(&mut self, names: &[String], is_deferred: bool) -> SqlResult<()> {
+        self.host.set_constraints(names, is_deferred, &mut self.meter)
     }
 
     /// Fires the AFTER row trigger at position `at`, or queues it if it is deferred.
-    pub(super) fn fire_after_row(&mut self, change: &RowChange, at: usize) -> SqlResult<()> {
+    fn fire_after_row(&mut self, change: &RowChange, at: usize) -> SqlResult<()> {
         let trigger = &self.catalog.triggers(&change.table)[at];
         if trigger.syntax.firing.is_deferred {
             self.deferred_triggers.push((change.clone(), at));

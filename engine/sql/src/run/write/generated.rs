@@ -1,0 +1,86 @@
+//! Computes generated columns.
+//!
+//! As in PostgreSQL, an update assigns a generated column if it assigns one of its inputs, or if
+//! the table has a BEFORE UPDATE row trigger. Other columns keep their stored values. Recomputing
+//! them could give another result, because a function in the expression may have been replaced.
+
+use crate::run::QueryContext;
+use crate::syntax::program::ProgramSyntax;
+use crate::{
+    ColumnSource, RowOperation, SessionZone, SqlResult, SqlSession, SqlTable, SqlTrigger, SqlValue,
+    StoredRow, TableField,
+};
+
+/// The position and the expression of each generated column.
+fn list_generated(table: &SqlTable) -> impl Iterator<Item = (usize, &ProgramSyntax)> {
+    let columns = table.definition.columns.iter().enumerate();
+    let generated = columns.filter(|(_, it)| matches!(it.source, ColumnSource::Generated(_)));
+    generated.filter_map(|(at, _)| Some((at, table.sources[at].as_ref()?)))
+}
+
+fn can_change_updated_row(trigger: &SqlTrigger) -> bool {
+    let syntax = &trigger.syntax;
+    syntax.is_before && syntax.firing.is_per_row && trigger.fires_on(RowOperation::Update)
+}
+
+impl SqlSession<'_> {
+    /// Adds the generated columns that an update of the fields `assigned` assigns too.
+    pub(super) fn add_generated_fields<'t>(
+        &mut self,
+        table: &'t SqlTable,
+        assigned: &mut Vec<&'t TableField>,
+    ) -> SqlResult<()> {
+        for (at, program) in list_generated(table) {
+            if self.catalog.triggers(table).iter().any(can_change_updated_row)
+                || self.reads_any_field(table, program, assigned)?
+            {
+                assigned.push(&table.column_fields[at]);
+            }
+        }
+        Ok(())
+    }
+
+    fn reads_any_field(
+        &mut self,
+        table: &SqlTable,
+        program: &ProgramSyntax,
+        fields: &[&TableField],
+    ) -> SqlResult<bool> {
+        let types = &table.field_types;
+        let cache = self.catalog.load_program(program, None, types, None)?;
+        let context = QueryContext {
+            program,
+            cache: &cache,
+            path: None,
+            values: &[],
+            types,
+            is_stable: true,
+        };
+        // The columns are the expression's variables, and its plan lists those that it reads.
+        self.with_query(&context, 0, |_, query, _| {
+            Ok(query.assumptions.iter().any(|(at, _)| fields.contains(&&TableField::Column(*at))))
+        })
+    }
+
+    /// Fills the generated columns of `row`.
+    pub(super) fn generate_columns(
+        &mut self,
+        table: &SqlTable,
+        row: &mut [SqlValue],
+        old: Option<&StoredRow>,
+        assigned: &[&TableField],
+    ) -> SqlResult<()> {
+        let types = &table.field_types;
+        for (at, program) in list_generated(table) {
+            // Always recompute a null, because a migration may not have filled the column yet.
+            let stored = old.map(|old| &old.values[at]).filter(|value| !value.is_null());
+            row[at] = match stored {
+                Some(stored) if !assigned.contains(&&TableField::Column(at)) => stored.clone(),
+                _ => self.with_zone(Some(SessionZone::default()), |session| {
+                    session.evaluate_standalone(program, row, types, &types[at])
+                })?,
+            };
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,186 @@
+//! Statements whose rows the host supplies as values, such as the writes of a document API.
+//!
+//! They take the steps of `INSERT`, `UPDATE` and `DELETE`, without parsing or binding. The host has
+//! its own work between two rows, so such a statement stays open from one session to the next.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem::{swap, take};
+use std::sync::Arc;
+
+use super::{PendingWrite, RowChange, StatementEvents, WriteCause};
+use crate::plan::{BoundExpr, ConflictPlan};
+use crate::run::QueryFrame;
+use crate::{
+    NfaSearch, RowOperation, SessionState, SqlResult, SqlSession, SqlTable, SqlValue, StoredRow,
+    TableField,
+};
+
+/// A change of one row.
+#[derive(Debug)]
+pub struct RowWrite {
+    /// The table.
+    pub table: Arc<SqlTable>,
+    /// The stored row; `None` for an insert.
+    pub old: Option<StoredRow>,
+    /// The new row; `None` for a delete.
+    pub new: Option<Vec<SqlValue>>,
+    /// The fields that the request names. In an insert, the other columns take their defaults.
+    pub assigned: Vec<TableField>,
+}
+
+/// The `ON CONFLICT` clause of an inserted row.
+#[derive(Debug)]
+pub struct RowConflict {
+    /// The position of the unique index in the table's index list.
+    pub index: usize,
+    /// The columns that the existing row takes from the proposed one. `None` is `DO NOTHING`.
+    pub updated: Option<Vec<usize>>,
+}
+
+impl RowConflict {
+    /// The plan for a frame that has the existing row and then the proposed one.
+    fn plan(self, table: &SqlTable) -> ConflictPlan {
+        let excluded_base = table.width() + 1;
+        let assign = |at: usize| {
+            let value = BoundExpr::slot(excluded_base + at, table.field_types[at].clone());
+            (TableField::Column(at), Some(value))
+        };
+        ConflictPlan {
+            indexes: vec![self.index],
+            predicate: Vec::new(),
+            excluded_base,
+            assignments: self.updated.map(|columns| columns.into_iter().map(assign).collect()),
+            conditions: Vec::new(),
+        }
+    }
+}
+
+/// What a statement and its transaction keep between sessions. After an error, it must be dropped.
+#[derive(Default)]
+pub struct OpenStatement {
+    events: StatementEvents,
+    /// The rows that an upsert has written.
+    touched: BTreeSet<Vec<SqlValue>>,
+    deferred_triggers: Vec<(RowChange, usize)>,
+    /// A transaction is charged only once for compiling each regular expression.
+    regexes: BTreeMap<String, NfaSearch>,
+    state: Option<SessionState>,
+}
+
+impl OpenStatement {
+    /// Whether a trigger waits for the end of the statement or the transaction.
+    pub fn has_triggers(&self) -> bool {
+        !self.events.is_empty() || !self.deferred_triggers.is_empty()
+    }
+}
+
+impl<'w> PendingWrite<'w> {
+    fn take_from(row: &'w mut RowWrite) -> Self {
+        Self {
+            table: &row.table,
+            old: row.old.take(),
+            new: row.new.take(),
+            assigned: row.assigned.iter().collect(),
+            is_returned: false,
+            cause: WriteCause::Host,
+        }
+    }
+}
+
+impl SqlSession<'_> {
+    /// Begins to write to `table`, so that its statement triggers fire even if no row follows.
+    pub fn begin_rows(
+        &mut self,
+        statement: &mut OpenStatement,
+        table: &Arc<SqlTable>,
+        operation: RowOperation,
+        assigned: &[TableField],
+    ) -> SqlResult<()> {
+        let assigned: Vec<_> = assigned.iter().collect();
+        self.resume(statement, |session, statement| {
+            session.begin_writes((table, operation), &assigned, &mut statement.events)
+        })
+    }
+
+    /// Writes one row of `statement`. The host receives it, unless it is skipped.
+    pub fn write_row(
+        &mut self,
+        statement: &mut OpenStatement,
+        mut row: RowWrite,
+        conflict: Option<RowConflict>,
+    ) -> SqlResult<()> {
+        let mut write = PendingWrite::take_from(&mut row);
+        let table = write.table;
+        let operation = write.operation();
+        let conflict = conflict.map(|conflict| conflict.plan(table));
+        self.resume(statement, |session, OpenStatement { events, touched, .. }| {
+            let mut expected_writes = session.write_count;
+            session.begin_writes((table, operation), &write.assigned, events)?;
+            if let Some(update) = conflict.as_ref().and_then(|it| it.assignments.as_ref()) {
+                let assigned: Vec<_> = update.iter().map(|(field, _)| field).collect();
+                session.begin_writes((table, RowOperation::Update), &assigned, events)?;
+            }
+            if let Some(values) = write.new.take() {
+                let is_omitted = |field| write.old.is_none() && !write.assigned.contains(&field);
+                let needs_default: Vec<_> = table.column_fields.iter().map(is_omitted).collect();
+                session.complete_row(&mut write, values, &needs_default)?;
+            }
+            if let Some(conflict) = &conflict {
+                let slots = vec![SqlValue::Null; 2 * conflict.excluded_base];
+                let mut frame = QueryFrame { slots, events: take(events), ..QueryFrame::default() };
+                session.upsert_row(&mut frame, 0, conflict, write, touched)?;
+                *events = frame.events;
+                session.end_writes((table, RowOperation::Update), events);
+            } else {
+                session.perform_write(write, &mut expected_writes, events)?;
+            }
+            session.end_writes((table, operation), events);
+            Ok(())
+        })
+    }
+
+    /// Queues the AFTER row triggers of a change that the host has made by itself.
+    pub fn report_row(
+        &mut self,
+        statement: &mut OpenStatement,
+        mut row: RowWrite,
+    ) -> SqlResult<()> {
+        self.resume(statement, |session, statement| {
+            session.queue_after_triggers(&PendingWrite::take_from(&mut row), &mut statement.events)
+        })
+    }
+
+    /// Ends the statement. The next row begins another one in the same transaction.
+    pub fn finish_rows(&mut self, statement: &mut OpenStatement) -> SqlResult<()> {
+        statement.touched.clear();
+        self.resume(statement, |session, it| session.finish_statement(0, take(&mut it.events)))
+    }
+
+    /// Ends the statement and its transaction, which fires the deferred triggers.
+    pub fn commit_rows(&mut self, statement: &mut OpenStatement) -> SqlResult<()> {
+        self.resume(statement, |session, statement| {
+            session.finish_statement(0, take(&mut statement.events))?;
+            session.fire_deferred()
+        })
+    }
+
+    /// Runs a top-level call with the state that the previous session has left in `statement`.
+    fn resume(
+        &mut self,
+        statement: &mut OpenStatement,
+        run: impl FnOnce(&mut Self, &mut OpenStatement) -> SqlResult<()>,
+    ) -> SqlResult<()> {
+        self.enter(|session| {
+            if let Some(state) = statement.state.take() {
+                session.restore_state(&state)?;
+            }
+            swap(&mut session.regexes, &mut statement.regexes);
+            swap(&mut session.deferred_triggers, &mut statement.deferred_triggers);
+            run(session, statement)?;
+            swap(&mut session.regexes, &mut statement.regexes);
+            swap(&mut session.deferred_triggers, &mut statement.deferred_triggers);
+            statement.state = Some(session.save_state());
+            Ok(())
+        })
+    }
+}

@@ -1,0 +1,51 @@
+//! The writes of a statement, as its unique and foreign keys see them.
+
+use aerodb_sql::RowOperation;
+
+use crate::storage::state::record::DocumentRecord;
+
+/// A document with its ID.
+pub(super) struct DocumentVersion {
+    pub(super) id: String,
+    pub(super) record: DocumentRecord,
+}
+
+impl DocumentVersion {
+    pub(super) fn new(id: &str, record: DocumentRecord) -> Self {
+        Self { id: id.to_owned(), record }
+    }
+}
+
+/// What has made a change. Native requests have their own error codes for violated keys.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum ChangeOrigin {
+    /// A SQL statement, or one of its foreign key actions.
+    Sql,
+    /// A native request.
+    Request,
+    /// A foreign key action of a native request.
+    RequestAction,
+}
+
+/// One write. The two versions have different IDs if the primary key has changed.
+pub(super) struct DocumentChange {
+    pub(super) collection: u32,
+    pub(super) old: Option<DocumentVersion>,
+    pub(super) new: Option<DocumentVersion>,
+    pub(super) origin: ChangeOrigin,
+    /// Whether a foreign key action has made it.
+    pub(super) is_action: bool,
+    /// Its number among the writes of its statement, from 1.
+    pub(super) position: usize,
+}
+
+impl DocumentChange {
+    pub(super) fn operation(&self) -> RowOperation {
+        RowOperation::classify(self.old.as_ref(), self.new.as_ref())
+    }
+
+    /// Whether the document's former ID is no longer its own.
+    pub(super) fn vacates_id(&self) -> bool {
+        self.old.as_ref().is_some_and(|old| self.new.as_ref().is_none_or(|new| new.id != old.id))
+    }
+}

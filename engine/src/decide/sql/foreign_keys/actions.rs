@@ -1,0 +1,232 @@
+//! Turns `CASCADE`, `SET NULL` and `SET DEFAULT` into writes, which the interpreter performs.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use aerodb_proto::SqlKeyAction;
+use aerodb_sql::{CascadeAction, RowOperation, SqlError, SqlMeter, SqlValue, TableField, sqlstate};
+
+use super::KeyTask;
+use super::sides::{KeySide, KeyValue};
+use crate::catalog::sql::MappedTable;
+use crate::catalog::sql::tables::ID_FIELD;
+use crate::decide::sql::changes::DocumentVersion;
+use crate::decide::sql::host::{HostError, OverlayHost};
+use crate::decide::stored::parse_members;
+use crate::document::index::CompiledIndex;
+use crate::document::json::Value;
+
+/// New values by field, where `None` is the default.
+type FieldValues = Vec<(TableField, Option<SqlValue>)>;
+
+/// The actions of one statement.
+#[derive(Default)]
+pub(in crate::decide::sql) struct ActionState {
+    running: Option<RunningAction>,
+    /// The referencing rows that were found in advance, by [`KeyTask::identify`].
+    captured: BTreeMap<(usize, u32, String), Vec<String>>,
+    /// The actions that have written rows. A trigger or a default may have kept the reference.
+    completed: Vec<KeyTask>,
+}
+
+struct RunningAction {
+    task: KeyTask,
+    /// The referencing rows that remain.
+    ids: std::vec::IntoIter<String>,
+    /// Whether the interpreter has received one.
+    has_written: bool,
+}
+
+impl KeyTask {
+    fn identify(&self) -> (usize, u32, String) {
+        (self.change.position, self.key.referencing.collection(), self.key.name.clone())
+    }
+
+    fn deletes_rows(&self) -> bool {
+        self.change.new.is_none() && self.action() == SqlKeyAction::Cascade
+    }
+
+    /// What the action assigns to the referencing row `version`, or `None` if it deletes the row.
+    fn list_assignments(
+        &self,
+        table: &MappedTable,
+        version: Option<&DocumentVersion>,
+        meter: &mut SqlMeter,
+    ) -> Result<Option<FieldValues>, HostError> {
+        if self.deletes_rows() {
+            return Ok(None);
+        }
+        let mut new = None;
+        if self.action() == SqlKeyAction::Cascade && version.is_some() {
+            new = self.key.referenced.read_values(self.change.new.as_ref(), meter)?.pop_first();
+        }
+        let values = match &self.key.referencing {
+            KeySide::Columns { columns, .. } => self.assign_columns(table, columns, new)?,
+            KeySide::Reference { index, .. } => {
+                self.assign_reference(table, index, version, new)?
+            }
+            KeySide::DocumentId { .. } => Vec::new(),
+        };
+        let has_values = self.action() != SqlKeyAction::SetDefault;
+        Ok(Some(values.into_iter().map(|(field, it)| (field, has_values.then_some(it))).collect()))
+    }
+
+    fn assign_columns(
+        &self,
+        table: &MappedTable,
+        columns: &[usize],
+        new: Option<KeyValue>,
+    ) -> Result<Vec<(TableField, SqlValue)>, SqlError> {
+        let Some(KeyValue::Columns(values)) = new else {
+            let named = self.key.assigned_on_delete.as_slice();
+            let cleared =
+                if named.is_empty() || self.change.new.is_some() { columns } else { named };
+            return Ok(cleared
+                .iter()
+                .map(|at| (TableField::Column(*at), SqlValue::Null))
+                .collect());
+        };
+        // The types of the referencing columns can be narrower.
+        let convert = |(at, value): (&usize, SqlValue)| {
+            let column_type = &table.table.definition.columns[*at].column_type;
+            Ok((TableField::Column(*at), SqlValue::from_json(&value.to_json()?, column_type)?))
+        };
+        columns.iter().zip(values).map(convert).collect()
+    }
+
+    fn assign_reference(
+        &self,
+        table: &MappedTable,
+        index: &CompiledIndex,
+        version: Option<&DocumentVersion>,
+        new: Option<KeyValue>,
+    ) -> Result<Vec<(TableField, SqlValue)>, HostError> {
+        let member = index.path().split('.').next().unwrap_or_default();
+        let value = match (new, &self.value, version) {
+            (Some(KeyValue::Id(id)), ..) => Value::String(id),
+            // An array keeps its other IDs.
+            (_, KeyValue::Id(lost), Some(version)) => {
+                let mut fields = parse_members(&version.record, &index.members)?;
+                index.remove_ids(&mut fields, &BTreeSet::from([lost.clone()]));
+                fields.get(member).cloned().unwrap_or(Value::Null)
+            }
+            _ => Value::Null,
+        };
+        Ok(match table.id_column() {
+            Some(at) if member == ID_FIELD => {
+                let mut row = table.read_values(value.as_str(), &Value::empty_object())?;
+                vec![(TableField::Column(at), row.swap_remove(at))]
+            }
+            _ => table.read_assignments(None, &Value::Object(vec![(member.to_owned(), value)]))?,
+        })
+    }
+}
+
+impl<'h> OverlayHost<'h, '_> {
+    /// Finds the referencing rows of `task` now, if another row has taken over its value. If a
+    /// statement changes 1 to 2 and 2 to 3, a row that referenced 1 would otherwise move twice.
+    pub(in crate::decide::sql) fn capture_referrers(
+        &mut self,
+        task: &KeyTask,
+        meter: &mut SqlMeter,
+    ) -> Result<(), HostError> {
+        if self.has_row(&task.key.referenced, &task.value, meter)? {
+            let ids = self.find_rows(&task.key.referencing, &task.value, usize::MAX, meter)?;
+            self.statement.constraints.actions.captured.insert(task.identify(), ids);
+        }
+        Ok(())
+    }
+
+    pub(super) fn begin_action(
+        &mut self,
+        task: KeyTask,
+        meter: &mut SqlMeter,
+    ) -> Result<(), HostError> {
+        let ids = match self.statement.constraints.actions.captured.remove(&task.identify()) {
+            Some(ids) => ids,
+            None => self.find_rows(&task.key.referencing, &task.value, usize::MAX, meter)?,
+        };
+        let running = RunningAction { task, ids: ids.into_iter(), has_written: false };
+        self.statement.constraints.actions.running = Some(running);
+        Ok(())
+    }
+
+    /// The next write of the running action.
+    pub(in crate::decide::sql) fn continue_action(
+        &mut self,
+        meter: &mut SqlMeter,
+    ) -> Result<Option<CascadeAction>, HostError> {
+        let Some(mut running) = self.statement.constraints.actions.running.take() else {
+            return Ok(None);
+        };
+        while let Some(id) = running.ids.next() {
+            if let Some(action) = self.describe_action(&running.task, &id, meter)? {
+                running.has_written = true;
+                self.statement.constraints.actions.running = Some(running);
+                return Ok(Some(action));
+            }
+        }
+        let task = running.task;
+        if running.has_written {
+            self.statement.constraints.actions.completed.push(task);
+            return Ok(None);
+        }
+        // Statement triggers fire even if no row has the value.
+        match self.schema.table(task.key.referencing.collection()) {
+            Some(table) if !self.schema.catalog().triggers(&table.table).is_empty() => {
+                let assignments = task.list_assignments(table, None, meter)?;
+                Ok(Some(CascadeAction { table: table.table.clone(), row: None, assignments }))
+            }
+            _ => Ok(None),
+        }
+    }
+
+    /// The write for the referencing row `id`, if one is left for the interpreter. An earlier
+    /// action or a trigger may have changed the row.
+    fn describe_action(
+        &mut self,
+        task: &KeyTask,
+        id: &str,
+        meter: &mut SqlMeter,
+    ) -> Result<Option<CascadeAction>, HostError> {
+        let side = &task.key.referencing;
+        let collection = side.collection();
+        let Some(version) = self.read_matching(side, &task.value, id, meter)? else {
+            return Ok(None);
+        };
+        if self.statement.constraints.is_native {
+            self.admit_action_row(collection, id, meter)?;
+            let catalog = self.writer.overlay.catalog();
+            let stored = catalog.by_id(collection);
+            let runs_sql =
+                stored.is_some_and(|it| catalog.has_sql_behavior(it, RowOperation::Delete));
+            // As for the request's own deletes, a row that no SQL sees is not decoded.
+            if task.deletes_rows() && !runs_sql {
+                self.statement.constraints.write_count += 1;
+                self.stage_deletion(collection, version);
+                return self.check_staged_size().map(|()| None);
+            }
+        }
+        let table = self.find_referrer(collection)?;
+        meter.count_read(version.record.body.len())?;
+        let row = meter.convert(0, |charge| table.read_row_within(&version.record.body, charge))?;
+        let assignments = task.list_assignments(table, Some(&version), meter)?;
+        Ok(Some(CascadeAction { table: table.table.clone(), row: Some(row), assignments }))
+    }
+
+    fn find_referrer(&self, collection: u32) -> Result<&'h Arc<MappedTable>, SqlError> {
+        self.schema.table(collection).ok_or_else(|| {
+            let message = format!("the definition of {:?} is invalid", self.name_table(collection));
+            SqlError::new(sqlstate::INVALID_OBJECT_DEFINITION, message)
+        })
+    }
+
+    /// Checks that the statement's actions have left no reference to a removed value.
+    pub(in crate::decide::sql) fn check_completed_actions(
+        &mut self,
+        meter: &mut SqlMeter,
+    ) -> Result<(), HostError> {
+        let completed = std::mem::take(&mut self.statement.constraints.actions).completed;
+        completed.iter().try_for_each(|task| self.check_key(task, meter))
+    }
+}

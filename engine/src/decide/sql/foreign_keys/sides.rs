@@ -1,0 +1,185 @@
+//! The two sides of a foreign key: how to read a row's value, and how to find the rows with a
+//! value.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use aerodb_sql::{ScanCondition, ScanRequest, SqlMeter, SqlValue, StoredRow, TableField};
+
+use crate::catalog::policy::DocumentAccess;
+use crate::catalog::sql::{MappedTable, TableKind};
+use crate::decide::references::{check_not_restoring, exists};
+use crate::decide::sql::changes::DocumentVersion;
+use crate::decide::sql::host::{HostError, OverlayHost};
+use crate::decide::sql::index_lookups::{LOOKUP_STEPS, READ_BYTES_PER_STEP};
+use crate::decide::stored::{parse_members, parse_stored};
+use crate::document::index::CompiledIndex;
+use crate::document::json::MemberNames;
+use crate::query::sql;
+
+/// The rows that one page of a lookup asks for.
+const PAGE_ROWS_MAX: usize = 256;
+
+/// A row's value of a key.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum KeyValue {
+    Id(String),
+    Columns(Vec<SqlValue>),
+    /// A reference holds JSON of this type, which cannot be an ID.
+    Invalid(&'static str),
+}
+
+impl KeyValue {
+    /// Such a value references nothing.
+    pub(super) fn has_null(&self) -> bool {
+        matches!(self, Self::Columns(values) if values.iter().any(SqlValue::is_null))
+    }
+}
+
+/// Where the rows of one table hold a key.
+pub(super) enum KeySide {
+    DocumentId {
+        collection: u32,
+    },
+    /// A field with any number of IDs.
+    Reference {
+        collection: u32,
+        index: Arc<CompiledIndex>,
+    },
+    Columns {
+        table: Arc<MappedTable>,
+        columns: Vec<usize>,
+        /// The fields that store them.
+        members: MemberNames,
+    },
+}
+
+impl KeySide {
+    pub(super) fn of_columns(table: &Arc<MappedTable>, columns: Vec<usize>) -> Self {
+        let mut members = MemberNames::default();
+        for at in &columns {
+            members.add_name(&table.layout.columns[*at].field);
+        }
+        Self::Columns { table: table.clone(), columns, members }
+    }
+
+    pub(super) fn collection(&self) -> u32 {
+        match self {
+            Self::DocumentId { collection } | Self::Reference { collection, .. } => *collection,
+            Self::Columns { table, .. } => table.id(),
+        }
+    }
+
+    /// The values that `version` has.
+    pub(super) fn read_values(
+        &self,
+        version: Option<&DocumentVersion>,
+        meter: &mut SqlMeter,
+    ) -> Result<BTreeSet<KeyValue>, HostError> {
+        let Some(DocumentVersion { id, record }) = version else { return Ok(BTreeSet::new()) };
+        let steps = 1 + record.body.len() / READ_BYTES_PER_STEP;
+        match self {
+            Self::DocumentId { .. } => Ok(BTreeSet::from([KeyValue::Id(id.clone())])),
+            Self::Reference { index, .. } => {
+                meter.spend(steps)?;
+                let found = index.ids(&parse_members(record, &index.members)?);
+                let invalid = found.invalid_type.map(|kind| KeyValue::Invalid(kind.name()));
+                Ok(found.ids.into_iter().map(KeyValue::Id).chain(invalid).collect())
+            }
+            Self::Columns { table, columns, members } => {
+                // The table of a service computes columns from other fields.
+                let fields = if table.kind == TableKind::Collection {
+                    parse_members(record, members)?
+                } else {
+                    parse_stored(record)?
+                };
+                let row = meter
+                    .convert(steps, |charge| table.read_values_within(Some(id), &fields, charge))?;
+                let values = columns.iter().map(|at| row[*at].clone()).collect();
+                Ok(BTreeSet::from([KeyValue::Columns(values)]))
+            }
+        }
+    }
+}
+
+impl OverlayHost<'_, '_> {
+    /// The IDs of the rows that have `value`. The search ends once it has found `rows_max`.
+    pub(super) fn find_rows(
+        &self,
+        side: &KeySide,
+        value: &KeyValue,
+        rows_max: usize,
+        meter: &mut SqlMeter,
+    ) -> Result<Vec<String>, HostError> {
+        match (side, value) {
+            (KeySide::DocumentId { collection }, KeyValue::Id(id)) => {
+                meter.spend(LOOKUP_STEPS)?;
+                check_not_restoring(self.writer.overlay, *collection)?;
+                let is_found = exists(self.writer.overlay, *collection, id)?;
+                Ok(if is_found { vec![id.clone()] } else { Vec::new() })
+            }
+            (KeySide::Reference { collection, index }, KeyValue::Id(id)) => {
+                self.list_referrers((*collection, index), id, rows_max, meter)
+            }
+            (KeySide::Columns { table, columns, .. }, KeyValue::Columns(values)) => {
+                self.scan_columns(table, columns, values, rows_max, meter)
+            }
+            _ => Ok(Vec::new()),
+        }
+    }
+
+    pub(super) fn has_row(
+        &self,
+        side: &KeySide,
+        value: &KeyValue,
+        meter: &mut SqlMeter,
+    ) -> Result<bool, HostError> {
+        Ok(!self.find_rows(side, value, 1, meter)?.is_empty())
+    }
+
+    /// The document `id`, if it still has `value`.
+    pub(super) fn read_matching(
+        &self,
+        side: &KeySide,
+        value: &KeyValue,
+        id: &str,
+        meter: &mut SqlMeter,
+    ) -> Result<Option<DocumentVersion>, HostError> {
+        let record = self.writer.overlay.document(side.collection(), id)?;
+        let version = record.map(|record| DocumentVersion::new(id, record));
+        Ok(if side.read_values(version.as_ref(), meter)?.contains(value) { version } else { None })
+    }
+
+    fn scan_columns(
+        &self,
+        table: &MappedTable,
+        columns: &[usize],
+        values: &[SqlValue],
+        rows_max: usize,
+        meter: &mut SqlMeter,
+    ) -> Result<Vec<String>, HostError> {
+        let fields: Vec<_> = columns.iter().copied().map(TableField::Column).collect();
+        let pairs = fields.iter().zip(values);
+        let conditions: Vec<_> =
+            pairs.map(|(field, value)| ScanCondition::equal(field, value.clone())).collect();
+        let has_values = |row: &&StoredRow| columns.iter().map(|at| &row.values[*at]).eq(values);
+        let mut ids = Vec::new();
+        let mut cursor = None;
+        loop {
+            let request = ScanRequest {
+                limit: Some(rows_max).filter(|it| *it <= PAGE_ROWS_MAX),
+                rows_wanted: rows_max.min(PAGE_ROWS_MAX),
+                cursor,
+                ..ScanRequest::new(&table.table, &conditions)
+            };
+            let page =
+                sql::scan_page(&self.source(), table, &request, &DocumentAccess::Open, meter)?;
+            let matching = page.rows.iter().filter(has_values);
+            ids.extend(matching.map(|row| row.key.to_string()));
+            if page.next.is_none() || ids.len() >= rows_max {
+                return Ok(ids);
+            }
+            cursor = page.next;
+        }
+    }
+}

@@ -1,0 +1,89 @@
+//! Finds documents by their index entries, including those that are not applied yet. The lookups
+//! bypass policies.
+
+use std::sync::Arc;
+
+use aerodb_sql::SqlMeter;
+
+use super::host::{HostError, OverlayHost};
+use crate::decide::references::check_not_restoring;
+use crate::document::index::CompiledIndex;
+use crate::query::sql::ScanSource;
+use crate::storage::error::Error;
+use crate::storage::state::keys;
+
+/// SQL steps for one lookup in the store.
+pub(super) const LOOKUP_STEPS: usize = 48;
+/// SQL steps for each index entry that a lookup passes.
+const ENTRY_STEPS: usize = 4;
+/// Bytes of a document that count as one SQL step when its indexed fields are read.
+pub(super) const READ_BYTES_PER_STEP: usize = 64;
+
+fn parse_id(bytes: &[u8]) -> Result<String, Error> {
+    String::from_utf8(bytes.to_vec()).map_err(|e| Error::malformed("an index entry", e))
+}
+
+impl OverlayHost<'_, '_> {
+    /// Lists the IDs of up to `limit` unapplied documents that have an index entry starting with
+    /// `key`.
+    fn list_unapplied_ids(
+        &self,
+        (collection, index): (u32, &Arc<CompiledIndex>),
+        key: &[u8],
+        limit: usize,
+    ) -> Result<Vec<String>, Error> {
+        // The rest of an entry's key is its document's ID. No ID contains 0xff, so this ends the
+        // range.
+        let end = [key, &[u8::MAX]].concat();
+        let overlay = &*self.writer.overlay;
+        let found =
+            overlay.list_changed_keys((collection, Some(index)), (key, &end), false, limit)?;
+        found.iter().map(|found| parse_id(&found[key.len()..])).collect()
+    }
+
+    /// Returns the ID of a document other than `except` that has `values` in a unique index.
+    pub(super) fn find_conflicting_id(
+        &self,
+        (collection, index): (u32, &Arc<CompiledIndex>),
+        values: &[u8],
+        except: &str,
+        meter: &mut SqlMeter,
+    ) -> Result<Option<String>, HostError> {
+        meter.spend(LOOKUP_STEPS)?;
+        let key = keys::index_entry(collection, index.definition.id, values, &[]);
+        let changed = self.list_unapplied_ids((collection, index), &key, 2)?;
+        if let Some(conflicting_id) = changed.into_iter().find(|id| id != except) {
+            return Ok(Some(conflicting_id));
+        }
+        let overlay = &*self.writer.overlay;
+        Ok(overlay.owner(&key)?.filter(|id| !overlay.is_changed(collection, id)))
+    }
+
+    /// Up to `limit` documents of `collection` that refer to `target` through `index`.
+    pub(super) fn list_referrers(
+        &self,
+        (collection, index): (u32, &Arc<CompiledIndex>),
+        target: &str,
+        limit: usize,
+        meter: &mut SqlMeter,
+    ) -> Result<Vec<String>, HostError> {
+        let overlay = &*self.writer.overlay;
+        check_not_restoring(overlay, collection)?;
+        let key = index.referrers_key(collection, target);
+        let mut ids = self.list_unapplied_ids((collection, index), &key, limit)?;
+        meter.spend(LOOKUP_STEPS + ids.len() * ENTRY_STEPS)?;
+        let (_, snapshot) = self.source().applied();
+        let mut others = overlay.referrers(&*snapshot, &key);
+        while ids.len() < limit
+            && let Some(id) = others.next()?
+        {
+            meter.spend(ENTRY_STEPS)?;
+            if !overlay.is_changed(collection, &id) {
+                ids.push(id);
+            }
+        }
+        // The order must not depend on how far the log is applied.
+        ids.sort_unstable();
+        Ok(ids)
+    }
+}

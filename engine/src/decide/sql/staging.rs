@@ -1,0 +1,304 @@
+//! Stores the rows that the interpreter writes, whether they come from a SQL statement, a native
+//! request or a foreign key action. They pass through the same schema validation and size limits as
+//! other documents.
+
+use aerodb_proto::NewDocument;
+use aerodb_sql::{
+    ErrorKind, RowOperation, SqlError, SqlHost, SqlMeter, SqlValue, StoredRow, sqlstate,
+};
+
+use super::changes::DocumentVersion;
+use super::host::{HostError, OverlayHost};
+use super::rows::check_operation;
+use super::unique_keys::violate_unique;
+use crate::catalog::sql::{MappedTable, TableKind};
+use crate::decide::detached::BATCH_ADVICE;
+use crate::decide::error::{DecideError, already_exists};
+use crate::decide::refusal;
+use crate::decide::target::TargetCollection;
+use crate::document::body;
+use crate::document::json::Value;
+use crate::storage::state::record::DocumentRecord;
+
+/// SQL steps for converting and staging a row, and for each index that it has entries in.
+const WRITE_STEPS: usize = 48;
+const INDEX_STEPS: usize = 16;
+/// Bytes of a written document that count as one SQL step.
+const WRITTEN_BYTES_PER_STEP: usize = 16;
+
+/// A new row that the policies allow, with the document that stores it.
+pub(super) struct ProposedRow {
+    /// The values as they are stored.
+    values: Vec<SqlValue>,
+    pub(super) document: NewDocument,
+    pub(super) record: DocumentRecord,
+    pub(super) old: Option<DocumentVersion>,
+    /// A native patch changes nothing, so the stored version stays.
+    pub(super) is_unchanged: bool,
+}
+
+impl OverlayHost<'_, '_> {
+    /// The document that stores the row `old`.
+    fn read_stored(
+        &self,
+        table: &MappedTable,
+        old: &StoredRow,
+    ) -> Result<DocumentVersion, HostError> {
+        let record = match &self.statement.requested {
+            Some(request) => request.read_existing(self.writer, &old.key),
+            None => self.find_system_document(&table.collection, &old.key)?,
+        };
+        let message = "the row was already deleted by the current command";
+        let deleted = || SqlError::new(sqlstate::TRIGGERED_DATA_CHANGE_VIOLATION, message);
+        Ok(DocumentVersion::new(&old.key, record.ok_or_else(deleted)?))
+    }
+
+    /// Converts the new row `values` to a document, and checks the policies on that.
+    pub(super) fn propose_row(
+        &mut self,
+        table: &MappedTable,
+        old: Option<&StoredRow>,
+        values: &[SqlValue],
+    ) -> Result<ProposedRow, HostError> {
+        let operation = RowOperation::classify(old, Some(values));
+        let mut values = values.to_vec();
+        let id = self.choose_id(table, old, &mut values)?;
+        let old = old.map(|old| self.read_stored(table, old)).transpose()?;
+        let existing = old.as_ref().map(|old| &old.record);
+        let document = self.build_document(table, id, existing, &mut values)?;
+        let stamp = self.writer.stamp;
+        let created_ms = existing.map_or(stamp.time_ms, |existing| existing.created_ms);
+        let body = body::render(&document, created_ms, stamp.time_ms, stamp.revision);
+        let record = DocumentRecord { revision: stamp.revision, created_ms, body };
+        let mut row = ProposedRow { values, document, record, old, is_unchanged: false };
+        match &self.statement.requested {
+            Some(request) => request.authorize(self.writer, &mut row)?,
+            None => {
+                self.authorize_document(table, operation, &row.document.id, &row.record.body)?
+            }
+        }
+        Ok(row)
+    }
+
+    fn choose_id(
+        &mut self,
+        table: &MappedTable,
+        old: Option<&StoredRow>,
+        values: &mut [SqlValue],
+    ) -> Result<String, HostError> {
+        let id = match (table.derive_id(values)?, old, &self.statement.requested) {
+            // Keep the ID if the primary key is unchanged. A document that was written through the
+            // document API can have an ID that is not derived from its key.
+            (Some(id), Some(old), _) if table.derive_id(&old.values)?.as_ref() == Some(&id) => {
+                return Ok(old.key.to_string());
+            }
+            (Some(id), ..) => return Ok(id),
+            (None, Some(old), _) => old.key.to_string(),
+            (None, None, Some(request)) => request.sent.id.clone(),
+            (None, None, None) => self.generate_id(&self.open_table(table)?)?,
+        };
+        // Otherwise the row is about to violate `NOT NULL`.
+        if table.id_column().is_some_and(|at| !table.table.definition.columns[at].is_not_null) {
+            table.set_id(values, &id)?;
+        }
+        Ok(id)
+    }
+
+    fn build_document(
+        &mut self,
+        table: &MappedTable,
+        id: String,
+        existing: Option<&DocumentRecord>,
+        values: &mut [SqlValue],
+    ) -> Result<NewDocument, HostError> {
+        if self.request.is_some() {
+            for message in table.describe_rounding(values) {
+                self.report_notice("warning", &message);
+            }
+        }
+        let is_schemaless = table.table.definition.is_schemaless;
+        let sent = self.statement.requested.as_ref().map(|request| &request.sent);
+        // Typed columns are stored in their canonical form, and other fields as they were sent.
+        let template = match sent {
+            Some(sent) if is_schemaless => Some(&sent.fields[..]),
+            _ => existing.map(|existing| &existing.body[..]),
+        };
+        let mut fields = table.write_fields(values, template)?;
+        if self.writer.overlay.sql.skips_triggers
+            && table.kind == TableKind::Collection
+            && !is_schemaless
+            && let Value::Object(members) = &mut fields
+        {
+            // A migration rewrites rows to remove the values of dropped columns.
+            members.retain(|(name, _)| table.find_column(name).is_some());
+        }
+        // User metadata can have field names that collections refuse.
+        if table.kind != TableKind::Collection
+            && fields.depth() <= self.writer.limits.json_depth_max
+        {
+            return Ok(NewDocument { id, fields: fields.to_bytes().into() });
+        }
+        if let Some(sent) = sent.filter(|sent| sent.id == id && sent.fields == fields.to_bytes()) {
+            return Ok(sent.clone());
+        }
+        table.prepare_document(&id, &fields, self.writer.limits).map_err(|error| {
+            if sent.is_some() {
+                return refusal(error.code, error.message).into();
+            }
+            let message = format!("the row cannot be stored in {:?}: {error}", table.collection);
+            SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, message).into()
+        })
+    }
+
+    /// Inserts, updates or deletes a row. Its keys are enforced when the statement ends.
+    pub(super) fn stage_row(
+        &mut self,
+        table: &MappedTable,
+        old: Option<&StoredRow>,
+        new: Option<&mut [SqlValue]>,
+        meter: &mut SqlMeter,
+    ) -> Result<(), HostError> {
+        check_operation(table, RowOperation::classify(old, new.as_ref()))?;
+        let target = self.open_table(table)?;
+        self.check_nul_characters(table, old, new.as_deref())?;
+        let proposed = self.statement.proposed.take();
+        if let Some(values) = new {
+            let mut row = match proposed {
+                Some(row) => *row,
+                None => self.propose_row(table, old, values)?,
+            };
+            self.admit_write(table, row.old.as_ref(), Some(&row.record), meter)?;
+            self.vacate_id(table, &target, &row, meter)?;
+            values.swap_with_slice(&mut row.values);
+            self.stage_proposed(&target, row)?;
+        } else if let Some(old) = old {
+            let old = self.read_stored(table, old)?;
+            self.admit_write(table, Some(&old), None, meter)?;
+            self.stage_deletion(target.id, old);
+        }
+        match &mut self.statement.requested {
+            Some(request) => request.written.is_skipped = false,
+            None => self.check_staged_size()?,
+        }
+        Ok(())
+    }
+
+    /// Charges for a write, and checks its old row again. For a native request, the writer has
+    /// done both.
+    fn admit_write(
+        &self,
+        table: &MappedTable,
+        old: Option<&DocumentVersion>,
+        new: Option<&DocumentRecord>,
+        meter: &mut SqlMeter,
+    ) -> Result<(), HostError> {
+        if self.statement.requested.is_some() {
+            return Ok(());
+        }
+        let indexes = self.writer.overlay.catalog().indexes(table.id()).len();
+        let bytes = new.map_or(0, |new| new.body.len());
+        meter.spend(WRITE_STEPS + indexes * INDEX_STEPS + bytes / WRITTEN_BYTES_PER_STEP)?;
+        let operation = RowOperation::classify(old, new);
+        old.map_or(Ok(()), |old| self.authorize_again(table, operation, &old.record.body))
+    }
+
+    /// Fails if another row has the primary key of `row`. If the key has changed, deletes the
+    /// document under the former ID.
+    fn vacate_id(
+        &mut self,
+        table: &MappedTable,
+        target: &TargetCollection,
+        row: &ProposedRow,
+        meter: &mut SqlMeter,
+    ) -> Result<(), HostError> {
+        let id = row.document.id.as_str();
+        let own_id = row.old.as_ref().map(|old| old.id.as_str());
+        if own_id == Some(id) {
+            return Ok(());
+        }
+        let request = self.statement.requested.as_ref();
+        let is_free = request.is_some_and(|request| request.has_found_free(self.writer, id))
+            || self.writer.overlay.document(target.id, id)?.is_none();
+        if !is_free || self.find_equal_decimal_key(table, &row.values, own_id, meter)?.is_some() {
+            return Err(match request {
+                Some(_) => already_exists(&target.name, id).into(),
+                None => violate_unique(table.primary_key_name()).into(),
+            });
+        }
+        if let Some(old) = &row.old {
+            self.writer.overlay.stage_document(target.id, &old.id, Some(old.record.clone()), None);
+        }
+        Ok(())
+    }
+
+    fn stage_proposed(
+        &mut self,
+        target: &TargetCollection,
+        row: ProposedRow,
+    ) -> Result<(), HostError> {
+        let is_invoker = self.has_policies() && self.owner_guard.is_none();
+        let mut target = target;
+        let mut has_callers_id = is_invoker;
+        if let Some(request) = &mut self.statement.requested {
+            request.record_result(&row);
+            has_callers_id = !request.is_id_generated;
+            // The node that prepared the command has validated what was sent against the schema.
+            if request.sent.fields == row.document.fields {
+                target = &request.target;
+            }
+        } else if !self.statement.constraints.is_cascading {
+            self.writer.overlay.sql.written_collections.insert(target.id);
+        }
+        let ProposedRow { document, record, old, is_unchanged: false, .. } = row else {
+            return Ok(());
+        };
+        let replaced = old.as_ref().filter(|old| old.id == document.id).map(|it| it.record.clone());
+        if replaced.is_none() && !has_callers_id {
+            // A default or a `SECURITY DEFINER` function can choose integer IDs as an operator can.
+            let guard = self.writer.guard.take();
+            let counted = self.writer.check_new_id(target, &document.id);
+            self.writer.guard = guard;
+            counted?;
+        } else if replaced.is_none() {
+            self.writer.check_new_id(target, &document.id)?;
+        }
+        let may_quote_row = is_invoker || self.writer.principal.is_some_and(|it| it.is_developer());
+        let body = record.body.clone();
+        match self.writer.stage_version(target, &document, body, record.created_ms, replaced) {
+            Err(DecideError::Refused(found))
+                if found.code == "schema_violation" && !may_quote_row =>
+            {
+                let detail = format!("a row does not match the schema of {:?}", target.name);
+                return Err(refusal(&found.code, detail).into());
+            }
+            staged => staged?,
+        };
+        let new = DocumentVersion { id: document.id, record };
+        self.statement.constraints.add(self.writer.overlay.catalog(), target.id, old, Some(new));
+        Ok(())
+    }
+
+    pub(super) fn stage_deletion(&mut self, collection: u32, old: DocumentVersion) {
+        let overlay = &mut *self.writer.overlay;
+        overlay.stage_document(collection, &old.id, Some(old.record.clone()), None);
+        self.statement.constraints.add(overlay.catalog(), collection, Some(old), None);
+    }
+
+    pub(super) fn check_staged_size(&self) -> Result<(), HostError> {
+        if let Err(refused) = self.writer.overlay.check_large_count() {
+            let mut error = SqlError::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, refused.detail)
+                .with_kind(ErrorKind::Limit);
+            error.hint = Some(BATCH_ADVICE.to_owned());
+            return Err(error.into());
+        }
+        self.writer.allow_work_for(self.writer.overlay.staged_count());
+        // The limit is doubled because `staged_bytes` includes the old versions.
+        let bytes_max = self.writer.limits.transaction_bytes_max;
+        if self.writer.overlay.staged_bytes() <= 2 * bytes_max {
+            return Ok(());
+        }
+        let detail =
+            format!("the rows that the transaction writes exceed {bytes_max} bytes: split it");
+        Err(refusal("too_large", detail).into())
+    }
+}

@@ -1,0 +1,177 @@
+//! Enforces unique indexes for the rows of a statement, and finds the conflicts of upserts.
+//!
+//! As in PostgreSQL with row-level security, an error names the constraint but no other row.
+
+use std::sync::Arc;
+
+use aerodb_sql::{IndexKind, SqlError, SqlMeter, SqlValue, StoredRow, TableField, sqlstate};
+
+use super::changes::{ChangeOrigin, DocumentChange};
+use super::host::{HostError, OverlayHost};
+use super::index_lookups::{LOOKUP_STEPS, READ_BYTES_PER_STEP};
+use crate::catalog::sql::MappedTable;
+use crate::decide::index_entries::refuse_duplicate;
+use crate::decide::stored::parse_members;
+use crate::document::index::CompiledIndex;
+use crate::document::json::Value;
+use crate::storage::error::Error;
+use crate::storage::state::record::DocumentRecord;
+
+pub(super) fn violate_unique(constraint: &str) -> SqlError {
+    let message = format!("duplicate key value violates unique constraint \"{constraint}\"");
+    SqlError::new(sqlstate::UNIQUE_VIOLATION, message).with_constraint(constraint)
+}
+
+impl OverlayHost<'_, '_> {
+    /// The SQL name of an index or reference.
+    pub(super) fn name_constraint<'n>(
+        &'n self,
+        collection: u32,
+        index: &'n CompiledIndex,
+    ) -> &'n str {
+        let native = index.definition.name.as_str();
+        self.schema.table(collection).map_or(native, |table| table.constraint_name(native))
+    }
+
+    /// The row that `values` collides with in the table's unique index at `position`.
+    pub(super) fn find_duplicate(
+        &self,
+        table: &MappedTable,
+        position: usize,
+        values: &[SqlValue],
+        meter: &mut SqlMeter,
+    ) -> Result<Option<StoredRow>, HostError> {
+        meter.spend(LOOKUP_STEPS)?;
+        if table.kind == crate::catalog::sql::TableKind::AuthIdentities {
+            return self.find_duplicate_identity((table, position), values, meter);
+        }
+        // Find the ID of the document that may already have the key. A unique key without a stored
+        // index includes the document ID, so the ID can be derived from the row.
+        let equal_id = self.find_equal_decimal_key(table, values, None, meter)?;
+        let mut conflicting_id = equal_id.or(table.derive_id(values)?);
+        if let Some(native) = table.native_index(position) {
+            let mut fields = table.write_fields(&mut values.to_vec(), None)?;
+            fields.expand_verbatim();
+            if let (Value::Object(members), Some(id)) = (&mut fields, conflicting_id.take()) {
+                members.push(("id".to_owned(), Value::String(id)));
+            }
+            let indexes = self.writer.overlay.catalog().indexes(table.id());
+            let Some(index) = indexes.iter().find(|index| index.definition.id == native) else {
+                return Ok(None);
+            };
+            // Values that do not fit the index are refused when they are written.
+            let entries = index.entries(&fields).unwrap_or_default();
+            for values in entries.keys().filter(|values| index.claims(values)) {
+                conflicting_id =
+                    self.find_conflicting_id((table.id(), index), values, "", meter)?;
+                if conflicting_id.is_some() {
+                    break;
+                }
+            }
+        }
+        let Some(id) = conflicting_id else { return Ok(None) };
+        let row = meter.convert(table.table.definition.columns.len(), |charge| {
+            self.fetch_row(table, &id, charge)
+        })?;
+        meter.count_read(0)?;
+        let key = &table.table.definition.indexes[position];
+        if key.kind == IndexKind::Primary || table.native_index(position).is_some() {
+            return Ok(row);
+        }
+        // The row was found by its ID, which is only a part of this key.
+        Ok(row.filter(|row| {
+            key.fields.iter().all(|field| match field {
+                TableField::Column(at) => !values[*at].is_null() && values[*at] == row.values[*at],
+                TableField::Undeclared(_) => false,
+            })
+        }))
+    }
+
+    /// Checks the unique values that `change` has added, if its document still has them.
+    pub(super) fn check_unique_keys(
+        &mut self,
+        change: &Arc<DocumentChange>,
+        meter: &mut SqlMeter,
+    ) -> Result<(), HostError> {
+        let collection = change.collection;
+        let mut has_deferred_key = false;
+        let indexes = self.writer.overlay.catalog().indexes(collection).iter();
+        for index in indexes.filter(|index| index.definition.unique && index.is_kept()) {
+            if self.is_deferred(collection, self.name_constraint(collection, index), None) {
+                has_deferred_key = true;
+            } else {
+                self.check_unique(change, index, meter)?;
+            }
+        }
+        if has_deferred_key {
+            self.writer.overlay.sql.deferred.add(change);
+        }
+        Ok(())
+    }
+
+    fn check_unique(
+        &self,
+        change: &DocumentChange,
+        index: &Arc<CompiledIndex>,
+        meter: &mut SqlMeter,
+    ) -> Result<(), HostError> {
+        let collection = change.collection;
+        let Some(id) = change.new.as_ref().map(|new| new.id.as_str()) else { return Ok(()) };
+        let Some(now) = self.writer.overlay.document(collection, id)? else { return Ok(()) };
+        meter.spend(now.body.len() / READ_BYTES_PER_STEP)?;
+        let members = parse_members(&now, &index.members)?;
+        let old = change.old.as_ref().filter(|old| old.id == id);
+        let before = old.map(|old| parse_members(&old.record, &index.members)).transpose()?;
+        if before.as_ref() == Some(&members) {
+            return Ok(());
+        }
+        let entries = match index.entries(&members) {
+            Ok(entries) => entries,
+            // The document is refused with its native code when its entries are stored.
+            Err(_) if change.origin == ChangeOrigin::Request => return Ok(()),
+            Err(error) => {
+                return Err(
+                    SqlError::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, error.to_string()).into()
+                );
+            }
+        };
+        let before = before.and_then(|before| index.entries(&before).ok()).unwrap_or_default();
+        for values in entries.keys().filter(|it| !before.contains_key(*it) && index.claims(it)) {
+            let Some(other) = self.find_conflicting_id((collection, index), values, id, meter)?
+            else {
+                continue;
+            };
+            if change.origin == ChangeOrigin::Request {
+                // Of two new documents, the later one is the duplicate.
+                let is_later = self.statement.constraints.is_inserted_after(change, &other);
+                let duplicate = if is_later { other.as_str() } else { id };
+                return Err(HostError::Request(refuse_duplicate(
+                    duplicate,
+                    &index.definition.name,
+                )));
+            }
+            let mut error = violate_unique(self.name_constraint(collection, index));
+            if self.is_privileged() {
+                error.detail = Some(format!("{} already exists.", describe_key(index, &now)?));
+            }
+            return Err(error.into());
+        }
+        Ok(())
+    }
+}
+
+/// A document's values in an index, as in `Key (email)=(ann@example.com)`.
+pub(super) fn describe_key(
+    index: &CompiledIndex,
+    document: &DocumentRecord,
+) -> Result<String, Error> {
+    let members = parse_members(document, &index.members)?;
+    let describe = |name: &&str| match members.get(name) {
+        Some(Value::String(text)) => text.clone(),
+        Some(other) => String::from_utf8_lossy(&other.to_bytes()).into_owned(),
+        None => "…".to_owned(),
+    };
+    let names: Vec<&str> = index.definition.fields.iter().map(|field| &*field.path).collect();
+    let values: Vec<String> = names.iter().map(describe).collect();
+    Ok(format!("Key ({})=({})", names.join(", "), values.join(", ")))
+}

@@ -381,6 +381,22 @@ pub trait SqlHost {
     /// The time of the transaction, in microseconds since 1970.
     fn now_micros(&self) -> i64;
 
+    /// The value of `clock_timestamp()` once a session has worked for about `elapsed_micros`. A
+    /// host that writes returns a later time from every call, even in another session.
+    fn advance_clock(&mut self, elapsed_micros: i64) -> i64 {
+        self.now_micros() + elapsed_micros
+    }
+
+    /// Whether a cast can read the clock for a word such as `today`.
+    fn allows_relative_times(&self) -> bool {
+        true
+    }
+
+    /// The value of `txid_current()`, which no two committed transactions share.
+    fn identify_transaction(&self) -> SqlResult<i64> {
+        refuse!("the ID of the transaction in this context", "Read it in a query or a function.")
+    }
+
     /// Fills `bytes` from a secret seed. The results are used as tokens.
     fn fill_random(&mut self, bytes: &mut [u8]);
 

@@ -75,11 +75,11 @@ pub use table::{
 };
 pub use value::collation::{build_sort_key, collate_text};
 pub use value::decimal::ExactDecimal;
+pub use value::interval::TimeInterval;
 pub use value::json::JsonValue;
 pub use value::json_text::JsonText;
 pub use value::object_ids::ObjectClass;
 pub use value::structured::{StructuredType, StructuredValue};
-pub use value::time::TimeInterval;
 pub use value::types::{EnumType, RowType, SqlType, UNDECLARED_FIELDS};
 pub use value::zone::SessionZone;
 pub use value::{SharedList, SqlValue};

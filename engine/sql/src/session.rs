@@ -51,7 +51,9 @@ pub struct SqlSession<'a> {
     /// Counts all writes, so that a statement notices those of its triggers.
     pub(crate) write_count: u64,
     /// The last value of each sequence that this session advanced.
-    pub(crate) sequence_values: BTreeMap<String, i64>,
+    pub(crate) sequence_values: crate::builtins::SequenceValues,
+    /// The source of random numbers after `setseed`.
+    pub(crate) seeded_generator: Option<crate::builtins::SeededGenerator>,
     /// The settings assigned by `set_config`.
     pub(crate) settings: crate::builtins::SessionSettings,
     /// The regular expressions that this session has been charged for compiling.
@@ -114,7 +116,8 @@ impl<'a> SqlSession<'a> {
             can_change_identity: false,
             is_refreshing: false,
             write_count: 0,
-            sequence_values: BTreeMap::new(),
+            seeded_generator: None,
+            sequence_values: crate::builtins::SequenceValues::default(),
             settings: Arc::default(),
             regexes: BTreeMap::new(),
             truncated_searches: 0,

@@ -1,18 +1,18 @@
 //! Carries a transaction's settings from one [`SqlSession`] to the next. A session borrows its
 //! catalog, so a transaction needs a new one after each definition.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::builtins::SessionSettings;
+use crate::builtins::{SeededGenerator, SequenceValues, SessionSettings};
 use crate::{SessionZone, SqlResult, SqlSession, is_identity_setting};
 
-/// The settings, the time zone and the values of `currval`.
+/// The settings, the time zone, the effect of `setseed` and the values of `currval`.
 #[derive(Clone, Debug, Default)]
 pub struct SessionState {
     settings: SessionSettings,
     zone: SessionZone,
-    sequence_values: BTreeMap<String, i64>,
+    seeded_generator: Option<SeededGenerator>,
+    sequence_values: SequenceValues,
 }
 
 impl SessionState {
@@ -31,6 +31,7 @@ impl SqlSession<'_> {
         SessionState {
             settings: self.settings.clone(),
             zone: self.meter.zone.clone(),
+            seeded_generator: self.seeded_generator,
             sequence_values: self.sequence_values.clone(),
         }
     }
@@ -38,6 +39,7 @@ impl SqlSession<'_> {
     /// Continues an earlier session, with the role that it has set.
     pub fn restore_state(&mut self, state: &SessionState) -> SqlResult<()> {
         self.meter.zone = state.zone.clone();
+        self.seeded_generator = state.seeded_generator;
         self.sequence_values.clone_from(&state.sequence_values);
         self.replace_settings(state.settings.clone())
     }

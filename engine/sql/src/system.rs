@@ -92,6 +92,11 @@ impl SystemContext<'_, '_> {
         &mut self.session.meter
     }
 
+    /// The time of the transaction, in microseconds since 1970.
+    pub fn now_micros(&self) -> i64 {
+        self.session.host.now_micros()
+    }
+
     /// The search path, unless it is the default.
     pub fn search_path(&self) -> Option<&[String]> {
         self.path
@@ -200,7 +205,7 @@ impl SqlSession<'_> {
         if target.has_object_names() && source != target {
             return self.look_up_objects(value, source, target, path);
         }
-        value.cast(source, target, &mut self.meter)
+        self.resolve_relative_times(value, target)?.cast(source, target, &mut self.meter)
     }
 
     fn look_up_objects(

@@ -1,6 +1,7 @@
 //! The cluster's feature level (A9): raised by a command, never lowered.
 
 use aerodb_proto as proto;
+use aerodb_sql::SqlValue;
 use proto::command::Op;
 use proto::{Command, Refusal, outcome};
 
@@ -49,6 +50,15 @@ impl Overlay {
     pub(super) fn require_level(&self, needed: u32, what: &str) -> Result<(), Refusal> {
         levels::check(self.feature_level(), needed, what)
             .map_err(|detail| refusal(levels::UPGRADE_UNFINISHED, detail))
+    }
+
+    /// Rejects a row with an infinite date or interval below feature level 10.
+    pub(super) fn require_infinity_level(&self, row: &[SqlValue]) -> Result<(), Refusal> {
+        if self.feature_level() < proto::FEATURE_LEVEL_10 && row.iter().any(SqlValue::has_infinity)
+        {
+            self.require_level(proto::FEATURE_LEVEL_10, "Storing infinity")?;
+        }
+        Ok(())
     }
 
     /// Rejects a policy filter or default value that uses a custom JWT claim below feature level 8.

@@ -314,12 +314,9 @@ fn write_form(
     match (form, value) {
         (StoredForm::IntegerId, _) => plain().map(format_integer_ids),
         (StoredForm::TextId, SqlValue::Null | SqlValue::Json(_)) => plain(),
-        // Call `plain` only to refuse an infinite date, which no query could return.
-        (
-            StoredForm::TextId,
-            SqlValue::Date(_) | SqlValue::Timestamp(_) | SqlValue::TimestampTz(_),
-        ) => plain().map(|_| Value::String(value.to_string())),
-        (StoredForm::TextId, _) => Ok(Value::String(value.to_string())),
+        (StoredForm::TextId, _) => {
+            value.check_storable().map(|()| Value::String(value.to_string()))
+        }
         (StoredForm::Plain | StoredForm::Computed, _) => plain(),
     }
 }
@@ -329,6 +326,7 @@ fn write_plain(
     column_type: &SqlType,
     precision: NumberPrecision,
 ) -> SqlResult<Value> {
+    value.check_storable()?;
     Ok(match (value, column_type) {
         (SqlValue::Null, _) => Value::Null,
         (SqlValue::Int(int), _) => Value::Int(*int),
@@ -364,7 +362,7 @@ fn write_plain(
                     // Inside a composite value, a timestamp keeps the `+00:00` of `to_json` instead
                     // of `Z`, because Realtime returns the object as it is stored.
                     let stored = if let SqlValue::TimestampTz(_) = value {
-                        from_sql_json(&value.to_json()?)?
+                        from_sql_json(&value.to_stored(field_type)?)?
                     } else {
                         write_plain(value, field_type, precision)?
                     };

@@ -176,6 +176,8 @@ impl EditedTable<'_> {
         // A reference determines how its values are stored.
         let mut keys = self.table.foreign_keys.iter();
         if is_truncated
+// Only a write checks that all nodes can read an infinity.
+|| value.has_infinity()
             || column.sql_type != *sql_type
             || keys.any(|key| key.columns.iter().any(|it| it == name))
         {

@@ -79,6 +79,7 @@ fn find_builder(name: &str) -> RowBuilder {
         "pg_settings" => Whole(database::add_settings),
         "pg_shdescription" => Whole(database::add_role_comments),
         "pg_tables" => PerRelation(relations::add_table),
+        "pg_timezone_names" => Whole(database::add_time_zones),
         "pg_trigger" => PerRelation(triggers::add_triggers),
         "pg_type" => Whole(types::add_types),
         "pg_user" => Whole(access::add_users),

@@ -23,6 +23,10 @@ use crate::syntax::cursor::refuse;
 const VISIBILITY_STEPS: usize = 32;
 /// The bytes of source text that are redacted in one step.
 const REDACTED_BYTES_PER_STEP: usize = 2;
+/// The relation whose columns, except the first, depend on the time and are not cached.
+const TIME_ZONES: &str = "pg_timezone_names";
+/// The steps for computing those columns of one row.
+const TIME_ZONE_STEPS: usize = 64;
 
 /// Requires a column to have one of some values.
 struct KeyTest<'r> {
@@ -73,7 +77,8 @@ fn list_key_tests<'r>(request: &'r ScanRequest<'_>) -> Vec<KeyTest<'r>> {
         let is_key = |value: &&SqlValue| {
             matches!(value, SqlValue::Text(_) | SqlValue::Int(_) | SqlValue::Structured(_))
         };
-        if !relation.columns[*column].is_source && values.iter().all(is_key) {
+        let is_cached = relation.name != TIME_ZONES || *column == 0;
+        if is_cached && !relation.columns[*column].is_source && values.iter().all(is_key) {
             tests.push(KeyTest { column: *column, values });
         }
     }
@@ -228,6 +233,13 @@ fn copy_row(
         } else {
             value.clone()
         };
+    }
+    if request.table.definition.name == TIME_ZONES
+        && (1..columns.len()).any(|it| is_read(request, it))
+    {
+        context.meter().spend(TIME_ZONE_STEPS)?;
+        let zone = aerodb_sql::SessionZone::find(&row.values[0].to_string())?;
+        values[1..].clone_from_slice(&zone.describe(context.now_micros()));
     }
     for (position, text) in row.approximations.iter().filter(|it| is_read(request, it.0)) {
         // Loops over `SELECT *` are common, and seldom look at the text.

@@ -193,7 +193,10 @@ fn choose_candidate(
     // An untyped argument prefers `text`. Next, a schemaless field (`Dynamic`) prefers `numeric` or
     // `jsonb`. The preferred type of a category comes last.
     for (at, given) in types.iter().enumerate().filter(|(_, given)| given.is_untyped()) {
-        let mut categories = candidates.iter().map(|it| it.parameters[at].1.category().0);
+        // PostgreSQL has `timetz` in the category of timestamps, so it causes no ambiguity.
+        let targets = candidates.iter().map(|it| &it.parameters[at].1);
+        let zoned_time = SqlType::Structured(crate::StructuredType::TimeTz);
+        let mut categories = targets.filter(|it| **it != zoned_time).map(|it| it.category().0);
         let first = categories.next();
         let is_one_category = categories.all(|category| Some(category) == first);
         keep_best(&mut candidates, |it| match &it.parameters[at].1 {

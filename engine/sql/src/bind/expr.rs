@@ -8,6 +8,7 @@ use crate::names::{NameForm, NameTarget};
 use crate::plan::*;
 use crate::syntax::rewrite::ALL_FIELDS;
 use crate::syntax::tree::{QuerySyntax, SubqueryKind, SyntaxExpr, TypeSyntax};
+use crate::value::relative_times::has_relative_word;
 use crate::value::types::{CastContext, TypeCategory};
 use crate::value::zone::is_local_literal;
 use crate::{RowType, SqlResult, SqlType, SqlValue, UNDECLARED_FIELDS, sqlstate};
@@ -56,6 +57,13 @@ pub(super) fn convert(mut expr: BoundExpr, target: &SqlType) -> SqlResult<BoundE
         (_, SqlType::Unknown | SqlType::Varchar(_)) if target.has_object_names() => {
             let lookup = ExprKind::Cast(SqlType::Text, target.clone());
             BoundExpr::new(lookup, vec![convert(expr, &SqlType::Text)?], target.clone())
+        }
+        // Resolve `today` when the statement runs. A definition is refused, because PostgreSQL
+        // would keep the day of its creation.
+        (ExprKind::Constant(SqlValue::Text(text)), SqlType::Unknown)
+            if expr.operands.is_empty() && target.is_relative_literal(text) =>
+        {
+            BoundExpr::new(ExprKind::Cast(source, target.clone()), vec![expr], target.clone())
         }
         (ExprKind::Constant(SqlValue::Text(text)), SqlType::Unknown) => {
             let value = SqlValue::parse(text, target)?;
@@ -294,7 +302,8 @@ impl QueryBinder<'_> {
                 // was defined. Mark every string that could be a date with a dummy operand, which
                 // `convert` looks for.
                 if (self.view.depth > 0 || self.program.is_resolved_early)
-                    && matches!(value, SqlValue::Text(text) if text.contains(char::is_numeric))
+                    && let SqlValue::Text(text) = value
+                    && (text.contains(char::is_numeric) || has_relative_word(text))
                 {
                     constant
                         .operands

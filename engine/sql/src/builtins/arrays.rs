@@ -1,11 +1,11 @@
-//! Built-in functions on arrays and enums, `generate_series`, and those that accept any type, such
-//! as `IS NULL` and `greatest`.
+//! Built-in functions on arrays and enums, and those that accept any type, such as `IS NULL` and
+//! `greatest`.
 
 use std::collections::BTreeSet;
 
-use super::{CallContext, FunctionBody, FunctionRegistry, add_values};
+use super::{CallContext, FunctionBody, FunctionRegistry};
 use crate::SqlValue::{self, *};
-use crate::{SqlResult, SqlType, TimeInterval};
+use crate::{SqlResult, SqlType};
 
 fn contains_all(outer: &SqlValue, inner: &SqlValue) -> bool {
     let present: BTreeSet<_> = outer.items().iter().collect();
@@ -21,35 +21,6 @@ fn describe_dimension(
     let at = usize::try_from(arguments[1].int()).ok().and_then(|number| number.checked_sub(1));
     let length = at.and_then(|at| arguments[0].list_dimensions().get(at).copied());
     Ok(length.filter(|length| *length > 0).map_or(Null, |length| Int(describe(length as i64))))
-}
-
-fn generate_series(
-    context: &mut CallContext<'_, '_>,
-    arguments: &[SqlValue],
-) -> SqlResult<SqlValue> {
-    let (start, end) = (&arguments[0], &arguments[1]);
-    let (step, zero) = match &arguments[2] {
-        step @ Int(_) => (step, Int(0)),
-        step @ Numeric(_) => (step, Numeric(0.into())),
-        step => (step, Interval(TimeInterval::default())),
-    };
-    let direction = step.cmp(&zero);
-    if direction.is_eq() {
-        bail!("22023", "step size cannot equal zero");
-    }
-    let zone = context.zone().clone();
-    let advance = |current: &SqlValue| match current {
-        Timestamp(_) | TimestampTz(_) => {
-            super::datetime::shift(&zone, current, step.interval()).ok()
-        }
-        _ => add_values(current, step).ok(),
-    };
-    context.collect(
-        std::iter::successors(Some(start.clone()), advance)
-            // Stop after passing `end` in the direction of the step.
-            .take_while(|it| it.cmp(end) != direction)
-            .map(Ok),
-    )
 }
 
 /// The labels of the enum that the call returns, or returns an array of.
@@ -220,14 +191,5 @@ pub(super) fn register(r: &mut FunctionRegistry) {
         let count = if a[1].int() == 1 { a[0].items().len() } else { 0 };
         c.collect((a[0].lower_bound()..).take(count).map(Int).map(Ok))
     });
-    r.add(
-        "generate_series",
-        "int4, int4, step: int4 = 1 -> setof int4; \
-         int8, int8, step: int8 = 1 -> setof int8; \
-         numeric, numeric, step: numeric = 1 -> setof numeric; \
-         timestamp, timestamp, interval -> setof timestamp; \
-         timestamptz, timestamptz, interval -> setof timestamptz",
-        generate_series,
-    );
     r.add_collector("array_agg", "T -> T[]", |_, a| Ok(SqlValue::array(a.to_vec())));
 }

@@ -1,5 +1,5 @@
-//! Built-in functions that depend on the session or the host: the clock, the caller's identity,
-//! randomness, sequences and `net.http_*` requests.
+//! Built-in functions that depend on the session or the host: the caller's identity, random
+//! bytes and `net.http_*` requests.
 //!
 //! The functions in the schema `aerodb_guards` are internal. Statements such as `SET CONSTRAINTS`
 //! are rewritten into calls of them.
@@ -8,7 +8,6 @@ use super::{CallContext, FunctionBody, FunctionRegistry, ScalarBody};
 use crate::SqlValue::{self, *};
 use crate::run::materialized::RefreshOptions;
 use crate::syntax::tree::{QualifiedName, TypeSyntax};
-use crate::value::time::DAY;
 use crate::{HttpRequest, SqlResult, SqlType};
 
 /// The maximum length for `gen_random_bytes`, as in pgcrypto.
@@ -21,33 +20,12 @@ fn read_claim(context: &mut CallContext<'_, '_>, name: &str) -> SqlResult<SqlVal
     Ok(claims.and_then(|claims| claims.get(name)?.to_text()).map_or(Null, Text))
 }
 
-fn draw_bytes<const N: usize>(context: &mut CallContext<'_, '_>) -> [u8; N] {
-    let mut bytes = [0; N];
-    context.session.host.fill_random(&mut bytes);
-    bytes
-}
-
 /// Counts the work and memory of parsing a qualified name against the call's limits.
-fn charge_name(context: &mut CallContext<'_, '_>, name: &SqlValue) -> SqlResult<()> {
+pub(super) fn charge_name(context: &mut CallContext<'_, '_>, name: &SqlValue) -> SqlResult<()> {
     /// Each byte of the name can become a token of this size.
     const TOKEN_BYTES: usize = 96;
     context.meter().spend(32 + name.str().len())?;
     context.meter().check_memory(name.str().len() * TOKEN_BYTES)
-}
-
-/// Resolves a sequence name, and checks that the caller may call `function` on it.
-fn find_sequence(
-    context: &mut CallContext<'_, '_>,
-    function: &str,
-    name: &SqlValue,
-) -> SqlResult<String> {
-    charge_name(context, name)?;
-    let catalog = context.session.catalog;
-    let key = (catalog.find_sequence(name.str(), context.path)?, function.to_owned());
-    if catalog.sequence_grantees.get(&key).is_some_and(|it| !context.session.is_granted(it)) {
-        bail!("42501", "permission denied for sequence {}", key.0);
-    }
-    Ok(key.0)
 }
 
 /// Queues an HTTP request, to be sent after the commit. `rest` holds the query parameters, the
@@ -99,15 +77,6 @@ pub(super) fn register(r: &mut FunctionRegistry) {
         }),
         |it| (it.is_volatile, it.is_writing) = (true, true),
     );
-    r.add(
-        "now current_timestamp transaction_timestamp statement_timestamp clock_timestamp",
-        "-> timestamptz",
-        |c, _| Ok(TimestampTz(c.session.host.now_micros())),
-    );
-    r.add("localtimestamp", "-> timestamp", |c, _| Ok(Timestamp(c.read_local_clock()?)));
-    r.add("current_date", "-> date", |c, _| Ok(Date(c.read_local_clock()?.div_euclid(DAY))));
-    r.add("localtime", "-> time", |c, _| Ok(Time(c.read_local_clock()?.rem_euclid(DAY))));
-
     r.add("auth.uid", "-> uuid", |c, _| {
         // Fail if `sub` is not a UUID. Returning null would bypass a guard such as `IF auth.uid()
         // <> owner THEN RAISE`.
@@ -180,21 +149,11 @@ pub(super) fn register(r: &mut FunctionRegistry) {
         |_, _| Ok(Bool(true)),
     );
 
-    let mut add_volatile = |names, signatures, body: ScalarBody| {
-        r.register(names, signatures, FunctionBody::Scalar(body), |it| it.is_volatile = true)
-    };
     // Stands in for an unsupported expression in a stored definition, and fails when evaluated.
-    add_volatile("aerodb_guards.refuse", "text -> bool", |_, a| {
+    r.add_volatile("aerodb_guards.refuse", "text -> bool", |_, a| {
         Err(error!("0A000", "{} is not supported", a[0].str()))
     });
-    add_volatile("random", "-> float8", |c, _| {
-        // Use 53 random bits, the precision of `f64`, for a uniform value in [0, 1).
-        Ok(Float((u64::from_le_bytes(draw_bytes(c)) >> 11) as f64 / (1_u64 << 53) as f64))
-    });
-    add_volatile("gen_random_uuid uuid_generate_v4", "-> uuid", |c, _| {
-        Ok(Uuid(uuid::Builder::from_random_bytes(draw_bytes(c)).into_uuid().into_bytes()))
-    });
-    add_volatile("gen_random_bytes", "int4 -> bytea", |c, a| {
+    r.add_volatile("gen_random_bytes", "int4 -> bytea", |c, a| {
         if !(1..=RANDOM_BYTES_MAX).contains(&a[0].int()) {
             bail!("39000", "the length must be between 1 and {RANDOM_BYTES_MAX}");
         }
@@ -202,38 +161,20 @@ pub(super) fn register(r: &mut FunctionRegistry) {
         c.session.host.fill_random(&mut bytes);
         Ok(Bytes(bytes.into()))
     });
-    add_volatile("pg_get_serial_sequence", "text, text -> text", |c, a| {
+    r.add_volatile("pg_get_serial_sequence", "text, text -> text", |c, a| {
         charge_name(c, &a[0])?;
         let name = c.session.catalog.find_serial_sequence((a[0].str(), a[1].str()), c.path)?;
         let parts = name.map(|key| [key.0, key.1].map(|it| super::strings::quote_identifier(&it)));
         Ok(parts.map_or(SqlValue::Null, |parts| SqlValue::text(parts.join("."))))
     });
-    add_volatile("currval", "text -> int8", |c, a| {
-        let name = find_sequence(c, "currval", &a[0])?;
-        c.session.sequence_values.get(&name).copied().map(Int).ok_or_else(|| {
-            error!("55000", "currval of sequence \"{name}\" is not yet defined in this session")
-        })
-    });
 
     let mut add_writing = |names, signatures, body: ScalarBody| {
         r.register(names, signatures, FunctionBody::Scalar(body), |it| {
-            // The sequence functions return null for a null argument. The `net.http_*` functions,
-            // which have at least four parameters, handle nulls themselves.
-            (it.is_volatile, it.is_writing, it.is_strict) = (true, true, it.parameters.len() < 4);
+            it.is_volatile = true;
+            it.is_writing = true;
+            it.is_strict = false;
         })
     };
-    add_writing("nextval", "text -> int8", |c, a| {
-        let name = find_sequence(c, "nextval", &a[0])?;
-        let value = c.session.host.advance_sequence(&name, None)?;
-        c.session.sequence_values.insert(name, value);
-        Ok(Int(value))
-    });
-    add_writing("setval", "text, int8, is_called: bool = true -> int8", |c, a| {
-        let name = find_sequence(c, "setval", &a[0])?;
-        c.session.host.advance_sequence(&name, Some((a[1].int(), a[2].is_true())))?;
-        c.session.sequence_values.extend(a[2].is_true().then_some((name, a[1].int())));
-        Ok(a[1].clone())
-    });
     add_writing(
         "net.http_post",
         "url: text, body: jsonb = {}, params: jsonb = {}, \

@@ -24,12 +24,18 @@ fn schedule_job(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<
     let (Text(target), TimestampTz(run_at), Interval(delay)) = (&a[0], &a[2], &a[3]) else {
         bail!("22004", "the target, run_at and delay of a job must not be null")
     };
+    if a.iter().any(SqlValue::is_infinite) {
+        refuse!("a job with an infinite run_at or delay", "Use a finite time.");
+    }
+    a[2].check_storable()?;
     let session = &mut *context.session;
     // `run_at` defaults to the epoch (0), which stands for an omitted argument.
     let due_micros = if *delay == TimeInterval::default() {
         *run_at
     } else if *run_at == 0 {
-        add_interval(session.host.now_micros(), *delay)?
+        let due = add_interval(session.host.now_micros(), *delay)?;
+        TimestampTz(due).check_storable()?;
+        due
     } else {
         bail!("22023", "a job can have run_at or delay, but not both")
     };

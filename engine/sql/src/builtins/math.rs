@@ -5,7 +5,7 @@ use std::cmp::Ordering;
 use super::{AggregateKind, FunctionBody, FunctionRegistry, WindowKind};
 use crate::SqlValue::{self, *};
 use crate::value::cast::{check_integer, narrow_float};
-use crate::value::decimal::RoundingMode;
+use crate::value::decimal::{RoundingMode, division_by_zero};
 use crate::{ExactDecimal, SqlResult, SqlType};
 
 const BINARY_INTEGER: &str = "int2, int2 -> int2; int4, int4 -> int4; int8, int8 -> int8";
@@ -53,9 +53,10 @@ fn negate(value: &SqlValue) -> SqlResult<SqlValue> {
     }
 }
 
-fn check_divisor(divisor: &SqlValue) -> SqlResult<()> {
-    if matches!(divisor, Int(0) | Real(0.0) | Float(0.0)) {
-        Err(error!("22012", "division by zero"))
+fn check_divisor(operands: &[SqlValue]) -> SqlResult<()> {
+    let is_nan = matches!(operands[0], Real(_) | Float(_)) && operands[0].float().is_nan();
+    if matches!(operands[1], Int(0) | Real(0.0) | Float(0.0)) && !is_nan {
+        Err(division_by_zero())
     } else {
         Ok(())
     }
@@ -74,48 +75,8 @@ fn round(
     }
 }
 
-/// Applies a transcendental function. For `numeric`, the result has 15 significant digits.
-fn approximate(
-    arguments: &[SqlValue],
-    compute: impl Fn(&[f64]) -> SqlResult<f64>,
-) -> SqlResult<SqlValue> {
-    let inputs: Vec<_> = arguments
-        .iter()
-        .map(|it| if let Numeric(number) = it { number.to_float() } else { it.float() })
-        .collect();
-    let result = compute(&inputs)?;
-    if result.is_infinite() && inputs.iter().all(|input| input.is_finite()) {
-        bail!("22003", "value out of range: overflow");
-    }
-    if matches!(arguments[0], Numeric(_)) {
-        ExactDecimal::from_float(result, 15).map(Numeric)
-    } else {
-        Ok(Float(result))
-    }
-}
-
-fn check_logarithm(number: f64) -> SqlResult<f64> {
-    if number <= 0.0 {
-        Err(error!("2201E", "cannot take logarithm of zero or a negative number"))
-    } else {
-        Ok(number)
-    }
-}
-
-fn compute_power(arguments: &[SqlValue]) -> SqlResult<SqlValue> {
-    if let [Numeric(base), Numeric(exponent)] = arguments
-        && base.sign() != 0
-        && exponent.is_integer()
-        && let Some(exponent) = exponent.to_integer()
-    {
-        return base.raise(exponent).map(Numeric);
-    }
-    approximate(arguments, |it| {
-        if it[0] == 0.0 && it[1] < 0.0 || it[0] < 0.0 && it[1].fract() != 0.0 {
-            bail!("2201F", "the power is undefined or not a real number");
-        }
-        Ok(it[0].powf(it[1]))
-    })
+fn read_scale(number: &ExactDecimal) -> SqlValue {
+    if number.is_finite() { Int(number.scale()) } else { Null }
 }
 
 /// The sum of `term` over the dimensions of two vectors.
@@ -129,73 +90,6 @@ fn sum_terms(a: &SqlValue, b: &SqlValue, term: fn(f32, f32) -> f32) -> SqlResult
 
 fn dot_product(a: &SqlValue, b: &SqlValue) -> SqlResult<f64> {
     sum_terms(a, b, |a, b| a * b)
-}
-
-/// `to_char` for numbers. `9` is a digit that is blank if it is a leading zero, and `0` a digit
-/// that is always shown. The prefix `FM` removes padding and optional trailing zeros.
-fn format_number(number: &ExactDecimal, template: &str) -> SqlResult<SqlValue> {
-    let pattern = template.strip_prefix("FM").or(template.strip_prefix("fm")).unwrap_or(template);
-    // The locale is English, so the group separator `G` is a comma and `D` is a decimal point.
-    let pattern = &*pattern.replace(['G', 'g'], ",").replace(['D', 'd'], ".");
-    let (is_padded, has_point) = (pattern.len() == template.len(), pattern.contains('.'));
-    let (whole, fraction) = pattern.split_once('.').unwrap_or((pattern, ""));
-    let is_digit = |symbol: char| matches!(symbol, '9' | '0');
-    if !whole.starts_with(is_digit)
-        || !whole.chars().all(|it| is_digit(it) || it == ',')
-        || !fraction.chars().all(is_digit)
-        || pattern.ends_with('.')
-    {
-        refuse!(
-            format!("the to_char pattern \"{template}\""),
-            "Use FM, 9, 0, G, D, comma and point."
-        );
-    }
-    let rounded = number.round(fraction.len() as i64, RoundingMode::HalfAwayFromZero)?;
-    let (written, sign) = (
-        rounded.to_string(),
-        if rounded.sign() < 0 {
-            "-"
-        } else if is_padded {
-            " "
-        } else {
-            ""
-        },
-    );
-    let (digits, decimals) = written
-        .trim_start_matches('-')
-        .split_once('.')
-        .unwrap_or((written.trim_start_matches('-'), ""));
-    // A number with too many digits for the pattern is shown as `#` signs.
-    let Some(leading_zeros) = whole.matches(is_digit).count().checked_sub(digits.len()) else {
-        return Ok(SqlValue::text(sign.to_owned() + &pattern.replace(is_digit, "#")));
-    };
-    // With `FM`, drop trailing zeros, except up to the pattern's last `0`.
-    let decimals = if is_padded {
-        decimals
-    } else {
-        &decimals
-            [..decimals.trim_end_matches('0').len().max(fraction.rfind('0').map_or(0, |at| at + 1))]
-    };
-    // A zero before the point is shown only if the pattern asks for it or nothing else would be.
-    let hides_zero = digits == "0" && !decimals.is_empty();
-    let (mut source, mut output) =
-        (std::iter::repeat_n('0', leading_zeros).chain(digits.chars()), String::new());
-    for symbol in whole.chars() {
-        let digit = if symbol == ',' { None } else { source.next() };
-        let is_last = digit.is_some() && source.clone().next().is_none();
-        // Output starts at the first `0` of the pattern, the first nonzero digit or the ones digit.
-        if !output.is_empty()
-            || symbol == '0'
-            || digit.is_some_and(|it| it != '0')
-            || is_last && !hides_zero
-        {
-            output.push(digit.unwrap_or(','));
-        }
-    }
-    let output = format!("{sign}{output}{}{decimals}", if has_point { "." } else { "" });
-    Ok(SqlValue::text(
-        " ".repeat(if is_padded { pattern.len() + 1 - output.len() } else { 0 }) + &output,
-    ))
 }
 
 /// Registers each function with its space-separated SQL names, its `;`-separated signatures and its
@@ -215,13 +109,13 @@ pub(super) fn register(r: &mut FunctionRegistry) {
             a[0].float() == 0.0 || a[1].float() == 0.0,
         ),
     });
-    r.add("/", BINARY_NUMERIC, |_, a| match check_divisor(&a[1]).map(|()| a)? {
+    r.add("/", BINARY_NUMERIC, |_, a| match check_divisor(a).map(|()| a)? {
         [Int(a), Int(b)] => check_bigint(a.checked_div(*b)),
         [Numeric(a), Numeric(b)] => a.divide(b).map(Numeric),
         _ => check_float(a[0].float() / a[1].float(), &[&a[0], &a[1]], a[0].float() == 0.0),
     });
     r.add("% mod", BINARY_INTEGER, |_, a| {
-        check_divisor(&a[1]).map(|()| Int(a[0].int().wrapping_rem(a[1].int())))
+        check_divisor(a).map(|()| Int(a[0].int().wrapping_rem(a[1].int())))
     });
     r.add("% mod", "numeric, numeric -> numeric", |_, a| {
         a[0].decimal().remainder(a[1].decimal()).map(Numeric)
@@ -231,7 +125,7 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     });
     r.add("-", UNARY_NUMERIC, |_, a| negate(&a[0]));
     r.add("+", UNARY_NUMERIC, |_, a| Ok(a[0].clone()));
-    r.add("abs", UNARY_NUMERIC, |_, a| {
+    r.add("abs @", UNARY_NUMERIC, |_, a| {
         let is_negative = match &a[0] {
             Int(number) => *number < 0,
             Numeric(number) => number.sign() < 0,
@@ -243,11 +137,14 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     r.add("|", BINARY_INTEGER, |_, a| Ok(Int(a[0].int() | a[1].int())));
     r.add("#", BINARY_INTEGER, |_, a| Ok(Int(a[0].int() ^ a[1].int())));
     r.add("~", "int2 -> int2; int4 -> int4; int8 -> int8", |_, a| Ok(Int(!a[0].int())));
+    r.add("<<", "int2, int4 -> int2", |_, a| {
+        Ok(Int(((a[0].int() as i32).wrapping_shl(a[1].int() as u32) as i16).into()))
+    });
     r.add("<<", "int4, int4 -> int4", |_, a| {
         Ok(Int((a[0].int() as i32).wrapping_shl(a[1].int() as u32).into()))
     });
     r.add("<<", "int8, int4 -> int8", |_, a| Ok(Int(a[0].int().wrapping_shl(a[1].int() as u32))));
-    r.add(">>", "int4, int4 -> int4", |_, a| {
+    r.add(">>", "int2, int4 -> int2; int4, int4 -> int4", |_, a| {
         Ok(Int((a[0].int() as i32).wrapping_shr(a[1].int() as u32).into()))
     });
     r.add(">>", "int8, int4 -> int8", |_, a| Ok(Int(a[0].int().wrapping_shr(a[1].int() as u32))));
@@ -257,59 +154,19 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     r.add("trunc", SCALED, |_, a| round(a, RoundingMode::TowardZero, f64::trunc));
     r.add("floor", UNARY_FRACTIONAL, |_, a| round(a, RoundingMode::Floor, f64::floor));
     r.add("ceil ceiling", UNARY_FRACTIONAL, |_, a| round(a, RoundingMode::Ceiling, f64::ceil));
-    r.add("sign", "numeric -> numeric", |_, a| Ok(Numeric(a[0].decimal().sign().into())));
+    r.add("sign", "numeric -> numeric", |_, a| {
+        Ok(if a[0].decimal().is_nan() {
+            a[0].clone()
+        } else {
+            Numeric(a[0].decimal().sign().into())
+        })
+    });
     r.add("sign", "float8 -> float8", |_, a| {
         Ok(Float(f64::from(i8::from(a[0].float() > 0.0) - i8::from(a[0].float() < 0.0))))
     });
-    r.add(
-        "to_char",
-        "int4, text -> text; int8, text -> text; numeric, text -> text; float8, text -> text",
-        |c, a| {
-            c.meter().spend(16 + a[1].str().len())?;
-            format_number(
-                a[0].clone().cast(&SqlType::Unknown, &SqlType::NUMERIC, c.meter())?.decimal(),
-                a[1].str(),
-            )
-        },
-    );
-    r.add("gcd", "int4, int4 -> int4; int8, int8 -> int8", |_, a| {
-        let (mut a, mut b) = (a[0].int(), a[1].int());
-        while b != 0 {
-            (a, b) = (b, a.wrapping_rem(b));
-        }
-        check_bigint(a.checked_abs())
-    });
-    r.add("scale", "numeric -> int4", |_, a| Ok(Int(a[0].decimal().scale())));
+    r.add("scale", "numeric -> int4", |_, a| Ok(read_scale(a[0].decimal())));
+    r.add("min_scale", "numeric -> int4", |_, a| Ok(read_scale(&a[0].decimal().trim_scale())));
     r.add("trim_scale", "numeric -> numeric", |_, a| Ok(Numeric(a[0].decimal().trim_scale())));
-    r.add("sqrt", UNARY_FRACTIONAL, |_, a| match &a[0] {
-        Numeric(number) => number.square_root().map(Numeric),
-        other if other.float() < 0.0 => {
-            bail!("2201F", "cannot take square root of a negative number")
-        }
-        other => Ok(Float(other.float().sqrt())),
-    });
-    r.add("^ power pow", "numeric, numeric -> numeric; float8, float8 -> float8", |c, a| {
-        c.meter().spend(64).and_then(|()| compute_power(a))
-    });
-    r.add("exp", UNARY_FRACTIONAL, |_, a| approximate(a, |it| Ok(it[0].exp())));
-    r.add("ln", UNARY_FRACTIONAL, |_, a| approximate(a, |it| check_logarithm(it[0]).map(f64::ln)));
-    r.add("log log10", UNARY_FRACTIONAL, |_, a| {
-        approximate(a, |it| check_logarithm(it[0]).map(f64::log10))
-    });
-    r.add("log", "numeric, numeric -> numeric", |_, a| {
-        approximate(a, |it| Ok(check_logarithm(it[1])?.log(check_logarithm(it[0])?)))
-    });
-    r.add("pi", "-> float8", |_, _| Ok(Float(std::f64::consts::PI)));
-    r.add("cbrt", "float8 -> float8", |_, a| Ok(Float(a[0].float().cbrt())));
-    r.add("radians", "float8 -> float8", |_, a| Ok(Float(a[0].float().to_radians())));
-    r.add("degrees", "float8 -> float8", |_, a| Ok(Float(a[0].float() / 1_f64.to_radians())));
-    r.add("sin", "float8 -> float8", |_, a| apply_trigonometric(&a[0], f64::sin));
-    r.add("cos", "float8 -> float8", |_, a| apply_trigonometric(&a[0], f64::cos));
-    r.add("tan", "float8 -> float8", |_, a| apply_trigonometric(&a[0], f64::tan));
-    r.add("asin", "float8 -> float8", |_, a| apply_trigonometric(&a[0], f64::asin));
-    r.add("acos", "float8 -> float8", |_, a| apply_trigonometric(&a[0], f64::acos));
-    r.add("atan", "float8 -> float8", |_, a| apply_trigonometric(&a[0], f64::atan));
-    r.add("atan2", "float8, float8 -> float8", |_, a| Ok(Float(a[0].float().atan2(a[1].float()))));
 
     const VECTORS: &str = "vector, vector -> float8";
     r.add("<-> l2_distance", VECTORS, |_, a| {
@@ -354,14 +211,5 @@ pub(super) fn register(r: &mut FunctionRegistry) {
         ("last_value", "T -> T", WindowKind::Last),
     ] {
         r.register(name, signatures, FunctionBody::Window(kind), |_| {});
-    }
-}
-
-fn apply_trigonometric(input: &SqlValue, function: fn(f64) -> f64) -> SqlResult<SqlValue> {
-    let result = function(input.float());
-    if result.is_nan() && !input.float().is_nan() {
-        Err(error!("22003", "input is out of range"))
-    } else {
-        Ok(Float(result))
     }
 }

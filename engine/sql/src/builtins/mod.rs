@@ -16,10 +16,12 @@
 //! abbreviated in closures as `c` (the context) and `a` (the arguments).
 
 mod arrays;
+mod clock;
 mod context;
 mod cron;
 mod crypto;
 mod datetime;
+mod discrete_math;
 mod fuzzy;
 mod hashids;
 pub(crate) mod http;
@@ -31,12 +33,17 @@ mod json_path;
 mod json_read;
 mod json_schema;
 mod math;
+mod networks;
 mod ordered_sets;
 mod patterns;
 mod periods;
 mod pgp;
+mod random;
 mod realtime;
 mod relations;
+mod sequences;
+mod series;
+mod server;
 mod settings;
 mod signatures;
 mod sizes;
@@ -45,6 +52,8 @@ mod strings;
 mod structured;
 mod templates;
 pub(crate) mod text_search;
+mod time_fields;
+mod transcendental;
 mod vault;
 
 use std::cmp::Ordering;
@@ -56,6 +65,8 @@ pub use identity::is_identity_setting;
 pub(crate) use math::add_values;
 pub(crate) use patterns::RegexCache;
 pub use patterns::translate_regex;
+pub(crate) use random::SeededGenerator;
+pub(crate) use sequences::SequenceValues;
 pub use settings::STORAGE_OPERATION_SETTING;
 pub(crate) use settings::SessionSettings;
 pub use signatures::{BuiltInSignature, list_built_in_signatures};
@@ -187,8 +198,6 @@ pub(crate) struct BuiltInFunction {
     pub(crate) is_strict: bool,
     pub(crate) is_volatile: bool,
     is_writing: bool,
-    /// Whether it computes with dates or timestamps, which must then be finite.
-    computes_with_time: bool,
     /// Whether the function belongs to an extension, so that a user-defined function can override
     /// it.
     pub(crate) is_extension: bool,
@@ -213,15 +222,6 @@ impl BuiltInFunction {
     /// Whether it is an aggregate or a window function.
     pub(crate) fn combines_rows(&self) -> bool {
         matches!(self.body, FunctionBody::Aggregate(_) | FunctionBody::Window(_))
-    }
-
-    /// Refuses infinite dates and timestamps, which can only be compared and bound a range.
-    pub(crate) fn check_arguments(&self, arguments: &[SqlValue]) -> SqlResult<()> {
-        if self.computes_with_time {
-            arguments.iter().try_for_each(SqlValue::require_finite)
-        } else {
-            Ok(())
-        }
     }
 
     /// Returns the declared result type, against which an integer result is range-checked.
@@ -333,10 +333,6 @@ impl FunctionRegistry {
                     is_strict: true,
                     is_volatile: false,
                     is_writing: false,
-                    computes_with_time: (parameters.contains("date")
-                        || parameters.contains("timestamp"))
-                        && !signature.contains("range")
-                        && name != "isfinite",
                     is_extension: false,
                     needs_typed_argument: false,
                     postgres_rules: None,
@@ -368,6 +364,11 @@ impl FunctionRegistry {
     /// Registers a function that handles null arguments itself.
     fn add_non_strict(&mut self, names: &str, signatures: &'static str, body: ScalarBody) {
         self.register(names, signatures, FunctionBody::Scalar(body), |it| it.is_strict = false);
+    }
+
+    /// Registers a function whose calls can differ within a statement.
+    fn add_volatile(&mut self, names: &str, signatures: &'static str, body: ScalarBody) {
+        self.register(names, signatures, FunctionBody::Scalar(body), |it| it.is_volatile = true);
     }
 
     /// Registers a function of an extension. A user-defined function with the same signature takes
@@ -409,10 +410,12 @@ static REGISTRY: LazyLock<FunctionRegistry> = LazyLock::new(|| {
     let mut registry = FunctionRegistry::default();
     let modules = [
         arrays::register,
+        clock::register,
         context::register,
         cron::register,
         crypto::register,
         datetime::register,
+        discrete_math::register,
         fuzzy::register,
         hashids::register,
         identity::register,
@@ -423,12 +426,17 @@ static REGISTRY: LazyLock<FunctionRegistry> = LazyLock::new(|| {
         json_read::register,
         json_schema::register,
         math::register,
+        networks::register,
         ordered_sets::register,
         patterns::register,
         periods::register,
         pgp::register,
+        random::register,
         realtime::register,
         relations::register,
+        sequences::register,
+        series::register,
+        server::register,
         settings::register,
         sizes::register,
         statistics::register,
@@ -436,6 +444,8 @@ static REGISTRY: LazyLock<FunctionRegistry> = LazyLock::new(|| {
         structured::register,
         templates::register,
         text_search::register,
+        time_fields::register,
+        transcendental::register,
         vault::register,
     ];
     modules.iter().for_each(|register| register(&mut registry));

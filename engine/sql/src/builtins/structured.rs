@@ -1,10 +1,10 @@
-//! Functions and operators on ranges, network addresses, points and `timetz`.
+//! Functions and operators on ranges and points.
 
-use super::{CallContext, FunctionRegistry};
+use super::{AggregateKind, CallContext, FunctionRegistry};
 use crate::SqlValue::{self, *};
 use crate::value::range::{RangeBound, ValueRange};
-use crate::value::structured::{NetworkAddress, build_point};
-use crate::{SqlResult, SqlType, StructuredType};
+use crate::value::structured::build_point;
+use crate::{SqlResult, SqlType};
 
 /// One signature for each range type, in which `R` is the range and `E` its element.
 macro_rules! for_each_range {
@@ -57,12 +57,18 @@ fn test_position(
     Ok(Bool(ranges.is_some_and(|(left, right)| test(left.into(), right.into()))))
 }
 
-/// Whether the bounds have the same value, and exactly one of them includes it.
-///
-/// A bound's `side` is 0 if it is inclusive, 1 for an exclusive lower bound, and -1 for an
-/// exclusive upper bound.
-fn is_adjacent(upper: &RangeBound, lower: &RangeBound) -> bool {
-    (upper.infinity, &upper.value, upper.side + 1) == (lower.infinity, &lower.value, lower.side)
+fn combine_ranges(
+    context: &mut CallContext<'_, '_>,
+    a: &[SqlValue],
+    combine: fn(ValueRange, ValueRange) -> SqlResult<ValueRange>,
+) -> SqlResult<SqlValue> {
+    return_range(context, combine(ValueRange::from_value(&a[0]), ValueRange::from_value(&a[1]))?)
+}
+
+fn intersect_all(context: &mut CallContext<'_, '_>, ranges: &[SqlValue]) -> SqlResult<SqlValue> {
+    context.meter().spend(SqlValue::count_bytes(ranges) / 8)?;
+    let common = ranges.iter().map(ValueRange::from_value).reduce(ValueRange::intersect);
+    common.map_or(Ok(Null), |range| return_range(context, range))
 }
 
 fn register_ranges(r: &mut FunctionRegistry) {
@@ -85,9 +91,18 @@ fn register_ranges(r: &mut FunctionRegistry) {
     r.add_typed("&<", PAIRS, |_, a| test_position(a, |left, right| left[1] <= right[1]));
     r.add_typed("&>", PAIRS, |_, a| test_position(a, |left, right| left[0] >= right[0]));
     r.add_typed("-|-", PAIRS, |_, a| {
-        test_position(a, |a, b| is_adjacent(&a[1], &b[0]) || is_adjacent(&b[1], &a[0]))
+        test_position(a, |a, b| a[1].is_adjacent_to(&b[0]) || b[1].is_adjacent_to(&a[0]))
     });
-    r.add_typed("*", for_each_range!(R ", " R " -> " R), |c, a| return_range(c, intersect(a)));
+    const COMBINED: &str = for_each_range!(R ", " R " -> " R);
+    r.add_typed("*", COMBINED, |c, a| return_range(c, intersect(a)));
+    r.add_typed("+", COMBINED, |c, a| combine_ranges(c, a, ValueRange::unite));
+    r.add_typed("-", COMBINED, |c, a| combine_ranges(c, a, ValueRange::subtract));
+    r.add("range_merge", COMBINED, |c, a| combine_ranges(c, a, |a, b| Ok(a.merge(b))));
+    r.add_aggregate(
+        "range_intersect_agg",
+        for_each_range!(R " -> " R),
+        AggregateKind::Collect(intersect_all),
+    );
     for signatures in [PAIRS, for_each_range!(R ", " E " -> bool")] {
         r.add_typed("@>", signatures, |_, a| test_containment(&a[0], &a[1]));
     }
@@ -107,39 +122,6 @@ fn register_ranges(r: &mut FunctionRegistry) {
     r.add("upper_inf", TESTS, |_, a| test_bounds(a, |_, upper| upper.infinity != 0));
 }
 
-fn read_address(value: &SqlValue) -> SqlResult<NetworkAddress> {
-    NetworkAddress::parse(&value.to_string()).ok_or_else(|| error!("XX000", "expected an address"))
-}
-
-fn test_subnet(outer: &SqlValue, inner: &SqlValue, is_strict: bool) -> SqlResult<bool> {
-    let (outer, inner) = (read_address(outer)?, read_address(inner)?);
-    Ok(outer.contains(inner) && !(is_strict && outer.prefix_bits == inner.prefix_bits))
-}
-
-fn register_addresses(r: &mut FunctionRegistry) {
-    const PAIR: &str = "inet, inet -> bool";
-    r.add_typed("<<", PAIR, |_, a| test_subnet(&a[1], &a[0], true).map(Bool));
-    r.add_typed("<<=", PAIR, |_, a| test_subnet(&a[1], &a[0], false).map(Bool));
-    r.add_typed(">>", PAIR, |_, a| test_subnet(&a[0], &a[1], true).map(Bool));
-    r.add_typed(">>=", PAIR, |_, a| test_subnet(&a[0], &a[1], false).map(Bool));
-    r.add_typed("&&", PAIR, |_, a| {
-        Ok(Bool(test_subnet(&a[0], &a[1], false)? || test_subnet(&a[1], &a[0], false)?))
-    });
-    r.add("host", "inet -> text", |_, a| {
-        Ok(SqlValue::text(read_address(&a[0])?.address.to_string()))
-    });
-    r.add("masklen", "inet -> int4", |_, a| Ok(Int(read_address(&a[0])?.prefix_bits.into())));
-    r.add("family", "inet -> int4", |_, a| {
-        Ok(Int(if read_address(&a[0])?.address.is_ipv4() { 4 } else { 6 }))
-    });
-    r.add("network", "inet -> cidr", |_, a| {
-        Ok(read_address(&a[0])?.into_value(StructuredType::Cidr))
-    });
-    r.add("inet", "text -> inet", |_, a| StructuredType::Inet.parse(a[0].str()));
-    // SQL has no network connection, and PostgreSQL returns null for a local one.
-    r.add("inet_client_addr inet_server_addr", "-> inet", |_, _| Ok(Null));
-}
-
 fn list_parts(value: &SqlValue) -> &[SqlValue] {
     if let Structured(value) = value { &value.parts } else { &[] }
 }
@@ -148,7 +130,6 @@ fn list_parts(value: &SqlValue) -> &[SqlValue] {
 /// body. In a body, `c` is the call context and `a` holds the arguments in signature order.
 pub(super) fn register(r: &mut FunctionRegistry) {
     register_ranges(r);
-    register_addresses(r);
     r.add("bpcharout", "bpchar -> text", |_, a| Ok(SqlValue::text(a[0].to_string())));
     r.add("point", "float8, float8 -> point", |c, a| {
         c.meter().spend(16).map(|()| build_point(a[0].float(), a[1].float()))
@@ -160,8 +141,5 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     r.add_typed("<->", "point, point -> float8", |_, a| {
         let (a, b) = (list_parts(&a[0]), list_parts(&a[1]));
         Ok(Float((a[0].float() - b[0].float()).hypot(a[1].float() - b[1].float())))
-    });
-    r.add("current_time", "-> timetz", |c, _| {
-        Ok(c.zone().to_zoned_time(c.session.host.now_micros()))
     });
 }

@@ -11,7 +11,7 @@ use crate::view::find_program;
 use crate::{SqlResult, SqlStatement, builtins};
 
 /// The built-in functions that read the clock, and that a policy can call.
-const CLOCK_FUNCTIONS: [&str; 10] = [
+const CLOCK_FUNCTIONS: [&str; 11] = [
     "age",
     "clock_timestamp",
     "current_date",
@@ -21,6 +21,7 @@ const CLOCK_FUNCTIONS: [&str; 10] = [
     "localtimestamp",
     "now",
     "statement_timestamp",
+    "timeofday",
     "transaction_timestamp",
 ];
 

@@ -305,7 +305,6 @@ impl SqlSession<'_> {
         if function.is_strict && arguments.iter().any(SqlValue::is_null) {
             return self.meter.spend(1).map(|()| SqlValue::Null);
         }
-        function.check_arguments(arguments)?;
         for (parameter, argument) in function.parameters.iter().zip(arguments) {
             if function.reads_arguments && matches!(parameter.pattern, TypePattern::Array) {
                 argument.require_one_dimension()?;

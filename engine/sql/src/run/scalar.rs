@@ -63,6 +63,10 @@ impl SqlHost for EmptyHost {
         unreachable!("a scalar expression read the clock")
     }
 
+    fn allows_relative_times(&self) -> bool {
+        false
+    }
+
     fn fill_random(&mut self, _: &mut [u8]) {
         unreachable!("a scalar expression used random values")
     }

@@ -289,7 +289,7 @@ impl<'a> SqlSession<'a> {
     fn run_before_write(&mut self, write: &mut PendingWrite<'_>) -> SqlResult<bool> {
         let table = write.table;
         if let (None, Some(row)) = (&write.old, &mut write.new) {
-            self.host.prepare_insert(table, row, &mut self.meter)?;
+            self.prepare_insert(table, row)?;
         }
         if !self.fire_before_triggers(write)? {
             return Ok(false);

@@ -11,23 +11,24 @@ use sqlparser::parser::{Parser, ParserError};
 use sqlparser::tokenizer::Token;
 
 use super::normalize::{ALL_ELEMENTS, ANY_ELEMENT};
+use super::time_syntax::{is_at_local, parse_at_local, parse_rounded_interval};
 use super::tokens::is_token;
 
-/// Uses of `ISNULL` in one statement.
-const ISNULL_OPERATORS_MAX: usize = 100;
+/// Uses of `ISNULL` and `AT LOCAL` in one statement.
+const POSTFIX_OPERATORS_MAX: usize = 100;
 
 /// The dialect for every parser of expressions. By default, it does not bound backtracking.
 #[derive(Debug)]
 pub struct MeteredDialect {
     /// How many more expressions the parser may start.
     pub(super) attempts_left: Cell<usize>,
-    /// The `ISNULL` operators so far.
-    null_tests: Cell<usize>,
+    /// The `ISNULL` and `AT LOCAL` operators so far.
+    postfix_operators: Cell<usize>,
 }
 
 impl Default for MeteredDialect {
     fn default() -> Self {
-        Self { attempts_left: Cell::new(usize::MAX), null_tests: Cell::new(0) }
+        Self { attempts_left: Cell::new(usize::MAX), postfix_operators: Cell::new(0) }
     }
 }
 
@@ -81,6 +82,9 @@ impl Dialect for MeteredDialect {
             return Some(Err(ParserError::RecursionLimitExceeded));
         };
         self.attempts_left.set(left);
+        if let Some(interval) = parse_rounded_interval(parser) {
+            return Some(interval);
+        }
         if is_at_unicode_name(parser) {
             let message = "U& names are not supported: write the characters themselves";
             return Some(Err(ParserError::ParserError(message.to_owned())));
@@ -98,6 +102,9 @@ impl Dialect for MeteredDialect {
             }
             // Give these prefix operators the precedence that they have in PostgreSQL.
             Token::Minus => (UnaryOperator::Minus, Precedence::AtTz),
+            Token::AtSign => (UnaryOperator::PGAbs, Precedence::PgOther),
+            Token::PGSquareRoot => (UnaryOperator::PGSquareRoot, Precedence::PgOther),
+            Token::PGCubeRoot => (UnaryOperator::PGCubeRoot, Precedence::PgOther),
             Token::Tilde => (UnaryOperator::BitwiseNot, Precedence::PgOther),
             _ => return None,
         };
@@ -118,22 +125,29 @@ impl Dialect for MeteredDialect {
         operand: &Expr,
         _: u8,
     ) -> Option<Result<Expr, ParserError>> {
-        if !is_token(&parser.peek_token_ref().token, "isnull") {
+        if !is_token(&parser.peek_token_ref().token, "isnull") && !is_at_local(parser) {
             return None;
         }
-        parser.advance_token();
-        // Limit the uses of `ISNULL`: each copies its operand, so a chain takes quadratic time.
-        self.null_tests.set(self.null_tests.get() + 1);
-        if self.null_tests.get() > ISNULL_OPERATORS_MAX {
-            let message = format!("more than {ISNULL_OPERATORS_MAX} uses of ISNULL: write IS NULL");
+        // Each of these operators copies its operand, so a chain takes quadratic time.
+        self.postfix_operators.set(self.postfix_operators.get() + 1);
+        if self.postfix_operators.get() > POSTFIX_OPERATORS_MAX {
+            let message = format!(
+                "more than {POSTFIX_OPERATORS_MAX} uses of ISNULL or AT LOCAL: write IS NULL or \
+                 AT TIME ZONE"
+            );
             return Some(Err(ParserError::ParserError(message)));
         }
+        if is_at_local(parser) {
+            return Some(Ok(parse_at_local(parser, operand.clone())));
+        }
+        parser.advance_token();
         Some(Ok(Expr::IsNull(Box::new(operand.clone()))))
     }
 
     fn get_next_precedence(&self, parser: &Parser) -> Option<Result<u8, ParserError>> {
         match &parser.peek_token_ref().token {
             word if is_token(word, "isnull") => Some(Ok(self.prec_value(Precedence::Is))),
+            _ if is_at_local(parser) => Some(Ok(self.prec_value(Precedence::AtTz))),
             word if is_token(word, "operator") => Some(Ok(self.prec_value(Precedence::PgOther))),
             Token::Tilde
             | Token::TildeAsterisk

@@ -14,7 +14,7 @@ use super::rewrite::ALL_FIELDS;
 use super::tokens::{TokenCursor, locate, tokenize, with_parser_stack};
 use super::tree::*;
 use crate::limits::{PLAN_NODES_MAX, check_syntax_depth, too_complex, with_stack};
-use crate::{ExactDecimal, SourcePosition, SqlError, SqlResult, SqlType, SqlValue, sqlstate};
+use crate::{SourcePosition, SqlError, SqlResult, SqlType, SqlValue, sqlstate};
 
 /// The error hint for the syntax of other SQL dialects.
 pub(super) const OTHER_DIALECT_HINT: &str = "Use PostgreSQL's syntax.";
@@ -62,13 +62,12 @@ fn make_integer(number: i64) -> SyntaxExpr {
 }
 
 fn lower_number(digits: &str) -> SqlResult<SyntaxExpr> {
-    match digits.parse() {
-        Ok(number) => Ok(make_integer(number)),
-        Err(_) => Ok(SyntaxExpr::constant(
-            SqlValue::Numeric(ExactDecimal::parse(digits)?),
-            SqlType::NUMERIC,
-        )),
-    }
+    let number = crate::value::number_input::parse_numeric(digits)?;
+    let is_integer = digits.contains(['x', 'X']) || !digits.contains(['.', 'e', 'E']);
+    Ok(match number.to_integer() {
+        Some(integer) if is_integer => make_integer(integer),
+        _ => SyntaxExpr::constant(SqlValue::Numeric(number), SqlType::NUMERIC),
+    })
 }
 
 /// Lowers a type by printing it and parsing it with this crate's type parser. Errors have no
@@ -514,15 +513,22 @@ impl<'a> TreeLowering<'a> {
                 self.lower_quantified(left, self.lower_symbol(compare_op)?, true, right)?
             }
             Expr::UnaryOp { op: Unary::Not, expr } => self.lower_operator("not", [&**expr])?,
-            Expr::UnaryOp { op: op @ (Unary::Minus | Unary::Plus | Unary::BitwiseNot), expr } => {
-                match &**expr {
-                    Expr::Value(ast::ValueWithSpan {
-                        value: ast::Value::Number(digits, false),
-                        span: _,
-                    }) if *op == Unary::Minus => lower_number(&format!("-{digits}"))?,
-                    operand => self.lower_operator(&op.to_string(), [operand])?,
-                }
-            }
+            Expr::UnaryOp {
+                op:
+                    op @ (Unary::Minus
+                    | Unary::Plus
+                    | Unary::BitwiseNot
+                    | Unary::PGAbs
+                    | Unary::PGSquareRoot
+                    | Unary::PGCubeRoot),
+                expr,
+            } => match &**expr {
+                Expr::Value(ast::ValueWithSpan {
+                    value: ast::Value::Number(digits, false),
+                    span: _,
+                }) if *op == Unary::Minus => lower_number(&format!("-{digits}"))?,
+                operand => self.lower_operator(&op.to_string(), [operand])?,
+            },
             Expr::Cast {
                 kind: ast::CastKind::Cast | ast::CastKind::DoubleColon,
                 expr,
@@ -541,10 +547,14 @@ impl<'a> TreeLowering<'a> {
                         let literal = SyntaxExpr::constant(text, SqlType::Unknown);
                         SyntaxExpr::Cast(Box::new(literal), lower_type(data_type)?)
                     }
-                    (operand, _) => SyntaxExpr::Cast(Box::new(operand), lower_type(data_type)?),
+                    (operand, _) => self.cast_with_modifier(operand, data_type)?,
                 }
             }
             Expr::TypedString(ast::TypedString { data_type, value, uses_odbc_syntax: false }) => {
+                if matches!(data_type, ast::DataType::Time(..)) {
+                    let literal = self.lower_value(value)?;
+                    return self.cast_with_modifier(literal, data_type);
+                }
                 let target = match (lower_type(data_type)?, data_type) {
                     // `char 'abc'` keeps its length, whereas a cast to `char` means `char(1)`.
                     (
@@ -555,27 +565,7 @@ impl<'a> TreeLowering<'a> {
                 };
                 SyntaxExpr::Cast(Box::new(self.lower_value(value)?), target)
             }
-            Expr::Interval(ast::Interval {
-                value,
-                leading_field,
-                leading_precision: None,
-                last_field: None,
-                fractional_seconds_precision: None,
-            }) => {
-                let text = match (self.lower_expr(value)?, leading_field) {
-                    (SyntaxExpr::Constant(SqlValue::Text(text), _, _), None) => text.to_string(),
-                    (SyntaxExpr::Constant(SqlValue::Text(text), _, _), Some(unit))
-                        if text.parse::<i32>().is_ok() =>
-                    {
-                        format!("{text} {unit}")
-                    }
-                    _ => refuse!("this form of INTERVAL", "Write interval '1 day'."),
-                };
-                SyntaxExpr::Cast(
-                    Box::new(make_literal(&text)),
-                    TypeSyntax::BuiltIn(SqlType::Interval),
-                )
-            }
+            Expr::Interval(interval) => self.lower_interval(interval)?,
             Expr::AtTimeZone { timestamp, time_zone } => {
                 self.lower_built_in("timezone", [&**time_zone, timestamp])?
             }

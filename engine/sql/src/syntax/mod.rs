@@ -15,5 +15,6 @@ mod normalize;
 pub(crate) mod plpgsql;
 pub(crate) mod program;
 pub(crate) mod rewrite;
+mod time_syntax;
 pub(crate) mod tokens;
 pub(crate) mod tree;

@@ -1,4 +1,4 @@
-//! Fast parsers for the forms in which tables store UUIDs, dates and timestamps. Scans call them
+//! Fast parsers for the forms in which tables store UUIDs, dates and times. Scans call them
 //! for every row. Other input, including all invalid input, is left to the general parser.
 
 use super::time::{DAY, join_date};
@@ -21,9 +21,11 @@ pub(super) fn parse_canonical(text: &str, target: &SqlType) -> Option<SqlValue> 
     match target {
         SqlType::Uuid => parse_uuid(text.try_into().ok()?).map(SqlValue::Uuid),
         SqlType::Date => parse_date(text).map(SqlValue::Date),
+        SqlType::Time => parse_time(text).map(SqlValue::Time),
         SqlType::Timestamp => parse_timestamp(text).map(SqlValue::Timestamp),
         SqlType::TimestampTz => {
-            parse_timestamp(text.strip_suffix(b"Z")?).map(SqlValue::TimestampTz)
+            let local = text.strip_suffix(b"Z").or_else(|| text.strip_suffix(b"+00:00"))?;
+            parse_timestamp(local).map(SqlValue::TimestampTz)
         }
         _ => None,
     }
@@ -48,15 +50,15 @@ fn parse_number(digits: &[u8]) -> Option<i64> {
 }
 
 fn parse_date(text: &[u8]) -> Option<i64> {
-    if text.len() != 10 || [text[4], text[7]] != *b"--" {
+    if text.len() != 10 || [text[4], text[7]] != *b"--" || text.starts_with(b"0000") {
         return None;
     }
     join_date(parse_number(&text[..4])?, parse_number(&text[5..7])?, parse_number(&text[8..])?).ok()
 }
 
-fn parse_timestamp(text: &[u8]) -> Option<i64> {
-    let micros = match text.get(19..)? {
-        _ if [text[10], text[13], text[16]] != *b"T::" => return None,
+fn parse_time(text: &[u8]) -> Option<i64> {
+    let micros = match text.get(8..)? {
+        _ if [text[2], text[5]] != *b"::" => return None,
         [] => 0,
         [b'.', digits @ ..] if digits.len() <= 6 => {
             parse_number(digits)? * 10_i64.pow(6 - digits.len() as u32)
@@ -64,8 +66,13 @@ fn parse_timestamp(text: &[u8]) -> Option<i64> {
         _ => return None,
     };
     let read = |at: usize, end: i64| parse_number(&text[at..at + 2]).filter(|it| *it < end);
-    let seconds = read(11, 24)? * 3_600 + read(14, 60)? * 60 + read(17, 60)?;
-    Some(parse_date(&text[..10])? * DAY + seconds * 1_000_000 + micros)
+    let seconds = read(0, 24)? * 3_600 + read(3, 60)? * 60 + read(6, 60)?;
+    Some(seconds * 1_000_000 + micros)
+}
+
+fn parse_timestamp(text: &[u8]) -> Option<i64> {
+    let (date, [b'T' | b' ', time @ ..]) = text.split_at_checked(10)? else { return None };
+    Some(parse_date(date)? * DAY + parse_time(time)?)
 }
 
 #[cfg(test)]
@@ -76,6 +83,7 @@ mod tests {
     fn results_equal_those_of_the_general_parser() {
         for (text, target) in [
             ("01234567-89ab-cdef-0123-456789abcdef", SqlType::Uuid),
+            ("23:59:59.5", SqlType::Time),
             ("2024-02-29", SqlType::Date),
             ("1969-12-31T23:59:59", SqlType::Timestamp),
             ("2026-03-01T10:20:30.0456Z", SqlType::TimestampTz),

@@ -3,7 +3,7 @@
 
 use super::structured::{NetworkAddress, read_bits};
 use super::text::build_vector;
-use super::time::{DAY, round_timestamp};
+use super::time::{DAY, join_timestamp, out_of_range, round_timestamp};
 use crate::limits::BYTES_PER_STEP;
 use crate::{
     ExactDecimal, JsonValue, SqlMeter, SqlResult, SqlType, SqlValue, StructuredType, TimeInterval,
@@ -108,6 +108,8 @@ impl SqlValue {
                 meter.zone = zone;
                 Self::from_json(&json?, target)?
             }
+            (Interval(_), To::Time) if self.is_infinite() => return Err(out_of_range()),
+            (_, To::Time | To::Structured(StructuredType::TimeTz)) if self.is_infinite() => Null,
             _ if self.is_infinite() => Self::parse(&self.to_string(), target)?,
             (JsonText(json), To::Jsonb) => {
                 charge_formatting(&self, meter)?;
@@ -155,6 +157,12 @@ impl SqlValue {
             (Citext(text), To::Text) => Text(text.clone()),
             (Bool(value), To::Text | To::Varchar(_)) => Self::parse(&value.to_string(), target)?,
             (Numeric(number), _) if target.is_integer() => {
+                if !number.is_finite() {
+                    bail!(
+                        crate::sqlstate::FEATURE_NOT_SUPPORTED,
+                        "cannot convert {number} to {target}"
+                    );
+                }
                 check_integer(number.to_integer(), target)?
             }
             (Numeric(number), To::Numeric(Some((precision, scale)))) => {
@@ -174,8 +182,8 @@ impl SqlValue {
             }
             (Real(_), To::Float8) => Float(self.float()),
             (Float(number), To::Float4) => narrow_float(*number)?,
-            (Date(days), To::Timestamp) => Timestamp(days * DAY),
-            (Date(days), To::TimestampTz) => TimestampTz(days * DAY),
+            (Date(days), To::Timestamp) => Timestamp(join_timestamp(*days, 0)?),
+            (Date(days), To::TimestampTz) => TimestampTz(join_timestamp(*days, 0)?),
             (Timestamp(at) | TimestampTz(at), To::Timestamp) => Timestamp(*at),
             (Timestamp(at) | TimestampTz(at), To::TimestampTz) => TimestampTz(*at),
             (Timestamp(at) | TimestampTz(at), To::Date) => Date(at.div_euclid(DAY)),

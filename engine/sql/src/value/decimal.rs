@@ -1,5 +1,9 @@
 //! Exact decimal arithmetic with PostgreSQL's rules for the scale of results.
+//!
+//! A number whose digits fit into 64 bits needs no allocation. Operations try machine integers
+//! first, and fall back to big integers on overflow.
 
+use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::fmt;
 use std::sync::Arc;
@@ -7,17 +11,31 @@ use std::sync::Arc;
 use num_bigint::BigInt;
 use num_traits::{Signed, ToPrimitive, Zero};
 
+use self::DecimalForm::{Big, NotFinite, Small};
 use crate::limits::NUMERIC_DIGITS_MAX;
-use crate::{SqlError, SqlResult};
+use crate::{SqlError, SqlResult, sqlstate};
 
-/// The minimum number of significant digits in a quotient or square root.
-const SIGNIFICANT_DIGITS_MIN: i64 = 16;
+/// The minimum number of significant digits in an inexact result.
+pub(super) const SIGNIFICANT_DIGITS_MIN: i64 = 16;
+/// Every number with this many digits fits into an `i64`.
+const SMALL_DIGITS_MAX: usize = 18;
 
-/// A finite `numeric`, with the value `units / 10^scale`.
+/// A `numeric`: the number `units / 10^scale`, an infinity or `NaN`.
 #[derive(Clone, Debug)]
-pub struct ExactDecimal {
-    units: Arc<BigInt>,
-    scale: u32,
+pub struct ExactDecimal(DecimalForm);
+
+#[derive(Clone, Debug)]
+enum DecimalForm {
+    Small {
+        units: i64,
+        scale: u32,
+    },
+    /// `units` does not fit into an `i64`.
+    Big {
+        units: Arc<BigInt>,
+        scale: u32,
+    },
+    NotFinite(f64),
 }
 
 /// How digits are dropped.
@@ -29,21 +47,31 @@ pub(crate) enum RoundingMode {
     Ceiling,
 }
 
-fn power_of_ten(exponent: u32) -> BigInt {
+pub(super) fn power_of_ten(exponent: u32) -> BigInt {
     10_u64.checked_pow(exponent).map_or_else(|| BigInt::from(10).pow(exponent), BigInt::from)
 }
 
-fn divide_rounding(dividend: &BigInt, divisor: &BigInt, mode: RoundingMode) -> BigInt {
-    let (quotient, remainder) = (dividend / divisor, dividend % divisor);
+pub(super) fn divide_rounding<T>(dividend: T, divisor: T, mode: RoundingMode) -> T
+where
+    T: Signed + Ord + Clone,
+{
     let is_negative = dividend.is_negative() != divisor.is_negative();
+    let quotient = dividend.clone() / divisor.clone();
+    let remainder = (dividend - quotient.clone() * divisor.clone()).abs();
     let rounds_away_from_zero = !remainder.is_zero()
         && match mode {
-            RoundingMode::HalfAwayFromZero => remainder.abs() * 2 >= divisor.abs(),
+            RoundingMode::HalfAwayFromZero => divisor.abs() - remainder.clone() <= remainder,
             RoundingMode::TowardZero => false,
             RoundingMode::Floor => is_negative,
             RoundingMode::Ceiling => !is_negative,
         };
-    quotient + i32::from(rounds_away_from_zero) * if is_negative { -1 } else { 1 }
+    if !rounds_away_from_zero {
+        quotient
+    } else if is_negative {
+        quotient - T::one()
+    } else {
+        quotient + T::one()
+    }
 }
 
 /// Returns the *weight* of a number with this many 64-bit words: the size in bytes that is charged
@@ -52,74 +80,169 @@ fn weigh_words(words: usize) -> usize {
     48 + 32 * words + 2 * words * words
 }
 
-fn overflow() -> SqlError {
-    error!("22003", "value overflows numeric format ({NUMERIC_DIGITS_MAX} digits)")
+pub(crate) fn overflow() -> SqlError {
+    error!(
+        sqlstate::NUMERIC_VALUE_OUT_OF_RANGE,
+        "value overflows numeric format ({NUMERIC_DIGITS_MAX} digits)"
+    )
+}
+
+pub(crate) fn division_by_zero() -> SqlError {
+    error!(sqlstate::DIVISION_BY_ZERO, "division by zero")
 }
 
 impl From<i64> for ExactDecimal {
-    fn from(number: i64) -> Self {
-        Self { units: Arc::new(number.into()), scale: 0 }
+    fn from(units: i64) -> Self {
+        Self(Small { units, scale: 0 })
     }
 }
 
 impl ExactDecimal {
     /// Creates the number `units / 10^scale`. The scale can be negative.
     pub(crate) fn new(units: impl Into<BigInt>, scale: i64) -> SqlResult<Self> {
-        let (mut units, digits_max) = (units.into(), i64::from(NUMERIC_DIGITS_MAX));
+        let mut units: BigInt = units.into();
         // Limit the digits on each side of the decimal point. A bit is about 0.3 digits.
         if scale.unsigned_abs() > u64::from(NUMERIC_DIGITS_MAX)
-            || units.bits() as i64 * 3 / 10 - scale > digits_max
+            || units.bits() as i64 * 3 / 10 - scale > i64::from(NUMERIC_DIGITS_MAX)
         {
             return Err(overflow());
         }
         if scale < 0 {
             units *= power_of_ten(-scale as u32);
         }
-        Ok(Self { units: Arc::new(units), scale: scale.max(0) as u32 })
+        Ok(Self::from_big(units, scale.max(0) as u32))
     }
 
-    /// Parses a decimal number with an optional exponent.
+    fn from_big(units: BigInt, scale: u32) -> Self {
+        match units.to_i64() {
+            Some(units) => Self(Small { units, scale }),
+            None => Self(Big { units: Arc::new(units), scale }),
+        }
+    }
+
+    /// Like [`Self::new`], without an allocation if the result is small.
+    fn from_wide(units: i128, scale: i64) -> SqlResult<Self> {
+        match (i64::try_from(units), u32::try_from(scale)) {
+            (Ok(units), Ok(scale @ 0..=NUMERIC_DIGITS_MAX)) => Ok(Self(Small { units, scale })),
+            _ => Self::new(units, scale),
+        }
+    }
+
+    /// The result of an operation on an infinity or `NaN`, which is one of those or an integer.
+    pub(crate) fn from_limit(limit: f64) -> Self {
+        if limit.is_finite() { Self::from(limit as i64) } else { Self(NotFinite(limit)) }
+    }
+
+    /// The infinity or `NaN`, or the sign of a finite number.
+    pub(super) fn to_limit(&self) -> f64 {
+        if let NotFinite(limit) = self.0 { limit } else { self.sign() as f64 }
+    }
+
+    /// Applies `operation` if either operand is not finite.
+    fn combine_limits(&self, other: &Self, operation: fn(f64, f64) -> f64) -> Option<Self> {
+        let is_finite = self.is_finite() && other.is_finite();
+        (!is_finite).then(|| Self::from_limit(operation(self.to_limit(), other.to_limit())))
+    }
+
+    /// Whether the number is neither an infinity nor `NaN`.
+    pub fn is_finite(&self) -> bool {
+        !matches!(self.0, NotFinite(_))
+    }
+
+    pub(crate) fn is_nan(&self) -> bool {
+        matches!(self.0, NotFinite(limit) if limit.is_nan())
+    }
+
+    pub(crate) fn is_zero(&self) -> bool {
+        matches!(self.0, Small { units: 0, .. })
+    }
+
+    /// The digits without the point. They are zero if the number is not finite.
+    pub(crate) fn units(&self) -> Cow<'_, BigInt> {
+        match &self.0 {
+            Small { units, .. } => Cow::Owned(BigInt::from(*units)),
+            Big { units, .. } => Cow::Borrowed(&**units),
+            NotFinite(_) => Cow::Owned(BigInt::zero()),
+        }
+    }
+
+    /// The units at `scale`, which must be at least the number's own.
+    pub(crate) fn widen(&self, scale: i64) -> BigInt {
+        &*self.units() * power_of_ten((scale - self.scale()) as u32)
+    }
+
+    /// Like [`Self::widen`], if machine integers suffice.
+    #[inline]
+    fn widen_small(&self, wanted: i64) -> Option<i128> {
+        let Small { units, scale } = self.0 else { return None };
+        match u32::try_from(wanted - i64::from(scale)).ok()? {
+            0 => Some(i128::from(units)),
+            digits => 10_i128.checked_pow(digits)?.checked_mul(i128::from(units)),
+        }
+    }
+
+    /// Parses a finite decimal number with an optional exponent.
     pub fn parse(text: &str) -> SqlResult<Self> {
-        let invalid = || error!("22P02", "invalid input syntax for type numeric: \"{text}\"");
+        let invalid = || {
+            error!(
+                sqlstate::INVALID_TEXT_REPRESENTATION,
+                "invalid input syntax for type numeric: \"{text}\""
+            )
+        };
         let trimmed = text.trim_ascii();
         let unsigned = trimmed.strip_prefix(['-', '+']).unwrap_or(trimmed);
-        if ["nan", "inf", "infinity"].iter().any(|word| unsigned.eq_ignore_ascii_case(word)) {
-            refuse!(format!("the numeric value {trimmed}"), "Use double precision or NULL.");
-        }
         let (mantissa, exponent) = unsigned.split_once(['e', 'E']).unwrap_or((unsigned, "0"));
-        let exponent: i32 = exponent.parse().map_err(|_| invalid())?;
+        let exponent: i64 = exponent.parse().map_err(|_| invalid())?;
         let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
-        let digits = [whole, fraction].concat();
-        if digits.is_empty() || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
+        let digits = whole.bytes().chain(fraction.bytes());
+        let count = whole.len() + fraction.len();
+        if count == 0 || !digits.clone().all(|byte| byte.is_ascii_digit()) {
             return Err(invalid());
         }
-        if digits.len() > 2 * NUMERIC_DIGITS_MAX as usize {
+        let scale = (fraction.len() as i64).saturating_sub(exponent);
+        let sign: i64 = if trimmed.starts_with('-') { -1 } else { 1 };
+        if count <= SMALL_DIGITS_MAX {
+            let units = digits.fold(0_i64, |sum, digit| sum * 10 + i64::from(digit - b'0'));
+            return Self::from_wide(i128::from(units * sign), scale);
+        }
+        if count > 2 * NUMERIC_DIGITS_MAX as usize {
             return Err(overflow());
         }
-        let units: BigInt = digits.parse().map_err(|_| invalid())?;
-        let units = if trimmed.starts_with('-') { -units } else { units };
-        Self::new(units, fraction.len() as i64 - i64::from(exponent))
+        let units: BigInt = [whole, fraction].concat().parse().map_err(|_| invalid())?;
+        Self::new(units * sign, scale)
     }
 
     /// `number`, rounded to `digits` significant digits.
     pub(crate) fn from_float(number: f64, digits: usize) -> SqlResult<Self> {
+        if !number.is_finite() {
+            return Ok(Self(NotFinite(number)));
+        }
         Ok(Self::parse(&format!("{number:.*e}", digits - 1))?.trim_scale())
     }
 
     /// The nearest floating-point number.
     pub fn to_float(&self) -> f64 {
-        self.to_string().parse().unwrap_or(f64::NAN)
+        match self.0 {
+            // Both operands are exact, so the quotient is correctly rounded.
+            Small { units, scale: scale @ 0..=18 } if units.unsigned_abs() < 1 << 53 => {
+                units as f64 / 10_i64.pow(scale) as f64
+            }
+            _ => self.to_string().parse().unwrap_or(f64::NAN),
+        }
     }
 
     /// The nearest integer, if it fits.
     pub fn to_integer(&self) -> Option<i64> {
-        divide_rounding(&self.units, &power_of_ten(self.scale), RoundingMode::HalfAwayFromZero)
-            .to_i64()
+        match self.round(0, RoundingMode::HalfAwayFromZero).ok()?.0 {
+            Small { units, .. } => Some(units),
+            Big { .. } | NotFinite(_) => None,
+        }
     }
 
     /// Returns the size in bytes to charge for this number. A 64-bit word holds 19 digits.
     pub(crate) fn weight(&self) -> usize {
-        weigh_words((self.units.bits() as usize / 64).max(self.scale as usize / 19) + 1)
+        let words = if let Big { units, .. } = &self.0 { units.bits() as usize / 64 } else { 0 };
+        weigh_words(words.max(self.scale() as usize / 19) + 1)
     }
 
     /// Estimates the size in bytes to charge for `number` once it is converted to a decimal.
@@ -136,61 +259,108 @@ impl ExactDecimal {
 
     /// The digits after the point.
     pub fn scale(&self) -> i64 {
-        self.scale.into()
+        match self.0 {
+            Small { scale, .. } | Big { scale, .. } => scale.into(),
+            NotFinite(_) => 0,
+        }
     }
 
+    /// -1, 0 or 1. `NaN` is positive, because it sorts last.
     pub(crate) fn sign(&self) -> i64 {
-        i64::from(self.units.is_positive()) - i64::from(self.units.is_negative())
+        match &self.0 {
+            Small { units, .. } => units.signum(),
+            Big { units, .. } if units.is_negative() => -1,
+            NotFinite(limit) if *limit < 0.0 => -1,
+            Big { .. } | NotFinite(_) => 1,
+        }
     }
 
     pub(crate) fn is_integer(&self) -> bool {
-        (&*self.units % power_of_ten(self.scale)).is_zero()
+        self.is_finite() && self.round(0, RoundingMode::TowardZero).is_ok_and(|it| it == *self)
     }
 
     pub(crate) fn negate(&self) -> Self {
-        Self { units: Arc::new(-&*self.units), scale: self.scale }
+        match self.0 {
+            Small { units, scale } if units != i64::MIN => Self(Small { units: -units, scale }),
+            Small { scale, .. } | Big { scale, .. } => Self::from_big(-&*self.units(), scale),
+            NotFinite(limit) => Self(NotFinite(-limit)),
+        }
+    }
+
+    pub(crate) fn abs(&self) -> Self {
+        if self.sign() < 0 { self.negate() } else { self.clone() }
+    }
+
+    /// The decimal digits of the units, without a sign.
+    fn write_digits(&self) -> String {
+        match self.0 {
+            Small { units, .. } => units.unsigned_abs().to_string(),
+            _ => self.units().magnitude().to_string(),
+        }
     }
 
     /// Removes trailing zeros from the fraction.
     pub(crate) fn trim_scale(&self) -> Self {
-        let digits = self.units.to_string();
-        let zeros = (digits.len() - digits.trim_end_matches('0').len()) as u32;
-        let dropped = if self.units.is_zero() { self.scale } else { zeros.min(self.scale) };
-        Self { units: Arc::new(&*self.units / power_of_ten(dropped)), scale: self.scale - dropped }
-    }
-
-    /// Rescales both numbers to the larger of their scales. Returns their `units` and that scale.
-    fn align(&self, other: &Self) -> (BigInt, BigInt, i64) {
-        let scale = self.scale.max(other.scale);
-        let widen = |number: &Self| &*number.units * power_of_ten(scale - number.scale);
-        (widen(self), widen(other), scale.into())
+        let digits = self.write_digits();
+        let zeros = (digits.len() - digits.trim_end_matches('0').len()) as i64;
+        let scale = if self.is_zero() { 0 } else { (self.scale() - zeros).max(0) };
+        self.round(scale, RoundingMode::TowardZero).unwrap_or_else(|_| self.clone())
     }
 
     /// The exact sum.
     pub fn add(&self, other: &Self) -> SqlResult<Self> {
-        let (a, b, scale) = self.align(other);
-        Self::new(a + b, scale)
+        let scale = self.scale().max(other.scale());
+        let small = self.widen_small(scale).zip(other.widen_small(scale));
+        if let Some(sum) = small.and_then(|(a, b)| a.checked_add(b)) {
+            return Self::from_wide(sum, scale);
+        }
+        match self.combine_limits(other, |a, b| a + b) {
+            Some(limit) => Ok(limit),
+            None => Self::new(self.widen(scale) + other.widen(scale), scale),
+        }
     }
 
     pub(crate) fn multiply(&self, other: &Self) -> SqlResult<Self> {
-        Self::new(&*self.units * &*other.units, self.scale() + other.scale())
+        let scale = self.scale() + other.scale();
+        if let (Small { units: a, .. }, Small { units: b, .. }) = (&self.0, &other.0) {
+            return Self::from_wide(i128::from(*a) * i128::from(*b), scale);
+        }
+        match self.combine_limits(other, |a, b| a * b) {
+            Some(limit) => Ok(limit),
+            None => Self::new(&*self.units() * &*other.units(), scale),
+        }
     }
 
     pub(crate) fn remainder(&self, other: &Self) -> SqlResult<Self> {
-        let (a, b, scale) = self.align(other);
-        if b.is_zero() {
-            bail!("22012", "division by zero");
+        if other.is_zero() && !self.is_nan() {
+            return Err(division_by_zero());
         }
-        Self::new(a % b, scale)
+        if let Some(limit) = self.combine_limits(other, |a, b| a % b) {
+            return Ok(if limit.is_nan() { limit } else { self.clone() });
+        }
+        let scale = self.scale().max(other.scale());
+        match self.widen_small(scale).zip(other.widen_small(scale)) {
+            Some((a, b)) => Self::from_wide(a % b, scale),
+            None => Self::new(self.widen(scale) % other.widen(scale), scale),
+        }
+    }
+
+    /// The exponent in scientific notation. It is 0 for zero.
+    pub(crate) fn find_exponent(&self) -> i64 {
+        match self.0 {
+            Small { units: 0, .. } | NotFinite(_) => 0,
+            Small { units, .. } => i64::from(units.unsigned_abs().ilog10()) - self.scale(),
+            Big { .. } => self.write_digits().len() as i64 - 1 - self.scale(),
+        }
     }
 
     /// Returns the exponent and value of the leading digit in base 10,000, such as `(1, 12)` for
     /// 123456. PostgreSQL stores numbers in that base, and derives the scale of results from it.
     fn leading_group(&self) -> (i64, u32) {
-        if self.units.is_zero() {
+        if self.is_zero() {
             return (0, 0);
         }
-        let digits = self.units.magnitude().to_string();
+        let digits = self.write_digits();
         let exponent = digits.len() as i64 - 1 - self.scale();
         let group = digits.bytes().chain([b'0'; 3]).take(exponent.rem_euclid(4) as usize + 1);
         (exponent.div_euclid(4), group.fold(0, |sum, digit| sum * 10 + u32::from(digit - b'0')))
@@ -199,8 +369,9 @@ impl ExactDecimal {
     pub(crate) fn divide(&self, other: &Self) -> SqlResult<Self> {
         // Choose the scale as PostgreSQL does: estimate the quotient's magnitude in groups of four
         // digits, and keep at least `SIGNIFICANT_DIGITS_MIN` significant digits.
-        let (a, b) = (self.leading_group(), other.leading_group());
-        let groups = a.0 - b.0 - i64::from(a.1 <= b.1);
+        let dividend = self.leading_group();
+        let divisor = other.leading_group();
+        let groups = dividend.0 - divisor.0 - i64::from(dividend.1 <= divisor.1);
         let scale = (SIGNIFICANT_DIGITS_MIN - groups * 4).max(self.scale()).max(other.scale());
         self.divide_to(other, scale.min(NUMERIC_DIGITS_MAX.into()), RoundingMode::HalfAwayFromZero)
     }
@@ -211,77 +382,97 @@ impl ExactDecimal {
         scale: i64,
         mode: RoundingMode,
     ) -> SqlResult<Self> {
-        let (a, b, _) = self.align(other);
-        if b.is_zero() {
-            bail!("22012", "division by zero");
+        if other.is_zero() && !self.is_nan() {
+            return Err(division_by_zero());
         }
-        Self::new(divide_rounding(&(a * power_of_ten(scale as u32)), &b, mode), scale)
+        if let Some(limit) = self.combine_limits(other, |a, b| a / b) {
+            return Ok(limit);
+        }
+        let common = self.scale().max(other.scale());
+        if let Some((a, b)) = self.widen_small(common + scale).zip(other.widen_small(common)) {
+            return Self::from_wide(divide_rounding(a, b, mode), scale);
+        }
+        Self::new(divide_rounding(self.widen(common + scale), other.widen(common), mode), scale)
     }
 
     pub(crate) fn round(&self, scale: i64, mode: RoundingMode) -> SqlResult<Self> {
         let scale = scale.clamp(-i64::from(NUMERIC_DIGITS_MAX), NUMERIC_DIGITS_MAX.into());
-        let factor = power_of_ten(scale.abs_diff(self.scale()) as u32);
-        if scale >= self.scale() {
-            return Self::new(&*self.units * factor, scale);
+        let dropped = self.scale() - scale;
+        if dropped == 0 || !self.is_finite() {
+            return Ok(self.clone());
         }
-        Self::new(divide_rounding(&self.units, &factor, mode), scale)
+        if dropped < 0 {
+            return match self.widen_small(scale) {
+                Some(units) => Self::from_wide(units, scale),
+                None => Self::new(self.widen(scale), scale),
+            };
+        }
+        if let (Small { units, .. }, Some(factor)) = (&self.0, 10_i64.checked_pow(dropped as u32)) {
+            return Self::from_wide(i128::from(divide_rounding(*units, factor, mode)), scale);
+        }
+        let factor = power_of_ten(dropped as u32);
+        Self::new(divide_rounding(self.units().into_owned(), factor, mode), scale)
     }
 
     /// Rounds to `numeric(precision, scale)`.
     pub(crate) fn constrain(&self, precision: u32, scale: u32) -> SqlResult<Self> {
         let rounded = self.round(scale.into(), RoundingMode::HalfAwayFromZero)?;
-        if rounded.units.abs() >= power_of_ten(precision) {
-            bail!("22003", "numeric field overflow");
+        let fits = match &rounded.0 {
+            Small { units, .. } => units.unsigned_abs() < 10_u64.saturating_pow(precision),
+            Big { units, .. } => units.abs() < power_of_ten(precision),
+            NotFinite(limit) => limit.is_nan(),
+        };
+        if !fits {
+            bail!(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, "numeric field overflow");
         }
         Ok(rounded)
     }
 
     pub(crate) fn square_root(&self) -> SqlResult<Self> {
-        if self.units.is_negative() {
-            bail!("2201F", "cannot take square root of a negative number");
+        if self.sign() < 0 {
+            bail!(
+                sqlstate::INVALID_ARGUMENT_FOR_POWER_FUNCTION,
+                "cannot take square root of a negative number"
+            );
+        }
+        if !self.is_finite() {
+            return Ok(self.clone());
         }
         let scale = (SIGNIFICANT_DIGITS_MIN - 2 * self.leading_group().0 - 1).max(self.scale());
         // Compute one extra digit for rounding.
-        let widened = &*self.units * power_of_ten(2 * (scale as u32 + 1) - self.scale);
-        Self::new(widened.sqrt(), scale + 1)?.round(scale, RoundingMode::HalfAwayFromZero)
-    }
-
-    /// Raises the number to an integer power.
-    pub(crate) fn raise(&self, exponent: i64) -> SqlResult<Self> {
-        let times = exponent.unsigned_abs();
-        let digits = (self.units.bits() * 3 / 10).max(self.scale.into()).max(1);
-        if digits.saturating_mul(times) > 4 * u64::from(NUMERIC_DIGITS_MAX) {
-            return Err(overflow());
-        }
-        let times = times as u32;
-        let power = Self { units: Arc::new(self.units.pow(times)), scale: self.scale * times };
-        let (scale, mode) =
-            (SIGNIFICANT_DIGITS_MIN.max(self.scale()), RoundingMode::HalfAwayFromZero);
-        if exponent < 0 {
-            Self::from(1).divide_to(&power, scale, mode)
-        } else {
-            power.round(scale, mode)
-        }
+        let root = self.widen(2 * (scale + 1)).sqrt();
+        Self::new(divide_rounding(root, BigInt::from(10), RoundingMode::HalfAwayFromZero), scale)
     }
 }
 
 impl Ord for ExactDecimal {
     fn cmp(&self, other: &Self) -> Ordering {
-        if self.scale == other.scale {
-            return self.units.cmp(&other.units);
+        let scale = self.scale().max(other.scale());
+        if let Some((a, b)) = self.widen_small(scale).zip(other.widen_small(scale)) {
+            a.cmp(&b)
+        } else if !self.is_finite() || !other.is_finite() {
+            super::compare_floats(self.to_limit(), other.to_limit())
+        } else if self.scale() == other.scale() {
+            self.units().cmp(&other.units())
+        } else {
+            self.widen(scale).cmp(&other.widen(scale))
         }
-        let (a, b, _) = self.align(other);
-        a.cmp(&b)
     }
 }
 
 impl fmt::Display for ExactDecimal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let scale = self.scale as usize;
-        let digits = format!("{:0>1$}", self.units.magnitude().to_string(), scale + 1);
-        let (whole, fraction) = digits.split_at(digits.len() - scale);
-        let sign = if self.units.is_negative() { "-" } else { "" };
-        write!(f, "{sign}{whole}{}{fraction}", if scale > 0 { "." } else { "" })
+        let sign = if self.sign() < 0 { "-" } else { "" };
+        match self.0 {
+            NotFinite(limit) if limit.is_nan() => f.write_str("NaN"),
+            NotFinite(_) => write!(f, "{sign}Infinity"),
+            Small { units, scale: 0 } => write!(f, "{units}"),
+            Small { scale, .. } | Big { scale, .. } => {
+                let digits = format!("{:0>1$}", self.write_digits(), scale as usize + 1);
+                let (whole, fraction) = digits.split_at(digits.len() - scale as usize);
+                write!(f, "{sign}{whole}{}{fraction}", if scale > 0 { "." } else { "" })
+            }
+        }
     }
 }
 
@@ -296,6 +487,6 @@ mod tests {
             assert_eq!(parse(text), Err("22003".to_owned()));
         }
         let large = parse("1e900").unwrap();
-        assert!(large.multiply(&large).is_err() && large.raise(i64::MIN).is_err());
+        assert!(large.multiply(&large).is_err());
     }
 }

@@ -1,23 +1,32 @@
 //! SQL values, their order and their size.
 
+pub(crate) mod calendar;
 mod canonical;
 pub(crate) mod cast;
 pub(crate) mod collation;
 mod date_input;
 pub(crate) mod decimal;
+pub(crate) mod decimal_powers;
 mod dimensions;
+pub(crate) mod interval;
+pub(crate) mod interval_input;
 pub(crate) mod json;
 mod json_access;
 pub(crate) mod json_text;
+pub(crate) mod number_input;
 pub(crate) mod object_ids;
 pub(crate) mod range;
+pub(crate) mod relative_times;
 pub(crate) mod stored;
 pub(crate) mod structured;
 pub(crate) mod text;
 pub(crate) mod text_query;
 pub(crate) mod time;
+mod time_tokens;
+pub(crate) mod time_units;
 pub(crate) mod types;
 pub(crate) mod zone;
+pub(crate) mod zone_names;
 
 use std::cmp::Ordering;
 use std::ops::Deref;
@@ -137,19 +146,6 @@ impl SqlValue {
     /// Whether the value is `NULL`.
     pub fn is_null(&self) -> bool {
         matches!(self, Self::Null)
-    }
-
-    /// Whether the value is the date or timestamp `infinity` or `-infinity`.
-    pub(crate) fn is_infinite(&self) -> bool {
-        matches!(self, Self::Date(at) | Self::Timestamp(at) | Self::TimestampTz(at)
-            if at.unsigned_abs() == time::INFINITY.unsigned_abs())
-    }
-
-    pub(crate) fn require_finite(&self) -> crate::SqlResult<()> {
-        if self.is_infinite() {
-            refuse!("storing or computing with an infinite date", "Use NULL or 9999-12-31.");
-        }
-        Ok(())
     }
 
     pub(crate) fn is_true(&self) -> bool {

@@ -3,16 +3,23 @@
 use super::cast::check_integer;
 use super::structured::StructuredType;
 use super::time::check_date;
-use crate::{SqlResult, SqlType, SqlValue};
+use crate::{SqlResult, SqlType, SqlValue, sqlstate};
 
 /// A lower or upper bound. The derived order compares bounds of either kind by their position.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct RangeBound {
     /// -1 if the range is unbounded below, 1 if it is unbounded above, and 0 if there is a value.
     pub(crate) infinity: i64,
     pub(crate) value: SqlValue,
     /// 0 if the value is included. Otherwise the bound is just after (1) or just before (-1) it.
     pub(crate) side: i64,
+}
+
+impl RangeBound {
+    /// Whether `lower` has the value of this upper bound, and exactly one of them includes it.
+    pub(crate) fn is_adjacent_to(&self, lower: &Self) -> bool {
+        (self.infinity, &self.value, self.side + 1) == (lower.infinity, &lower.value, lower.side)
+    }
 }
 
 /// The lower and the upper bound, or `None` if the range is empty.
@@ -103,6 +110,37 @@ impl ValueRange {
 
     pub(crate) fn intersect(self, other: Self) -> Self {
         self.0.zip(other.0).map_or(Self(None), |(a, b)| Self::between(a.0.max(b.0), a.1.min(b.1)))
+    }
+
+    /// The smallest range that contains both.
+    pub(crate) fn merge(self, other: Self) -> Self {
+        Self(self.0.into_iter().chain(other.0).reduce(|a, b| (a.0.min(b.0), a.1.max(b.1))))
+    }
+
+    pub(crate) fn unite(self, other: Self) -> SqlResult<Self> {
+        if let (Some(a), Some(b)) = (&self.0, &other.0) {
+            let first_end = (&a.1).min(&b.1);
+            let last_start = (&a.0).max(&b.0);
+            if first_end < last_start && !first_end.is_adjacent_to(last_start) {
+                bail!(sqlstate::DATA_EXCEPTION, "result of range union would not be contiguous");
+            }
+        }
+        Ok(self.merge(other))
+    }
+
+    pub(crate) fn subtract(self, other: Self) -> SqlResult<Self> {
+        let common = Self(self.0.clone()).intersect(other);
+        let Some(((lower, upper), (start, end))) = self.0.clone().zip(common.0) else {
+            return Ok(self);
+        };
+        if lower < start && end < upper {
+            bail!(sqlstate::DATA_EXCEPTION, "result of range difference would not be contiguous");
+        }
+        Ok(if lower < start {
+            Self::between(lower, RangeBound { side: start.side - 1, ..start })
+        } else {
+            Self::between(RangeBound { side: end.side + 1, ..end }, upper)
+        })
     }
 
     /// Converts a range of integers or dates to the form `[lower, upper)`. Other ranges are

@@ -14,13 +14,12 @@ const STORED_DIGITS_MAX: usize = 15;
 impl SqlValue {
     /// The value as `to_jsonb` and PostgREST present it.
     pub fn to_json(&self) -> SqlResult<JsonValue> {
-        self.require_finite()?;
         let string = |text: String| JsonValue::String(text.into());
         Ok(match self {
             Self::Null => JsonValue::Null,
             Self::Bool(value) => JsonValue::Bool(*value),
             Self::Int(number) => JsonValue::Number((*number).into()),
-            Self::Numeric(number) => JsonValue::Number(number.clone()),
+            Self::Numeric(number) if number.is_finite() => JsonValue::Number(number.clone()),
             Self::Real(_) | Self::Float(_) if self.float().is_finite() => {
                 JsonValue::Number(ExactDecimal::parse(&self.to_string())?)
             }
@@ -43,6 +42,7 @@ impl SqlValue {
     /// This is for columns with 64-bit numbers: an unconstrained `numeric` is rounded to fit, and
     /// any other number that does not fit is refused.
     pub fn to_stored(&self, column: &SqlType) -> SqlResult<JsonValue> {
+        self.check_storable()?;
         Ok(match self {
             Self::Numeric(number) if !number.is_integer() || number.to_integer().is_none() => {
                 let rounded = ExactDecimal::from_float(number.to_float(), STORED_DIGITS_MAX)?;

@@ -7,10 +7,11 @@ use std::sync::Arc;
 
 use aerodb_search::text::TextVector;
 
+use super::date_input::DateTimeInput;
 use super::range::ValueRange;
 use super::text::{decode_hex, encode_hex};
 use super::text_query::TextQueryValue;
-use super::time::{DateTimeInput, MINUTE, format_time};
+use super::time::format_time;
 use super::zone::format_offset;
 use crate::{ObjectClass, SqlResult, SqlType, SqlValue};
 
@@ -129,11 +130,7 @@ impl StructuredType {
                 return vector
                     .ok_or_else(|| error!("42601", "syntax error in tsvector: \"{text}\""));
             }
-            Self::TimeTz => {
-                let input = DateTimeInput::parse(text)?;
-                let micros = DateTimeInput::require(input.micros, text)?;
-                return Ok(build_zoned_time(micros, input.find_fixed_offset(text)?));
-            }
+            Self::TimeTz => return DateTimeInput::parse_zoned_time(text),
             Self::Inet | Self::Cidr => NetworkAddress::parse(text)
                 .filter(|it| self == Self::Inet || it.mask(it.prefix_bits) == it.bits)
                 .map(|it| it.into_value(self)),
@@ -157,6 +154,16 @@ impl StructuredValue {
     pub(super) fn count_bytes(&self) -> usize {
         let extra = self.text_query.as_ref().map_or(0, |it| it.count_extra_bytes());
         self.text.len() + SqlValue::count_bytes(&self.parts) + extra
+    }
+
+    /// The time of a `timetz`, in its own zone.
+    pub(crate) fn local_time(&self) -> i64 {
+        self.parts[2].int()
+    }
+
+    /// The microseconds of a `timetz` east of UTC.
+    pub(crate) fn offset(&self) -> i64 {
+        -self.parts[1].int()
     }
 
     /// The result of a cast to `text`, which can differ from the text form.
@@ -208,7 +215,7 @@ pub(crate) fn read_bits(text: &str, length: u32, is_resized: bool) -> SqlResult<
 
 /// `offset` is in microseconds east of UTC.
 pub(crate) fn build_zoned_time(micros: i64, offset: i64) -> SqlValue {
-    let text = format_time(micros) + &format_offset(offset / MINUTE * MINUTE, false);
+    let text = format_time(micros) + &format_offset(offset, false);
     // Values sort by their UTC time, and then by their offset.
     let parts =
         vec![SqlValue::Int(micros - offset), SqlValue::Int(-offset), SqlValue::Time(micros)];
@@ -268,6 +275,24 @@ impl NetworkAddress {
         };
         let prefix_bits = prefix.map_or(Some(width), |it| it.parse().ok())?;
         (prefix_bits <= width).then_some(Self { address, bits, prefix_bits })
+    }
+
+    /// The bits of an address of this family.
+    pub(crate) fn width(self) -> u32 {
+        if self.address.is_ipv4() { 32 } else { 128 }
+    }
+
+    pub(crate) fn to_number(self) -> u128 {
+        self.bits >> (128 - self.width())
+    }
+
+    /// Another address of this family. Excess bits of `number` are dropped.
+    pub(crate) fn with_number(self, number: u128, prefix_bits: u32) -> Self {
+        let address = match self.address {
+            IpAddr::V4(_) => IpAddr::from((number as u32).to_be_bytes()),
+            IpAddr::V6(_) => IpAddr::from(number.to_be_bytes()),
+        };
+        Self { address, bits: number << (128 - self.width()), prefix_bits }
     }
 
     fn mask(self, prefix_bits: u32) -> u128 {

@@ -4,12 +4,14 @@ use std::fmt::{self, Write};
 use std::sync::Arc;
 
 use super::cast::check_integer;
+use super::date_input::DateTimeInput;
 use super::dimensions::DIMENSIONS_MAX;
+use super::number_input::{parse_integer, parse_numeric};
 use super::object_ids::ArrayForm;
-use super::time::{self, DAY, DateTimeInput};
+use super::time;
 use crate::{
-    ConversionCharge, ExactDecimal, JsonText, JsonValue, RowType, SqlResult, SqlType, SqlValue,
-    TimeInterval, limit_conversion,
+    ConversionCharge, JsonText, JsonValue, RowType, SqlResult, SqlType, SqlValue, TimeInterval,
+    limit_conversion,
 };
 
 /// The maximum number of dimensions of a vector, as in pgvector.
@@ -79,7 +81,7 @@ impl fmt::Display for SqlValue {
         match self {
             Self::Null => Ok(()),
             _ if self.is_infinite() => {
-                f.write_str(if self.int() < 0 { "-infinity" } else { "infinity" })
+                f.write_str(if self.find_infinity() < 0 { "-infinity" } else { "infinity" })
             }
             Self::Bool(value) => f.write_str(if *value { "t" } else { "f" }),
             Self::Int(number) => write!(f, "{number}"),
@@ -267,9 +269,6 @@ impl SqlValue {
         let invalid = || error!("22P02", "invalid input syntax for type {target}: \"{text}\"");
         let too_large = || error!("22003", "value \"{text}\" is out of range for type {target}");
         let trimmed = text.trim_ascii();
-        if let Some(infinite) = time::parse_infinity(trimmed, target) {
-            return Ok(infinite);
-        }
         let value = match target {
             SqlType::Unknown | SqlType::Text => Self::text(text),
             SqlType::Citext => Self::Citext(text.into()),
@@ -290,18 +289,18 @@ impl SqlValue {
                 _ => return Err(invalid()),
             },
             SqlType::Int2 | SqlType::Int4 | SqlType::Int8 => {
-                use std::num::IntErrorKind::{NegOverflow, PosOverflow};
-                match trimmed.parse::<i64>() {
-                    Ok(number) => check_integer(Some(number), target)?,
-                    Err(error) if matches!(error.kind(), PosOverflow | NegOverflow) => {
-                        return Err(too_large());
+                let number = match trimmed.parse::<i64>() {
+                    Ok(number) => number,
+                    Err(_) => {
+                        let wide = parse_integer(trimmed).ok_or_else(invalid)??;
+                        wide.to_integer().ok_or_else(too_large)?
                     }
-                    Err(_) => return Err(invalid()),
-                }
+                };
+                check_integer(Some(number), target)?
             }
-            SqlType::Numeric(None) => Self::Numeric(ExactDecimal::parse(text)?),
+            SqlType::Numeric(None) => Self::Numeric(parse_numeric(text)?),
             SqlType::Numeric(Some((precision, scale))) => {
-                Self::Numeric(ExactDecimal::parse(text)?.constrain(*precision, *scale)?)
+                Self::Numeric(parse_numeric(text)?.constrain(*precision, *scale)?)
             }
             SqlType::Float4 | SqlType::Float8 => {
                 let value = if *target == SqlType::Float4 {
@@ -338,22 +337,10 @@ impl SqlValue {
                 let bytes = decode_hex(&groups.collect::<String>()).filter(|_| is_grouped);
                 Self::Uuid(bytes.and_then(|bytes| bytes.try_into().ok()).ok_or_else(invalid)?)
             }
-            SqlType::Date => {
-                Self::Date(DateTimeInput::require(DateTimeInput::parse(text)?.days, text)?)
-            }
-            SqlType::Time => {
-                Self::Time(DateTimeInput::require(DateTimeInput::parse(text)?.micros, text)?)
-            }
-            SqlType::Timestamp | SqlType::TimestampTz => {
-                let input = DateTimeInput::parse(text)?;
-                let local =
-                    DateTimeInput::require(input.days, text)? * DAY + input.micros.unwrap_or(0);
-                if *target == SqlType::Timestamp {
-                    Self::Timestamp(time::check_timestamp(local)?)
-                } else {
-                    Self::TimestampTz(input.to_utc(time::check_timestamp(local)?)?)
-                }
-            }
+            SqlType::Date => Self::Date(DateTimeInput::parse_date(text)?.to_date()),
+            SqlType::Time => Self::Time(DateTimeInput::parse_time(text)?.micros),
+            SqlType::Timestamp => Self::Timestamp(DateTimeInput::parse_date(text)?.to_local()?),
+            SqlType::TimestampTz => Self::TimestampTz(DateTimeInput::parse_date(text)?.to_utc()?),
             SqlType::RoundedTimestamp { digits, .. } => {
                 time::round_timestamp(Self::parse(text, &target.base())?, *digits)?
             }

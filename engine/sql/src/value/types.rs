@@ -227,7 +227,10 @@ impl SqlType {
 
     /// Whether overload resolution prefers this type within its category, as in PostgreSQL.
     pub(crate) fn is_preferred(&self) -> bool {
-        matches!(self, Self::Float8 | Self::Text | Self::TimestampTz)
+        matches!(
+            self,
+            Self::Float8 | Self::Text | Self::TimestampTz | Self::Structured(StructuredType::Inet)
+        )
     }
 
     /// The category and the rank in it.

@@ -8,10 +8,13 @@ use std::borrow::Cow;
 
 use jiff::tz::{AmbiguousOffset, Offset, TimeZone, TimeZoneDatabase};
 
+use super::calendar::CYCLE_DAYS;
+use super::date_input::DateTimeInput;
 use super::range::ValueRange;
 use super::structured::build_zoned_time;
 use super::time::{
-    DAY, DateTimeInput, SECOND, add_interval, check_timestamp, format_time, format_timestamp,
+    DAY, SECOND, add_interval, check_timestamp, format_time, format_timestamp, join_timestamp,
+    map_finite,
 };
 use crate::{JsonValue, SqlMeter, SqlResult, SqlType, SqlValue, StructuredType, TimeInterval};
 
@@ -22,9 +25,12 @@ const CONVERSION_STEPS: usize = 16;
 #[derive(Clone, Debug, Default)]
 pub struct SessionZone(Option<TimeZone>);
 
-/// The nearest instant that `jiff` supports. Its range ends a day before the year 10000.
+/// An instant with the same offset that `jiff` supports. Its range ends with the year 9999, and the
+/// rules of the far future repeat with the calendar.
 fn find_instant(micros: i64) -> jiff::Timestamp {
-    jiff::Timestamp::from_second(micros.div_euclid(SECOND)).unwrap_or(jiff::Timestamp::MAX)
+    const CYCLE: i64 = CYCLE_DAYS * DAY;
+    let folded = if micros > CYCLE { CYCLE + micros % CYCLE } else { micros };
+    jiff::Timestamp::from_second(folded.div_euclid(SECOND)).unwrap_or(jiff::Timestamp::MIN)
 }
 
 /// Formats an offset east of UTC as `+09`, or as `+09:00` if it `needs_minutes`.
@@ -52,8 +58,9 @@ impl SqlType {
 /// Whether the value of a literal of type `target` can depend on the session's time zone.
 pub(crate) fn is_local_literal(text: &str, target: &SqlType) -> bool {
     match target.base() {
-        SqlType::TimestampTz | SqlType::Structured(StructuredType::TimeTz) => {
-            DateTimeInput::parse(text).is_ok_and(|input| input.is_local())
+        SqlType::TimestampTz => DateTimeInput::parse_date(text).is_ok_and(|it| it.is_local()),
+        SqlType::Structured(StructuredType::TimeTz) => {
+            DateTimeInput::parse_time(text).is_ok_and(|it| it.is_local())
         }
         other => other.has_time_zone(),
     }
@@ -70,6 +77,31 @@ impl SessionZone {
             bail!("22023", "time zone \"{name}\" not recognized; use a name such as Europe/Paris");
         }
         Ok(Self(zone))
+    }
+
+    /// A zone with daylight saving time, such as `EST5EDT,M3.2.0,M11.1.0`.
+    pub(super) fn from_posix(specification: &str) -> Option<Self> {
+        TimeZone::posix(specification).ok().map(|zone| Self(Some(zone)))
+    }
+
+    /// The names of all zones.
+    pub fn list_names() -> Vec<String> {
+        TimeZoneDatabase::bundled().available().map(|name| name.to_string()).collect()
+    }
+
+    /// The columns `abbrev`, `utc_offset` and `is_dst` of `pg_timezone_names` at an instant.
+    pub fn describe(&self, micros: i64) -> [SqlValue; 3] {
+        let is_summer = |zone: &TimeZone| zone.to_offset_info(find_instant(micros)).dst().is_dst();
+        [
+            SqlValue::text(self.find_abbreviation(micros)),
+            SqlValue::Interval(TimeInterval::from_micros(self.find_offset(micros))),
+            SqlValue::Bool(self.0.as_ref().is_some_and(is_summer)),
+        ]
+    }
+
+    /// Whether the offset has never changed.
+    pub(super) fn is_fixed(&self) -> bool {
+        self.0.as_ref().is_none_or(|zone| zone.following(jiff::Timestamp::MIN).next().is_none())
     }
 
     /// Whether this is the default zone.
@@ -95,7 +127,16 @@ impl SessionZone {
     }
 
     pub(crate) fn to_local(&self, micros: i64) -> SqlResult<i64> {
-        check_timestamp(micros + self.find_offset(micros))
+        map_finite(micros, |it| check_timestamp(it + self.find_offset(it)))
+    }
+
+    /// The local time of a `timestamp` or `timestamptz`.
+    pub(crate) fn read_local(&self, value: &SqlValue) -> SqlResult<i64> {
+        if let SqlValue::TimestampTz(micros) = value {
+            self.to_local(*micros)
+        } else {
+            Ok(value.int())
+        }
     }
 
     /// Converts a local time to UTC. If a daylight saving change skips or repeats that time, picks
@@ -107,7 +148,7 @@ impl SessionZone {
         | AmbiguousOffset::Gap { before: offset, .. }
         | AmbiguousOffset::Fold { after: offset, .. }) =
             zone.to_ambiguous_timestamp(civil).offset();
-        check_timestamp(local - i64::from(offset.seconds()) * SECOND)
+        map_finite(local, |it| check_timestamp(it - i64::from(offset.seconds()) * SECOND))
     }
 
     /// The `timetz` of an instant.
@@ -118,13 +159,16 @@ impl SessionZone {
 
     /// Adds the months and then the days on the local calendar, and the rest as elapsed time.
     pub(crate) fn add_interval(&self, mut micros: i64, interval: TimeInterval) -> SqlResult<i64> {
+        if self.is_utc() || interval.find_infinity() != 0 {
+            return add_interval(micros, interval);
+        }
         for (months, days) in [(interval.months, 0), (0, interval.days)] {
             if months != 0 || days != 0 {
                 let step = TimeInterval { months, days, micros: 0 };
                 micros = self.to_utc(add_interval(self.to_local(micros)?, step)?)?;
             }
         }
-        check_timestamp(micros.saturating_add(interval.micros))
+        map_finite(micros, |it| check_timestamp(it.saturating_add(interval.micros)))
     }
 
     /// Interprets the local times in a literal of type `target` in this zone, and rewrites them in
@@ -253,7 +297,7 @@ impl SqlValue {
             }
             (TimestampTz(at), To::Structured(StructuredType::TimeTz)) => zone.to_zoned_time(*at),
             (Timestamp(local), To::TimestampTz) => TimestampTz(zone.to_utc(*local)?),
-            (Date(days), To::TimestampTz) => TimestampTz(zone.to_utc(days * DAY)?),
+            (Date(days), To::TimestampTz) => TimestampTz(zone.to_utc(join_timestamp(*days, 0)?)?),
             (
                 _,
                 To::Text | To::Varchar(_) | To::Citext | To::Structured(StructuredType::Char(_)),

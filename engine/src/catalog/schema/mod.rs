@@ -6,6 +6,7 @@
 //!
 //! Integer IDs are stored as strings, but a schema can declare a reference to them as an integer.
 
+mod infinity;
 mod memoized;
 mod metered;
 mod pattern;
@@ -24,6 +25,7 @@ use jsonschema::error::ValidationErrorKind;
 use jsonschema::{Draft, PatternOptions, ReferencingError, ValidationError};
 use serde_json::Value;
 
+use self::infinity::DateFields;
 use self::validator::{BoundedValidator, ValidatorOptions};
 use crate::base::work::{WORK_STEPS_MAX, WorkExceeded, WorkMeter};
 use crate::document::ids::parse_integer_id;
@@ -75,6 +77,9 @@ pub struct Schema {
     /// The paths of the foreign keys whose IDs are converted from strings to numbers before
     /// validation, because the schema declares them as numeric.
     numbers: Vec<String>,
+    /// Whether the schema belongs to a SQL table, whose `date_fields` can be infinite.
+    is_sql_table: bool,
+    date_fields: OnceLock<DateFields>,
     /// The validator, or the error message if the stored schema no longer compiles.
     compiled: OnceLock<Result<BoundedValidator, String>>,
 }
@@ -205,7 +210,13 @@ impl From<WorkExceeded> for ValidationFailure {
 
 impl Schema {
     pub(crate) fn new(definition: proto::Schema) -> Self {
-        Self { definition, numbers: Vec::new(), compiled: OnceLock::new() }
+        Self {
+            definition,
+            numbers: Vec::new(),
+            is_sql_table: false,
+            date_fields: OnceLock::new(),
+            compiled: OnceLock::new(),
+        }
     }
 
     /// Creates a schema. `references` has the paths of the collection's foreign keys to integer
@@ -289,6 +300,11 @@ impl Schema {
     /// Parses a document for validation, and converts the IDs at `self.numbers` to numbers.
     fn read(&self, json: &[u8]) -> Result<Value, String> {
         let mut document = serde_json::from_slice(json).map_err(|error| error.to_string())?;
+        if self.is_sql_table {
+            let fields =
+                self.date_fields.get_or_init(|| DateFields::from_schema(&self.definition.json));
+            fields.replace_infinities(&mut document);
+        }
         for path in &self.numbers {
             convert_integer_ids(&mut document, &path.split('.').collect::<Vec<_>>());
         }

@@ -45,10 +45,14 @@ impl SchemaVersions {
         let known: Vec<_> = known.collect();
         let references = integer_references(collection);
         let schema = |definition: &proto::Schema| {
-            let new = Schema::with_references(definition.clone(), &references);
+            let mut new = Schema::with_references(definition.clone(), &references);
+            new.is_sql_table =
+                collection.sql_table.as_ref().is_some_and(|it| !it.columns.is_empty());
             // `numbers` lists the foreign keys whose IDs are validated as numbers.
             let is_same = |known: &&&Arc<Schema>| {
-                known.definition == *definition && known.numbers == new.numbers
+                known.definition == *definition
+                    && known.numbers == new.numbers
+                    && known.is_sql_table == new.is_sql_table
             };
             known.iter().find(is_same).map_or_else(|| Arc::new(new), |same| Arc::clone(same))
         };

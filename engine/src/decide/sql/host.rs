@@ -293,6 +293,19 @@ impl SqlHost for OverlayHost<'_, '_> {
         (self.writer.stamp.time_ms as i64).saturating_mul(1_000)
     }
 
+    fn advance_clock(&mut self, elapsed_micros: i64) -> i64 {
+        let estimate = self.now_micros() + elapsed_micros;
+        let last = &mut self.writer.overlay.sql.clock_micros;
+        *last = estimate.max(*last + 1);
+        *last
+    }
+
+    /// Detached runs get odd IDs, because another command can take their provisional revision.
+    fn identify_transaction(&self) -> SqlResult<i64> {
+        let is_detached = self.writer.overlay.detached.is_some();
+        Ok(self.writer.stamp.revision.cast_signed() * 2 + i64::from(is_detached))
+    }
+
     fn check_interrupt(&self) -> SqlResult<()> {
         if self.writer.overlay.detached.as_ref().is_some_and(|it| it.snapshot.is_cancelled()) {
             return Err(SqlError::new("57014", "the call was cancelled").with_kind(ErrorKind::Host));

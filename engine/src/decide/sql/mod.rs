@@ -94,6 +94,8 @@ pub(super) struct SqlState {
     pub(super) audited_reads: BTreeMap<String, DocumentReads>,
     /// The users that SQL has created or deleted, or whose credentials it has changed.
     pub(super) audited_users: BTreeSet<String>,
+    /// The last value of `clock_timestamp()`, including those of earlier commands.
+    clock_micros: i64,
     /// The HTTP requests that were queued.
     request_count: usize,
     /// The command has encrypted or decrypted a Vault secret. No savepoint resets this.
@@ -111,7 +113,7 @@ impl SqlState {
         // The other fields need a reset only if the previous command ran SQL.
         if self.budget.is_used() {
             let (random, shares) = (self.random.take(), std::mem::take(&mut self.shares));
-            *self = Self { random, shares, ..Self::default() };
+            *self = Self { random, shares, clock_micros: self.clock_micros, ..Self::default() };
         }
         self.native = native::NativeState::default();
         self.budget.rows = 0;

@@ -123,6 +123,9 @@ impl OverlayHost<'_, '_> {
             Some(sent) if is_schemaless => Some(&sent.fields[..]),
             _ => existing.map(|existing| &existing.body[..]),
         };
+        if table.kind == TableKind::Collection {
+            self.writer.overlay.require_infinity_level(values)?;
+        }
         let mut fields = table.write_fields(values, template)?;
         if self.writer.overlay.sql.skips_triggers
             && table.kind == TableKind::Collection

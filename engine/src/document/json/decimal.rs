@@ -202,7 +202,7 @@ impl Value {
     /// Converts a SQL `numeric`, keeping its digits and scale. Returns `None` if it is out of
     /// range.
     pub(crate) fn from_decimal(decimal: &ExactDecimal) -> Option<Self> {
-        NumberMode::Exact.read(&decimal.to_string())
+        if decimal.is_finite() { NumberMode::Exact.read(&decimal.to_string()) } else { None }
     }
 
     /// Converts a number to a SQL `numeric`.

@@ -176,6 +176,11 @@ impl SqlHost for LookupHost<'_> {
         self.scope.caller.now_ms.cast_signed().saturating_mul(1_000)
     }
 
+    /// The analysis of a policy's inputs would not see that such a cast reads the clock.
+    fn allows_relative_times(&self) -> bool {
+        false
+    }
+
     fn fill_random(&mut self, _: &mut [u8]) {
         self.refuse("random values");
     }

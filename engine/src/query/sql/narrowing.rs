@@ -148,6 +148,9 @@ impl<'t> StoredField<'t> {
             return None;
         }
         let SqlValue::TimestampTz(micros) = value else { return self.encode(value) };
+        if value.has_infinity() {
+            return Some(Value::String(value.to_string()));
+        }
         // Widen the bound by a microsecond: a stored string can have nanoseconds, which SQL rounds.
         let bound = write_value(&SqlValue::TimestampTz(micros + side), self.column_type, self.form);
         bound

@@ -339,6 +339,11 @@ impl SqlHost for ReadingHost<'_> {
         self.context.now_ms.cast_signed().saturating_mul(1_000)
     }
 
+    /// A read gets the ID that the next write will have.
+    fn identify_transaction(&self) -> SqlResult<i64> {
+        Ok((self.view.revision().cast_signed() + 1) * 2)
+    }
+
     fn fill_random(&mut self, bytes: &mut [u8]) {
         self.random.fill(bytes);
     }

@@ -40,8 +40,8 @@ pub(in crate::postgrest_query) fn resolve_times(
     }
 }
 
-/// `numeric` has no infinity or `NaN`, so substitute a number outside the storable range, which
-/// compares the same way.
+/// A leader of an older version has no infinity or `NaN` in `numeric`, so substitute a number
+/// outside the storable range, which compares the same way.
 fn bound_infinity(literal: &str, column_type: &SqlType) -> String {
     if !matches!(column_type, SqlType::Numeric(_)) {
         return literal.to_owned();

@@ -125,3 +125,10 @@ pub(super) fn add_published_table(
         });
     }
 }
+
+/// The other columns depend on the time, so each scan computes them.
+pub(super) fn add_time_zones(_: &CatalogSnapshot, rows: &mut RowSet) {
+    for name in aerodb_sql::SessionZone::list_names() {
+        add_row!(rows, { name: name });
+    }
+}

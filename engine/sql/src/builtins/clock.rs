@@ -1,0 +1,121 @@
+//! Functions that read the host's clock, including time-ordered UUIDs.
+
+use super::time_fields::round_seconds;
+use super::{CallContext, FunctionBody, FunctionRegistry};
+use crate::SqlValue::{self, *};
+use crate::value::relative_times::replace_relative_words;
+use crate::value::time::DAY;
+use crate::{SqlResult, SqlSession, SqlType, sqlstate};
+
+/// The steps that an optimized build runs in a microsecond.
+const STEPS_PER_MICROSECOND: u64 = 20;
+
+impl SqlSession<'_> {
+    /// The value of `clock_timestamp()`. It advances with the work done, so it is deterministic.
+    fn read_advancing_clock(&mut self) -> SqlResult<i64> {
+        // This charge makes each reading later than the previous one.
+        self.meter.spend(STEPS_PER_MICROSECOND as usize)?;
+        Ok(self.host.advance_clock((self.meter.steps() / STEPS_PER_MICROSECOND).cast_signed()))
+    }
+
+    /// Replaces words such as `today` in a string that is about to be cast to `target`.
+    pub(crate) fn resolve_relative_times(
+        &mut self,
+        value: SqlValue,
+        target: &SqlType,
+    ) -> SqlResult<SqlValue> {
+        match &value {
+            Text(text)
+                if target.is_relative_literal(text)
+                    && !self.is_in_stored_expression
+                    && self.host.allows_relative_times() =>
+            {
+                // A word of three letters can become a whole timestamp.
+                self.meter.spend(text.len() * 4)?;
+                self.meter.check_memory(text.len() * 16)?;
+                let now = self.host.now_micros();
+                Ok(SqlValue::text(replace_relative_words(
+                    text,
+                    now,
+                    self.meter.zone.find_offset(now),
+                )))
+            }
+            _ => Ok(value),
+        }
+    }
+}
+
+/// `uuidv7([shift])`. The 12 bits after the milliseconds hold their fraction, so that the UUIDs of
+/// one transaction ascend.
+fn generate_ordered_uuid(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<SqlValue> {
+    let now = context.session.read_advancing_clock()?;
+    let shift = a.first().map(SqlValue::interval).unwrap_or_default();
+    let micros = context.zone().add_interval(now, shift)?;
+    if !(0..1_000 << 48).contains(&micros) {
+        bail!(sqlstate::DATETIME_FIELD_OVERFLOW, "timestamp out of range for UUID version 7");
+    }
+    let time = ((micros / 1_000) << 16) | 0x7000 | (micros % 1_000 * 4_096 / 1_000);
+    let mut bytes = [0; 16];
+    bytes[..8].copy_from_slice(&time.to_be_bytes());
+    context.session.host.fill_random(&mut bytes[8..]);
+    bytes[8] = (bytes[8] & 0x3f) | 0x80;
+    Ok(Uuid(bytes))
+}
+
+/// The UUID, if it has the layout of RFC 9562.
+fn read_standard_uuid(value: &SqlValue) -> Option<uuid::Uuid> {
+    let Uuid(bytes) = value else { return None };
+    Some(uuid::Uuid::from_bytes(*bytes)).filter(|it| it.get_variant() == uuid::Variant::RFC4122)
+}
+
+fn extract_uuid_time(id: uuid::Uuid) -> Option<i64> {
+    /// Version 1 counts units of 100 ns from 1582-10-15.
+    const GREGORIAN_START_MICROS: i64 = -12_219_292_800_000_000;
+    let (first, second, third, _) = id.as_fields();
+    let [first, second, third] = [i64::from(first), i64::from(second), i64::from(third & 0xfff)];
+    match id.get_version_num() {
+        1 => Some(((third << 48) | (second << 32) | first) / 10 + GREGORIAN_START_MICROS),
+        7 => Some(((first << 16) | second) * 1_000),
+        _ => None,
+    }
+}
+
+pub(super) fn register(r: &mut FunctionRegistry) {
+    r.add("now transaction_timestamp statement_timestamp", "-> timestamptz", |c, _| {
+        Ok(TimestampTz(c.session.host.now_micros()))
+    });
+    r.add("current_timestamp", "-> timestamptz; int4 -> timestamptz", |c, a| {
+        round_seconds(TimestampTz(c.session.host.now_micros()), a.first())
+    });
+    r.add("localtimestamp", "-> timestamp; int4 -> timestamp", |c, a| {
+        round_seconds(Timestamp(c.read_local_clock()?), a.first())
+    });
+    r.add("current_time", "-> timetz; int4 -> timetz", |c, a| {
+        round_seconds(c.zone().to_zoned_time(c.session.host.now_micros()), a.first())
+    });
+    r.add("localtime", "-> time; int4 -> time", |c, a| {
+        round_seconds(Time(c.read_local_clock()?.rem_euclid(DAY)), a.first())
+    });
+    r.add("current_date", "-> date", |c, _| Ok(Date(c.read_local_clock()?.div_euclid(DAY))));
+    r.add_volatile("clock_timestamp", "-> timestamptz", |c, _| {
+        c.session.read_advancing_clock().map(TimestampTz)
+    });
+    r.add_volatile("timeofday", "-> text", |c, _| {
+        c.meter().spend(128)?;
+        let now = TimestampTz(c.session.read_advancing_clock()?);
+        let template = "Dy Mon DD HH24:MI:SS.US YYYY TZ";
+        super::templates::format_time_value(&now, template, c.zone()).map(SqlValue::text)
+    });
+    // Many apps define these functions themselves, because they are new in PostgreSQL.
+    let generate = FunctionBody::Scalar(generate_ordered_uuid);
+    r.register("uuidv7", "-> uuid; shift: interval -> uuid", generate, |it| {
+        it.is_volatile = true;
+        it.is_extension = true;
+    });
+    r.add_extension("uuid_extract_version", "uuid -> int2", |_, a| {
+        Ok(read_standard_uuid(&a[0]).map_or(Null, |it| Int(it.get_version_num() as i64)))
+    });
+    r.add_extension("uuid_extract_timestamp", "uuid -> timestamptz", |_, a| {
+        Ok(read_standard_uuid(&a[0]).and_then(extract_uuid_time).map_or(Null, TimestampTz))
+    });
+}

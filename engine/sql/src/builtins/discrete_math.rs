@@ -1,0 +1,117 @@
+//! Common divisors and multiples, factorials, and histogram buckets.
+
+use num_bigint::BigInt;
+use num_traits::{Signed, ToPrimitive, Zero};
+
+use super::{CallContext, FunctionRegistry};
+use crate::SqlValue::{self, Int, Numeric};
+use crate::value::cast::check_integer;
+use crate::{ExactDecimal, SqlResult, SqlType, sqlstate};
+
+fn find_common_divisor<T: Signed + Clone>(mut a: T, mut b: T) -> T {
+    while !b.is_zero() {
+        let remainder = a % b.clone();
+        a = b;
+        b = remainder;
+    }
+    a.abs()
+}
+
+fn find_common_multiple<T: Signed + Clone>(a: T, b: T) -> T {
+    if a.is_zero() {
+        return a;
+    }
+    (a.clone() / find_common_divisor(a, b.clone()) * b).abs()
+}
+
+fn combine_integers(a: &[SqlValue], combine: fn(i128, i128) -> i128) -> SqlResult<SqlValue> {
+    check_integer(combine(a[0].int().into(), a[1].int().into()).to_i64(), &SqlType::Int8)
+}
+
+fn combine_decimals(
+    context: &mut CallContext<'_, '_>,
+    arguments: &[SqlValue],
+    combine: fn(BigInt, BigInt) -> BigInt,
+) -> SqlResult<SqlValue> {
+    let [a, b] = [0, 1].map(|at| arguments[at].decimal());
+    if !a.is_finite() || !b.is_finite() {
+        return SqlValue::parse("NaN", &SqlType::NUMERIC);
+    }
+    context.meter().spend(a.weight() + b.weight())?;
+    let scale = a.scale().max(b.scale());
+    ExactDecimal::new(combine(a.widen(scale), b.widen(scale)), scale).map(Numeric)
+}
+
+fn compute_factorial(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<SqlValue> {
+    if a[0].int() < 0 {
+        bail!(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, "factorial of a negative number is undefined");
+    }
+    let mut product = ExactDecimal::from(1);
+    for factor in 2..=a[0].int() {
+        context.meter().spend(4)?;
+        product = product.multiply(&factor.into())?;
+    }
+    Ok(Numeric(product))
+}
+
+/// The bucket, from 0, of an operand that is between the bounds.
+fn locate_bucket(a: &[SqlValue], count: i64) -> i64 {
+    if let [Numeric(operand), Numeric(first), Numeric(last), _] = a {
+        let scale = operand.scale().max(first.scale()).max(last.scale());
+        let start = first.widen(scale);
+        let width = last.widen(scale) - &start;
+        debug_assert!(!width.is_zero());
+        return ((operand.widen(scale) - start) * count / width).to_i64().unwrap_or(0);
+    }
+    // Halve the numbers if their difference would overflow.
+    let factor = if (a[2].float() - a[1].float()).is_finite() { 1.0 } else { 0.5 };
+    let [operand, first, last] = [0, 1, 2].map(|at| a[at].float() * factor);
+    ((count as f64 * ((operand - first) / (last - first))) as i64).min(count - 1)
+}
+
+/// `width_bucket(operand, first bound, last bound, count)`.
+fn find_bucket(a: &[SqlValue]) -> SqlResult<SqlValue> {
+    let is_finite = |value: &SqlValue| match value {
+        Numeric(number) => number.is_finite(),
+        other => other.float().is_finite(),
+    };
+    let is_nan = if let Numeric(number) = &a[0] { number.is_nan() } else { a[0].float().is_nan() };
+    let count = a[3].int();
+    let direction = a[1].cmp(&a[2]);
+    if count <= 0 || is_nan || direction.is_eq() || !a[1..3].iter().all(is_finite) {
+        bail!(
+            sqlstate::INVALID_ARGUMENT_FOR_WIDTH_BUCKET_FUNCTION,
+            "width_bucket needs a number, two different finite bounds and a positive count"
+        );
+    }
+    Ok(Int(if a[0].cmp(&a[1]) == direction {
+        0
+    } else if a[0].cmp(&a[2]) == direction {
+        locate_bucket(a, count) + 1
+    } else {
+        count + 1
+    }))
+}
+
+pub(super) fn register(r: &mut FunctionRegistry) {
+    const INTEGERS: &str = "int4, int4 -> int4; int8, int8 -> int8";
+    const DECIMALS: &str = "numeric, numeric -> numeric";
+    r.add("gcd", INTEGERS, |_, a| combine_integers(a, find_common_divisor));
+    r.add("lcm", INTEGERS, |_, a| combine_integers(a, find_common_multiple));
+    r.add("gcd", DECIMALS, |c, a| combine_decimals(c, a, find_common_divisor));
+    r.add("factorial", "int8 -> numeric", compute_factorial);
+    r.add("lcm", DECIMALS, |c, a| combine_decimals(c, a, find_common_multiple));
+    r.add(
+        "width_bucket",
+        "numeric, numeric, numeric, int4 -> int4; float8, float8, float8, int4 -> int4",
+        |_, a| find_bucket(a),
+    );
+    r.add("width_bucket", "T, T[] -> int4", |c, a| {
+        let thresholds = a[1].items();
+        if thresholds.iter().any(SqlValue::is_null) {
+            bail!(sqlstate::NULL_VALUE_NOT_ALLOWED, "thresholds array must not contain NULLs");
+        }
+        c.meter().spend(SqlValue::count_bytes(&a[..1]))?;
+        Ok(Int(thresholds.partition_point(|it| it.collate(&a[0]).is_le()) as i64))
+    });
+}

@@ -1,0 +1,113 @@
+//! The sequence functions, and the values that a session remembers for `currval` and `lastval`.
+
+use std::collections::BTreeMap;
+
+use super::context::charge_name;
+use super::{CallContext, FunctionBody, FunctionRegistry, ScalarBody};
+use crate::SqlValue::{self, Int};
+use crate::{SqlResult, SqlSession, SqlTable, sqlstate};
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct SequenceValues {
+    /// The last value of each sequence, by `schema.name`.
+    values: BTreeMap<String, i64>,
+    /// The sequence that was advanced last.
+    latest: Option<String>,
+}
+
+impl SequenceValues {
+    fn record(&mut self, name: String, value: i64) {
+        if self.latest.as_ref() != Some(&name) {
+            self.latest = Some(name.clone());
+        }
+        self.values.insert(name, value);
+    }
+}
+
+impl SqlSession<'_> {
+    /// Passes a new row to the host. An integer ID that the host assigns counts as a value of the
+    /// column's sequence.
+    pub(crate) fn prepare_insert(
+        &mut self,
+        table: &SqlTable,
+        row: &mut [SqlValue],
+    ) -> SqlResult<()> {
+        let definition = &table.definition;
+        let is_open =
+            |at: &usize| row[*at].is_null() && definition.columns[*at].column_type.is_integer();
+        let open: Vec<usize> = (0..definition.columns.len()).filter(is_open).collect();
+        self.host.prepare_insert(table, row, &mut self.meter)?;
+        for at in open {
+            if let Int(id) = row[at] {
+                let column = definition.columns[at].name.as_str();
+                let name = [definition.schema.as_str(), ".", &definition.name, "_", column, "_seq"];
+                self.sequence_values.record(name.concat(), id);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns `name` if the caller may call `function` on that sequence.
+fn authorize(session: &SqlSession<'_>, function: &str, name: String) -> SqlResult<String> {
+    let key = (name, function.to_owned());
+    if session.catalog.sequence_grantees.get(&key).is_some_and(|it| !session.is_granted(it)) {
+        bail!(sqlstate::INSUFFICIENT_PRIVILEGE, "permission denied for sequence {}", key.0);
+    }
+    Ok(key.0)
+}
+
+fn find_sequence(
+    context: &mut CallContext<'_, '_>,
+    function: &str,
+    name: &SqlValue,
+) -> SqlResult<String> {
+    charge_name(context, name)?;
+    let name = context.session.catalog.find_sequence(name.str(), context.path)?;
+    authorize(context.session, function, name)
+}
+
+fn read_current(session: &SqlSession<'_>, name: &str) -> SqlResult<SqlValue> {
+    session.sequence_values.values.get(name).copied().map(Int).ok_or_else(|| {
+        error!(
+            sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE,
+            "currval of sequence \"{name}\" is not yet defined in this session"
+        )
+    })
+}
+
+pub(super) fn register(r: &mut FunctionRegistry) {
+    r.add_volatile("currval", "text -> int8", |c, a| {
+        let name = find_sequence(c, "currval", &a[0])?;
+        read_current(c.session, &name)
+    });
+    r.add_volatile("lastval", "-> int8", |c, _| {
+        let Some(name) = c.session.sequence_values.latest.clone() else {
+            bail!(
+                sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE,
+                "lastval is not yet defined in this session"
+            )
+        };
+        read_current(c.session, &authorize(c.session, "currval", name)?)
+    });
+    let mut add_writing = |name, signature, body: ScalarBody| {
+        r.register(name, signature, FunctionBody::Scalar(body), |it| {
+            it.is_volatile = true;
+            it.is_writing = true;
+        })
+    };
+    add_writing("nextval", "text -> int8", |c, a| {
+        let name = find_sequence(c, "nextval", &a[0])?;
+        let value = c.session.host.advance_sequence(&name, None)?;
+        c.session.sequence_values.record(name, value);
+        Ok(Int(value))
+    });
+    add_writing("setval", "text, int8, is_called: bool = true -> int8", |c, a| {
+        let name = find_sequence(c, "setval", &a[0])?;
+        c.session.host.advance_sequence(&name, Some((a[1].int(), a[2].is_true())))?;
+        if a[2].is_true() {
+            c.session.sequence_values.values.insert(name, a[1].int());
+        }
+        Ok(a[1].clone())
+    });
+}

@@ -1,0 +1,45 @@
+//! `generate_series`.
+
+use super::datetime::read_zone;
+use super::{CallContext, FunctionRegistry, add_values};
+use crate::SqlValue::{self, *};
+use crate::value::time::add_interval;
+use crate::{SqlResult, TimeInterval, sqlstate};
+
+/// `generate_series(start, end, step[, zone])`.
+fn generate_series(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<SqlValue> {
+    let step = &a[2];
+    let direction = step.cmp(&match step {
+        Int(_) => Int(0),
+        Numeric(_) => Numeric(0.into()),
+        _ => Interval(TimeInterval::default()),
+    });
+    if direction.is_eq() {
+        bail!(sqlstate::INVALID_PARAMETER_VALUE, "step size cannot equal zero");
+    }
+    if step.is_infinite() || a.iter().any(|it| matches!(it, Numeric(it) if !it.is_finite())) {
+        bail!(sqlstate::INVALID_PARAMETER_VALUE, "the bounds and the step must be finite");
+    }
+    let zone = read_zone(context, a.get(3))?;
+    let advance = |current: &SqlValue| match current {
+        Timestamp(at) => add_interval(*at, step.interval()).map(Timestamp).ok(),
+        TimestampTz(at) => zone.add_interval(*at, step.interval()).map(TimestampTz).ok(),
+        _ => add_values(current, step).ok(),
+    };
+    let values = std::iter::successors(Some(a[0].clone()), advance);
+    // Stop after passing the end in the direction of the step.
+    context.collect(values.take_while(|it| it.cmp(&a[1]) != direction).map(Ok))
+}
+
+pub(super) fn register(r: &mut FunctionRegistry) {
+    r.add(
+        "generate_series",
+        "int4, int4, step: int4 = 1 -> setof int4; \
+         int8, int8, step: int8 = 1 -> setof int8; \
+         numeric, numeric, step: numeric = 1 -> setof numeric; \
+         timestamp, timestamp, interval -> setof timestamp; \
+         timestamptz, timestamptz, interval -> setof timestamptz; \
+         timestamptz, timestamptz, interval, text -> setof timestamptz",
+        generate_series,
+    );
+}

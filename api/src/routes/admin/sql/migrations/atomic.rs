@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use aerodb_ddl::StepAction;
 use aerodb_engine::StateView;
+use aerodb_engine::prepare::SystemWrite;
 use aerodb_proto as proto;
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -12,6 +13,7 @@ use super::super::transaction::PlannedTransaction;
 use super::super::{builds, run_planner, stored};
 use super::records::{MigrationLedger, MigrationPlan, MigrationProgress, RunState};
 use super::runner::{MigrationRunner, describe_for_audit, exceeds_limit, is_too_slow};
+use super::simple_files::SimpleFile;
 use aerodb_api_core::audit::with_audit_entry;
 use aerodb_api_http::error::Problem;
 
@@ -63,11 +65,11 @@ fn may_touch_rows(plan: &MigrationPlan) -> bool {
         || originals.any(|(name, script)| name != stored::DEFINITIONS_FILE && script.is_some())
 }
 
-/// Fails during an upgrade, or if a table of the file has an earlier build. Steps wait for that
-/// build, and report its failure.
+/// Fails if the file needs a higher feature level, or if one of its tables has an earlier build.
+/// Steps wait for that build, and report its failure.
 fn check_settled(view: &StateView, plan: &MigrationPlan) -> Result<(), String> {
     if view.feature_level() < proto::FEATURE_LEVEL_10 {
-        return Err("the cluster has not reached feature level 10".to_owned());
+        SimpleFile::read(plan, view.feature_level())?;
     }
     let mut tables = plan.originals.keys().filter_map(|name| view.collection(name));
     match tables.find(|table| !matches!(builds::is_building(table), Ok(false))) {
@@ -85,6 +87,10 @@ pub(super) fn describe_atomicity(
 ) -> MigrationAtomicity {
     let contents = check_contents(plan);
     let (is_atomic, remark) = match check_settled(view, plan).and(contents) {
+        Ok(()) if may_touch_rows(plan) && view.feature_level() < proto::FEATURE_LEVEL_10 => {
+            let remark = "if it writes few rows, and indexes or validates no existing table";
+            (true, Some(remark.to_owned()))
+        }
         Ok(()) if may_touch_rows(plan) => {
             (true, Some("if its rows fit into one transaction".to_owned()))
         }
@@ -111,18 +117,15 @@ impl MigrationRunner<'_> {
         let mut ledger = MigrationLedger::read(view)?;
         ledger.record(progress.to_applied(self.state.now_ms()));
         let record = ledger.save(RunState::require_none()?)?;
-        let detail = describe_for_audit(progress);
-        let record = with_audit_entry(record, self.caller, "sql_migration_applied", "sql", detail)?;
-        let state = self.state.clone();
-        let view = view.clone();
-        let plan = plan.clone();
-        let build = move || PlannedTransaction::build(&state, &view, &plan.script.steps);
-        let transaction = run_planner(self.state, self.caller, build).await?;
-        match transaction.commit(self.state, self.caller, record).await {
-            Ok(committed) => {
-                let warnings = committed.build_warnings.into_iter().map(|notice| notice.message);
-                Ok(AtomicOutcome::Applied(warnings.collect()))
-            }
+        let result = if view.feature_level() >= proto::FEATURE_LEVEL_10 {
+            self.apply_transaction(view, plan, record, progress).await
+        } else {
+            let Ok(file) = SimpleFile::read(plan, view.feature_level()) else {
+                return Ok(AtomicOutcome::NeedsSteps);
+            };
+            self.apply_simple_file(view, file, record, progress).await
+        };
+        match result {
             // An attempt that timed out cannot commit once the steps have started, because that
             // changes the ledger.
             Err(problem) if is_too_slow(&problem) => {
@@ -132,7 +135,26 @@ impl MigrationRunner<'_> {
                 let reason = format!("it does not fit into one transaction ({})", problem.detail());
                 Ok(AtomicOutcome::Prevented(reason))
             }
-            Err(problem) => Err(problem),
+            other => other,
         }
+    }
+
+    async fn apply_transaction(
+        &self,
+        view: &Arc<StateView>,
+        plan: &Arc<MigrationPlan>,
+        record: SystemWrite,
+        progress: &MigrationProgress,
+    ) -> Result<AtomicOutcome, Problem> {
+        let detail = describe_for_audit(progress);
+        let record = with_audit_entry(record, self.caller, "sql_migration_applied", "sql", detail)?;
+        let state = self.state.clone();
+        let view = view.clone();
+        let plan = plan.clone();
+        let build = move || PlannedTransaction::build(&state, &view, &plan.script.steps);
+        let transaction = run_planner(self.state, self.caller, build).await?;
+        let committed = transaction.commit(self.state, self.caller, record).await?;
+        let warnings = committed.build_warnings.into_iter().map(|notice| notice.message);
+        Ok(AtomicOutcome::Applied(warnings.collect()))
     }
 }

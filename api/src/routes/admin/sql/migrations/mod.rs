@@ -17,6 +17,7 @@ mod planning;
 mod records;
 mod runner;
 mod samples;
+mod simple_files;
 mod vault_use;
 
 use aerodb_engine::StateView;

@@ -1,0 +1,114 @@
+//! Atomic files below feature level 10, where a command can have only one catalog change followed
+//! by data statements (`ApplyMigration`).
+
+use std::sync::Arc;
+
+use aerodb_ddl::StepAction;
+use aerodb_engine::StateView;
+use aerodb_engine::prepare::SystemWrite;
+use aerodb_proto as proto;
+use proto::catalog_change::Change;
+use serde_json::Value;
+
+use super::super::errors::{STATEMENT, STEP_LINE};
+use super::super::{changes, run_planner};
+use super::DefinitionStep;
+use super::atomic::AtomicOutcome;
+use super::records::{MigrationPlan, MigrationProgress};
+use super::runner::MigrationRunner;
+use aerodb_api_http::error::Problem;
+
+/// A file that fits into such a command.
+#[derive(Default)]
+pub(super) struct SimpleFile {
+    definitions: Vec<String>,
+    statements: Vec<String>,
+    /// The line of each of `statements`.
+    lines: Vec<u64>,
+}
+
+impl SimpleFile {
+    /// Fails with the reason why the file needs steps.
+    pub(super) fn read(plan: &MigrationPlan, feature_level: u32) -> Result<Self, String> {
+        let mut file = Self::default();
+        let can_write = feature_level >= proto::FEATURE_LEVEL_9;
+        for step in &plan.script.steps {
+            match &step.action {
+                // These only close or open tables.
+                StepAction::Define { statements, temporary: None, .. } if statements.is_empty() => {
+                }
+                StepAction::Define { statements, is_rewrite: false, .. }
+                    if file.definitions.is_empty() && file.statements.is_empty() =>
+                {
+                    file.definitions.clone_from(statements)
+                }
+                StepAction::Run(statements) if can_write => {
+                    file.statements.extend_from_slice(statements)
+                }
+                StepAction::Write { rows, head, fires_triggers: true } if can_write => {
+                    file.statements.push(format!("{head} where ({})", rows.filter))
+                }
+                _ => return Err(format!("below feature level 10, line {} is a step", step.line)),
+            }
+            file.lines.resize(file.statements.len(), step.line);
+        }
+        Ok(file)
+    }
+}
+
+/// Whether `change` indexes or validates an existing table, which happens after the command.
+fn starts_build(all: &[Change], change: &Change) -> bool {
+    let is_created = |name: &str| {
+        all.iter().any(|it| matches!(it, Change::CreateCollection(new) if new.name == name))
+    };
+    match change {
+        Change::CreateIndex(change) => !is_created(&change.collection),
+        // A change of columns puts its schema in force at once.
+        Change::ChangeSettings(change) => {
+            change.references.is_some() || (change.schema.is_some() && change.columns.is_none())
+        }
+        _ => false,
+    }
+}
+
+impl MigrationRunner<'_> {
+    /// Commits `file`, which was planned on `view`, together with `record`.
+    pub(super) async fn apply_simple_file(
+        &self,
+        view: &Arc<StateView>,
+        file: SimpleFile,
+        record: SystemWrite,
+        progress: &MigrationProgress,
+    ) -> Result<AtomicOutcome, Problem> {
+        let SimpleFile { definitions, statements, lines } = file;
+        let state = self.state.clone();
+        let snapshot = view.clone();
+        let plan = move || {
+            let step = DefinitionStep {
+                statements: &definitions,
+                is_rewrite: false,
+                temporary: None,
+                former_temporary: None,
+            };
+            changes::list_changes(&state, &snapshot, &step.plan(&snapshot)?)
+        };
+        let list = run_planner(self.state, self.caller, plan).await?;
+        if list.iter().any(|change| starts_build(&list, change)) {
+            let reason =
+                "below feature level 10, existing rows are indexed and validated afterwards";
+            return Ok(AtomicOutcome::Prevented(reason.to_owned()));
+        }
+        if !statements.is_empty() {
+            self.state.acquire_write()?;
+        }
+        let rest = proto::ApplyMigration { statements, ..Default::default() };
+        self.commit((list, record), rest, "sql_migration_applied", progress).await.map_err(
+            |problem| {
+                let index = problem.member(STATEMENT).and_then(Value::as_u64);
+                let line = index.and_then(|index| lines.get(usize::try_from(index).ok()?));
+                problem.with(STEP_LINE, line.copied().unwrap_or(1))
+            },
+        )?;
+        Ok(AtomicOutcome::Applied(Vec::new()))
+    }
+}

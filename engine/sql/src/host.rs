@@ -444,6 +444,11 @@ pub trait SqlHost {
         false
     }
 
+    /// The bytes of the stored rows of the table `id`.
+    fn measure_table(&self, _id: u32) -> SqlResult<u64> {
+        refuse!("the size of a table here", "Read it in a query that writes nothing.")
+    }
+
     /// About how many rows a scan for `request` would examine under the caller's policies, or
     /// `None` if that is unknown or the scan would be refused. Counting can stop at `rows_max`.
     fn estimate_rows(

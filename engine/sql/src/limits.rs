@@ -149,6 +149,8 @@ pub struct SqlMeter {
     pub(crate) function_bytes: usize,
     session_bytes: usize,
     lease: MemoryLease,
+    /// The parts of the system catalog whose building has been charged.
+    pub(crate) catalog_builds: std::collections::BTreeSet<(u32, u32)>,
     /// The path of the running scan.
     pub(crate) path: Option<ScanPath>,
     /// The scans so far.
@@ -168,6 +170,7 @@ impl SqlMeter {
             session_bytes: 0,
             lease: MemoryLease::default(),
             path: None,
+            catalog_builds: Default::default(),
             profile: QueryProfile::default(),
         }
     }

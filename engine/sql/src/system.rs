@@ -118,6 +118,23 @@ impl SystemContext<'_, '_> {
         }
     }
 
+    /// The size in bytes of a table. It reveals rows that policies hide, so clients cannot read it.
+    pub fn measure_table(&self, id: u32) -> SqlResult<u64> {
+        if self.source_access() == SourceAccess::Denied {
+            bail!(
+                crate::sqlstate::INSUFFICIENT_PRIVILEGE,
+                "permission denied for the size of a table"
+            );
+        }
+        self.session.host.measure_table(id)
+    }
+
+    /// Charges for building something that the catalog then caches. A call pays once for each `key`.
+    pub fn charge_build(&mut self, key: (u32, u32), steps: usize) -> SqlResult<()> {
+        let meter = &mut self.session.meter;
+        if meter.catalog_builds.insert(key) { meter.spend(steps) } else { Ok(()) }
+    }
+
     /// Whether a user-defined function is running.
     pub fn is_in_function(&self) -> bool {
         self.session.call_depth > 0

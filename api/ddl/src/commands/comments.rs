@@ -4,7 +4,6 @@ use aerodb_sql::{SqlError, SqlResult, SqlValue, sqlstate};
 
 use super::reader::DefinitionReader;
 use crate::derivation::validate::evaluate_constant;
-use crate::model::names::is_app_schema;
 use crate::model::{ObjectName, ObjectPart, PartKind, report_missing_relation};
 use crate::syntax::cursor::{StatementCursor, exceed};
 use crate::syntax::names::ObjectKey;
@@ -18,7 +17,7 @@ type CommentTarget = (ObjectName, ObjectPart);
 
 impl DefinitionReader {
     /// Reads what follows `COMMENT ON`. Migrations also comment on objects that AeroDB skips or
-    /// provides itself, so most unknown objects cause only a notice.
+    /// provides itself, so most unknown objects cause only a warning.
     pub(super) fn set_comment(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
         let mut head = *cursor;
         let subject = cursor.take_until(&["is"]);
@@ -31,15 +30,13 @@ impl DefinitionReader {
             Some((object, part)) if self.can_store_comment(&object, &part)? => {
                 self.model.identities.edit(&object).parts.entry(part).or_default().comment =
                     comment;
-                if let ObjectName::Relation(key) = &object {
-                    let owner = self.model.sequences.get(key).and_then(|it| it.owner.as_ref());
-                    let key = owner.map_or(key, |(table, _)| table);
-                    if let Some(table) = self.model.tables.get_mut(key) {
-                        table.origin = self.origin;
-                    }
-                }
+                self.touch_record(&object);
             }
-            _ => self.notify("notice", format!("the comment on {subject} is not stored")),
+            _ => {
+                let message =
+                    format!("the comment on {subject} is not stored: AeroDB has no record of it");
+                self.notify("warning", message);
+            }
         }
         Ok(())
     }
@@ -78,7 +75,7 @@ impl DefinitionReader {
             ("trigger", PartKind::Trigger),
         ] {
             if cursor.eat(word) {
-                let part = ObjectPart::new(kind, &cursor.read_name()?);
+                let part = ObjectPart::new(kind, &cursor.read_label()?);
                 cursor.expect("on")?;
                 // A table or a schema can be named `domain`.
                 let is_domain =
@@ -89,22 +86,33 @@ impl DefinitionReader {
                 return Ok(Some((object, part)));
             }
         }
+        if cursor.eat("rule") {
+            let part =
+                ObjectPart::new(PartKind::Trigger, &super::rules::read_trigger_name(cursor)?);
+            cursor.expect("on")?;
+            return Ok(Some((ObjectName::Relation(cursor.read_key()?), part)));
+        }
         let object = if cursor.eat("column") {
             return self.read_commented_column(cursor).map(Some);
         } else if cursor.eat("index") {
-            return Ok(self.find_commented_index(&cursor.read_key()?));
+            return Ok(self.identify_index(&cursor.read_key()?));
         } else if cursor.eat("table") {
             let key = cursor.read_key()?;
-            if !self.has_table(&key) && is_app_schema(&key.0) {
+            if !self.has_table(&key) && !self.model.has_implied_parts(&key) {
                 return Err(report_missing_relation(&key));
             }
             ObjectName::Relation(key)
-        } else if cursor.eat_any(&["view", "materialized view", "sequence"]).is_some() {
+        } else if cursor
+            .eat_any(&["view", "materialized view", "sequence", "foreign table"])
+            .is_some()
+        {
             ObjectName::Relation(cursor.read_key()?)
         } else if cursor.eat_any(&["type", "domain"]).is_some() {
             ObjectName::Type(cursor.read_key()?)
         } else if cursor.eat("schema") {
             ObjectName::Schema(cursor.read_name()?)
+        } else if cursor.eat("extension") {
+            ObjectName::Extension(cursor.read_name()?)
         } else if cursor.eat("role") {
             ObjectName::Role(cursor.read_name()?)
         } else if cursor.eat_any(&["function", "procedure", "routine"]).is_some() {
@@ -135,18 +143,22 @@ impl DefinitionReader {
         Ok((self.model.name_column_parent(&key), ObjectPart::new(PartKind::Column, &column)))
     }
 
-    fn find_commented_index(&self, (schema, name): &ObjectKey) -> Option<CommentTarget> {
+    pub(super) fn identify_index(&self, (schema, name): &ObjectKey) -> Option<CommentTarget> {
         let mut tables = self.model.tables.iter();
         let (key, _) = tables.find(|(key, table)| key.0 == *schema && table.has_index(name))?;
         Some((ObjectName::Relation(key.clone()), ObjectPart::new(PartKind::Index, name)))
     }
 
-    /// Whether the app's SQL has defined the part.
+    /// Whether a record has the identity of the part.
     fn can_store_comment(&mut self, object: &ObjectName, part: &ObjectPart) -> SqlResult<bool> {
         if let ObjectName::Relation(key) = object {
-            let is_definable = matches!(part.kind, PartKind::Policy | PartKind::Trigger);
-            if self.model.is_native(key) || (self.model.is_service_relation(key) && !is_definable) {
+            if self.model.is_native(key) {
                 return Ok(false);
+            }
+            if self.model.has_implied_parts(key)
+                && matches!(part.kind, PartKind::Column | PartKind::Constraint)
+            {
+                return Ok(true);
             }
         }
         if !self.model.has_object(object, None) {

@@ -1,20 +1,20 @@
 //! Constraints and indexes.
 
 use aerodb_sql::names::list_row_references;
-use aerodb_sql::{SqlError, SqlResult};
+use aerodb_sql::{SqlError, SqlResult, sqlstate};
 
+use super::annotations::OptionChange;
 use super::reader::DefinitionReader;
 use super::tables::{USE_COLLECTION_API, is_linguistic, read_row_expression};
 use crate::derivation::validate::is_id_name;
 use crate::model::source_schema::{ConstraintTiming, ForeignKey};
 use crate::model::{
-    IndexKey, ModelCheck, ModelIndex, choose_name, describe_key, report_duplicate_relation,
-    report_missing_relation,
+    AnnotationKind, IndexKey, ModelCheck, ModelIndex, ObjectPart, PartKind, choose_name,
+    describe_key, report_duplicate_relation, report_missing_relation,
 };
 use crate::rendering::render_type;
-use crate::syntax::cursor::{StatementCursor, exceed};
+use crate::syntax::cursor::{StatementCursor, exceed, refuse};
 use crate::syntax::names::ObjectKey;
-use crate::syntax::tokens::{TokenKind, tokenize};
 
 /// The constraints and indexes of one table or domain.
 pub(super) const CONSTRAINTS_MAX: usize = 256;
@@ -49,7 +49,7 @@ impl DefinitionReader {
             Some(_) => self.add_foreign_key(cursor, key, (name, column))?,
             None => return Err(cursor.refuse_next("Remove this clause.")),
         }
-        let (timing, table) = (read_timing(cursor), self.edit_table(key, USE_COLLECTION_API)?);
+        let (timing, table) = (read_timing(cursor)?, self.edit_table(key, USE_COLLECTION_API)?);
         let table = &mut **table;
         match (kind, table.indexes.last_mut(), table.foreign_keys.last_mut()) {
             (Some("unique" | "exclude"), Some(index), _) => index.timing = timing,
@@ -62,7 +62,13 @@ impl DefinitionReader {
             }
         }
         // Existing rows are always checked against a foreign key.
-        cursor.eat("not valid");
+        if cursor.eat("not valid")
+            && kind == Some(reference)
+            && let Some(added) = self.edit_table(key, USE_COLLECTION_API)?.foreign_keys.last()
+        {
+            let part = ObjectPart::new(PartKind::Constraint, &added.name);
+            self.annotate(key, part, AnnotationKind::NotValid, Vec::new());
+        }
         Ok(())
     }
 
@@ -84,7 +90,10 @@ impl DefinitionReader {
                 format!("constraint \"{name}\" is not a foreign key"),
             ));
         };
-        altered.timing = read_timing(cursor);
+        cursor.eat("enforced");
+        if !cursor.is_done() && !cursor.is_at(",") {
+            altered.timing = read_timing(cursor)?;
+        }
         Ok(())
     }
 
@@ -99,7 +108,9 @@ impl DefinitionReader {
             let key = read_index_key(cursor)?;
             cursor.expect("with")?;
             let operator = cursor.eat_any(&["=", "& &"]);
-            let operator = operator.ok_or_else(|| cursor.reject("the operator = or &&"))?;
+            let operator = operator.ok_or_else(|| {
+                cursor.locate(refuse("this operator in an exclusion constraint", "Use = or &&."))
+            })?;
             Ok((key, operator.replace(' ', "")))
         })?;
         read_index_options(cursor)?;
@@ -134,22 +145,8 @@ impl DefinitionReader {
 
     /// The name that PostgreSQL generates for an index.
     pub(super) fn name_index(&self, key: &ObjectKey, index: &ModelIndex) -> String {
-        let name_key = |key: &IndexKey| match &tokenize(&key.source)[..] {
-            _ if !key.is_expression => key.source.clone(),
-            [function, open, .., close]
-                if function.kind == TokenKind::Word && open.is("(") && close.is(")") =>
-            {
-                function.text.clone()
-            }
-            _ => "expr".to_owned(),
-        };
-        let parts: Vec<_> = index.keys.iter().map(name_key).collect();
-        let label = match (index.is_constraint, index.is_unique) {
-            (false, _) => "idx",
-            (true, true) => "key",
-            (true, false) => "excl",
-        };
-        self.choose_relation_name(key, &parts.join("_"), label)
+        let (columns, label) = index.list_name_parts();
+        self.choose_relation_name(key, &columns, label)
     }
 
     fn check_constraint_count(&mut self, key: &ObjectKey) -> SqlResult<()> {
@@ -168,7 +165,7 @@ impl DefinitionReader {
         name: Option<String>,
     ) -> SqlResult<()> {
         let expression = read_row_expression(cursor)?;
-        cursor.eat("no inherit");
+        let is_local = cursor.eat("no inherit");
         let table = self.edit_table(key, USE_COLLECTION_API)?;
         let name = name.unwrap_or_else(|| {
             let references = list_row_references(&expression).into_iter().flatten();
@@ -180,7 +177,11 @@ impl DefinitionReader {
             };
             choose_name(&key.1, column, "check", |name| table.has_constraint(name))
         });
+        let part = ObjectPart::new(PartKind::Constraint, &name);
         table.checks.push(ModelCheck { name, expression, is_unvalidated: cursor.eat("not valid") });
+        if is_local {
+            self.annotate(key, part, AnnotationKind::NoInherit, Vec::new());
+        }
         Ok(())
     }
 
@@ -193,7 +194,7 @@ impl DefinitionReader {
     ) -> SqlResult<Vec<String>> {
         let names = match column {
             Some(column) => vec![column.to_owned()],
-            None => cursor.read_group(StatementCursor::read_name)?,
+            None => cursor.read_group(read_key_column)?,
         };
         if names.len() > KEY_COLUMNS_MAX {
             return Err(exceed("key_columns_max", KEY_COLUMNS_MAX));
@@ -312,7 +313,7 @@ impl DefinitionReader {
             cursor.expect("references")?;
         }
         let target = cursor.read_key()?;
-        let referred = cursor.is_at("(").then(|| cursor.read_group(StatementCursor::read_name));
+        let referred = cursor.is_at("(").then(|| cursor.read_group(read_key_column));
         let referred = referred.transpose()?.unwrap_or_else(|| {
             let indexes = self.model.tables.get(&target).into_iter().flat_map(|it| &it.indexes);
             let keys = indexes.filter(|it| it.is_primary).flat_map(|it| &it.keys);
@@ -321,7 +322,7 @@ impl DefinitionReader {
         if columns.len() > 1 && cursor.is_at("match full") {
             return Err(cursor.refuse_next("Check that all of the columns or none are null."));
         }
-        cursor.eat_any(&["match simple", "match full"]);
+        let is_full = cursor.eat_any(&["match simple", "match full"]) == Some("match full");
         let (mut on_delete, mut on_update) = ("no action", "no action");
         let mut assigned_on_delete = Vec::new();
         while let Some(event) = cursor.eat_any(&["on delete", "on update"]) {
@@ -343,6 +344,7 @@ impl DefinitionReader {
         let name = name
             .unwrap_or_else(|| choose_name(&key.1, &stem, "fkey", |it| table.has_constraint(it)));
         let (on_delete, on_update) = (on_delete.to_owned(), on_update.to_owned());
+        let part = ObjectPart::new(PartKind::Constraint, &name);
         table.foreign_keys.push(ForeignKey {
             name,
             columns,
@@ -354,6 +356,9 @@ impl DefinitionReader {
             creation_order,
             timing: ConstraintTiming::Immediate,
         });
+        if is_full {
+            self.annotate(key, part, AnnotationKind::MatchFull, Vec::new());
+        }
         Ok(())
     }
 
@@ -367,6 +372,8 @@ impl DefinitionReader {
             check.is_unvalidated = false;
         }
         if table.has_constraint(&name) {
+            let part = ObjectPart::new(PartKind::Constraint, &name);
+            self.remove_annotation(key, part, AnnotationKind::NotValid);
             Ok(())
         } else {
             Err(report_missing_constraint(&name, key))
@@ -415,12 +422,20 @@ impl DefinitionReader {
         } else {
             Vec::new()
         };
+        let mut options = *cursor;
+        read_null_treatment(&mut options);
         let has_equal_nulls = read_index_options(cursor)?;
         let condition = cursor.eat("where").then(|| cursor.read_expression(&[])).transpose()?;
         let method = method.unwrap_or_else(|| "btree".to_owned());
         let index = ModelIndex { keys, is_unique, method, condition, ..Default::default() };
         match self.add_index(&key, name, ModelIndex { has_equal_nulls, included, ..index }) {
             Err(error) if error.code == "42P07" => self.fail_unless(is_optional, error),
+            Ok(()) if options.is_at("with") => {
+                options.expect("with")?;
+                let added = self.edit_table(&key, USE_INDEX_API)?.indexes.last();
+                let part = ObjectPart::new(PartKind::Index, added.map_or("", |index| &index.name));
+                self.annotate_options(options, &key, part, OptionChange::Set)
+            }
             result => result,
         }
     }
@@ -454,7 +469,7 @@ fn report_missing_constraint(name: &str, table: &ObjectKey) -> SqlError {
     SqlError::new("42704", format!("constraint \"{name}\" of relation \"{table}\" does not exist"))
 }
 
-fn read_index_key(cursor: &mut StatementCursor<'_>) -> SqlResult<IndexKey> {
+pub(super) fn read_index_key(cursor: &mut StatementCursor<'_>) -> SqlResult<IndexKey> {
     let mut ahead = *cursor;
     let is_call = ahead.read_key().is_ok() && ahead.is_at("(");
     let (source, is_expression) = if cursor.is_at("(") {
@@ -480,6 +495,14 @@ fn read_index_key(cursor: &mut StatementCursor<'_>) -> SqlResult<IndexKey> {
     Ok(IndexKey { source, is_expression, is_descending, operator_class, is_collated })
 }
 
+fn read_key_column(cursor: &mut StatementCursor<'_>) -> SqlResult<String> {
+    let name = cursor.read_name()?;
+    if cursor.is_at("without overlaps") || (name == "period" && cursor.tokens.name().is_some()) {
+        return Err(cursor.locate(refuse("a temporal key", "Use an exclusion constraint.")));
+    }
+    Ok(name)
+}
+
 /// Returns whether nulls are equal to each other.
 fn read_null_treatment(cursor: &mut StatementCursor<'_>) -> bool {
     cursor.eat_any(&["nulls not distinct", "nulls distinct"]) == Some("nulls not distinct")
@@ -498,16 +521,21 @@ fn read_index_options(cursor: &mut StatementCursor<'_>) -> SqlResult<bool> {
     Ok(has_equal_nulls)
 }
 
-fn read_timing(cursor: &mut StatementCursor<'_>) -> ConstraintTiming {
-    let clauses = ["not deferrable", "deferrable", "initially immediate", "initially deferred"];
+fn read_timing(cursor: &mut StatementCursor<'_>) -> SqlResult<ConstraintTiming> {
+    let clauses =
+        ["not deferrable", "deferrable", "initially immediate", "initially deferred", "enforced"];
     let clauses: Vec<_> = std::iter::from_fn(|| cursor.eat_any(&clauses)).collect();
-    if clauses.contains(&"initially deferred") {
+    if clauses.contains(&"initially deferred") && clauses.contains(&"not deferrable") {
+        let message = "constraint declared INITIALLY DEFERRED must be DEFERRABLE";
+        return Err(SqlError::new(sqlstate::SYNTAX_ERROR, message));
+    }
+    Ok(if clauses.contains(&"initially deferred") {
         ConstraintTiming::Deferred
     } else if clauses.contains(&"deferrable") {
         ConstraintTiming::Deferrable
     } else {
         ConstraintTiming::Immediate
-    }
+    })
 }
 
 /// Reads the column list of `ON DELETE SET`. The result is empty if it has the whole `key`.
@@ -515,7 +543,8 @@ fn read_assigned_columns(
     cursor: &mut StatementCursor<'_>,
     key: &[String],
 ) -> SqlResult<Vec<String>> {
-    let names = cursor.read_group(StatementCursor::read_name)?;
+    let mut names = cursor.read_group(StatementCursor::read_name)?;
+    names.dedup();
     if let Some(name) = names.iter().find(|name| !key.contains(name)) {
         let message = format!("column \"{name}\" of ON DELETE SET must be part of the foreign key");
         return Err(SqlError::new("42P10", message));

@@ -5,6 +5,7 @@ use aerodb_sql::{SqlResult, SqlStatement};
 
 use crate::derivation::validate::run_probe;
 use crate::syntax::cursor::{StatementCursor, refuse};
+use crate::syntax::restarts::SequenceRestart;
 use crate::syntax::tokens::tokenize;
 
 /// The errors of an unknown table, column, function or schema, which do not depend on rows.
@@ -14,7 +15,7 @@ const UNKNOWN_NAME_CODES: [&str; 4] = ["42P01", "42703", "42883", "3F000"];
 pub(crate) fn check_statement(compiled: &SqlSchema, text: &str) -> SqlResult<()> {
     let tokens = tokenize(text);
     let mut cursor = StatementCursor::new(text, &tokens);
-    if cursor.is_at("truncate") {
+    if cursor.is_at("truncate") || SequenceRestart::read(cursor).is_some() {
         return Ok(());
     }
     SqlStatement::parse(text)?;

@@ -25,6 +25,9 @@ pub(crate) fn read_setting_name(cursor: &mut StatementCursor<'_>) -> SqlResult<S
 impl DefinitionReader {
     pub(super) fn alter_database(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
         cursor.read_name()?;
+        if cursor.is_at("owner to") {
+            return super::reader::read_owner(cursor);
+        }
         if self.read_api_setting(cursor, &DATABASE_SETTINGS)? {
             return Ok(());
         }

@@ -71,6 +71,9 @@ impl DefinitionReader {
         } else if cursor.eat("add") {
             let is_named = cursor.eat("constraint");
             let name = if is_named { Some(domain.read_unused_name(cursor, &key)?) } else { None };
+            if cursor.is_at("not null") {
+                return Err(cursor.refuse_next("Use SET NOT NULL."));
+            }
             cursor.expect("check")?;
             domain.add_check(cursor, &key, name)?;
             if cursor.eat("not valid") {

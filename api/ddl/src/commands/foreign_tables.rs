@@ -1,11 +1,13 @@
 //! Foreign tables, which a replicated database cannot read. Each becomes a view that has its
-//! columns and fails when it is read. Servers and options are not stored, since they hold secrets.
+//! columns and fails when it is read. Options are not stored, since they hold secrets.
 
-use aerodb_sql::SqlResult;
+use aerodb_sql::{CodeFacts, SqlResult};
 
 use super::reader::DefinitionReader;
 use super::tables::COLUMN_OPTIONS;
-use crate::model::{describe_key, report_duplicate_relation};
+use crate::model::{
+    AnnotationKind, ObjectName, ObjectPart, describe_key, report_duplicate_relation,
+};
 use crate::rendering::{quote_always, quote_key, quote_string};
 use crate::syntax::cursor::{StatementCursor, refuse};
 
@@ -32,13 +34,20 @@ impl DefinitionReader {
                 return Ok(false);
             }
             ahead.take_until(&[]);
-        } else if verb.is_some() && ahead.eat_any(&SERVER_OBJECTS).is_some() {
-            let has_tables = self.model.views.values().any(|it| it.query.contains(REFUSE_FUNCTION));
-            if verb == Some("drop") && has_tables && ahead.tokens.contains("cascade") {
+        } else if let Some(verb) = verb
+            && let Some(kind) = ahead.eat_any(&SERVER_OBJECTS)
+        {
+            if verb == "drop" && ahead.ends_with("cascade") && self.has_foreign_tables() {
                 return Err(refuse("CASCADE to foreign tables", "Drop them first."));
             }
+            match kind {
+                "server" => self.record_server(&mut ahead, verb, ObjectName::ForeignServer)?,
+                "user mapping" => {}
+                _ => self.record_server(&mut ahead, verb, ObjectName::ForeignWrapper)?,
+            }
             ahead.take_until(&[]);
-            let message = "foreign servers are not stored, and their tables cannot be used";
+            let message =
+                "the options of foreign servers are not stored, and their tables cannot be used";
             self.notify("warning", message.to_owned());
         } else if verb.is_none() || !ahead.eat("foreign table") {
             return Ok(false);
@@ -55,8 +64,67 @@ impl DefinitionReader {
         Ok(true)
     }
 
+    fn has_foreign_tables(&self) -> bool {
+        let mut calls =
+            self.model.views.values().flat_map(|view| CodeFacts::of_script(&view.query).calls);
+        calls.any(|call| call.to_string() == REFUSE_FUNCTION)
+    }
+
+    /// Records the name of a server or a wrapper. Earlier versions did not, so an unknown one is no error.
+    fn record_server(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        verb: &str,
+        identify: fn(String) -> ObjectName,
+    ) -> SqlResult<()> {
+        cursor.eat_any(&["if not exists", "if exists"]);
+        for name in cursor.read_list(StatementCursor::read_name)? {
+            let object = identify(name);
+            if verb == "create" {
+                self.model.identities.edit(&object);
+                cursor.tokens.take_until(&["foreign"]);
+                if cursor.eat("foreign data wrapper") {
+                    self.set_wrapper(&object, cursor.read_name()?);
+                }
+            } else if verb == "drop" {
+                for dropped in self.list_servers(&object).into_iter().chain([object]) {
+                    self.model.identities.objects.remove(&dropped);
+                }
+            } else if cursor.eat("rename to") {
+                let renamed = cursor.read_name()?;
+                self.model.move_identity(&object, identify(renamed.clone()));
+                for server in self.list_servers(&object) {
+                    self.set_wrapper(&server, renamed.clone());
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// An extension can have created the wrapper.
+    fn set_wrapper(&mut self, server: &ObjectName, wrapper: String) {
+        self.model.identities.edit(&ObjectName::ForeignWrapper(wrapper.clone()));
+        let whole = self.model.identities.edit(server).parts.entry(ObjectPart::WHOLE).or_default();
+        whole.annotations.insert(AnnotationKind::Wrapper, vec![wrapper]);
+    }
+
+    /// The servers that use `object`, if it is a wrapper.
+    fn list_servers(&self, object: &ObjectName) -> Vec<ObjectName> {
+        let ObjectName::ForeignWrapper(name) = object else { return Vec::new() };
+        let identities = &self.model.identities;
+        let uses_wrapper = |server: &&ObjectName| {
+            identities
+                .find_annotation(server, &ObjectPart::WHOLE, AnnotationKind::Wrapper)
+                .is_some_and(|it| it.contains(name))
+        };
+        identities.objects.keys().filter(uses_wrapper).cloned().collect()
+    }
+
     fn create_foreign_table(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
         let (is_optional, key) = (cursor.eat("if not exists"), cursor.read_key()?);
+        if !cursor.is_at("(") || cursor.is_at("( )") {
+            return Err(refuse("a foreign table without its own columns", "List the columns."));
+        }
         let stops = [&COLUMN_OPTIONS[..], &["options"][..]].concat();
         let columns = cursor.read_group(|cursor| {
             let (name, written) = (cursor.read_name()?, cursor.take_until(&stops));
@@ -65,7 +133,9 @@ impl DefinitionReader {
             }
             Ok(format!("null::{written} as {}", quote_always(&name)))
         })?;
-        cursor.expect("server")?;
+        if !cursor.eat("server") {
+            return Err(cursor.refuse_next("Remove this clause."));
+        }
         cursor.take_until(&[]);
         if self.model.has_relation(&key) {
             return self.fail_unless(is_optional, report_duplicate_relation(&key));

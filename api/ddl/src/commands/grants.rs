@@ -216,6 +216,15 @@ impl DefinitionReader {
             "domain",
             "table",
         ];
+        let mut ahead = *cursor;
+        // A table can have one of these names.
+        if ahead.eat_any(&["language", "large object", "parameter", "tablespace"]).is_some()
+            && ahead.eat_any(&["to", "from", ",", "."]).is_none()
+        {
+            return Err(
+                cursor.refuse_next("Remove the statement; clients cannot use such objects.")
+            );
+        }
         let kind = cursor.eat_any(&kinds).unwrap_or("table");
         let mut objects = cursor.read_list(StatementCursor::read_key)?;
         change.read_grantees(cursor, self.model.postgres_rules)?;

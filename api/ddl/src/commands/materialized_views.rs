@@ -24,7 +24,7 @@ pub(super) fn split_creation(text: &str) -> Option<[String; 2]> {
     let tokens = tokenize(text);
     let mut cursor = StatementCursor::new(text, &tokens);
     cursor.expect("create materialized view").ok()?;
-    (!cursor.tokens.contains(REFRESH_FOLLOWS)).then_some(())?;
+    (!cursor.ends_with(REFRESH_FOLLOWS)).then_some(())?;
     let mut ahead = cursor;
     let is_optional = ahead.eat("if not exists");
     let name = quote_key(&ahead.read_key().ok()?);
@@ -53,17 +53,21 @@ impl DefinitionReader {
         &mut self,
         cursor: &mut StatementCursor<'_>,
     ) -> SqlResult<()> {
-        if !cursor.tokens.contains(REFRESH_FOLLOWS) {
+        if !cursor.ends_with(REFRESH_FOLLOWS) {
             let alternative = "Create it in a migration, or with `aerodb sql`.";
             return Err(refuse("creating a materialized view here", alternative));
         }
         let (is_optional, key) = (cursor.eat("if not exists"), cursor.read_key()?);
         let columns = cursor.is_at("(").then(|| cursor.take_group()).transpose()?;
         let columns = columns.map(|names| format!("({names})")).unwrap_or_default();
+        cursor.eat("using heap");
         if cursor.eat("with") {
             cursor.take_group()?;
         }
         cursor.eat("tablespace pg_default");
+        if cursor.is_at("using") || cursor.is_at("tablespace") {
+            return Err(cursor.refuse_next("Remove this clause."));
+        }
         cursor.expect("as")?;
         let query = cursor.take_until(&[REFRESH_FOLLOWS]);
         cursor.expect(REFRESH_FOLLOWS)?;

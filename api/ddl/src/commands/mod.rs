@@ -1,5 +1,6 @@
 //! Applies statements to the model. `reader` dispatches them to one file for each kind of object.
 
+mod annotations;
 mod api_settings;
 pub(crate) mod blocks;
 pub(crate) mod buckets;

@@ -1,6 +1,6 @@
 //! The condition that some partition of a table accepts a row.
 
-use aerodb_sql::{SqlError, SqlResult};
+use aerodb_sql::{CodeFacts, SqlError, SqlResult};
 
 use super::foreign_tables::render_refusal;
 use crate::model::partitions::PartitionBound;
@@ -15,19 +15,11 @@ fn split_list(list: &str) -> SqlResult<Vec<String>> {
 
 /// PostgreSQL evaluates a bound once, but the check would evaluate it for each row.
 fn read_values(cursor: &mut StatementCursor<'_>) -> SqlResult<Vec<String>> {
-    const CLOCK_WORDS: [&str; 7] = [
-        "now",
-        "today",
-        "tomorrow",
-        "yesterday",
-        "current_date",
-        "current_timestamp",
-        "localtimestamp",
-    ];
+    const RELATIVE_DATES: [&str; 4] = ["now", "today", "tomorrow", "yesterday"];
     let list = cursor.take_group()?;
     let tokens = tokenize(list);
-    if TokenCursor(&tokens).calls().next().is_some()
-        || tokens.iter().any(|it| CLOCK_WORDS.contains(&it.text.as_str()))
+    if !CodeFacts::of_expression(list).calls.is_empty()
+        || TokenCursor(&tokens).literals().any(|value| RELATIVE_DATES.contains(&value))
     {
         return Err(refuse("a computed range bound", "Use a literal."));
     }

@@ -19,11 +19,9 @@ use crate::syntax::names::ObjectKey;
 /// The partitions of one table.
 const PARTITIONS_MAX: usize = 1_024;
 /// The actions of `ALTER TABLE` that concern only the direct use of a partition.
-const INERT_ACTIONS: [&str; 6] = [
+const INERT_ACTIONS: [&str; 4] = [
     "enable row level security",
     "disable row level security",
-    "force row level security",
-    "no force row level security",
     "replica identity full",
     "replica identity default",
 ];
@@ -61,6 +59,13 @@ impl DefinitionReader {
     ) -> SqlResult<()> {
         let method = cursor.eat_any(&["hash", "list", "range"]);
         let method = method.ok_or_else(|| cursor.reject("HASH, LIST or RANGE"))?;
+        let mut elements = *cursor;
+        if elements
+            .read_group(super::constraints::read_index_key)
+            .is_ok_and(|keys| keys.iter().any(|key| !key.operator_class.is_empty()))
+        {
+            return Err(cursor.locate(refuse("an operator class in a partition key", "Remove it.")));
+        }
         let key = cursor.read_enclosed()?;
         let edited = self.edit_table(table, USE_COLLECTION_API)?;
         edited.partitioning = Some(TablePartitioning { method, key, ..Default::default() });
@@ -92,15 +97,15 @@ impl DefinitionReader {
             "alter policy",
             "drop policy",
             "create trigger",
-            "comment",
         ];
         let mut ahead = *cursor;
         let is_applied = match ahead.eat_any(&verbs) {
             Some("create table" | "create unlogged table") => self.create_partition(&mut ahead)?,
             Some("alter table") => self.alter_partitions(&mut ahead)?,
             Some("alter index") => {
-                ahead.take_until(&[]);
-                cursor.tokens.contains("attach partition")
+                ahead.read_key().is_ok()
+                    && ahead.eat("attach partition")
+                    && ahead.read_key().is_ok()
             }
             Some(verb) => self.accept_partition_object(&mut ahead, verb)?,
             None => false,
@@ -169,7 +174,9 @@ impl DefinitionReader {
         let Some(parent) = self.model.find_parent(&key) else { return Ok(false) };
         if cursor.is_at("owner to") {
             read_owner(cursor)?;
-        } else if cursor.eat_any(&INERT_ACTIONS).is_none() {
+        } else if cursor.eat_any(&INERT_ACTIONS).is_none()
+            && !self.apply_inert_action(cursor, &key)?
+        {
             let start = *cursor;
             if cursor.eat("add constraint") {
                 cursor.read_name()?;
@@ -231,7 +238,7 @@ impl DefinitionReader {
         self.add_partition(cursor, parent, key)
     }
 
-    /// Reads the statement of an index, policy, trigger or comment, if it is on a partition.
+    /// Reads the statement of an index, policy or trigger, if it is on a partition.
     fn accept_partition_object(
         &mut self,
         cursor: &mut StatementCursor<'_>,
@@ -240,7 +247,7 @@ impl DefinitionReader {
         if !cursor.is_at("on") {
             cursor.take_until(&["on"]);
         }
-        cursor.eat_any(&["on only", "on table", "on"]);
+        cursor.eat_any(&["on only", "on"]);
         let parent = cursor.read_key().ok().and_then(|key| self.model.find_parent(&key));
         let Some(parent) = parent else { return Ok(false) };
         match verb {

@@ -77,7 +77,7 @@ impl DefinitionReader {
         if !cursor.eat("rename to") {
             return read_policy_clauses(cursor, &mut policies[at]);
         }
-        let name = cursor.read_name()?;
+        let name = cursor.read_label()?;
         require_free_name(policies, &name, &key)?;
         let former = std::mem::replace(&mut policies[at].name, name.clone());
         self.model.rename_part(&ObjectName::Relation(key), PartKind::Policy, &former, &name);
@@ -100,7 +100,7 @@ impl DefinitionReader {
 }
 
 fn read_policy_name(cursor: &mut StatementCursor<'_>) -> SqlResult<(String, ObjectKey)> {
-    let name = cursor.read_name()?;
+    let name = cursor.read_label()?;
     cursor.expect("on")?;
     Ok((name, cursor.read_key()?))
 }

@@ -10,7 +10,7 @@ use crate::syntax::tokens::tokenize;
 
 /// Splits a query that only creates or drops a queue into a definition and a data statement.
 pub(super) fn split_queue_call(text: &str) -> Option<[String; 2]> {
-    let tokens = text.contains(QUEUE_EXTENSION).then(|| tokenize(text))?;
+    let tokens = tokenize(text);
     let mut cursor = StatementCursor::new(text, &tokens);
     cursor.eat_any(&["select * from", "select from", "select"])?;
     let (schema, function) = cursor.read_key().ok()?;

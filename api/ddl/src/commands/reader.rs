@@ -102,6 +102,12 @@ impl DefinitionReader {
         self.origin.is_none()
     }
 
+    /// Whether the statement is written for this change. Stored definitions and project files can have
+    /// what an earlier version accepted, although PostgreSQL rejects it.
+    pub(super) fn is_strict(&self) -> bool {
+        !self.is_loading() && !self.is_reading_files
+    }
+
     pub(crate) fn spend(&mut self, steps: usize) -> SqlResult<()> {
         self.steps += steps;
         if self.steps > DEFINITION_STEPS_MAX {
@@ -236,7 +242,8 @@ impl DefinitionReader {
             "materialized view",
         ];
         match if replaces { None } else { cursor.eat_any(&kinds) } {
-            Some("table" | "unlogged table") => self.create_table(cursor),
+            Some("table") => self.create_table(cursor),
+            Some("unlogged table") => self.create_unlogged_table(cursor),
             Some("materialized view") => self.create_materialized_view(cursor),
             Some("policy") => self.create_policy(cursor),
             Some("type") => self.create_type(cursor),
@@ -248,6 +255,7 @@ impl DefinitionReader {
             Some("event trigger") => self.create_event_trigger(cursor),
             Some("publication") => self.create_publication(cursor),
             Some("statistics") => {
+                self.notify("warning", "extended statistics are not created".to_owned());
                 cursor.take_until(&[]);
                 Ok(())
             }

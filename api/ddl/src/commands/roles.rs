@@ -194,6 +194,8 @@ pub(super) fn read_stored_setting(cursor: &mut StatementCursor<'_>) -> SqlResult
         cursor.take_until(&[]);
         return Ok(());
     }
-    cursor.expect("set")?;
+    if !cursor.eat("set") {
+        return Err(cursor.refuse_next("Only settings can be changed."));
+    }
     accept_setting(cursor)
 }

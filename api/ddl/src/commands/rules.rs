@@ -10,7 +10,7 @@ use crate::syntax::names::{ObjectKey, truncate_name};
 use crate::syntax::tokens::tokenize;
 use crate::syntax::triggers::RULE_PREFIX;
 
-fn read_trigger_name(cursor: &mut StatementCursor<'_>) -> SqlResult<String> {
+pub(super) fn read_trigger_name(cursor: &mut StatementCursor<'_>) -> SqlResult<String> {
     let name = format!("{RULE_PREFIX}{}", cursor.read_name()?);
     Ok(truncate_name(&name, 0).to_owned())
 }

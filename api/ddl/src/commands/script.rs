@@ -4,7 +4,8 @@ use aerodb_sql::{
     CodeFeature, SourcePosition, SqlError, SqlResult, StatementOutline, split_script,
 };
 
-use crate::syntax::cursor::{START, advance_position, refuse};
+use crate::syntax::cursor::{START, StatementCursor, advance_position, refuse};
+use crate::syntax::restarts::SequenceRestart;
 use crate::syntax::tokens::{TokenCursor, tokenize};
 use crate::system_catalog::uses_catalog;
 
@@ -50,9 +51,10 @@ impl ScriptStatement<'_> {
         self.command == "SET" && TokenCursor(&tokenize(self.text)).eat("set constraints")
     }
 
-    /// Whether it is `TRUNCATE`, which the planner turns into deletions.
-    pub fn is_truncation(&self) -> bool {
-        self.command == "TRUNCATE"
+    /// Whether it is `TRUNCATE` or the restart of a sequence, which the planner turns into writes.
+    pub fn is_planned_write(&self) -> bool {
+        self.kind == StatementKind::Data
+            && matches!(&*self.command, "TRUNCATE" | "ALTER SEQUENCE" | "ALTER TABLE")
     }
 
     /// Refuses a `BEGIN` with an option that would not be enforced, such as `READ ONLY`.
@@ -128,7 +130,8 @@ pub(crate) fn classify_statement(text: &str) -> (StatementKind, String) {
             } else {
                 cursor.name().unwrap_or_default()
             };
-            return (Definition, format!("{verb} {object}"));
+            let is_restart = SequenceRestart::read(StatementCursor::new(text, &tokens)).is_some();
+            return (if is_restart { Data } else { Definition }, format!("{verb} {object}"));
         }
         "grant" | "revoke" | "comment" | "set" | "reset" | "notify" | "analyze" => {
             (Definition, verb)

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use aerodb_sql::names::apply_edits;
-use aerodb_sql::{SqlResult, SqlType};
+use aerodb_sql::{OutlineKind, SqlError, SqlResult, SqlType, StatementOutline, sqlstate};
 
 use super::materialized_views::split_creation;
 use super::reader::DefinitionReader;
@@ -92,8 +92,37 @@ impl DefinitionReader {
         Ok(())
     }
 
+    /// Reads `[(names)] AS query`, if that follows the name of a new table, and returns the columns.
+    pub(super) fn read_copied_columns(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+    ) -> SqlResult<Option<Vec<ModelColumn>>> {
+        let mut ahead = *cursor;
+        let names = if ahead.is_at("as") {
+            Ok(Vec::new())
+        } else {
+            ahead.read_group(StatementCursor::read_name)
+        };
+        let Ok(names) = names else { return Ok(None) };
+        if !ahead.eat("as") {
+            return Err(ahead.refuse_next("Remove this clause."));
+        }
+        *cursor = ahead;
+        let mut columns = self.read_query_columns(cursor)?;
+        if names.len() > columns.len() {
+            return Err(SqlError::new(
+                sqlstate::SYNTAX_ERROR,
+                "too many column names were specified",
+            ));
+        }
+        for (column, name) in columns.iter_mut().zip(names) {
+            column.name = name;
+        }
+        Ok(Some(columns))
+    }
+
     /// Reads what follows `CREATE TABLE name AS`, and returns the columns.
-    pub(super) fn read_query_columns(
+    fn read_query_columns(
         &mut self,
         cursor: &mut StatementCursor<'_>,
     ) -> SqlResult<Vec<ModelColumn>> {
@@ -156,7 +185,6 @@ pub(crate) fn expand_script(script: &str) -> SqlResult<Cow<'_, str>> {
         let expanded = match statement.command.as_str() {
             "CREATE TABLE" => expand_table(statement.text, &mut temporary),
             "CREATE MATERIALIZED" => split_creation(statement.text).map(|both| both.join("; ")),
-            "ALTER SEQUENCE" => expand_restart(statement.text),
             "SELECT" => expand_hypertable(statement.text),
             "DELETE" => expand_file_deletion(statement.text),
             "CREATE FUNCTION" | "CREATE PROCEDURE" if is_temporary_function(statement.text) => {
@@ -170,7 +198,7 @@ pub(crate) fn expand_script(script: &str) -> SqlResult<Cow<'_, str>> {
                 temporary.extend(renamed);
                 None
             }
-            "DO" => {
+            "DO" if !temporary.is_empty() => {
                 release_block_names(statement.text, &mut temporary);
                 None
             }
@@ -231,9 +259,14 @@ fn release_names(
 fn release_block_names(text: &str, temporary: &mut BTreeSet<String>) {
     let Some(range) = find_block_body(text) else { return };
     let body = &text[range];
-    let tokens = tokenize(body);
-    for start in 0..tokens.len() {
-        release_names(StatementCursor::new(body, &tokens[start..]), temporary);
+    let mut pending = Vec::from_iter(StatementOutline::parse_block(body));
+    while let Some(statement) = pending.pop() {
+        if statement.kind == OutlineKind::Definition
+            && let Some(source) = body.get(statement.bytes)
+        {
+            release_names(StatementCursor::new(source, &tokenize(source)), temporary);
+        }
+        pending.extend(statement.lists.into_iter().flatten());
     }
 }
 
@@ -254,6 +287,7 @@ fn expand_table(text: &str, temporary: &mut BTreeSet<String>) -> Option<String> 
     let has_data = cursor.eat_any(&DATA_CLAUSES) != Some("with no data");
     let definition = match (columns, &query) {
         (Some(columns), None) if is_temporary => format!("({columns})"),
+        (Some(names), Some(query)) => format!("({names}) as {query} with no data"),
         (None, Some(query)) => format!("as {query} with no data"),
         _ => return None,
     };
@@ -274,23 +308,15 @@ fn expand_table(text: &str, temporary: &mut BTreeSet<String>) -> Option<String> 
     Some(expanded)
 }
 
-fn expand_restart(text: &str) -> Option<String> {
-    let tokens = tokenize(text);
-    let mut cursor = StatementCursor::new(text, &tokens);
-    cursor.expect("alter sequence").ok()?;
-    let name = quote_string(&quote_key(&cursor.read_key().ok()?));
-    cursor.eat_any(&["restart with", "restart"])?;
-    let value = cursor.read_integer().ok()?;
-    cursor.is_done().then(|| format!("select setval({name}, {value}, false)"))
-}
-
 /// Only the storage API can delete a file with its content, so the statement must match none.
 fn expand_file_deletion(text: &str) -> Option<String> {
     let tokens = tokenize(text);
     let mut cursor = StatementCursor::new(text, &tokens);
     cursor.expect("delete from").ok()?;
     let start = cursor.offset();
-    let is_plain = !cursor.tokens.contains("using") && !cursor.tokens.contains("returning");
+    let mut clauses = cursor;
+    clauses.tokens.take_until(&["using", "returning"]);
+    let is_plain = clauses.is_done();
     (is_plain && is_key(&cursor.read_key().ok()?, "storage", "objects")).then_some(())?;
     let body = format!(
         "begin if exists (select 1 from {}) then raise exception \

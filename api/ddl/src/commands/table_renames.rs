@@ -143,7 +143,13 @@ impl DefinitionReader {
         cursor: &mut StatementCursor<'_>,
         key: &ObjectKey,
     ) -> SqlResult<()> {
-        if cursor.eat_any(&["set", "reset"]).is_some() {
+        if cursor.eat("set tablespace pg_default") {
+            return Ok(());
+        }
+        if let Some(change) = super::annotations::OptionChange::read(cursor) {
+            if let Some((ObjectName::Relation(table), part)) = self.identify_index(key) {
+                self.annotate_options(*cursor, &table, part, change)?;
+            }
             return cursor.take_group().map(drop);
         }
         if !cursor.eat("rename to") {

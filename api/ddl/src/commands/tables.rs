@@ -1,8 +1,9 @@
 //! `CREATE TABLE` and `ALTER TABLE`.
 
-use aerodb_sql::names::CatalogObject;
-use aerodb_sql::{SqlError, SqlResult, sqlstate};
+use aerodb_sql::names::{CatalogObject, list_row_references};
+use aerodb_sql::{CodeFacts, CodeFeature, SqlError, SqlResult, sqlstate};
 
+use super::annotations::OptionChange;
 use super::dependencies::DefinitionKind;
 use super::postgres_rules::read_storage_parameters;
 use super::reader::{DefinitionReader, read_owner};
@@ -11,8 +12,8 @@ use crate::derivation::records::describe_column;
 use crate::model::column_edits::ColumnEdit;
 use crate::model::names::is_app_schema;
 use crate::model::{
-    ColumnType, ElementType, ModelColumn, ModelTable, TableDeclaration, ValueSource, describe_key,
-    name_collection, report_duplicate_relation, report_missing_relation,
+    AnnotationKind, ColumnType, ElementType, ModelColumn, ModelTable, ObjectPart, TableDeclaration,
+    ValueSource, describe_key, name_collection, report_duplicate_relation, report_missing_relation,
 };
 use crate::syntax::cursor::{StatementCursor, advise, exceed, refuse};
 use crate::syntax::names::ObjectKey;
@@ -38,12 +39,35 @@ pub(crate) const COLUMN_OPTIONS: [&str; 14] = [
     "storage",
     "compression",
 ];
-const TABLE_CONSTRAINTS: [&str; 7] =
-    ["constraint", "primary key", "unique", "check", "foreign key", "exclude using", "exclude ("];
+const TABLE_CONSTRAINTS: [&str; 8] = [
+    "constraint",
+    "not null",
+    "primary key",
+    "unique",
+    "check",
+    "foreign key",
+    "exclude using",
+    "exclude (",
+];
 pub(super) const USE_COLLECTION_API: &str =
     "Change the collection with `aerodb collection` or /admin/collections.";
 
 impl DefinitionReader {
+    pub(super) fn create_unlogged_table(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+    ) -> SqlResult<()> {
+        let mut head = *cursor;
+        head.eat("if not exists");
+        let key = head.read_key()?;
+        let is_new = !self.model.has_relation(&key);
+        self.create_table(cursor)?;
+        if is_new {
+            self.annotate(&key, ObjectPart::WHOLE, AnnotationKind::Unlogged, Vec::new());
+        }
+        Ok(())
+    }
+
     pub(super) fn create_table(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
         let (is_optional, key) = (cursor.eat("if not exists"), cursor.read_key()?);
         self.require_table_schema(&key.0)?;
@@ -52,7 +76,7 @@ impl DefinitionReader {
             return self.fail_unless(is_optional, report_duplicate_relation(&key));
         }
         self.check_table_name(&key)?;
-        let copied = cursor.eat("as").then(|| self.read_query_columns(cursor)).transpose()?;
+        let copied = self.read_copied_columns(cursor)?;
         let defaults = self.model.list_defaults(&key.0).into_iter();
         let defaults = defaults.filter(|(role, _)| key.0 != "public" || role != "service_role");
         let grants = defaults.filter(|(_, privilege)| *privilege != "execute").collect();
@@ -98,7 +122,8 @@ impl DefinitionReader {
                 return Err(constraint.refuse_next("Remove this clause."));
             }
         }
-        if !self.is_loading() && !self.is_reading_files {
+        if self.is_strict() {
+            self.check_generated_columns(&key)?;
             // As in PostgreSQL, a unique constraint that repeats the primary key has no effect.
             let TableDeclaration { indexes, primary_key, .. } =
                 &mut **self.edit_table(&key, USE_COLLECTION_API)?;
@@ -109,8 +134,10 @@ impl DefinitionReader {
         if cursor.eat("partition by") {
             self.read_partitioning(cursor, &key)?;
         }
+        cursor.eat("using heap");
+        cursor.eat("without oids");
         if cursor.eat("with") {
-            self.apply_storage_parameters(cursor, &key, true)?;
+            self.apply_storage_parameters(cursor, &key, OptionChange::Set)?;
         }
         cursor.eat("tablespace pg_default");
         Ok(())
@@ -120,10 +147,11 @@ impl DefinitionReader {
         &mut self,
         cursor: &mut StatementCursor<'_>,
         key: &ObjectKey,
-        is_set: bool,
+        change: OptionChange,
     ) -> SqlResult<()> {
+        self.annotate_options(*cursor, key, ObjectPart::WHOLE, change)?;
         let table = self.edit_table(key, USE_COLLECTION_API)?;
-        for name in read_storage_parameters(cursor, table, is_set)? {
+        for name in read_storage_parameters(cursor, table, change == OptionChange::Set)? {
             self.notify("notice", format!("the storage parameter {name} has no effect"));
         }
         Ok(())
@@ -177,7 +205,11 @@ impl DefinitionReader {
             if read_collation(cursor)? {
                 continue;
             }
-            if cursor.eat_any(&["storage", "compression"]).is_some() {
+            if cursor.eat("storage") {
+                self.annotate_column(cursor, key, &name, AnnotationKind::Storage)?;
+                continue;
+            }
+            if cursor.eat("compression") {
                 cursor.read_name()?;
                 continue;
             }
@@ -208,6 +240,26 @@ impl DefinitionReader {
         Ok(())
     }
 
+    /// Fails if a generated column reads itself or another one, whose value would be undefined.
+    fn check_generated_columns(&self, key: &ObjectKey) -> SqlResult<()> {
+        let Some(table) = self.model.tables.get(key) else { return Ok(()) };
+        let is_generated =
+            |column: &ModelColumn| matches!(column.source, ValueSource::Generated(_));
+        for column in &table.columns {
+            let ValueSource::Generated(source) = &column.source else { continue };
+            let mut names =
+                list_row_references(source)?.into_iter().map(|reference| reference.name);
+            if let Some(name) = names.find(|name| table.find_column(name).is_some_and(is_generated))
+            {
+                let message =
+                    format!("cannot use generated column \"{name}\" in a generation expression");
+                let error = SqlError::new(sqlstate::INVALID_OBJECT_DEFINITION, message);
+                return Err(advise(error, "Repeat its expression."));
+            }
+        }
+        Ok(())
+    }
+
     /// Records the definition with which the table's last column was added.
     fn record_added_column(&mut self, key: &ObjectKey) -> SqlResult<()> {
         let table = self.model.tables.get(key);
@@ -230,7 +282,9 @@ impl DefinitionReader {
         let Some(kind) = cursor.eat_any(&["always as identity", "by default as identity"]) else {
             cursor.expect("always as")?;
             let expression = read_row_expression(cursor)?;
-            cursor.expect("stored")?;
+            if !cursor.eat("stored") {
+                return Err(cursor.locate(refuse("a virtual generated column", "Write STORED.")));
+            }
             return Ok(ValueSource::Generated(expression));
         };
         let column = self.edit_column(key, name)?;
@@ -245,8 +299,18 @@ impl DefinitionReader {
 
     pub(super) fn alter_table(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
         let is_optional = cursor.eat("if exists");
-        cursor.eat("only");
+        let is_only = cursor.eat("only");
         let key = cursor.read_key()?;
+        cursor.eat("*");
+        let partitioning =
+            self.model.tables.get(&key).and_then(|table| table.partitioning.as_ref());
+        if is_only
+            && partitioning.is_some_and(|it| !it.bounds.is_empty())
+            && (cursor.is_at("add column") || cursor.is_at("drop column"))
+        {
+            let message = "cannot change the columns of only a partitioned table; remove ONLY";
+            return Err(SqlError::new(sqlstate::INVALID_TABLE_DEFINITION, message));
+        }
         if self.model.views.contains_key(&key) {
             return self.change_view(cursor, &key);
         }
@@ -269,31 +333,14 @@ impl DefinitionReader {
         key: &ObjectKey,
     ) -> SqlResult<()> {
         self.spend_search()?;
-        // The owner bypasses row-level security even if it is forced, as in Supabase.
-        let inert = [
-            "force row level security",
-            "no force row level security",
-            "set logged",
-            "set unlogged",
-            "set without cluster",
-        ];
         let is_always_secured = self.model.is_native(key) || self.model.is_service_relation(key);
-        if cursor.eat_any(&inert).is_some()
+        if self.apply_inert_action(cursor, key)?
             || (is_always_secured && cursor.eat("enable row level security"))
         {
             return Ok(());
         }
         if cursor.eat("replica identity") {
-            let kind = cursor.eat_any(&["full", "default", "nothing", "using index"]);
-            let kind =
-                kind.ok_or_else(|| cursor.reject("FULL, DEFAULT, NOTHING or USING INDEX"))?;
-            if let Some(table) = self.model.tables.get_mut(key) {
-                table.has_full_identity = kind == "full";
-            }
-            return if kind == "using index" { cursor.read_name().map(drop) } else { Ok(()) };
-        }
-        if cursor.eat("cluster on") {
-            return cursor.read_name().map(drop);
+            return self.set_replica_identity(cursor, key);
         }
         let switches = ["enable trigger", "enable always trigger", "disable trigger"];
         if let Some(switch) = cursor.eat_any(&switches) {
@@ -327,9 +374,8 @@ impl DefinitionReader {
             table.has_row_security = switch.starts_with("enable");
             return Ok(());
         }
-        if cursor.is_at("set (") || cursor.is_at("reset (") {
-            let is_set = cursor.read_name()? == "set";
-            return self.apply_storage_parameters(cursor, key, is_set);
+        if let Some(change) = OptionChange::read(cursor) {
+            return self.apply_storage_parameters(cursor, key, change);
         }
         match cursor.eat_any(&["add", "drop constraint", "drop", "alter", "validate constraint"]) {
             Some("add") if TABLE_CONSTRAINTS.iter().any(|word| cursor.is_at(word)) => {
@@ -343,6 +389,11 @@ impl DefinitionReader {
                 if table.find_column(&name).is_none() {
                     let added = [CatalogObject::column(key, &name)];
                     self.add_objects(&added, |reader| reader.add_column(cursor, key))?;
+                    if self.is_strict()
+                        && matches!(self.edit_column(key, &name)?.source, ValueSource::Generated(_))
+                    {
+                        self.check_generated_columns(key)?;
+                    }
                     return self.record_added_column(key);
                 }
                 cursor.take_until(&[","]);
@@ -361,9 +412,10 @@ impl DefinitionReader {
                 cursor.expect("rename")?;
                 self.rename_column(cursor, key)
             }
-            None => match read_new_key(cursor, key)? {
-                Some(to) => self.rename_table(key, &to),
-                None => Err(cursor.refuse_next("Remove this action.")),
+            None => match (cursor.is_at("set schema"), read_new_key(cursor, key)?) {
+                (true, Some(to)) if to == *key => Ok(()),
+                (_, Some(to)) => self.rename_table(key, &to),
+                (_, None) => Err(cursor.refuse_next("Remove this action.")),
             },
         }
     }
@@ -388,7 +440,7 @@ impl DefinitionReader {
     fn alter_column(&mut self, cursor: &mut StatementCursor<'_>, key: &ObjectKey) -> SqlResult<()> {
         cursor.eat("column");
         let name = cursor.read_name()?;
-        if self.apply_stored_form(cursor, key, &name)? {
+        if self.apply_stored_form(cursor, key, &name)? || self.alter_identity(cursor, key, &name)? {
             return Ok(());
         }
         let is_in_key = self.edit_table(key, USE_COLLECTION_API)?.primary_key.contains(&name);
@@ -403,8 +455,6 @@ impl DefinitionReader {
             "add generated",
             "drop identity",
             "drop expression",
-            "set generated always",
-            "set generated by default",
             "set statistics",
             "set storage",
             "set compression",
@@ -447,17 +497,23 @@ impl DefinitionReader {
                     column.source = ValueSource::Plain;
                 }
             }
-            Some(action @ ("set generated always" | "set generated by default")) => {
-                let ValueSource::Identity { is_always, .. } = &mut column.source else {
-                    return fail("55000", "is not an identity column");
-                };
-                *is_always = action.ends_with("always");
+            Some("set statistics") => {
+                self.annotate_column(cursor, key, &name, AnnotationKind::Statistics)?
             }
-            Some("set statistics" | "set storage" | "set compression") => {
+            Some("set storage") => {
+                self.annotate_column(cursor, key, &name, AnnotationKind::Storage)?
+            }
+            Some("set compression") => {
                 cursor.take_until(&[","]);
             }
             Some(_) => {
                 let column_type = self.read_type(cursor)?;
+                if is_identity && !column_type.is_integer() {
+                    return fail(
+                        sqlstate::INVALID_PARAMETER_VALUE,
+                        "is an identity column, and must be an integer",
+                    );
+                }
                 // Restating the type of an inexact column only changes how it is stored.
                 let table = self.edit_table(key, USE_COLLECTION_API)?;
                 if !table.inexact_columns.contains(&name)
@@ -554,7 +610,7 @@ pub(super) fn read_row_expression(cursor: &mut StatementCursor<'_>) -> SqlResult
 }
 
 fn reject_subquery(expression: &str) -> SqlResult<()> {
-    if tokenize(expression).iter().any(|token| token.is("select")) {
+    if CodeFacts::of_expression(expression).has(CodeFeature::Subquery) {
         return Err(refuse("a subquery in a default, check or generated column", "Use a trigger."));
     }
     Ok(())

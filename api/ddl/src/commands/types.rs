@@ -15,6 +15,9 @@ use crate::translation::sql::type_text;
 
 /// The labels of one enum.
 const LABELS_MAX: usize = 10_000;
+/// Built-in types of PostgreSQL that a column cannot have.
+const ABSENT_TYPES: [&str; 10] =
+    ["box", "circle", "line", "lseg", "oidvector", "path", "pg_lsn", "polygon", "tid", "xid"];
 /// Types as they are rendered. Every plan reads all stored columns, so these skip the parsers.
 const COMMON_TYPES: [&str; 9] = [
     "bigint",
@@ -40,7 +43,8 @@ impl DefinitionReader {
         is_field: bool,
     ) -> SqlResult<ColumnType> {
         let (mut element, start) = (*cursor, *cursor);
-        let written = cursor.take_until(&COLUMN_OPTIONS);
+        let ends = [&COLUMN_OPTIONS[..], &["cascade", "restrict"]].concat();
+        let written = cursor.take_until(&ends);
         if COMMON_TYPES.contains(&written) {
             let element = ElementType::BuiltIn(written.to_owned());
             return Ok(ColumnType { element, is_array: false });
@@ -50,7 +54,7 @@ impl DefinitionReader {
             .map_err(|error| start.locate(error))?;
         let mut name = start;
         let key = name.read_key()?;
-        let stops: Vec<_> = COLUMN_OPTIONS.into_iter().chain(["[", "array"]).collect();
+        let stops: Vec<_> = ends.into_iter().chain(["[", "array"]).collect();
         let element = element.take_until(&stops);
         let is_array = element.len() < written.len();
         let parser = Parser::new(&PostgreSqlDialect {}).try_with_sql(element);
@@ -92,6 +96,16 @@ impl DefinitionReader {
             }
             _ if is_field && self.model.tables.contains_key(&key) => ElementType::Named(key),
             _ if self.model.has_type(&key) || self.is_loading() => ElementType::Named(key),
+            _ if self.has_table(&key) => {
+                return Err(
+                    start.locate(refuse("a table's row type here", "Use a composite type."))
+                );
+            }
+            _ if ABSENT_TYPES.contains(&key.1.as_str()) => {
+                return Err(
+                    start.locate(refuse(&format!("the type {}", key.1), "Use text or jsonb."))
+                );
+            }
             _ => return Err(start.locate(report_missing_type(&key))),
         };
         Ok(ColumnType { element, is_array })
@@ -112,6 +126,12 @@ impl DefinitionReader {
 
     pub(super) fn create_type(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
         let key = self.read_new_type_name(cursor)?;
+        if cursor.is_done() || cursor.is_at("(") || cursor.is_at("as ( )") {
+            return Err(refuse(
+                "a base type, or a type without fields,",
+                "Use an enum, a composite type or a domain.",
+            ));
+        }
         if cursor.is_at("as (") {
             return self.create_composite_type(cursor, key);
         }
@@ -145,7 +165,7 @@ impl DefinitionReader {
         {
             return self.alter_composite_type(cursor, key);
         }
-        let labels = self.model.enums.get_mut(&key).filter(|_| cursor.eat("add value"));
+        let labels = self.model.enums.get(&key).filter(|_| cursor.eat("add value"));
         let Some(labels) = labels else { return self.change_type(cursor, &key) };
         let (is_optional, label) = (cursor.eat("if not exists"), cursor.read_string()?);
         let mut position = labels.len();
@@ -163,7 +183,8 @@ impl DefinitionReader {
         if labels.len() >= LABELS_MAX {
             return Err(exceed("labels_max", LABELS_MAX));
         }
-        labels.insert(position, label);
+        self.order_new_label(&key, position);
+        self.model.enums.entry(key).or_default().insert(position, label);
         self.is_stale = true;
         Ok(())
     }
@@ -181,6 +202,10 @@ impl DefinitionReader {
         while !cursor.is_done() {
             let name = cursor.eat("constraint").then(|| cursor.read_name()).transpose()?;
             match cursor.eat_any(&["not null", "null", "default", "check"]) {
+                Some("null") if domain.is_not_null && self.is_strict() => {
+                    let message = "conflicting NULL/NOT NULL constraints";
+                    return Err(SqlError::new(aerodb_sql::sqlstate::SYNTAX_ERROR, message));
+                }
                 Some("default") => domain.default = Some(cursor.read_expression(&COLUMN_OPTIONS)?),
                 Some("check") => domain.add_check(cursor, &key, name)?,
                 Some(option) => domain.is_not_null = option == "not null",

@@ -4,14 +4,19 @@ use aerodb_proto::SqlViewSource;
 use aerodb_sql::names::{CatalogObject, ObjectRename};
 use aerodb_sql::{SqlError, SqlResult, sqlstate};
 
+use super::annotations::OptionChange;
 use super::reader::{DefinitionReader, read_owner};
 use super::script::shift_error;
 use super::type_changes::read_new_key;
 use crate::model::view_grants::change_grants;
-use crate::model::{describe_key, report_duplicate_relation, report_missing_relation};
+use crate::model::{
+    AnnotationKind, ObjectName, ObjectPart, describe_key, report_duplicate_relation,
+    report_missing_relation,
+};
 use crate::rendering::{quote_key, quote_name};
 use crate::syntax::cursor::{START, StatementCursor, advance_position, advise, exceed, refuse};
 use crate::syntax::names::ObjectKey;
+use crate::syntax::options::parse_switch;
 
 /// The views of a cluster.
 const VIEWS_MAX: usize = 1_000;
@@ -29,16 +34,13 @@ fn read_options(
         let (start, name) = (*cursor, cursor.read_name()?);
         let value = if cursor.eat("=") { cursor.take_until(&[","]) } else { "true" };
         let value = value.trim_matches(['\'', '"']).to_ascii_lowercase();
-        match (name.as_str(), value.as_str()) {
-            ("security_invoker", "true" | "t" | "on" | "yes" | "y" | "1") => {
-                view.is_invoker = is_set
+        match (name.as_str(), parse_switch(&value)) {
+            ("security_invoker", Some(is_on)) => view.is_invoker = is_set && is_on,
+            ("check_option", _) if !is_set || matches!(&*value, "local" | "cascaded") => {
+                view.has_check_option = is_set
             }
-            ("security_invoker", "false" | "f" | "off" | "no" | "n" | "0") => {
-                view.is_invoker = false
-            }
-            ("check_option", _) => view.has_check_option = is_set,
             // Every definer view is a barrier.
-            ("security_barrier", _) => {}
+            ("security_barrier", Some(_)) => {}
             _ => {
                 let message = format!("invalid view option {name} = {value}");
                 let error = SqlError::new("22023", message);
@@ -67,12 +69,24 @@ impl DefinitionReader {
         let columns = columns.transpose()?.unwrap_or_default();
         let (schema, name) = key.clone();
         let mut view = SqlViewSource { schema, name, columns, ..SqlViewSource::default() };
+        self.remove_annotation(&key, ObjectPart::WHOLE, AnnotationKind::Options);
         if cursor.eat("with") {
+            self.annotate_options(*cursor, &key, ObjectPart::WHOLE, OptionChange::Set)?;
             read_options(cursor, &mut view, true)?;
         }
         cursor.expect("as")?;
         let position = advance_position(START, &cursor.text[..cursor.offset()]);
         let written = cursor.take_until(&CHECK_OPTIONS);
+        if cursor.is_at("with local check option") {
+            let object = ObjectName::Relation(key.clone());
+            let known = self.model.identities.find_annotation(
+                &object,
+                &ObjectPart::WHOLE,
+                AnnotationKind::Options,
+            );
+            let options = [known.unwrap_or_default(), &["check_option=local".to_owned()]].concat();
+            self.annotate(&key, ObjectPart::WHOLE, AnnotationKind::Options, options);
+        }
         view.has_check_option |= cursor.eat_any(&CHECK_OPTIONS).is_some();
         cursor.expect_end()?;
 
@@ -199,9 +213,9 @@ impl DefinitionReader {
     ) -> SqlResult<()> {
         let mut view = self.model.views.get(key).ok_or_else(|| report_other_kind(key))?.clone();
         let mut rename = None;
-        if cursor.is_at("set (") || cursor.is_at("reset (") {
-            let is_set = cursor.read_name()? == "set";
-            read_options(cursor, &mut view, is_set)?;
+        if let Some(change) = OptionChange::read(cursor) {
+            self.annotate_options(*cursor, key, ObjectPart::WHOLE, change)?;
+            read_options(cursor, &mut view, change == OptionChange::Set)?;
         } else if let Some(renamed) = read_new_key(cursor, key)? {
             self.require_own_schema(&renamed.0)?;
             if self.model.has_relation(&renamed) {

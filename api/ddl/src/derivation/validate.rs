@@ -140,10 +140,15 @@ pub(crate) fn refuse_level_9_forms(model: &DefinitionModel) -> SqlResult<()> {
 /// Refuses the definitions that nodes below feature level 10 cannot read back.
 pub(crate) fn refuse_level_10_forms(model: &DefinitionModel) -> SqlResult<()> {
     let mut columns = model.tables.values().flat_map(|table| &table.columns);
+    let lists =
+        model.tables.values().map(|table| &table.policies).chain(model.service_policies.values());
+    let mut policies = lists.flatten().chain(&model.file_policies);
     let what = if columns.any(|column| column.stored_form.is_some()) {
         "adding or dropping an integer foreign key on a table with rows (aerodb.stored_as)"
     } else if !super::service_policies::list_channel_denials(model).is_empty() {
         "REVOKE on realtime.messages"
+    } else if policies.any(|policy| policy.name.contains(char::is_control)) {
+        "a line break or tab in the name of a policy"
     } else if model.tables.keys().chain(model.sequences.keys()).any(|it| it.0 == EXTENSIONS_SCHEMA)
     {
         "a table or sequence in the schema extensions"
@@ -208,7 +213,8 @@ pub(crate) fn bind_expressions(
     for column in record.columns.iter().filter(|column| !column.expression.is_empty()) {
         let value = format!("({})::{}", column.expression, column.sql_type);
         let query = if column.source() == SqlColumnSource::Generated {
-            format!("select {value} from {name}")
+            // Like a generated column, a condition cannot have aggregates or return a set.
+            format!("select 1 from {name} where {value} is null")
         } else {
             format!("select {value} where false")
         };

@@ -31,8 +31,8 @@ impl MigrationPlanner<'_, '_> {
         let CatalogDerivation { model, compiled, .. } = &*derivation;
         for statement in group {
             let text = statement.text;
-            if statement.command == "TRUNCATE" {
-                self.plan_truncation(model, statement).map_err(|it| statement.locate_error(it))?;
+            if statement.is_planned_write() {
+                self.plan_write(model, statement).map_err(|it| statement.locate_error(it))?;
                 continue;
             }
             if self.inputs.is_transaction {

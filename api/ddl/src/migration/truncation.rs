@@ -1,4 +1,4 @@
-//! `TRUNCATE`, as deletions in batches that fire no triggers.
+//! `TRUNCATE`, as deletions in batches that fire no triggers, and restarts of sequences.
 
 use aerodb_sql::{SourcePosition, SqlError, SqlResult, sqlstate};
 
@@ -6,10 +6,13 @@ use super::rewrite::has_text_key;
 use super::{MigrationPlanner, RowSelection, StepAction};
 use crate::commands::script::ScriptStatement;
 use crate::derivation::records::{describe_table, is_id_counter};
-use crate::model::{DefinitionModel, describe_key, name_collection};
+use crate::model::{
+    DefinitionModel, ValueSource, describe_key, name_collection, report_missing_relation,
+};
 use crate::rendering::{quote_always, quote_key, quote_string};
 use crate::syntax::cursor::{StatementCursor, refuse};
 use crate::syntax::names::ObjectKey;
+use crate::syntax::restarts::SequenceRestart;
 use crate::syntax::tokens::tokenize;
 use crate::syntax::trigger_events::TriggerEvents;
 
@@ -30,8 +33,51 @@ fn delete_together(tables: &[ObjectKey]) -> StepAction {
     StepAction::Load(vec![format!("with {} select 1", deletions.join(", "))])
 }
 
+/// The name of the sequence that `restart` is about.
+fn find_restarted<'m>(
+    model: &'m DefinitionModel,
+    restart: &'m SequenceRestart,
+) -> SqlResult<&'m ObjectKey> {
+    let key = &restart.relation;
+    let Some(name) = &restart.column else { return Ok(key) };
+    let table = model.tables.get(key).ok_or_else(|| report_missing_relation(key))?;
+    if let Some(ValueSource::Identity { sequence, .. }) =
+        table.find_column(name).map(|it| &it.source)
+    {
+        return Ok(sequence);
+    }
+    let message = format!("\"{name}\" is not an identity column of {}", describe_key(key));
+    Err(SqlError::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message))
+}
+
 impl MigrationPlanner<'_, '_> {
-    pub(super) fn plan_truncation(
+    /// Plans `TRUNCATE` or `RESTART`.
+    pub(super) fn plan_write(
+        &mut self,
+        model: &DefinitionModel,
+        statement: &ScriptStatement<'_>,
+    ) -> SqlResult<()> {
+        let tokens = tokenize(statement.text);
+        let Some(restart) = SequenceRestart::read(StatementCursor::new(statement.text, &tokens))
+        else {
+            return self.plan_truncation(model, statement);
+        };
+        if restart.is_optional && !model.has_relation(&restart.relation) {
+            return Ok(());
+        }
+        let key = find_restarted(model, &restart)?;
+        let sequence = model.sequences.get(key).ok_or_else(|| report_missing_relation(key))?;
+        self.push_restart(key, restart.value.unwrap_or(sequence.start), statement.position);
+        Ok(())
+    }
+
+    fn push_restart(&mut self, sequence: &ObjectKey, value: i64, position: SourcePosition) {
+        let name = quote_string(&quote_key(sequence));
+        let statement = format!("select setval({name}, {value}, false)");
+        self.push_internal(position, StepAction::Run(vec![statement]));
+    }
+
+    fn plan_truncation(
         &mut self,
         model: &DefinitionModel,
         statement: &ScriptStatement<'_>,
@@ -83,10 +129,12 @@ impl MigrationPlanner<'_, '_> {
                 return Err(refuse(&format!("TRUNCATE of {}", describe_key(&key)), ALTERNATIVE));
             };
             if self.inputs.populated.contains(&collection) {
-                // Between steps, a new row could take a number that is then assigned again.
+                // Between steps, a new row could take a number that is then assigned again. Only a
+                // counter of IDs skips the numbers that are taken.
+                let mut sequences = table.columns.iter().filter_map(|it| it.source.sequence());
                 if restarts
                     && !self.inputs.is_transaction
-                    && table.columns.iter().any(|it| it.source.sequence().is_some())
+                    && sequences.any(|sequence| !is_id_counter(model, sequence))
                 {
                     return Err(refuse("RESTART IDENTITY of a table with rows", "Omit it."));
                 }
@@ -109,8 +157,7 @@ impl MigrationPlanner<'_, '_> {
         Ok(())
     }
 
-    /// Restarts the sequences that a table owns. Only a transaction restarts a collection's
-    /// counter of IDs; a file gets a warning.
+    /// Restarts the sequences that a table owns. A counter of IDs needs feature level 9.
     fn restart_sequences(
         &mut self,
         model: &DefinitionModel,
@@ -121,7 +168,7 @@ impl MigrationPlanner<'_, '_> {
             if sequence.owner.as_ref().is_none_or(|owner| owner.0 != *table) {
                 continue;
             }
-            if is_id_counter(model, key) && !self.inputs.is_transaction {
+            if is_id_counter(model, key) && self.catalog.is_below_level_9 {
                 let message = format!(
                     "RESTART IDENTITY does not reset the IDs of {}; new rows continue after the \
                      highest ID that was ever assigned",
@@ -129,9 +176,7 @@ impl MigrationPlanner<'_, '_> {
                 );
                 self.warn(message)?;
             } else {
-                let name = quote_string(&quote_key(key));
-                let statement = format!("select setval({name}, {}, false)", sequence.start);
-                self.push_internal(position, StepAction::Run(vec![statement]));
+                self.push_restart(key, sequence.start, position);
             }
         }
         Ok(())

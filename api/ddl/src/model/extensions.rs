@@ -23,6 +23,9 @@ pub(crate) const BUILT_IN_EXTENSIONS: &[&str] = &[
 /// The name of the extension and of its schema.
 pub(crate) const QUEUE_EXTENSION: &str = "pgmq";
 
+pub(crate) const DEFAULT_EXTENSIONS: [&str; 5] =
+    ["pg_stat_statements", "pgcrypto", "plpgsql", "supabase_vault", "uuid-ossp"];
+
 impl DefinitionModel {
     pub(crate) fn has_queues(&self) -> bool {
         self.has_type(&(QUEUE_EXTENSION.to_owned(), "message_record".to_owned()))

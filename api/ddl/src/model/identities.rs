@@ -126,6 +126,16 @@ impl CatalogIdentities {
         self.find(object, part).map(|found| found.comment.as_str()).filter(|it| !it.is_empty())
     }
 
+    /// The values of a recorded clause that has no effect.
+    pub(crate) fn find_annotation(
+        &self,
+        object: &ObjectName,
+        part: &ObjectPart,
+        kind: AnnotationKind,
+    ) -> Option<&[String]> {
+        self.find(object, part)?.annotations.get(&kind).map(Vec::as_slice)
+    }
+
     pub(crate) fn edit(&mut self, object: &ObjectName) -> &mut ObjectIdentity {
         Arc::make_mut(self.objects.entry(object.clone()).or_default())
     }

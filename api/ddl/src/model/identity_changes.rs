@@ -6,6 +6,7 @@ use std::sync::Arc;
 use aerodb_sql::SqlCatalog;
 use aerodb_sql::names::{CatalogObject, ObjectRename};
 
+use super::extensions::DEFAULT_EXTENSIONS;
 use super::identities::{ObjectIdentity, ObjectName, ObjectPart, PartKind};
 use super::{DefinitionModel, name_collection};
 use crate::syntax::names::ObjectKey;
@@ -133,7 +134,9 @@ impl DefinitionModel {
                     || self.schemas.contains(name)
             }
             ObjectName::Role(name) => self.roles.contains(name),
-            ObjectName::Extension(name) => self.extensions.contains(name),
+            ObjectName::Extension(name) => {
+                self.extensions.contains(name) || DEFAULT_EXTENSIONS.contains(&name.as_str())
+            }
             ObjectName::ForeignServer(_) | ObjectName::ForeignWrapper(_) => true,
             ObjectName::Relation(key) => self.has_relation(key) || self.is_service_relation(key),
             ObjectName::Type(key) => self.has_type(key),

@@ -8,6 +8,7 @@ mod copy_on_write;
 pub(crate) mod extensions;
 mod identities;
 mod identity_changes;
+mod index_names;
 mod key_order;
 pub(crate) mod materialized_views;
 pub(crate) mod names;

@@ -3,7 +3,7 @@
 
 use aerodb_sql::SqlCatalog;
 
-use super::identities::{CatalogIdentities, ObjectName, ObjectPart, PartKind};
+use super::identities::{AnnotationKind, CatalogIdentities, ObjectName, ObjectPart, PartKind};
 use super::source_schema::PolicyStatement;
 use super::{DefinitionModel, is_key};
 use crate::syntax::names::ObjectKey;
@@ -119,7 +119,7 @@ impl DefinitionModel {
 
     fn list_table_parts(&self, key: &ObjectKey) -> Vec<ObjectPart> {
         let mut parts = Vec::new();
-        let Some(table) = self.tables.get(key) else { return parts };
+        let Some(table) = self.tables.get(key) else { return self.list_implied_parts(key) };
         parts.extend(table.columns.iter().map(|it| ObjectPart::new(PartKind::Column, &it.name)));
         if !table.primary_key.is_empty() {
             parts.push(ObjectPart::new(PartKind::Index, &table.primary_key_name));
@@ -135,6 +135,42 @@ impl DefinitionModel {
         let constraints = table.foreign_keys.iter().map(|key| &key.name).chain(checks);
         parts.extend(constraints.map(|name| ObjectPart::new(PartKind::Constraint, name)));
         parts
+    }
+
+    /// The values of `enumsortorder` for the labels of an enum.
+    pub(crate) fn list_label_orders(&self, key: &ObjectKey) -> Vec<f32> {
+        let count = self.enums.get(key).map_or(0, Vec::len);
+        let object = ObjectName::Type(key.clone());
+        match self.identities.find_annotation(
+            &object,
+            &ObjectPart::WHOLE,
+            AnnotationKind::LabelOrder,
+        ) {
+            Some(orders) if orders.len() == count => {
+                orders.iter().map(|order| order.parse().unwrap_or_default()).collect()
+            }
+            _ => (1..=count).map(|number| number as f32).collect(),
+        }
+    }
+
+    /// Whether a relation has columns and constraints that are not defined for itself: it is a partition
+    /// or one of Supabase's tables.
+    pub(crate) fn has_implied_parts(&self, key: &ObjectKey) -> bool {
+        self.is_service_relation(key) || self.tables.values().any(|table| table.has_partition(key))
+    }
+
+    /// The implied parts of a relation that have comments. The others need no identities.
+    fn list_implied_parts(&self, key: &ObjectKey) -> Vec<ObjectPart> {
+        let identity = self.identities.objects.get(&ObjectName::Relation(key.clone()));
+        let commented =
+            identity.into_iter().flat_map(|it| it.list_comments()).map(|(part, _)| part);
+        commented
+            .filter(|part| {
+                matches!(part.kind, PartKind::Column | PartKind::Constraint)
+                    && self.has_implied_parts(key)
+            })
+            .cloned()
+            .collect()
     }
 
     /// The policies of a table, which can be one of Supabase's.

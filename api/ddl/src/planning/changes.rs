@@ -242,6 +242,11 @@ fn describe_wanted(
     }
     if old.stored.is_below_level_10 {
         refuse_level_10_forms(&reader.model)?;
+        if reader.model.identities.objects.values().any(|it| it.list_comments().next().is_some()) {
+            let message =
+                "comments are not stored below feature level 10; add them after the upgrade";
+            reader.notify("warning", message.to_owned());
+        }
         let (model, compiled) = reader.compile_model()?;
         refuse_catalog_uses(model, compiled.catalog())?;
     }

@@ -83,6 +83,9 @@ impl<'t> StatementCursor<'t> {
     pub(crate) fn refuse_next(&self, alternative: &str) -> SqlError {
         let words = self.tokens.0.iter().take(3).take_while(|it| it.kind == TokenKind::Word);
         let words: Vec<_> = words.map(|token| truncate_name(&token.text, 0)).collect();
+        if self.is_at(".") {
+            return self.locate(refuse("a name with a database", "Write schema.name."));
+        }
         if words.is_empty() {
             return self.reject("a keyword or the end of the statement");
         }
@@ -90,9 +93,33 @@ impl<'t> StatementCursor<'t> {
     }
 
     pub(crate) fn read_name(&mut self) -> SqlResult<String> {
+        let start = *self;
+        let name = self.read_label()?;
+        if name.contains(char::is_control) {
+            return Err(start.locate(refuse("a line break or tab in this name", "Rename it.")));
+        }
+        Ok(name)
+    }
+
+    /// Reads a name that can contain line breaks and tabs, such as that of a policy.
+    pub(crate) fn read_label(&mut self) -> SqlResult<String> {
+        let is_unprintable = |it: char| it.is_control() && !it.is_ascii_whitespace();
+        if self.is_at("u &")
+            || self
+                .tokens
+                .0
+                .first()
+                .and_then(SqlToken::name)
+                .is_some_and(|name| name.contains(is_unprintable))
+        {
+            return Err(self.locate(refuse(
+                "a name with escapes or control characters",
+                "Use printable characters.",
+            )));
+        }
         let is_valid = |token: &&SqlToken| match token.kind {
             TokenKind::Word => token.text.starts_with(|it: char| it.is_alphabetic() || it == '_'),
-            TokenKind::Quoted => !token.text.is_empty() && !token.text.contains(char::is_control),
+            TokenKind::Quoted => !token.text.is_empty(),
             TokenKind::Literal | TokenKind::Symbol => false,
         };
         let token = self.tokens.0.first().filter(is_valid).ok_or_else(|| self.reject("a name"))?;
@@ -113,7 +140,16 @@ impl<'t> StatementCursor<'t> {
 
     pub(crate) fn read_string(&mut self) -> SqlResult<String> {
         match self.tokens.0.split_first() {
-            Some((token, rest)) if self.text[token.offset..].starts_with('\'') => {
+            Some((token, rest)) if token.kind == TokenKind::Literal || self.is_at("u &") => {
+                let written = &self.text[token.offset..token.end];
+                if token.kind != TokenKind::Literal
+                    || (written.starts_with(['e', 'E']) && written.contains('\\'))
+                {
+                    return Err(self.locate(refuse(
+                        "an escape sequence in this string",
+                        "Write the character itself.",
+                    )));
+                }
                 self.tokens.0 = rest;
                 Ok(token.text.clone())
             }
@@ -199,6 +235,12 @@ impl<'t> StatementCursor<'t> {
         self.expect("(")?;
         let expression = self.read_expression(&[])?;
         self.expect(")").map(|()| expression)
+    }
+
+    /// Whether the statement ends with `phrase`.
+    pub(crate) fn ends_with(&self, phrase: &str) -> bool {
+        let start = self.tokens.0.len().saturating_sub(phrase.split(' ').count());
+        TokenCursor(&self.tokens.0[start..]).starts_with(phrase)
     }
 
     /// Reads `CASCADE` or `RESTRICT`, and returns whether dependent objects are dropped.

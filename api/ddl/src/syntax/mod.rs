@@ -4,6 +4,8 @@ pub(crate) mod copy_rows;
 pub(crate) mod cursor;
 pub(crate) mod lexer;
 pub(crate) mod names;
+pub(crate) mod options;
+pub(crate) mod restarts;
 pub(crate) mod signatures;
 pub(crate) mod targets;
 pub(crate) mod tokens;

@@ -51,7 +51,7 @@ pub(super) struct SystemColumn {
     pub(super) is_subject: bool,
     /// It has source text or a comment.
     pub(super) is_source: bool,
-    /// The clause that sets it is accepted, but not stored.
+    /// PostgreSQL's value depends on its installation.
     pub(super) is_unrecorded: bool,
 }
 

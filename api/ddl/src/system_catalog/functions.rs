@@ -4,6 +4,7 @@ mod definitions;
 mod names;
 mod privileges;
 mod session;
+mod storage;
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -32,6 +33,8 @@ struct FunctionCall<'f> {
     role: &'f str,
     /// Fails unless the role has `USAGE` on a schema.
     authorize_schema: &'f dyn Fn(&str) -> SqlResult<()>,
+    /// The size in bytes of the table with this ID.
+    measure_table: &'f dyn Fn(u32) -> SqlResult<u64>,
 }
 
 impl FunctionCall<'_> {
@@ -104,6 +107,7 @@ static FUNCTIONS: LazyLock<FunctionTable> = LazyLock::new(|| {
     names::register(&mut table);
     privileges::register(&mut table);
     session::register(&mut table);
+    storage::register(&mut table);
     table
 });
 
@@ -132,6 +136,7 @@ pub(super) fn call_function(
     if function.source_column.is_some() {
         authorize_source(access, name)?;
     }
+    catalog.charge_loading(context)?;
     let argument_bytes = SqlValue::count_bytes(arguments);
     context.meter().spend(CALL_STEPS + argument_bytes)?;
     context.meter().check_memory(argument_bytes.saturating_mul(TOKEN_BYTES))?;
@@ -143,6 +148,7 @@ pub(super) fn call_function(
         path: session.search_path(),
         role: session.role(),
         authorize_schema: &|schema| session.authorize_schema(schema),
+        measure_table: &|id| session.measure_table(id),
     })?;
     context.meter().spend(SqlValue::count_bytes(std::slice::from_ref(&value)))?;
     let Some(column) = function.source_column else { return Ok(value) };

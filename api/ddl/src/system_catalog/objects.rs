@@ -3,6 +3,7 @@
 //! An app's objects have their stored IDs, and PostgreSQL's types and system tables have their
 //! usual OIDs. Anything else gets a hash of its name.
 
+mod annotations;
 mod columns;
 mod comments;
 mod constraints;
@@ -24,7 +25,7 @@ use sha2::{Digest, Sha256};
 pub(super) use constraints::{ConstraintEntry, ConstraintKind};
 pub(super) use indexes::OperatorClass;
 pub(super) use namespaces::{
-    OWNER, SearchPath, find_extension_oid, list_search_schemas, print_name,
+    OWNER, SearchPath, find_extension_oid, find_extension_version, list_search_schemas, print_name,
 };
 pub(super) use privileges::{Grant, PRIVILEGE_LETTERS, is_superuser, print_acl};
 pub(super) use relations::{RelationEntry, RelationKind};

@@ -9,6 +9,9 @@ use super::approximate_text::ApproximateText;
 use super::declarations::{Oid, SystemRelation};
 use super::texts::PrintedText;
 
+/// The bytes of source text that are printed in one step.
+const PRINTED_BYTES_PER_STEP: usize = 32;
+
 /// The value of a column, or the result of a function.
 #[derive(Default)]
 pub(super) struct CatalogCell {
@@ -102,6 +105,10 @@ pub(super) struct CatalogRow {
 pub(super) struct RowSet {
     relation: &'static SystemRelation,
     pub(super) rows: Vec<CatalogRow>,
+    /// The OID of the relation that the rows describe, or 0 if they are all rows.
+    pub(super) described: Oid,
+    /// The work of building the rows.
+    pub(super) build_steps: usize,
     /// The subject of the rows that are added next.
     pub(super) subject: RowSubject,
     /// For each column, the positions of the rows with each value.
@@ -111,7 +118,14 @@ pub(super) struct RowSet {
 impl RowSet {
     pub(super) fn new(relation: &'static SystemRelation) -> Self {
         let indexes = relation.columns.iter().map(|_| OnceLock::new()).collect();
-        Self { relation, rows: Vec::new(), subject: RowSubject::Unrestricted, indexes }
+        Self {
+            relation,
+            described: 0,
+            build_steps: 0,
+            rows: Vec::new(),
+            subject: RowSubject::Unrestricted,
+            indexes,
+        }
     }
 
     /// Adds a row that has the default of each column.
@@ -124,6 +138,12 @@ impl RowSet {
     pub(crate) fn set(&mut self, name: &str, cell: CatalogCell) {
         let columns = &self.relation.columns;
         let position = columns.iter().position(|it| it.name == name).expect("a declared column");
+        self.build_steps += match &cell.value {
+            SqlValue::Text(text) if columns[position].is_source => {
+                1 + text.len() / PRINTED_BYTES_PER_STEP
+            }
+            _ => 1,
+        };
         let row = self.rows.last_mut().expect("a row");
         row.values[position] = match (cell.value, &columns[position].column_type) {
             (SqlValue::Bool(is_yes), SqlType::Text) => {

@@ -24,6 +24,7 @@ mod indexes;
 mod relations;
 mod routines;
 mod sequences;
+mod servers;
 mod triggers;
 mod types;
 
@@ -101,12 +102,12 @@ fn find_builder(name: &str) -> RowBuilder {
         "tables" => PerRelation(relations::add_standard_table),
         "triggers" => PerRelation(triggers::add_standard_triggers),
         "views" => PerRelation(relations::add_standard_view),
-        // AeroDB stores no such objects.
-        "pg_foreign_data_wrapper"
-        | "pg_foreign_server"
-        | "pg_statistic_ext"
-        | "foreign_data_wrappers"
-        | "foreign_servers" => Whole(|_, _| {}),
+        "pg_foreign_data_wrapper" => Whole(servers::add_wrappers),
+        "pg_foreign_server" => Whole(servers::add_servers),
+        "foreign_data_wrappers" => Whole(servers::add_standard_wrappers),
+        "foreign_servers" => Whole(servers::add_standard_servers),
+        // `CREATE STATISTICS` is skipped with a warning.
+        "pg_statistic_ext" => Whole(|_, _| {}),
         other => unreachable!("the system relation {other} has no rows"),
     }
 }
@@ -118,6 +119,7 @@ pub(super) fn build_rows(
     subject: Option<&RelationEntry>,
 ) -> RowSet {
     let mut rows = RowSet::new(relation);
+    rows.described = subject.map_or(0, |entry| entry.oid);
     match find_builder(relation.name) {
         RowBuilder::Whole(add) => add(catalog, &mut rows),
         RowBuilder::PerRelation(add) => {

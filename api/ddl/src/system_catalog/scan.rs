@@ -1,4 +1,4 @@
-//! Scans a system relation. The charge depends only on the rows examined, and never on the caches.
+//! Scans a system relation. The charge depends only on the rows needed, and never on the caches.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -186,7 +186,12 @@ pub(super) fn read_page(
     let mut position = if let Some(position) = resumed {
         position.clone()
     } else {
-        let candidates = list_candidates(select_sets(catalog, relation, &tests), &tests);
+        catalog.charge_loading(context)?;
+        let sets = select_sets(catalog, relation, &tests);
+        for set in &sets {
+            context.charge_build((relation.oid, set.described), set.build_steps)?;
+        }
+        let candidates = list_candidates(sets, &tests);
         context.meter().spend(candidates.len())?;
         ScanPosition { candidates: Rc::new(candidates), next: 0 }
     };

@@ -17,6 +17,9 @@ use super::row_set::RowSet;
 use crate::model::{CatalogIdentities, DefinitionModel};
 use crate::syntax::names::ObjectKey;
 
+/// The steps for loading one table, function or type.
+const LOADED_OBJECT_STEPS: usize = 8;
+
 /// A system relation, and the relation that the rows describe unless they are all of its rows.
 type RowSetKey = (Oid, Option<Oid>);
 
@@ -58,6 +61,11 @@ impl CatalogSnapshot {
             service_tables,
             ..Self::default()
         }
+    }
+
+    /// Charges for decoding the definitions and listing their objects.
+    pub(super) fn charge_loading(&self, context: &mut SystemContext<'_, '_>) -> SqlResult<()> {
+        context.charge_build((0, 0), self.identities.objects.len() * LOADED_OBJECT_STEPS)
     }
 
     pub(super) fn is_in_planner(&self) -> bool {

@@ -357,6 +357,9 @@ impl QueryBinder<'_> {
                 ExprKind::BuiltIn(_) if call.name.name.contains("_array_elements") => {
                     "value".to_owned()
                 }
+                ExprKind::BuiltIn(_) if call.name.name == "pg_partition_ancestors" => {
+                    "relid".to_owned()
+                }
                 ExprKind::Call(function, _) if let [only] = function.0.outputs[..] => {
                     function.0.syntax.parameters[only].name.clone()
                 }

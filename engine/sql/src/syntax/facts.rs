@@ -23,6 +23,8 @@ pub enum CodeFeature {
     DynamicSql,
     /// `DELETE`, `TRUNCATE`, or a `MERGE` that deletes.
     Deletion,
+    /// A query inside another query.
+    Subquery,
     /// A write with `RETURNING`.
     Returning,
     /// An `INSERT` of the rows of a query, of which there may be none.

@@ -19,6 +19,9 @@ pub(super) fn read_firing(
     cursor: &mut TokenCursor<'_>,
     is_before: bool,
 ) -> SqlResult<TriggerFiring> {
+    if cursor.is_at("from") {
+        refuse!("FROM in a constraint trigger", "Remove it; it has no effect.");
+    }
     let mut firing = TriggerFiring::default();
     let timings = ["deferrable", "not deferrable", "initially immediate", "initially deferred"];
     while let Some(timing) = cursor.eat_any(&timings) {

@@ -388,6 +388,14 @@ impl SqlHost for ReadingHost<'_> {
         self.view.catalog.compile_sql().open_system_catalog()
     }
 
+    fn measure_table(&self, id: u32) -> SqlResult<u64> {
+        let Some(collection) = self.view.catalog.by_id(id) else { return Ok(0) };
+        let stats = self.view.stats(collection).map_err(|error| {
+            SqlError::new(aerodb_sql::sqlstate::INTERNAL_ERROR, error.to_string())
+        })?;
+        Ok(stats.bytes)
+    }
+
     fn can_list_definitions(&self) -> bool {
         self.context.who.is_read_only_key()
     }

@@ -229,7 +229,7 @@ impl StatementSubject {
             }
             _ => {
                 if !cursor.is_at("on") {
-                    self.name = cursor.read_name()?;
+                    self.name = cursor.read_label()?;
                 }
                 let is_new_rule = self.is(StatementAction::Create, ObjectKind::Rule);
                 let keyword = if is_new_rule { "to" } else { "on" };

@@ -49,6 +49,14 @@ fn print_rule(call: &FunctionCall<'_>) -> Option<String> {
     Some(format!("CREATE RULE {name} AS\n    ON {event} TO {table} DO INSTEAD NOTHING;"))
 }
 
+fn print_view_rule(call: &FunctionCall<'_>) -> Option<PrintedText> {
+    let view =
+        call.catalog.relations().iter().find(|it| !it.is_system && it.rule_oid() == call.oid(0))?;
+    let name = call.catalog.print_relation(&view.key, call.path);
+    let head = format!("CREATE RULE \"_RETURN\" AS\n    ON SELECT TO {name} DO INSTEAD ");
+    Some(call.catalog.print_view(view)?.enclose(&head, ""))
+}
+
 fn print_partition_key(call: &FunctionCall<'_>) -> Option<PrintedText> {
     let relation = call.catalog.relations().get(call.oid(0))?;
     let partitioning = call.catalog.find_table(relation)?.partitioning.as_ref()?;
@@ -95,7 +103,9 @@ fn register_sources(table: &mut FunctionTable) {
     add("pg_get_indexdef", "oid -> text; oid, int4, bool -> text", |call| {
         Ok(print_index(call).into())
     });
-    add("pg_get_ruledef", WITH_STYLE, |call| Ok(print_rule(call).into()));
+    add("pg_get_ruledef", WITH_STYLE, |call| {
+        Ok(print_rule(call).map(PrintedText::exact).or_else(|| print_view_rule(call)).into())
+    });
     add("pg_get_partkeydef", BY_OID, |call| Ok(print_partition_key(call).into()));
     add("pg_get_function_arguments", BY_OID, |call| {
         print_arguments(call, ArgumentList::WithDefaults)

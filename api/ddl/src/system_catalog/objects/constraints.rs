@@ -8,7 +8,7 @@ use super::namespaces::SearchPath;
 use super::relations::RelationEntry;
 use crate::model::partitions::BOUNDS_CHECK;
 use crate::model::source_schema::{ConstraintTiming, ForeignKey};
-use crate::model::{ModelCheck, ModelIndex, ObjectName, ObjectPart, PartKind};
+use crate::model::{AnnotationKind, ModelCheck, ModelIndex, ObjectName, ObjectPart, PartKind};
 use crate::syntax::names::ObjectKey;
 use crate::system_catalog::declarations::Oid;
 use crate::system_catalog::quoting::list_names;
@@ -115,7 +115,8 @@ impl CatalogSnapshot {
                 add(&index.name, ConstraintKind::Key { index_oid, index: index.clone() });
             }
         }
-        if let Some(table) = self.find_table(relation) {
+        let defining = if relation.is_partition() { self.find_root(relation) } else { relation };
+        if let Some(table) = self.find_table(defining) {
             for declared in &table.foreign_keys {
                 let mut key = declared.clone();
                 if key.referred.is_empty()
@@ -154,7 +155,8 @@ impl CatalogSnapshot {
             ConstraintKind::Foreign(key) => key.columns.clone(),
             ConstraintKind::Check(check) => {
                 let mut names = Vec::new();
-                let Some(table) = self.model.tables.get(&constraint.parent) else { return names };
+                let relation = self.find_relation(&constraint.parent).map(|it| self.find_root(it));
+                let Some(table) = relation.and_then(|it| self.find_table(it)) else { return names };
                 let mut references = list_row_references(&check.expression).unwrap_or_default();
                 references.sort_by_key(|used| used.bytes.start);
                 for used in references {
@@ -175,7 +177,10 @@ impl CatalogSnapshot {
         path: SearchPath<'_>,
     ) -> PrintedText {
         let (_, keywords) = constraint.name_kind();
-        let timing = constraint.timing().clause().to_uppercase();
+        let mut timing = constraint.timing().clause().to_uppercase();
+        if self.has_clause(constraint, AnnotationKind::NotValid) {
+            timing += " NOT VALID";
+        }
         self.print_constraint_body(constraint, style, path)
             .enclose(&format!("{keywords} "), &timing)
     }
@@ -202,23 +207,35 @@ impl CatalogSnapshot {
                 PrintedText::exact(format!("{nulls}({})", list_names(&columns)))
             }
             (ConstraintKind::Foreign(key), _) => {
-                PrintedText::exact(self.print_reference(key, path))
+                PrintedText::exact(self.print_reference(constraint, key, path))
             }
             (ConstraintKind::Check(check), _) => {
-                let end = if check.is_unvalidated { ") NOT VALID" } else { ")" };
+                let mut end = ")".to_owned();
+                end.extend(
+                    self.has_clause(constraint, AnnotationKind::NoInherit).then_some(" NO INHERIT"),
+                );
+                end.extend(check.is_unvalidated.then_some(" NOT VALID"));
                 let condition = self.print_check(&constraint.parent, &check.expression, &columns);
-                condition.restyle(style).enclose("(", end)
+                condition.restyle(style).enclose("(", &end)
             }
         }
     }
 
-    fn print_reference(&self, key: &ForeignKey, path: SearchPath<'_>) -> String {
+    fn print_reference(
+        &self,
+        constraint: &ConstraintEntry,
+        key: &ForeignKey,
+        path: SearchPath<'_>,
+    ) -> String {
         let target = self.print_relation(&key.table, path);
         let mut text = format!(
             "({}) REFERENCES {target}({})",
             list_names(&key.columns),
             list_names(&key.referred)
         );
+        if self.has_clause(constraint, AnnotationKind::MatchFull) {
+            text += " MATCH FULL";
+        }
         for (event, action) in [("UPDATE", &key.on_update), ("DELETE", &key.on_delete)] {
             if action != "no action" {
                 text += &format!(" ON {event} {}", action.to_uppercase());

@@ -4,8 +4,8 @@ use aerodb_sql::{IndexKind, TableField};
 
 use super::derive_oid;
 use super::namespaces::SearchPath;
-use super::relations::RelationEntry;
-use crate::model::{IndexKey, ModelIndex};
+use super::relations::{RelationEntry, RelationKind};
+use crate::model::{IndexKey, ModelIndex, ModelTable, choose_name};
 use crate::system_catalog::declarations::Oid;
 use crate::system_catalog::quoting::{list_names, quote_key, quote_name};
 use crate::system_catalog::snapshot::CatalogSnapshot;
@@ -37,20 +37,42 @@ fn describe_index(name: &str, columns: &[String], kind: IndexKind) -> ModelIndex
     }
 }
 
+fn list_declared(table: &ModelTable) -> Vec<ModelIndex> {
+    let mut indexes = table.indexes.clone();
+    if !table.primary_key.is_empty() {
+        indexes.insert(
+            0,
+            describe_index(&table.primary_key_name, &table.primary_key, IndexKind::Primary),
+        );
+    }
+    indexes
+}
+
+/// The name that PostgreSQL generates for the copy of `index` in a partition.
+fn name_inherited(partition: &str, index: &ModelIndex, earlier: &[ModelIndex]) -> String {
+    let is_taken = |name: &str| earlier.iter().any(|other| other.name == name);
+    if index.is_primary {
+        return choose_name(partition, "", "pkey", is_taken);
+    }
+    let (columns, label) = index.list_name_parts();
+    choose_name(partition, &columns, label, is_taken)
+}
+
 impl CatalogSnapshot {
     /// The indexes of a table, including its primary key.
     pub(super) fn collect_indexes(&self, relation: &RelationEntry) -> Vec<ModelIndex> {
         let mut indexes = Vec::new();
         let (schema, name) = &relation.key;
         if let Some(table) = self.find_table(relation) {
-            if !table.primary_key.is_empty() {
-                indexes.push(describe_index(
-                    &table.primary_key_name,
-                    &table.primary_key,
-                    IndexKind::Primary,
-                ));
+            indexes = list_declared(table);
+        } else if relation.is_partition()
+            && let Some(table) =
+                self.model.tables.values().find(|it| it.has_partition(&relation.key))
+        {
+            for index in list_declared(table) {
+                let name = name_inherited(name, &index, &indexes);
+                indexes.push(ModelIndex { name, ..index });
             }
-            indexes.extend(table.indexes.iter().cloned());
         } else if relation.kind.is_table()
             && let Some(table) = self.compiled.table(schema, name)
         {
@@ -153,7 +175,8 @@ impl CatalogSnapshot {
             TextStyle::Pretty => self.print_relation(&table.key, path),
         };
         let unique = if index.is_unique { "UNIQUE " } else { "" };
-        let head = format!("CREATE {unique}INDEX {} ON {target} ", quote_name(&index.name));
+        let only = if table.kind == RelationKind::PartitionedTable { "ONLY " } else { "" };
+        let head = format!("CREATE {unique}INDEX {} ON {only}{target} ", quote_name(&index.name));
         let nulls = if index.has_equal_nulls { " NULLS NOT DISTINCT" } else { "" };
         let plain = ModelIndex { operators: Vec::new(), ..index.clone() };
         let mut printed = self.print_index_body(table, &plain).enclose(&head, nulls);

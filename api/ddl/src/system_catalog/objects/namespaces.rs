@@ -6,7 +6,7 @@ use aerodb_sql::MATERIALIZED_SCHEMA;
 
 use super::derive_oid;
 use crate::model::ObjectName;
-use crate::model::extensions::QUEUE_EXTENSION;
+use crate::model::extensions::{BUILT_IN_EXTENSIONS, DEFAULT_EXTENSIONS, QUEUE_EXTENSION};
 use crate::syntax::names::ObjectKey;
 use crate::system_catalog::declarations::{INFORMATION_SCHEMA, Oid, PG_CATALOG};
 use crate::system_catalog::quoting::{quote_key, quote_name};
@@ -28,8 +28,19 @@ const EXTENSION_SCHEMAS: [(&str, &str); 2] = [("pg_cron", "cron"), ("pg_net", "n
 const SERVICE_ROLES: &str = "anon authenticated service_role authenticator supabase_admin \
                              supabase_auth_admin supabase_storage_admin supabase_realtime_admin \
                              supabase_read_only_user dashboard_user";
-const DEFAULT_EXTENSIONS: [&str; 5] =
-    ["pg_stat_statements", "pgcrypto", "plpgsql", "supabase_vault", "uuid-ossp"];
+
+/// The version of an extension that comes with PostgreSQL 15.
+pub(crate) fn find_extension_version(name: &str) -> Option<&'static str> {
+    Some(match name {
+        "moddatetime" | "plpgsql" => "1.0",
+        "fuzzystrmatch" | "unaccent" | "uuid-ossp" => "1.1",
+        "btree_gin" | "pgcrypto" => "1.3",
+        "citext" | "pg_trgm" => "1.6",
+        "btree_gist" => "1.7",
+        "pg_stat_statements" => "1.10",
+        _ => return None,
+    })
+}
 
 /// The schemas in which a name without one is looked up.
 pub(crate) fn list_search_schemas(path: SearchPath<'_>) -> Vec<&str> {
@@ -110,5 +121,12 @@ impl CatalogSnapshot {
             .chain(DEFAULT_EXTENSIONS)
             .chain(self.model.has_queues().then_some(QUEUE_EXTENSION))
             .collect()
+    }
+
+    pub(crate) fn list_available_extensions(&self) -> BTreeSet<&str> {
+        let mut names = self.list_extensions();
+        names.extend(BUILT_IN_EXTENSIONS.iter().copied());
+        names.insert(QUEUE_EXTENSION);
+        names
     }
 }

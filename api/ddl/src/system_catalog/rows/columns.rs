@@ -3,7 +3,7 @@
 use super::relations::is_updatable;
 use super::sequences::describe_sequence;
 use super::types::set_type_columns;
-use crate::model::ValueSource;
+use crate::model::{AnnotationKind, ObjectPart, PartKind, ValueSource};
 use crate::system_catalog::objects::{RelationEntry, RelationKind, print_acl};
 use crate::system_catalog::row_set::{RowSet, RowSubject};
 use crate::system_catalog::snapshot::CatalogSnapshot;
@@ -15,6 +15,17 @@ pub(super) fn add_attributes(
 ) {
     for column in catalog.list_columns(relation) {
         let base = catalog.describe_base_type(column.column_type);
+        let part = ObjectPart::new(PartKind::Column, &column.name);
+        let read_clause = |kind| catalog.read_annotation(&relation.key, &part, kind);
+        let storage = match read_clause(AnnotationKind::Storage) {
+            Some("plain") => "p",
+            Some("external") => "e",
+            Some("extended") => "x",
+            Some("main") => "m",
+            _ => base.storage,
+        };
+        let statistics =
+            read_clause(AnnotationKind::Statistics).and_then(|it| it.parse::<i32>().ok());
         let identity = match column.source {
             ValueSource::Identity { is_always: true, .. } => "a",
             ValueSource::Identity { .. } => "d",
@@ -28,7 +39,8 @@ pub(super) fn add_attributes(
             attnum: column.number,
             attndims: i32::from(base.element != 0 && relation.kind.is_table()),
             atttypmod: column.column_type.modifier,
-            attstorage: base.storage,
+            attstorage: storage,
+            attstattarget: statistics.unwrap_or(-1),
             attnotnull: column.is_not_null || relation.kind == RelationKind::Sequence,
             atthasdef: column.has_expression(),
             attidentity: identity,

@@ -1,6 +1,7 @@
 //! The rows that describe constraints.
 
 use crate::model::source_schema::ConstraintTiming;
+use crate::model::{AnnotationKind, ObjectPart, PartKind};
 use crate::syntax::names::ObjectKey;
 use crate::system_catalog::objects::{ConstraintEntry, ConstraintKind, RelationEntry};
 use crate::system_catalog::row_set::{RowSet, RowSubject};
@@ -22,8 +23,23 @@ pub(super) fn add_constraints(
     relation: &RelationEntry,
     rows: &mut RowSet,
 ) {
-    for constraint in catalog.list_constraints(relation) {
-        add_constraint(catalog, &constraint, rows);
+    // A partition has the constraints of its table, in the same order.
+    let inherited = if relation.is_partition() {
+        catalog.list_constraints(catalog.find_root(relation))
+    } else {
+        Vec::new()
+    };
+    for (position, constraint) in catalog.list_constraints(relation).iter().enumerate() {
+        add_constraint(catalog, constraint, rows);
+        if let Some(parent) = inherited.get(position) {
+            let is_check = matches!(parent.kind, ConstraintKind::Check(_));
+            set_columns!(rows, {
+                conislocal: false,
+                coninhcount: 1_i32,
+                connoinherit: false,
+                conparentid: if is_check { 0 } else { parent.oid },
+            });
+        }
     }
 }
 
@@ -55,19 +71,21 @@ fn add_constraint(catalog: &CatalogSnapshot, constraint: &ConstraintEntry, rows:
         ConstraintKind::Key { index_oid, .. } => set_columns!(rows, { conindid: *index_oid }),
         ConstraintKind::Foreign(key) => {
             let target = catalog.find_relation(&key.table);
+            let is_full = catalog.has_clause(constraint, AnnotationKind::MatchFull);
             set_columns!(rows, {
                 conindid: catalog.find_referred_index(key).map_or(0, |(oid, _)| oid),
                 confrelid: target.map_or(0, |target| target.oid),
                 confupdtype: abbreviate_action(&key.on_update),
                 confdeltype: abbreviate_action(&key.on_delete),
-                confmatchtype: "s",
+                confmatchtype: if is_full { "f" } else { "s" },
+                convalidated: !catalog.has_clause(constraint, AnnotationKind::NotValid),
                 confkey: target.map(|target| catalog.list_numbers(target, &key.referred)),
                 confdelsetcols: table.map(|it| catalog.list_numbers(it, &key.assigned_on_delete)),
             });
         }
         ConstraintKind::Check(check) => set_columns!(rows, {
             convalidated: !check.is_unvalidated,
-            connoinherit: false,
+            connoinherit: catalog.has_clause(constraint, AnnotationKind::NoInherit),
             conbin: catalog.print_check(&constraint.parent, &check.expression, &columns),
         }),
     }
@@ -158,12 +176,15 @@ pub(super) fn add_references(
     rows: &mut RowSet,
 ) {
     for key in catalog.find_table(relation).into_iter().flat_map(|table| &table.foreign_keys) {
+        let part = ObjectPart::new(PartKind::Constraint, &key.name);
+        let is_full = catalog.has_annotation(&relation.key, &part, AnnotationKind::MatchFull);
         let unique = catalog.find_referred_index(key).filter(|(_, index)| index.is_constraint);
         add_row!(rows, {
             constraint_schema: relation.schema(),
             constraint_name: &key.name,
             unique_constraint_schema: unique.is_some().then_some(&key.table.0),
             unique_constraint_name: unique.map(|(_, index)| &index.name),
+            match_option: if is_full { "FULL" } else { "NONE" },
             update_rule: key.on_update.to_uppercase(),
             delete_rule: key.on_delete.to_uppercase(),
         });

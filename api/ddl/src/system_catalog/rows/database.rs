@@ -1,9 +1,11 @@
 //! The rows that describe the database: schemas, extensions, settings, comments and publications.
 
-use crate::model::extensions::{BUILT_IN_EXTENSIONS, QUEUE_EXTENSION};
+use crate::model::extensions::QUEUE_EXTENSION;
 use crate::model::publications::PUBLICATION;
 use crate::system_catalog::declarations::{Oid, PG_CATALOG, SETTINGS, find_class_oid};
-use crate::system_catalog::objects::{RelationEntry, derive_oid, find_extension_oid, print_acl};
+use crate::system_catalog::objects::{
+    RelationEntry, derive_oid, find_extension_oid, find_extension_version, print_acl,
+};
 use crate::system_catalog::row_set::{RowSet, RowSubject};
 use crate::system_catalog::snapshot::CatalogSnapshot;
 
@@ -34,17 +36,15 @@ pub(super) fn add_extensions(catalog: &CatalogSnapshot, rows: &mut RowSet) {
         add_row!(rows, {
             oid: find_extension_oid(name),
             extname: name,
+            extversion: find_extension_version(name),
             extnamespace: catalog.find_schema_oid(schema),
         });
     }
 }
 
 pub(super) fn add_available_extensions(catalog: &CatalogSnapshot, rows: &mut RowSet) {
-    let mut names = catalog.list_extensions();
-    names.extend(BUILT_IN_EXTENSIONS.iter().copied());
-    names.insert(QUEUE_EXTENSION);
-    for name in names {
-        add_row!(rows, { name: name });
+    for name in catalog.list_available_extensions() {
+        add_row!(rows, { name: name, default_version: find_extension_version(name) });
     }
 }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::model::source_schema::ConstraintTiming;
+use crate::model::{AnnotationKind, ObjectPart, PartKind};
 use crate::system_catalog::declarations::Oid;
 use crate::system_catalog::objects::{OperatorClass, RelationEntry};
 use crate::system_catalog::row_set::{RowSet, build_vector};
@@ -87,6 +88,8 @@ pub(super) fn add_indexes(catalog: &CatalogSnapshot, relation: &RelationEntry, r
                 expressions.push(catalog.print_index_key(relation, key));
             }
         }
+        let part = ObjectPart::new(PartKind::Index, &index.name);
+        let has_clause = |kind| catalog.has_annotation(&relation.key, &part, kind);
         numbers.extend(catalog.list_numbers(relation, &index.included));
         add_row!(rows, {
             indexrelid: oid,
@@ -96,6 +99,8 @@ pub(super) fn add_indexes(catalog: &CatalogSnapshot, relation: &RelationEntry, r
             indisunique: index.is_unique,
             indnullsnotdistinct: index.has_equal_nulls,
             indisprimary: index.is_primary,
+            indisclustered: has_clause(AnnotationKind::Clustered),
+            indisreplident: has_clause(AnnotationKind::ReplicaIdentity),
             indisexclusion: !index.operators.is_empty(),
             indimmediate: index.timing == ConstraintTiming::Immediate,
             indkey: build_vector(numbers),

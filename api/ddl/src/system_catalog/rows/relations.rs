@@ -3,6 +3,7 @@
 use aerodb_sql::SqlStatement;
 
 use super::indexes::find_method_oid;
+use crate::model::{AnnotationKind, ObjectPart, PartKind};
 use crate::rendering::quote_key;
 use crate::system_catalog::objects::{ConstraintKind, RelationEntry, RelationKind, print_acl};
 use crate::system_catalog::row_set::RowSet;
@@ -43,18 +44,27 @@ pub(super) fn add_class(catalog: &CatalogSnapshot, relation: &RelationEntry, row
         None if is_stored => find_method_oid("heap"),
         None => 0,
     };
+    let is_forced = catalog.has_annotation(
+        &relation.key,
+        &ObjectPart::WHOLE,
+        AnnotationKind::ForcedRowSecurity,
+    );
+    let is_identity = |part: ObjectPart| {
+        catalog.has_annotation(&relation.key, &part, AnnotationKind::ReplicaIdentity)
+    };
+    let indexes = catalog.list_indexes(relation);
     let identity = if table.is_some_and(|table| table.has_full_identity) {
         "f"
-    } else if is_stored || relation.kind.is_table() {
+    } else if indexes.iter().any(|(_, it)| is_identity(ObjectPart::new(PartKind::Index, &it.name)))
+    {
+        "i"
+    } else if (is_stored || relation.kind.is_table()) && !is_identity(ObjectPart::WHOLE) {
         "d"
     } else {
         "n"
     };
-    let mut options: Vec<&str> = Vec::new();
-    if let Some(view) = catalog.model.views.get(&relation.key) {
-        options.extend(view.is_invoker.then_some("security_invoker=true"));
-        options.extend(view.has_check_option.then_some("check_option=cascaded"));
-    }
+    let is_partitioned_index = relation.index.is_some()
+        && catalog.find_root(relation).kind == RelationKind::PartitionedTable;
     let constraints = catalog.list_constraints(relation);
     let checks = constraints.iter().filter(|it| matches!(it.kind, ConstraintKind::Check(_)));
     let partitioning = table.and_then(|table| table.partitioning.as_ref());
@@ -66,7 +76,7 @@ pub(super) fn add_class(catalog: &CatalogSnapshot, relation: &RelationEntry, row
         reltype: relation.row_type,
         relam: method,
         relhasindex: !relation.index_oids.is_empty(),
-        relkind: relation.kind.letter(),
+        relkind: if is_partitioned_index { "I" } else { relation.kind.letter() },
         relnatts: catalog.list_columns(relation).last().map_or(0, |column| column.number),
         relchecks: checks.count(),
         relhasrules: is_view || !catalog.list_rules(relation).is_empty(),
@@ -74,9 +84,11 @@ pub(super) fn add_class(catalog: &CatalogSnapshot, relation: &RelationEntry, row
         relhassubclass: partitioning.is_some_and(|it| !it.bounds.is_empty()),
         relrowsecurity: relation.has_row_security,
         relreplident: identity,
-        relispartition: relation.is_partition(),
+        relispartition: relation.is_partition() || catalog.find_root(relation).is_partition(),
         relacl: print_acl(&catalog.list_relation_grants(relation)),
-        reloptions: options,
+        reloptions: catalog.list_options(relation),
+        relpersistence: if catalog.is_unlogged(relation) { "u" } else { "p" },
+        relforcerowsecurity: is_forced,
         relpartbound: print_bound(catalog, relation),
     });
 }
@@ -157,12 +169,13 @@ pub(super) fn add_standard_view(
     rows: &mut RowSet,
 ) {
     if relation.kind == RelationKind::View {
-        let is_checked = catalog.find_view(relation).is_some_and(|view| view.has_check_option);
+        let options = catalog.list_options(relation);
+        let check = options.iter().find_map(|option| option.strip_prefix("check_option="));
         add_row!(rows, {
             table_schema: relation.schema(),
             table_name: relation.name(),
             view_definition: catalog.print_view(relation),
-            check_option: if is_checked { "CASCADED" } else { "NONE" },
+            check_option: check.unwrap_or("none").to_uppercase(),
         });
     }
 }

@@ -2,7 +2,7 @@
 
 use aerodb_sql::{ObjectClass, SqlValue};
 
-use crate::model::ValueSource;
+use crate::model::{AnnotationKind, ObjectPart, ValueSource};
 use crate::rendering::render_type;
 use crate::syntax::names::ObjectKey;
 use crate::system_catalog::declarations::Oid;
@@ -13,6 +13,7 @@ use crate::system_catalog::snapshot::CatalogSnapshot;
 pub(super) struct SequenceOptions {
     type_oid: Oid,
     bits: i32,
+    cache: i64,
     pub(super) start: i64,
     pub(super) increment: i64,
     pub(super) minimum: i64,
@@ -21,7 +22,7 @@ pub(super) struct SequenceOptions {
     pub(super) is_identity: bool,
 }
 
-/// A sequence has the type of the integer column that owns it, or else `bigint`.
+/// A sequence without a recorded type has that of the integer column that owns it, or `bigint`.
 pub(super) fn describe_sequence(
     catalog: &CatalogSnapshot,
     key: &ObjectKey,
@@ -32,17 +33,25 @@ pub(super) fn describe_sequence(
         .as_ref()
         .and_then(|(table, column)| catalog.model.tables.get(table)?.find_column(column));
     let integer = owner.map(|column| &column.column_type).filter(|it| it.is_integer());
-    let type_oid = catalog.resolve_type(&integer.map_or("bigint".to_owned(), render_type)).oid;
+    let read_clause = |kind| catalog.read_annotation(key, &ObjectPart::WHOLE, kind);
+    let read_number = |kind| read_clause(kind).and_then(|number| number.parse::<i64>().ok());
+    let implied = integer.map_or("bigint".to_owned(), render_type);
+    let type_oid =
+        catalog.resolve_type(read_clause(AnnotationKind::SequenceType).unwrap_or(&implied)).oid;
+    let stated_minimum = read_number(AnnotationKind::SequenceMinimum);
     let bits = catalog.describe_type(type_oid).length * 8;
     let type_max = i64::MAX >> (64 - bits);
     let (minimum, maximum) = match &sequence.bounds {
         Some(bounds) => (bounds.minimum, bounds.maximum.min(type_max)),
-        None if sequence.increment > 0 => (sequence.start.min(1), type_max),
+        None if sequence.increment > 0 => {
+            (sequence.start.min(stated_minimum.unwrap_or(1)), type_max)
+        }
         None => (-type_max - 1, sequence.start.max(-1)),
     };
     Some(SequenceOptions {
         type_oid,
         bits,
+        cache: read_number(AnnotationKind::SequenceCache).unwrap_or(1),
         start: sequence.start,
         increment: sequence.increment,
         minimum,
@@ -61,6 +70,7 @@ pub(super) fn add_sequence(catalog: &CatalogSnapshot, relation: &RelationEntry, 
         seqincrement: sequence.increment,
         seqmax: sequence.maximum,
         seqmin: sequence.minimum,
+        seqcache: sequence.cache,
         seqcycle: sequence.cycles,
     });
 }
@@ -80,6 +90,7 @@ pub(super) fn add_named_sequence(
         min_value: sequence.minimum,
         max_value: sequence.maximum,
         increment_by: sequence.increment,
+        cache_size: sequence.cache,
         cycle: sequence.cycles,
     });
 }

@@ -66,11 +66,11 @@ pub(super) fn add_types(catalog: &CatalogSnapshot, rows: &mut RowSet) {
 pub(super) fn add_labels(catalog: &CatalogSnapshot, rows: &mut RowSet) {
     for entry in catalog.types().iter() {
         let labels = catalog.model.enums.get(&entry.key).into_iter().flatten();
-        for (position, label) in labels.enumerate() {
+        for (label, order) in labels.zip(catalog.model.list_label_orders(&entry.key)) {
             add_row!(rows, {
                 oid: derive_oid(&["label", &entry.oid.to_string(), label]),
                 enumtypid: entry.oid,
-                enumsortorder: SqlValue::Real((position + 1) as f32),
+                enumsortorder: SqlValue::Real(order),
                 enumlabel: label,
             });
         }

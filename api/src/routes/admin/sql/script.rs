@@ -89,7 +89,7 @@ impl OwnedStatement {
 
     /// Whether the planner replaces it by steps, whose results are not its own.
     pub(super) fn is_planned(&self) -> bool {
-        self.is_definition() || self.as_borrowed().is_truncation()
+        self.is_definition() || self.as_borrowed().is_planned_write()
     }
 
     fn choose_transaction_kind(&self) -> Result<TransactionKind, SqlError> {
@@ -381,8 +381,8 @@ fn group_statements(
                 transaction.kind = TransactionKind::Steps;
             }
         } else if is_planned && has_data {
-            let message = "TRUNCATE, and a transaction with both definitions and data statements, \
-                           need feature level 10: upgrade all nodes, or use a migration";
+            let message = "TRUNCATE, RESTART, and a transaction with both definitions and data \
+                           statements, need feature level 10: upgrade all nodes, or use a migration";
             let problem = sql_problem(sqlstate::FEATURE_NOT_SUPPORTED, message);
             return Err(ScriptFailure::before_start(problem, start));
         }

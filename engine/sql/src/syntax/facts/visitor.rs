@@ -7,8 +7,8 @@ use std::ptr;
 
 use sqlparser::ast::{
     AssignmentTarget, BinaryOperator, Expr, FromTable, FunctionArg, FunctionArguments, Ident,
-    MergeAction, ObjectName, SelectItem, SetExpr, Statement, TableFactor, TableObject, Update,
-    Visit, Visitor,
+    MergeAction, ObjectName, Query, SelectItem, SetExpr, Statement, TableFactor, TableObject,
+    Update, Visit, Visitor,
 };
 
 use super::templates::{COMPUTED_NAME, build_first_argument, build_template};
@@ -21,6 +21,8 @@ struct FactCollector<'f> {
     targets: BTreeSet<*const TableFactor>,
     /// The expressions whose templates are part of their parent's, by memory address.
     fragments: BTreeSet<*const Expr>,
+    /// The queries that have been visited.
+    query_count: usize,
 }
 
 impl CodeFacts {
@@ -29,8 +31,12 @@ impl CodeFacts {
             let value = find_single_value(statement).and_then(build_template);
             self.first_value = Some(value.unwrap_or_default());
         }
-        let mut collector =
-            FactCollector { facts: self, targets: BTreeSet::new(), fragments: BTreeSet::new() };
+        let mut collector = FactCollector {
+            facts: self,
+            targets: BTreeSet::new(),
+            fragments: BTreeSet::new(),
+            query_count: 0,
+        };
         let _ = statement.visit(&mut collector);
     }
 }
@@ -121,6 +127,14 @@ impl Visitor for FactCollector<'_> {
         ControlFlow::Continue(())
     }
 
+    fn pre_visit_query(&mut self, _query: &Query) -> ControlFlow<()> {
+        self.query_count += 1;
+        if self.query_count > 1 {
+            self.facts.features.insert(CodeFeature::Subquery);
+        }
+        ControlFlow::Continue(())
+    }
+
     fn pre_visit_table_factor(&mut self, factor: &TableFactor) -> ControlFlow<()> {
         match factor {
             TableFactor::Table { name, args: Some(list), .. } => self.add_call(name, &list.args),
@@ -149,6 +163,8 @@ impl Visitor for FactCollector<'_> {
             Expr::Function(call) => {
                 if let FunctionArguments::List(list) = &call.args {
                     self.add_call(&call.name, &list.args);
+                } else {
+                    self.add_call(&call.name, &[]);
                 }
             }
             _ => {}

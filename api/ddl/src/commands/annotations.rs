@@ -1,0 +1,222 @@
+//! Clauses that have no effect here. They are recorded, so that the system catalog reports them as
+//! PostgreSQL does.
+
+use aerodb_sql::SqlResult;
+
+use super::database_settings::read_setting_name;
+use super::reader::DefinitionReader;
+use crate::model::{AnnotationKind, ObjectName, ObjectPart, PartKind};
+use crate::syntax::cursor::StatementCursor;
+use crate::syntax::names::ObjectKey;
+
+/// The actions of `ALTER TABLE` that restate what every table has.
+const DEFAULT_ACTIONS: [&str; 3] =
+    ["set tablespace pg_default", "set access method heap", "set without oids"];
+
+/// How a list of options changes those that an object has.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum OptionChange {
+    Set,
+    Reset,
+}
+
+impl OptionChange {
+    /// Reads `SET` or `RESET`, if a list of options follows.
+    pub(super) fn read(cursor: &mut StatementCursor<'_>) -> Option<Self> {
+        if !cursor.is_at("set (") && !cursor.is_at("reset (") {
+            return None;
+        }
+        cursor
+            .eat_any(&["set", "reset"])
+            .map(|verb| if verb == "set" { Self::Set } else { Self::Reset })
+    }
+}
+
+impl DefinitionReader {
+    /// Makes the plan store the record that has the identity of `object`.
+    pub(super) fn touch_record(&mut self, object: &ObjectName) {
+        let ObjectName::Relation(key) = object else { return };
+        let owner = self.model.sequences.get(key).and_then(|sequence| sequence.owner.clone());
+        let parent = owner.map(|(table, _)| table).or_else(|| self.model.find_parent(key));
+        if let Some(table) = self.model.tables.get_mut(parent.as_ref().unwrap_or(key)) {
+            table.origin = self.origin;
+        }
+    }
+
+    /// Records a clause with `values`, or removes it.
+    pub(super) fn annotate_object(
+        &mut self,
+        object: &ObjectName,
+        part: ObjectPart,
+        kind: AnnotationKind,
+        values: Option<Vec<String>>,
+    ) {
+        // Rendered SQL spells values in its own way, which must not look like a change.
+        let is_rendered = self.is_loading()
+            || (self.is_reading_files && values.as_ref().is_some_and(|it| !it.is_empty()));
+        if is_rendered
+            || self.model.identities.find_annotation(object, &part, kind) == values.as_deref()
+        {
+            return;
+        }
+        let annotations =
+            &mut self.model.identities.edit(object).parts.entry(part).or_default().annotations;
+        annotations.remove(&kind);
+        annotations.extend(values.map(|values| (kind, values)));
+        self.touch_record(object);
+    }
+
+    /// Records a clause of the relation `key`, or of one of its parts.
+    pub(super) fn annotate(
+        &mut self,
+        key: &ObjectKey,
+        part: ObjectPart,
+        kind: AnnotationKind,
+        values: Vec<String>,
+    ) {
+        self.annotate_object(&ObjectName::Relation(key.clone()), part, kind, Some(values));
+    }
+
+    pub(super) fn remove_annotation(
+        &mut self,
+        key: &ObjectKey,
+        part: ObjectPart,
+        kind: AnnotationKind,
+    ) {
+        self.annotate_object(&ObjectName::Relation(key.clone()), part, kind, None);
+    }
+
+    /// Moves a clause that at most one part of a table has.
+    fn move_annotation(&mut self, key: &ObjectKey, kind: AnnotationKind, to: Option<ObjectPart>) {
+        for part in self.model.list_parts(&ObjectName::Relation(key.clone()), None) {
+            self.remove_annotation(key, part, kind);
+        }
+        if let Some(part) = to {
+            self.annotate(key, part, kind, Vec::new());
+        }
+    }
+
+    /// Records the list of options at `list`.
+    pub(super) fn annotate_options(
+        &mut self,
+        mut list: StatementCursor<'_>,
+        key: &ObjectKey,
+        part: ObjectPart,
+        change: OptionChange,
+    ) -> SqlResult<()> {
+        let object = ObjectName::Relation(key.clone());
+        let known = self.model.identities.find_annotation(&object, &part, AnnotationKind::Options);
+        let mut options = known.unwrap_or_default().to_vec();
+        list.read_group(|cursor| {
+            let name = read_setting_name(cursor)?;
+            let written = if cursor.eat("=") { cursor.take_until(&[","]) } else { "true" };
+            options.retain(|option| option.split('=').next() != Some(name.as_str()));
+            // Options with a prefix belong to AeroDB, or to a TOAST table.
+            if change == OptionChange::Set && !name.contains('.') {
+                options.push(format!(
+                    "{name}={}",
+                    written.trim_matches(['\'', '"']).to_ascii_lowercase()
+                ));
+            }
+            Ok(())
+        })?;
+        let options = (!options.is_empty()).then_some(options);
+        self.annotate_object(&object, part, AnnotationKind::Options, options);
+        Ok(())
+    }
+
+    /// Applies an action of `ALTER TABLE` that is only recorded. Returns whether one is next.
+    pub(super) fn apply_inert_action(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        key: &ObjectKey,
+    ) -> SqlResult<bool> {
+        // The owner bypasses row-level security even if it is forced, as in Supabase.
+        let (kind, holder) = if cursor.eat("force row level security") {
+            (AnnotationKind::ForcedRowSecurity, Some(ObjectPart::WHOLE))
+        } else if cursor.eat("no force row level security") {
+            (AnnotationKind::ForcedRowSecurity, None)
+        } else if cursor.eat("set unlogged") {
+            (AnnotationKind::Unlogged, Some(ObjectPart::WHOLE))
+        } else if cursor.eat("set logged") {
+            (AnnotationKind::Unlogged, None)
+        } else if cursor.eat("cluster on") {
+            (
+                AnnotationKind::Clustered,
+                Some(ObjectPart::new(PartKind::Index, &cursor.read_name()?)),
+            )
+        } else if cursor.eat("set without cluster") {
+            (AnnotationKind::Clustered, None)
+        } else {
+            return Ok(cursor.eat_any(&DEFAULT_ACTIONS).is_some());
+        };
+        self.move_annotation(key, kind, holder);
+        Ok(true)
+    }
+
+    /// Reads what follows `REPLICA IDENTITY`. Only `FULL` has an effect.
+    pub(super) fn set_replica_identity(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        key: &ObjectKey,
+    ) -> SqlResult<()> {
+        let kind = cursor.eat_any(&["full", "default", "nothing", "using index"]);
+        let holder = match kind {
+            Some("nothing") => Some(ObjectPart::WHOLE),
+            Some("using index") => Some(ObjectPart::new(PartKind::Index, &cursor.read_name()?)),
+            Some(_) => None,
+            None => return Err(cursor.reject("FULL, DEFAULT, NOTHING or USING INDEX")),
+        };
+        if let Some(table) = self.model.tables.get_mut(key) {
+            table.has_full_identity = kind == Some("full");
+        }
+        self.move_annotation(key, AnnotationKind::ReplicaIdentity, holder);
+        Ok(())
+    }
+
+    /// Reads the value of `STORAGE` or `STATISTICS` of a column.
+    pub(super) fn annotate_column(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        key: &ObjectKey,
+        column: &str,
+        kind: AnnotationKind,
+    ) -> SqlResult<()> {
+        let part = ObjectPart::new(PartKind::Column, column);
+        if cursor.eat("default") {
+            self.remove_annotation(key, part, kind);
+        } else if kind == AnnotationKind::Storage {
+            self.annotate(key, part, kind, vec![cursor.read_name()?]);
+        } else {
+            self.annotate(key, part, kind, vec![cursor.read_integer()?.to_string()]);
+        }
+        Ok(())
+    }
+
+    /// Records the sort order of a label that is about to be inserted at `position`. As in PostgreSQL,
+    /// the other labels keep theirs while a `real` fits between its neighbors.
+    pub(super) fn order_new_label(&mut self, key: &ObjectKey, position: usize) {
+        let mut orders = self.model.list_label_orders(key);
+        let order = match (orders[..position].last().copied(), orders.get(position).copied()) {
+            (Some(before), Some(after)) => {
+                let middle = before.midpoint(after);
+                if before < middle && middle < after {
+                    middle
+                } else {
+                    orders = (1..=orders.len()).map(|number| number as f32).collect();
+                    position as f32 + 0.5
+                }
+            }
+            (None, Some(first)) => first - 1.0,
+            (last, None) => last.unwrap_or(0.0) + 1.0,
+        };
+        orders.insert(position, order);
+        let orders = Some(orders.iter().map(ToString::to_string).collect());
+        self.annotate_object(
+            &ObjectName::Type(key.clone()),
+            ObjectPart::WHOLE,
+            AnnotationKind::LabelOrder,
+            orders,
+        );
+    }
+}

@@ -1,0 +1,83 @@
+//! What the catalog reports about the clauses that have no effect here.
+
+use super::constraints::ConstraintEntry;
+use super::relations::RelationEntry;
+use crate::model::{AnnotationKind, ObjectName, ObjectPart, PartKind};
+use crate::syntax::names::ObjectKey;
+use crate::syntax::options::parse_switch;
+use crate::system_catalog::snapshot::CatalogSnapshot;
+
+impl CatalogSnapshot {
+    /// The values of a clause of the relation `key`, or of one of its parts.
+    fn find_annotation(
+        &self,
+        key: &ObjectKey,
+        part: &ObjectPart,
+        kind: AnnotationKind,
+    ) -> Option<&[String]> {
+        self.identities.find_annotation(&ObjectName::Relation(key.clone()), part, kind)
+    }
+
+    pub(crate) fn has_annotation(
+        &self,
+        key: &ObjectKey,
+        part: &ObjectPart,
+        kind: AnnotationKind,
+    ) -> bool {
+        self.find_annotation(key, part, kind).is_some()
+    }
+
+    /// The value of a clause that has one.
+    pub(crate) fn read_annotation(
+        &self,
+        key: &ObjectKey,
+        part: &ObjectPart,
+        kind: AnnotationKind,
+    ) -> Option<&str> {
+        self.find_annotation(key, part, kind)?.first().map(String::as_str)
+    }
+
+    /// Whether a constraint, or the one that a partition inherits it from, has a clause.
+    pub(crate) fn has_clause(&self, constraint: &ConstraintEntry, kind: AnnotationKind) -> bool {
+        let part = ObjectPart::new(PartKind::Constraint, &constraint.name);
+        self.find_relation(&constraint.parent)
+            .is_some_and(|table| self.has_annotation(&self.find_root(table).key, &part, kind))
+    }
+
+    /// Indexes and owned sequences have the persistence of their table.
+    pub(crate) fn is_unlogged(&self, relation: &RelationEntry) -> bool {
+        let owner = self.model.sequences.get(&relation.key).and_then(|it| it.owner.as_ref());
+        let table = if relation.index.is_some() { self.find_root(relation) } else { relation };
+        let key = owner.map_or(&table.key, |(table, _)| table);
+        self.has_annotation(key, &ObjectPart::WHOLE, AnnotationKind::Unlogged)
+    }
+
+    /// The value of `reloptions`.
+    pub(crate) fn list_options(&self, relation: &RelationEntry) -> Vec<&str> {
+        let (key, part) = match &relation.index {
+            Some(index) => {
+                (&self.find_root(relation).key, ObjectPart::new(PartKind::Index, &index.name))
+            }
+            None => (&relation.key, ObjectPart::WHOLE),
+        };
+        let recorded =
+            self.find_annotation(key, &part, AnnotationKind::Options).unwrap_or_default();
+        let mut options: Vec<_> = recorded.iter().map(String::as_str).collect();
+        let Some(view) = self.model.views.get(&relation.key) else { return options };
+        // The view has the values that are in force. The record only has their spelling.
+        options.retain(|option| match option.split_once('=') {
+            Some(("security_invoker", value)) => parse_switch(value) == Some(view.is_invoker),
+            Some(("check_option", _)) => view.has_check_option,
+            _ => true,
+        });
+        for (is_set, option) in [
+            (view.is_invoker, "security_invoker=true"),
+            (view.has_check_option, "check_option=cascaded"),
+        ] {
+            if is_set && options.iter().all(|it| it.split('=').next() != option.split('=').next()) {
+                options.push(option);
+            }
+        }
+        options
+    }
+}

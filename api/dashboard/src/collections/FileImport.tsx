@@ -24,6 +24,7 @@ import { collectionName, type Field, fieldsOf, schemaOf } from './fields';
 import { Faults, Sample } from './ImportReport';
 import {
   type FileOptions,
+  findFileForm,
   insertAll,
   legacyEncoding,
   type Preview,
@@ -92,6 +93,7 @@ export function FileImport(props: {
         const charset = options ? undefined : await legacyEncoding(file);
         let next: Upload = {
           ...(await prepare(file)),
+          form: collection === undefined ? undefined : await findFileForm(collection),
           options: options ?? (charset ? { charset } : {}),
         };
         if (!isLatest()) return;
@@ -104,7 +106,7 @@ export function FileImport(props: {
         const id = names.includes('id') ? undefined : names.find((one) => /^_?id$/i.test(one));
         const isFirst = !options || !hasNames.current;
         hasNames.current = names.length > 0 || !isFirst;
-        if (isFirst && id) {
+        if (isFirst && id && !next.form) {
           next = { ...next, options: { ...next.options, id_field: id } };
           found = await preview(collection ?? UNNAMED, next);
           if (!isLatest()) return;
@@ -140,6 +142,7 @@ export function FileImport(props: {
       }
     });
 
+  const noun = upload?.form ?? 'document';
   const isTable = upload?.type === 'text/csv';
   const dates = isTable && !upload.options?.dates ? unreadDates(seen?.faults ?? []) : undefined;
   // The field that becomes the id has another name in the documents.
@@ -153,7 +156,7 @@ export function FileImport(props: {
       {seen && upload && (
         <>
           <Text size="sm">
-            {plural(seen.accepted, 'document')} can be imported
+            {plural(seen.accepted, noun)} can be imported
             {seen.rejected > 0 && `, ${plural(seen.rejected, 'line')} cannot`}.
           </Text>
           {seen.notes.length > 0 && (
@@ -201,6 +204,7 @@ export function FileImport(props: {
             <FileOptionsForm
               options={upload.options ?? {}}
               isTable={isTable}
+              hasRows={upload.form === 'row'}
               fields={[...new Set(id === undefined ? columns : [id, ...columns])]}
               onChange={look}
             />
@@ -235,13 +239,13 @@ export function FileImport(props: {
           <DialogActions>
             {collection !== undefined && (
               <Checkbox
-                label="Replace existing documents with the same ID"
+                label={`Replace existing ${noun}s with the same ${upload.form ? 'key' : 'ID'}`}
                 checked={upsert}
                 onChange={(event) => setUpsert(event.currentTarget.checked)}
               />
             )}
             <Button onClick={start} loading={busy} disabled={seen.accepted === 0 || wanted === ''}>
-              Import {plural(seen.accepted, 'document')}
+              Import {plural(seen.accepted, noun)}
             </Button>
           </DialogActions>
         </>
@@ -258,7 +262,7 @@ export function FileImport(props: {
       {progress && !busy && made !== undefined && (
         <Group>
           <Button size="xs" variant="default" onClick={() => onShow(made)}>
-            View documents
+            View {noun}s
           </Button>
         </Group>
       )}

@@ -27,11 +27,13 @@ export function FileOptionsForm(props: {
   options: FileOptions;
   /** A table has more of them. */
   isTable: boolean;
+  /** The target is a SQL table, which determines the key and the date columns. */
+  hasRows: boolean;
   /** Fields that can become the id. */
   fields: string[];
   onChange: (options: FileOptions) => void;
 }) {
-  const { options, isTable, fields, onChange } = props;
+  const { options, isTable, hasRows, fields, onChange } = props;
   const one = (
     name: keyof FileOptions,
     label: string,
@@ -57,8 +59,8 @@ export function FileOptionsForm(props: {
       {one('charset', 'Encoding', 'UTF-8 or UTF-16', ENCODINGS)}
       {isTable && one('separator', 'Delimiter', 'auto-detect', SEPARATORS)}
       {isTable && one('decimal', 'Decimal separator', 'auto-detect', DECIMALS)}
-      {isTable && one('dates', 'Date format', 'do not convert', DATES)}
-      {one('id_field', 'ID field', 'id, or generated', fields)}
+      {isTable && one('dates', 'Date format', hasRows ? 'auto-detect' : 'do not convert', DATES)}
+      {!hasRows && one('id_field', 'ID field', 'id, or generated', fields)}
     </Group>
   );
 }

@@ -15,7 +15,7 @@ export function Import({ collection, editable }: { collection: Collection; edita
         <Title order={2}>Export</Title>
         <Text size="sm" c="dimmed">
           {collection.defined_in_sql
-            ? 'Exports all rows as they are stored. To export the result of a query, use the SQL editor.'
+            ? 'Exports all rows. PostgreSQL can load the CSV with COPY. To export the result of a query, use the SQL editor.'
             : 'Exports all documents. To export a filtered subset, use the documents table.'}
         </Text>
         <Group>

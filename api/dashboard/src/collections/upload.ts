@@ -1,7 +1,7 @@
 /** Files on their way into a collection, and documents on their way into a file. */
 import { isObject, parse, stringify } from '../api/json';
 import { lines } from '../api/lines';
-import { ApiError, send, step, url } from '../api/request';
+import { ApiError, read, send, step, url } from '../api/request';
 import { fieldAt } from '../fields/mistakes';
 import { saveFile } from '../ui/saveFile';
 
@@ -55,6 +55,7 @@ export interface Upload {
   type: 'text/csv' | 'application/x-ndjson';
   body: Blob;
   options?: FileOptions;
+  form?: 'row' | undefined;
   /** The line on which records begin: above it are names of columns. */
   recordsLine?: number | undefined;
 }
@@ -115,9 +116,15 @@ async function parseWhole(file: File) {
 const target = (collection: string, parameters: Record<string, string | undefined>) =>
   url(`/api/${step(collection)}`, parameters);
 
+/** The parameter `form` for files: a SQL table has rows, and any other collection documents. */
+export async function findFileForm(collection: string): Promise<'row' | undefined> {
+  const path = `/admin/collections/${step(collection)}`;
+  return (await read<{ defined_in_sql?: boolean }>(path)).defined_in_sql ? 'row' : undefined;
+}
+
 /** The request that brings a file, and the parameters that say how it is written. */
-function request({ type, body, options = {} }: Upload) {
-  const { charset, ...parameters } = options;
+function request({ type, body, form, options = {} }: Upload) {
+  const { charset, ...parameters } = { ...options, form };
   const content = charset ? `${type}; charset=${charset}` : type;
   return { init: { method: 'POST', headers: { 'Content-Type': content }, body }, parameters };
 }
@@ -287,7 +294,8 @@ export async function exportFile(
     select?: string | undefined;
   },
 ): Promise<void> {
-  const response = await send(target(collection, parameters), { headers: { Accept: type } });
+  const path = target(collection, { ...parameters, form: await findFileForm(collection) });
+  const response = await send(path, { headers: { Accept: type } });
   saveFile(`${collection}.${type === 'text/csv' ? 'csv' : 'jsonl'}`, await response.blob());
 }
 

@@ -1,6 +1,7 @@
 /** Writes and exports of many documents: of marked ones, or of all that match a filter. */
 import type { JsonObject } from '../api/json';
 import { send, step, url, write } from '../api/request';
+import { findFileForm } from '../collections/upload';
 import { saveFile } from '../ui/saveFile';
 import { text as textOf } from './filter';
 import { undo } from './store';
@@ -98,9 +99,10 @@ export function undoing(collection: string, { revisions }: Outcome) {
 
 /** Saves marked documents as a file. */
 export async function exportMarked(collection: string, ids: string[], type: FileType) {
+  const form = await findFileForm(collection);
   const texts: string[] = [];
   for (const part of idParts(ids)) {
-    const from = url(`/api/${step(collection)}`, { filter: ofIds(part) });
+    const from = url(`/api/${step(collection)}`, { filter: ofIds(part), form });
     texts.push(await (await send(from, { headers: { Accept: type } })).text());
   }
   const name = `${collection}.${type === 'text/csv' ? 'csv' : 'jsonl'}`;

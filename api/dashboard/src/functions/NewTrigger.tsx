@@ -33,7 +33,8 @@ export function NewTrigger(props: {
     const wanted = filter.trim() ? parse(filter) : undefined;
     if (wanted !== undefined && !isObject(wanted))
       throw new Error('The filter must be a JSON object whose keys are field names');
-    const change = { kind, collection: collection ?? '', events };
+    const change: Trigger = { kind, collection: collection ?? '', events };
+    if (known.some((it) => it.name === collection && it.defined_in_sql)) change.form = 'row';
     await onAdd(
       kind === 'cron'
         ? { kind, schedule: schedule.trim(), time_zone: zone.trim() }

@@ -10,6 +10,8 @@ export interface Trigger {
   collection?: string;
   events?: string[];
   filter?: JsonObject;
+  /** How events present the rows of a SQL table. */
+  form?: 'document' | 'row';
   schedule?: string;
   time_zone?: string;
   /** When a schedule is due next. */

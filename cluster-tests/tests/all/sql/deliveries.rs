@@ -101,3 +101,30 @@ async fn a_stopping_node_finishes_the_requests_that_it_has_claimed() -> Result<(
     assert_eq!(test.wait_for_rows(ROWS).await?, ROWS);
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rows_and_redirected_requests_reach_the_receiver() -> Result<()> {
+    let test = DeliveryTest::start(1).await?;
+    let client = test.cluster.client(1);
+    client.query_rows("create table orders (number int primary key)").await?;
+    let triggers = json!([{ "kind": "database", "collection": "orders", "form": "row" }]);
+    let webhook = json!({ "url": test.url, "triggers": triggers });
+    client.put("/admin/webhooks/orders", &webhook).await?.ok()?;
+    client.query_rows("insert into orders values (42)").await?;
+    test.wait_for_rows(1).await?;
+
+    let redirect =
+        format!("HTTP/1.1 307 Moved\r\nlocation: {}\r\nconnection: close\r\n\r\n", test.url);
+    let moved = start_server(move |mut connection| {
+        let redirect = redirect.clone();
+        async move {
+            read_request(&mut connection).await?;
+            Ok(connection.write_all(redirect.as_bytes()).await?)
+        }
+    });
+    let body = json!({ "record": { "number": 43 } });
+    client.query_rows(&format!("select net.http_post('{}', '{body}')", moved.await)).await?;
+    test.wait_for_rows(2).await?;
+    assert_eq!(*test.received.lock().unwrap(), [42, 43]);
+    Ok(())
+}

@@ -23,6 +23,7 @@ mod privileges;
 mod queries;
 mod reshaping;
 mod restores;
+mod row_forms;
 mod schema_changes;
 mod seats;
 mod seeds;

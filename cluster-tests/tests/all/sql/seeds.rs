@@ -71,7 +71,7 @@ async fn a_data_dump_loads_as_it_does_in_postgresql() -> Result<()> {
         dumps.push(String::from_utf8(output.stdout)?);
     }
     postgres.run_sql(LATER_ROWS)?;
-    let mut expected: Value = serde_json::from_str(&postgres.run_sql(STATE)?)?;
+    let expected: Value = serde_json::from_str(&postgres.run_sql(STATE)?)?;
     for dump in dumps {
         let cluster = Cluster::start(1, Options::unproxied()).await?;
         let seed =
@@ -84,8 +84,6 @@ async fn a_data_dump_loads_as_it_does_in_postgresql() -> Result<()> {
             client.query_rows("select email from auth.users").await?,
             json!([["a@example.test"]])
         );
-        // `--inserts` writes line breaks as they are, and a file's `\r\n` is read as `\n`.
-        expected[2][400]["note"] = json!("a\tb\n\\.\n");
     }
     Ok(())
 }
@@ -104,5 +102,29 @@ async fn a_dump_that_cannot_be_loaded_names_its_line() -> Result<()> {
         ensure!(!is_applied && messages.contains(expected), "{messages}");
         ensure!(messages.contains("LINE 8:"), "{messages}");
     }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_large_seed_resumes_after_a_correction_and_runs_once() -> Result<()> {
+    let cluster = Cluster::start(1, Options::unproxied()).await?;
+    let rows = format!("{}\n", "x".repeat(50_000)).repeat(90);
+    let seed = |table: &str| {
+        format!(
+            "set session_replication_role = replica;\ncopy people (note) from stdin;\n{rows}\\.\n\
+             insert into {table} (name) values ('red');\n"
+        )
+    };
+    let (is_applied, messages) = apply_seed(&cluster, &seed("missing")).await?;
+    ensure!(!is_applied && messages.contains("line 94"), "{messages}");
+    let client = cluster.client(1);
+    for _ in 0..2 {
+        let (is_applied, messages) = apply_seed(&cluster, &seed("\"Teams\"")).await?;
+        ensure!(is_applied, "{messages}");
+        let counts = "select count(*), (select count(*) from history) from people";
+        assert_eq!(client.query_rows(counts).await?, json!([[90, 0]]));
+    }
+    let status = client.get("/admin/sql/migrations").await?.ok()?.body;
+    assert_eq!(status["applied"].as_array().map(Vec::len), Some(2), "{status}");
     Ok(())
 }

@@ -446,7 +446,8 @@ async fn too_many_items_are_refused_before_the_body_is_parsed() {
         ("/realtime/v1/api/broadcast", r#"{"messages":["#, 413, "at most 1000 messages"),
         ("/auth/v1/admin/users/import", r#"{"users":["#, 400, "at most 250"),
     ] {
-        let body = format!("{beginning}{}oops", "{},".repeat(5_000));
+        let item_count = if path == "/rest/v1/c" { 102_000 } else { 5_000 };
+        let body = format!("{beginning}{}oops", "{},".repeat(item_count));
         let response = api.ask("POST", path, Some(KEY), &body).await;
         let is_expected = String::from_utf8_lossy(&response.body).contains(expected);
         assert!(response.status == status && is_expected, "{path}: {response:?}");

@@ -373,7 +373,7 @@ fn read_only() -> SqlError {
     error!("25006", "cannot write in a read-only transaction")
 }
 
-/// The data and context of one call. Reads see all earlier writes of the call.
+/// The data and context of one call. A scan sees the call's writes before its statement.
 ///
 /// The host enforces policies, unique indexes and foreign keys. It charges its own work to the
 /// meter, and marks failures that SQL must not catch as [`crate::ErrorKind::Host`].
@@ -566,11 +566,12 @@ pub trait SqlHost {
         Err(read_only())
     }
 
-    /// Fails with `42501` unless the policies let the caller read and update this existing row.
-    /// `ON CONFLICT DO UPDATE` asks before it evaluates anything on the row.
+    /// Fails with `42501` unless the policies let the caller read and change this existing row.
+    /// `ON CONFLICT DO UPDATE` and `MERGE` ask before they compute its new values.
     fn authorize_conflict(
         &mut self,
         _table: &SqlTable,
+        _operation: RowOperation,
         _row: &StoredRow,
         _meter: &mut SqlMeter,
     ) -> SqlResult<()> {
@@ -603,8 +604,14 @@ pub trait SqlHost {
         Err(read_only())
     }
 
-    /// Begins a query or a write, inside any that is running. Policies see the data as it is now.
+    /// Begins a query or a write, inside any that is running. Its scans and policies see the data
+    /// as it is now.
     fn begin_statement(&mut self) {}
+
+    /// Whether a statement has begun and not ended.
+    fn is_in_statement(&self) -> bool {
+        false
+    }
 
     /// Ends the innermost statement, after its AFTER triggers or its failure.
     fn end_statement(&mut self) {}

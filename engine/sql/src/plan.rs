@@ -444,6 +444,8 @@ pub(crate) struct BoundCte {
     pub(crate) slots: Vec<usize>,
     pub(crate) buffer: usize,
     pub(crate) is_write: bool,
+    /// Set once the binder has met a reference to it.
+    pub(crate) has_reader: std::sync::OnceLock<()>,
 }
 
 /// Writes a table's fields into the slots from `base` on, and the row's key after them.
@@ -608,8 +610,7 @@ pub(crate) struct ModifyPlan {
     pub(crate) view_checks: Vec<BoundExpr>,
     /// Whether `table` is that of a view, whose `INSTEAD OF` triggers replace the write.
     pub(crate) has_instead_trigger: bool,
-    /// Whether a CTE writes the same table, and may have changed the input rows since they were
-    /// read.
+    /// Whether a CTE or a statement trigger may already have changed the input rows.
     pub(crate) reads_earlier_rows: bool,
 }
 

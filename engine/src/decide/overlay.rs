@@ -8,6 +8,7 @@
 mod changed_keys;
 mod definitions;
 mod documents;
+pub(super) mod earlier_keys;
 mod effects;
 mod outcomes;
 mod pending_columns;

@@ -246,6 +246,9 @@ impl QueryBinder<'_> {
                 (visible.row_type.clone(), visible.buffer, visible.cte.clone());
             // A query that reads the CTE also depends on the outer columns that the CTE reads.
             self.read_slots.extend(&visible.outer_slots);
+            if let Some(cte) = &cte {
+                cte.has_reader.get_or_init(|| ());
+            }
             let base = self.allocate_slots(row_type.fields.len())?;
             return self.name_relation(
                 PlanNode::Buffered { buffer, cte, base },
@@ -282,12 +285,12 @@ impl QueryBinder<'_> {
         let is_locked =
             self.locks.iter().any(|of| of.as_ref().is_none_or(|of| *of == relation.name));
         Ok((
-            self.hide_cte_writes(scan_table(
+            scan_table(
                 table,
                 relation.base,
                 is_locked.then_some(RowOperation::Update),
                 self.view.as_owner,
-            )),
+            ),
             NameScope::from_relation(relation),
         ))
     }

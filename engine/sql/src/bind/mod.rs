@@ -123,10 +123,10 @@ struct QueryBinder<'a> {
     pending: PendingCalls,
     /// Every slot that a name resolved to, which shows what a subquery is correlated with.
     read_slots: Vec<usize>,
-    /// The IDs of the tables that the statement writes, as far as it is bound, in execution order.
+    /// The IDs of the tables that the statement writes, as far as it is bound.
     written_tables: Vec<u32>,
-    /// The scans that must run before those writes, so that they do not see them.
-    early_scans: Vec<Arc<BoundCte>>,
+    /// Whether one of the statement's CTEs writes.
+    has_writing_cte: bool,
     field_uses: field_uses::FieldUses,
     /// The [`BoundRelation::marker`] slots that system columns can read, and what each one holds.
     system_columns: Vec<(usize, system_columns::SystemColumn)>,
@@ -290,7 +290,7 @@ impl<'a> QueryBinder<'a> {
             pending: PendingCalls::default(),
             read_slots: Vec::new(),
             written_tables: Vec::new(),
-            early_scans: Vec::new(),
+            has_writing_cte: false,
             field_uses: field_uses::FieldUses::default(),
             system_columns: Vec::new(),
             writing_calls: 0,
@@ -312,18 +312,10 @@ impl<'a> QueryBinder<'a> {
         self.written_tables.contains(&table.definition.id)
     }
 
-    /// If `plan` scans a table that a CTE writes, returns a plan that reads rows buffered before
-    /// the write. A statement must not see the writes of its own CTEs.
-    fn hide_cte_writes(&mut self, plan: PlanNode) -> PlanNode {
-        let PlanNode::Scan(scan) = &plan else { return plan };
-        if !self.is_written(&scan.table) {
-            return plan;
-        }
-        let (base, buffer) = (scan.base, self.allocate_buffer());
-        let slots = (base..=base + scan.table.width()).collect();
-        let cte = Arc::new(BoundCte { plan, slots, buffer, is_write: false });
-        self.early_scans.push(cte.clone());
-        PlanNode::Buffered { buffer, cte: Some(cte), base }
+    /// Whether `table` can change between the start of the statement and a write to it.
+    fn can_change_earlier(&self, table: &SqlTable) -> bool {
+        let mut triggers = self.catalog.triggers(table).iter().map(|it| &it.syntax);
+        self.has_writing_cte || triggers.any(|it| it.is_before && !it.firing.is_per_row)
     }
 
     fn count_nodes(&mut self, count: usize) -> SqlResult<()> {

@@ -111,7 +111,7 @@ impl QueryBinder<'_> {
                 let first_read = self.read_slots.len();
                 self.system_columns.push((marker, SystemColumn::RowKey));
                 let scan = scan_table(table, plan.base, Some(plan.operation), false);
-                let input = (self.hide_cte_writes(scan), scope);
+                let input = (scan, scope);
                 self.bind_change_input(&mut plan, input, change, from.as_ref())?;
                 plan.rows.push(self.bind_assignments(table, change)?);
                 // If the statement reads the target row, set `is_returned`, which applies the
@@ -122,12 +122,7 @@ impl QueryBinder<'_> {
                 self.mark_blind_write(&mut plan);
             }
         }
-        plan.reads_earlier_rows = self.is_written(table);
-        // Reject an insert into a table that a CTE also writes. Which rows conflict would depend on
-        // the order of the two writes, which PostgreSQL does not define.
-        if plan.reads_earlier_rows && plan.operation == RowOperation::Insert {
-            refuse!("inserting into a table that a WITH clause modifies", "Use two statements.");
-        }
+        plan.reads_earlier_rows = self.can_change_earlier(table);
         self.check_rules(&plan, modify)?;
         self.record_writes(&plan);
         // The marker is the extra slot after the table's columns. In `RETURNING`, it holds whether

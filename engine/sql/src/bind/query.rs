@@ -163,10 +163,6 @@ impl QueryBinder<'_> {
             let ties = if query.has_ties { list_sort_slots(&output.plan) } else { Vec::new() };
             output.plan = PlanNode::Limit { input: Box::new(output.plan), limit, offset, ties };
         }
-        // Tables that a CTE writes are read first, so that the statement does not see the writes.
-        if ctes.iter().any(|cte| cte.is_write) {
-            ctes.splice(0..0, self.early_scans.drain(..));
-        }
         if !ctes.is_empty() {
             output.plan = PlanNode::With(ctes, Box::new(output.plan));
         }
@@ -185,6 +181,7 @@ impl QueryBinder<'_> {
     ) -> SqlResult<Arc<BoundCte>> {
         let has_nested_write = query.ctes.iter().any(|(_, nested)| is_write(nested));
         let is_write = is_write(query);
+        self.has_writing_cte |= is_write;
         let is_bare = query.ctes.is_empty()
             && query.order.is_empty()
             && query.limit.is_none()
@@ -202,8 +199,13 @@ impl QueryBinder<'_> {
             self.allocate_buffer(),
         );
         let slots = output.columns.iter().filter_map(|(_, column)| column.as_slot()).collect();
-        let cte =
-            Arc::new(BoundCte { plan: optimize(output.plan, Vec::new()), slots, buffer, is_write });
+        let cte = Arc::new(BoundCte {
+            plan: optimize(output.plan, Vec::new()),
+            slots,
+            buffer,
+            is_write,
+            has_reader: Default::default(),
+        });
         self.ctes.push(VisibleCte {
             name: alias.name.clone(),
             row_type,

@@ -153,12 +153,7 @@ impl<'a> QueryBinder<'a> {
         if plan.conflict.as_ref().is_some_and(|it| it.assignments.is_some()) {
             self.require_view_privilege(view, Some(RowOperation::Update), true);
         }
-        if self.is_written(&plan.table) {
-            refuse!(
-                "writing through a view whose table a WITH clause modifies",
-                "Use two statements."
-            );
-        }
+        plan.reads_earlier_rows = self.can_change_earlier(&plan.table);
         if simple.is_some() {
             self.check_rules(&plan, modify)?;
             self.record_writes(&plan);

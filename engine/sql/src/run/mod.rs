@@ -79,7 +79,7 @@ struct QueryFrame<'p> {
     ordered_keys: BTreeMap<usize, usize>,
     /// The results of CTEs and uncorrelated subqueries, once they are computed.
     buffers: Vec<Option<Rc<RowList>>>,
-    /// Whether scans must finish before their rows are used, so that they see no later writes.
+    /// Whether scans must finish before their rows are used, because writes invalidate cursors.
     drains_scans: bool,
     /// A hint for the next scan: how many rows its consumer is likely to need.
     rows_wanted: Option<usize>,
@@ -168,14 +168,20 @@ impl SqlSession<'_> {
         // Record where this statement's writes begin, for the host's constraint checks.
         let (outer_bytes, first_write) =
             (self.meter.statement_bytes, query.is_write.then(|| self.host.mark_writes()));
-        self.host.begin_statement();
+        // A function that cannot write shares the snapshot of the statement that calls it.
+        let has_snapshot = !context.is_stable || !self.host.is_in_statement();
+        if has_snapshot {
+            self.host.begin_statement();
+        }
         let result = run(self, query, &mut frame).and_then(|result| {
             first_write
                 .map(|first_write| self.finish_statement(first_write, frame.events))
                 .transpose()?;
             Ok(result)
         });
-        self.host.end_statement();
+        if has_snapshot {
+            self.host.end_statement();
+        }
         self.meter.statement_bytes = outer_bytes;
         result
     }

@@ -133,13 +133,17 @@ impl<'a> SqlSession<'a> {
             }
             PlanNode::With(ctes, input) => {
                 ctes.iter().for_each(|cte| frame.buffers[cte.buffer] = None);
-                // Run all CTEs up to the last writing one now, in order, so that earlier CTEs do
-                // not see its writes. The rest run when they are first read.
-                let eager = ctes.iter().rposition(|cte| cte.is_write).map_or(0, |last| last + 1);
-                for cte in &ctes[..eager] {
+                // A write whose rows are read runs before any scan is open. As in PostgreSQL, the
+                // other writes follow the main statement, in reverse order.
+                let writes = ctes.iter().filter(|cte| cte.is_write);
+                for cte in writes.clone().filter(|cte| cte.has_reader.get().is_some()) {
                     self.load_cte(frame, cte)?;
                 }
-                self.run_plan(frame, input, sink)
+                let wants_more = self.run_plan(frame, input, sink)?;
+                for cte in writes.rev() {
+                    self.load_cte(frame, cte)?;
+                }
+                Ok(wants_more)
             }
             PlanNode::Buffered { buffer, cte, base } => {
                 cte.as_ref().map(|cte| self.load_cte(frame, cte)).transpose()?;

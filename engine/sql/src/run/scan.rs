@@ -240,7 +240,7 @@ impl<'a> SqlSession<'a> {
             }
             rows.append(&mut page.rows);
             // If the statement can write while it reads, emit nothing until the last page is read,
-            // so that the scan does not see those writes.
+            // because the host's cursor is valid only while the table is unchanged.
             if !frame.drains_scans || page.next.is_none() {
                 for mut row in rows.drain(..) {
                     self.meter.spend(1 + row.values.len() / 4)?;

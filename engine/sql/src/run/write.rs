@@ -544,7 +544,12 @@ impl<'a> SqlSession<'a> {
                 if touched.contains(&existing.values) {
                     bail!("21000", "ON CONFLICT DO UPDATE command cannot affect row a second time");
                 }
-                self.host.authorize_conflict(table, &existing, &mut self.meter)?;
+                self.host.authorize_conflict(
+                    table,
+                    RowOperation::Update,
+                    &existing,
+                    &mut self.meter,
+                )?;
                 frame.restore(base.., existing.values.iter().cloned().chain([SqlValue::Int(1)]));
                 // Expose the proposed row as `excluded`. A non-null value in the slot after a row's
                 // fields marks the row as present.

@@ -50,6 +50,8 @@ pub struct MemoryHost {
     rows: BTreeMap<(u32, Arc<str>), Vec<SqlValue>>,
     sequences: BTreeMap<String, i64>,
     log: Vec<LoggedWrite>,
+    /// The length of the log at the start of each running statement.
+    statement_starts: Vec<usize>,
     /// The lengths of the log and the outbox.
     savepoints: Vec<(usize, usize)>,
     is_definer: bool,
@@ -71,6 +73,7 @@ impl Default for MemoryHost {
             rows: BTreeMap::new(),
             sequences: BTreeMap::new(),
             log: Vec::new(),
+            statement_starts: Vec::new(),
             savepoints: Vec::new(),
             is_definer: false,
             counter: 0,
@@ -144,6 +147,17 @@ impl MemoryHost {
         self.rows
             .range((table, "".into())..(table + 1, "".into()))
             .map(|((_, key), row)| (key, row))
+    }
+
+    /// The rows of `table` before the innermost statement.
+    fn list_visible_rows(&self, table: u32) -> BTreeMap<&Arc<str>, &Vec<SqlValue>> {
+        let mut rows: BTreeMap<_, _> = self.list_rows(table).collect();
+        let hidden = self.statement_starts.last().and_then(|start| self.log.get(*start..));
+        for write in hidden.unwrap_or_default().iter().rev().filter(|it| it.table == table) {
+            rows.remove(&write.key);
+            rows.extend(write.old.as_ref().map(|old| (&write.key, old)));
+        }
+        rows
     }
 
     fn list_collisions<'h>(
@@ -226,10 +240,23 @@ impl SqlHost for MemoryHost {
         self.is_definer = is_definer;
     }
 
+    fn begin_statement(&mut self) {
+        self.statement_starts.push(self.log.len());
+    }
+
+    fn is_in_statement(&self) -> bool {
+        !self.statement_starts.is_empty()
+    }
+
+    fn end_statement(&mut self) {
+        self.statement_starts.pop();
+    }
+
     fn scan(&mut self, request: &ScanRequest<'_>, meter: &mut SqlMeter) -> SqlResult<ScanPage> {
         let table = request.table;
         let mut rows: Vec<_> = self
-            .list_rows(table.definition.id)
+            .list_visible_rows(table.definition.id)
+            .into_iter()
             .filter(|(_, row)| is_candidate(table, row, request.conditions))
             .collect();
         let order = request.order.filter(|order| order.encoded_columns.is_empty());
@@ -283,10 +310,11 @@ impl SqlHost for MemoryHost {
     fn authorize_conflict(
         &mut self,
         table: &SqlTable,
+        operation: RowOperation,
         row: &StoredRow,
         _: &mut SqlMeter,
     ) -> SqlResult<()> {
-        self.require(table, RowOperation::Update, &row.values, true)
+        self.require(table, operation, &row.values, true)
     }
 
     fn authorize_write(

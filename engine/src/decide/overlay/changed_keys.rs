@@ -68,7 +68,7 @@ impl ChangedKeys {
     }
 }
 
-fn compute_keys(
+pub(super) fn compute_keys(
     (collection, index): (u32, Option<&CompiledIndex>),
     id: &str,
     document: &DocumentRecord,

@@ -1,12 +1,13 @@
-//! The undo log of the current command's writes. It implements nested savepoints, and lets policy
-//! lookups read documents as they were at the start of a statement. A *position* is an index into
-//! it.
+//! The undo log of the current command's writes. It implements nested savepoints, and lets scans
+//! and policy lookups read documents as they were at the start of a statement. A *position* is an
+//! index into it.
 //!
 //! The log starts with the first statement or savepoint, so other commands do not pay for it.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 
 use super::Overlay;
+use super::earlier_keys::EarlierKeyCache;
 use crate::base::hash_maps::DocRef;
 use crate::storage::error::Error;
 use crate::storage::state::record::DocumentRecord;
@@ -23,6 +24,7 @@ pub(super) struct WriteLog {
     rolled_back_to: Cell<Option<usize>>,
     /// The target of [`Overlay::roll_back`].
     savepoint: Option<OverlaySavepoint>,
+    pub(super) earlier_keys: RefCell<EarlierKeyCache>,
 }
 
 /// One write of a document.
@@ -69,6 +71,18 @@ impl Overlay {
     /// Returns to the enclosing statement that began at `start`.
     pub(in crate::decide) fn resume_statement(&mut self, start: usize) {
         self.log.statement_start = start.min(self.log.writes.len());
+        self.log.earlier_keys.get_mut().retain(|space, _| space.statement_start <= start);
+    }
+
+    /// The collection and ID of the current statement's write with this number, counted from 0.
+    pub(super) fn find_statement_write(&self, number: usize) -> Option<(u32, &str)> {
+        let document = if self.log.is_started {
+            self.log.writes.get(self.log.statement_start + number)?.document
+        } else {
+            number
+        };
+        let ((collection, id), _) = self.staged.get_index(document)?;
+        Some((*collection, id.as_str()))
     }
 
     /// The position at which the current statement began.
@@ -118,6 +132,9 @@ impl Overlay {
 
     /// Undoes what the command has staged since `savepoint`. Later savepoints become invalid.
     pub(in crate::decide) fn roll_back_to(&mut self, savepoint: OverlaySavepoint) {
+        if savepoint.writes < self.log.writes.len() {
+            self.log.earlier_keys.get_mut().clear();
+        }
         for write in self.log.writes.drain(savepoint.writes..).rev() {
             let Some((key, staged)) = self.staged.get_index_mut(write.document) else { continue };
             (staged.now, staged.last_write) = (write.before, write.previous);

@@ -476,6 +476,7 @@ impl SqlHost for OverlayHost<'_, '_> {
     fn authorize_conflict(
         &mut self,
         table: &SqlTable,
+        operation: RowOperation,
         row: &StoredRow,
         _: &mut SqlMeter,
     ) -> SqlResult<()> {
@@ -483,7 +484,7 @@ impl SqlHost for OverlayHost<'_, '_> {
         if self.statement.requested.is_some() {
             return self.attempt(|host| host.redirect_request(&row.key));
         }
-        self.attempt(|host| host.authorize_existing(table, &row.key))?;
+        self.attempt(|host| host.authorize_existing(table, operation, &row.key))?;
         self.record_reads(table, std::slice::from_ref(row));
         Ok(())
     }
@@ -526,6 +527,10 @@ impl SqlHost for OverlayHost<'_, '_> {
         let outer_start = self.writer.overlay.begin_statement();
         let statement = RunningStatement { outer_start, ..RunningStatement::default() };
         self.outer_statements.push(std::mem::replace(&mut self.statement, statement));
+    }
+
+    fn is_in_statement(&self) -> bool {
+        !self.outer_statements.is_empty()
     }
 
     fn end_statement(&mut self) {

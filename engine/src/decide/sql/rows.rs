@@ -132,10 +132,11 @@ impl OverlayHost<'_, '_> {
         // statement. Scan as if they were true, then test each row against the full policies.
         let widened = access.with_predicates().map(|_| DocumentAccess::clone(&access).widen());
         let scanned = widened.as_ref().unwrap_or(&*access);
-        let mut page = sql::scan_page(&self.source(), table, request, scanned, meter)?;
+        let mut page = sql::scan_page(&self.statement_source(), table, request, scanned, meter)?;
         if widened.is_some() {
             for row in std::mem::take(&mut page.rows) {
-                if let Some(document) = self.writer.overlay.document(table.id(), &row.key)?
+                if let Some(document) =
+                    self.writer.overlay.before_statement(table.id(), &row.key)?
                     && self.test_access(&access, &document.body)?
                 {
                     page.rows.push(row);
@@ -202,16 +203,17 @@ impl OverlayHost<'_, '_> {
         Ok(document.map(|document| table.read_row_within(&document.body, charge)).transpose()?)
     }
 
-    /// Fails unless the running code may read and update the row `key`.
+    /// Fails unless the running code may read the row `key`, and apply `operation` to it.
     pub(super) fn authorize_existing(
         &self,
         table: &MappedTable,
+        operation: RowOperation,
         key: &str,
     ) -> Result<(), HostError> {
         if matches!(table.kind, TableKind::AuthUsers | TableKind::AuthIdentities) {
             // These tables have no policies, but operator accounts must be refused: scans hide
             // them, while a conflict in a unique index can still find them.
-            self.find_access(table, AccessOperation::Update, PolicySide::Before)?;
+            self.find_access(table, to_access(operation), PolicySide::Before)?;
             let id = key.split('/').next().unwrap_or_default();
             let user = self.find_system_document(&table.collection, id)?;
             let user = user.ok_or_else(|| violate_policy(table))?;
@@ -219,7 +221,7 @@ impl OverlayHost<'_, '_> {
         }
         let document = self.writer.overlay.document(table.id(), key)?;
         let document = document.ok_or_else(|| violate_policy(table))?;
-        let operations = [AccessOperation::Select, AccessOperation::Update];
+        let operations = [AccessOperation::Select, to_access(operation)];
         self.require_access(table, &operations.map(|it| (it, PolicySide::Before)), &document.body)
     }
 

@@ -8,8 +8,10 @@ use bytes::Bytes;
 
 use super::host::OverlayHost;
 use crate::base::vault_key::VaultKey;
+use crate::base::work::WorkMeter;
 use crate::catalog::Catalog;
 use crate::decide::overlay::Overlay;
+use crate::decide::overlay::earlier_keys::KeyListing;
 use crate::document::index::{CompiledIndex, EntryRole};
 use crate::query::index_usage::IndexUsage;
 use crate::query::sql::ScanSource;
@@ -24,11 +26,30 @@ pub(super) type AppliedState = OnceCell<(u64, Arc<dyn KvSnapshot>)>;
 pub(in crate::decide) struct OverlaySource<'a> {
     pub(in crate::decide) overlay: &'a Overlay,
     pub(in crate::decide) applied: &'a AppliedState,
+    pub(in crate::decide) visibility: WriteVisibility<'a>,
+}
+
+/// The writes of the current command that a scan sees.
+#[derive(Clone, Copy)]
+pub(in crate::decide) enum WriteVisibility<'a> {
+    All,
+    /// Those before the current statement. Hiding the others is charged to the meter.
+    BeforeStatement(&'a WorkMeter<'a>),
 }
 
 impl OverlayHost<'_, '_> {
+    /// The latest state, on which constraints are checked.
     pub(super) fn source(&self) -> OverlaySource<'_> {
-        OverlaySource { overlay: self.writer.overlay, applied: &self.applied }
+        let visibility = WriteVisibility::All;
+        OverlaySource { overlay: self.writer.overlay, applied: &self.applied, visibility }
+    }
+
+    /// The state that the current statement reads.
+    pub(super) fn statement_source(&self) -> OverlaySource<'_> {
+        OverlaySource {
+            visibility: WriteVisibility::BeforeStatement(self.writer.meter),
+            ..self.source()
+        }
     }
 }
 
@@ -54,7 +75,11 @@ impl ScanSource for OverlaySource<'_> {
     }
 
     fn read_document(&self, collection: u32, id: &str) -> Result<Option<Bytes>, Error> {
-        Ok(self.overlay.document(collection, id)?.map(|document| document.body))
+        let document = match self.visibility {
+            WriteVisibility::All => self.overlay.document(collection, id)?,
+            WriteVisibility::BeforeStatement(_) => self.overlay.before_statement(collection, id)?,
+        };
+        Ok(document.map(|document| document.body))
     }
 
     fn list_changed_roles(
@@ -85,6 +110,10 @@ impl ScanSource for OverlaySource<'_> {
             })
         };
         let index = index.map(find).transpose()?;
+        if let WriteVisibility::BeforeStatement(meter) = self.visibility {
+            let listing = KeyListing { collection, index, from, to, is_reversed: reverse, limit };
+            return self.overlay.list_earlier_keys(&listing, meter);
+        }
         self.overlay.list_changed_keys((collection, index), (from, to), reverse, limit)
     }
 }

@@ -514,6 +514,7 @@ impl SqlHost for BlockHost<'_> {
     fn authorize_conflict(
         &mut self,
         _table: &SqlTable,
+        _operation: RowOperation,
         _row: &StoredRow,
         _meter: &mut SqlMeter,
     ) -> SqlResult<()> {

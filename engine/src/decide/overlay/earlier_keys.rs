@@ -1,0 +1,127 @@
+//! Lists keys as they were before the current statement, for scans that must not see its writes.
+//!
+//! The overlay tracks only the keys of the latest versions. For the documents that the statement
+//! has written, this module computes the earlier keys from the undo log, once for each write.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
+use std::sync::Arc;
+
+use super::Overlay;
+use super::changed_keys::compute_keys;
+use crate::base::work::WorkMeter;
+use crate::document::index::CompiledIndex;
+use crate::storage::error::Error;
+use crate::storage::state::keys;
+
+/// Steps that it costs to find the earlier version of a document.
+const VERSION_STEPS: usize = 50;
+
+/// Identifies the keys of a collection or index, as one statement sees them.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct KeySpace {
+    pub(super) statement_start: usize,
+    collection: u32,
+    index: Option<u32>,
+}
+
+/// The former keys of the documents that a statement has written.
+#[derive(Default)]
+pub(super) struct EarlierKeys {
+    /// The number of the statement's writes that are included.
+    write_count: usize,
+    ids: BTreeSet<Vec<u8>>,
+    keys: BTreeSet<Vec<u8>>,
+}
+
+pub(super) type EarlierKeyCache = BTreeMap<KeySpace, EarlierKeys>;
+
+/// A request for the first keys in `from..to` of a collection, or of one of its indexes.
+pub(in crate::decide) struct KeyListing<'a> {
+    pub(in crate::decide) collection: u32,
+    pub(in crate::decide) index: Option<&'a Arc<CompiledIndex>>,
+    pub(in crate::decide) from: &'a [u8],
+    pub(in crate::decide) to: &'a [u8],
+    pub(in crate::decide) is_reversed: bool,
+    pub(in crate::decide) limit: usize,
+}
+
+impl KeyListing<'_> {
+    fn find_id<'k>(&self, key: &'k [u8]) -> Option<&'k [u8]> {
+        let Some(index) = self.index else { return Some(keys::doc_id(key)) };
+        let entry = keys::index_parts(key);
+        entry.get(index.values_length(entry)?..)
+    }
+}
+
+impl Overlay {
+    /// Like [`Self::list_changed_keys`], for the state before the current statement. The result is
+    /// incomplete if `meter` is exceeded, which is safe because the command is then refused.
+    pub(in crate::decide) fn list_earlier_keys(
+        &self,
+        listing: &KeyListing<'_>,
+        meter: &WorkMeter<'_>,
+    ) -> Result<Vec<Vec<u8>>, Error> {
+        let KeyListing { collection, index, from, to, is_reversed, limit } = *listing;
+        let list_latest =
+            |limit| self.list_changed_keys((collection, index), (from, to), is_reversed, limit);
+        if from >= to || !self.may_have_staged(collection) || self.find_statement_write(0).is_none()
+        {
+            return list_latest(limit);
+        }
+        let statement_start = self.statement_start();
+        let space =
+            KeySpace { statement_start, collection, index: index.map(|it| it.definition.id) };
+        let mut cache = self.log.earlier_keys.borrow_mut();
+        let earlier = cache.entry(space).or_default();
+        self.add_earlier_keys(earlier, listing, meter)?;
+
+        // Read more of the latest keys until enough belong to documents that were not written.
+        let mut wanted = limit;
+        let mut found = loop {
+            let mut latest = list_latest(wanted)?;
+            let count = latest.len();
+            latest.retain(|key| listing.find_id(key).is_some_and(|id| !earlier.ids.contains(id)));
+            let is_exceeded = meter.spend((count - latest.len()) * VERSION_STEPS).is_err();
+            if count < wanted || latest.len() >= limit || is_exceeded {
+                break latest;
+            }
+            wanted = wanted.saturating_mul(4);
+        };
+        let former = earlier.keys.range::<[u8], _>((Bound::Included(from), Bound::Excluded(to)));
+        if is_reversed {
+            found.extend(former.rev().take(limit).cloned());
+            found.sort_by(|a, b| b.cmp(a));
+        } else {
+            found.extend(former.take(limit).cloned());
+            found.sort();
+        }
+        found.truncate(limit);
+        Ok(found)
+    }
+
+    /// Adds the documents that the statement has written since `earlier` was last used.
+    fn add_earlier_keys(
+        &self,
+        earlier: &mut EarlierKeys,
+        listing: &KeyListing<'_>,
+        meter: &WorkMeter<'_>,
+    ) -> Result<(), Error> {
+        let mut steps = 0;
+        while meter.spend(steps).is_ok()
+            && let Some((collection, id)) = self.find_statement_write(earlier.write_count)
+        {
+            earlier.write_count += 1;
+            steps = 1;
+            if collection != listing.collection || !earlier.ids.insert(id.as_bytes().to_vec()) {
+                continue;
+            }
+            steps += VERSION_STEPS;
+            let Some(document) = self.before_statement(collection, id)? else { continue };
+            steps += listing.index.map_or(0, |_| document.body.len());
+            let former = compute_keys((collection, listing.index.map(Arc::as_ref)), id, &document)?;
+            earlier.keys.extend(former.into_iter().map(|(key, _)| key));
+        }
+        Ok(())
+    }
+}

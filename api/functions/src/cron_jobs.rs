@@ -6,7 +6,7 @@
 
 use aerodb_engine::StateView;
 use aerodb_engine::prepare::SystemWrite;
-use aerodb_engine::sql::interpreter::split_script;
+use aerodb_engine::sql::interpreter::split_job_command;
 use aerodb_engine::sql::{CRON_JOBS, CRON_JOBS_MAX, CRON_RUNS, CronJob, JobSchedule};
 use aerodb_engine::view::ListQuery;
 use aerodb_proto as proto;
@@ -39,10 +39,9 @@ pub(super) async fn run_due_jobs(state: &ApiState) -> Result<(), Problem> {
 
 async fn run_job(state: &ApiState, job: &CronJob, now_ms: u64) -> Result<(), Problem> {
     state.acquire_write()?;
-    let error = match split_script(&job.command) {
+    let error = match split_job_command(&job.command) {
         Err(error) => error.message.clone(),
         Ok(statements) => {
-            let statements = statements.into_iter().map(str::to_owned).collect();
             let sql = proto::RunSql { statements, ..Default::default() };
             match state.run_cron_job(sql, record_run(job, now_ms, None)?).await {
                 Err(problem) if is_final(&problem) => problem.describe_for_storage(false),

@@ -12,6 +12,7 @@ mod identity;
 mod lookup;
 mod own_writes;
 mod reachable_code;
+pub(crate) mod temporary_definitions;
 mod vector_trigger;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -370,6 +371,9 @@ impl SqlCatalog {
         parameters: &[SqlType],
         path: SearchPath<'_>,
     ) -> SqlResult<Arc<ProgramCache>> {
+        if program.is_transient {
+            return Ok(Arc::new(ProgramCache { variable_types: Vec::new(), plans: Vec::new() }));
+        }
         let key =
             (std::ptr::from_ref(program).addr(), table, path.map_or(0, |it| it.as_ptr().addr()));
         if let Some(cache) = self.programs.read().unwrap_or_else(PoisonError::into_inner).get(&key)

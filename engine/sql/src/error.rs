@@ -27,6 +27,10 @@ pub struct ErrorReport {
     pub hint: Option<String>,
     /// The name of the violated constraint. The host sets it for unique and foreign keys.
     pub constraint: Option<String>,
+    /// The options `column`, `table`, `schema` and `datatype` of `RAISE`, with their values.
+    pub(crate) object_names: Vec<(&'static str, String)>,
+    /// The calls that were running, if one of them can read `PG_EXCEPTION_CONTEXT`.
+    pub(crate) context: Option<String>,
     /// Where in the source the error is.
     pub position: Option<SourcePosition>,
     /// Whether SQL can catch the error.
@@ -80,6 +84,8 @@ impl SqlError {
             detail: None,
             hint: None,
             constraint: None,
+            object_names: Vec::new(),
+            context: None,
             position: None,
             kind: ErrorKind::Ordinary,
             cause: ErrorCause::Other,

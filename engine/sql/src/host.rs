@@ -538,6 +538,14 @@ pub trait SqlHost {
         false
     }
 
+    /// Changes [`Self::skips_triggers`], for `TRUNCATE`.
+    fn set_skips_triggers(&mut self, _skips_triggers: bool) {}
+
+    /// The tables whose foreign keys reference `table`, or `None` if it cannot be truncated.
+    fn list_truncated_with(&self, _table: &SqlTable) -> Option<Vec<Arc<SqlTable>>> {
+        None
+    }
+
     /// Receives a new row with its defaults, before its BEFORE triggers. Fails with `42501` if the
     /// caller cannot insert into the table at all. Fills in an ID that the host assigns.
     fn prepare_insert(

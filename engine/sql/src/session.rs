@@ -35,6 +35,8 @@ pub struct SqlSession<'a> {
     pub(crate) meter: SqlMeter,
     pub(crate) call_depth: usize,
     pub(crate) trigger_depth: usize,
+    pub(crate) call_stack: Vec<crate::run::call_stack::CallFrame>,
+    pub(crate) temporary: crate::temporary_tables::TemporaryTables,
     /// Whether SQL currently runs with the owner's rights, as in a `SECURITY DEFINER` function.
     pub(crate) is_definer: bool,
     /// Whether a default, check or trigger condition is running. PostgreSQL resolves their names
@@ -109,6 +111,8 @@ impl<'a> SqlSession<'a> {
             meter: SqlMeter::new(limits),
             call_depth: 0,
             trigger_depth: 0,
+            call_stack: Vec::new(),
+            temporary: Default::default(),
             is_definer: false,
             is_in_stored_expression: false,
             is_in_script: false,
@@ -256,6 +260,9 @@ impl<'a> SqlSession<'a> {
         }
         self.set_definer(false);
         self.path_owner = None;
+        self.call_stack.clear();
+        // The program of the next statement can reuse the memory address of this one.
+        self.temporary.plans.clear();
         self.deferred_triggers.clear();
         (self.call_depth, self.trigger_depth) = (0, 0);
         self.is_in_stored_expression = false;
@@ -282,8 +289,10 @@ impl<'a> SqlSession<'a> {
         self.open_savepoints += 1;
         let (settings, zone) = (self.settings.clone(), self.meter.zone.clone());
         let deferred = self.deferred_triggers.len();
+        let temporary_time = self.temporary.now();
         let mut result = run(self);
         if result.is_err() {
+            self.temporary.roll_back(temporary_time);
             self.deferred_triggers.truncate(deferred);
             self.meter.zone = zone;
             result = self.replace_settings(settings).and(result);

@@ -106,6 +106,8 @@ pub struct SqlTable {
     pub(crate) checks: Vec<(String, ProgramSyntax)>,
     /// Whether its rows come from the system catalog instead of the host.
     pub(crate) is_system: bool,
+    /// Whether its rows are kept by the session instead of the host.
+    pub(crate) is_temporary: bool,
 }
 
 impl SqlTable {
@@ -146,12 +148,20 @@ impl SqlTable {
             sources,
             checks,
             is_system: false,
+            is_temporary: false,
         })
     }
 
     /// Declares a relation of a [`crate::system::SystemLibrary`].
     pub fn new_system(definition: TableDefinition) -> SqlResult<Self> {
         Ok(Self { is_system: true, ..Self::new(definition)? })
+    }
+
+    pub(crate) fn new_temporary(definition: TableDefinition) -> SqlResult<Self> {
+        let mut table = Self { is_temporary: true, ..Self::new(definition)? };
+        let checks = table.checks.iter_mut().map(|(_, check)| check);
+        table.sources.iter_mut().flatten().chain(checks).for_each(|it| it.is_transient = true);
+        Ok(table)
     }
 
     /// The column or undeclared field `name`.

@@ -10,16 +10,18 @@ use std::sync::Arc;
 use super::inspection::PlanFacts;
 use super::{QueryBinder, bind_and_optimize};
 use crate::catalog::SearchPath;
+use crate::catalog::temporary_definitions::add_key;
 use crate::limits::with_stack;
 use crate::plan::BoundQuery;
 use crate::syntax::definitions::TopLevelSyntax;
 use crate::syntax::program::{
-    AssignTarget, LoopSource, ProgramStatement, ProgramSyntax, QueryId, RowCommand, StatementKind,
-    TRIGGER_VARIABLES,
+    AssignTarget, LoopSource, MotionCount, ProgramStatement, ProgramSyntax, QueryId, RowCommand,
+    StatementKind, TRIGGER_VARIABLES, refuse_in_function,
 };
+use crate::syntax::table_commands::TableCommand;
 use crate::{
-    RowType, SourcePosition, SqlCatalog, SqlError, SqlFunction, SqlResult, SqlStatement,
-    SqlTrigger, SqlType, contain_panics,
+    RowType, SourcePosition, SqlCatalog, SqlError, SqlFunction, SqlResult, SqlStatement, SqlTable,
+    SqlTrigger, SqlType, contain_panics, sqlstate,
 };
 
 /// The errors found so far, keyed by `(statement line, statement column, query)`.
@@ -38,6 +40,8 @@ struct BodyWalker<'a> {
     types: Vec<SqlType>,
     /// Maps the variable of each opened cursor to the cursor's row type, if that is known.
     cursors: BTreeMap<usize, Option<Arc<RowType>>>,
+    /// The temporary tables that the body has created so far, latest first.
+    temporary_tables: Vec<Arc<SqlTable>>,
     /// The position of the current statement.
     position: SourcePosition,
     errors: BodyErrors,
@@ -151,6 +155,7 @@ impl<'a> BodyWalker<'a> {
             types: declared.clone(),
             declared,
             cursors: BTreeMap::new(),
+            temporary_tables: Vec::new(),
             position: SourcePosition::default(),
             errors: BodyErrors::new(),
             queries: None,
@@ -175,6 +180,7 @@ impl<'a> BodyWalker<'a> {
             let (syntax, scope) = &self.program.queries[id];
             let mut binder = QueryBinder::new(self.catalog, self.path, self.program, &self.types);
             binder.variable_scope = *scope;
+            binder.temporary_tables = &self.temporary_tables;
             match bind_and_optimize(&mut binder, syntax) {
                 Ok(query) => {
                     let row_type = query.row_type.clone();
@@ -190,10 +196,52 @@ impl<'a> BodyWalker<'a> {
             }
         };
         // Report the error only if the query read no variable whose type is still unknown.
-        if are_types_known {
+        if are_types_known && !(error.code == sqlstate::UNDEFINED_TABLE && self.has_unknown_table())
+        {
             self.record(id, error);
         }
         None
+    }
+
+    /// Whether the body names a temporary table whose columns are known only when it runs.
+    fn has_unknown_table(&self) -> bool {
+        self.program.summary.relations.iter().any(|name| {
+            self.catalog.can_be_temporary(name)
+                && self.catalog.find_temporary(&self.temporary_tables, name, self.path).is_none()
+        })
+    }
+
+    fn visit_table_command(&mut self, command: &TableCommand) -> SqlResult<()> {
+        let catalog = self.catalog;
+        if !command.list_temporary_targets().iter().all(|name| catalog.can_be_temporary(name)) {
+            return Err(refuse_in_function(command.verb()));
+        }
+        let definition = match command {
+            TableCommand::Create(syntax) => {
+                let selected = syntax.query.and_then(|id| self.bind(id));
+                if syntax.query.is_some() && selected.is_none() {
+                    return Ok(());
+                }
+                catalog.define_temporary(
+                    syntax,
+                    selected.as_deref(),
+                    &self.temporary_tables,
+                    self.path,
+                )?
+            }
+            TableCommand::Index { table, key } => {
+                let Some(table) = catalog.find_temporary(&self.temporary_tables, table, self.path)
+                else {
+                    return Ok(());
+                };
+                let mut definition = table.definition.clone();
+                add_key(&mut definition, key)?;
+                definition
+            }
+            TableCommand::Drop { .. } | TableCommand::Truncate(_) => return Ok(()),
+        };
+        self.temporary_tables.insert(0, Arc::new(SqlTable::new_temporary(definition)?));
+        Ok(())
     }
 
     fn check_plan(&mut self, id: QueryId, query: &BoundQuery) {
@@ -303,17 +351,22 @@ impl<'a> BodyWalker<'a> {
             StatementKind::ReturnQuery(query) => {
                 self.bind_command(query);
             }
-            StatementKind::Refused(verb) => {
-                let what = format!("{} in a function", verb.to_uppercase());
-                self.record(QueryId::MAX, SqlError::unsupported(what, "Use a migration."));
+            StatementKind::Refused(verb) => self.record(QueryId::MAX, refuse_in_function(verb)),
+            StatementKind::Table(command) => {
+                if let Err(error) = self.visit_table_command(command) {
+                    self.record(QueryId::MAX, error);
+                }
             }
             StatementKind::Open(cursor, query) => {
                 let row_type = self.bind_command(query);
                 self.cursors.insert(*cursor, row_type);
             }
-            StatementKind::Fetch(cursor, targets) => {
-                let row_type = self.cursors.get(cursor).cloned().flatten();
-                self.assign_row(targets, row_type);
+            StatementKind::Fetch(fetch) => {
+                if let MotionCount::Computed(count) = fetch.count {
+                    self.bind(count);
+                }
+                let row_type = self.cursors.get(&fetch.cursor).cloned().flatten();
+                self.assign_row(&fetch.targets, row_type);
             }
             StatementKind::Query { query, into, .. } => {
                 let row_type = self.bind_command(query);
@@ -343,9 +396,12 @@ impl<'a> BodyWalker<'a> {
                 let row_type = self.bind_command(query);
                 self.assign_row(targets, row_type);
             }
-            LoopSource::Elements(target, array, is_sliced) => {
-                let array = self.bind_value(*array).filter(|_| !*is_sliced);
-                self.assign(target, array.and_then(|it| it.element().cloned()));
+            LoopSource::Elements { targets, array, slice } => {
+                let element = self.bind_value(*array).and_then(|it| it.element().cloned());
+                match (&targets[..], slice) {
+                    ([only], 0) => self.assign(only, element),
+                    _ => self.assign_row(targets, None),
+                }
             }
         }
     }

@@ -73,6 +73,9 @@ impl QueryBinder<'_> {
 
     /// Records the fields that a write assigns, and those that identify its conflicts.
     pub(super) fn record_writes(&mut self, plan: &ModifyPlan) {
+        if plan.table.is_temporary {
+            return;
+        }
         // The privilege is needed even if the statement assigns no field and reaches no row.
         let (table, write) = (plan.table.clone(), Some(plan.operation));
         self.field_uses.uses.push(FieldUse { table, write, fields: Vec::new() });

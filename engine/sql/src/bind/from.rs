@@ -110,7 +110,7 @@ impl QueryBinder<'_> {
     ) -> SqlResult<BoundRelation> {
         let base = self.allocate_slots(table.width() + 1)?;
         // Track the table for column privileges, unless a view reads it with its owner's rights.
-        if !self.view.as_owner && !table.is_system {
+        if !self.view.as_owner && !table.is_system && !table.is_temporary {
             self.field_uses.tables.push((base, table.clone()));
         }
         let relation = BoundRelation {
@@ -262,10 +262,14 @@ impl QueryBinder<'_> {
             return Ok(transition);
         }
         let catalog = self.catalog;
-        if let Some(view) = catalog.find_view(name, self.path) {
+        let temporary = self.find_temporary(name);
+        if temporary.is_none()
+            && let Some(view) = catalog.find_view(name, self.path)
+        {
             return self.bind_view(view, alias);
         }
-        let table = match catalog.find_readable_table(name, self.path) {
+        let table = match temporary.map_or_else(|| catalog.find_readable_table(name, self.path), Ok)
+        {
             Ok(table) => table,
             Err(error) => {
                 self.skip_unresolved(&name.name, error)?;
@@ -295,14 +299,14 @@ impl QueryBinder<'_> {
         ))
     }
 
-    /// Binds `name` if it is a trigger's transition table (`REFERENCING ... TABLE AS name`) or a
-    /// function's temporary table. Both are arrays of rows in a variable, which the plan unnests.
+    /// Binds `name` if it is a trigger's transition table (`REFERENCING ... TABLE AS name`),
+    /// which is an array of rows in a variable, which the plan unnests.
     fn bind_transition_table(
         &mut self,
         name: &QualifiedName,
         alias: Option<&AliasSyntax>,
     ) -> SqlResult<Option<BoundFrom>> {
-        let Some(mut call) = self.find_row_array(name)? else { return Ok(None) };
+        let Some(mut call) = self.find_row_array(name) else { return Ok(None) };
         let Some(SqlType::Row(row_type)) = call.result.element().cloned() else { return Ok(None) };
         call.result = SqlType::Row(row_type.clone());
         let base = self.allocate_slots(row_type.fields.len() + 1)?;
@@ -313,28 +317,13 @@ impl QueryBinder<'_> {
         self.name_relation(plan, row_type, base, &name.name, alias).map(Some)
     }
 
-    /// The expression for the array that holds the rows of `name`, if that is a function's
-    /// temporary table or a trigger's transition table.
-    pub(super) fn find_row_array(&mut self, name: &QualifiedName) -> SqlResult<Option<BoundExpr>> {
-        let (program, scope) = (self.program, self.variable_scope);
-        let find =
-            |it: &str| program.find_variable(scope, None, it).filter(|_| name.schema.is_none());
-        let Some(variable) = find(&crate::syntax::program::name_temporary_table(&name.name)) else {
-            return Ok(find(TRANSITION_TABLES)
-                .and_then(|it| read_field(self.bind_variable(it), &name.name).ok()));
-        };
-        // The temporary table is local to this function, so other functions and dynamic SQL would
-        // read the permanent relation of the same name.
-        if self.catalog.find_table(name, self.path).is_ok()
-            || self.catalog.find_view(name, self.path).is_some()
-        {
-            refuse!("a temporary table that hides another relation", "Rename it.");
+    /// The expression for the array that holds the rows of `name`, if that is a transition table.
+    pub(super) fn find_row_array(&mut self, name: &QualifiedName) -> Option<BoundExpr> {
+        if name.schema.is_some() {
+            return None;
         }
-        let rows = self.bind_variable(variable);
-        if rows.result.element().is_none() {
-            bail!("42P01", "relation \"{name}\" does not exist");
-        }
-        Ok(Some(rows))
+        let variable = self.program.find_variable(self.variable_scope, None, TRANSITION_TABLES)?;
+        read_field(self.bind_variable(variable), &name.name).ok()
     }
 
     /// Binds function calls in `FROM` as one relation that has the result columns of all calls.

@@ -158,7 +158,7 @@ impl SqlCatalog {
         contain_panics(|| {
             let program = find_program(statement)?;
             let types = vec![SqlType::Void; program.variables.len()];
-            let query = bind_query(self, None, program, 0, &types).0?;
+            let query = bind_query(self, None, program, 0, &types, &[]).0?;
             let mut facts = PlanFacts::default();
             self.add_facts(&query, &mut facts);
             if let PlanNode::Project(input, outputs, _) = &query.plan
@@ -310,7 +310,7 @@ impl PlanInspector<'_> {
         let mut inputs = plan.list_inputs();
         let mut exprs = plan.list_exprs();
         match plan {
-            PlanNode::Scan(scan) => self.facts.scans.push(ScanFacts {
+            PlanNode::Scan(scan) if !scan.table.is_temporary => self.facts.scans.push(ScanFacts {
                 table: scan.table.clone(),
                 as_owner: scan.as_owner,
                 is_in_filter: usage == ValueUse::Filter,
@@ -351,7 +351,9 @@ impl PlanInspector<'_> {
                 expr_usage = ValueUse::Filter;
             }
             PlanNode::Choice(_) => inputs.truncate(1),
-            PlanNode::Modify(modify) if !modify.has_instead_trigger => {
+            PlanNode::Modify(modify)
+                if !modify.has_instead_trigger && !modify.table.is_temporary =>
+            {
                 self.facts.writes.push((modify.table.clone(), modify.operation));
             }
             PlanNode::Aggregate { calls, .. } | PlanNode::Window { calls, .. } => {

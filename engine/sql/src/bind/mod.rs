@@ -51,7 +51,7 @@ use crate::catalog::SearchPath;
 use crate::limits::{PLAN_NODES_MAX, too_complex};
 use crate::plan::*;
 use crate::syntax::program::{NameConflict, ProgramSyntax, QueryId};
-use crate::syntax::tree::{QueryBody, QuerySyntax};
+use crate::syntax::tree::{QualifiedName, QueryBody, QuerySyntax};
 use crate::{RowType, SqlCatalog, SqlResult, SqlTable, SqlType, SqlValue, UNDECLARED_FIELDS};
 
 /// An item of `FROM`.
@@ -115,6 +115,7 @@ struct QueryBinder<'a> {
     /// The innermost variable of `program` that the statement can see.
     variable_scope: Option<usize>,
     variable_types: &'a [SqlType],
+    temporary_tables: &'a [Arc<SqlTable>],
     /// The variables that were read, with their types. The plan is valid only for those types.
     assumptions: Vec<(usize, SqlType)>,
     /// The enclosing `FROM` clauses, innermost last.
@@ -159,10 +160,12 @@ pub(crate) fn bind_query(
     program: &ProgramSyntax,
     id: QueryId,
     variable_types: &[SqlType],
+    temporary_tables: &[Arc<SqlTable>],
 ) -> (SqlResult<BoundQuery>, usize) {
     let (syntax, variable_scope) = &program.queries[id];
     let mut binder = QueryBinder::new(catalog, path, program, variable_types);
     binder.variable_scope = *variable_scope;
+    binder.temporary_tables = temporary_tables;
     (bind_and_optimize(&mut binder, syntax), binder.node_count + 1)
 }
 
@@ -284,6 +287,7 @@ impl<'a> QueryBinder<'a> {
             program,
             variable_scope: None,
             variable_types,
+            temporary_tables: &[],
             assumptions: Vec::new(),
             scopes: Vec::new(),
             ctes: Vec::new(),
@@ -306,6 +310,14 @@ impl<'a> QueryBinder<'a> {
             recorder: None,
             logical_rules: None,
         }
+    }
+
+    /// The temporary table `name`. A view never reads one.
+    fn find_temporary(&self, name: &QualifiedName) -> Option<&'a Arc<SqlTable>> {
+        if self.view.depth > 0 {
+            return None;
+        }
+        self.catalog.find_temporary(self.temporary_tables, name, self.path)
     }
 
     fn is_written(&self, table: &SqlTable) -> bool {

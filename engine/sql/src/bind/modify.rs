@@ -78,15 +78,18 @@ pub(super) fn find_fields<'n>(
 
 impl QueryBinder<'_> {
     pub(super) fn bind_modify(&mut self, modify: &ModifySyntax) -> SqlResult<QueryOutput> {
-        if self.find_row_array(&modify.table)?.is_some() {
-            refuse!("a write to a temporary or transition table in a function", "Use a CTE.");
+        if self.find_row_array(&modify.table).is_some() {
+            refuse!("a write to a transition table", "Use a CTE.");
         }
         self.note_write(modify);
         let catalog = self.catalog;
-        if let Some(view) = catalog.find_view(&modify.table, self.path) {
+        let temporary = self.find_temporary(&modify.table);
+        if temporary.is_none()
+            && let Some(view) = catalog.find_view(&modify.table, self.path)
+        {
             return self.bind_view_write(view, modify);
         }
-        let table = catalog.find_table(&modify.table, self.path)?;
+        let table = temporary.map_or_else(|| catalog.find_table(&modify.table, self.path), Ok)?;
 
         let target =
             self.allocate_table(table, modify.alias.as_ref().unwrap_or(&modify.table.name))?;

@@ -69,7 +69,7 @@ impl RowCondition {
             bail!("42601", "a policy's condition must be an expression")
         };
         let types = vec![SqlType::Void; program.variables.len()];
-        let query = bind_query(catalog, None, program, 0, &types).0?;
+        let query = bind_query(catalog, None, program, 0, &types, &[]).0?;
         let found = match &query.plan {
             PlanNode::Unit => query.outputs.first().map(|expr| (expr, 0..0)),
             PlanNode::Project(input, outputs, _) => match (&**input, outputs.first()) {

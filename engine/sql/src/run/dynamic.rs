@@ -8,12 +8,13 @@ use crate::catalog::{ProgramCache, SearchPath};
 use crate::limits::{DYNAMIC_SOURCE_BYTES_MAX, too_complex};
 use crate::syntax::plpgsql::{ProgramParser, separate_ranges};
 use crate::syntax::program::{ProgramSyntax, QueryId, RowCommand, VariableSyntax};
+use crate::syntax::table_commands::TableCommand;
 use crate::syntax::tokens::{TokenCursor, parse_query, starts_query, tokenize, with_parser_stack};
 use crate::{QueryResult, RowType, SqlResult, SqlSession, SqlType, SqlValue, split_script};
 
 /// The work budget, in steps, that is charged for starting the parser and for each parsed byte.
-const PARSE_STEPS: usize = 256;
-const PARSE_STEPS_PER_BYTE: usize = 8;
+pub(super) const PARSE_STEPS: usize = 256;
+pub(super) const PARSE_STEPS_PER_BYTE: usize = 8;
 
 /// The rows of a statement, whether it returns rows, and whether it writes.
 type CommandOutput = (QueryResult, bool, bool);
@@ -136,7 +137,7 @@ impl SqlSession<'_> {
             self.meter.spend(PARSE_STEPS + values.len())?;
             let query = BlockQuery { source, scope: None, values: &values, types: &types };
             let result = if !starts_query(&TokenCursor::new(&tokenize(source)?)) {
-                self.host.apply_definition(source).map(|()| None)
+                self.run_definition(context, &query).map(Some)
             } else if is_delegated {
                 self.delegate(&query, rows_max).map(Some)
             } else {
@@ -152,6 +153,45 @@ impl SqlSession<'_> {
         let empty =
             QueryResult { row_type: RowType::new(Vec::new())?, rows: Vec::new(), row_count: 0 };
         Ok(output.map_or((empty, false, false), |(result, has_rows, _)| (result, has_rows, false)))
+    }
+
+    /// Runs a statement of `EXECUTE` that is neither a query nor a write.
+    fn run_definition(
+        &mut self,
+        outer: &QueryContext<'_>,
+        query: &BlockQuery<'_>,
+    ) -> SqlResult<CommandOutput> {
+        let tokens = tokenize(query.source)?;
+        let mut program =
+            ProgramSyntax { positional: (0..query.values.len()).collect(), ..Default::default() };
+        let mut add_query = |tokens| {
+            program.queries.push((parse_query(tokens, &mut program.summary)?, None));
+            Ok(0)
+        };
+        let mut row_count = None;
+        if outer.program.delegated.is_empty()
+            && let Some(command) =
+                TableCommand::read(&mut TokenCursor::new(&tokens), &mut add_query)
+        {
+            let cache = &ProgramCache { variable_types: Vec::new(), plans: Vec::new() };
+            let context = QueryContext {
+                program: &program,
+                cache,
+                values: query.values,
+                types: query.types,
+                ..*outer
+            };
+            row_count = self.run_table_command(&context, &command)?;
+        }
+        if row_count.is_none() {
+            self.host.apply_definition(query.source)?;
+        }
+        let row_type = RowType::new(Vec::new())?;
+        Ok((
+            QueryResult { row_type, rows: Vec::new(), row_count: row_count.unwrap_or(0) },
+            false,
+            false,
+        ))
     }
 
     /// Runs a statement that the interpreter has written itself, and discards its rows.

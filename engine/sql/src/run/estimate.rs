@@ -84,6 +84,8 @@ impl SqlSession<'_> {
         let rows = self.speculate(frame, |it, _| {
             if scan.table.is_system {
                 it.host.open_system_catalog()?.estimate_rows(&request).map(Some)
+            } else if scan.table.is_temporary {
+                it.temporary.count_versions(&scan.table).map(Some)
             } else {
                 it.host.estimate_rows(&request, rows_max, &mut it.meter)
             }

@@ -9,6 +9,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use super::call_stack::CallFrame;
 use super::program::{ControlFlow, ProgramRun};
 use super::write::RowChange;
 use crate::syntax::definitions::FunctionSyntax;
@@ -253,11 +254,11 @@ impl SqlSession<'_> {
 
     pub(crate) fn run_anonymous(&mut self, program: &ProgramSyntax) -> SqlResult<()> {
         let cache = self.catalog.prepare_program(program, &[], None)?;
-        self.run_statements(
-            &mut ProgramRun::new(program, &cache, None, &SqlType::Void),
-            &program.body,
-        )
-        .map(drop)
+        let mut run = ProgramRun::new(program, &cache, None, &SqlType::Void);
+        self.call_stack.push(CallFrame::new(program, None));
+        let result = self.run_statements(&mut run, &program.body);
+        self.call_stack.pop();
+        result.map(drop)
     }
 
     /// Calls `run` one level deeper, and enforces the limit on call depth.
@@ -315,9 +316,12 @@ impl SqlSession<'_> {
         let path_function = self.find_path_owner(function);
         let outer_path_function = std::mem::replace(&mut self.path_owner, path_function);
         let was_volatile = (!options.is_stable).then(|| self.host.set_volatile(true));
+        self.call_stack
+            .push(CallFrame::new(&function.syntax.program, Some(function.syntax.clone())));
         let flow = self.with_zone(options.zone.clone(), |session| {
             session.descend(|it| it.run_statements(&mut run, &function.syntax.program.body))
         });
+        self.call_stack.pop();
         if let Some(was_volatile) = was_volatile {
             self.host.set_volatile(was_volatile);
         }

@@ -6,6 +6,7 @@
 //! operators pass that result on.
 
 mod aggregate;
+pub(crate) mod call_stack;
 pub(crate) mod condition;
 mod domain;
 pub(crate) mod dynamic;
@@ -21,6 +22,7 @@ mod scan;
 mod search;
 mod semi_join;
 mod sort;
+mod table_commands;
 mod vector_trigger;
 mod view;
 mod window;
@@ -28,6 +30,7 @@ pub(crate) mod write;
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::sync::Arc;
 
 pub(crate) use rows::compare_rows;
 
@@ -106,6 +109,38 @@ impl QueryFrame<'_> {
 }
 
 impl SqlSession<'_> {
+    /// The plan of a query whose program names a temporary table. Other sessions must not use it.
+    fn load_session_plan(
+        &mut self,
+        context: &QueryContext<'_>,
+        id: QueryId,
+    ) -> SqlResult<Option<Arc<BoundQuery>>> {
+        let mut tables = self.temporary.list();
+        if tables.is_empty() {
+            return Ok(None);
+        }
+        let relations = &context.program.summary.relations;
+        self.meter.spend(tables.len() * (1 + relations.len() / 16))?;
+        tables.retain(|table| relations.iter().any(|it| it.name == table.definition.name));
+        if tables.is_empty() || context.program.is_resolved_early {
+            return Ok(None);
+        }
+        let key = (std::ptr::from_ref(context.cache).addr(), id);
+        if let Some(query) = self.temporary.plans.get(&key)
+            && query.assumptions.iter().all(|(slot, assumed)| context.types[*slot] == *assumed)
+        {
+            return Ok(Some(query.clone()));
+        }
+        let (bound, nodes) =
+            bind_query(self.catalog, context.path, context.program, id, context.types, &tables);
+        self.meter.spend(nodes * BIND_STEPS_PER_NODE)?;
+        let query = Arc::new(bound?);
+        if !context.cache.plans.is_empty() {
+            self.temporary.plans.insert(key, query.clone());
+        }
+        Ok(Some(query))
+    }
+
     /// Runs a query as one statement. `run` receives the plan, which is bound at its first use.
     fn with_query<T>(
         &mut self,
@@ -120,34 +155,35 @@ impl SqlSession<'_> {
             query.assumptions.iter().all(|(slot, assumed)| context.types[*slot] == *assumed)
         };
         let uncached;
-        let query =
-            match variants.iter().map_while(|it| it.get().map(|it| &**it)).find(matches_types) {
-                Some(query) => query,
-                None => {
-                    let (bound, nodes) =
-                        bind_query(self.catalog, context.path, context.program, id, context.types);
-                    let mut bound = bound.map(Box::new).map(Some);
-                    if let Ok(bound) = &mut bound
-                        && let Some(free) = variants.iter().find(|it| it.get().is_none())
-                    {
-                        // Move the plan into the free entry, which leaves `None` in `bound`. If
-                        // another thread filled the entry first, `bound` keeps the plan.
-                        *bound = bound.take().and_then(|it| free.set(it).err());
-                    }
-                    // Charge the work budget for binding, unless the plan is now cached.
-                    if !matches!(bound, Ok(None)) {
-                        self.meter.spend(nodes * BIND_STEPS_PER_NODE)?;
-                    }
-                    uncached = bound?;
-                    let cached = || {
-                        variants.iter().map_while(|it| it.get().map(|it| &**it)).find(matches_types)
-                    };
-                    uncached
-                        .as_deref()
-                        .or_else(cached)
-                        .ok_or_else(|| error!("XX000", "a plan was lost"))?
+        let session_plan = self.load_session_plan(context, id)?;
+        let shared_plan =
+            variants.iter().map_while(|it| it.get().map(|it| &**it)).find(matches_types);
+        let query = match session_plan.as_deref().or(shared_plan) {
+            Some(query) => query,
+            None => {
+                let (bound, nodes) =
+                    bind_query(self.catalog, context.path, context.program, id, context.types, &[]);
+                let mut bound = bound.map(Box::new).map(Some);
+                if let Ok(bound) = &mut bound
+                    && let Some(free) = variants.iter().find(|it| it.get().is_none())
+                {
+                    // Move the plan into the free entry, which leaves `None` in `bound`. If
+                    // another thread filled the entry first, `bound` keeps the plan.
+                    *bound = bound.take().and_then(|it| free.set(it).err());
                 }
-            };
+                // Charge the work budget for binding, unless the plan is now cached.
+                if !matches!(bound, Ok(None)) {
+                    self.meter.spend(nodes * BIND_STEPS_PER_NODE)?;
+                }
+                uncached = bound?;
+                let cached =
+                    || variants.iter().map_while(|it| it.get().map(|it| &**it)).find(matches_types);
+                uncached
+                    .as_deref()
+                    .or_else(cached)
+                    .ok_or_else(|| error!("XX000", "a plan was lost"))?
+            }
+        };
         if query.is_write && context.is_stable {
             bail!("0A000", "writes are not allowed in a non-volatile function");
         }
@@ -170,8 +206,10 @@ impl SqlSession<'_> {
             (self.meter.statement_bytes, query.is_write.then(|| self.host.mark_writes()));
         // A function that cannot write shares the snapshot of the statement that calls it.
         let has_snapshot = !context.is_stable || !self.host.is_in_statement();
+        let outer_snapshot = self.temporary.snapshot;
         if has_snapshot {
             self.host.begin_statement();
+            self.temporary.snapshot = Some(self.temporary.now());
         }
         let result = run(self, query, &mut frame).and_then(|result| {
             first_write
@@ -181,6 +219,7 @@ impl SqlSession<'_> {
         });
         if has_snapshot {
             self.host.end_statement();
+            self.temporary.snapshot = outer_snapshot;
         }
         self.meter.statement_bytes = outer_bytes;
         result
@@ -232,7 +271,12 @@ impl SqlSession<'_> {
             let [output] = &query.outputs[..] else {
                 bail!("42601", "query returned {} columns", query.outputs.len())
             };
-            Ok((session.eval_single(frame, &query.plan, output)?, output.result.or_text()))
+            let value = session.eval_single(frame, &query.plan, output)?;
+            // As in PostgreSQL, an expression with a subquery counts as a statement.
+            if query.buffer_count > 0 && !context.program.is_resolved_early {
+                session.set_row_count(1);
+            }
+            Ok((value, output.result.or_text()))
         })
     }
 

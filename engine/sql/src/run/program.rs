@@ -5,11 +5,13 @@
 //! Expressions are evaluated as queries with one column.
 
 mod assign;
+mod iteration;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
+use self::iteration::{OpenCursor, report_closed_cursor};
 use super::QueryContext;
+use super::call_stack::ActiveStatement;
 use crate::catalog::{ProgramCache, SearchPath};
 use crate::limits::with_stack;
 use crate::syntax::conditions::find_sqlstate;
@@ -27,18 +29,11 @@ pub(super) struct ProgramRun<'p> {
     pub(super) types: Vec<SqlType>,
     /// The rows of `RETURN NEXT` and `RETURN QUERY` so far.
     pub(super) results: Vec<SqlValue>,
-    row_count: u64,
     /// The error that the innermost running handler caught.
     caught: Option<SqlError>,
     pub(super) path: SearchPath<'p>,
     /// The open cursors, keyed by the index of their variable.
     cursors: BTreeMap<usize, OpenCursor>,
-}
-
-struct OpenCursor {
-    row_type: Arc<RowType>,
-    rows: std::vec::IntoIter<Vec<SqlValue>>,
-    held_bytes: usize,
 }
 
 pub(super) enum ControlFlow<'p> {
@@ -65,7 +60,6 @@ impl<'p> ProgramRun<'p> {
             values,
             types,
             results: Vec::new(),
-            row_count: 0,
             caught: None,
             path: None,
             cursors: BTreeMap::new(),
@@ -101,10 +95,6 @@ impl<'p> ProgramRun<'p> {
     }
 }
 
-fn report_closed_cursor() -> SqlError {
-    error!("34000", "the cursor is not open")
-}
-
 /// Fails unless the columns of `RETURN QUERY` have exactly the declared types. Unlike the last
 /// statement of an SQL function, they are not converted.
 fn check_returned_types(function: &SqlFunction, given: &RowType) -> SqlResult<()> {
@@ -133,30 +123,6 @@ fn check_returned_types(function: &SqlFunction, given: &RowType) -> SqlResult<()
     Ok(())
 }
 
-/// The value of one item of `GET DIAGNOSTICS`.
-fn read_diagnostic(run: &ProgramRun<'_>, item: &str) -> SqlResult<String> {
-    Ok(match (item, &run.caught) {
-        ("row_count", _) => run.row_count.to_string(),
-        ("pg_context", _) => {
-            let name = run.function.map_or("inline_code_block", |it| it.name().1);
-            format!("PL/pgSQL function {name} at GET DIAGNOSTICS")
-        }
-        (_, None) => {
-            bail!("0Z002", "GET STACKED DIAGNOSTICS cannot be used outside an exception handler")
-        }
-        ("returned_sqlstate", Some(error)) => error.code.clone(),
-        ("message_text", Some(error)) => error.message.clone(),
-        ("pg_exception_detail", Some(error)) => error.detail.clone().unwrap_or_default(),
-        ("pg_exception_context", Some(error)) => {
-            let name = run.function.map_or("inline_code_block", |it| it.name().1);
-            let line = error.position.map_or(0, |position| position.line);
-            format!("PL/pgSQL function {name} line {line}")
-        }
-        ("constraint_name", Some(error)) => error.constraint.clone().unwrap_or_default(),
-        (_, Some(error)) => error.hint.clone().unwrap_or_default(),
-    })
-}
-
 /// Whether a handler for the SQLSTATEs `codes` catches `error`. A code that ends in `000` matches
 /// its whole class. An empty code means `OTHERS`, which excludes cancellations and failed
 /// assertions.
@@ -176,11 +142,13 @@ impl SqlSession<'_> {
         statements: &'p [ProgramStatement],
     ) -> SqlResult<ControlFlow<'p>> {
         self.poll_interrupt()?;
-        for statement in statements {
+        for (statement, number) in statements.iter().zip(1..) {
             self.meter.spend(2)?;
-            match with_stack(|| self.run_statement(run, &statement.kind))
-                .map_err(|error| error.at(statement.position))?
-            {
+            let enclosing = self.activate(ActiveStatement::new(run.program, statement, number));
+            let flow = with_stack(|| self.run_statement(run, &statement.kind));
+            let flow = flow.map_err(|error| self.add_error_context(error.at(statement.position)));
+            self.activate(enclosing);
+            match flow? {
                 ControlFlow::Next => {}
                 other => return Ok(other),
             }
@@ -247,17 +215,15 @@ impl SqlSession<'_> {
                 self.push_result(run, value)?;
             }
             StatementKind::ReturnQuery(query) => self.return_query(run, query)?,
-            StatementKind::Refused(verb) => {
-                refuse!(format!("{} in a function", verb.to_uppercase()), "Use a migration.")
-            }
+            StatementKind::Refused(verb) => return Err(refuse_in_function(verb)),
             StatementKind::Definition(source) => self.host.apply_definition(source)?,
             StatementKind::Open(cursor, query) => self.open_cursor(run, *cursor, query)?,
-            StatementKind::Fetch(cursor, targets) => {
-                let cursor = run.cursors.get_mut(cursor).ok_or_else(report_closed_cursor)?;
-                let (row_type, row) = (cursor.row_type.clone(), cursor.rows.next());
-                run.row_count = row.is_some().into();
-                run.set_found(row.is_some());
-                self.assign_row(run, targets, &row_type, row.unwrap_or_default())?;
+            StatementKind::Fetch(fetch) => self.run_fetch(run, fetch)?,
+            StatementKind::Table(command) => {
+                let Some(row_count) = self.run_table_command(&run.context(), command)? else {
+                    return Err(refuse_in_function(command.verb()));
+                };
+                self.set_row_count(row_count);
             }
             StatementKind::Close(cursor) => {
                 let cursor = run.cursors.remove(cursor).ok_or_else(report_closed_cursor)?;
@@ -284,7 +250,7 @@ impl SqlSession<'_> {
             }
             StatementKind::Diagnostics(items) => {
                 for (target, item) in items {
-                    let text = read_diagnostic(run, item)?;
+                    let text = self.read_diagnostic(item, run.caught.as_ref())?;
                     let value = self.meter.charge_value(SqlValue::text(text))?;
                     self.assign(run, target, value, &SqlType::Text)?;
                 }
@@ -320,7 +286,7 @@ impl SqlSession<'_> {
                 }
             );
         }
-        run.row_count = result.row_count;
+        self.set_row_count(result.row_count);
         if matches!(query, RowCommand::Static(_)) {
             run.set_found(result.row_count > 0);
         }
@@ -357,8 +323,9 @@ impl SqlSession<'_> {
         let (result, ..) = self.run_command(&run.context(), query, usize::MAX)?;
         let held_bytes = result.rows.iter().map(|row| SqlValue::count_bytes(row)).sum();
         self.meter.function_bytes += held_bytes;
-        let (row_type, rows) = (result.row_type, result.rows.into_iter());
-        run.cursors.insert(variable, OpenCursor { row_type, rows, held_bytes });
+        let cursor =
+            OpenCursor { row_type: result.row_type, rows: result.rows, position: 0, held_bytes };
+        run.cursors.insert(variable, cursor);
         Ok(())
     }
 
@@ -389,7 +356,7 @@ impl SqlSession<'_> {
         if let Some(function) = run.function.filter(|it| !it.syntax.options.is_sql) {
             check_returned_types(function, &result.row_type)?;
         }
-        run.row_count = result.row_count;
+        self.set_row_count(result.row_count);
         run.set_found(result.row_count > 0);
         for mut row in result.rows {
             let value =
@@ -530,7 +497,7 @@ impl SqlSession<'_> {
                 self.meter.function_bytes -= bytes;
                 flow
             }
-            LoopSource::Elements(target, array, is_sliced) => {
+            LoopSource::Elements { targets, array, slice } => {
                 let (mut array, mut array_type) = self.evaluate(&run.context(), *array)?;
                 if array_type == SqlType::Dynamic {
                     array_type = array_type.to_array();
@@ -543,20 +510,12 @@ impl SqlSession<'_> {
                     .element()
                     .ok_or_else(|| error!("42804", "FOREACH expression must yield an array"))?;
                 // `SLICE` iterates over subarrays, and a plain `FOREACH` over all elements.
-                let element = if *is_sliced { &array_type } else { element };
-                if !is_sliced {
-                    if array.is_multidimensional() {
-                        self.meter.reserve(array.measure().0)?;
-                        array = array.flatten();
-                    }
-                } else if !array.is_multidimensional() {
-                    array = SqlValue::array(vec![array]);
-                }
-                let mut items = array.items().iter();
+                let element = if *slice > 0 { &array_type } else { element };
+                let mut items = self.slice_array(array, *slice)?.into_iter();
                 repeat(self, run, &mut |session, run| {
                     Ok(items
                         .next()
-                        .map(|item| session.assign(run, target, item.clone(), element))
+                        .map(|item| session.assign_item(run, targets, item, element))
                         .transpose()?
                         .is_some())
                 })
@@ -594,9 +553,9 @@ impl SqlSession<'_> {
                 "detail" => error.detail = Some(text),
                 "constraint" => error.constraint = Some(text),
                 "hint" => error.hint = Some(text),
-                // These options are ignored, because neither a response nor a handler can read
-                // them.
-                "column" | "table" | "schema" | "datatype" => {}
+                "column" | "table" | "schema" | "datatype" => {
+                    error.object_names.push((*option, text))
+                }
                 _ => {
                     // `ERRCODE`, whose value is also the default message.
                     error.code = find_sqlstate(&text)?.to_owned();

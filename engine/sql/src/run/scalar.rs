@@ -35,7 +35,7 @@ impl ScalarExpression {
         contain_panics(|| {
             if let TopLevelSyntax::Query(program) = &statement.0 {
                 let types = vec![input.clone(); program.variables.len()];
-                let query = bind_query(&EMPTY_CATALOG, None, program, 0, &types).0?;
+                let query = bind_query(&EMPTY_CATALOG, None, program, 0, &types, &[]).0?;
                 if let (PlanNode::Unit, [expr]) = (&query.plan, &query.outputs[..]) {
                     return Ok(Self(expr.clone()));
                 }

@@ -157,6 +157,8 @@ impl<'a> SqlSession<'a> {
         let was_definer = self.set_definer(self.is_definer || scan.as_owner);
         let page = if scan.table.is_system {
             self.scan_system_relation(request)
+        } else if scan.table.is_temporary {
+            self.temporary.scan(request, &mut self.meter)
         } else {
             self.host.scan(request, &mut self.meter)
         };

@@ -289,14 +289,18 @@ impl<'a> SqlSession<'a> {
     fn run_before_write(&mut self, write: &mut PendingWrite<'_>) -> SqlResult<bool> {
         let table = write.table;
         if let (None, Some(row)) = (&write.old, &mut write.new) {
-            self.prepare_insert(table, row)?;
+            if table.is_temporary {
+                self.temporary.fill_serials(table, row)?;
+            } else {
+                self.prepare_insert(table, row)?;
+            }
         }
         if !self.fire_before_triggers(write)? {
             return Ok(false);
         }
         let Some(row) = &mut write.new else { return Ok(true) };
         self.generate_columns(table, row, write.old.as_ref(), &write.assigned)?;
-        if write.cause != WriteCause::Cascade {
+        if write.cause != WriteCause::Cascade && !table.is_temporary {
             let old = write.old.as_ref();
             self.host.authorize_write(table, old, row, write.is_returned, &mut self.meter)?;
         }
@@ -382,6 +386,11 @@ impl<'a> SqlSession<'a> {
         expected_writes: &mut u64,
         events: &mut StatementEvents,
     ) -> SqlResult<Vec<SqlValue>> {
+        if write.table.is_temporary {
+            let new = write.new.as_deref();
+            self.temporary.write_row(write.table, write.old.as_ref(), new, &mut self.meter)?;
+            return Ok(write.new.or(write.old.map(|old| old.values)).unwrap_or_default());
+        }
         if let Some(old) = &write.old
             && *expected_writes != self.write_count
             && self.host.read_row(write.table, &old.key)?.as_ref() != Some(old)
@@ -520,7 +529,11 @@ impl<'a> SqlSession<'a> {
         let proposed = write.new.as_deref().unwrap_or_default();
         let mut existing = None;
         for &index in &conflict.indexes {
-            let found = self.host.find_conflict(table, index, proposed, &mut self.meter)?;
+            let found = if table.is_temporary {
+                self.temporary.find_conflict(table, index, proposed, &mut self.meter)?
+            } else {
+                self.host.find_conflict(table, index, proposed, &mut self.meter)?
+            };
             let Some(row) = found else { continue };
             // A conflict in a partial index counts only if both rows satisfy the `WHERE` clause of
             // the conflict target.
@@ -544,12 +557,14 @@ impl<'a> SqlSession<'a> {
                 if touched.contains(&existing.values) {
                     bail!("21000", "ON CONFLICT DO UPDATE command cannot affect row a second time");
                 }
-                self.host.authorize_conflict(
-                    table,
-                    RowOperation::Update,
-                    &existing,
-                    &mut self.meter,
-                )?;
+                if !table.is_temporary {
+                    self.host.authorize_conflict(
+                        table,
+                        RowOperation::Update,
+                        &existing,
+                        &mut self.meter,
+                    )?;
+                }
                 frame.restore(base.., existing.values.iter().cloned().chain([SqlValue::Int(1)]));
                 // Expose the proposed row as `excluded`. A non-null value in the slot after a row's
                 // fields marks the row as present.

@@ -292,11 +292,12 @@ fn read_statement(cursor: &mut TokenCursor<'_>, source: &str) -> SqlResult<TopLe
         }
         Some("do") => {
             cursor.eat("language plpgsql");
+            let lines_before = cursor.position().line.saturating_sub(1);
             let body = read_body(cursor)?;
             cursor.eat("language plpgsql");
-            TopLevelSyntax::Do(
-                ProgramParser::new(&body, "", &[], ReturnRules::default())?.parse_plpgsql(false)?,
-            )
+            let program =
+                ProgramParser::new(&body, "", &[], ReturnRules::default())?.parse_plpgsql(false)?;
+            TopLevelSyntax::Do(ProgramSyntax { lines_before, ..program })
         }
         Some(verb) => read_grant(cursor, verb == "grant")?,
         None => {
@@ -410,6 +411,7 @@ fn read_function(
         (FunctionOptions::default(), None, None, None);
     let mut is_event_trigger = false;
     let mut is_atomic = false;
+    let mut lines_before = 0;
     let mut body_source = None;
     while !cursor.is_done() && !cursor.is_at(";") {
         if cursor.eat_any(&["strict", "returns null on null input"]).is_some() {
@@ -440,6 +442,7 @@ fn read_function(
             }
         } else if cursor.eat("as") {
             body_source = cursor.clone().eat_string();
+            lines_before = cursor.position().line.saturating_sub(1);
             body = Some(read_body(cursor)?);
         } else if cursor.eat("begin atomic") {
             (body, language) = (Some(read_atomic_body(cursor)?), Some("sql".to_owned()));
@@ -523,6 +526,7 @@ fn read_function(
     };
     options.search_path = program.search_path.take().or(options.search_path);
     program.is_resolved_early |= is_atomic;
+    program.lines_before = lines_before;
     program.parameter_types = parameters.iter().map(|it| it.declared.clone()).collect();
     program.positional.retain(|&slot| is_visible(&parameters[slot]));
     let function = FunctionSyntax {
@@ -546,13 +550,16 @@ fn read_trigger(cursor: &mut TokenCursor<'_>, source: &str) -> SqlResult<Trigger
     };
     let mut columns = Vec::new();
     let mut positions = TriggerPositions::default();
+    let mut has_truncate = false;
     let events = ["insert", "update", "delete", "truncate"];
     let operations: Vec<_> = cursor
         .read_list("or", |cursor| match cursor.eat_any(&events) {
             Some("insert") => Ok(Some(RowOperation::Insert)),
             Some("delete") => Ok(Some(RowOperation::Delete)),
-            // The event is dropped, because no function or request can truncate a table.
-            Some("truncate") => Ok(None),
+            Some("truncate") => {
+                has_truncate = true;
+                Ok(None)
+            }
             Some(_) => {
                 if cursor.eat("of") {
                     columns = cursor.read_list(",", |cursor| {
@@ -571,6 +578,7 @@ fn read_trigger(cursor: &mut TokenCursor<'_>, source: &str) -> SqlResult<Trigger
     positions.table = cursor.position();
     let table = cursor.read_qualified()?;
     let firing = super::firing::read_firing(cursor, timing != "after")?;
+    let firing = super::firing::TriggerFiring { has_truncate, ..firing };
     let condition = cursor
         .eat("when")
         .then(|| parse_standalone(cursor.take_until(&["execute"]), &["new", "old"]))

@@ -3,11 +3,13 @@
 use super::tokens::TokenCursor;
 use crate::SqlResult;
 
-/// When a trigger fires, apart from its events.
+/// When a trigger fires, apart from the events of rows.
 #[derive(Debug, Default)]
 pub(crate) struct TriggerFiring {
     /// Whether it fires for each row instead of once for the statement.
     pub(crate) is_per_row: bool,
+    /// Whether `TRUNCATE` is among its events.
+    pub(crate) has_truncate: bool,
     /// Whether it is a constraint trigger that fires when the call ends.
     pub(crate) is_deferred: bool,
     /// The names of its transition tables, and whether each has the new rows.

@@ -19,7 +19,7 @@ use super::rewrite::write_tokens;
 use super::tokens::{TokenCursor, parse_expression, parse_query, starts_query};
 use super::tree::TypeSyntax;
 use crate::limits::{COLUMNS_MAX, check_syntax_depth, too_complex, with_stack};
-use crate::{SqlResult, SqlType};
+use crate::{SqlResult, SqlType, sqlstate};
 
 /// The first words of statements that are accepted in a function, but fail if they are reached.
 /// They are usually behind a check for an administrator, and refusing the function would fail its
@@ -45,6 +45,8 @@ pub(crate) struct ProgramParser<'a> {
     enclosing: Vec<(Option<String>, bool)>,
     depth: usize,
     cursors: Vec<cursors::BoundCursor>,
+    /// The verb and the table of each statement that drops or indexes a table.
+    table_targets: Vec<(&'static str, String)>,
     is_function: bool,
     /// Whether queries and DDL statements are kept as unparsed source for the host to run, as in a
     /// migration's `DO` block.
@@ -74,6 +76,7 @@ impl<'a> ProgramParser<'a> {
             enclosing: Vec::new(),
             depth: 0,
             cursors: Vec::new(),
+            table_targets: Vec::new(),
             is_function: !name.is_empty(),
             is_delegated: false,
             outline: None,
@@ -108,6 +111,11 @@ impl<'a> ProgramParser<'a> {
         (self.scope, self.program.name_conflict) = (scope, NameConflict::UseColumn);
         while !self.cursor.is_done() {
             let position = self.cursor.position();
+            if let Some(kind) = self.read_table_command() {
+                while self.cursor.eat(";") {}
+                self.program.body.push(ProgramStatement { kind, position, sql: None });
+                continue;
+            }
             let query = RowCommand::Static(if self.cursor.eat("return") {
                 self.program.is_resolved_early = true;
                 self.read_expression(&[])?
@@ -125,8 +133,9 @@ impl<'a> ProgramParser<'a> {
                     discards_rows: true,
                 }
             };
-            self.program.body.push(ProgramStatement { kind, position });
+            self.program.body.push(ProgramStatement { kind, position, sql: None });
         }
+        self.record_permanent_targets();
         Ok(self.program)
     }
 
@@ -142,7 +151,13 @@ impl<'a> ProgramParser<'a> {
             };
             self.declare_typed(name, declared)?;
         }
-        if self.cursor.eat("# variable_conflict") {
+        while self.cursor.eat("#") {
+            // These options only add details to PostgreSQL's messages.
+            if self.cursor.eat_any(&["print_strict_params", "option"]).is_some() {
+                self.cursor.advance();
+                continue;
+            }
+            self.cursor.expect("variable_conflict")?;
             self.program.name_conflict =
                 match self.cursor.eat_any(&["error", "use_column", "use_variable"]) {
                     Some("use_column") => NameConflict::UseColumn,
@@ -154,7 +169,8 @@ impl<'a> ProgramParser<'a> {
         let (position, label) = (self.cursor.position(), self.read_label()?);
         let kind = self.read_block(label).map_err(|error| error.at(self.cursor.position()))?;
         self.cursor.expect_end()?;
-        self.program.body.push(ProgramStatement { kind, position });
+        self.program.body.push(ProgramStatement { kind, position, sql: None });
+        self.record_permanent_targets();
         Ok(self.program)
     }
 
@@ -240,19 +256,25 @@ impl<'a> ProgramParser<'a> {
         if self.cursor.eat_any(&["cursor", "scroll cursor", "no scroll cursor"]).is_some() {
             return self.read_cursor_declaration(&name);
         }
-        if self.cursor.eat("refcursor ;") {
-            return self.declare_typed(&name, SqlType::Text).map(drop);
-        }
         if self.cursor.eat("alias for") {
-            return self.read_alias(name);
+            return self.read_alias(name, label);
         }
         let is_constant = self.cursor.eat("constant");
-        let (declared, is_not_null) = (Some(self.cursor.read_type()?), self.cursor.eat("not null"));
+        let declared = Some(if self.cursor.eat("refcursor") {
+            TypeSyntax::BuiltIn(SqlType::Text)
+        } else {
+            self.cursor.read_type()?
+        });
+        if self.cursor.is_at("collate") {
+            refuse!("COLLATE in a declaration", "Put it into ORDER BY.");
+        }
+        let is_not_null = self.cursor.eat("not null");
         let initial = self.read_expression_after(&[":=", "=", "default"], &[])?;
         self.declare(VariableSyntax {
             name,
             label: label.cloned(),
             previous: None,
+            alias_of: None,
             declared,
             initial,
             is_constant,
@@ -261,16 +283,22 @@ impl<'a> ProgramParser<'a> {
         self.cursor.expect(";")
     }
 
-    /// Reads the rest of `name ALIAS FOR $n`. Only unnamed parameters are supported.
-    fn read_alias(&mut self, name: String) -> SqlResult<()> {
-        let written = self.cursor.peek().to_string();
-        let number = written.strip_prefix('$').and_then(|digits| digits.parse::<usize>().ok());
-        let slot = number.and_then(|number| self.program.positional.get(number.checked_sub(1)?));
-        let Some(&slot) = slot.filter(|slot| self.program.variables[**slot].name.is_empty()) else {
-            refuse!("ALIAS FOR a variable that has a name", "Use that name.");
+    /// Reads the rest of `name ALIAS FOR variable`.
+    fn read_alias(&mut self, name: String, label: Option<&String>) -> SqlResult<()> {
+        let path = read_variable_path(&mut self.cursor)?;
+        let Some((slot, [])) = self.program.resolve_path(self.scope, &path) else {
+            bail!(sqlstate::UNDEFINED_OBJECT, "variable \"{}\" does not exist", path.join("."));
         };
-        self.program.variables[slot].name = name;
-        self.cursor.advance();
+        if self.is_delegated {
+            refuse!("ALIAS FOR in a block with definitions", "Use the variable's own name.");
+        }
+        let alias_of = Some(slot);
+        self.declare(VariableSyntax {
+            name,
+            label: label.cloned(),
+            alias_of,
+            ..Default::default()
+        })?;
         self.cursor.expect(";")
     }
 
@@ -320,14 +348,18 @@ impl<'a> ProgramParser<'a> {
         self.record_list();
         let mut statements = Vec::new();
         let ends = ["end", "else", "elsif", "elseif", "when", "exception"];
-        while !self.cursor.is_done() && !ends.iter().any(|end| self.cursor.is_at(end)) {
+        while !self.cursor.is_done()
+            && (!ends.iter().any(|end| self.cursor.is_at(end)) || self.is_at_assignment())
+        {
             let position = self.cursor.position();
             if !self.cursor.eat("null") {
                 self.record_start();
+                let start = self.cursor.clone();
                 let kind =
                     with_stack(|| self.read_statement()).map_err(|error| error.at(position))?;
                 self.record_end(&kind);
-                statements.push(ProgramStatement { kind, position });
+                let sql = commands::describe_sql(&kind, start);
+                statements.push(ProgramStatement { kind, position, sql });
             }
             self.cursor.expect(";")?;
         }
@@ -337,8 +369,7 @@ impl<'a> ProgramParser<'a> {
 
     fn is_at_assignment(&self) -> bool {
         let mut ahead = self.cursor.clone();
-        ahead.read_list(".", TokenCursor::read_name).is_ok()
-            && ahead.eat_any(&[":=", "=", "["]).is_some()
+        read_variable_path(&mut ahead).is_ok() && ahead.eat_any(&[":=", "=", "["]).is_some()
     }
 
     fn read_statement(&mut self) -> SqlResult<StatementKind> {
@@ -360,9 +391,7 @@ impl<'a> ProgramParser<'a> {
                 value.ok_or_else(|| self.cursor.reject(":="))?,
             ));
         }
-        if self.is_function
-            && let Some(statement) = self.read_temporary_table()?
-        {
+        if let Some(statement) = self.read_table_command() {
             return Ok(statement);
         }
         if self.is_function
@@ -389,7 +418,7 @@ impl<'a> ProgramParser<'a> {
         }
         let words = [
             "execute", "if", "case", "exit", "continue", "return", "raise", "assert", "perform",
-            "get", "open", "fetch", "close",
+            "get", "open", "fetch", "move", "close",
         ];
         Ok(match self.cursor.eat_any(&words) {
             Some("if") => self.read_if()?,
@@ -415,6 +444,7 @@ impl<'a> ProgramParser<'a> {
             Some("execute") => self.read_execute()?,
             Some("open") => self.read_open()?,
             Some("fetch") => self.read_fetch()?,
+            Some("move") => StatementKind::Fetch(self.read_motion()?),
             // Only `close` remains.
             Some(_) => StatementKind::Close(self.read_cursor_name()?),
             None if self.is_delegated && !starts_query(&self.cursor) => {
@@ -426,7 +456,7 @@ impl<'a> ProgramParser<'a> {
     }
 
     fn read_target(&mut self) -> SqlResult<AssignTarget> {
-        let path = self.cursor.read_list(".", TokenCursor::read_name)?;
+        let path = read_variable_path(&mut self.cursor)?;
         let Some((variable, fields)) = self.program.resolve_path(self.scope, &path) else {
             bail!("42601", "\"{}\" is not a known variable", path.join("."));
         };
@@ -455,6 +485,15 @@ impl<'a> ProgramParser<'a> {
         }
         Ok(targets)
     }
+}
+
+/// Reads a dotted name, which can start with a parameter such as `$1`.
+fn read_variable_path(cursor: &mut TokenCursor<'_>) -> SqlResult<Vec<String>> {
+    cursor.read_list(".", |cursor| {
+        let Token::Placeholder(parameter) = cursor.peek() else { return cursor.read_name() };
+        cursor.advance();
+        Ok(parameter.clone())
+    })
 }
 
 fn read_condition(cursor: &mut TokenCursor<'_>) -> SqlResult<String> {

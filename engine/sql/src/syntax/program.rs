@@ -1,7 +1,9 @@
 //! The syntax tree of a function body. SQL functions and single statements use it too.
 
 use std::ops::Range;
+use std::sync::Arc;
 
+use super::table_commands::TableCommand;
 use super::tree::{QuerySyntax, SyntaxSummary, TypeSyntax};
 use crate::SourcePosition;
 
@@ -62,6 +64,12 @@ pub(crate) struct ProgramSyntax {
     pub(crate) delegated: Vec<(String, Option<usize>)>,
     /// Whether PostgreSQL resolves the names at definition, as in `RETURN expression`.
     pub(crate) is_resolved_early: bool,
+    /// Whether it belongs to a temporary table. The catalog must not cache its plans.
+    pub(crate) is_transient: bool,
+    /// The lines of the source that precede the body.
+    pub(crate) lines_before: u64,
+    /// Whether it reads `PG_EXCEPTION_CONTEXT`.
+    pub(crate) reads_error_context: bool,
     /// The value of a leading `SET LOCAL search_path`.
     pub(crate) search_path: Option<Vec<String>>,
 }
@@ -74,10 +82,12 @@ impl ProgramSyntax {
         label: Option<&str>,
         name: &str,
     ) -> Option<usize> {
-        std::iter::successors(scope, |&slot| self.variables[slot].previous).find(|&slot| {
-            let variable = &self.variables[slot];
-            variable.name == name && (label.is_none() || variable.label.as_deref() == label)
-        })
+        let slot =
+            std::iter::successors(scope, |&slot| self.variables[slot].previous).find(|&slot| {
+                let variable = &self.variables[slot];
+                variable.name == name && (label.is_none() || variable.label.as_deref() == label)
+            })?;
+        Some(self.variables[slot].alias_of.unwrap_or(slot))
     }
 
     /// Resolves `[label.]variable[.field..]` to the variable's index and the remaining field names.
@@ -86,6 +96,10 @@ impl ProgramSyntax {
         scope: Option<usize>,
         path: &'p [String],
     ) -> Option<(usize, &'p [String])> {
+        if let Some(number) = path.first()?.strip_prefix('$') {
+            let index = number.parse::<usize>().ok()?.checked_sub(1)?;
+            return Some((*self.positional.get(index)?, &path[1..]));
+        }
         let labelled = path.get(1).and_then(|name| self.find_variable(scope, Some(&path[0]), name));
         match labelled {
             Some(slot) => Some((slot, &path[2..])),
@@ -104,6 +118,8 @@ pub(crate) struct VariableSyntax {
     /// The declared type. Without one, the variable takes the type of the assigned value.
     pub(crate) declared: Option<TypeSyntax>,
     pub(crate) initial: Option<QueryId>,
+    /// The variable that the name stands for, if it was declared with `ALIAS FOR`.
+    pub(crate) alias_of: Option<usize>,
     pub(crate) is_constant: bool,
     pub(crate) is_not_null: bool,
 }
@@ -138,6 +154,39 @@ pub(crate) type StatementList = Vec<ProgramStatement>;
 pub(crate) struct ProgramStatement {
     pub(crate) kind: StatementKind,
     pub(crate) position: SourcePosition,
+    /// The SQL that it runs, for the context of errors.
+    pub(crate) sql: Option<StatementSql>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct StatementSql {
+    pub(crate) source: Arc<str>,
+    /// How PostgreSQL names this kind of statement.
+    pub(crate) activity: &'static str,
+}
+
+/// How `FETCH` or `MOVE` uses its count.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum CursorMotion {
+    Absolute,
+    Relative,
+    Forward,
+    Backward,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum MotionCount {
+    Fixed(i64),
+    Computed(QueryId),
+}
+
+/// `FETCH`, or `MOVE` if it has no targets.
+#[derive(Debug)]
+pub(crate) struct FetchSyntax {
+    pub(crate) cursor: usize,
+    pub(crate) motion: CursorMotion,
+    pub(crate) count: MotionCount,
+    pub(crate) targets: Vec<AssignTarget>,
 }
 
 #[derive(Debug)]
@@ -170,9 +219,10 @@ pub(crate) enum StatementKind {
     Refused(&'static str),
     /// The source of a DDL statement in a migration's `DO` block, which the host runs.
     Definition(String),
-    /// `OPEN`. Here and in `FETCH` and `CLOSE`, the number is the index of the cursor variable.
+    Table(Box<TableCommand>),
+    /// `OPEN`. Here and in `CLOSE`, the number is the index of the cursor variable.
     Open(usize, RowCommand),
-    Fetch(usize, Vec<AssignTarget>),
+    Fetch(FetchSyntax),
     Close(usize),
     Query {
         query: RowCommand,
@@ -209,8 +259,12 @@ pub(crate) enum LoopSource {
         is_reverse: bool,
     },
     Rows(Vec<AssignTarget>, RowCommand),
-    /// `FOREACH`, and whether it has `SLICE 1`.
-    Elements(AssignTarget, QueryId, bool),
+    /// `FOREACH`. `slice` is the number of dimensions of each item.
+    Elements {
+        targets: Vec<AssignTarget>,
+        array: QueryId,
+        slice: usize,
+    },
 }
 
 #[derive(Debug, Default)]
@@ -224,7 +278,8 @@ pub(crate) struct RaiseSyntax {
     pub(crate) options: Vec<(&'static str, QueryId)>,
 }
 
-/// The name of the variable that holds the rows of a temporary table.
-pub(crate) fn name_temporary_table(table: &str) -> String {
-    format!("temporary table {table}")
+/// The error for reaching a statement that starts with `verb`, which a function cannot run.
+pub(crate) fn refuse_in_function(verb: &str) -> crate::SqlError {
+    let what = format!("{} in a function", verb.to_uppercase());
+    crate::SqlError::unsupported(what, "Use a migration.")
 }

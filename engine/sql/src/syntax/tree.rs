@@ -39,6 +39,8 @@ pub(crate) struct SyntaxSummary {
     pub(crate) has_writes: bool,
     /// The tables, views and CTEs that the SQL names.
     pub(crate) relations: BTreeSet<QualifiedName>,
+    /// The temporary tables that it creates.
+    pub(crate) temporary_tables: BTreeSet<String>,
     /// Whether it has `EXECUTE`, which can compute any name.
     pub(crate) is_dynamic: bool,
     /// Whether it calls `pg_typeof`.

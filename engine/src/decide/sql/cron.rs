@@ -2,7 +2,7 @@
 
 use aerodb_sql::{
     CronChange, CronJobKey, ScanRequest, SqlError, SqlHost, SqlMeter, SqlStatement, SqlValue,
-    StoredRow, split_script,
+    StoredRow, split_job_command,
 };
 
 use super::host::{HostError, OverlayHost, stage_system_document};
@@ -154,7 +154,7 @@ impl OverlayHost<'_, '_> {
     fn check_command(&mut self, command: &str, meter: &mut SqlMeter) -> Result<(), SqlError> {
         check_size("command", command, COMMAND_BYTES_MAX)?;
         meter.spend(command.len() * PARSE_STEPS_PER_BYTE)?;
-        let parsed = split_script(command).and_then(|statements| {
+        let parsed = split_job_command(command).and_then(|statements| {
             statements.iter().try_for_each(|statement| SqlStatement::parse(statement).map(drop))
         });
         if let Err(error) = parsed {

@@ -21,7 +21,7 @@ use super::source::AppliedState;
 use super::staging::ProposedRow;
 use crate::catalog::credential::{AccessOperation, Principal};
 use crate::catalog::policy::PolicySide;
-use crate::catalog::sql::{SQL_COLLECTION, SqlSchema};
+use crate::catalog::sql::{SQL_COLLECTION, SqlSchema, TableKind};
 use crate::decide::error::DecideError;
 use crate::decide::guard::PolicyGuard;
 use crate::decide::overlay::OverlaySavepoint;
@@ -315,6 +315,18 @@ impl SqlHost for OverlayHost<'_, '_> {
 
     fn skips_triggers(&self) -> bool {
         self.writer.overlay.sql.skips_triggers
+    }
+
+    fn set_skips_triggers(&mut self, skips_triggers: bool) {
+        self.writer.overlay.sql.skips_triggers = skips_triggers;
+    }
+
+    fn list_truncated_with(&self, table: &SqlTable) -> Option<Vec<std::sync::Arc<SqlTable>>> {
+        let table = self.schema.mapped(table).ok().filter(|it| it.kind == TableKind::Collection)?;
+        let catalog = self.writer.overlay.catalog();
+        let by_key = table.referenced_by().iter().filter_map(|name| Some(catalog.get(name)?.id));
+        let by_reference = catalog.referrers(table.id()).iter().map(|(id, _)| *id);
+        by_key.chain(by_reference).map(|id| Some(self.schema.table(id)?.table.clone())).collect()
     }
 
     fn fill_random(&mut self, bytes: &mut [u8]) {

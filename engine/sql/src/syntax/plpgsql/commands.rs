@@ -4,7 +4,27 @@
 use super::{ADMINISTRATIVE_VERBS, ProgramParser};
 use crate::SqlResult;
 use crate::syntax::program::*;
+use crate::syntax::rewrite::write_tokens;
 use crate::syntax::tokens::{TokenCursor, is_token, tokenize};
+
+/// The SQL of the statement at `start`, if it is a query or a write.
+pub(super) fn describe_sql(
+    kind: &StatementKind,
+    mut start: TokenCursor<'_>,
+) -> Option<StatementSql> {
+    if !matches!(kind, StatementKind::Query { query: RowCommand::Static(_), .. }) {
+        return None;
+    }
+    let (prefix, activity) = if start.eat("perform") {
+        ("SELECT ", "PERFORM")
+    } else if start.is_at("call") {
+        ("", "CALL")
+    } else {
+        ("", "SQL statement")
+    };
+    let source = format!("{prefix}{}", write_tokens(start.take_until(&[])));
+    Some(StatementSql { source: source.into(), activity })
+}
 
 impl ProgramParser<'_> {
     /// Reads a SQL statement, and extracts its `INTO variables` clause, which can be anywhere in
@@ -55,13 +75,16 @@ impl ProgramParser<'_> {
     fn read_dynamic_source(&mut self, stops: &[&str]) -> SqlResult<QueryId> {
         let mut ahead = self.cursor.clone();
         ahead.eat("format (");
-        let first_word = ahead.eat_string().and_then(|source| source.split_whitespace().next());
-        let is_first_word =
-            |verb: &&str| first_word.is_some_and(|it| it.eq_ignore_ascii_case(verb));
-        self.program
-            .summary
-            .refused_verbs
-            .extend(ADMINISTRATIVE_VERBS.into_iter().find(is_first_word));
+        // The literal can end inside a quoted string.
+        let head = ahead.eat_string().and_then(|source| source.split(['\'', '"', '$']).next());
+        let tokens = tokenize(head.unwrap_or_default()).unwrap_or_default();
+        let mut statement = TokenCursor::new(&tokens);
+        if statement.eat_any(&["create temp table", "create temporary table"]).is_some() {
+            statement.eat("if not exists");
+            self.program.summary.temporary_tables.extend(statement.read_name());
+        } else if !statement.is_at("truncate") {
+            self.program.summary.refused_verbs.extend(statement.eat_any(&ADMINISTRATIVE_VERBS));
+        }
         self.program.summary.is_dynamic = true;
         self.record_feature(crate::CodeFeature::DynamicSql);
         self.program.summary.has_writes |= !self.is_stable;
@@ -116,7 +139,9 @@ impl ProgramParser<'_> {
         if name == "search_path" {
             return self.read_local_search_path();
         }
-        if !name.contains('.') || self.cursor.eat_any(&["=", "to"]).is_none() {
+        if !(name.contains('.') || name == "timezone")
+            || self.cursor.eat_any(&["=", "to"]).is_none()
+        {
             refuse!(format!("SET LOCAL {name}"), "Set only names with a prefix, such as app.mode.");
         }
         let value = self.cursor.read_string().or_else(|_| self.cursor.read_name());

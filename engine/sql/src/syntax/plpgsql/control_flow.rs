@@ -92,15 +92,11 @@ impl ProgramParser<'_> {
                 None => self.read_for(label.as_ref())?,
             },
             _ => {
-                let target = self.read_target()?;
-                let is_sliced = self.cursor.eat("slice 1");
-                if !self.cursor.eat("in array") {
-                    refuse!(
-                        "this form of FOREACH",
-                        "Write FOREACH variable [SLICE 1] IN ARRAY value."
-                    );
-                }
-                LoopSource::Elements(target, self.read_expression(&["loop"])?, is_sliced)
+                let targets = self.read_targets()?;
+                let slice =
+                    if self.cursor.eat("slice") { self.cursor.read_number()? as usize } else { 0 };
+                self.cursor.expect("in array")?;
+                LoopSource::Elements { targets, array: self.read_expression(&["loop"])?, slice }
             }
         };
         if word != "loop" {
@@ -131,7 +127,12 @@ impl ProgramParser<'_> {
     }
 
     pub(super) fn read_return(&mut self) -> SqlResult<StatementKind> {
-        let form = self.cursor.eat_any(&["next", "query"]);
+        // In a function that returns one value, these words can name a variable.
+        let is_variable = |word: &str| {
+            self.cursor.is_at(word) && self.program.find_variable(self.scope, None, word).is_some()
+        };
+        let is_value = !self.rules.returns_set && (is_variable("next") || is_variable("query"));
+        let form = if is_value { None } else { self.cursor.eat_any(&["next", "query"]) };
         if form.is_some() && !self.rules.returns_set {
             bail!("42804", "cannot use RETURN NEXT or RETURN QUERY in a non-SETOF function");
         }

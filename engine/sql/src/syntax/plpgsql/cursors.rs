@@ -1,5 +1,5 @@
-//! Parses PL/pgSQL cursors: declarations, `OPEN`, `FETCH` and cursor loops. Cursors move only
-//! forward, and do not outlive their function.
+//! Parses PL/pgSQL cursors: declarations, `OPEN`, `FETCH`, `MOVE` and cursor loops. Cursors do
+//! not outlive their function.
 //!
 //! `self.cursor` is unrelated: it is the parser's position in the tokens.
 
@@ -7,7 +7,7 @@ use std::ops::Range;
 
 use super::ProgramParser;
 use crate::syntax::program::*;
-use crate::{SqlResult, SqlType};
+use crate::{SqlResult, SqlType, sqlstate};
 
 /// A cursor that was declared with its query.
 #[derive(Clone)]
@@ -51,10 +51,19 @@ impl ProgramParser<'_> {
     /// Reads a cursor's arguments as assignments to its parameters.
     fn read_cursor_arguments(&mut self, cursor: &BoundCursor) -> SqlResult<StatementList> {
         let (position, mut assignments) = (self.cursor.position(), Vec::new());
-        for parameter in cursor.parameters.clone() {
+        let mut assigned = Vec::new();
+        for positional in cursor.parameters.clone() {
             self.cursor.expect(if assignments.is_empty() { "(" } else { "," })?;
+            let parameter = self.read_argument_name(cursor)?.unwrap_or(positional);
+            if assigned.contains(&parameter) {
+                bail!(
+                    sqlstate::SYNTAX_ERROR,
+                    "a parameter of the cursor is specified more than once"
+                );
+            }
+            assigned.push(parameter);
             let kind = StatementKind::Assign(parameter.into(), self.read_expression(&[",", ")"])?);
-            assignments.push(ProgramStatement { kind, position });
+            assignments.push(ProgramStatement { kind, position, sql: None });
         }
         if !assignments.is_empty() {
             self.cursor.expect(")")?;
@@ -62,10 +71,24 @@ impl ProgramParser<'_> {
         Ok(assignments)
     }
 
+    /// Reads `name :=`, if that is next, and returns the parameter's variable.
+    fn read_argument_name(&mut self, cursor: &BoundCursor) -> SqlResult<Option<usize>> {
+        let mut ahead = self.cursor.clone();
+        let Ok(name) = ahead.read_name() else { return Ok(None) };
+        if ahead.eat_any(&[":=", "=>"]).is_none() {
+            return Ok(None);
+        }
+        self.cursor = ahead;
+        match cursor.parameters.clone().find(|slot| self.program.variables[*slot].name == name) {
+            None => bail!(sqlstate::SYNTAX_ERROR, "the cursor has no argument named \"{name}\""),
+            found => Ok(found),
+        }
+    }
+
     /// Builds a statement that runs `body` and then `kind`.
     pub(super) fn prepend(&self, mut body: StatementList, kind: StatementKind) -> StatementKind {
         let Some(position) = body.first().map(|first| first.position) else { return kind };
-        body.push(ProgramStatement { kind, position });
+        body.push(ProgramStatement { kind, position, sql: None });
         StatementKind::Block(Box::new(BlockSyntax { body, ..Default::default() }))
     }
 
@@ -99,13 +122,42 @@ impl ProgramParser<'_> {
     }
 
     pub(super) fn read_fetch(&mut self) -> SqlResult<StatementKind> {
-        self.cursor.eat_any(&["next from", "next in", "forward from", "from", "in"]);
-        let mut ahead = self.cursor.clone();
-        if ahead.read_name().is_err() || !ahead.is_at("into") {
-            refuse!("this direction of FETCH", "Use FETCH NEXT.");
+        let fetch = self.read_motion()?;
+        let is_stepwise = matches!(fetch.motion, CursorMotion::Forward | CursorMotion::Backward);
+        if is_stepwise && !matches!(fetch.count, MotionCount::Fixed(1)) {
+            bail!(sqlstate::FEATURE_NOT_SUPPORTED, "FETCH statement cannot return multiple rows");
         }
-        let variable = self.read_cursor_name()?;
         self.cursor.expect("into")?;
-        Ok(StatementKind::Fetch(variable, self.read_targets()?))
+        Ok(StatementKind::Fetch(FetchSyntax { targets: self.read_targets()?, ..fetch }))
+    }
+
+    /// Whether `[FROM] cursor` is next, as opposed to a direction or a count.
+    fn is_at_moved_cursor(&self) -> bool {
+        let mut ahead = self.cursor.clone();
+        ahead.eat_any(&["from", "in"]).is_some()
+            || (ahead.read_name().is_ok() && ahead.eat_any(&["into", ";"]).is_some())
+    }
+
+    /// Reads the direction and the cursor of `FETCH` or `MOVE`.
+    pub(super) fn read_motion(&mut self) -> SqlResult<FetchSyntax> {
+        let directions =
+            ["next", "prior", "first", "last", "absolute", "relative", "forward", "backward"];
+        let direction =
+            if self.is_at_moved_cursor() { None } else { self.cursor.eat_any(&directions) };
+        let motion = match direction {
+            Some("first" | "last" | "absolute") => CursorMotion::Absolute,
+            Some("relative") => CursorMotion::Relative,
+            Some("prior" | "backward") => CursorMotion::Backward,
+            _ => CursorMotion::Forward,
+        };
+        let count = if self.is_at_moved_cursor() {
+            MotionCount::Fixed(if direction == Some("last") { -1 } else { 1 })
+        } else if self.cursor.eat("all") {
+            MotionCount::Fixed(i32::MAX.into())
+        } else {
+            MotionCount::Computed(self.read_expression(&["from", "in"])?)
+        };
+        self.cursor.eat_any(&["from", "in"]);
+        Ok(FetchSyntax { cursor: self.read_cursor_name()?, motion, count, targets: Vec::new() })
     }
 }

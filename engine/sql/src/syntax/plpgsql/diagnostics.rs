@@ -65,6 +65,10 @@ impl ProgramParser<'_> {
                 "pg_exception_hint",
                 "pg_exception_context",
                 "constraint_name",
+                "column_name",
+                "table_name",
+                "schema_name",
+                "pg_datatype_name",
             ]
         } else {
             &["row_count", "pg_context"]
@@ -78,6 +82,7 @@ impl ProgramParser<'_> {
             else {
                 refuse!("this diagnostics item", &format!("Use {}.", known.join(", ")));
             };
+            self.program.reads_error_context |= item == "pg_exception_context";
             items.push((target, item));
         }
         Ok(StatementKind::Diagnostics(items))

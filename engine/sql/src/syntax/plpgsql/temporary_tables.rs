@@ -1,43 +1,42 @@
-//! Temporary tables that a function fills once and then only reads. Each is a variable with an
-//! array of rows, which lasts until the end of its block.
+//! Adds the statements about whole tables to a function, and records what they imply for it.
 
-use super::super::program::{StatementKind, VariableSyntax, name_temporary_table};
-use super::super::tokens::{TokenCursor, tokenize};
 use super::ProgramParser;
-use crate::SqlResult;
-
-/// Reads `CREATE TEMP TABLE name ON COMMIT DROP AS`, and returns the name of the variable.
-fn read_creation(cursor: &mut TokenCursor<'_>) -> Option<String> {
-    cursor.eat_any(&["create temp table", "create temporary table"])?;
-    let name = cursor.read_name().ok()?;
-    cursor.eat("on commit drop as").then(|| name_temporary_table(&name))
-}
+use crate::CodeFeature;
+use crate::syntax::program::StatementKind;
+use crate::syntax::table_commands::TableCommand;
 
 impl ProgramParser<'_> {
-    /// Reads a statement that creates or drops such a table, if one is next.
-    pub(super) fn read_temporary_table(&mut self) -> SqlResult<Option<StatementKind>> {
-        let mut ahead = self.cursor.clone();
-        let (slot, value) = if let Some(name) = read_creation(&mut ahead) {
-            let head = tokenize("array(select aerodb_row from (")?;
-            let tokens = [&head, ahead.take_until(&[]), &tokenize(") aerodb_row)")?].concat();
-            // If the query does not parse, treat this as any other `CREATE`: the function is
-            // accepted, and the statement fails when it is reached.
-            let Ok(rows) = self.add_expression(&tokens) else { return Ok(None) };
-            match self.program.find_variable(self.scope, None, &name) {
-                Some(slot) => (slot, rows),
-                None => (self.declare(VariableSyntax { name, ..Default::default() })?, rows),
+    /// Reads such a statement, if one is next. Outside functions, the host runs it instead.
+    pub(super) fn read_table_command(&mut self) -> Option<StatementKind> {
+        if !self.is_function {
+            return None;
+        }
+        let mut cursor = self.cursor.clone();
+        let command = TableCommand::read(&mut cursor, &mut |query| self.add_query(query))?;
+        self.cursor = cursor;
+        let summary = &mut self.program.summary;
+        if let TableCommand::Create(table) = &command {
+            summary.temporary_tables.insert(table.name.clone());
+        } else if let TableCommand::Truncate(truncation) = &command {
+            summary.has_writes = true;
+            summary.relations.extend(truncation.tables.iter().cloned());
+            if let Some(facts) = &mut summary.facts {
+                facts.writes.extend(truncation.tables.iter().cloned());
+                facts.features.insert(CodeFeature::Deletion);
             }
-        } else if ahead.eat_any(&["drop table if exists", "drop table"]).is_some()
-            && let Ok(name) = ahead.read_name()
-            && ahead.is_at(";")
-            && let Some(slot) =
-                self.program.find_variable(self.scope, None, &name_temporary_table(&name))
-        {
-            (slot, self.add_expression(&tokenize("null")?)?)
-        } else {
-            return Ok(None);
-        };
-        self.cursor = ahead;
-        Ok(Some(StatementKind::Assign(slot.into(), value)))
+        }
+        let targets = command.list_temporary_targets().iter();
+        self.table_targets.extend(targets.map(|table| (command.verb(), table.name.clone())));
+        Some(StatementKind::Table(Box::new(command)))
+    }
+
+    /// Records the statements that drop or index a table which the function does not create.
+    pub(super) fn record_permanent_targets(&mut self) {
+        for (verb, table) in std::mem::take(&mut self.table_targets) {
+            if !self.program.summary.temporary_tables.contains(&table) {
+                self.program.summary.refused_verbs.insert(verb);
+                self.record_feature(CodeFeature::Definition);
+            }
+        }
     }
 }

@@ -1,0 +1,130 @@
+//! Resolves the definitions and the names of temporary tables, which the catalog does not contain.
+
+use std::sync::Arc;
+
+use super::{SearchPath, SqlCatalog};
+use crate::limits::{COLUMNS_MAX, too_complex};
+use crate::syntax::table_commands::{KeySyntax, TableElement, TemporaryTableSyntax};
+use crate::syntax::tree::QualifiedName;
+use crate::{
+    ColumnDefinition, ColumnSource, IndexDefinition, IndexKind, RowType, SqlResult, SqlTable,
+    TableDefinition, TableField, sqlstate,
+};
+
+const TEMPORARY_SCHEMA: &str = "pg_temp";
+/// The ID of every temporary table, which is just below those of views.
+const TEMPORARY_TABLE_ID: u32 = (3 << 30) - 1;
+
+/// Adds a key or an index to a temporary table.
+pub(crate) fn add_key(table: &mut TableDefinition, key: &KeySyntax) -> SqlResult<()> {
+    let mut fields = Vec::new();
+    for name in &key.columns {
+        let Some(at) = table.columns.iter().position(|column| column.name == *name) else {
+            bail!(sqlstate::UNDEFINED_COLUMN, "column \"{name}\" named in key does not exist")
+        };
+        table.columns[at].is_not_null |= key.kind == IndexKind::Primary;
+        fields.push(TableField::Column(at));
+    }
+    let name = key.name.clone().unwrap_or_else(|| match key.kind {
+        IndexKind::Primary => format!("{}_pkey", table.name),
+        _ => format!("{}_{}_key", table.name, key.columns.join("_")),
+    });
+    let index = IndexDefinition { name, fields, kind: key.kind, is_partial: false };
+    if !table.indexes.contains(&index) {
+        table.indexes.push(index);
+    }
+    Ok(())
+}
+
+impl SqlCatalog {
+    pub(crate) fn has_relation(&self, name: &QualifiedName, path: SearchPath<'_>) -> bool {
+        self.find_view(name, path).is_some() || self.find_readable_table(name, path).is_ok()
+    }
+
+    /// The one of `tables` that `name` means. They come first, unless `path` lists their schema.
+    pub(crate) fn find_temporary<'t>(
+        &self,
+        tables: &'t [Arc<SqlTable>],
+        name: &QualifiedName,
+        path: SearchPath<'_>,
+    ) -> Option<&'t Arc<SqlTable>> {
+        let table = tables.iter().find(|table| table.definition.name == name.name)?;
+        let path = path.unwrap_or_default();
+        let is_visible = match (&name.schema, path.iter().position(|it| it == TEMPORARY_SCHEMA)) {
+            (Some(schema), _) => schema == TEMPORARY_SCHEMA,
+            (None, Some(end)) => !self.has_relation(name, Some(&path[..end])),
+            (None, None) => true,
+        };
+        is_visible.then_some(table)
+    }
+
+    /// Whether a function creates a temporary table with this name.
+    pub(crate) fn can_be_temporary(&self, name: &QualifiedName) -> bool {
+        let mut functions = self.functions.values().flatten();
+        functions.any(|it| it.syntax.program.summary.temporary_tables.contains(&name.name))
+    }
+
+    /// Defines a temporary table beside the `existing` ones. `selected` describes its query.
+    pub(crate) fn define_temporary(
+        &self,
+        syntax: &TemporaryTableSyntax,
+        selected: Option<&RowType>,
+        existing: &[Arc<SqlTable>],
+        path: SearchPath<'_>,
+    ) -> SqlResult<TableDefinition> {
+        let mut columns = Vec::new();
+        for (at, (name, column_type)) in selected.iter().flat_map(|it| &it.fields).enumerate() {
+            let name = syntax.column_names.get(at).unwrap_or(name).clone();
+            let column_type = column_type.clone();
+            columns.push(ColumnDefinition {
+                name,
+                column_type,
+                is_not_null: false,
+                source: ColumnSource::Plain,
+            });
+        }
+        for element in &syntax.elements {
+            columns.extend(self.define_columns(element, existing, path)?);
+            if columns.len() > COLUMNS_MAX {
+                return Err(too_complex("columns_max", COLUMNS_MAX));
+            }
+        }
+        let mut table = TableDefinition {
+            id: TEMPORARY_TABLE_ID,
+            schema: TEMPORARY_SCHEMA.to_owned(),
+            name: syntax.name.clone(),
+            columns,
+            checks: syntax.checks.clone(),
+            ..TableDefinition::default()
+        };
+        syntax.keys.iter().try_for_each(|key| add_key(&mut table, key))?;
+        Ok(table)
+    }
+
+    fn define_columns(
+        &self,
+        element: &TableElement,
+        existing: &[Arc<SqlTable>],
+        path: SearchPath<'_>,
+    ) -> SqlResult<Vec<ColumnDefinition>> {
+        match element {
+            TableElement::Column(column) => Ok(vec![ColumnDefinition {
+                name: column.name.clone(),
+                column_type: self.resolve_type(&column.declared, path)?,
+                is_not_null: column.is_not_null || column.is_serial,
+                source: column.source.clone(),
+            }]),
+            TableElement::Like(name) => {
+                let view = self.find_view(name, path).map(|view| &view.table);
+                let model = match self.find_temporary(existing, name, path).or(view) {
+                    Some(model) => model,
+                    None => self.find_readable_table(name, path)?,
+                };
+                let columns = model.definition.columns.iter().cloned();
+                Ok(columns
+                    .map(|it| ColumnDefinition { source: ColumnSource::Plain, ..it })
+                    .collect())
+            }
+        }
+    }
+}

@@ -1,0 +1,171 @@
+//! The stack of running functions and blocks, and the items of `GET DIAGNOSTICS`.
+
+use std::sync::Arc;
+
+use crate::syntax::definitions::FunctionSyntax;
+use crate::syntax::program::*;
+use crate::{ErrorCause, SqlError, SqlResult, SqlSession, sqlstate};
+
+/// One running function or `DO` block.
+pub(crate) struct CallFrame {
+    function: Option<Arc<FunctionSyntax>>,
+    reads_error_context: bool,
+    statement: ActiveStatement,
+    /// The value of `ROW_COUNT`.
+    row_count: u64,
+}
+
+/// The innermost running statement of a call.
+#[derive(Default)]
+pub(super) struct ActiveStatement {
+    /// Its line in the body.
+    line: u64,
+    /// Its position in its list, counted from 1.
+    number: usize,
+    activity: &'static str,
+    sql: Option<Arc<str>>,
+}
+
+impl CallFrame {
+    pub(super) fn new(program: &ProgramSyntax, function: Option<Arc<FunctionSyntax>>) -> Self {
+        let reads_error_context = program.reads_error_context;
+        Self { function, reads_error_context, statement: ActiveStatement::default(), row_count: 0 }
+    }
+}
+
+impl ActiveStatement {
+    pub(super) fn new(
+        program: &ProgramSyntax,
+        statement: &ProgramStatement,
+        number: usize,
+    ) -> Self {
+        let sql = statement.sql.as_ref();
+        Self {
+            line: statement.position.line.saturating_sub(program.lines_before),
+            number,
+            activity: sql.map_or_else(|| name_activity(&statement.kind), |sql| sql.activity),
+            sql: sql.map(|sql| sql.source.clone()),
+        }
+    }
+}
+
+fn name_activity(kind: &StatementKind) -> &'static str {
+    match kind {
+        StatementKind::Block(_) => "statement block",
+        StatementKind::Assign(..) => "assignment",
+        StatementKind::Branch { selector: None, otherwise: Some(_), .. } => "IF",
+        StatementKind::Branch { .. } => "CASE",
+        StatementKind::Loop { source, .. } => match source {
+            LoopSource::While(_) => "WHILE",
+            LoopSource::Range { .. } => "FOR with integer loop variable",
+            LoopSource::Rows(_, RowCommand::Static(_)) => "FOR over SELECT rows",
+            LoopSource::Rows(..) => "FOR over EXECUTE statement",
+            LoopSource::Elements { .. } => "FOREACH over array",
+        },
+        StatementKind::Exit { is_continue: true, .. } => "CONTINUE",
+        StatementKind::Exit { .. } => "EXIT",
+        StatementKind::Return(_) => "RETURN",
+        StatementKind::ReturnNext(_) => "RETURN NEXT",
+        StatementKind::ReturnQuery(_) => "RETURN QUERY",
+        StatementKind::Open(..) => "OPEN",
+        StatementKind::Fetch(_) => "FETCH",
+        StatementKind::Close(_) => "CLOSE",
+        StatementKind::Query { query: RowCommand::Dynamic(..), .. } => "EXECUTE",
+        StatementKind::Raise(_) | StatementKind::Reraise => "RAISE",
+        StatementKind::Assert(..) => "ASSERT",
+        StatementKind::Diagnostics(_) => "GET DIAGNOSTICS",
+        _ => "SQL statement",
+    }
+}
+
+/// The value of an item such as `COLUMN_NAME`, which the `option` of `RAISE` sets.
+fn read_object_name(error: &SqlError, option: &str) -> SqlResult<Option<String>> {
+    if error.cause != ErrorCause::Raised && error.code.starts_with("23") {
+        refuse!(format!("reading the {option} of a violated constraint"), "Use CONSTRAINT_NAME.");
+    }
+    Ok(error.object_names.iter().find(|(name, _)| *name == option).map(|(_, value)| value.clone()))
+}
+
+impl SqlSession<'_> {
+    /// Makes `statement` the running one, and returns the one that was.
+    pub(super) fn activate(&mut self, statement: ActiveStatement) -> ActiveStatement {
+        match self.call_stack.last_mut() {
+            Some(frame) => std::mem::replace(&mut frame.statement, statement),
+            None => statement,
+        }
+    }
+
+    pub(super) fn set_row_count(&mut self, row_count: u64) {
+        if let Some(frame) = self.call_stack.last_mut() {
+            frame.row_count = row_count;
+        }
+    }
+
+    /// Gives a new error the current call stack, if a handler can read that.
+    pub(super) fn add_error_context(&mut self, mut error: SqlError) -> SqlError {
+        if error.context.is_none() && self.call_stack.iter().any(|it| it.reads_error_context) {
+            // An exceeded limit is reported by the next step.
+            error.context = Some(self.describe_calls().unwrap_or_default());
+        }
+        error
+    }
+
+    fn write_signature(&self, function: &FunctionSyntax) -> String {
+        let inputs = function.parameters.iter().filter(|parameter| parameter.is_input);
+        let types =
+            inputs.filter_map(|input| self.catalog.resolve_signature_type(&input.declared).ok());
+        let types: Vec<_> = types.map(|input| input.to_string()).collect();
+        let name = function.name.to_string();
+        format!("{}({})", name.strip_prefix("public.").unwrap_or(&name), types.join(","))
+    }
+
+    /// The running calls, innermost first, in PostgreSQL's format.
+    fn describe_calls(&mut self) -> SqlResult<String> {
+        let mut lines = Vec::new();
+        for frame in self.call_stack.iter().rev() {
+            let ActiveStatement { line, number, activity, sql } = &frame.statement;
+            let parameters = frame.function.as_ref().map_or(0, |it| it.parameters.len());
+            self.meter.spend(16 * (1 + parameters) + sql.as_deref().map_or(0, str::len) / 8)?;
+            lines.extend(sql.as_ref().map(|sql| format!("SQL statement \"{sql}\"")));
+            let name = match &frame.function {
+                Some(function) if function.options.is_sql => {
+                    lines.push(format!(
+                        "SQL function \"{}\" statement {number}",
+                        function.name.name
+                    ));
+                    continue;
+                }
+                Some(function) => self.write_signature(function),
+                None => "inline_code_block".to_owned(),
+            };
+            lines.push(format!("PL/pgSQL function {name} line {line} at {activity}"));
+        }
+        Ok(lines.join("\n"))
+    }
+
+    /// The value of one item of `GET DIAGNOSTICS`. `caught` is the error of the running handler.
+    pub(super) fn read_diagnostic(
+        &mut self,
+        item: &str,
+        caught: Option<&SqlError>,
+    ) -> SqlResult<String> {
+        let value = match (item, caught) {
+            ("row_count", _) => self.call_stack.last().map(|frame| frame.row_count.to_string()),
+            ("pg_context", _) => Some(self.describe_calls()?),
+            (_, None) => bail!(
+                sqlstate::STACKED_DIAGNOSTICS_ACCESSED_WITHOUT_ACTIVE_HANDLER,
+                "GET STACKED DIAGNOSTICS cannot be used outside an exception handler"
+            ),
+            ("returned_sqlstate", Some(error)) => Some(error.code.clone()),
+            ("message_text", Some(error)) => Some(error.message.clone()),
+            ("pg_exception_detail", Some(error)) => error.detail.clone(),
+            ("pg_exception_hint", Some(error)) => error.hint.clone(),
+            ("pg_exception_context", Some(error)) => error.context.clone(),
+            ("constraint_name", Some(error)) => error.constraint.clone(),
+            (_, Some(error)) => {
+                read_object_name(error, item.trim_start_matches("pg_").trim_end_matches("_name"))?
+            }
+        };
+        Ok(value.unwrap_or_default())
+    }
+}

@@ -1,0 +1,222 @@
+//! Runs `TRUNCATE`, and the statements that create, index and drop temporary tables.
+
+use std::sync::Arc;
+
+use super::QueryContext;
+use super::dynamic::{PARSE_STEPS, PARSE_STEPS_PER_BYTE};
+use crate::catalog::temporary_definitions::add_key;
+use crate::catalog::{SearchPath, TriggerAction};
+use crate::names::quote_key;
+use crate::syntax::table_commands::*;
+use crate::syntax::tree::QualifiedName;
+use crate::temporary_tables::SerialValues;
+use crate::{ColumnSource, SqlResult, SqlSession, SqlTable, TableDefinition, sqlstate};
+
+/// The memory that is counted for each column, index and byte of an expression in a definition.
+const DEFINITION_PART_BYTES: usize = 128;
+
+fn quote_table(table: &SqlTable) -> String {
+    quote_key(&(table.definition.schema.clone(), table.definition.name.clone()))
+}
+
+impl SqlSession<'_> {
+    /// Runs `command`, and returns its row count. Returns `None` if it would change a permanent
+    /// table in a way that needs a migration.
+    pub(super) fn run_table_command(
+        &mut self,
+        context: &QueryContext<'_>,
+        command: &TableCommand,
+    ) -> SqlResult<Option<u64>> {
+        match command {
+            TableCommand::Create(syntax) => {
+                return self.create_temporary(context, syntax).map(Some);
+            }
+            TableCommand::Truncate(syntax) => {
+                return Ok(self.truncate(context, syntax)?.then_some(0));
+            }
+            TableCommand::Index { table, key } => {
+                let Some(table) = self.find_temporary(table, context.path)? else {
+                    return Ok(None);
+                };
+                let mut definition = table.definition.clone();
+                add_key(&mut definition, key)?;
+                let indexed = self.compile_temporary(definition)?;
+                let (rows, serials) = self.temporary.remove(&table, &mut self.meter)?;
+                self.temporary.create(indexed, rows, serials, &mut self.meter)?;
+            }
+            TableCommand::Drop { tables, is_optional } => {
+                for name in tables {
+                    if let Some(table) = self.find_temporary(name, context.path)? {
+                        self.temporary.remove(&table, &mut self.meter)?;
+                    } else if self.catalog.has_relation(name, context.path) {
+                        return Ok(None);
+                    } else if !is_optional {
+                        bail!(sqlstate::UNDEFINED_TABLE, "table \"{name}\" does not exist");
+                    }
+                }
+            }
+        }
+        Ok(Some(0))
+    }
+
+    fn find_temporary(
+        &mut self,
+        name: &QualifiedName,
+        path: SearchPath<'_>,
+    ) -> SqlResult<Option<Arc<SqlTable>>> {
+        let tables = self.temporary.list();
+        self.meter.spend(16 + tables.len())?;
+        Ok(self.catalog.find_temporary(&tables, name, path).cloned())
+    }
+
+    fn compile_temporary(&mut self, definition: TableDefinition) -> SqlResult<Arc<SqlTable>> {
+        let width = definition.columns.len();
+        let sources = definition.columns.iter().filter_map(|column| match &column.source {
+            ColumnSource::Default(source) | ColumnSource::Generated(source) => Some(source),
+            _ => None,
+        });
+        let mut parts = (1 + width) * (1 + definition.indexes.len());
+        for source in sources.chain(definition.checks.iter().map(|(_, check)| check)) {
+            self.meter.spend(PARSE_STEPS)?;
+            parts += width + source.len();
+        }
+        self.meter.spend(parts * PARSE_STEPS_PER_BYTE)?;
+        self.meter.hold_for_session(parts * DEFINITION_PART_BYTES)?;
+        SqlTable::new_temporary(definition).map(Arc::new)
+    }
+
+    fn create_temporary(
+        &mut self,
+        context: &QueryContext<'_>,
+        syntax: &TemporaryTableSyntax,
+    ) -> SqlResult<u64> {
+        let name = QualifiedName { schema: None, name: syntax.name.clone() };
+        if self.find_temporary(&name, None)?.is_some() {
+            if syntax.is_optional {
+                return Ok(0);
+            }
+            // Released versions let a transaction repeat this form, so it replaces the table.
+            if !syntax.drops_on_commit || syntax.query.is_none() {
+                bail!(sqlstate::DUPLICATE_TABLE, "relation \"{name}\" already exists");
+            }
+        }
+        let result = syntax.query.map(|id| self.run_query(context, id, usize::MAX)).transpose()?;
+        let (selected, rows) = result.map(|(result, ..)| (result.row_type, result.rows)).unzip();
+        let definition = self.catalog.define_temporary(
+            syntax,
+            selected.as_deref(),
+            &self.temporary.list(),
+            context.path,
+        )?;
+        let table = self.compile_temporary(definition)?;
+        let mut serials = SerialValues::new();
+        for element in &syntax.elements {
+            if let TableElement::Column(column) = element
+                && column.is_serial
+            {
+                serials.extend(table.row_type.find(&column.name).map(|at| (at, 0)));
+            }
+        }
+        if serials.keys().any(|at| !table.field_types[*at].is_integer()) {
+            bail!(
+                sqlstate::INVALID_PARAMETER_VALUE,
+                "an identity column must have an integer type"
+            );
+        }
+        if let Some(replaced) = self.find_temporary(&name, None)? {
+            self.temporary.remove(&replaced, &mut self.meter)?;
+        }
+        let rows = rows.unwrap_or_default();
+        let row_count = rows.len() as u64;
+        self.temporary.create(table, rows, serials, &mut self.meter).map(|()| row_count)
+    }
+
+    /// Returns false if the host cannot truncate one of the tables.
+    fn truncate(&mut self, context: &QueryContext<'_>, syntax: &TruncateSyntax) -> SqlResult<bool> {
+        if context.is_stable {
+            bail!(
+                sqlstate::FEATURE_NOT_SUPPORTED,
+                "TRUNCATE is not allowed in a non-volatile function"
+            );
+        }
+        let mut tables = Vec::new();
+        for name in &syntax.tables {
+            if let Some(table) = self.find_temporary(name, context.path)? {
+                let (_, mut serials) = self.temporary.remove(&table, &mut self.meter)?;
+                if syntax.restarts {
+                    serials.values_mut().for_each(|last| *last = 0);
+                }
+                let emptied = self.compile_temporary(table.definition.clone())?;
+                self.temporary.create(emptied, Vec::new(), serials, &mut self.meter)?;
+            } else {
+                tables.push(self.catalog.find_table(name, context.path)?.clone());
+            }
+        }
+        let mut deletions = Vec::new();
+        while let Some(table) = tables.get(deletions.len()).cloned() {
+            let Some(referrers) = self.host.list_truncated_with(&table) else { return Ok(false) };
+            self.check_truncation(&table, syntax)?;
+            for referrer in referrers {
+                if tables.iter().any(|it| it.definition.id == referrer.definition.id) {
+                    continue;
+                }
+                if !syntax.cascades {
+                    bail!(
+                        sqlstate::FEATURE_NOT_SUPPORTED,
+                        "cannot truncate a table that \"{}\" references: add CASCADE",
+                        referrer.definition.name
+                    );
+                }
+                tables.push(referrer);
+            }
+            deletions.push(format!(
+                "d{} as (delete from {})",
+                deletions.len(),
+                quote_table(&table)
+            ));
+        }
+        if deletions.is_empty() {
+            return Ok(true);
+        }
+        // Foreign keys are checked when a statement ends, so one statement empties all tables.
+        let skipped_triggers = self.host.skips_triggers();
+        self.host.set_skips_triggers(true);
+        let result = self.run_generated(&format!("with {} select 1", deletions.join(", ")));
+        self.host.set_skips_triggers(skipped_triggers);
+        result.map(|()| true)
+    }
+
+    fn check_truncation(&mut self, table: &SqlTable, syntax: &TruncateSyntax) -> SqlResult<()> {
+        let name = &table.definition.name;
+        if !self.has_owner_rights() {
+            refuse!(
+                format!("TRUNCATE of {name} with the caller's rights"),
+                "Use DELETE, or a security definer function."
+            );
+        }
+        for trigger in self.catalog.triggers(table) {
+            let is_guard =
+                matches!(trigger.action, TriggerAction::Materialized | TriggerAction::RefuseWrite);
+            if is_guard || trigger.syntax.firing.has_truncate {
+                refuse!(
+                    format!("TRUNCATE of {name} with the trigger {}", trigger.name()),
+                    "Use DELETE."
+                );
+            }
+        }
+        if !syntax.restarts {
+            return Ok(());
+        }
+        for column in &table.definition.columns {
+            self.meter.spend(PARSE_STEPS)?;
+            if self
+                .catalog
+                .find_serial_sequence((&quote_table(table), &column.name), None)?
+                .is_some()
+            {
+                refuse!("RESTART IDENTITY in a function or a job", "Omit it, or use a migration.");
+            }
+        }
+        Ok(())
+    }
+}

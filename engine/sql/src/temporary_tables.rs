@@ -1,0 +1,322 @@
+//! The temporary tables of a session. They exist only in its memory, so they have no policies,
+//! triggers or foreign keys, and are never replicated.
+//!
+//! Rows are versioned: an update deletes one version and appends another. The length of the undo
+//! log is the clock for savepoints and for the snapshots of statements.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::sync::Arc;
+
+use crate::plan::BoundQuery;
+use crate::syntax::program::QueryId;
+use crate::{
+    IndexKind, ScanCondition, ScanOperator, ScanPage, ScanPath, ScanRequest, SqlError, SqlMeter,
+    SqlResult, SqlTable, SqlValue, StoredRow, TableField, sqlstate,
+};
+
+/// The temporary tables that can exist at one time.
+const TEMPORARY_TABLES_MAX: usize = 64;
+/// The steps for writing a row, and for each of its index entries.
+const WRITE_STEPS: usize = 8;
+/// How many invisible versions are skipped in one step.
+const VERSIONS_PER_STEP: usize = 4;
+
+/// The last value of each `serial` column, by its position.
+pub(crate) type SerialValues = BTreeMap<usize, i64>;
+
+struct RowVersion {
+    values: Vec<SqlValue>,
+    /// The times at which it is visible.
+    lifetime: std::ops::Range<usize>,
+}
+
+struct TableRows {
+    table: Arc<SqlTable>,
+    /// The position of a version is its key.
+    versions: Vec<RowVersion>,
+    /// For each index, the indexed values and the position of every version.
+    indexes: Vec<BTreeSet<(Vec<SqlValue>, usize)>>,
+    serials: SerialValues,
+}
+
+/// An entry of the undo log. `table` is a position in the list of tables at that time.
+enum TableChange {
+    Created,
+    Dropped { table: usize, rows: TableRows },
+    Inserted { table: usize, version: usize },
+    Deleted { table: usize, version: usize },
+}
+
+#[derive(Default)]
+pub(crate) struct TemporaryTables {
+    tables: Vec<TableRows>,
+    log: Vec<TableChange>,
+    /// The time at which the running statement began.
+    pub(crate) snapshot: Option<usize>,
+    /// The plans that were bound with these tables, by the memory address of their program's cache.
+    pub(crate) plans: BTreeMap<(usize, QueryId), Arc<BoundQuery>>,
+}
+
+/// The value that `conditions` require of `field`.
+fn find_equal_value(conditions: &[ScanCondition<'_>], field: &TableField) -> Option<SqlValue> {
+    conditions.iter().find_map(|condition| {
+        let ScanCondition::Test(test) = condition else { return None };
+        let is_plain = test.functions.is_empty() && !matches!(test.value, SqlValue::Bytes(_));
+        let is_equality = test.operator == ScanOperator::Equal && test.field == field;
+        (is_plain && is_equality).then(|| test.value.clone())
+    })
+}
+
+impl TableRows {
+    fn read_indexed(&self, index: usize, values: &[SqlValue]) -> Vec<SqlValue> {
+        let read = |field: &TableField| match field {
+            TableField::Column(at) => values[*at].clone(),
+            TableField::Undeclared(_) => SqlValue::Null,
+        };
+        self.table.definition.indexes[index].fields.iter().map(read).collect()
+    }
+
+    /// The versions whose values in `index` start with `prefix`.
+    fn look_up(&self, index: usize, prefix: &[SqlValue]) -> Vec<usize> {
+        let entries = self.indexes[index].range((prefix.to_vec(), 0)..);
+        entries.take_while(|(values, _)| values.starts_with(prefix)).map(|it| it.1).collect()
+    }
+
+    fn read(&self, version: usize, time: usize) -> Option<StoredRow> {
+        let row = self.versions.get(version).filter(|row| row.lifetime.contains(&time))?;
+        Some(StoredRow { key: format!("{version:010}").into(), values: row.values.clone() })
+    }
+
+    fn find_duplicate(
+        &self,
+        index: usize,
+        values: &[SqlValue],
+        time: usize,
+        meter: &mut SqlMeter,
+    ) -> SqlResult<Option<StoredRow>> {
+        let key = self.read_indexed(index, values);
+        if key.iter().any(SqlValue::is_null) {
+            return Ok(None);
+        }
+        let versions = self.look_up(index, &key);
+        meter.spend(WRITE_STEPS + versions.len() / VERSIONS_PER_STEP)?;
+        Ok(versions.into_iter().find_map(|version| self.read(version, time)))
+    }
+
+    /// Adds a version that is visible from `time` on.
+    fn append(
+        &mut self,
+        values: Vec<SqlValue>,
+        time: usize,
+        meter: &mut SqlMeter,
+    ) -> SqlResult<()> {
+        for (at, index) in self.table.definition.indexes.iter().enumerate() {
+            if index.kind != IndexKind::Plain
+                && self.find_duplicate(at, &values, time, meter)?.is_some()
+            {
+                let error = error!(
+                    sqlstate::UNIQUE_VIOLATION,
+                    "duplicate key value violates unique constraint \"{}\"", index.name
+                );
+                return Err(error.with_constraint(&index.name));
+            }
+        }
+        let keys: Vec<_> =
+            (0..self.indexes.len()).map(|at| self.read_indexed(at, &values)).collect();
+        for stored in keys.iter().chain([&values]) {
+            meter.spend(WRITE_STEPS)?;
+            meter.hold_for_session(size_of::<RowVersion>() + SqlValue::count_bytes(stored))?;
+        }
+        for (index, key) in self.indexes.iter_mut().zip(keys) {
+            index.insert((key, self.versions.len()));
+        }
+        self.versions.push(RowVersion { values, lifetime: time..usize::MAX });
+        Ok(())
+    }
+
+    /// The versions that can meet `conditions`, if an index serves them.
+    fn narrow(&self, conditions: &[ScanCondition<'_>]) -> Option<Vec<usize>> {
+        let prefixes = self.table.definition.indexes.iter().map(|index| {
+            index
+                .fields
+                .iter()
+                .map_while(|field| find_equal_value(conditions, field))
+                .collect::<Vec<_>>()
+        });
+        let (index, prefix) = prefixes.enumerate().max_by_key(|(_, prefix)| prefix.len())?;
+        (!prefix.is_empty()).then(|| self.look_up(index, &prefix))
+    }
+}
+
+impl TemporaryTables {
+    pub(crate) fn now(&self) -> usize {
+        self.log.len()
+    }
+
+    pub(crate) fn list(&self) -> Vec<Arc<SqlTable>> {
+        self.tables.iter().map(|rows| rows.table.clone()).collect()
+    }
+
+    fn locate(&self, table: &SqlTable) -> SqlResult<usize> {
+        let position = self.tables.iter().position(|rows| std::ptr::eq(&*rows.table, table));
+        position.ok_or_else(|| {
+            error!(
+                sqlstate::OBJECT_IN_USE,
+                "table \"{}\" was replaced while a statement used it", table.definition.name
+            )
+        })
+    }
+
+    pub(crate) fn create(
+        &mut self,
+        table: Arc<SqlTable>,
+        initial: Vec<Vec<SqlValue>>,
+        serials: SerialValues,
+        meter: &mut SqlMeter,
+    ) -> SqlResult<()> {
+        if self.tables.len() >= TEMPORARY_TABLES_MAX {
+            return Err(SqlError::limit(
+                sqlstate::PROGRAM_LIMIT_EXCEEDED,
+                "temporary_tables_max",
+                TEMPORARY_TABLES_MAX,
+            ));
+        }
+        let indexes = vec![BTreeSet::new(); table.definition.indexes.len()];
+        let mut rows = TableRows { table, versions: Vec::new(), indexes, serials };
+        initial.into_iter().try_for_each(|values| rows.append(values, 0, meter))?;
+        self.tables.push(rows);
+        self.log.push(TableChange::Created);
+        self.plans.clear();
+        Ok(())
+    }
+
+    /// Drops a table, and returns its current rows and counters.
+    pub(crate) fn remove(
+        &mut self,
+        table: &SqlTable,
+        meter: &mut SqlMeter,
+    ) -> SqlResult<(Vec<Vec<SqlValue>>, SerialValues)> {
+        let table = self.locate(table)?;
+        meter.spend(
+            self.tables[table].versions.len() * (1 + self.tables[table].table.width() / 4),
+        )?;
+        let rows = self.tables.remove(table);
+        let current = rows.versions.iter().filter(|row| row.lifetime.contains(&self.now()));
+        let contents = (current.map(|row| row.values.clone()).collect(), rows.serials.clone());
+        self.log.push(TableChange::Dropped { table, rows });
+        self.plans.clear();
+        Ok(contents)
+    }
+
+    /// Undoes the changes since `time`. Counters keep their values.
+    pub(crate) fn roll_back(&mut self, time: usize) {
+        for change in self.log.drain(time..).rev() {
+            match change {
+                TableChange::Created => {
+                    self.tables.pop();
+                    self.plans.clear();
+                }
+                TableChange::Dropped { table, rows } => {
+                    self.tables.insert(table, rows);
+                    self.plans.clear();
+                }
+                TableChange::Inserted { table, version } => {
+                    self.tables[table].versions[version].lifetime.end = 0
+                }
+                TableChange::Deleted { table, version } => {
+                    self.tables[table].versions[version].lifetime.end = usize::MAX
+                }
+            }
+        }
+    }
+
+    pub(crate) fn count_versions(&self, table: &SqlTable) -> SqlResult<usize> {
+        Ok(self.tables[self.locate(table)?].versions.len())
+    }
+
+    pub(crate) fn scan(
+        &self,
+        request: &ScanRequest<'_>,
+        meter: &mut SqlMeter,
+    ) -> SqlResult<ScanPage> {
+        let rows = &self.tables[self.locate(request.table)?];
+        meter.report_path(ScanPath { access: "temporary table", index: None });
+        let mut page = ScanPage::default();
+        let versions = rows.narrow(request.conditions).unwrap_or_else(|| {
+            let start = request.cursor.as_deref().and_then(|it| it.downcast_ref::<usize>());
+            let start = start.copied().unwrap_or(0);
+            let end = rows.versions.len().min(start + request.rows_wanted);
+            if end < rows.versions.len() {
+                page.next = Some(Rc::new(end));
+            }
+            (start..end).collect()
+        });
+        meter.spend(versions.len() / VERSIONS_PER_STEP)?;
+        let time = self.snapshot.unwrap_or(self.now());
+        for row in versions.into_iter().filter_map(|version| rows.read(version, time)) {
+            meter.spend(2 + row.values.len() / 4)?;
+            page.rows.push(row);
+        }
+        Ok(page)
+    }
+
+    /// Numbers the `serial` columns of a new row that have no value.
+    pub(crate) fn fill_serials(
+        &mut self,
+        table: &SqlTable,
+        values: &mut [SqlValue],
+    ) -> SqlResult<()> {
+        let position = self.locate(table)?;
+        for (column, last) in &mut self.tables[position].serials {
+            if values[*column].is_null() {
+                *last += 1;
+                values[*column] =
+                    crate::value::cast::check_integer(Some(*last), &table.field_types[*column])?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) fn find_conflict(
+        &self,
+        table: &SqlTable,
+        index: usize,
+        values: &[SqlValue],
+        meter: &mut SqlMeter,
+    ) -> SqlResult<Option<StoredRow>> {
+        self.tables[self.locate(table)?].find_duplicate(index, values, self.now(), meter)
+    }
+
+    /// Inserts (no `old`), updates or deletes (no `new`) a row.
+    pub(crate) fn write_row(
+        &mut self,
+        table: &SqlTable,
+        old: Option<&StoredRow>,
+        new: Option<&[SqlValue]>,
+        meter: &mut SqlMeter,
+    ) -> SqlResult<()> {
+        let table = self.locate(table)?;
+        let rows = &mut self.tables[table];
+        meter.hold_for_session(2 * size_of::<TableChange>())?;
+        if let Some(old) = old {
+            let version: usize = old.key.parse().unwrap_or(usize::MAX);
+            let Some(row) =
+                rows.versions.get_mut(version).filter(|it| it.lifetime.end == usize::MAX)
+            else {
+                bail!(
+                    sqlstate::TRIGGERED_DATA_CHANGE_VIOLATION,
+                    "the row was already modified by the current command"
+                )
+            };
+            self.log.push(TableChange::Deleted { table, version });
+            row.lifetime.end = self.log.len();
+        }
+        if let Some(new) = new {
+            let version = rows.versions.len();
+            rows.append(new.to_vec(), self.log.len() + 1, meter)?;
+            self.log.push(TableChange::Inserted { table, version });
+        }
+        Ok(())
+    }
+}

@@ -34,6 +34,8 @@ pub(crate) const VALUE_DEPTH_MAX: usize = 100;
 pub(crate) const NUMERIC_DIGITS_MAX: u32 = 1_000;
 /// The length of a regular expression.
 pub(crate) const PATTERN_BYTES_MAX: usize = 2_048;
+/// Nesting of parentheses in a regular expression.
+pub(crate) const REGEX_DEPTH_MAX: usize = 32;
 /// The size of a compiled regular expression.
 pub(crate) const REGEX_BYTES_MAX: usize = 2 << 20;
 /// The size of a compiled regular expression that a catalog caches.

@@ -11,7 +11,8 @@ use std::sync::Arc;
 
 use crate::builtins::BuiltInFunction;
 use crate::limits::with_stack;
-use crate::syntax::tree::{JoinKind, ModifySyntax, SetOperator, SubqueryKind, WindowFrame};
+use crate::syntax::tree::{JoinKind, ModifySyntax, SetOperator, SubqueryKind};
+use crate::syntax::window_frame::WindowFrame;
 use crate::{
     RowOperation, RowType, ScanFunction, ScanOperator, ScanOrder, SortDirection, SqlFunction,
     SqlTable, SqlType, SqlValue, SqlView, TableField,
@@ -579,9 +580,12 @@ pub(crate) struct AggregateCall {
     pub(crate) result: SqlType,
     pub(crate) is_distinct: bool,
     pub(crate) filter: Option<BoundExpr>,
-    /// The sort keys. For a window function, the partition keys come first.
+    /// The sort keys. For a window function, the partition keys come first, and the offsets of the
+    /// frame follow without a direction.
     pub(crate) order: Vec<BoundExpr>,
     pub(crate) directions: Vec<(usize, SortDirection)>,
+    /// How many of the last arguments are outside `WITHIN GROUP`, and so constant in a group.
+    pub(crate) direct_arguments: usize,
     /// The number of partition keys, and the frame.
     pub(crate) window: Option<(usize, WindowFrame)>,
     /// The slot that receives the result.

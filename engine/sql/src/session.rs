@@ -59,7 +59,7 @@ pub struct SqlSession<'a> {
     /// The settings assigned by `set_config`.
     pub(crate) settings: crate::builtins::SessionSettings,
     /// The regular expressions that this session has been charged for compiling.
-    pub(crate) regexes: BTreeMap<String, crate::NfaSearch>,
+    pub(crate) regexes: BTreeMap<String, crate::regex::ActiveRegex>,
     /// Counts the vector searches that stopped at their candidate limit, so that a sort can tell
     /// whether a wider search would find more rows.
     pub(crate) truncated_searches: u64,

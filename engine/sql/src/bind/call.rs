@@ -15,7 +15,7 @@ use crate::plan::*;
 use crate::syntax::rewrite::VARIADIC_ARGUMENT;
 use crate::syntax::tree::{CallSyntax, QualifiedName};
 use crate::value::types::{CastContext, TypeCategory};
-use crate::{SortDirection, SqlFunction, SqlResult, SqlType, SqlValue};
+use crate::{SqlFunction, SqlResult, SqlType, SqlValue};
 
 enum CallTarget {
     BuiltIn(&'static BuiltInFunction),
@@ -659,7 +659,11 @@ impl QueryBinder<'_> {
     /// their own plan nodes, so they are added to `self.pending` and replaced by their result slot.
     pub(super) fn bind_call(&mut self, call: &CallSyntax) -> SqlResult<BoundExpr> {
         let (windows_before, first_read) = (self.count_window_calls(), self.read_slots.len());
-        let (bound, returns_set) = self.resolve_call(call)?;
+        let (bound, returns_set) = if call.is_hypothetical_set() {
+            (self.resolve_hypothetical_set(call)?, false)
+        } else {
+            self.resolve_call(call)?
+        };
         if let ExprKind::BuiltIn(function) = bound.kind
             && function.combines_rows()
         {
@@ -755,43 +759,5 @@ impl QueryBinder<'_> {
             );
         }
         Ok(())
-    }
-
-    /// Binds the `FILTER`, `ORDER BY` and `OVER` clauses of an aggregate or window call. Partition
-    /// keys become its leading sort keys. The caller assigns the result slot.
-    fn describe_aggregate(
-        &mut self,
-        call: &CallSyntax,
-        function: &'static BuiltInFunction,
-        bound: BoundExpr,
-    ) -> SqlResult<AggregateCall> {
-        if call.is_ordered_set() && !call.has_within_group {
-            bail!("42809", "WITHIN GROUP is required for ordered-set aggregate {}", call.name);
-        }
-        let (partition, sorted) = match &call.window {
-            None if matches!(function.body, FunctionBody::Window(_)) => {
-                bail!("42809", "window function {} requires an OVER clause", call.name)
-            }
-            None => (&[][..], &call.order),
-            Some(_) if call.is_distinct || !call.order.is_empty() => {
-                bail!("0A000", "DISTINCT and ORDER BY are not implemented for window functions")
-            }
-            Some(window) => (&window.partition[..], &window.order),
-        };
-        let directions = partition
-            .iter()
-            .map(|_| SortDirection::default())
-            .chain(sorted.iter().map(|key| key.1));
-        Ok(AggregateCall {
-            function,
-            arguments: bound.operands,
-            result: bound.result,
-            is_distinct: call.is_distinct,
-            filter: self.bind_condition(call.filter.as_ref(), "argument of FILTER")?.pop(),
-            order: self.bind_all(partition.iter().chain(sorted.iter().map(|key| &key.0)))?,
-            directions: directions.enumerate().collect(),
-            window: call.window.as_ref().map(|window| (partition.len(), window.frame)),
-            slot: 0,
-        })
     }
 }

@@ -7,6 +7,7 @@
 //! A running statement keeps its current row values in one array, whose positions are *slots*. The
 //! rows of CTEs and subqueries are kept in numbered *buffers*. The binder allocates both.
 
+mod aggregate;
 mod barrier;
 mod blind_writes;
 mod bodies;

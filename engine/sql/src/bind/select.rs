@@ -181,6 +181,14 @@ impl QueryBinder<'_> {
         let key_sets = tail.take_key_sets(&grouping.keys);
         let mut ungrouped = grouping.list_ungrouped(scope);
         ungrouped.extend(key_sets.iter().map(|set| set.slots.start));
+        for call in aggregates {
+            for direct in call.arguments.iter().rev().take(call.direct_arguments) {
+                check_grouping(direct, &grouping.keys, &ungrouped)?;
+                if grouping.sets.len() > 1 && direct.reads(|slot| slot >= self.pending.first_slot) {
+                    refuse!("a key of grouping sets before WITHIN GROUP", "Use UNION ALL.");
+                }
+            }
+        }
         tail.list_exprs().try_for_each(|expr| check_grouping(expr, &grouping.keys, &ungrouped))?;
         tail.sets.splice(0..0, key_sets);
         Ok(())

@@ -16,6 +16,7 @@
 //! abbreviated in closures as `c` (the context) and `a` (the arguments).
 
 mod arrays;
+mod binary_strings;
 mod clock;
 mod context;
 mod cron;
@@ -40,6 +41,9 @@ mod periods;
 mod pgp;
 mod random;
 mod realtime;
+mod regex_calls;
+mod regex_functions;
+mod regression;
 mod relations;
 mod sequences;
 mod series;
@@ -54,6 +58,7 @@ mod templates;
 pub(crate) mod text_search;
 mod time_fields;
 mod transcendental;
+mod unicode;
 mod vault;
 
 use std::cmp::Ordering;
@@ -61,11 +66,11 @@ use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 pub use crypto::HIDDEN_PASSWORD_HASH;
+pub(crate) use datetime::shift;
 pub use identity::is_identity_setting;
 pub(crate) use math::add_values;
-pub(crate) use patterns::RegexCache;
-pub use patterns::translate_regex;
 pub(crate) use random::SeededGenerator;
+pub(crate) use regex_calls::RegexCache;
 pub(crate) use sequences::SequenceValues;
 pub use settings::STORAGE_OPERATION_SETTING;
 pub(crate) use settings::SessionSettings;
@@ -411,6 +416,7 @@ static REGISTRY: LazyLock<FunctionRegistry> = LazyLock::new(|| {
     let modules = [
         arrays::register,
         clock::register,
+        binary_strings::register,
         context::register,
         cron::register,
         crypto::register,
@@ -433,6 +439,8 @@ static REGISTRY: LazyLock<FunctionRegistry> = LazyLock::new(|| {
         pgp::register,
         random::register,
         realtime::register,
+        regex_functions::register,
+        regression::register,
         relations::register,
         sequences::register,
         series::register,
@@ -446,6 +454,7 @@ static REGISTRY: LazyLock<FunctionRegistry> = LazyLock::new(|| {
         text_search::register,
         time_fields::register,
         transcendental::register,
+        unicode::register,
         vault::register,
     ];
     modules.iter().for_each(|register| register(&mut registry));

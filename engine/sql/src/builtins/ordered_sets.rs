@@ -4,19 +4,32 @@
 //! The aggregates receive the non-null values in sorted order. For a percentile, each is followed
 //! by the requested fraction, so `pairs` is `[value, fraction, value, fraction, ...]`.
 
-use super::{AggregateKind, FunctionBody, FunctionRegistry, WindowKind, add_values};
+use super::{AggregateKind, CallContext, FunctionBody, FunctionRegistry, WindowKind, add_values};
+use crate::sqlstate::NUMERIC_VALUE_OUT_OF_RANGE;
 use crate::{SqlResult, SqlValue};
 
-fn read_fraction(pairs: &[SqlValue]) -> SqlResult<Option<f64>> {
-    match pairs[1] {
-        SqlValue::Float(fraction) if (0.0..=1.0).contains(&fraction) => Ok(Some(fraction)),
-        SqlValue::Null => Ok(None),
-        _ => bail!("22003", "percentile value {} is not between 0 and 1", pairs[1]),
+/// Applies `compute` to a fraction, or to each one of an array.
+fn map_fractions(
+    context: &mut CallContext<'_, '_>,
+    pairs: &[SqlValue],
+    fractions: &SqlValue,
+    compute: fn(&[SqlValue], f64) -> SqlResult<SqlValue>,
+) -> SqlResult<SqlValue> {
+    context.spend(4)?;
+    match fractions {
+        SqlValue::Float(fraction) if (0.0..=1.0).contains(fraction) => compute(pairs, *fraction),
+        SqlValue::Array(all) => {
+            let results = all.iter().map(|it| map_fractions(context, pairs, it, compute));
+            Ok(SqlValue::array(results.collect::<SqlResult<_>>()?))
+        }
+        SqlValue::Null => Ok(SqlValue::Null),
+        _ => {
+            bail!(NUMERIC_VALUE_OUT_OF_RANGE, "percentile value {fractions} is not between 0 and 1")
+        }
     }
 }
 
-fn interpolate_percentile(pairs: &[SqlValue]) -> SqlResult<SqlValue> {
-    let Some(fraction) = read_fraction(pairs)? else { return Ok(SqlValue::Null) };
+fn interpolate_percentile(pairs: &[SqlValue], fraction: f64) -> SqlResult<SqlValue> {
     let position = fraction * (pairs.len() / 2 - 1) as f64;
     let (low, high) = (&pairs[2 * position.floor() as usize], &pairs[2 * position.ceil() as usize]);
     match low {
@@ -30,8 +43,7 @@ fn interpolate_percentile(pairs: &[SqlValue]) -> SqlResult<SqlValue> {
     }
 }
 
-fn pick_percentile(pairs: &[SqlValue]) -> SqlResult<SqlValue> {
-    let Some(fraction) = read_fraction(pairs)? else { return Ok(SqlValue::Null) };
+fn pick_percentile(pairs: &[SqlValue], fraction: f64) -> SqlResult<SqlValue> {
     let rank = (fraction * (pairs.len() / 2) as f64).ceil() as usize;
     Ok(pairs[2 * rank.saturating_sub(1)].clone())
 }
@@ -46,13 +58,14 @@ pub(super) fn register(registry: &mut FunctionRegistry) {
     use AggregateKind::Collect;
     registry.add_aggregate(
         "percentile_cont",
-        "float8, float8 -> float8; interval, float8 -> interval",
-        Collect(|_, pairs| interpolate_percentile(pairs)),
+        "float8, float8 -> float8; interval, float8 -> interval; \
+         float8, float8[] -> float8[]; interval, float8[] -> interval[]",
+        Collect(|c, pairs| map_fractions(c, pairs, &pairs[1], interpolate_percentile)),
     );
     registry.add_aggregate(
         "percentile_disc",
-        "T, float8 -> T",
-        Collect(|_, pairs| pick_percentile(pairs)),
+        "T, float8 -> T; T, float8[] -> T[]",
+        Collect(|c, pairs| map_fractions(c, pairs, &pairs[1], pick_percentile)),
     );
     registry.add_aggregate("mode", "T -> T", Collect(|_, values| Ok(find_mode(values))));
     registry.register("ntile", "int4 -> int4", FunctionBody::Window(WindowKind::Tile), |_| {});

@@ -1,6 +1,7 @@
-//! Aggregates for variance and standard deviation, and `bit_and`, `bit_or` and `any_value`. Each
+//! Aggregates for variance and standard deviation, and the bitwise ones and `any_value`. Each
 //! receives all non-null values of its group at once.
 
+use super::regression::check_deviation;
 use super::{AggregateKind, CallContext, FunctionRegistry};
 use crate::SqlValue::{self, *};
 use crate::value::decimal::RoundingMode;
@@ -18,8 +19,15 @@ fn compute_variance(
     }
     context.meter().spend(count * 8 + SqlValue::count_bytes(values) / 4)?;
     if let Float(_) = values[0] {
-        let mean = values.iter().map(SqlValue::float).sum::<f64>() / count as f64;
-        let squares: f64 = values.iter().map(|it| (it.float() - mean).powi(2)).sum();
+        // The Youngs-Cramer algorithm, which gives PostgreSQL's rounding errors.
+        let mut sum = 0.0;
+        let mut squares = 0.0;
+        for (before, value) in values.iter().enumerate() {
+            sum += value.float();
+            let deviation = value.float() * (before + 1) as f64 - sum;
+            squares += deviation * deviation / (before * (before + 1)).max(1) as f64;
+        }
+        let squares = check_deviation(squares, values)?;
         return Ok(Float(squares / (count - lost_degrees) as f64));
     }
     let (mut sum, mut squares) = (ExactDecimal::from(0), ExactDecimal::from(0));
@@ -68,6 +76,11 @@ pub(super) fn register(r: &mut FunctionRegistry) {
         "bit_or",
         INTEGERS,
         Collect(|_, a| Ok(Int(a.iter().fold(0, |all, it| all | it.int())))),
+    );
+    r.add_aggregate(
+        "bit_xor",
+        INTEGERS,
+        Collect(|_, a| Ok(Int(a.iter().fold(0, |all, it| all ^ it.int())))),
     );
     r.add_aggregate("any_value", "T -> T", Collect(|_, a| Ok(a[0].clone())));
 }

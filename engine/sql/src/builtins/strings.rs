@@ -8,6 +8,8 @@ use base64::engine::general_purpose::STANDARD;
 
 use super::{AggregateKind, CallContext, FunctionRegistry};
 use crate::SqlValue::{self, *};
+use crate::sqlstate::{INVALID_PARAMETER_VALUE, NULL_VALUE_NOT_ALLOWED};
+use crate::value::bytes::decode_escapes;
 use crate::value::text::{decode_hex, encode_hex};
 use crate::{SqlResult, SqlType};
 
@@ -143,53 +145,141 @@ pub(super) fn quote_identifier(name: &str) -> String {
     if is_plain { name.to_owned() } else { format!("\"{}\"", name.replace('"', "\"\"")) }
 }
 
-/// The number at the start of `text`, and the rest.
-fn split_number(text: &str) -> (Option<usize>, &str) {
-    let (digits, rest) = text.split_at(text.bytes().take_while(u8::is_ascii_digit).count());
-    (digits.parse::<u32>().ok().map(|number| number as usize), rest)
+/// Reads the specifiers of `format`, which have the form `%[position$][-][width]type`.
+struct TemplateReader<'t> {
+    rest: &'t str,
+    arguments: &'t [SqlValue],
+    /// The position of the argument that was used last.
+    used: usize,
 }
 
-/// `format(template, ...)`, whose specifiers have the form `%[position$][-][width]type`.
+impl<'t> TemplateReader<'t> {
+    fn eat(&mut self, symbol: char) -> bool {
+        let Some(rest) = self.rest.strip_prefix(symbol) else { return false };
+        self.rest = rest;
+        true
+    }
+
+    /// Consumes a number if `suffix` follows it.
+    fn read_number(&mut self, suffix: &str) -> SqlResult<Option<i64>> {
+        let length = self.rest.bytes().take_while(u8::is_ascii_digit).count();
+        let (digits, after) = self.rest.split_at(length);
+        if digits.is_empty() || !after.starts_with(suffix) {
+            return Ok(None);
+        }
+        self.rest = &after[suffix.len()..];
+        Ok(Some(SqlValue::parse(digits, &SqlType::Int4)?.int()))
+    }
+
+    /// The argument at `position`, or else the next one.
+    fn take_argument(&mut self, position: Option<i64>) -> SqlResult<&'t SqlValue> {
+        self.used = position.map_or(self.used + 1, |it| it as usize);
+        if self.used == 0 {
+            bail!(INVALID_PARAMETER_VALUE, "the arguments of format() are numbered from 1");
+        }
+        let argument = self.arguments.get(self.used);
+        argument.ok_or_else(|| error!(INVALID_PARAMETER_VALUE, "too few arguments for format()"))
+    }
+
+    /// Reads the flags and the width. The result is negative if the padding follows the value.
+    fn read_width(&mut self, context: &mut CallContext<'_, '_>) -> SqlResult<i64> {
+        let is_left_justified = self.rest.starts_with('-');
+        self.rest = self.rest.trim_start_matches('-');
+        let width = if self.eat('*') {
+            let position = self.read_number("$")?;
+            match self.take_argument(position)? {
+                Null => 0,
+                width => {
+                    context.spend(width.measure().0 / 8)?;
+                    SqlValue::parse(&context.format(width)?, &SqlType::Int4)?.int()
+                }
+            }
+        } else {
+            self.read_number("")?.unwrap_or(0)
+        };
+        Ok(if is_left_justified { -width.abs() } else { width })
+    }
+
+    /// Formats the specifier after a `%`.
+    fn read_field(&mut self, context: &mut CallContext<'_, '_>) -> SqlResult<String> {
+        if self.eat('%') {
+            return Ok("%".to_owned());
+        }
+        let position = self.read_number("$")?;
+        let width = self.read_width(context)?;
+        let Some(kind) = ['s', 'I', 'L'].into_iter().find(|kind| self.eat(*kind)) else {
+            bail!(INVALID_PARAMETER_VALUE, "unrecognized format() type specifier");
+        };
+        let field = match (kind, self.take_argument(position)?) {
+            ('L', Null) => "NULL".to_owned(),
+            ('L', value) => quote_literal(&context.format(value)?),
+            ('I', Null) => bail!(
+                NULL_VALUE_NOT_ALLOWED,
+                "null values cannot be formatted as an SQL identifier"
+            ),
+            ('I', value) => {
+                context.spend(KEYWORD_STEPS)?;
+                quote_identifier(&context.format(value)?)
+            }
+            (_, value) => context.format(value)?,
+        };
+        let missing = (width.unsigned_abs() as usize).saturating_sub(field.chars().count());
+        context.meter().reserve(field.len() + missing)?;
+        let padding = " ".repeat(missing);
+        Ok(if width < 0 { field + &padding } else { padding + &field })
+    }
+}
+
+/// `format(template, ...)`.
 fn format_template(
     context: &mut CallContext<'_, '_>,
     arguments: &[SqlValue],
 ) -> SqlResult<SqlValue> {
     let Text(template) = &arguments[0] else { return Ok(Null) };
-    let (mut rest, mut output, mut next) = (&**template, String::new(), 1);
-    while let Some((before, after)) = rest.split_once('%') {
+    let mut reader = TemplateReader { rest: template, arguments, used: 0 };
+    let mut output = String::new();
+    while let Some((before, after)) = reader.rest.split_once('%') {
+        context.spend(2)?;
+        reader.rest = after;
         output += before;
-        rest = after;
-        if let (Some(position @ 1..), after) = split_number(rest)
-            && let Some(after) = after.strip_prefix('$')
-        {
-            (next, rest) = (position, after);
-        }
-        let (width, specifier) = split_number(rest.trim_start_matches('-'));
-        let field = match (specifier.chars().next(), arguments.get(next)) {
-            (Some('%'), _) => "%".to_owned(),
-            (Some('s' | 'L' | 'I'), None) => bail!("22023", "too few arguments for format()"),
-            (Some('L'), Some(Null)) => "NULL".to_owned(),
-            (Some('L'), Some(value)) => quote_literal(&context.format(value)?),
-            (Some('I'), Some(Null)) => {
-                bail!("22004", "null values cannot be formatted as an SQL identifier")
-            }
-            (Some('I'), Some(value)) => {
-                context.meter().spend(KEYWORD_STEPS)?;
-                quote_identifier(&context.format(value)?)
-            }
-            (Some('s'), Some(value)) => context.format(value)?,
-            (Some('*'), _) => refuse!("a width from an argument of format()", "Use lpad or rpad."),
-            _ => bail!("22023", "unrecognized format() type specifier"),
-        };
-        let missing = width.unwrap_or(0).saturating_sub(field.chars().count());
-        context.meter().reserve(output.len() + field.len() + missing)?;
-        let mut parts = [" ".repeat(missing), field];
-        // The flag `-` left-justifies the field, which moves the padding after it.
-        parts.rotate_left(usize::from(rest.starts_with('-')));
-        output.extend(parts);
-        (next, rest) = (next + usize::from(!specifier.starts_with('%')), &specifier[1..]);
+        output += &reader.read_field(context)?;
+        context.meter().check_memory(output.len())?;
     }
-    text(output + rest)
+    text(output + reader.rest)
+}
+
+/// Consumes an identifier, and returns it unquoted or in lower case.
+fn read_identifier(rest: &mut &str) -> Option<String> {
+    let mut parts = Vec::new();
+    while let Some(quoted) = rest.strip_prefix('"') {
+        let (part, after) = quoted.split_once('"')?;
+        parts.push(part);
+        *rest = after;
+    }
+    let is_letter = |it: char| it.is_ascii_alphabetic() || it == '_' || !it.is_ascii();
+    if !parts.is_empty() || !rest.starts_with(is_letter) {
+        return Some(parts.join("\"")).filter(|name| !name.is_empty());
+    }
+    let end = rest.find(|it: char| !is_letter(it) && !it.is_ascii_digit() && it != '$');
+    let (name, after) = rest.split_at(end.unwrap_or(rest.len()));
+    *rest = after;
+    Some(name.to_ascii_lowercase())
+}
+
+/// `parse_ident(name, is_strict)`.
+fn split_identifier(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<SqlValue> {
+    let mut rest = a[0].str().trim_ascii();
+    context.meter().reserve(rest.len() * size_of::<SqlValue>())?;
+    let mut names = Vec::new();
+    while let Some(name) = read_identifier(&mut rest) {
+        names.push(SqlValue::text(name));
+        match rest.trim_ascii_start().strip_prefix('.') {
+            Some(after) => rest = after.trim_ascii_start(),
+            None if rest.is_empty() || !a[1].is_true() => return Ok(SqlValue::array(names)),
+            None => break,
+        }
+    }
+    bail!(INVALID_PARAMETER_VALUE, "string is not a valid identifier: \"{}\"", a[0])
 }
 
 /// `string_to_array(string, delimiter [, null_string])`.
@@ -217,33 +307,6 @@ fn escape_byte(byte: u8) -> String {
         1..0x80 => char::from(byte).to_string(),
         _ => format!("\\{byte:03o}"),
     }
-}
-
-/// The regular expression of a `SIMILAR TO` pattern.
-fn translate_similar(pattern: &str, escape: &str) -> SqlResult<SqlValue> {
-    if escape.chars().count() > 1 {
-        bail!("22025", "invalid escape string: it must be empty or one character");
-    }
-    let (mut regex, mut characters, mut is_in_class) = ("^(?:".to_owned(), pattern.chars(), false);
-    while let Some(character) = characters.next() {
-        match character {
-            _ if escape.starts_with(character) => match characters.next() {
-                Some('"') => refuse!("a capture in a SIMILAR pattern", "Use regexp_match."),
-                escaped => regex.extend(escaped.into_iter().flat_map(|it| ['\\', it])),
-            },
-            '\\' => regex += "\\\\",
-            _ if is_in_class || character == '[' => {
-                is_in_class = character != ']';
-                regex.push(character);
-            }
-            '%' => regex += ".*",
-            '_' => regex.push('.'),
-            '(' => regex += "(?:",
-            '.' | '^' | '$' => regex.extend(['\\', character]),
-            _ => regex.push(character),
-        }
-    }
-    text(regex + ")$")
 }
 
 /// Bob Jenkins's `lookup3` hash, with PostgreSQL's initial state and final block. The low half is
@@ -388,10 +451,6 @@ pub(super) fn register(r: &mut FunctionRegistry) {
         "text, text -> setof text; text, text, text -> setof text",
         split_text,
     );
-    r.add("similar_to_escape", "text, escape: text = '\\' -> text", |c, a| {
-        c.meter().spend(a[0].str().len())?;
-        translate_similar(a[0].str(), a[1].str())
-    });
     r.add("quote_ident", "text -> text", |c, a| {
         c.meter().spend(KEYWORD_STEPS)?;
         text(quote_identifier(a[0].str()))
@@ -434,6 +493,11 @@ pub(super) fn register(r: &mut FunctionRegistry) {
         Ok(_) => bail!("54000", "requested character is not valid: {}", a[0]),
         Err(_) => bail!("22023", "character number must be positive"),
     });
+    r.add("parse_ident", "str: text, strict: bool = true -> text[]", split_identifier);
+    r.add("to_bin", "int4 -> text", |_, a| text(format!("{:b}", a[0].int() as i32)));
+    r.add("to_bin", "int8 -> text", |_, a| text(format!("{:b}", a[0].int())));
+    r.add("to_oct", "int4 -> text", |_, a| text(format!("{:o}", a[0].int() as i32)));
+    r.add("to_oct", "int8 -> text", |_, a| text(format!("{:o}", a[0].int())));
     r.add("to_hex", "int4 -> text", |_, a| text(format!("{:x}", a[0].int() as i32)));
     r.add("to_hex", "int8 -> text", |_, a| text(format!("{:x}", a[0].int())));
     r.add_aggregate(
@@ -471,6 +535,7 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     r.add("decode", "text, text -> bytea", |_, a| {
         let compact: String = a[0].str().split_ascii_whitespace().collect();
         let bytes = match a[1].str().to_ascii_lowercase().as_str() {
+            "escape" => return decode_escapes(a[0].str()),
             "hex" => decode_hex(&compact),
             "base64" => STANDARD.decode(compact).ok(),
             other => refuse!(format!("the encoding \"{other}\""), "Use hex or base64."),

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::rows::{compare_rows, count_collation_steps};
 use super::{QueryFrame, RowList, RowSink, count_row_bytes};
-use crate::builtins::{AggregateKind, CallContext, FunctionBody, add_values};
+use crate::builtins::{AggregateKind, CallContext, FunctionBody, WindowKind, add_values};
 use crate::limits::BYTES_PER_STEP;
 use crate::plan::{AggregateCall, BoundExpr, GroupingSet, PlanNode};
 use crate::{SqlResult, SqlSession, SqlValue};
@@ -52,6 +52,33 @@ pub(super) struct AggregateState {
     deferred: RowList,
     /// The arguments so far, for `DISTINCT`.
     seen: BTreeSet<Vec<SqlValue>>,
+}
+
+/// The result of a ranking function for a row with the call's arguments as its sort keys, if it
+/// were added to the sorted `inputs`.
+fn rank_hypothetical_row(
+    kind: WindowKind,
+    call: &AggregateCall,
+    inputs: &[Vec<SqlValue>],
+) -> SqlValue {
+    let key_count = call.order.len();
+    let compare =
+        |input: &[SqlValue]| compare_rows(&call.directions, input, &inputs[0][key_count + 1..]);
+    let before = &inputs[..inputs.partition_point(|input| compare(input).is_lt())];
+    match kind {
+        WindowKind::DenseRank => {
+            let groups = before.chunk_by(|a, b| a[..key_count] == b[..key_count]);
+            SqlValue::Int(groups.count() as i64 + 1)
+        }
+        WindowKind::PercentRank => {
+            SqlValue::Float(before.len() as f64 / inputs.len().max(1) as f64)
+        }
+        WindowKind::CumulativeShare => {
+            let with_peers = inputs.partition_point(|input| compare(input).is_le());
+            SqlValue::Float((with_peers + 1) as f64 / (inputs.len() + 1) as f64)
+        }
+        _ => SqlValue::Int(before.len() as i64 + 1),
+    }
 }
 
 impl<'a> SqlSession<'a> {
@@ -121,6 +148,10 @@ impl<'a> SqlSession<'a> {
             Some(SqlValue::Null) if call.function.is_strict => return Ok(()),
             first => first.cloned().unwrap_or_default(),
         };
+        // `regr_count` has a second argument.
+        if matches!((kind, arguments), (AggregateKind::Count, [_, SqlValue::Null])) {
+            return Ok(());
+        }
         state.count += 1;
         self.meter.spend(value.measure().0 / BYTES_PER_STEP)?;
         match kind {
@@ -164,6 +195,9 @@ impl<'a> SqlSession<'a> {
         }
         self.charge_collation(&call.directions, &inputs)?;
         inputs.sort_by(|a, b| compare_rows(&call.directions, a, b));
+        if let FunctionBody::Window(kind) = call.function.body {
+            return Ok(rank_hypothetical_row(kind, call, &inputs));
+        }
         inputs.iter().try_for_each(|input| self.accumulate(call, state, input))?;
         let value = match (call.function.body, &state.value) {
             (FunctionBody::Aggregate(AggregateKind::Count), _) => SqlValue::Int(state.count),

@@ -26,6 +26,7 @@ mod table_commands;
 mod vector_trigger;
 mod view;
 mod window;
+mod window_frame;
 pub(crate) mod write;
 
 use std::collections::BTreeMap;

@@ -4,22 +4,92 @@
 //! partition is computed on its own. Rows with equal keys are called peers.
 //!
 //! As in `aggregate`, a call's input for one row is `[sort keys.., passes FILTER, arguments..]`.
-//! The partition keys are the first sort keys.
+//! The partition keys are the first sort keys, and the offsets of the frame follow the last.
+
+use std::ops::Range;
 
 use super::aggregate::AggregateState;
 use super::rows::compare_rows;
+use super::window_frame::{FrameRows, RowPosition, WindowPartition};
 use super::{QueryFrame, RowList, RowSink, count_row_bytes};
 use crate::builtins::{FunctionBody, WindowKind};
 use crate::plan::{AggregateCall, PlanNode};
-use crate::{SqlResult, SqlSession, SqlValue};
+use crate::sqlstate::{
+    INVALID_ARGUMENT_FOR_NTH_VALUE_FUNCTION, INVALID_ARGUMENT_FOR_NTILE_FUNCTION,
+};
+use crate::{SqlMeter, SqlResult, SqlSession, SqlValue};
 
 /// The result of `ntile` for one of `count` rows. The first tiles have one more row than the rest.
 fn find_tile(row: i64, count: i64, tiles: i64) -> SqlResult<i64> {
     if tiles <= 0 {
-        bail!("22014", "argument of ntile must be greater than zero");
+        bail!(INVALID_ARGUMENT_FOR_NTILE_FUNCTION, "argument of ntile must be greater than zero");
     }
     let (size, larger) = (count / tiles, count % tiles);
     Ok(1 + if row < larger * (size + 1) { row / (size + 1) } else { (row - larger) / size })
+}
+
+/// The row of `frame` with this index, counted from 0.
+fn find_nth_row(frame: FrameRows, index: usize) -> Option<usize> {
+    let [before, current, after] = frame;
+    before.chain(current).chain(after).nth(index)
+}
+
+/// The result of a window function that is not an aggregate. `None` is null.
+fn compute_function(
+    kind: WindowKind,
+    partition: &WindowPartition<'_>,
+    at: RowPosition,
+    meter: &mut SqlMeter,
+) -> SqlResult<Option<SqlValue>> {
+    use SqlValue::{Float, Int};
+    let first_argument = partition.call.order.len() + 1;
+    // Returns argument `index` of the call as evaluated for `row`, if both exist.
+    let argument =
+        |row: usize, index: usize| partition.rows.get(row)?.get(first_argument + index).cloned();
+    let read_value = |row: Option<usize>| argument(row?, 0);
+    let peers = partition.find_peers(at);
+    let count = partition.rows.len();
+    Ok(match kind {
+        WindowKind::RowNumber => Some(Int(at.row as i64 + 1)),
+        WindowKind::Rank => Some(Int(peers.start as i64 + 1)),
+        WindowKind::DenseRank => Some(Int(at.group as i64 + 1)),
+        WindowKind::PercentRank => Some(Float(peers.start as f64 / (count - 1).max(1) as f64)),
+        WindowKind::CumulativeShare => Some(Float(peers.end as f64 / count as f64)),
+        // `lag` and `lead` take a value, an offset and a default.
+        WindowKind::Shift(direction) => match argument(at.row, 1).unwrap_or(Int(1)) {
+            Int(offset) => read_value(at.row.checked_add_signed((direction * offset) as isize))
+                .or_else(|| argument(at.row, 2)),
+            _ => None,
+        },
+        WindowKind::Tile => match argument(0, 0) {
+            Some(Int(tiles)) => Some(Int(find_tile(at.row as i64, count as i64, tiles)?)),
+            _ => None,
+        },
+        WindowKind::Nth => match argument(at.row, 1) {
+            Some(Int(..=0)) => bail!(
+                INVALID_ARGUMENT_FOR_NTH_VALUE_FUNCTION,
+                "argument of nth_value must be greater than zero"
+            ),
+            Some(Int(nth)) => {
+                read_value(find_nth_row(partition.find_frame(at, meter)?, nth as usize - 1))
+            }
+            _ => None,
+        },
+        WindowKind::First => read_value(find_nth_row(partition.find_frame(at, meter)?, 0)),
+        WindowKind::Last => {
+            read_value(partition.find_frame(at, meter)?.into_iter().flatten().next_back())
+        }
+    })
+}
+
+/// An aggregate over the frame of the previous row.
+#[derive(Default)]
+struct FrameAggregate {
+    state: AggregateState,
+    frame: FrameRows,
+    result: Option<SqlValue>,
+    /// The memory that `state` retains.
+    bytes: usize,
 }
 
 impl<'a> SqlSession<'a> {
@@ -70,84 +140,51 @@ impl<'a> SqlSession<'a> {
         call: &AggregateCall,
         rows: &[&[SqlValue]],
     ) -> SqlResult<Vec<SqlValue>> {
-        let (Some((_, bounds)), key_count, count) =
-            (call.window, call.order.len(), rows.len() as i64)
-        else {
-            return Ok(Vec::new());
-        };
-        // Returns argument `index` of the call as evaluated for `row`, if both exist.
-        let argument = |row: i64, index: usize| {
-            rows.get(usize::try_from(row).ok()?)?.get(key_count + 1 + index).cloned()
-        };
-        let (mut values, mut state, mut accumulated) =
-            (Vec::new(), AggregateState::default(), 0..0);
-        for (dense_rank, peers) in (1..).zip(rows.chunk_by(|a, b| a[..key_count] == b[..key_count]))
-        {
-            let (first_peer, last_peer) =
-                (values.len() as i64, (values.len() + peers.len()) as i64 - 1);
-            for row in first_peer..=last_peer {
-                let (low, high) =
-                    if bounds.includes_peers { (first_peer, last_peer) } else { (row, row) };
-                // The window frame is the rows `start..end`.
-                let start = bounds.start.map_or(0, |offset| (low + offset).clamp(0, count));
-                let end =
-                    bounds.end.map_or(count, |offset| (high + offset + 1).clamp(start, count));
-                let value = match call.function.body {
-                    FunctionBody::Window(WindowKind::RowNumber) => SqlValue::Int(row + 1),
-                    FunctionBody::Window(WindowKind::Rank) => SqlValue::Int(first_peer + 1),
-                    FunctionBody::Window(WindowKind::DenseRank) => SqlValue::Int(dense_rank),
-                    FunctionBody::Window(WindowKind::PercentRank) => {
-                        SqlValue::Float(first_peer as f64 / (count - 1).max(1) as f64)
-                    }
-                    FunctionBody::Window(WindowKind::CumulativeShare) => {
-                        SqlValue::Float((last_peer + 1) as f64 / count as f64)
-                    }
-                    FunctionBody::Window(WindowKind::Shift(direction)) => {
-                        // `lag` and `lead` take a value, an offset and a default.
-                        match argument(row, 1).unwrap_or(SqlValue::Int(1)) {
-                            SqlValue::Int(offset) => argument(row + direction * offset, 0)
-                                .or_else(|| argument(row, 2))
-                                .unwrap_or_default(),
-                            _ => SqlValue::Null,
-                        }
-                    }
-                    FunctionBody::Window(WindowKind::Tile) => match argument(0, 0) {
-                        Some(SqlValue::Int(tiles)) => SqlValue::Int(find_tile(row, count, tiles)?),
-                        _ => SqlValue::Null,
-                    },
-                    FunctionBody::Window(WindowKind::Nth) => match argument(row, 1) {
-                        Some(SqlValue::Int(..=0)) => {
-                            bail!("22016", "argument of nth_value must be greater than zero")
-                        }
-                        Some(SqlValue::Int(nth)) if start + nth <= end => {
-                            argument(start + nth - 1, 0).unwrap_or_default()
-                        }
-                        _ => SqlValue::Null,
-                    },
-                    FunctionBody::Window(WindowKind::First) => {
-                        argument(start, 0).filter(|_| start < end).unwrap_or_default()
-                    }
-                    FunctionBody::Window(WindowKind::Last) => {
-                        argument(end - 1, 0).filter(|_| start < end).unwrap_or_default()
-                    }
-                    FunctionBody::Aggregate(_)
-                    | FunctionBody::Scalar(_)
-                    | FunctionBody::System(_) => {
-                        // While the frame only grows at its end, only the new rows are accumulated.
-                        if accumulated.start != start {
-                            (state, accumulated) = (AggregateState::default(), start..start);
-                        }
-                        (accumulated.end..end).try_for_each(|at| {
-                            self.accumulate(call, &mut state, rows[at as usize])
-                        })?;
-                        accumulated.end = end;
-                        self.finish_aggregate(call, &mut state)?
-                    }
-                };
-                self.meter.retain(size_of::<SqlValue>() + value.measure().0)?;
-                values.push(value);
-            }
+        let partition = WindowPartition::new(call, rows, &self.meter.zone)?;
+        let mut running = FrameAggregate::default();
+        let mut values = Vec::with_capacity(rows.len());
+        for at in partition.list_positions() {
+            self.poll_interrupt()?;
+            let value = if let FunctionBody::Window(kind) = call.function.body {
+                compute_function(kind, &partition, at, &mut self.meter)?.unwrap_or_default()
+            } else {
+                let frame = partition.find_frame(at, &mut self.meter)?;
+                self.aggregate_frame(&partition, frame, &mut running)?
+            };
+            self.meter.retain(size_of::<SqlValue>() + value.measure().0)?;
+            values.push(value);
         }
         Ok(values)
+    }
+
+    /// Aggregates the rows of `frame`. While frames only grow at their end, it adds the new rows to
+    /// `running`. Otherwise it starts again.
+    fn aggregate_frame(
+        &mut self,
+        partition: &WindowPartition<'_>,
+        frame: FrameRows,
+        running: &mut FrameAggregate,
+    ) -> SqlResult<SqlValue> {
+        let previous = &running.frame;
+        let mut added = frame.clone();
+        if previous[0].start == frame[0].start
+            && previous[0].end <= frame[0].end
+            && previous[1..].iter().all(Range::is_empty)
+        {
+            added[0].start = previous[0].end;
+        } else {
+            self.meter.release(std::mem::take(running).bytes);
+        }
+        running.frame = frame;
+        let held = self.meter.statement_bytes;
+        for row in added.into_iter().flatten() {
+            running.result = None;
+            self.accumulate(partition.call, &mut running.state, partition.rows[row])?;
+        }
+        running.bytes += self.meter.statement_bytes.saturating_sub(held);
+        if running.result.is_none() {
+            running.result = Some(self.finish_aggregate(partition.call, &mut running.state)?);
+        }
+        Ok(running.result.clone().unwrap_or_default())
     }
 }

@@ -1,4 +1,4 @@
-//! Lowers function calls with their arguments, `OVER` clauses and sort keys: converts them from
+//! Lowers function calls with their arguments and sort keys: converts them from
 //! `sqlparser`'s syntax tree to the smaller one in `tree`, and refuses unsupported forms.
 
 use sqlparser::ast::{self, Expr};
@@ -8,8 +8,8 @@ use super::lower_expr::{
 };
 use super::rewrite::VARIADIC_ARGUMENT;
 use super::tree::*;
+use crate::SqlResult;
 use crate::limits::{COLUMNS_MAX, too_complex};
-use crate::{SqlResult, SqlType, SqlValue};
 
 impl TreeLowering<'_> {
     pub(super) fn lower_call(
@@ -116,16 +116,14 @@ impl TreeLowering<'_> {
                 call
             }
         };
-        let is_ordered_set = call.is_ordered_set();
-        match &within_group[..] {
-            [] => {}
-            // The sorted value becomes the first argument of an ordinary aggregate.
-            [order] if is_ordered_set => {
-                call.arguments.insert(0, self.lower_expr(&order.expr)?);
-                call.order = vec![self.lower_order(order)?];
-                call.has_within_group = true;
-            }
-            _ => refuse!("WITHIN GROUP for this function", "Use a window function."),
+        self.lower_within_group(&mut call, within_group)?;
+        // The second argument of `normalize` is a keyword.
+        if let [_, SyntaxExpr::Name(path, _)] = &call.arguments[..]
+            && let [form] = &path[..]
+            && ["nfc", "nfd", "nfkc", "nfkd"].contains(&form.as_str())
+            && is_named("normalize")
+        {
+            call.arguments[1] = make_literal(form);
         }
         refuse_clauses(
             &[
@@ -142,53 +140,6 @@ impl TreeLowering<'_> {
             None => None,
         };
         Ok(SyntaxExpr::Call(Box::new(call)))
-    }
-
-    fn lower_named_window(&mut self, name: &ast::Ident) -> SqlResult<WindowSyntax> {
-        let name = self.lower_ident(name)?;
-        let Some(window) = self.windows.get(&name).cloned() else {
-            bail!("42704", "window \"{name}\" does not exist");
-        };
-        self.descend(|this| this.lower_window(&window))
-    }
-
-    fn lower_window(&mut self, window: &ast::WindowSpec) -> SqlResult<WindowSyntax> {
-        use ast::WindowFrameBound::*;
-        let ast::WindowSpec { window_name, partition_by, order_by, window_frame } = window;
-        // The default frame is `RANGE BETWEEN UNBOUNDED PRECEDING AND CURRENT ROW`.
-        let mut frame = WindowFrame { start: None, end: Some(0), includes_peers: true };
-        let (mut partition, mut order) = (Vec::new(), Vec::new());
-        if let Some(name) = window_name {
-            WindowSyntax { partition, order, frame } = self.lower_named_window(name)?;
-        }
-        if let Some(ast::WindowFrame { units, start_bound, end_bound }) = window_frame {
-            frame.includes_peers = *units != ast::WindowFrameUnits::Rows;
-            let mut lower_frame_bound = |bound: &ast::WindowFrameBound| match bound {
-                CurrentRow => Ok(Some(0)),
-                Preceding(None) | Following(None) => Ok(None),
-                Preceding(Some(offset)) | Following(Some(offset)) => {
-                    match self.lower_expr(offset)? {
-                        SyntaxExpr::Constant(SqlValue::Int(rows @ 0..), SqlType::Int4, _)
-                            if !frame.includes_peers =>
-                        {
-                            Ok(Some(if matches!(bound, Preceding(_)) { -rows } else { rows }))
-                        }
-                        _ => refuse!("this frame offset", "Use ROWS with a constant."),
-                    }
-                }
-            };
-            if matches!((start_bound, end_bound), (Following(None), _) | (_, Some(Preceding(None))))
-            {
-                bail!("42P20", "the frame cannot start after its end");
-            }
-            (frame.start, frame.end) = (
-                lower_frame_bound(start_bound)?,
-                lower_frame_bound(end_bound.as_ref().unwrap_or(&CurrentRow))?,
-            );
-        }
-        partition.extend(self.lower_all(partition_by, Self::lower_expr)?);
-        order.extend(self.lower_all(order_by, Self::lower_order)?);
-        Ok(WindowSyntax { partition, order, frame })
     }
 
     pub(super) fn lower_order(&mut self, order: &ast::OrderByExpr) -> SqlResult<OrderSyntax> {

@@ -255,7 +255,9 @@ impl TreeLowering<'_> {
                 refuse!("a window without parentheses", OTHER_DIALECT_HINT);
             };
             let name = self.lower_ident(name)?;
-            self.windows.insert(name, Rc::new(definition.clone()));
+            if self.windows.insert(name.clone(), Rc::new(definition.clone())).is_some() {
+                bail!(crate::sqlstate::WINDOWING_ERROR, "window \"{name}\" is already defined");
+            }
         }
         let ast::GroupByExpr::Expressions(group, modifiers) = group_by else {
             refuse!("GROUP BY ALL", "List the expressions.");

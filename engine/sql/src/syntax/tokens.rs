@@ -230,6 +230,7 @@ pub(crate) fn parse_query(
     }
     check_chain_length(&tokens)?;
     tokens = super::normalize::normalize_clauses(&tokens)?;
+    tokens = super::rewrite_calls::rewrite_calls(&tokens);
     tokens = super::rewrite::rewrite_query(&tokens);
     if is_token(&tokens[0].token, "call") {
         // A procedure is a function without a result.

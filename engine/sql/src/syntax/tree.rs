@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
+use super::window_frame::WindowFrame;
 use crate::{RowOperation, SourcePosition, SqlError, SqlType, SqlValue};
 
 /// The name of a table, function, type or sequence.
@@ -126,25 +127,26 @@ impl CallSyntax {
         ["percentile_cont", "percentile_disc", "mode"].contains(&&*self.name.name)
     }
 
+    /// Whether it asks for the rank that its arguments would have among the rows of a group.
+    pub(crate) fn is_hypothetical_set(&self) -> bool {
+        self.has_within_group
+            && ["rank", "dense_rank", "percent_rank", "cume_dist"].contains(&&*self.name.name)
+    }
+
     pub(crate) fn is_row_constructor(&self) -> bool {
         self.name.schema.is_none() && self.name.name == "row"
     }
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct WindowSyntax {
     pub(crate) partition: Vec<SyntaxExpr>,
     pub(crate) order: Vec<OrderSyntax>,
-    pub(crate) frame: WindowFrame,
-}
-
-/// The bounds of a frame, relative to the current row. `None` is unbounded.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) struct WindowFrame {
-    pub(crate) start: Option<i64>,
-    pub(crate) end: Option<i64>,
-    /// Whether the current row includes its peers, as with `RANGE`.
-    pub(crate) includes_peers: bool,
+    pub(crate) frame: Option<WindowFrame>,
+    /// The offsets of the frame's start and end, if they have any.
+    pub(crate) offsets: Vec<SyntaxExpr>,
+    /// Whether it copies a named window in a way that PostgreSQL forbids.
+    pub(crate) overrides_base: bool,
 }
 
 /// The direction of one sort key.

@@ -126,6 +126,10 @@ impl SqlValue {
             (Int(number), To::Float4) => Real(*number as f32),
             (Int(number), To::Float8) => Float(*number as f64),
             (Int(number), To::Bool) if *source == To::Int4 => Bool(*number != 0),
+            (Int(number), To::Bytea) => super::bytes::encode_integer(*number, source),
+            (Bytes(bytes), _) if target.is_integer() => {
+                super::bytes::decode_integer(bytes, target)?
+            }
             (Bool(value), To::Int4) => Int((*value).into()),
             (Structured(value), To::Text | To::Varchar(_) | To::Citext) => {
                 value.cast_to_text().cast(&To::Text, target, meter)?

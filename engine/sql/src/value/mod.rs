@@ -1,5 +1,6 @@
 //! SQL values, their order and their size.
 
+pub(crate) mod bytes;
 pub(crate) mod calendar;
 mod canonical;
 pub(crate) mod cast;

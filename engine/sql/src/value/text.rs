@@ -318,17 +318,7 @@ impl SqlValue {
                 }
                 value
             }
-            SqlType::Bytea => match text.strip_prefix("\\x") {
-                Some(hex) => Self::Bytes(
-                    decode_hex(hex)
-                        .ok_or_else(|| error!("22023", "invalid hexadecimal data"))?
-                        .into(),
-                ),
-                None if text.contains('\\') => {
-                    refuse!("the escape format of bytea", "Use the hex format, \\x01ff.")
-                }
-                None => Self::Bytes(text.as_bytes().into()),
-            },
+            SqlType::Bytea => super::bytes::parse_bytes(text)?,
             SqlType::Uuid => {
                 let bare = text.strip_prefix('{').and_then(|rest| rest.strip_suffix('}'));
                 let groups = bare.unwrap_or(text).split('-');

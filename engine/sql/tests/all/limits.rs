@@ -39,7 +39,7 @@ fn runaway_work_fails_uncatchably() {
             "perform regexp_replace(repeat('a', 300), '', repeat('b', 9000), 'g')",
             "perform repeat('a', 9000) like '%' || repeat('a', 900) || 'b'",
             "perform repeat('a', 9000) ~ '(a{1,30}){1,30}b'",
-            "perform 'a' ~* repeat('[\\u0001-\\uffff]', 100)",
+            "perform repeat('a', 301) ~ '^(a*)(a*)(a*)\\1\\2\\3$'",
             "loop s := s || s; end loop",
             "loop j := jsonb_build_array(j); end loop",
             "loop j := jsonb_build_array(j, j); end loop",

@@ -1,0 +1,123 @@
+//! Narrows down where a match with back references can end.
+//!
+//! To the automaton, `(.)\1+` is `..+`, so it offers every end for every start, and checking them
+//! all takes quadratic time. This pass compares the repeated text as it goes, which usually leaves
+//! one end or none.
+
+use std::ops::Range;
+
+use super::classes::list_cases;
+use super::compiler::{CapturePlan, CaptureStep};
+use super::simulation::RegexSearch;
+use super::tree::{RepeatCount, ScanDirection};
+use crate::SqlResult;
+
+/// The number of partial matches at which the pass gives up.
+const PARTIAL_MATCHES_MAX: usize = 128;
+
+/// The numbers and ranges of the groups so far.
+pub(super) type CaptureTrail = Vec<(usize, Range<usize>)>;
+
+pub(super) fn find_group(trail: &CaptureTrail, number: usize) -> Option<Range<usize>> {
+    trail.iter().find(|it| it.0 == number).map(|it| it.1.clone())
+}
+
+#[derive(Default)]
+pub(super) struct PartialMatch {
+    pub(super) end: usize,
+    /// It lacks the groups inside repetitions.
+    pub(super) trail: CaptureTrail,
+}
+
+impl RegexSearch<'_> {
+    /// The positions in `range` at which `count` copies of the text of `group` can end.
+    pub(super) fn list_copy_ends(
+        &mut self,
+        group: Range<usize>,
+        range: Range<usize>,
+        count: RepeatCount,
+    ) -> SqlResult<Vec<usize>> {
+        if group.is_empty() {
+            return Ok(vec![range.start]);
+        }
+        let ignores_case = self.regex.ignores_case;
+        let fold = |it: char| if ignores_case { list_cases(it)[0] } else { it };
+        let mut rest = self.text[range.clone()].chars();
+        let mut ends = Vec::new();
+        for copies in 0..=count.max.unwrap_or(usize::MAX) {
+            let remaining = rest.as_str().len();
+            if copies >= count.min {
+                self.budget.memory().retain(size_of::<usize>())?;
+                ends.push(range.end - remaining);
+            }
+            let mut expected = self.text[group.clone()].chars();
+            let is_copy = expected.all(|it| rest.next().map(fold) == Some(fold(it)));
+            self.budget.spend_steps(1 + (remaining - rest.as_str().len()) / 4)?;
+            if !is_copy {
+                break;
+            }
+        }
+        Ok(ends)
+    }
+
+    /// Lists at least all the ways in which `plan` can continue `before`, or returns `None` if
+    /// there are too many. The caller releases their memory.
+    pub(super) fn extend_match(
+        &mut self,
+        plan: &CapturePlan,
+        before: &PartialMatch,
+    ) -> SqlResult<Option<Vec<PartialMatch>>> {
+        let rest = before.end..self.text.len();
+        let ends = match &plan.step {
+            CaptureStep::Group(number, body) => {
+                let mut matches = self.extend_match(body, before)?;
+                for it in matches.iter_mut().flatten() {
+                    it.trail.push((*number, before.end..it.end));
+                }
+                return Ok(matches);
+            }
+            CaptureStep::Sequence(parts) => {
+                let mut matches = self.extend_match(&parts[0], before)?;
+                for part in parts[1..].chunks(1) {
+                    let Some(earlier) = &matches else { break };
+                    matches = self.extend_matches(part, earlier)?;
+                }
+                return Ok(matches);
+            }
+            CaptureStep::Alternatives(branches) => {
+                return self.extend_matches(branches, std::slice::from_ref(before));
+            }
+            CaptureStep::BackReference(number, count)
+                if let Some(group) = find_group(&before.trail, *number) =>
+            {
+                self.list_copy_ends(group, rest, *count)?
+            }
+            _ => self.list_stops(plan.states, ScanDirection::Forward, rest)?,
+        };
+        if ends.len() > PARTIAL_MATCHES_MAX {
+            return Ok(None);
+        }
+        self.budget.memory().retain(ends.len() * size_of_val(&before.trail[..]))?;
+        Ok(Some(
+            ends.into_iter().map(|end| PartialMatch { end, trail: before.trail.clone() }).collect(),
+        ))
+    }
+
+    fn extend_matches(
+        &mut self,
+        branches: &[CapturePlan],
+        earlier: &[PartialMatch],
+    ) -> SqlResult<Option<Vec<PartialMatch>>> {
+        self.budget.spend_steps(1)?;
+        let mut all = Vec::new();
+        for branch in branches {
+            for before in earlier {
+                match self.extend_match(branch, before)? {
+                    Some(more) if all.len() + more.len() <= PARTIAL_MATCHES_MAX => all.extend(more),
+                    _ => return Ok(None),
+                }
+            }
+        }
+        Ok(Some(all))
+    }
+}

@@ -1,0 +1,232 @@
+//! Finds matches with their groups, by the rules in PostgreSQL's manual: the whole match is chosen
+//! first, and then its parts choose their lengths from left to right.
+//!
+//! Each `assign` method receives a range that the automaton of its plan matches. Only a back
+//! reference can make it fail, and then the next division of the range is tried.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+use super::back_references::{CaptureTrail, PartialMatch, find_group};
+use super::compiler::{CapturePlan, CaptureStep, StateSpan};
+use super::simulation::RegexSearch;
+use super::tree::ScanDirection::{Backward, Forward};
+use super::tree::{LengthPreference, RepeatCount};
+use crate::SqlResult;
+use crate::limits::with_stack;
+
+/// The whole match, then each group.
+pub(crate) type MatchGroups = Vec<Option<Range<usize>>>;
+
+/// The memory that is counted for each repetition of a group.
+const REPETITION_BYTES: usize = 48;
+
+impl RegexSearch<'_> {
+    pub(crate) fn is_match(&mut self) -> SqlResult<bool> {
+        if self.regex.has_back_references {
+            return Ok(self.find_groups(0)?.is_some());
+        }
+        Ok(self.find_span(0, None)?.is_some())
+    }
+
+    /// Like [`Self::find_groups`], but saves the work of finding the groups if it can.
+    pub(crate) fn find_whole(&mut self, from: usize) -> SqlResult<Option<MatchGroups>> {
+        if self.regex.has_back_references {
+            return self.find_groups(from);
+        }
+        Ok(self.find_span(from, Some(self.regex.plan.preference))?.map(|it| vec![Some(it)]))
+    }
+
+    /// The first match that starts at or after `from`.
+    pub(crate) fn find_groups(&mut self, mut from: usize) -> SqlResult<Option<MatchGroups>> {
+        let regex = self.regex;
+        // With back references, the automaton decides only the start, so it can stop early.
+        let preference = if regex.has_back_references {
+            LengthPreference::Shortest
+        } else {
+            regex.plan.preference
+        };
+        while let Some(span) = self.find_span(from, Some(preference))? {
+            let groups = self.with_scratch_memory(|search| search.check_span(span.clone()))?;
+            match self.text[span.start..].chars().next() {
+                Some(skipped) if groups.is_none() => from = span.start + skipped.len_utf8(),
+                _ => return Ok(groups),
+            }
+        }
+        Ok(None)
+    }
+
+    /// Finds the groups of `span`. Back references can require another end, or rule out all.
+    fn check_span(&mut self, span: Range<usize>) -> SqlResult<Option<MatchGroups>> {
+        let regex = self.regex;
+        let ends = if regex.has_back_references {
+            self.list_possible_ends(span.start)?
+        } else {
+            vec![span.end]
+        };
+        for end in ends {
+            let mut trail = vec![(0, span.start..end)];
+            if self.assign(&regex.plan, span.start..end, &mut trail)? {
+                let mut groups = vec![None; regex.group_count + 1];
+                for (number, range) in trail {
+                    groups[number] = Some(range);
+                }
+                return Ok(Some(groups));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Where a match with back references may end, the preferred position first.
+    fn list_possible_ends(&mut self, start: usize) -> SqlResult<Vec<usize>> {
+        let regex = self.regex;
+        let empty = PartialMatch { end: start, ..PartialMatch::default() };
+        let Some(matches) = self.extend_match(&regex.plan, &empty)? else {
+            return self.list_ends(&regex.plan, start..self.text.len());
+        };
+        let possible: BTreeSet<usize> = matches.iter().map(|it| it.end).collect();
+        let Some(last) = possible.last() else { return Ok(Vec::new()) };
+        let mut ends = self.list_ends(&regex.plan, start..*last)?;
+        ends.retain(|end| possible.contains(end));
+        Ok(ends)
+    }
+
+    /// Releases the memory that `run` retains.
+    fn with_scratch_memory<T>(&mut self, run: impl FnOnce(&mut Self) -> T) -> T {
+        let held = self.budget.memory().statement_bytes;
+        let result = with_stack(|| run(self));
+        self.budget.memory().statement_bytes = held;
+        result
+    }
+
+    /// The ends of the matches of `plan` at the start of `range`, the preferred one first.
+    fn list_ends(&mut self, plan: &CapturePlan, range: Range<usize>) -> SqlResult<Vec<usize>> {
+        let mut ends = self.list_stops(plan.states, Forward, range)?;
+        if plan.preference == LengthPreference::Longest {
+            ends.reverse();
+        }
+        Ok(ends)
+    }
+
+    /// Adds the groups of `plan` to `trail`, which is unchanged after a failure.
+    fn assign(
+        &mut self,
+        plan: &CapturePlan,
+        range: Range<usize>,
+        trail: &mut CaptureTrail,
+    ) -> SqlResult<bool> {
+        self.budget.spend_steps(1)?;
+        let mark = trail.len();
+        let is_match = self.with_scratch_memory(|search| match &plan.step {
+            CaptureStep::Opaque => Ok(true),
+            CaptureStep::Group(number, body) => {
+                trail.push((*number, range.clone()));
+                search.assign(body, range, trail)
+            }
+            CaptureStep::BackReference(number, count) => {
+                search.budget.spend_steps(trail.len() / 8)?;
+                let Some(group) = find_group(trail, *number) else { return Ok(false) };
+                Ok(search.list_copy_ends(group, range.clone(), *count)?.last() == Some(&range.end))
+            }
+            CaptureStep::Sequence(parts) => search.assign_sequence(parts, range, trail),
+            CaptureStep::Alternatives(branches) => search.assign_first(branches, range, trail),
+            CaptureStep::Repeat(body, count) if range.is_empty() => {
+                let can_skip = count.min == 0;
+                if can_skip && body.preference == LengthPreference::Shortest {
+                    return Ok(true);
+                }
+                Ok(search.assign_first(std::slice::from_ref(&**body), range, trail)? || can_skip)
+            }
+            CaptureStep::Repeat(body, count) => search.assign_repeat(body, *count, range, trail),
+        })?;
+        if !is_match {
+            trail.truncate(mark);
+        }
+        Ok(is_match)
+    }
+
+    fn assign_first(
+        &mut self,
+        branches: &[CapturePlan],
+        range: Range<usize>,
+        trail: &mut CaptureTrail,
+    ) -> SqlResult<bool> {
+        for branch in branches {
+            if self.list_stops(branch.states, Forward, range.clone())?.last() == Some(&range.end)
+                && self.assign(branch, range.clone(), trail)?
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    fn assign_sequence(
+        &mut self,
+        parts: &[CapturePlan],
+        range: Range<usize>,
+        trail: &mut CaptureTrail,
+    ) -> SqlResult<bool> {
+        let [first, .., last] = parts else { return self.assign(&parts[0], range, trail) };
+        let mut ends = self.list_ends(first, range.clone())?;
+        if let [a, .., b] = ends[..] {
+            let rest = StateSpan { entry: first.states.exit, exit: last.states.exit };
+            let starts = self.list_stops(rest, Backward, a.min(b)..range.end)?;
+            ends.retain(|end| starts.binary_search(end).is_ok());
+        }
+        let mark = trail.len();
+        for end in ends {
+            if self.assign(first, range.start..end, trail)?
+                && self.with_scratch_memory(|it| {
+                    it.assign_sequence(&parts[1..], end..range.end, trail)
+                })?
+            {
+                return Ok(true);
+            }
+            trail.truncate(mark);
+        }
+        Ok(false)
+    }
+
+    /// Divides a range that is not empty into repetitions of `body`, depth first.
+    fn assign_repeat(
+        &mut self,
+        body: &CapturePlan,
+        count: RepeatCount,
+        range: Range<usize>,
+        trail: &mut CaptureTrail,
+    ) -> SqlResult<bool> {
+        let mark = trail.len();
+        let mut tried = BTreeSet::new();
+        // The start of each repetition so far, and the ends that are left to try for it.
+        let mut stack = vec![(range.start, self.list_ends(body, range.clone())?.into_iter())];
+        while let Some((start, ends)) = stack.last_mut() {
+            let start = *start;
+            let Some(end) = ends.next() else {
+                stack.pop();
+                continue;
+            };
+            let done = stack.len();
+            let is_last = end == range.end && done >= count.min;
+            // An empty repetition serves only to reach the minimum.
+            let is_useless = end == start && count.min.saturating_sub(done) < range.end - end;
+            let progress = (end, if count.max.is_some() { done } else { done.min(count.min) });
+            if !is_last && (is_useless || count.max == Some(done) || tried.contains(&progress)) {
+                continue;
+            }
+            trail.truncate(mark);
+            if (is_last || self.regex.has_back_references)
+                && !self.assign(body, start..end, trail)?
+            {
+                continue;
+            }
+            if is_last {
+                return Ok(true);
+            }
+            self.budget.memory().retain(REPETITION_BYTES)?;
+            tried.insert(progress);
+            stack.push((end, self.list_ends(body, end..range.end)?.into_iter()));
+        }
+        Ok(false)
+    }
+}

@@ -1,0 +1,136 @@
+//! The sets of characters that literals, `.`, bracket expressions and escapes such as `\w` match.
+
+use std::sync::OnceLock;
+
+use regex_syntax::hir::{Class, ClassUnicode, ClassUnicodeRange, HirKind};
+
+/// Each class with its members, in the bracket syntax of the `regex` crate.
+const CLASSES: [(&str, &str); 14] = [
+    ("digit", "0-9"),
+    ("space", r"\s"),
+    ("word", r"\w"),
+    ("alnum", r"\p{Alphabetic}0-9"),
+    ("alpha", r"\p{Alphabetic}"),
+    ("ascii", r"\x00-\x7f"),
+    ("blank", r" \t"),
+    ("cntrl", r"\p{Cc}"),
+    ("graph", r"[^\p{Cc}\s]"),
+    ("lower", r"\p{Lowercase}"),
+    ("print", r"\P{Cc}"),
+    ("punct", r"[:punct:]\p{P}"),
+    ("upper", r"\p{Uppercase}"),
+    ("xdigit", "0-9A-Fa-f"),
+];
+
+/// A class such as `[:alpha:]`, or its complement.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct NamedClass {
+    index: usize,
+    is_negated: bool,
+}
+
+fn has_member(class: &ClassUnicode, character: char) -> bool {
+    let at = class.ranges().partition_point(|range| range.end() < character);
+    class.ranges().get(at).is_some_and(|range| range.start() <= character)
+}
+
+/// The ASCII members of `class`, as one bit each.
+fn mask_ascii(class: &ClassUnicode) -> u128 {
+    let ranges = class.iter().take_while(|range| range.start().is_ascii());
+    ranges.fold(0, |mask, range| {
+        let up_to_end = u128::MAX >> 127_u32.saturating_sub(range.end().into());
+        mask | (up_to_end & (u128::MAX << u32::from(range.start())))
+    })
+}
+
+impl NamedClass {
+    pub(super) const WORD: Self = Self { index: 2, is_negated: false };
+
+    pub(super) fn from_name(name: &str) -> Option<Self> {
+        Some(Self { index: CLASSES.iter().position(|it| it.0 == name)?, is_negated: false })
+    }
+
+    /// The class of `\d`, `\s` or `\w`. A capital letter negates it.
+    pub(super) fn from_escape(letter: char) -> Option<Self> {
+        let index = "dsw".find(letter.to_ascii_lowercase())?;
+        Some(Self { index, is_negated: letter.is_ascii_uppercase() })
+    }
+
+    /// The class in the syntax of the `regex` crate.
+    pub(super) fn translate(self) -> String {
+        format!("[{}{}]", if self.is_negated { "^" } else { "" }, CLASSES[self.index].1)
+    }
+
+    fn load(self) -> &'static ClassUnicode {
+        static LOADED: [[OnceLock<ClassUnicode>; 2]; CLASSES.len()] =
+            [const { [const { OnceLock::new() }; 2] }; CLASSES.len()];
+        LOADED[self.index][usize::from(self.is_negated)].get_or_init(|| match regex_syntax::parse(
+            &self.translate(),
+        )
+        .expect("a valid class")
+        .into_kind()
+        {
+            HirKind::Class(Class::Unicode(class)) => class,
+            _ => unreachable!("each class has several characters"),
+        })
+    }
+
+    pub(super) fn contains(self, character: char) -> bool {
+        has_member(self.load(), character)
+    }
+}
+
+/// `character` in lower and in upper case, where those are single characters.
+pub(super) fn list_cases(character: char) -> [char; 2] {
+    let mut upper = character.to_uppercase();
+    let upper = if upper.len() == 1 { upper.next() } else { None };
+    [character.to_lowercase().next(), upper].map(|it| it.unwrap_or(character))
+}
+
+/// The members of a set as they are written.
+#[derive(Default)]
+pub(super) struct SetMembers {
+    pub(super) ranges: Vec<(char, char)>,
+    pub(super) classes: Vec<NamedClass>,
+    pub(super) is_negated: bool,
+}
+
+#[derive(Debug)]
+pub(super) struct CharacterSet {
+    pub(super) ranges: ClassUnicode,
+    pub(super) classes: Vec<NamedClass>,
+    pub(super) is_negated: bool,
+    ignores_case: bool,
+    /// The result of [`Self::contains`] for each ASCII character.
+    ascii: u128,
+}
+
+impl CharacterSet {
+    pub(super) fn new(members: SetMembers, ignores_case: bool) -> Self {
+        const CAPITALS: u128 = ((1 << 26) - 1) << b'A';
+        let SetMembers { ranges, mut classes, is_negated } = members;
+        let ranges = ClassUnicode::new(ranges.iter().map(|it| ClassUnicodeRange::new(it.0, it.1)));
+        classes.sort_by_key(|it| (it.index, it.is_negated));
+        classes.dedup();
+        let mut ascii =
+            classes.iter().fold(mask_ascii(&ranges), |all, it| all | mask_ascii(it.load()));
+        if ignores_case {
+            let letters = (ascii | (ascii >> (b'a' - b'A'))) & CAPITALS;
+            ascii |= letters | (letters << (b'a' - b'A'));
+        }
+        let ascii = if is_negated { !ascii } else { ascii };
+        Self { ranges, classes, is_negated, ignores_case, ascii }
+    }
+
+    pub(super) fn contains(&self, character: char) -> bool {
+        if character.is_ascii() {
+            return (self.ascii >> u32::from(character)) & 1 == 1;
+        }
+        // The Kelvin sign is a capital `k`, but must not pass a check for `[a-z]`.
+        let has_case = |it: &char| !it.is_ascii() && has_member(&self.ranges, *it);
+        let is_member = has_member(&self.ranges, character)
+            || self.classes.iter().any(|class| class.contains(character))
+            || (self.ignores_case && list_cases(character).iter().any(has_case));
+        is_member != self.is_negated
+    }
+}

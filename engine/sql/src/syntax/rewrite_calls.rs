@@ -1,0 +1,97 @@
+//! Rewrites the syntax of window frames and string functions that `sqlparser` lacks.
+//!
+//! `EXCLUDE` becomes a part of the frame's last offset: `1 FOLLOWING EXCLUDE TIES` is read as
+//! `1 OR "exclude ties" FOLLOWING`. `SUBSTRING(a SIMILAR b ESCAPE c)` becomes its older spelling,
+//! `SUBSTRING(a FROM b FOR c)`.
+
+use sqlparser::keywords::Keyword;
+use sqlparser::tokenizer::{Token, TokenWithSpan};
+
+use super::tokens::{TokenCursor, is_token};
+use super::window_frame::FrameExclusion;
+
+/// Each clause is also the name that stands for it.
+pub(super) const EXCLUSIONS: [(&str, FrameExclusion); 4] = [
+    ("exclude current row", FrameExclusion::CurrentRow),
+    ("exclude group", FrameExclusion::Group),
+    ("exclude ties", FrameExclusion::Ties),
+    ("exclude no others", FrameExclusion::NoOthers),
+];
+/// The offsets that stand for `CURRENT ROW` and `UNBOUNDED` before `EXCLUDE`.
+pub(super) const CURRENT_ROW: &str = "current row";
+pub(super) const UNBOUNDED_OFFSET: &str = "unbounded offset";
+
+fn quote(name: &str) -> Token {
+    Token::make_word(name, Some('"'))
+}
+
+fn find_keyword(token: Option<&TokenWithSpan>) -> Keyword {
+    match token.map(|it| &it.token) {
+        Some(Token::Word(word)) => word.keyword,
+        _ => Keyword::NoKeyword,
+    }
+}
+
+/// If the end of a frame and `EXCLUDE` are next, consumes them and returns their replacement.
+fn read_exclusion(cursor: &mut TokenCursor<'_>) -> Option<Vec<Token>> {
+    let mut ahead = cursor.clone();
+    let mut tokens = Vec::new();
+    let mut side = "following";
+    if ahead.eat("current row") {
+        tokens.push(quote(CURRENT_ROW));
+    } else {
+        tokens.extend(ahead.eat("unbounded").then(|| quote(UNBOUNDED_OFFSET)));
+        side = ahead.eat_any(&["preceding", "following"])?;
+    }
+    let clause = ahead.eat_any(&EXCLUSIONS.map(|it| it.0))?;
+    if !ahead.is_at(")") {
+        return None;
+    }
+    *cursor = ahead;
+    tokens.extend([Token::make_keyword("OR"), quote(clause), Token::make_keyword(side)]);
+    Some(tokens)
+}
+
+/// Rewrites one statement whose nesting has been checked.
+pub(super) fn rewrite_calls(tokens: &[TokenWithSpan]) -> Vec<TokenWithSpan> {
+    use Keyword::*;
+    let mut cursor = TokenCursor::new(tokens);
+    let mut output: Vec<TokenWithSpan> = Vec::with_capacity(tokens.len());
+    // The keyword before each open parenthesis. `SUBSTRING` changes to `SIMILAR` at that word.
+    let mut groups = Vec::new();
+    while let Some(next) = cursor.rest.first() {
+        let keyword = find_keyword(Some(next));
+        if matches!(keyword, CURRENT | UNBOUNDED | PRECEDING | FOLLOWING)
+            && let Some(replacement) = read_exclusion(&mut cursor)
+        {
+            output.extend(replacement.into_iter().map(|it| TokenWithSpan::new(it, next.span)));
+            continue;
+        }
+        cursor.advance();
+        let previous = find_keyword(output.last());
+        let group = groups.last().copied();
+        let can_be_offset = matches!(group, Some(OVER | AS))
+            && matches!(previous, ROWS | RANGE | GROUPS | BETWEEN | AND);
+        let mut token = next.token.clone();
+        match (&next.token, keyword) {
+            (Token::LParen, _) => groups.push(previous),
+            (Token::RParen, _) => _ = groups.pop(),
+            // `sqlparser` would take a plain string for an interval, and allow no cast after it.
+            (Token::SingleQuotedString(text), _) if can_be_offset => {
+                token = Token::EscapedStringLiteral(text.clone());
+            }
+            (_, UNBOUNDED) if !["preceding", "following"].iter().any(|it| cursor.is_at(it)) => {
+                token = quote("unbounded");
+            }
+            (_, SIMILAR) if group == Some(SUBSTRING) && !is_token(cursor.peek(), "to") => {
+                groups.pop();
+                groups.push(SIMILAR);
+                token = Token::make_keyword("FROM");
+            }
+            (_, ESCAPE) if group == Some(SIMILAR) => token = Token::make_keyword("FOR"),
+            _ => {}
+        }
+        output.push(TokenWithSpan::new(token, next.span));
+    }
+    output
+}

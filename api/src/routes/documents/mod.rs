@@ -8,6 +8,7 @@ mod explain;
 mod export;
 mod feed;
 mod file_options;
+mod hidden_keys;
 mod history;
 mod import;
 mod insert_report;

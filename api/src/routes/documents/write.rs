@@ -15,7 +15,7 @@ use http::{HeaderValue, StatusCode, header};
 
 use super::file_options::FileOptions;
 use super::row_forms::{RowImporter, take_form};
-use super::{import, insert_stream};
+use super::{hidden_keys, import, insert_stream};
 use aerodb_api_core::access::{
     CallerWriter, WriteResult, check_open, check_revision_tests, new_id,
 };
@@ -92,6 +92,12 @@ pub(super) async fn insert(
     // `If-None-Match: *` is what an insert does anyway.
     if !precondition::for_write(&parts.headers)?.is_empty() && upsert {
         return Err(Problem::header("If-None-Match", "cannot be combined with `upsert=true`"));
+    }
+    if !(upsert || is_import || form.is_some())
+        && let Some(table) = hidden_keys::find_table(&state, &caller, &collection)
+    {
+        return Box::pin(hidden_keys::insert(&state, &caller, &collection, &table, &parts, body))
+            .await;
     }
     check_open(&state, &caller, &collection, &[AccessOperation::Insert]).await?;
     if is_import {

@@ -105,7 +105,7 @@ pub struct MappedTable {
     /// Whether this is a user collection or a view of a system collection.
     pub kind: TableKind,
     /// Whether SQL skips the policy that hides tables of unexposed schemas from the API.
-    pub(crate) is_internal: bool,
+    pub is_internal: bool,
     pub(crate) layout: TableLayout,
     /// The column compilation error, if any. If set, the table cannot be read or written.
     pub(crate) column_failure: Option<SqlError>,

@@ -80,4 +80,5 @@ pub use syntax::copy_rows::{split_copy_row, unescape};
 pub use syntax::lexer::SqlLexer;
 pub use syntax::targets::{InsertStart, RowTarget, attached_partition, copy_target, insert_start};
 pub use syntax::vacuum::{FullVacuum, read_full_vacuum};
+pub use system_catalog::uses_buckets;
 pub use translation::{collection_columns, describe_custom_settings, document_id, plan_project};

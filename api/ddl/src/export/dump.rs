@@ -88,9 +88,12 @@ pub fn plan_dump(
         after.push(format!("alter table public.{} enable row level security", quote_name(name)));
     }
     let mut has_publication = false;
+    let mut has_guards = false;
     let mut used_schemas = BTreeSet::new();
     for mut object in select_objects(&model, compiled.catalog(), &mut plan.omissions)? {
         used_schemas.extend(object.needs.relations.iter().map(|key| key.0.clone()));
+        has_guards |= object.needs.failure.is_some()
+            || object.needs.other_calls.iter().any(|(schema, _)| schema == "aerodb_guards");
         super::queues::add_row_locks(&mut object);
         if object.detail == PUBLICATION && !std::mem::replace(&mut has_publication, true) {
             after.push(format!(
@@ -132,8 +135,7 @@ pub fn plan_dump(
     let script = format!("{before}{after}");
     setup.extend(super::extensions::render_extensions(&model.extensions, &script));
     setup.extend(super::stand_ins::render_stand_ins(&used_schemas));
-    let guard =
-        if script.contains("aerodb_guards.") { super::platform::GUARD_FUNCTIONS } else { "" };
+    let guard = if has_guards { super::platform::GUARD_FUNCTIONS } else { "" };
     plan.before_rows =
         format!("{}\n{}{guard}\n{before}", super::platform::PLATFORM, join_statements(&setup));
     plan.after_rows = after + &join_statements(&dump_comments(&model, compiled.catalog())?);

@@ -42,7 +42,7 @@ fn find_system_relation(name: &QualifiedName) -> Option<&'static SystemRelation>
 }
 
 /// Whether code reads or writes `storage.buckets`.
-pub(crate) fn uses_buckets(facts: &CodeFacts) -> bool {
+pub fn uses_buckets(facts: &CodeFacts) -> bool {
     facts.relations().any(|it| it.schema.as_deref() == Some("storage") && it.name == "buckets")
 }
 

@@ -195,3 +195,29 @@ fn statements_about_the_cluster_are_accepted() {
         assert_eq!(try_plan(&stored, script).unwrap_err().error.code, code, "{script}");
     }
 }
+
+#[test]
+fn valid_definitions_are_never_syntax_errors() {
+    let (stored, _) = create_catalog();
+    for script in [
+        "alter table notes add twice int generated always as (position * 2) virtual",
+        "alter table notes add not null body",
+        "alter table notes add unique (author, body without overlaps)",
+        "alter index notes_pkey set tablespace fast",
+        "alter database postgres rename to other",
+        "create type shell",
+        "create table parts (a int) partition by hash (a int4_ops)",
+        "grant usage on language sql to anon",
+    ] {
+        assert_eq!(try_plan(&stored, script).unwrap_err().error.code, "0A000", "{script}");
+    }
+}
+
+#[test]
+fn older_nodes_get_neither_comments_nor_names_with_line_breaks() {
+    let mut stored = StoredCatalog { is_below_level_10: true, ..StoredCatalog::default() };
+    let plan = apply(&mut stored, "create table t (id int primary key); comment on table t is 'a'");
+    assert!(plan.notices.iter().any(|it| it.message.starts_with("comments are not stored")));
+    let failure = try_plan(&stored, "create policy \"a\nb\" on t using (true)").unwrap_err();
+    assert_eq!(failure.error.code, "0A000");
+}

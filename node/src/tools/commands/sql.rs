@@ -7,6 +7,7 @@ mod statement_end;
 use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 
+use aerodb_engine::sql::interpreter::CodeFacts;
 use clap::Args;
 use serde_json::json;
 use serde_json::value::RawValue;
@@ -120,7 +121,7 @@ impl ScriptRunner<'_> {
         let (SqlCommand { dry_run, read_only, .. }, output) = (self.command, self.output);
         // A migration would run with the operator's rights.
         let can_migrate = !read_only && self.command.as_user.is_none();
-        let has_buckets = can_migrate && script.to_lowercase().contains("buckets");
+        let has_buckets = can_migrate && aerodb_ddl::uses_buckets(&CodeFacts::of_script(script));
         if self.command.batched
             || (has_buckets && sql_migration::needs_migration(&self.client, script, output).await)
         {

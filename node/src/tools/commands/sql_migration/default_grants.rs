@@ -82,9 +82,15 @@ pub(super) async fn are_revoked_elsewhere(
     session: &MigrationSession<'_>,
     files: &[MigrationFile],
 ) -> anyhow::Result<bool> {
-    if files.iter().any(|file| file.sql.to_lowercase().contains("default privileges")) {
+    if files.iter().any(|file| can_change_defaults(&file.sql)) {
         return Ok(false);
     }
     let current = session.send(&json!({ "action": "check", "files": [] }), &[]).await?;
     Ok(current.has_default_grants == Some(false))
+}
+
+/// Whether a script has `ALTER DEFAULT PRIVILEGES`.
+fn can_change_defaults(script: &str) -> bool {
+    let statements = aerodb_ddl::classify_script(script).unwrap_or_default();
+    statements.iter().any(|statement| statement.command == "ALTER DEFAULT PRIVILEGES")
 }

@@ -11,10 +11,15 @@ use crate::{
     TableField,
 };
 
-/// Returns false if `source` does not create a table, enum or sequence.
+/// Returns false if `source` does not create a table, enum or sequence, or turn on PostgreSQL's
+/// rules.
 pub(super) fn apply_schema_change(database: &mut MemoryDatabase, source: &str) -> SqlResult<bool> {
     let tokens = tokenize(source)?;
     let mut cursor = TokenCursor::new(&tokens);
+    if cursor.eat("alter database postgres set aerodb . postgres_rules = on") {
+        database.catalog.set_postgres_rules(true);
+        return Ok(true);
+    }
     let Some(kind) = cursor.eat_any(&[
         "create table",
         "create schemaless table",

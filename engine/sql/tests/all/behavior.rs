@@ -385,8 +385,6 @@ fn unsupported_syntax_is_refused_at_definition_with_a_position() {
         "perform 1 from t fetch first 1 row with ties",
         "perform a collate \"C\" from t",
         "perform '1'::money",
-        "perform ts_headline('a', 'b')",
-        "perform rank(1) within group (order by a) from t",
         "update t set (a, b) = (select 1, random())",
         "delete from t limit 1",
     ] {

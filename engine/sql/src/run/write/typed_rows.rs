@@ -9,10 +9,10 @@ use std::sync::Arc;
 
 use super::{PendingWrite, RowChange, StatementEvents, WriteCause};
 use crate::plan::{BoundExpr, ConflictPlan};
+use crate::regex::ActiveRegex;
 use crate::run::QueryFrame;
 use crate::{
-    NfaSearch, RowOperation, SessionState, SqlResult, SqlSession, SqlTable, SqlValue, StoredRow,
-    TableField,
+    RowOperation, SessionState, SqlResult, SqlSession, SqlTable, SqlValue, StoredRow, TableField,
 };
 
 /// A change of one row.
@@ -63,7 +63,7 @@ pub struct OpenStatement {
     touched: BTreeSet<Vec<SqlValue>>,
     deferred_triggers: Vec<(RowChange, usize)>,
     /// A transaction is charged only once for compiling each regular expression.
-    regexes: BTreeMap<String, NfaSearch>,
+    regexes: BTreeMap<String, ActiveRegex>,
     state: Option<SessionState>,
 }
 

@@ -469,6 +469,15 @@ pub trait SqlHost {
     /// [`SqlMeter::count_read`] for each row examined.
     fn scan(&mut self, request: &ScanRequest<'_>, meter: &mut SqlMeter) -> SqlResult<ScanPage>;
 
+    /// Compiles a JSON Schema, and charges for it.
+    fn compile_json_schema(
+        &self,
+        _source: &str,
+        _meter: &mut SqlMeter,
+    ) -> SqlResult<Arc<dyn CompiledJsonSchema>> {
+        refuse!("validating a JSON Schema in this context", "Do it in a query or a function.")
+    }
+
     /// The system catalog for the definitions that the call runs with.
     fn open_system_catalog(&mut self) -> SqlResult<Arc<dyn crate::system::SystemCatalog>> {
         refuse!("reading the system catalog in this context", "Read it in a query or a function.")
@@ -716,4 +725,13 @@ pub trait SqlHost {
     fn enqueue_request(&mut self, _request: HttpRequest) -> SqlResult<i64> {
         Err(read_only())
     }
+}
+
+/// The result of [`SqlHost::compile_json_schema`].
+pub trait CompiledJsonSchema: Send + Sync {
+    /// Its approximate memory.
+    fn count_bytes(&self) -> usize;
+
+    /// Whether `json` is valid under the schema.
+    fn accepts(&self, json: &str, meter: &mut SqlMeter) -> SqlResult<bool>;
 }

@@ -53,7 +53,7 @@ pub use host::{
     ScanRequest, ScanSearch, SearchKind, SqlCaller, SqlHost, StoredRow, TableField,
 };
 pub use host::{ChannelMessage, CronChange, CronJobKey, FieldUse, NewJob, SecretChange};
-pub use host::{ScanCursor, ScanFunction, ScanPath, ScanTest};
+pub use host::{CompiledJsonSchema, ScanCursor, ScanFunction, ScanPath, ScanTest};
 pub use limits::{ConversionCharge, SqlLimits, SqlMeter, limit_conversion};
 pub use memory_pool::{MemoryLease, with_memory_pool};
 pub use profile::{OperatorWork, ProfileEntry, QueryProfile};

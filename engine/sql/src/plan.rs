@@ -73,6 +73,10 @@ pub(crate) enum ExprKind {
     /// A cast from the first type to the second.
     Cast(SqlType, SqlType),
     BuiltIn(&'static BuiltInFunction),
+    /// A built-in function whose last operand is an array of its `VARIADIC` arguments.
+    Spread(&'static BuiltInFunction),
+    /// The first operand, with a part replaced by the second. A subscript is an operand's position.
+    WithPart(Vec<crate::value::parts::PartStep<usize>>),
     /// A call of a user-defined function. The operands are its inputs at these positions, and the
     /// other inputs take their defaults.
     Call(ByIdentity<SqlFunction>, Vec<usize>),

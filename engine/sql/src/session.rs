@@ -56,6 +56,8 @@ pub struct SqlSession<'a> {
     pub(crate) sequence_values: crate::builtins::SequenceValues,
     /// The source of random numbers after `setseed`.
     pub(crate) seeded_generator: Option<crate::builtins::SeededGenerator>,
+    /// The JSON Schemas that this session has been charged for compiling, by their source.
+    pub(crate) json_schemas: BTreeMap<String, Arc<dyn crate::CompiledJsonSchema>>,
     /// The settings assigned by `set_config`.
     pub(crate) settings: crate::builtins::SessionSettings,
     /// The regular expressions that this session has been charged for compiling.
@@ -122,6 +124,7 @@ impl<'a> SqlSession<'a> {
             write_count: 0,
             seeded_generator: None,
             sequence_values: crate::builtins::SequenceValues::default(),
+            json_schemas: BTreeMap::new(),
             settings: Arc::default(),
             regexes: BTreeMap::new(),
             truncated_searches: 0,

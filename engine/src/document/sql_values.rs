@@ -375,6 +375,12 @@ fn write_plain(
             JsonValue::String(text) => Value::String(text.replace("+00:00", "Z")),
             other => from_sql_json(&other)?,
         },
+        (SqlValue::Array(_), _) if value.has_explicit_bounds() => {
+            let message = "storing an array whose first subscript is not 1 is not supported";
+            let mut error = SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, message);
+            error.hint = Some("Assign element 1 first, or renumber the array with [:].".to_owned());
+            return Err(error.with_kind(aerodb_sql::ErrorKind::Unsupported));
+        }
         (SqlValue::Array(items), _) => {
             // The inner arrays of a multidimensional one arrive with the element's type.
             let element =

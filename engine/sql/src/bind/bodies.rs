@@ -276,7 +276,7 @@ impl<'a> BodyWalker<'a> {
 
     /// Tracks an assignment of a value of type `source`, which is `None` if the type is unknown.
     fn assign(&mut self, target: &AssignTarget, source: Option<SqlType>) {
-        self.bind_each(target.index);
+        self.bind_each(target.steps.iter().flat_map(|step| step.list_subscripts()).copied());
         let declared = &self.declared[target.variable];
         if target.field.is_none() && takes_assigned_type(declared) {
             let source = source.filter(|it| it.is_row() || *declared == SqlType::Unknown);

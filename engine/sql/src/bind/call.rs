@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use super::QueryBinder;
-use super::expr::{build_row, compare, convert, evaluate_once, make_array_type, read_field, unify};
+use super::expr::{build_row, compare, convert, evaluate_once, read_field, unify};
 use super::recorder::RecordedSource;
 use crate::builtins::{self, BuiltInFunction, FunctionBody, TypePattern};
 use crate::names::{NameForm, NamePin, NameTarget};
@@ -79,6 +79,11 @@ fn match_built_in(
         }
     }
     let element = SqlType::unify(elements)?;
+    // An array is never the element of another.
+    let mut patterns = declared.iter().map(|it| &it.pattern).chain([&function.result]);
+    if element.element().is_some() && patterns.any(|it| matches!(it, TypePattern::Array)) {
+        return None;
+    }
     let instantiate = |pattern: &TypePattern, given: &SqlType| match pattern {
         TypePattern::Exact(exact) => exact.clone(),
         TypePattern::Element => element.clone(),
@@ -294,8 +299,6 @@ impl CallCandidate {
             .map(|(argument, it)| convert(argument, &it.1));
         let mut arguments = arguments.collect::<SqlResult<Vec<_>>>()?;
         let mut positions: Vec<_> = self.parameters.iter().map(|parameter| parameter.0).collect();
-        // Reject a result that would be an array of arrays.
-        self.result.element().map(make_array_type).transpose()?;
         let (kind, returns_set) = match self.target {
             CallTarget::Defined(function) if function.syntax.options.is_trigger => {
                 bail!("0A000", "trigger functions can only be called as triggers")
@@ -334,6 +337,38 @@ impl CallCandidate {
     }
 }
 
+/// Binds a call of a built-in function whose last argument is `VARIADIC array`.
+fn bind_spread_call(name: &str, mut arguments: Vec<BoundExpr>) -> SqlResult<BoundExpr> {
+    let last = arguments.len() - 1;
+    let array = arguments[last].result.clone();
+    let Some(element) = array.element().or(array.is_untyped().then_some(&array)) else {
+        bail!(crate::sqlstate::DATATYPE_MISMATCH, "VARIADIC argument must be an array")
+    };
+    let mut types = list_types(&arguments);
+    types[last] = element;
+    // The array can be empty, so it cannot supply a parameter that the function relies on.
+    let overloads = builtins::find_overloads(name).iter().filter(|it| {
+        let fixed =
+            it.parameters.iter().rev().skip(1).filter(|it| !matches!(it.pattern, TypePattern::Any));
+        it.is_variadic && !it.combines_rows() && !it.returns_set && fixed.count() <= last
+    });
+    let candidates = overloads.filter_map(|it| match_built_in(it, &types, &[]));
+    let mut candidate = choose_candidate(candidates.collect(), &types, false, name)?;
+    candidate.parameters[last].1 = candidate.parameters[last].1.to_array();
+    // `format` takes a null array for an empty one.
+    if name == "format" {
+        let array = &candidate.parameters[last].1;
+        let empty = BoundExpr::constant(SqlValue::array(Vec::new()), array.clone());
+        let operands = vec![convert(arguments.remove(last), array)?, empty];
+        arguments.push(BoundExpr::new(ExprKind::Coalesce, operands, array.clone()));
+    }
+    let (mut call, _) = candidate.apply(arguments)?;
+    if let ExprKind::BuiltIn(function) = call.kind {
+        call.kind = ExprKind::Spread(function);
+    }
+    Ok(call)
+}
+
 fn list_types(arguments: &[BoundExpr]) -> Vec<&SqlType> {
     arguments.iter().map(|argument| &argument.result).collect()
 }
@@ -359,13 +394,8 @@ impl QueryBinder<'_> {
             // this padding, but a cast to `text` would remove it.
             operands[0] = self.call_built_in("bpcharout", vec![operands[0].clone()])?;
         }
-        // Cast a non-integer array subscript to an integer.
-        if let ("[]", [array, index]) = (symbol, &mut operands[..])
-            && array.result.element().is_some()
-            && !index.result.is_integer()
-            && index.result.category().0 == TypeCategory::Number
-        {
-            *index = convert(index.clone(), &SqlType::Int4)?;
+        if symbol.starts_with('[') && operands[0].result.element().is_some() {
+            super::parts::convert_subscripts(&mut operands)?;
         }
         let types = list_types(&operands);
         let symbol = match &types[..] {
@@ -434,6 +464,9 @@ impl QueryBinder<'_> {
     /// Resolves a call, including special forms such as `COALESCE`. Returns the expression, and
     /// whether it returns a set.
     pub(super) fn resolve_call(&mut self, call: &CallSyntax) -> SqlResult<(BoundExpr, bool)> {
+        if let Some(bound) = self.bind_sql_json(call)? {
+            return Ok((bound, false));
+        }
         if builtins::http::is_function(&call.name)
             && self.catalog.find_functions(&call.name, self.path).is_empty()
         {
@@ -507,7 +540,7 @@ impl QueryBinder<'_> {
             && call.argument_names == [VARIADIC_ARGUMENT]
             && !builtins::find_function(&call.name).is_empty()
         {
-            refuse!(format!("VARIADIC in a call of {name}"), "List the arguments.");
+            return Ok((bind_spread_call(name, arguments)?, false));
         }
         let chosen = choose_candidate(candidates, &types, false, &call.name.to_string());
         // If no function matches (SQLSTATE 42883), `field(row)` means `(row).field`.

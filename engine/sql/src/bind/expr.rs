@@ -419,7 +419,8 @@ impl QueryBinder<'_> {
                     SubqueryKind::Exists => SqlType::Bool,
                     SubqueryKind::Scalar | SubqueryKind::Row => subquery.output.result.clone(),
                     SubqueryKind::Array | SubqueryKind::Rows => {
-                        make_array_type(&subquery.output.result)?
+                        let output = &subquery.output.result;
+                        output.element().unwrap_or(output).to_array()
                     }
                 };
                 self.finish_subquery(subquery, result)
@@ -429,13 +430,26 @@ impl QueryBinder<'_> {
 
     fn bind_cast(&mut self, operand: &SyntaxExpr, target: &SqlType) -> SqlResult<BoundExpr> {
         if let (SyntaxExpr::Array(items), Some(element)) = (operand, target.element()) {
-            let is_nested = items.iter().any(|item| matches!(item, SyntaxExpr::Array(_)));
-            let element = if is_nested { target } else { element };
-            let items =
-                items.iter().map(|item| self.bind_cast(item, element)).collect::<SqlResult<_>>()?;
+            let items = items.iter().map(|item| {
+                if matches!(item, SyntaxExpr::Array(_)) {
+                    return self.bind_cast(item, target);
+                }
+                let item = self.bind_expr(item)?;
+                let is_nested = item.result.element().is_some();
+                self.cast_explicitly(item, if is_nested { target } else { element })
+            });
+            let items = items.collect::<SqlResult<_>>()?;
             return Ok(BoundExpr::new(ExprKind::Array, items, target.clone()));
         }
-        let mut operand = self.bind_expr(operand)?;
+        let operand = self.bind_expr(operand)?;
+        self.cast_explicitly(operand, target)
+    }
+
+    fn cast_explicitly(
+        &mut self,
+        mut operand: BoundExpr,
+        target: &SqlType,
+    ) -> SqlResult<BoundExpr> {
         if !operand.result.casts_to(target, CastContext::Explicit) {
             bail!("42846", "cannot cast type {} to {target}", operand.result);
         }
@@ -628,11 +642,4 @@ impl QueryBinder<'_> {
             _ => self.bind_built_in_operator(symbol, operands),
         }
     }
-}
-
-pub(super) fn make_array_type(element: &SqlType) -> SqlResult<SqlType> {
-    if element.element().is_some() {
-        refuse!("a multidimensional array", "Use jsonb.");
-    }
-    Ok(element.to_array())
 }

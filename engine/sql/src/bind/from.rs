@@ -16,6 +16,7 @@ use super::{BoundRelation, NameScope, QueryBinder, describe_columns, find_column
 use crate::limits::with_stack;
 use crate::plan::*;
 use crate::syntax::program::TRANSITION_TABLES;
+use crate::syntax::sql_json::JSON_TABLE;
 use crate::syntax::tree::{
     AliasSyntax, CallSyntax, FromSyntax, JoinKind, QualifiedName, SyntaxExpr,
 };
@@ -159,6 +160,13 @@ impl QueryBinder<'_> {
                     "",
                     alias.as_ref(),
                 )
+            }
+            FromSyntax::Functions { calls, alias, has_ordinality: false }
+                if let [call] = &calls[..]
+                    && call.name.name == JSON_TABLE
+                    && let [SyntaxExpr::Call(table)] = &call.arguments[..] =>
+            {
+                self.bind_json_table(table, alias.as_ref())
             }
             FromSyntax::Functions { calls, alias, has_ordinality } => {
                 self.bind_functions(calls, alias.as_ref(), *has_ordinality)

@@ -4,8 +4,8 @@
 //! values to assign for each. `RETURNING` is a projection above it. `view_writes` reuses these
 //! steps for views.
 
-use super::expr::assign;
 use super::from::{BoundFrom, join, scan_table};
+use super::parts::assign_whole;
 use super::system_columns::SystemColumn;
 use super::{NameScope, QueryBinder, QueryOutput};
 use crate::plan::*;
@@ -25,11 +25,11 @@ fn assign_field(
 ) -> SqlResult<(TableField, Option<BoundExpr>)> {
     let value = value.map(|value| {
         let TableField::Column(at) = field else {
-            return assign(value, &SqlType::Dynamic, "a field");
+            return assign_whole(value, &SqlType::Dynamic, "a field");
         };
         let column = &table.definition.columns[*at];
         table.check_assignable(field, overrides_identity)?;
-        assign(value, &column.column_type, &format!("column \"{}\"", column.name))
+        assign_whole(value, &column.column_type, &format!("column \"{}\"", column.name))
     });
     Ok((field.clone(), value.transpose()?))
 }
@@ -204,8 +204,14 @@ impl QueryBinder<'_> {
         Ok(())
     }
 
-    fn bind_value(&mut self, value: &SyntaxExpr) -> SqlResult<Option<BoundExpr>> {
-        (!matches!(value, SyntaxExpr::Default)).then(|| self.bind_expr(value)).transpose()
+    fn bind_value(
+        &mut self,
+        value: &SyntaxExpr,
+        updated_column: Option<&str>,
+    ) -> SqlResult<Option<BoundExpr>> {
+        (!matches!(value, SyntaxExpr::Default))
+            .then(|| self.bind_parts(value, updated_column))
+            .transpose()
     }
 
     fn bind_assignments(
@@ -225,7 +231,9 @@ impl QueryBinder<'_> {
     ) -> SqlResult<FieldAssignments> {
         let pairs = fields.iter().zip(&change.assignments);
         pairs
-            .map(|(field, (_, value))| assign_field(table, field, self.bind_value(value)?, false))
+            .map(|(field, (name, value))| {
+                assign_field(table, field, self.bind_value(value, Some(name))?, false)
+            })
             .collect()
     }
 
@@ -245,7 +253,7 @@ impl QueryBinder<'_> {
                 ..
             }) if ctes.is_empty() && order.is_empty() => rows
                 .iter()
-                .map(|row| row.iter().map(|value| self.bind_value(value)).collect())
+                .map(|row| row.iter().map(|value| self.bind_value(value, None)).collect())
                 .collect::<SqlResult<_>>()?,
             Some(query) => {
                 let output = self.bind_statement(query, false)?;

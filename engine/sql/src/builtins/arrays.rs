@@ -5,29 +5,36 @@ use std::collections::BTreeSet;
 
 use super::{CallContext, FunctionBody, FunctionRegistry};
 use crate::SqlValue::{self, *};
-use crate::{SqlResult, SqlType};
+use crate::{SqlResult, SqlType, sqlstate};
 
 fn contains_all(outer: &SqlValue, inner: &SqlValue) -> bool {
+    let outer = outer.clone().flatten();
     let present: BTreeSet<_> = outer.items().iter().collect();
-    inner.items().iter().all(|item| !item.is_null() && present.contains(item))
+    inner.clone().flatten().items().iter().all(|item| !item.is_null() && present.contains(item))
 }
 
-/// Applies `describe` to the length of dimension `arguments[1]` of the array `arguments[0]`.
-/// Returns null if the array is empty or lacks that dimension.
-fn describe_dimension(
-    arguments: &[SqlValue],
-    describe: impl Fn(i64) -> i64,
-) -> SqlResult<SqlValue> {
-    let at = usize::try_from(arguments[1].int()).ok().and_then(|number| number.checked_sub(1));
-    let length = at.and_then(|at| arguments[0].list_dimensions().get(at).copied());
-    Ok(length.filter(|length| *length > 0).map_or(Null, |length| Int(describe(length as i64))))
+/// The subscripts at which the array `a[0]` has the element `a[1]`.
+fn list_positions(a: &[SqlValue]) -> SqlResult<impl Iterator<Item = i64>> {
+    a[0].require_one_dimension()?;
+    let items = (a[0].lower_bound()..).zip(a[0].items());
+    Ok(items.filter(|(_, item)| **item == a[1]).map(|(subscript, _)| subscript))
+}
+
+fn replace_elements(value: &SqlValue, old: &SqlValue, new: &SqlValue) -> SqlValue {
+    match value {
+        Array(items) => {
+            value.with_items(items.iter().map(|item| replace_elements(item, old, new)).collect())
+        }
+        _ if value == old => new.clone(),
+        _ => value.clone(),
+    }
 }
 
 /// The labels of the enum that the call returns, or returns an array of.
 fn list_labels(context: &mut CallContext<'_, '_>) -> SqlResult<Vec<SqlValue>> {
     let result = context.result;
     let SqlType::Enum(enum_type) = result.element().unwrap_or(result) else {
-        bail!("42883", "the argument must be of an enum type")
+        bail!(sqlstate::UNDEFINED_FUNCTION, "the argument must be of an enum type")
     };
     context.meter().spend(enum_type.labels.len())?;
     Ok((0..enum_type.labels.len()).map(|at| Enum(enum_type.clone(), at)).collect())
@@ -73,107 +80,50 @@ pub(super) fn register(r: &mut FunctionRegistry) {
         Ok(Int(a.iter().filter(|it| !it.is_null()).count() as i64))
     });
 
-    r.add_accessor("[]", "T[], int8 -> T", |_, a| {
-        a[0].require_one_dimension()?;
-        let at = usize::try_from(a[1].int().saturating_sub(a[0].lower_bound())).ok();
-        Ok(at.and_then(|at| a[0].items().get(at)).cloned().unwrap_or_default())
-    });
-    // An internal operator that selects a subarray: `a[1][2]` uses it for `[1]`.
-    r.add_accessor("[row]", "T[], int8 -> T[]", |_, a| {
-        let at = usize::try_from(a[1].int()).ok().and_then(|index| index.checked_sub(1));
-        let row = at.and_then(|at| a[0].items().get(at)).filter(|_| a[0].is_multidimensional());
-        Ok(row.cloned().unwrap_or_default())
-    });
-    r.add_accessor("[:]", "T[], int8, int8 -> T[]", |_, a| {
-        let first = a[0].lower_bound();
-        let start = (a[1].int().max(first) - first) as usize;
-        let end = a[2].int().saturating_add(1 - first).clamp(0, a[0].items().len() as i64) as usize;
-        Ok(SqlValue::array(a[0].items().get(start..end).unwrap_or_default().to_vec()))
-    });
-    r.add_accessor("cardinality", "T[] -> int4", |_, a| {
-        Ok(Int(a[0].list_dimensions().iter().product::<usize>() as i64))
-    });
-    r.add_accessor("array_length", "T[], int4 -> int4", |_, a| {
-        describe_dimension(a, std::convert::identity)
-    });
-    r.add_accessor("array_lower", "T[], int4 -> int4", |_, a| {
-        describe_dimension(a, |_| a[0].lower_bound())
-    });
-    r.add_accessor("array_upper", "T[], int4 -> int4", |_, a| {
-        describe_dimension(a, |length| a[0].lower_bound() + length - 1)
-    });
     r.add("@>", "T[], T[] -> bool", |_, a| Ok(Bool(contains_all(&a[0], &a[1]))));
     r.add("<@", "T[], T[] -> bool", |_, a| Ok(Bool(contains_all(&a[1], &a[0]))));
     r.add("&&", "T[], T[] -> bool", |_, a| {
-        let present: BTreeSet<_> = a[0].items().iter().collect();
-        Ok(Bool(a[1].items().iter().any(|item| !item.is_null() && present.contains(item))))
-    });
-    r.add_non_strict("array_append", "T[], T -> T[]", |_, a| {
-        Ok(SqlValue::array([a[0].items(), &a[1..]].concat()))
-    });
-    r.add_non_strict("array_prepend", "T, T[] -> T[]", |_, a| {
-        Ok(SqlValue::array([&a[..1], a[1].items()].concat()))
-    });
-    r.add_non_strict("array_cat", "T[], T[] -> T[]", |_, a| {
-        Ok(if a.iter().all(SqlValue::is_null) {
-            Null
-        } else {
-            SqlValue::array([a[0].items(), a[1].items()].concat())
-        })
+        let left = a[0].clone().flatten();
+        let right = a[1].clone().flatten();
+        let present: BTreeSet<_> = left.items().iter().collect();
+        Ok(Bool(right.items().iter().any(|item| !item.is_null() && present.contains(item))))
     });
     r.add_non_strict("array_remove", "T[], T -> T[]", |_, a| {
-        Ok(if a[0].is_null() {
-            Null
-        } else {
-            SqlValue::array(a[0].items().iter().filter(|it| **it != a[1]).cloned().collect())
-        })
+        a[0].require_one_dimension()?;
+        let kept = a[0].items().iter().filter(|item| **item != a[1]);
+        Ok(if a[0].is_null() { Null } else { a[0].with_items(kept.cloned().collect()) })
     });
     r.add_non_strict("array_replace", "T[], T, T -> T[]", |_, a| {
-        let replace = |item: &SqlValue| if *item == a[1] { a[2].clone() } else { item.clone() };
-        Ok(if a[0].is_null() {
-            Null
-        } else {
-            SqlValue::array(a[0].items().iter().map(replace).collect())
-        })
+        Ok(if a[0].is_null() { Null } else { replace_elements(&a[0], &a[1], &a[2]) })
     });
-    r.add_non_strict("array_position", "T[], T -> int4", |_, a| {
-        Ok(a[0]
-            .items()
-            .iter()
-            .position(|it| *it == a[1])
-            .map_or(Null, |at| Int(at as i64 + a[0].lower_bound())))
+    r.add_non_strict("array_position", "T[], T -> int4; T[], T, int4 -> int4", |_, a| {
+        let start = match a.get(2) {
+            Some(Null) => {
+                bail!(sqlstate::NULL_VALUE_NOT_ALLOWED, "initial position must not be null")
+            }
+            given => given.map_or(i64::MIN, SqlValue::int),
+        };
+        Ok(list_positions(a)?.find(|subscript| *subscript >= start).map_or(Null, Int))
     });
     r.add_non_strict("array_to_string", "T[], text -> text; T[], text, text -> text", |c, a| {
         if a[0].is_null() || a[1].is_null() {
             return Ok(Null);
         }
         let null = a.get(2).filter(|it| !it.is_null());
-        c.meter().reserve(a[0].items().len() * SqlValue::count_bytes(&a[1..]))?;
+        let array = a[0].clone().flatten();
+        c.meter().reserve(array.items().len() * SqlValue::count_bytes(&a[1..]))?;
         let items =
-            a[0].items().iter().filter_map(|item| if item.is_null() { null } else { Some(item) });
+            array.items().iter().filter_map(|item| if item.is_null() { null } else { Some(item) });
         Ok(SqlValue::text(
             items.map(|item| c.format(item)).collect::<SqlResult<Vec<_>>>()?.join(a[1].str()),
         ))
     });
     r.add_non_strict("array_positions", "T[], T -> int4[]", |_, a| {
-        let found = (a[0].lower_bound()..).zip(a[0].items()).filter(|(_, item)| **item == a[1]);
-        Ok(if a[0].is_null() { Null } else { SqlValue::array(found.map(|it| Int(it.0)).collect()) })
-    });
-    r.add_accessor("array_ndims", "T[] -> int4", |_, a| {
-        Ok(if a[0].items().is_empty() { Null } else { Int(a[0].list_dimensions().len() as i64) })
-    });
-    r.add("trim_array", "T[], int4 -> T[]", |_, a| {
-        let (items, count) = (a[0].items(), usize::try_from(a[1].int()).ok());
-        let Some(kept) = count.and_then(|count| items.len().checked_sub(count)) else {
-            bail!("2202E", "number of elements to trim must be between 0 and {}", items.len())
-        };
-        Ok(SqlValue::array(items[..kept].to_vec()))
-    });
-    r.add_non_strict("array_fill", "T, int4[] -> T[]", |c, a| {
-        let [Int(count @ 0..)] = a[1].items() else {
-            refuse!("array_fill with these dimensions", "Give one length that is not negative.")
-        };
-        c.collect((0..*count).map(|_| Ok(a[0].clone())))
+        Ok(if a[0].is_null() {
+            Null
+        } else {
+            SqlValue::array(list_positions(a)?.map(Int).collect())
+        })
     });
     r.add_non_strict("enum_range", "T -> T[]", |c, _| list_labels(c).map(SqlValue::array));
     r.add_non_strict("enum_range", "T, T -> T[]", |c, a| {
@@ -186,10 +136,6 @@ pub(super) fn register(r: &mut FunctionRegistry) {
         Ok(list_labels(c)?.into_iter().next().unwrap_or_default())
     });
     r.add_non_strict("enum_last", "T -> T", |c, _| Ok(list_labels(c)?.pop().unwrap_or_default()));
-    r.add("unnest", "T[] -> setof T", |_, a| Ok(a[0].clone()));
-    r.add("generate_subscripts", "T[], int4 -> setof int4", |c, a| {
-        let count = if a[1].int() == 1 { a[0].items().len() } else { 0 };
-        c.collect((a[0].lower_bound()..).take(count).map(Int).map(Ok))
-    });
+    r.add("unnest", "T[] -> setof T", |_, a| Ok(a[0].clone().flatten()));
     r.add_collector("array_agg", "T -> T[]", |_, a| Ok(SqlValue::array(a.to_vec())));
 }

@@ -15,6 +15,7 @@
 //! and bodies. Names are separated by spaces. A body is a [`ScalarBody`], whose parameters are
 //! abbreviated in closures as `c` (the context) and `a` (the arguments).
 
+mod array_shapes;
 mod arrays;
 mod binary_strings;
 mod clock;
@@ -51,6 +52,7 @@ mod server;
 mod settings;
 mod signatures;
 mod sizes;
+mod sql_json;
 mod statistics;
 mod strings;
 mod structured;
@@ -78,6 +80,7 @@ pub use signatures::{BuiltInSignature, list_built_in_signatures};
 
 use crate::catalog::SearchPath;
 use crate::plan::ValueComparison;
+use crate::syntax::sql_json::SQL_JSON_FUNCTIONS;
 use crate::syntax::tree::QualifiedName;
 use crate::system::{self, SystemFunction};
 use crate::{RowType, SessionZone, SqlMeter, SqlResult, SqlSession, SqlType, SqlValue};
@@ -414,6 +417,7 @@ impl FunctionRegistry {
 static REGISTRY: LazyLock<FunctionRegistry> = LazyLock::new(|| {
     let mut registry = FunctionRegistry::default();
     let modules = [
+        array_shapes::register,
         arrays::register,
         clock::register,
         binary_strings::register,
@@ -447,6 +451,7 @@ static REGISTRY: LazyLock<FunctionRegistry> = LazyLock::new(|| {
         server::register,
         settings::register,
         sizes::register,
+        sql_json::register,
         statistics::register,
         strings::register,
         structured::register,
@@ -482,6 +487,7 @@ pub(crate) fn find_function(name: &QualifiedName) -> &'static [BuiltInFunction] 
 
 pub(crate) fn is_function(name: &QualifiedName) -> bool {
     !find_function(name).is_empty()
+        || SQL_JSON_FUNCTIONS.contains(&name.name.as_str())
         || matches!(
             name.name.as_str(),
             "coalesce" | "nullif" | "row" | "pg_typeof" | "grouping" | "merge_action"
@@ -523,9 +529,6 @@ pub(crate) fn reject_unsupported_function(name: &QualifiedName) -> SqlResult<()>
     let alternative = match (name.schema.as_deref(), name.name.as_str()) {
         (Some("pgsodium"), _) | (_, "pgp_pub_encrypt" | "pgp_pub_decrypt") => {
             "Handle secrets in a JavaScript function."
-        }
-        (_, other) if other.starts_with("jsonb_path_") && other.ends_with("_tz") => {
-            "Use the function without _tz."
         }
         _ => return Ok(()),
     };

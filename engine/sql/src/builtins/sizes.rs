@@ -30,18 +30,29 @@ fn measure_numeric(text: &str) -> usize {
 ///
 /// An array or object has a header word, one entry word for each element, key and value, and then
 /// their data. Nulls and booleans fit into their entries. Numbers and containers are word-aligned.
-fn find_jsonb_end(offset: usize, value: &JsonValue) -> usize {
+/// `visit` receives each object with its offset.
+pub(super) fn lay_out_jsonb(
+    offset: usize,
+    value: &JsonValue,
+    visit: &mut dyn FnMut(&JsonValue, usize),
+) -> usize {
     let aligned = offset.next_multiple_of(WORD_BYTES);
     match value {
         JsonValue::Null | JsonValue::Bool(_) => offset,
         JsonValue::String(text) => offset + text.len(),
         JsonValue::Number(number) => aligned + measure_numeric(&number.to_string()),
         JsonValue::Array(items) => {
-            items.iter().fold(aligned + WORD_BYTES * (1 + items.len()), find_jsonb_end)
+            items.iter().fold(aligned + WORD_BYTES * (1 + items.len()), |end, it| {
+                lay_out_jsonb(end, it, visit)
+            })
         }
         JsonValue::Object(members) => {
+            visit(value, aligned);
             let keys: usize = members.iter().map(|it| 2 * WORD_BYTES + it.0.len()).sum();
-            members.iter().map(|it| &it.1).fold(aligned + WORD_BYTES + keys, find_jsonb_end)
+            members
+                .iter()
+                .map(|it| &it.1)
+                .fold(aligned + WORD_BYTES + keys, |end, it| lay_out_jsonb(end, it, visit))
         }
     }
 }
@@ -51,10 +62,10 @@ pub(super) fn register(r: &mut FunctionRegistry) {
         crate::value::cast::charge_formatting(&a[0], c.meter())?;
         let bytes = match &a[0] {
             SqlValue::Json(all @ (JsonValue::Array(_) | JsonValue::Object(_))) => {
-                find_jsonb_end(0, all)
+                lay_out_jsonb(0, all, &mut |_, _| {})
             }
             // A scalar is an array of one element.
-            SqlValue::Json(scalar) => find_jsonb_end(2 * WORD_BYTES, scalar),
+            SqlValue::Json(scalar) => lay_out_jsonb(2 * WORD_BYTES, scalar, &mut |_, _| {}),
             SqlValue::Bytes(bytes) => bytes.len(),
             text => text.str().len(),
         };

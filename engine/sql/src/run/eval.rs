@@ -4,7 +4,7 @@
 use std::rc::Rc;
 
 use super::QueryFrame;
-use crate::builtins::{BuiltInFunction, CallContext, FunctionBody, TypePattern};
+use crate::builtins::{BuiltInFunction, CallContext, FunctionBody};
 use crate::catalog::SearchPath;
 use crate::limits::{BYTES_PER_STEP, with_stack};
 use crate::plan::*;
@@ -164,6 +164,28 @@ impl SqlSession<'_> {
                     self.call_built_in(frame.path, function, &arguments, &expr.result)?
                 }
             },
+            ExprKind::Spread(function) => {
+                let mut arguments = self.eval_all(frame, operands)?;
+                let Some(array @ SqlValue::Array(_)) = arguments.pop() else {
+                    return Ok(SqlValue::Null);
+                };
+                self.meter.reserve(array.measure().0)?;
+                arguments.extend_from_slice(array.flatten().items());
+                self.call_built_in(frame.path, function, &arguments, &expr.result)?
+            }
+            ExprKind::WithPart(steps) => {
+                let values = self.eval_all(frame, operands)?;
+                let steps =
+                    steps.iter().map(|step| step.map_subscripts(|at| Ok(values[*at].clone())));
+                let steps = steps.collect::<SqlResult<Vec<_>>>()?;
+                let whole = values[0].with_part(
+                    &expr.result,
+                    &steps,
+                    values[1].clone(),
+                    &mut self.meter,
+                )?;
+                self.meter.charge_value(whole)?
+            }
             ExprKind::Call(function, positions) => {
                 let mut inputs = vec![None; function.0.inputs.len()];
                 for (position, operand) in positions.iter().zip(operands) {
@@ -187,7 +209,11 @@ impl SqlSession<'_> {
                     // otherwise.
                     return Ok(from_truth((!is_found || !subject.is_null()).then_some(is_found)));
                 }
-                let array = self.eval(frame, &operands[1])?;
+                let mut array = self.eval(frame, &operands[1])?;
+                if array.is_multidimensional() && operands[0].result.element().is_none() {
+                    self.meter.reserve(array.measure().0)?;
+                    array = array.flatten();
+                }
                 self.eval_quantified(frame, *test, *is_all, &subject, &array)?
             }
             ExprKind::And | ExprKind::Or => fold_truths(
@@ -216,8 +242,8 @@ impl SqlSession<'_> {
             }
             ExprKind::Array => {
                 let items = self.eval_all(frame, operands)?;
-                let array = if items.iter().any(|item| matches!(item, SqlValue::Array(_))) {
-                    SqlValue::build_rectangular(items)?
+                let array = if operands.iter().any(|item| item.result.element().is_some()) {
+                    SqlValue::stack_arrays(items)?
                 } else {
                     SqlValue::array(items)
                 };
@@ -265,7 +291,6 @@ impl SqlSession<'_> {
         subject: &SqlValue,
         array: &SqlValue,
     ) -> SqlResult<SqlValue> {
-        array.require_one_dimension()?;
         let items = array.items();
         match test {
             _ if array.is_null() => Ok(SqlValue::Null),
@@ -304,11 +329,6 @@ impl SqlSession<'_> {
     ) -> SqlResult<SqlValue> {
         if function.is_strict && arguments.iter().any(SqlValue::is_null) {
             return self.meter.spend(1).map(|()| SqlValue::Null);
-        }
-        for (parameter, argument) in function.parameters.iter().zip(arguments) {
-            if function.reads_arguments && matches!(parameter.pattern, TypePattern::Array) {
-                argument.require_one_dimension()?;
-            }
         }
         let bytes = if function.reads_arguments {
             arguments.iter().map(|it| it.measure().0).sum()
@@ -365,7 +385,14 @@ impl SqlSession<'_> {
                     items.sort();
                     items.dedup();
                 }
-                self.meter.charge_value(SqlValue::array(items))?
+                let is_nested = subquery.kind == SubqueryKind::Array
+                    && subquery.output.result.element().is_some();
+                let array = if is_nested {
+                    SqlValue::accumulate_arrays(items)?
+                } else {
+                    SqlValue::array(items)
+                };
+                self.meter.charge_value(array)?
             }
         };
         if subquery.outer_slots.is_empty() {

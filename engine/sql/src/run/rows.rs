@@ -212,6 +212,20 @@ impl<'a> SqlSession<'a> {
         self.meter.spend((count + bytes / (16 * BYTES_PER_STEP)) * count.max(1).ilog2() as usize)
     }
 
+    /// Sorts `values` as `ORDER BY` does, and charges for it.
+    pub(crate) fn sort_values(
+        &mut self,
+        values: &[SqlValue],
+        direction: SortDirection,
+    ) -> SqlResult<Vec<SqlValue>> {
+        let keys = [(0, direction)];
+        let mut rows: Vec<_> = values.iter().map(|value| vec![value.clone()]).collect();
+        self.charge_sort(rows.len(), SqlValue::count_bytes(values))?;
+        self.charge_collation(&keys, &rows)?;
+        rows.sort_by(|a, b| compare_rows(&keys, a, b));
+        Ok(rows.concat())
+    }
+
     /// Charges the work budget for the string comparisons of sorting `rows` by `keys`.
     pub(super) fn charge_collation(
         &mut self,

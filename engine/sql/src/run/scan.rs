@@ -23,6 +23,10 @@ pub(super) struct ScanConditions<'p> {
 impl TestPlan {
     fn with_value(&self, value: SqlValue) -> ScanCondition<'_> {
         let Self { field, functions, operator, .. } = self;
+        // `= ANY` ignores dimensions, unless it compares with the rows of a subquery of arrays.
+        let has_arrays = self.value.result.element().is_some_and(|it| it.element().is_some());
+        let value =
+            if *operator == ScanOperator::In && !has_arrays { value.flatten() } else { value };
         ScanCondition::Test(ScanTest { field, functions, operator: *operator, value })
     }
 

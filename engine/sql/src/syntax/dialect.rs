@@ -4,7 +4,7 @@
 use std::any::TypeId;
 use std::cell::Cell;
 
-use sqlparser::ast::{Expr, UnaryOperator};
+use sqlparser::ast::{Expr, Ident, ObjectNamePart, UnaryOperator};
 use sqlparser::dialect::{BindPlaceholderStyle, Dialect, PostgreSqlDialect, Precedence};
 use sqlparser::keywords::Keyword;
 use sqlparser::parser::{Parser, ParserError};
@@ -92,6 +92,9 @@ impl Dialect for MeteredDialect {
         if let Some(operand) = self.parse_special_operand(parser) {
             return Some(operand);
         }
+        if let Some(call) = super::sql_json::parse_sql_json(parser) {
+            return Some(call);
+        }
         let (op, precedence) = match &parser.peek_token_ref().token {
             // Parse `NOT EXISTS (...) op x` as `NOT (EXISTS (...) op x)`. `sqlparser` would apply
             // `NOT` first.
@@ -171,6 +174,10 @@ impl Dialect for MeteredDialect {
             INTERSECT, EXCEPT, ON, RETURNING, WITH,
         ];
         !ends.contains(keyword)
+    }
+
+    fn is_identifier_generating_function_name(&self, name: &Ident, _: &[ObjectNamePart]) -> bool {
+        name.value == super::enclose::ASSIGNED_PART
     }
 
     forward! {

@@ -4,7 +4,7 @@
 use sqlparser::ast::{self, Expr};
 
 use super::lower_expr::{
-    OTHER_DIALECT_HINT, TreeLowering, make_literal, refuse_clauses, spread_fields, strip_path_cast,
+    OTHER_DIALECT_HINT, TreeLowering, make_literal, refuse_clauses, spread_fields,
 };
 use super::rewrite::VARIADIC_ARGUMENT;
 use super::tree::*;
@@ -47,9 +47,6 @@ impl TreeLowering<'_> {
                 }
             };
             match value {
-                Argument::Expr(expr) if call.name.name.starts_with("jsonb_path_") => {
-                    call.arguments.push(self.lower_expr(strip_path_cast(expr))?);
-                }
                 Argument::Expr(expr) => call.arguments.push(self.lower_expr(expr)?),
                 Argument::QualifiedWildcard(path) => {
                     let row = SyntaxExpr::Name(self.lower_path(path)?, self.position);
@@ -70,12 +67,10 @@ impl TreeLowering<'_> {
         if call.argument_names == [VARIADIC_ARGUMENT]
             && !crate::builtins::find_function(&call.name).is_empty()
             && let Some(SyntaxExpr::Array(items)) =
-                call.arguments.pop_if(|last| matches!(last, SyntaxExpr::Array(_)))
-        {
-            if items.iter().any(|item| matches!(item, SyntaxExpr::Array(_))) {
-                refuse!("VARIADIC with a multidimensional array", "List the arguments.");
-            }
-            call.argument_names.clear();
+                call.arguments.pop_if(|last| {
+matches!(last, SyntaxExpr::Array(items) if !matches!(items[..], [SyntaxExpr::Array(_), ..]))
+}) {
+call.argument_names.clear();
             call.arguments.extend(items);
         }
         Ok(call)

@@ -106,19 +106,6 @@ fn place_type(lowered: TypeSyntax, data_type: &ast::DataType) -> TypeSyntax {
     }
 }
 
-/// Removes a cast to `jsonpath` from `expr`, if it has one. Paths are represented as `text`, so the
-/// cast is accepted only on an operand that is evaluated as a path.
-pub(super) fn strip_path_cast(expr: &Expr) -> &Expr {
-    match expr {
-        Expr::Cast { kind: _, expr, data_type, format: None }
-            if data_type.to_string().trim_matches('"').eq_ignore_ascii_case("jsonpath") =>
-        {
-            expr
-        }
-        other => other,
-    }
-}
-
 impl<'a> TreeLowering<'a> {
     pub(super) fn new(summary: &'a mut SyntaxSummary, position: SourcePosition) -> Self {
         Self {
@@ -348,14 +335,15 @@ impl<'a> TreeLowering<'a> {
     }
 
     /// Lowers field accesses and subscripts, as in `root.a[1]`.
-    fn lower_access(&mut self, root: &Expr, chain: &[ast::AccessExpr]) -> SqlResult<SyntaxExpr> {
+    pub(super) fn lower_access(
+        &mut self,
+        root: &Expr,
+        chain: &[ast::AccessExpr],
+    ) -> SqlResult<SyntaxExpr> {
         use ast::{AccessExpr::*, Subscript::*};
         let Some((last, before)) = chain.split_last() else { return self.lower_expr(root) };
-        // Adjacent subscripts address different dimensions.
-        if let [.., Subscript(Slice { .. }), Subscript(_)]
-        | [.., Subscript(_), Subscript(Slice { .. })] = chain
-        {
-            refuse!("a slice of several dimensions", "Convert the array with to_jsonb.");
+        if let Some(slice) = self.lower_slice(root, chain)? {
+            return Ok(slice);
         }
         let base = self.descend(|this| this.lower_access(root, before))?;
         Ok(match (last, base) {
@@ -379,14 +367,6 @@ impl<'a> TreeLowering<'a> {
                 }
                 let index = self.lower_expr(index)?;
                 self.make_operator("[]", vec![base, index])
-            }
-            (Subscript(Slice { lower_bound, upper_bound, stride: None }), base) => {
-                let lower = self.lower_optional(lower_bound.as_ref())?.unwrap_or(make_integer(1));
-                let upper = self.lower_optional(upper_bound.as_ref())?;
-                self.make_operator(
-                    "[:]",
-                    vec![base, lower, upper.unwrap_or(make_integer(i32::MAX.into()))],
-                )
             }
             (Dot(_) | Subscript(_), _) => refuse!("this field access", "Name each field."),
         })
@@ -423,6 +403,14 @@ impl<'a> TreeLowering<'a> {
             Expr::IsNotFalse(operand) => self.lower_operator("is not false", [&**operand])?,
             Expr::IsUnknown(operand) => self.lower_operator("is unknown", [&**operand])?,
             Expr::IsNotUnknown(operand) => self.lower_operator("is not unknown", [&**operand])?,
+            Expr::IsJson { expr, kind, unique_keys, negated } => {
+                let kind =
+                    kind.as_ref().map_or("value".to_owned(), |it| it.to_string().to_lowercase());
+                let is_unique = matches!(unique_keys, Some(ast::JsonKeyUniqueness::WithUniqueKeys));
+                let is_unique = SyntaxExpr::constant(SqlValue::Bool(is_unique), SqlType::Bool);
+                let operands = vec![self.lower_expr(expr)?, make_literal(&kind), is_unique];
+                self.negate_if(*negated, self.make_operator("is json", operands))
+            }
             Expr::IsDistinctFrom(a, b) => self.lower_operator("is distinct from", [&**a, b])?,
             Expr::IsNotDistinctFrom(a, b) => {
                 self.lower_operator("is not distinct from", [&**a, b])?
@@ -473,9 +461,6 @@ impl<'a> TreeLowering<'a> {
                 }
                 _ => bail!("42601", "each side of OVERLAPS must have two values"),
             },
-            Expr::BinaryOp { left, op: Binary::AtQuestion, right } => {
-                self.lower_operator("@?", [&**left, strip_path_cast(right)])?
-            }
             Expr::BinaryOp { left, op, right } => {
                 let symbol = self
                     .lower_symbol(op)

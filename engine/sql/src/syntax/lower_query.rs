@@ -492,7 +492,7 @@ impl TreeLowering<'_> {
         Ok(expanded)
     }
 
-    fn lower_column(&mut self, name: &ast::ObjectName) -> SqlResult<String> {
+    pub(super) fn lower_column(&mut self, name: &ast::ObjectName) -> SqlResult<String> {
         match self.lower_name(name)? {
             QualifiedName { schema: None, name } => Ok(name),
             name => refuse!(format!("the qualified column {name}"), "Name only the column."),
@@ -534,12 +534,14 @@ impl TreeLowering<'_> {
         for ast::Assignment { target, value } in assignments {
             match target {
                 ast::AssignmentTarget::ColumnName(name) => {
-                    lowered.push((self.lower_column(name)?, self.lower_expr(value)?));
+                    let value = self.lower_expr(value)?;
+                    self.add_assignment(&mut lowered, name, value)?;
                 }
                 ast::AssignmentTarget::Tuple(names) => {
                     let values = self.lower_assigned_row(value, names.len())?;
-                    lowered
-                        .extend(self.lower_all(names, Self::lower_column)?.into_iter().zip(values));
+                    for (name, value) in names.iter().zip(values) {
+                        self.add_assignment(&mut lowered, name, value)?;
+                    }
                 }
             }
         }
@@ -636,8 +638,9 @@ impl TreeLowering<'_> {
             .as_ref()
             .map(|ast::TableAliasWithoutColumns { explicit: _, alias }| self.lower_ident(alias))
             .transpose()?;
+        let mut source = source.as_ref().map(|query| self.lower_query(query)).transpose()?;
         let action = ModifyAction::Insert {
-            columns: self.lower_all(columns, Self::lower_column)?,
+            columns: self.lower_insert_targets(columns, source.as_mut())?,
             overrides_identity: match overriding {
                 None => false,
                 Some(ast::InsertOverriding::System) => true,
@@ -645,7 +648,7 @@ impl TreeLowering<'_> {
                     refuse!("OVERRIDING USER VALUE", "Omit the column.")
                 }
             },
-            source: source.as_ref().map(|query| self.lower_query(query)).transpose()?,
+            source,
             conflict: on.as_ref().map(|on| self.lower_conflict(on).map(Box::new)).transpose()?,
         };
         Ok(ModifySyntax {

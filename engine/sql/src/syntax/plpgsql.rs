@@ -19,6 +19,7 @@ use super::rewrite::write_tokens;
 use super::tokens::{TokenCursor, parse_expression, parse_query, starts_query};
 use super::tree::TypeSyntax;
 use crate::limits::{COLUMNS_MAX, check_syntax_depth, too_complex, with_stack};
+use crate::value::parts::PartStep;
 use crate::{SqlResult, SqlType, sqlstate};
 
 /// The first words of statements that are accepted in a function, but fail if they are reached.
@@ -464,18 +465,27 @@ impl<'a> ProgramParser<'a> {
         if self.program.variables[variable].is_constant {
             bail!("22005", "variable \"{}\" is declared CONSTANT", path.join("."));
         }
-        let index = self.read_expression_after(&["["], &["]"])?;
-        if index.is_some() {
-            self.cursor.expect("]")?;
+        let mut steps: Vec<_> = fields.iter().skip(1).cloned().map(PartStep::Field).collect();
+        while let Some(symbol) = self.cursor.eat_any(&[".", "["]) {
+            steps.push(if symbol == "." {
+                PartStep::Field(self.cursor.read_name()?)
+            } else {
+                self.read_subscript()?
+            });
         }
-        if self.cursor.is_at("[") || self.cursor.is_at(".") {
-            refuse!(
-                "a nested assignment target",
-                "Assign the outer value, for example with jsonb_set."
-            );
-        }
-        let inner_fields = fields.iter().skip(1).cloned().collect();
-        Ok(AssignTarget { variable, field: fields.first().cloned(), inner_fields, index })
+        Ok(AssignTarget { variable, field: fields.first().cloned(), steps })
+    }
+
+    /// Reads what follows the opening bracket of a subscript or slice.
+    fn read_subscript(&mut self) -> SqlResult<PartStep<QueryId>> {
+        let lower =
+            (!self.cursor.is_at(":")).then(|| self.read_expression(&[":", "]"])).transpose()?;
+        let step = match (lower, self.cursor.eat(":")) {
+            (Some(index), false) => PartStep::Index(index),
+            _ if self.cursor.is_at("]") => PartStep::Slice { lower, upper: None },
+            _ => PartStep::Slice { lower, upper: Some(self.read_expression(&["]"])?) },
+        };
+        self.cursor.expect("]").map(|()| step)
     }
 
     fn read_targets(&mut self) -> SqlResult<Vec<AssignTarget>> {

@@ -129,14 +129,13 @@ pub(crate) struct VariableSyntax {
 pub(crate) struct AssignTarget {
     pub(crate) variable: usize,
     pub(crate) field: Option<String>,
-    /// The path inside `field`, if that has a composite type.
-    pub(crate) inner_fields: Vec<String>,
-    pub(crate) index: Option<QueryId>,
+    /// The path inside `field`, or inside the variable.
+    pub(crate) steps: Vec<crate::value::parts::PartStep<QueryId>>,
 }
 
 impl From<usize> for AssignTarget {
     fn from(variable: usize) -> Self {
-        Self { variable, field: None, inner_fields: Vec::new(), index: None }
+        Self { variable, field: None, steps: Vec::new() }
     }
 }
 

@@ -232,6 +232,7 @@ pub(crate) fn parse_query(
     tokens = super::normalize::normalize_clauses(&tokens)?;
     tokens = super::rewrite_calls::rewrite_calls(&tokens);
     tokens = super::rewrite::rewrite_query(&tokens);
+    tokens = super::enclose::enclose_expressions(tokens);
     if is_token(&tokens[0].token, "call") {
         // A procedure is a function without a result.
         tokens[0].token = Token::make_keyword("SELECT");
@@ -479,6 +480,11 @@ impl<'a> TokenCursor<'a> {
         // The extension types `vector` and `citext` can be in any schema.
         let is_system = matches!(name.name.as_str(), "vector" | "citext")
             || matches!(name.schema.as_deref(), None | Some("pg_catalog"));
+        // The name of an array type is that of its elements after an underscore.
+        if is_system && let Some(element) = name.name.strip_prefix('_').and_then(SqlType::from_name)
+        {
+            return Ok(TypeSyntax::Array(Box::new(TypeSyntax::BuiltIn(element))));
+        }
         let built_in = match name.name.as_str() {
             "regconfig" | "regdictionary" => Some(SqlType::Text),
             // Dumps write the labels of `setweight` with this type.
@@ -514,7 +520,6 @@ impl<'a> TokenCursor<'a> {
                     "xml" => "Use text.",
                     "money" => "Use numeric.",
                     "refcursor" => "Use FOR ... IN query LOOP.",
-                    "jsonpath" => "Use text, and cast it in the call of a jsonb_path function.",
                     "anycompatible" | "anycompatiblearray" | "anyenum" | "anynonarray"
                     | "anyrange" => "Use anyelement or anyarray.",
                     _ if modifiers.is_empty() => return Ok(TypeSyntax::Named(name, position)),

@@ -60,7 +60,9 @@ impl SqlValue {
                 collate_text(&fold(a), &fold(b)).then_with(|| self.cmp(other))
             }
             (Self::Array(_), Self::Array(_))
-                if self.is_multidimensional() || other.is_multidimensional() =>
+                if self.is_multidimensional()
+                    || other.is_multidimensional()
+                    || self.lower_bound() != other.lower_bound() =>
             {
                 self.collate_arrays(other)
             }

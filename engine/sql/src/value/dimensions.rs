@@ -1,24 +1,154 @@
-//! Arrays with more than one dimension. They are stored as arrays of arrays, and have the same
-//! type as an array with one dimension.
+//! The dimensions and bounds of arrays. An array with several dimensions is an array of arrays,
+//! each with its first subscript, and has the same type as an array with one dimension.
 
 use std::cmp::Ordering;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
 
-use crate::{SqlResult, SqlValue};
+use super::SharedList;
+use crate::{SqlResult, SqlValue, sqlstate};
 
 /// The maximum number of dimensions of an array, as in PostgreSQL.
-pub(super) const DIMENSIONS_MAX: usize = 6;
+const DIMENSIONS_MAX: usize = 6;
+/// The maximum number of elements of an array, as in PostgreSQL.
+const ELEMENTS_MAX: usize = 134_217_727;
+
+/// The first subscript and the text form of an array.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ArrayForm {
+    StartingAt(i64),
+    /// `int2vector` or `oidvector`, which starts at 0 and is printed as `1 2`.
+    Vector,
+}
+
+pub(crate) fn check_dimension_count(count: usize) -> SqlResult<()> {
+    if count > DIMENSIONS_MAX {
+        bail!(
+            sqlstate::PROGRAM_LIMIT_EXCEEDED,
+            "an array can have at most {DIMENSIONS_MAX} dimensions"
+        );
+    }
+    Ok(())
+}
+
+/// The number of elements within `bounds`. Fails if no array can have them.
+pub(crate) fn count_elements(bounds: &[RangeInclusive<i64>]) -> SqlResult<usize> {
+    let mut count = 1_usize;
+    for range in bounds {
+        if *range.start() < i64::from(i32::MIN) || *range.end() >= i64::from(i32::MAX) {
+            bail!(sqlstate::PROGRAM_LIMIT_EXCEEDED, "an array bound is out of range");
+        }
+        let length = usize::try_from(range.end() - range.start() + 1).unwrap_or(usize::MAX);
+        count = count.saturating_mul(length);
+        if count > ELEMENTS_MAX {
+            bail!(
+                sqlstate::PROGRAM_LIMIT_EXCEEDED,
+                "an array can have at most {ELEMENTS_MAX} elements"
+            );
+        }
+    }
+    Ok(count)
+}
 
 impl SqlValue {
-    /// An array of `items`. If they are arrays, they must all have the same dimensions.
-    pub(crate) fn build_rectangular(items: Vec<Self>) -> SqlResult<Self> {
+    pub(super) fn build_array(items: Vec<Self>, form: ArrayForm) -> Self {
+        let mut list = SharedList::measured(items, Self::measure);
+        if let Some(content) = Arc::get_mut(&mut list.0) {
+            content.form = form;
+        }
+        Self::Array(list)
+    }
+
+    /// An array whose first subscript is `first`.
+    pub(crate) fn array_from(first: i64, items: Vec<Self>) -> Self {
+        let first = if items.is_empty() { 1 } else { first };
+        Self::build_array(items, ArrayForm::StartingAt(first))
+    }
+
+    /// An array of `items` with the same first subscript as this one.
+    pub(crate) fn with_items(&self, items: Vec<Self>) -> Self {
+        Self::array_from(self.lower_bound(), items)
+    }
+
+    /// The first subscript of an array.
+    pub(crate) fn lower_bound(&self) -> i64 {
+        match self {
+            Self::Array(list) if let ArrayForm::StartingAt(first) = list.0.form => first,
+            Self::Array(list) if !list.is_empty() => 0,
+            _ => 1,
+        }
+    }
+
+    /// The element or subarray with this subscript.
+    pub(crate) fn find_item(&self, subscript: i64) -> Option<&Self> {
+        self.items().get(usize::try_from(subscript.saturating_sub(self.lower_bound())).ok()?)
+    }
+
+    /// The subscripts of each dimension. An empty array has none.
+    pub(crate) fn list_bounds(&self) -> Vec<RangeInclusive<i64>> {
+        let mut bounds = Vec::new();
+        let mut level = self;
+        while let Self::Array(items) = level
+            && let Some(inner) = items.first()
+        {
+            let first = level.lower_bound();
+            bounds.push(RangeInclusive::new(first, first + items.len() as i64 - 1));
+            level = inner;
+        }
+        bounds
+    }
+
+    /// The result of `array_dims`.
+    pub(crate) fn format_bounds(&self) -> String {
+        let bounds = self.list_bounds().into_iter();
+        bounds.map(|range| format!("[{}:{}]", range.start(), range.end())).collect()
+    }
+
+    /// Whether it is an array whose text must state its bounds, because one does not start at 1.
+    pub fn has_explicit_bounds(&self) -> bool {
+        let Self::Array(list) = self else { return false };
+        !matches!(list.0.form, ArrayForm::StartingAt(1) | ArrayForm::Vector)
+            || list.first().is_some_and(Self::has_explicit_bounds)
+    }
+
+    /// `ARRAY[...]` of arrays, which must have the same bounds. Nulls count as empty arrays.
+    pub(crate) fn stack_arrays(arrays: Vec<Self>) -> SqlResult<Self> {
+        let inner = arrays.first().map(Self::list_bounds).unwrap_or_default();
+        check_dimension_count(inner.len() + 1)?;
+        if arrays.iter().any(|array| array.list_bounds() != inner) {
+            bail!(sqlstate::ARRAY_SUBSCRIPT_ERROR, "the arrays must have matching dimensions");
+        }
+        Ok(Self::array(if inner.is_empty() { Vec::new() } else { arrays }))
+    }
+
+    /// `array_agg` and `ARRAY(query)` of arrays.
+    pub(crate) fn accumulate_arrays(arrays: Vec<Self>) -> SqlResult<Self> {
+        match arrays.iter().find(|array| array.items().is_empty()) {
+            Some(Self::Null) => {
+                bail!(sqlstate::NULL_VALUE_NOT_ALLOWED, "cannot accumulate null arrays")
+            }
+            Some(_) => bail!(sqlstate::ARRAY_SUBSCRIPT_ERROR, "cannot accumulate empty arrays"),
+            None => Self::stack_arrays(arrays),
+        }
+    }
+
+    /// The dimensions of each of the parsed `items`, which must all be the same.
+    pub(super) fn check_rectangular(items: &[Self]) -> SqlResult<Vec<usize>> {
         let inner = items.first().map(Self::list_dimensions).unwrap_or_default();
-        if inner.len() >= DIMENSIONS_MAX {
-            bail!("54000", "an array can have at most {DIMENSIONS_MAX} dimensions");
-        }
+        check_dimension_count(inner.len() + 1)?;
         if items.iter().any(|item| item.list_dimensions() != inner) {
-            bail!("22P02", "multidimensional arrays must have sub-arrays with matching dimensions");
+            bail!(
+                sqlstate::INVALID_TEXT_REPRESENTATION,
+                "multidimensional arrays must have sub-arrays with matching dimensions"
+            );
         }
-        Ok(Self::array(if inner.contains(&0) { Vec::new() } else { items }))
+        Ok(inner)
+    }
+
+    /// An array of parsed `items`. If they are arrays, they must all have the same dimensions.
+    pub(crate) fn build_rectangular(items: Vec<Self>) -> SqlResult<Self> {
+        let is_empty = Self::check_rectangular(&items)?.contains(&0);
+        Ok(Self::array(if is_empty { Vec::new() } else { items }))
     }
 
     /// The length of each dimension. A value that is not an array has none.
@@ -48,15 +178,18 @@ impl SqlValue {
 
     /// Orders arrays of any dimensions by their elements, and then by their shape.
     pub(super) fn collate_arrays(&self, other: &Self) -> Ordering {
-        let (a, b) = (self.list_dimensions(), other.list_dimensions());
+        let describe_shape = |array: &Self| {
+            let firsts: Vec<_> = array.list_bounds().iter().map(|range| *range.start()).collect();
+            (firsts.len(), array.list_dimensions(), firsts)
+        };
         Self::collate_lists(self.clone().flatten().items(), other.clone().flatten().items())
-            .then((a.len(), a).cmp(&(b.len(), b)))
+            .then_with(|| describe_shape(self).cmp(&describe_shape(other)))
     }
 
     /// Returns an error if this is an array with more than one dimension.
     pub(crate) fn require_one_dimension(&self) -> SqlResult<()> {
         if self.is_multidimensional() {
-            refuse!("this operation on a multidimensional array", "Convert it with to_jsonb.");
+            refuse!("this operation on a multidimensional array", "Flatten it with unnest.");
         }
         Ok(())
     }

@@ -8,14 +8,16 @@ pub(crate) mod collation;
 mod date_input;
 pub(crate) mod decimal;
 pub(crate) mod decimal_powers;
-mod dimensions;
+pub(crate) mod dimensions;
 pub(crate) mod interval;
 pub(crate) mod interval_input;
 pub(crate) mod json;
 mod json_access;
+pub(crate) mod json_path;
 pub(crate) mod json_text;
 pub(crate) mod number_input;
 pub(crate) mod object_ids;
+pub(crate) mod parts;
 pub(crate) mod range;
 pub(crate) mod relative_times;
 pub(crate) mod stored;
@@ -33,7 +35,7 @@ use std::cmp::Ordering;
 use std::ops::Deref;
 use std::sync::Arc;
 
-use self::object_ids::ArrayForm;
+use self::dimensions::ArrayForm;
 use crate::{EnumType, ExactDecimal, JsonText, JsonValue, RowType, StructuredValue, TimeInterval};
 
 /// The overhead that a list, and each of its items, counts for in the memory budget.
@@ -107,7 +109,7 @@ impl<T> SharedList<T> {
         let size = items.iter().map(measure).fold((ITEM_BYTES, 1), |(bytes, depth), item| {
             (item.0.saturating_add(bytes).saturating_add(ITEM_BYTES), depth.max(item.1 + 1))
         });
-        Self(Arc::new(ListContent { items, size, form: ArrayForm::Ordinary }))
+        Self(Arc::new(ListContent { items, size, form: ArrayForm::StartingAt(1) }))
     }
 
     fn measure(&self) -> (usize, usize) {
@@ -132,6 +134,11 @@ impl SqlValue {
     /// An array.
     pub fn array(items: Vec<Self>) -> Self {
         Self::Array(SharedList::measured(items, Self::measure))
+    }
+
+    /// An array of parts of a value whose memory is already counted.
+    pub(crate) fn array_of_shared(items: Vec<Self>) -> Self {
+        Self::Array(SharedList::measured(items, |_| (0, 0)))
     }
 
     /// A row with one value for each field of `row_type`.
@@ -259,7 +266,8 @@ impl Ord for SqlValue {
             (Vector(a), Vector(b)) => a.partial_cmp(b).unwrap_or(Ordering::Equal),
             (Enum(_, a), Enum(_, b)) => a.cmp(b),
             (Structured(a), Structured(b)) => a.parts.cmp(&b.parts),
-            (Array(a), Array(b)) | (Row(_, a), Row(_, b)) => a[..].cmp(b),
+            (Array(a), Array(b)) => a[..].cmp(b).then(self.lower_bound().cmp(&other.lower_bound())),
+            (Row(_, a), Row(_, b)) => a[..].cmp(b),
             // Only the fields of anonymous records can differ in type.
             _ => self.natural_type().to_string().cmp(&other.natural_type().to_string()),
         }

@@ -1,9 +1,7 @@
 //! Object identifiers (OIDs), the types such as `regclass` that print one as a name, and the
 //! zero-based vectors of the system catalog.
 
-use std::sync::Arc;
-
-use super::SharedList;
+use super::dimensions::ArrayForm;
 use crate::{SqlType, SqlValue, StructuredType};
 
 /// The kind of object that a type such as `regclass` names.
@@ -28,16 +26,6 @@ impl ObjectClass {
     pub fn type_name(self) -> &'static str {
         StructuredType::ObjectName(self).name()
     }
-}
-
-/// The first subscript and the text form of an array.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum ArrayForm {
-    Ordinary,
-    /// `int2vector` or `oidvector`, which starts at 0 and is printed as `1 2`.
-    Vector,
-    /// The result of casting a vector, which is printed as `[0:1]={1,2}`.
-    ZeroBased,
 }
 
 impl SqlType {
@@ -81,30 +69,5 @@ impl SqlValue {
     /// An `int2vector` or an `oidvector`. Its SQL type is that of an array.
     pub fn catalog_vector(items: Vec<Self>) -> Self {
         Self::build_array(items, ArrayForm::Vector)
-    }
-
-    fn build_array(items: Vec<Self>, form: ArrayForm) -> Self {
-        let mut list = SharedList::measured(items, Self::measure);
-        if let Some(content) = Arc::get_mut(&mut list.0) {
-            content.form = form;
-        }
-        Self::Array(list)
-    }
-
-    /// The first subscript of an array.
-    pub(crate) fn lower_bound(&self) -> i64 {
-        match self {
-            Self::Array(list) if list.0.form != ArrayForm::Ordinary => 0,
-            _ => 1,
-        }
-    }
-
-    /// An array of `items` with the same first subscript as this one.
-    pub(crate) fn with_items(&self, items: Vec<Self>) -> Self {
-        if self.lower_bound() == 1 || items.is_empty() {
-            Self::array(items)
-        } else {
-            Self::build_array(items, ArrayForm::ZeroBased)
-        }
     }
 }

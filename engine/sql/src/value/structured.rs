@@ -47,6 +47,8 @@ pub enum StructuredType {
     TextVector,
     /// `tsquery`.
     TextQuery,
+    /// `jsonpath`.
+    JsonPath,
     /// `int4range`.
     Int4Range,
     /// `int8range`.
@@ -72,7 +74,7 @@ pub struct StructuredValue {
     pub(crate) text_query: Option<Box<TextQueryValue>>,
 }
 
-const TYPE_NAMES: [(&str, StructuredType); 25] = [
+const TYPE_NAMES: [(&str, StructuredType); 26] = [
     ("bit", StructuredType::Bits(1)),
     ("character", StructuredType::Char(Some(1))),
     ("char", StructuredType::Char(Some(1))),
@@ -83,6 +85,7 @@ const TYPE_NAMES: [(&str, StructuredType); 25] = [
     ("time with time zone", StructuredType::TimeTz),
     ("timetz", StructuredType::TimeTz),
     ("point", StructuredType::Point),
+    ("jsonpath", StructuredType::JsonPath),
     ("oid", StructuredType::ObjectId),
     ("regclass", StructuredType::ObjectName(ObjectClass::Relation)),
     ("regtype", StructuredType::ObjectName(ObjectClass::Type)),
@@ -141,6 +144,7 @@ impl StructuredType {
             Self::ObjectName(_) => {
                 refuse!(format!("this conversion to {}", self.name()), "Use an explicit cast.")
             }
+            Self::JsonPath => return super::json_path::JsonPath::parse_value(text),
             Self::ObjectId => return parse_object_id(text),
             range => return ValueRange::parse(trimmed, range)?.into_value(range),
         };

@@ -1,13 +1,13 @@
 //! The text form of values, as PostgreSQL reads and writes it.
 
 use std::fmt::{self, Write};
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use super::cast::check_integer;
 use super::date_input::DateTimeInput;
-use super::dimensions::DIMENSIONS_MAX;
+use super::dimensions::{ArrayForm, check_dimension_count, count_elements};
 use super::number_input::{parse_integer, parse_numeric};
-use super::object_ids::ArrayForm;
 use super::time;
 use crate::{
     ConversionCharge, JsonText, JsonValue, RowType, SqlResult, SqlType, SqlValue, TimeInterval,
@@ -58,12 +58,14 @@ fn write_items(f: &mut fmt::Formatter<'_>, items: &[SqlValue], is_array: bool) -
             f.write_str(if is_array { "NULL" } else { "" })?;
             continue;
         }
+        if is_array && let SqlValue::Array(inner) = item {
+            write_items(f, inner, true)?;
+            continue;
+        }
         let text = item.to_string();
         let is_special =
             |c: char| [open, close, ',', '"', '\\'].contains(&c) || c.is_ascii_whitespace();
-        if is_array && matches!(item, SqlValue::Array(_)) {
-            f.write_str(&text)?;
-        } else if text.is_empty()
+        if text.is_empty()
             || text.contains(is_special)
             || is_array && text.eq_ignore_ascii_case("null")
         {
@@ -114,13 +116,14 @@ impl fmt::Display for SqlValue {
             Self::Structured(value) => f.write_str(&value.text),
             Self::Enum(enum_type, index) => f.write_str(&enum_type.labels[*index]),
             Self::Array(items) => match items.0.form {
-                ArrayForm::Ordinary => write_items(f, items, true),
                 ArrayForm::Vector => {
                     let printed: Vec<_> = items.iter().map(Self::to_string).collect();
                     f.write_str(&printed.join(" "))
                 }
-                ArrayForm::ZeroBased => {
-                    write!(f, "[0:{}]=", items.len() - 1)?;
+                ArrayForm::StartingAt(_) => {
+                    if self.has_explicit_bounds() {
+                        write!(f, "{}=", self.format_bounds())?;
+                    }
                     write_items(f, items, true)
                 }
             },
@@ -146,39 +149,70 @@ fn measure_subarray(text: &str) -> Option<usize> {
     }
 }
 
-/// Reads an array literal that is nested in `depth` others.
-fn parse_array(
+/// Splits the bounds, such as `[0:1]=`, off an array literal. Returns `None` if they are malformed.
+fn split_bounds(text: &str) -> Option<(Vec<RangeInclusive<i64>>, &str)> {
+    let mut bounds = Vec::new();
+    let mut rest = text.trim_ascii_start();
+    while let Some(opened) = rest.strip_prefix('[') {
+        let (range, after) = opened.split_once(']')?;
+        let (lower, upper) = range.split_once(':').unwrap_or(("1", range));
+        bounds.push(lower.parse().ok()?..=upper.parse().ok()?);
+        rest = after.trim_ascii_start();
+    }
+    let elements = if bounds.is_empty() { rest } else { rest.strip_prefix('=')? };
+    Some((bounds, elements))
+}
+
+fn parse_array(text: &str, element: &SqlType, charge: ConversionCharge<'_>) -> SqlResult<SqlValue> {
+    let malformed = || error!("22P02", "malformed array literal: \"{text}\"");
+    let (bounds, elements) = split_bounds(text).ok_or_else(malformed)?;
+    if bounds.iter().any(RangeInclusive::is_empty) {
+        bail!(
+            crate::sqlstate::ARRAY_SUBSCRIPT_ERROR,
+            "upper bound cannot be less than lower bound"
+        );
+    }
+    count_elements(&bounds)?;
+    let mut array = parse_dimension(elements, element, &bounds, 0, charge)?;
+    if array.list_dimensions().contains(&0) {
+        array = SqlValue::array(Vec::new());
+    }
+    if bounds.is_empty() || bounds == array.list_bounds() { Ok(array) } else { Err(malformed()) }
+}
+
+/// Reads a list in braces that is nested in `depth` others.
+fn parse_dimension(
     text: &str,
     element: &SqlType,
+    bounds: &[RangeInclusive<i64>],
     depth: usize,
     charge: ConversionCharge<'_>,
 ) -> SqlResult<SqlValue> {
-    if depth >= DIMENSIONS_MAX {
-        bail!("54000", "an array can have at most {DIMENSIONS_MAX} dimensions");
-    }
+    check_dimension_count(depth + 1)?;
     let malformed = || error!("22P02", "malformed array literal: \"{text}\"");
     let inner = text.trim_ascii().strip_prefix('{').and_then(|rest| rest.strip_suffix('}'));
-    let mut rest = inner.ok_or_else(malformed)?.trim_ascii();
+    let mut rest = inner.ok_or_else(malformed)?.trim_ascii_start();
     let mut items = Vec::new();
     while !rest.is_empty() {
         charge(size_of::<SqlValue>())?;
         if rest.starts_with('{') {
             let (subarray, after) = rest.split_at(measure_subarray(rest).ok_or_else(malformed)?);
-            items.push(parse_array(subarray, element, depth + 1, charge)?);
-            rest = after.trim_ascii();
+            items.push(parse_dimension(subarray, element, bounds, depth + 1, charge)?);
+            rest = after.trim_ascii_start();
         } else {
             let (item, after) = split_element(rest).ok_or_else(malformed)?;
             items.push(
                 item.map_or(Ok(SqlValue::Null), |it| SqlValue::parse_within(&it, element, charge))?,
             );
-            rest = after.trim_ascii();
+            rest = after.trim_ascii_start();
         }
         if !rest.is_empty() {
-            let next = rest.strip_prefix(',').filter(|next| !next.is_empty());
-            rest = next.ok_or_else(malformed)?.trim_ascii();
+            let next = rest.strip_prefix(',').map(str::trim_ascii_start);
+            rest = next.filter(|next| !next.is_empty()).ok_or_else(malformed)?;
         }
     }
-    SqlValue::build_rectangular(items)
+    SqlValue::check_rectangular(&items)?;
+    Ok(SqlValue::array_from(bounds.get(depth).map_or(1, |range| *range.start()), items))
 }
 
 /// Splits the first array element off `text`. Returns the unescaped element (`None` for `NULL`) and
@@ -186,16 +220,22 @@ fn parse_array(
 fn split_element(text: &str) -> Option<(Option<String>, &str)> {
     let is_quoted = text.starts_with('"');
     let (mut item, mut characters) = (String::new(), text[usize::from(is_quoted)..].chars());
+    // Escaped characters are never trimmed.
+    let mut escaped_end = 0;
     while is_quoted || !matches!(characters.clone().next(), None | Some(',')) {
         match characters.next()? {
-            '\\' => item.push(characters.next()?),
+            '\\' => {
+                item.push(characters.next()?);
+                escaped_end = item.len();
+            }
             '"' if is_quoted => break,
             '"' | '{' | '}' if !is_quoted => return None,
             other => item.push(other),
         }
     }
-    let item = match item.trim_ascii() {
+    let item = match item.trim_ascii_end() {
         _ if is_quoted => Some(item),
+        bare if escaped_end > 0 => Some(item[..bare.len().max(escaped_end)].to_owned()),
         "" => return None,
         bare => (!bare.eq_ignore_ascii_case("null")).then(|| bare.to_owned()),
     };
@@ -344,6 +384,9 @@ impl SqlValue {
                 build_vector(parts.map_err(|_| invalid())?, *dimensions)?
             }
             SqlType::Structured(kind) => {
+                if *target == SqlType::JSON_PATH {
+                    charge(text.len() * super::json_path::PATH_EXPANSION)?;
+                }
                 if *target == SqlType::TEXT_VECTOR || *target == SqlType::TEXT_QUERY {
                     charge(text.len() * super::structured::LEXEME_EXPANSION)?;
                 }
@@ -354,7 +397,7 @@ impl SqlValue {
                 Some(index) => charge(index).map(|()| Self::Enum(enum_type.clone(), index))?,
                 None => bail!("22P02", "invalid input value for enum {target}: \"{text}\""),
             },
-            SqlType::Array(element) => return parse_array(text, element, 0, charge),
+            SqlType::Array(element) => return parse_array(text, element, charge),
             SqlType::Row(row_type) => return parse_row(text, row_type, charge),
             SqlType::Record => {
                 refuse!("an anonymous row written as a string", "Use ROW(...).")

@@ -263,6 +263,8 @@ impl SqlType {
             (RoundedTimestamp { .. }, _) => return self.base().casts_to(target, context),
             (Unknown | Dynamic, _) | (Vector(_), Vector(_)) | (Time, Interval) => Implicit,
             (Row(_) | Record, Record) => Implicit,
+            // Earlier versions had paths of the type `text`.
+            (Text | Varchar(_), Structured(StructuredType::JsonPath)) => Implicit,
             (Structured(StructuredType::Cidr), Structured(StructuredType::Inet))
             | (Time, Structured(StructuredType::TimeTz)) => Implicit,
             (Structured(StructuredType::Inet), Structured(StructuredType::Cidr))

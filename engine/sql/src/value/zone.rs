@@ -209,7 +209,7 @@ impl SessionZone {
             SqlValue::Text(text) => SqlValue::text(self.resolve_literal(text, element)?),
             SqlValue::Array(items) => {
                 let items = items.iter().map(|item| self.resolve_elements(item, element));
-                SqlValue::array(items.collect::<SqlResult<_>>()?)
+                strings.with_items(items.collect::<SqlResult<_>>()?)
             }
             other => other.clone(),
         })
@@ -276,7 +276,7 @@ impl SqlValue {
                 if let Self::Row(row, _) = self {
                     Self::row(row, items)
                 } else {
-                    Self::array(items)
+                    self.with_items(items)
                 }
             }
             other => other.clone(),

@@ -74,6 +74,10 @@ pub(crate) fn list_samples(sql_type: &SqlType) -> Vec<SqlValue> {
         | SqlType::Structured(StructuredType::Char(_)) => {
             vec![String::new(), "İ".repeat(4 * ITEMS)]
         }
+        SqlType::Structured(StructuredType::JsonPath) => {
+            let paths = ["$.**.**", "$.**.keyvalue()", "$[*].string().datetime()", "$[*].double()"];
+            paths.map(str::to_owned).into()
+        }
         SqlType::Vector(_) => vec!["[0]".to_owned(), repeat_item("[", "1e38", "]")],
         _ => SCALARS.split('|').map(str::to_owned).collect(),
     };

@@ -12,6 +12,7 @@ mod metered;
 mod pattern;
 mod pattern_table;
 mod reference_graph;
+pub(crate) mod sql_functions;
 #[cfg(test)]
 mod tests;
 mod validator;

@@ -62,6 +62,19 @@ impl SchemaPattern {
         Some(Self { source: source.to_owned(), matcher: compile_matcher(source)? })
     }
 
+    /// The memory of `source` once compiled, which also measures the work of compiling it.
+    pub(super) fn estimate_bytes(source: &str) -> usize {
+        match compile_matcher(source) {
+            Some(PatternMatcher::Scan(_)) => source.len(),
+            Some(PatternMatcher::Automaton { nfa, .. }) => {
+                nfa.memory_usage()
+                    + PatternTable::build(&nfa)
+                        .map_or(PATTERN_BYTES_MAX, |table| table.count_bytes())
+            }
+            None => PATTERN_BYTES_MAX,
+        }
+    }
+
     /// The patterns of every `patternProperties` in `schema`.
     pub(super) fn of_member_names(schema: &Value) -> Vec<Self> {
         let mut sources = BTreeSet::new();

@@ -71,6 +71,10 @@ impl PatternTable {
         Some(Self { classes, transitions })
     }
 
+    pub(super) fn count_bytes(&self) -> usize {
+        size_of_val(&self.transitions[..])
+    }
+
     /// Searches for the pattern anywhere in `text`.
     pub(super) fn search(&self, text: &str) -> TableSearch {
         let width = self.classes.alphabet_len();

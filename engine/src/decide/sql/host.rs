@@ -388,6 +388,14 @@ impl SqlHost for OverlayHost<'_, '_> {
         self.writer.principal.map_or(Ok(()), sql::authorize_definer)
     }
 
+    fn compile_json_schema(
+        &self,
+        source: &str,
+        meter: &mut SqlMeter,
+    ) -> SqlResult<std::sync::Arc<dyn aerodb_sql::CompiledJsonSchema>> {
+        crate::catalog::schema::sql_functions::compile_json_schema(source, meter)
+    }
+
     fn open_system_catalog(&mut self) -> SqlResult<std::sync::Arc<dyn SystemCatalog>> {
         self.writer.overlay.catalog().compile_sql().open_system_catalog()
     }

@@ -201,6 +201,14 @@ impl SqlHost for LookupHost<'_> {
         sql::authorize_fields(catalog, &scope.schema, self.principal(), uses)
     }
 
+    fn compile_json_schema(
+        &self,
+        source: &str,
+        meter: &mut SqlMeter,
+    ) -> SqlResult<Arc<dyn aerodb_sql::CompiledJsonSchema>> {
+        crate::catalog::schema::sql_functions::compile_json_schema(source, meter)
+    }
+
     fn open_system_catalog(&mut self) -> SqlResult<Arc<dyn SystemCatalog>> {
         self.run.scans.catalog().compile_sql().open_system_catalog()
     }

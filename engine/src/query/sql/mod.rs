@@ -42,5 +42,6 @@ pub use service_privileges::check_service_revocation;
 pub use trace::{LimitUse, SqlObserver, SqlOrigin, SqlTrace, TracedScan};
 pub(crate) use trace::{run_traced, trace_page, trace_session};
 
+pub use crate::catalog::schema::sql_functions::compile_json_schema;
 pub use crate::catalog::sql::*;
 pub use crate::query::view::{SqlReadContext, SqlReadOutcome};

@@ -384,6 +384,14 @@ impl SqlHost for ReadingHost<'_> {
         sql::authorize_definer(self.context.who)
     }
 
+    fn compile_json_schema(
+        &self,
+        source: &str,
+        meter: &mut SqlMeter,
+    ) -> SqlResult<Arc<dyn aerodb_sql::CompiledJsonSchema>> {
+        crate::catalog::schema::sql_functions::compile_json_schema(source, meter)
+    }
+
     fn open_system_catalog(&mut self) -> SqlResult<Arc<dyn SystemCatalog>> {
         self.view.catalog.compile_sql().open_system_catalog()
     }

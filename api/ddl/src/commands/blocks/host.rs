@@ -482,6 +482,14 @@ impl SqlHost for BlockHost<'_> {
         Ok(ScanPage { rows, ..ScanPage::default() })
     }
 
+    fn compile_json_schema(
+        &self,
+        source: &str,
+        meter: &mut SqlMeter,
+    ) -> SqlResult<Arc<dyn aerodb_sql::CompiledJsonSchema>> {
+        aerodb_engine::sql::compile_json_schema(source, meter)
+    }
+
     fn open_system_catalog(&mut self) -> SqlResult<Arc<dyn SystemCatalog>> {
         if let Some(snapshot) = &self.system_catalog {
             return Ok(snapshot.clone());

@@ -78,25 +78,24 @@ impl SqlSession<'_> {
                 value
             }
             (None, declared, _) => {
-                self.merge_element(run, target, current, declared, value, source)?
+                self.merge_part(run, target, current, declared, value, source)?
             }
             (Some(name), SqlType::Row(row_type), _) => {
                 let mut fields = current.items().to_vec();
                 fields.resize(row_type.fields.len(), SqlValue::Null);
                 match (row_type.find(name), row_type.find(UNDECLARED_FIELDS)) {
                     (Some(at), _) => {
-                        fields[at] = self.merge_field(
+                        fields[at] = self.merge_part(
                             run,
-                            (target, &target.inner_fields[..]),
-                            (&fields[at], &row_type.fields[at].1),
+                            target,
+                            &fields[at],
+                            &row_type.fields[at].1,
                             value,
                             source,
                         )?
                     }
                     // A schemaless row keeps its undeclared fields in one JSON object.
-                    (None, Some(rest))
-                        if target.index.is_none() && target.inner_fields.is_empty() =>
-                    {
+                    (None, Some(rest)) if target.steps.is_empty() => {
                         let member =
                             value.cast(source, &SqlType::Dynamic, &mut self.meter)?.to_json()?;
                         fields[rest] =
@@ -128,36 +127,8 @@ impl SqlSession<'_> {
         self.meter.reserve(0)
     }
 
-    /// Returns a copy of the row `current` in which `value` is assigned to the nested field at
-    /// `path`.
-    fn merge_field(
-        &mut self,
-        run: &ProgramRun<'_>,
-        (target, path): (&AssignTarget, &[String]),
-        (current, target_type): (&SqlValue, &SqlType),
-        value: SqlValue,
-        source: &SqlType,
-    ) -> SqlResult<SqlValue> {
-        let Some((name, rest)) = path.split_first() else {
-            return self.merge_element(run, target, current, target_type, value, source);
-        };
-        let SqlType::Row(row_type) = target_type else {
-            bail!("42804", "cannot assign to the field \"{name}\" of the type {target_type}")
-        };
-        let Some(at) = row_type.find(name) else {
-            bail!("42703", "the record has no field \"{name}\"")
-        };
-        self.meter.spend(row_type.fields.len())?;
-        let mut fields = current.items().to_vec();
-        fields.resize(row_type.fields.len(), SqlValue::Null);
-        let inner = (&fields[at], &row_type.fields[at].1);
-        fields[at] = self.merge_field(run, (target, rest), inner, value, source)?;
-        Ok(SqlValue::row(row_type, fields))
-    }
-
-    /// If `target` has a subscript, returns a copy of the array `current` with that element set to
-    /// `value`. Otherwise returns `value`, cast to `target_type`.
-    fn merge_element(
+    /// Returns `current` with `value` assigned to the part that `target` names, or to the whole.
+    fn merge_part(
         &mut self,
         run: &ProgramRun<'_>,
         target: &AssignTarget,
@@ -166,28 +137,13 @@ impl SqlSession<'_> {
         value: SqlValue,
         source: &SqlType,
     ) -> SqlResult<SqlValue> {
-        let Some(index) = target.index else {
-            return self.cast_value(value, source, target_type, run.path);
-        };
-        let Some(element) = target_type.element() else {
-            refuse!(format!("assigning to a subscript of {target_type}"), "Use jsonb_set.")
-        };
-        let at = match self.evaluate_as(&run.context(), index, &SqlType::Int4)? {
-            SqlValue::Int(index) if index == 1 || index > 1 && !current.items().is_empty() => {
-                index as usize - 1
-            }
-            SqlValue::Null => bail!("22004", "array subscript in assignment must not be null"),
-            _ => refuse!("an array whose first subscript is not 1", "Use array_append."),
-        };
-        if current.lower_bound() != 1 {
-            refuse!("assigning to an element of a zero-based array", "Copy it with unnest.");
-        }
-        current.require_one_dimension()?;
-        let length = current.items().len().max(at + 1);
-        self.meter.reserve(length * size_of::<SqlValue>())?;
-        let mut items = current.items().to_vec();
-        items.resize(length, SqlValue::Null);
-        items[at] = self.cast_value(value, source, element, run.path)?;
-        Ok(SqlValue::array(items))
+        let value =
+            self.cast_value(value, source, target_type.find_part(&target.steps)?, run.path)?;
+        let steps = target
+            .steps
+            .iter()
+            .map(|step| step.map_subscripts(|id| Ok(self.evaluate(&run.context(), *id)?.0)));
+        let steps = steps.collect::<SqlResult<Vec<_>>>()?;
+        current.with_part(target_type, &steps, value, &mut self.meter)
     }
 }

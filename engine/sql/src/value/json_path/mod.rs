@@ -1,11 +1,23 @@
-//! Parses SQL/JSON path expressions, such as `$.items[*] ? (@.price > 5)`.
+//! The type `jsonpath`: SQL/JSON path expressions, such as `$.items[*] ? (@.price > 5)`.
 //!
 //! This is a recursive descent parser. From lowest to highest precedence, it reads `||`, `&&`, `!`
 //! and `exists`, comparisons, sums, products, signs and accessors. `builtins::json_path` evaluates
 //! the result.
 
+mod literals;
+mod print;
+
+use std::ops::RangeInclusive;
+
 use crate::limits::{PATTERN_BYTES_MAX, check_syntax_depth, with_stack};
-use crate::{ExactDecimal, JsonValue, SqlError, SqlResult};
+use crate::{JsonValue, SqlError, SqlResult, SqlType, SqlValue, StructuredType, sqlstate};
+
+/// The memory that the syntax tree of a path takes for each of its bytes.
+pub(crate) const PATH_EXPANSION: usize = 64;
+/// `last` as a level of `.**`.
+pub(crate) const LAST_LEVEL: u32 = u32::MAX;
+const METHOD_NAMES: &str = "abs bigint boolean ceiling date datetime decimal double floor integer \
+    keyvalue number size string time time_tz timestamp timestamp_tz type";
 
 /// The characters that end a name without quotes, besides white space.
 const SPECIAL_CHARACTERS: &str = "?%$.[]{}()|&!=<>@#,*:-+/\\\"";
@@ -39,7 +51,10 @@ pub(crate) enum PathAccessor {
     /// Each subscript, with the end of its range.
     Elements(Vec<(PathExpr, Option<PathExpr>)>),
     Filter(PathPredicate),
-    Method(&'static str),
+    /// `.**`, with the levels that it visits.
+    Descendants(RangeInclusive<u32>),
+    /// A method, with its arguments.
+    Method(&'static str, Vec<JsonValue>),
 }
 
 pub(crate) enum PathPredicate {
@@ -54,15 +69,32 @@ pub(crate) enum PathPredicate {
     IsUnknown(Box<PathPredicate>),
 }
 
+impl SqlType {
+    pub(crate) const JSON_PATH: Self = Self::Structured(StructuredType::JsonPath);
+}
+
 impl JsonPath {
+    /// A `jsonpath` value. It keeps its source, because its text form can lose parentheses.
+    pub(crate) fn parse_value(source: &str) -> SqlResult<SqlValue> {
+        let text = Self::parse(source)?.to_string();
+        Ok(StructuredType::JsonPath.build(text, vec![SqlValue::text(source)]))
+    }
+
     pub(crate) fn parse(source: &str) -> SqlResult<Self> {
         if source.len() > PATTERN_BYTES_MAX {
-            return Err(SqlError::limit("54000", "pattern_bytes_max", PATTERN_BYTES_MAX));
+            return Err(SqlError::limit(
+                sqlstate::PROGRAM_LIMIT_EXCEEDED,
+                "pattern_bytes_max",
+                PATTERN_BYTES_MAX,
+            ));
         }
         let mut parser =
             PathParser { rest: source, depth: 0, is_in_filter: false, is_in_subscript: false };
         if parser.is_done() {
-            bail!("22P02", "invalid input syntax for type jsonpath: it is empty");
+            bail!(
+                sqlstate::INVALID_TEXT_REPRESENTATION,
+                "invalid input syntax for type jsonpath: it is empty"
+            );
         }
         let is_strict = parser.eat_any(&["strict", "lax"]) == Some("strict");
         let expr = parser.read_logic(true)?;
@@ -87,22 +119,26 @@ struct PathParser<'a> {
 
 impl<'a> PathParser<'a> {
     fn is_done(&mut self) -> bool {
-        self.rest = self.rest.trim_ascii_start();
+        self.skip_space();
         self.rest.is_empty()
     }
 
-    fn reject(&self) -> SqlError {
-        // Report comments, and escapes outside strings, as unsupported instead of invalid, because
-        // PostgreSQL accepts them.
-        if self.rest.starts_with(['\\', '*']) {
-            return SqlError::unsupported("this syntax in a JSON path", "Quote the name.");
+    /// Skips white space and comments.
+    fn skip_space(&mut self) {
+        self.rest = self.rest.trim_ascii_start();
+        while let Some((_, rest)) = self.rest.strip_prefix("/*").and_then(|it| it.split_once("*/"))
+        {
+            self.rest = rest.trim_ascii_start();
         }
-        error!("42601", "syntax error in a JSON path, at \"{:.20}\"", self.rest)
+    }
+
+    fn reject(&self) -> SqlError {
+        error!(sqlstate::SYNTAX_ERROR, "syntax error in a JSON path, at \"{:.20}\"", self.rest)
     }
 
     /// Consumes a symbol, or a whole keyword in any case.
     fn eat(&mut self, token: &str) -> bool {
-        self.rest = self.rest.trim_ascii_start();
+        self.skip_space();
         let Some((start, rest)) = self.rest.split_at_checked(token.len()) else { return false };
         let is_next = start.eq_ignore_ascii_case(token)
             && !(token.starts_with(is_name_character) && rest.starts_with(is_name_character));
@@ -120,50 +156,11 @@ impl<'a> PathParser<'a> {
         if self.eat(token) { Ok(()) } else { Err(self.reject()) }
     }
 
-    fn take_while(&mut self, accepts: fn(char) -> bool) -> &'a str {
+    fn take_while(&mut self, accepts: impl Fn(char) -> bool) -> &'a str {
         let end = self.rest.find(|it| !accepts(it)).unwrap_or(self.rest.len());
         let (taken, rest) = self.rest.split_at(end);
         self.rest = rest;
         taken
-    }
-
-    fn read_string(&mut self) -> SqlResult<String> {
-        self.expect("\"")?;
-        let mut is_escaped = false;
-        let end = self.rest.find(|character: char| {
-            let is_end = character == '"' && !is_escaped;
-            is_escaped = character == '\\' && !is_escaped;
-            is_end
-        });
-        let Some(end) = end else { return Err(self.reject()) };
-        let written = &self.rest[..end];
-        self.rest = &self.rest[end + 1..];
-        if !written.contains('\\') {
-            return Ok(written.to_owned());
-        }
-        match JsonValue::parse(&format!("\"{written}\"")) {
-            Ok(JsonValue::String(text)) => Ok(text.to_string()),
-            _ => refuse!("this escape in a JSON path", "Use the escapes of JSON."),
-        }
-    }
-
-    fn read_number(&mut self) -> SqlResult<PathExpr> {
-        let start = self.rest;
-        let has_leading_zero =
-            self.take_while(|it| it.is_ascii_digit()).len() > 1 && start.starts_with('0');
-        if let Some(fraction) = self.rest.strip_prefix('.') {
-            self.rest = fraction;
-            self.take_while(|it| it.is_ascii_digit());
-        }
-        if let Some(exponent) = self.rest.strip_prefix(['e', 'E']) {
-            self.rest = exponent.strip_prefix(['+', '-']).unwrap_or(exponent);
-            self.take_while(|it| it.is_ascii_digit());
-        }
-        if has_leading_zero || self.rest.starts_with(is_name_character) {
-            refuse!("this number in a JSON path", "Write it as in JSON.");
-        }
-        let number = ExactDecimal::parse(&start[..start.len() - self.rest.len()])?;
-        Ok(PathExpr::Literal(JsonValue::Number(number)))
     }
 
     fn require_predicate(&self, expr: PathExpr) -> SqlResult<PathPredicate> {
@@ -222,8 +219,14 @@ impl<'a> PathParser<'a> {
             Some("like_regex") => {
                 let pattern = self.read_string()?;
                 let flags = if self.eat("flag") { self.read_string()? } else { String::new() };
-                if flags.contains(|flag| !"ism".contains(flag)) {
-                    refuse!(format!("like_regex with the flags \"{flags}\""), "Use i, s or m.");
+                if flags.contains(|flag| !"ismxq".contains(flag)) {
+                    return Err(self.reject());
+                }
+                if flags.contains('x') && !flags.contains('q') {
+                    bail!(
+                        sqlstate::FEATURE_NOT_SUPPORTED,
+                        "the flag x of like_regex is not implemented"
+                    );
                 }
                 PathPredicate::Matches(self.require_value(left)?, pattern, flags)
             }
@@ -267,7 +270,12 @@ impl<'a> PathParser<'a> {
     fn read_operand(&mut self) -> SqlResult<PathExpr> {
         if let Some(sign) = self.eat_any(&["+", "-"]) {
             let operand = self.descend(Self::read_operand)?;
-            return Ok(PathExpr::Sign(sign, Box::new(self.require_value(operand)?)));
+            return Ok(match self.require_value(operand)? {
+                PathExpr::Literal(JsonValue::Number(it)) => {
+                    PathExpr::Literal(JsonValue::Number(if sign == "-" { it.negate() } else { it }))
+                }
+                other => PathExpr::Sign(sign, Box::new(other)),
+            });
         }
         let (head, mut accessors) = match self.read_primary()? {
             PathExpr::Chain(head, accessors) => (*head, accessors),
@@ -296,15 +304,19 @@ impl<'a> PathParser<'a> {
                 name => PathExpr::Variable(name.to_owned()),
             },
             Some("@") if self.is_in_filter => PathExpr::Current,
-            Some("@") => bail!("42601", "@ is not allowed in root expressions"),
+            Some("@") => bail!(sqlstate::SYNTAX_ERROR, "@ is not allowed in root expressions"),
             Some("last") if self.is_in_subscript => PathExpr::Last,
-            Some("last") => bail!("42601", "LAST is allowed only in array subscripts"),
+            Some("last") => {
+                bail!(sqlstate::SYNTAX_ERROR, "LAST is allowed only in array subscripts")
+            }
             Some("null") => PathExpr::Literal(JsonValue::Null),
             Some(word) => PathExpr::Literal(JsonValue::Bool(word == "true")),
             None => match self.rest.as_bytes() {
                 [b'(', ..] => self.read_enclosed()?,
                 [b'"', ..] => PathExpr::Literal(JsonValue::String(self.read_string()?.into())),
-                [b'0'..=b'9', ..] | [b'.', b'0'..=b'9', ..] => self.read_number()?,
+                [b'0'..=b'9', ..] | [b'.', b'0'..=b'9', ..] => {
+                    PathExpr::Literal(JsonValue::Number(self.read_number()?))
+                }
                 _ => return Err(self.reject()),
             },
         })
@@ -314,24 +326,62 @@ impl<'a> PathParser<'a> {
     fn read_member(&mut self) -> SqlResult<PathAccessor> {
         match self.eat_any(&["**", "*"]) {
             Some("*") => return Ok(PathAccessor::AllMembers),
-            Some(_) => refuse!(".** in a JSON path", "Name each level, or use a recursive CTE."),
+            Some(_) => return self.read_levels().map(PathAccessor::Descendants),
             None if self.rest.starts_with('"') => {
                 return self.read_string().map(PathAccessor::Member);
             }
             None => {}
         }
-        let name = self.take_while(is_name_character);
+        let name = self.read_escaped(is_name_character)?;
         if name.is_empty() || name.starts_with(|first: char| first.is_ascii_digit()) {
             return Err(self.reject());
         }
         if !self.eat("(") {
-            return Ok(PathAccessor::Member(name.to_owned()));
+            return Ok(PathAccessor::Member(name));
         }
-        let methods = ["type", "size", "abs", "floor", "ceiling"];
-        let Some(method) = methods.into_iter().find(|it| it.eq_ignore_ascii_case(name)) else {
-            refuse!(format!("the JSON path method {name}()"), "Convert the result in SQL.");
+        let method = METHOD_NAMES.split(' ').find(|it| it.eq_ignore_ascii_case(&name));
+        let method = method.ok_or_else(|| self.reject())?;
+        let mut arguments = Vec::new();
+        while !self.eat(")") {
+            if !arguments.is_empty() {
+                self.expect(",")?;
+            }
+            arguments.push(self.read_literal()?);
+        }
+        let is_integer = |it: &JsonValue| matches!(it, JsonValue::Number(it) if it.scale() == 0);
+        let is_valid = match (method, &arguments[..]) {
+            (_, []) | ("datetime", [JsonValue::String(_)]) => true,
+            ("decimal", [_] | [_, _]) => arguments.iter().all(is_integer),
+            ("time" | "time_tz" | "timestamp" | "timestamp_tz", [JsonValue::Number(digits)]) => {
+                digits.scale() == 0 && digits.sign() >= 0
+            }
+            _ => false,
         };
-        self.expect(")").map(|()| PathAccessor::Method(method))
+        if is_valid { Ok(PathAccessor::Method(method, arguments)) } else { Err(self.reject()) }
+    }
+
+    fn read_literal(&mut self) -> SqlResult<JsonValue> {
+        match self.descend(Self::read_operand)? {
+            PathExpr::Literal(value) => Ok(value),
+            _ => Err(self.reject()),
+        }
+    }
+
+    /// Reads what follows `.**`.
+    fn read_levels(&mut self) -> SqlResult<RangeInclusive<u32>> {
+        if !self.eat("{") {
+            return Ok(0..=LAST_LEVEL);
+        }
+        let first = self.read_level()?;
+        let last = if self.eat("to") { self.read_level()? } else { first };
+        self.expect("}").map(|()| first..=last)
+    }
+
+    fn read_level(&mut self) -> SqlResult<u32> {
+        if self.eat("last") {
+            return Ok(LAST_LEVEL);
+        }
+        self.read_literal()?.to_string().parse().map_err(|_| self.reject())
     }
 
     /// Reads what follows an opening bracket.

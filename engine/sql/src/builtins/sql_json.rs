@@ -1,0 +1,256 @@
+//! Runs the SQL/JSON forms: `JSON_VALUE`, `JSON_QUERY`, `JSON_EXISTS`, `JSON_TABLE`, the
+//! constructors and `IS JSON`. The binder turns their clauses into arguments, and sets the result
+//! type. SQL cannot call these functions by name.
+
+use super::json_build::{BuildOptions, build_array, build_object};
+use super::json_path::{PathItem, PathQuery, suppress};
+use super::{CallContext, FunctionRegistry};
+use crate::SqlValue::{self, Bool, Int, Json, Null};
+use crate::{ErrorKind, JsonText, JsonValue, SqlResult, SqlType, sqlstate};
+
+/// The arguments that the three query functions start with.
+struct QueryArguments<'v> {
+    document: &'v SqlValue,
+    path: &'v SqlValue,
+    variables: &'v SqlValue,
+    /// The result after an error. `None` raises it.
+    on_error: Option<&'v SqlValue>,
+    /// The result if nothing matches. `None` raises an error.
+    on_empty: Option<&'v SqlValue>,
+}
+
+impl<'v> QueryArguments<'v> {
+    fn new(a: &'v [SqlValue]) -> Self {
+        let read_behavior = |at: usize| (!a[at].is_true()).then_some(&a[at + 1]);
+        Self {
+            document: &a[0],
+            path: &a[1],
+            variables: &a[2],
+            on_error: read_behavior(3),
+            on_empty: read_behavior(5),
+        }
+    }
+
+    /// Evaluates the path, and passes its items to `convert` if there are any.
+    fn run(
+        &self,
+        context: &mut CallContext<'_, '_>,
+        tests_existence: bool,
+        convert: impl FnOnce(&mut CallContext<'_, '_>, &[PathItem]) -> SqlResult<SqlValue>,
+    ) -> SqlResult<SqlValue> {
+        if self.document.is_null() || self.path.is_null() {
+            return Ok(Null);
+        }
+        let query = PathQuery {
+            path: self.path,
+            variables: self.variables,
+            uses_zone: true,
+            tests_existence,
+        };
+        let items = match (query.list_items(context, self.document.json()), self.on_error) {
+            (found, None) => found?,
+            (found, Some(fallback)) => match suppress(found)? {
+                Some(items) => items,
+                None => return Ok(fallback.clone()),
+            },
+        };
+        if items.is_empty() && !tests_existence {
+            return self.on_empty.cloned().ok_or_else(|| {
+                error!(sqlstate::NO_SQL_JSON_ITEM, "no SQL/JSON item found for specified path")
+            });
+        }
+        match (convert(context, &items), self.on_error) {
+            (Err(error), Some(fallback)) if error.kind == ErrorKind::Ordinary => {
+                Ok(fallback.clone())
+            }
+            (converted, _) => converted,
+        }
+    }
+}
+
+/// Reads the text of `value` as the result type.
+fn convert_text(context: &mut CallContext<'_, '_>, value: &SqlValue) -> SqlResult<SqlValue> {
+    let text = SqlValue::text(context.format(value)?);
+    text.cast(&SqlType::Text, context.result, context.meter())
+}
+
+fn require_single(items: &[PathItem]) -> SqlResult<&PathItem> {
+    let [item] = items else {
+        bail!(sqlstate::MORE_THAN_ONE_SQL_JSON_ITEM, "the JSON path must return a single item")
+    };
+    Ok(item)
+}
+
+fn find_value(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<SqlValue> {
+    QueryArguments::new(a).run(context, false, |context, items| {
+        let item = require_single(items)?;
+        match &item.json {
+            JsonValue::Null => Ok(Null),
+            json if !json.is_scalar() => {
+                bail!(sqlstate::SQL_JSON_SCALAR_REQUIRED, "the JSON path must return a scalar")
+            }
+            json if context.result.is_json() => convert_text(context, &Json(json.clone())),
+            _ => convert_text(context, &item.to_sql()?),
+        }
+    })
+}
+
+/// `JSON_QUERY`. It wraps the items in an array if there are at least `a[7]`, and omits the quotes
+/// of a string if `a[8]` is set.
+fn find_json(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<SqlValue> {
+    QueryArguments::new(a).run(context, false, |context, items| {
+        let json = Json(if matches!(a[7], Int(count) if items.len() as i64 >= count) {
+            JsonValue::array(items.iter().map(|item| item.json.clone()).collect())
+        } else {
+            require_single(items)?.json.clone()
+        });
+        let result = context.result;
+        match (json.json_type_name(), result) {
+            ("string", _) if a[8].is_true() => convert_text(context, &json.unquote_json()?),
+            (_, SqlType::Jsonb) => Ok(json),
+            ("array" | "object" | "null", SqlType::Array(_) | SqlType::Row(_)) => {
+                context.meter().reserve(json.measure().0)?;
+                let json = Json(context.zone().resolve_json(json.json(), result)?);
+                context.meter().convert(0, |charge| json.populate(result, &Null, charge))
+            }
+            _ => convert_text(context, &json),
+        }
+    })
+}
+
+/// The paths of a `JSON_TABLE`, each after its parent.
+struct TablePaths<'v> {
+    paths: &'v [SqlValue],
+    /// The position of each path's parent.
+    parents: &'v [SqlValue],
+    variables: &'v SqlValue,
+    raises_errors: bool,
+    /// The current item of each path, and its number.
+    row: Vec<SqlValue>,
+    rows: Vec<SqlValue>,
+}
+
+impl TablePaths<'_> {
+    /// Adds the rows of the path `at` in `document`. An item without nested rows has one row.
+    fn add_rows(
+        &mut self,
+        context: &mut CallContext<'_, '_>,
+        at: usize,
+        document: &JsonValue,
+    ) -> SqlResult<()> {
+        let query = PathQuery {
+            path: &self.paths[at],
+            variables: self.variables,
+            uses_zone: true,
+            tests_existence: false,
+        };
+        let found = query.list_items(context, document);
+        let items = if self.raises_errors { found? } else { suppress(found)?.unwrap_or_default() };
+        for (number, item) in (1..).zip(items) {
+            context.meter().spend(self.paths.len())?;
+            self.row[2 * at] = Json(item.json.clone());
+            self.row[2 * at + 1] = Int(number);
+            let count = self.rows.len();
+            for child in at + 1..self.paths.len() {
+                if self.parents.get(child) == Some(&Int(at as i64)) {
+                    self.add_rows(context, child, &item.json)?;
+                }
+            }
+            if self.rows.len() == count {
+                context.meter().retain(size_of_val(&self.row[..]))?;
+                self.rows.push(SqlValue::array_of_shared(self.row.clone()));
+            }
+        }
+        self.row[2 * at..2 * at + 2].fill(Null);
+        Ok(())
+    }
+}
+
+fn list_table_rows(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<SqlValue> {
+    let paths = &a[4..];
+    let mut table = TablePaths {
+        paths,
+        parents: a[3].items(),
+        variables: &a[1],
+        raises_errors: a[2].is_true(),
+        row: vec![Null; 2 * paths.len()],
+        rows: Vec::new(),
+    };
+    table.add_rows(context, 0, a[0].json())?;
+    Ok(SqlValue::array(table.rows))
+}
+
+/// `value IS JSON`, with the kind of value that it must be and whether its keys must be unique.
+fn test_json(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<SqlValue> {
+    let text = match &a[0] {
+        SqlValue::Bytes(bytes) => String::from_utf8(bytes.to_vec()).unwrap_or_default(),
+        other => context.format(other)?,
+    };
+    let json = match context.meter().convert(0, |charge| JsonText::parse_within(&text, charge)) {
+        Err(error) if error.kind == ErrorKind::Ordinary => return Ok(Bool(false)),
+        parsed => parsed?,
+    };
+    let has_kind = match a[1].str() {
+        "value" => true,
+        "scalar" => !matches!(json.type_name(), "array" | "object"),
+        kind => json.type_name() == kind,
+    };
+    Ok(Bool(has_kind && (!a[2].is_true() || json.list_overridden()?.is_empty())))
+}
+
+/// The options of a constructor: `ABSENT ON NULL` and `WITH UNIQUE KEYS`.
+fn read_options(a: &[SqlValue]) -> BuildOptions {
+    BuildOptions {
+        is_aggregate: false,
+        skips_nulls: a[0].is_true(),
+        has_unique_keys: a[1].is_true(),
+    }
+}
+
+pub(super) fn register(r: &mut FunctionRegistry) {
+    const QUERY: &str = "jsonb, jsonpath, any, bool, T, bool, T, int4, bool -> T";
+    const CONSTRUCTOR: &str = "bool, bool, any... -> json";
+    r.add_non_strict("pg_catalog.json_value", QUERY, find_value);
+    r.add_non_strict("pg_catalog.json_query", QUERY, find_json);
+    r.add_non_strict("pg_catalog.json_exists", QUERY, |c, a| {
+        QueryArguments::new(a).run(c, true, |c, items| match c.result {
+            SqlType::Int4 => Ok(Int((!items.is_empty()).into())),
+            _ => convert_text(c, &Json(JsonValue::Bool(!items.is_empty()))),
+        })
+    });
+    // A nested row repeats the item of its parent, of which a column reads only a part.
+    for name in ["pg_catalog.json_value", "pg_catalog.json_query", "pg_catalog.json_exists"] {
+        r.0.get_mut(name).into_iter().flatten().for_each(|it| it.reads_arguments = false);
+    }
+    r.add(
+        "pg_catalog.json_table",
+        "jsonb, any, bool, int4[], jsonpath... -> setof record",
+        list_table_rows,
+    );
+    r.add_non_strict("pg_catalog.json_array", CONSTRUCTOR, |c, a| {
+        build_array(c, &a[2..], read_options(a))
+    });
+    r.add_non_strict("pg_catalog.json_object", CONSTRUCTOR, |c, a| {
+        build_object(c, &a[2..], read_options(a))
+    });
+    r.add("pg_catalog.json_array_query", "T[] -> json", |c, a| {
+        let options =
+            BuildOptions { is_aggregate: true, skips_nulls: true, has_unique_keys: false };
+        if a[0].items().is_empty() { Ok(Null) } else { build_array(c, a[0].items(), options) }
+    });
+    r.add("pg_catalog.json_serialize", "json, bool -> text", |c, a| {
+        if a[1].is_true()
+            && let SqlValue::JsonText(json) = &a[0]
+            && !json.list_overridden()?.is_empty()
+        {
+            bail!(sqlstate::DUPLICATE_JSON_OBJECT_KEY_VALUE, "duplicate JSON object key value");
+        }
+        c.return_json_text(&a[0].to_string())
+    });
+    r.add(
+        "is_json",
+        "text, text, bool -> bool; json, text, bool -> bool; jsonb, text, bool -> bool; \
+         bytea, text, bool -> bool",
+        test_json,
+    );
+}

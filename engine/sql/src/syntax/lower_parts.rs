@@ -1,0 +1,161 @@
+//! Lowers slices, and assignments to the parts of a column. `SET a[1] = x` becomes
+//! `SET a = ASSIGN_PART(NULL, NULL[1], x)`, whose first operand is the column's earlier assignment.
+
+use sqlparser::ast::{self, AccessExpr, Expr, Subscript};
+
+use super::lower_expr::TreeLowering;
+use super::tree::{QueryBody, QuerySyntax, SyntaxExpr};
+use crate::limits::check_syntax_depth;
+use crate::{SqlResult, SqlType, SqlValue, sqlstate};
+
+pub(crate) const ASSIGN_PART: &str = ":=";
+/// The values that stand for an omitted lower and upper bound of a slice.
+pub(crate) const OMITTED_BOUNDS: [i64; 2] = [i64::MIN, i64::MAX];
+
+fn make_null() -> SyntaxExpr {
+    SyntaxExpr::constant(SqlValue::Null, SqlType::Unknown)
+}
+
+/// The expression in a target that `enclose` has marked.
+fn find_part(target: &ast::ObjectName) -> Option<&Expr> {
+    let [ast::ObjectNamePart::Function(call)] = &target.0[..] else { return None };
+    let [ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(part))] = &call.args[..] else {
+        return None;
+    };
+    Some(part)
+}
+
+/// Replaces the column at the start of `part` with `NULL`, and returns its name.
+fn detach_column(part: &mut SyntaxExpr) -> SqlResult<String> {
+    match part {
+        SyntaxExpr::Field(row, ..) => detach_column(row),
+        SyntaxExpr::Operator(_, operands, _) => detach_column(&mut operands[0]),
+        SyntaxExpr::Name(path, position) => {
+            check_syntax_depth(path.len())?;
+            let column = path.remove(0);
+            let fields = path
+                .drain(..)
+                .fold(make_null(), |row, name| SyntaxExpr::Field(Box::new(row), name, *position));
+            *part = fields;
+            Ok(column)
+        }
+        _ => bail!(sqlstate::SYNTAX_ERROR, "the target of an assignment must start with a column"),
+    }
+}
+
+/// The number of parts that `value` assigns.
+fn count_parts(value: &SyntaxExpr) -> usize {
+    match value {
+        SyntaxExpr::Operator(symbol, operands, _) if symbol == ASSIGN_PART => {
+            1 + count_parts(&operands[0])
+        }
+        _ => 0,
+    }
+}
+
+impl TreeLowering<'_> {
+    /// Lowers `root` with its `chain` if that ends in a slice. Adjacent subscripts address different
+    /// dimensions, and all of them are then slices.
+    pub(super) fn lower_slice(
+        &mut self,
+        root: &Expr,
+        chain: &[AccessExpr],
+    ) -> SqlResult<Option<SyntaxExpr>> {
+        let count =
+            chain.iter().rev().take_while(|it| matches!(it, AccessExpr::Subscript(_))).count();
+        let (before, subscripts) = chain.split_at(chain.len() - count);
+        if !subscripts.iter().any(|it| matches!(it, AccessExpr::Subscript(Subscript::Slice { .. })))
+        {
+            return Ok(None);
+        }
+        let make_bound = |bound: i64| SyntaxExpr::constant(SqlValue::Int(bound), SqlType::Int8);
+        let mut operands = vec![self.descend(|this| this.lower_access(root, before))?];
+        for subscript in subscripts {
+            match subscript {
+                AccessExpr::Subscript(Subscript::Index { index }) => {
+                    operands.extend([make_bound(1), self.lower_expr(index)?])
+                }
+                AccessExpr::Subscript(Subscript::Slice {
+                    lower_bound,
+                    upper_bound,
+                    stride: None,
+                }) => {
+                    for (bound, omitted) in
+                        [lower_bound, upper_bound].into_iter().zip(OMITTED_BOUNDS)
+                    {
+                        operands.push(
+                            self.lower_optional(bound.as_ref())?.unwrap_or(make_bound(omitted)),
+                        );
+                    }
+                }
+                _ => bail!(sqlstate::SYNTAX_ERROR, "a slice has at most two bounds"),
+            }
+        }
+        Ok(Some(SyntaxExpr::Operator("[:]".to_owned(), operands, self.position)))
+    }
+
+    /// Adds `target = value` to `assignments`. The parts of one column share an assignment.
+    pub(super) fn add_assignment(
+        &mut self,
+        assignments: &mut Vec<(String, SyntaxExpr)>,
+        target: &ast::ObjectName,
+        value: SyntaxExpr,
+    ) -> SqlResult<()> {
+        let Some(part) = find_part(target) else {
+            assignments.push((self.lower_column(target)?, value));
+            return Ok(());
+        };
+        let mut part = self.lower_expr(part)?;
+        let column = detach_column(&mut part)?;
+        let earlier = assignments.iter().position(|it| it.0 == column && count_parts(&it.1) > 0);
+        let at = earlier.unwrap_or(assignments.len());
+        match value {
+            SyntaxExpr::Default => {
+                bail!(sqlstate::FEATURE_NOT_SUPPORTED, "cannot set a part of a column to DEFAULT")
+            }
+            // The values of one row must stay in their order.
+            SyntaxExpr::AssignedField { .. } if at + 1 < assignments.len() => {
+                refuse!("this order of assignments", "List the parts of a column together.")
+            }
+            _ => {}
+        }
+        let base = earlier.map_or_else(make_null, |at| assignments.remove(at).1);
+        check_syntax_depth(count_parts(&base))?;
+        let assigned =
+            SyntaxExpr::Operator(ASSIGN_PART.to_owned(), vec![base, part, value], self.position);
+        assignments.insert(at, (column, assigned));
+        Ok(())
+    }
+
+    /// The columns of an `INSERT`. If `targets` has parts, the rows of `source` are rewritten to have
+    /// one value for each column.
+    pub(super) fn lower_insert_targets(
+        &mut self,
+        targets: &[ast::ObjectName],
+        source: Option<&mut QuerySyntax>,
+    ) -> SqlResult<Vec<String>> {
+        if targets.iter().all(|target| find_part(target).is_none()) {
+            return self.lower_all(targets, Self::lower_column);
+        }
+        let Some(QuerySyntax { body: QueryBody::Values(rows), .. }) = source else {
+            refuse!("INSERT ... SELECT into a part of a column", "Use VALUES, ARRAY or ROW.");
+        };
+        let mut columns = Vec::new();
+        for row in rows {
+            if row.len() != targets.len() {
+                bail!(
+                    sqlstate::SYNTAX_ERROR,
+                    "INSERT has {} expressions for {} target columns",
+                    row.len(),
+                    targets.len()
+                );
+            }
+            let mut assignments = Vec::new();
+            for (target, value) in targets.iter().zip(row.drain(..)) {
+                self.add_assignment(&mut assignments, target, value)?;
+            }
+            (columns, *row) = assignments.into_iter().unzip();
+        }
+        Ok(columns)
+    }
+}

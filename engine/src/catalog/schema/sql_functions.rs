@@ -1,0 +1,178 @@
+//! The validator behind `json_matches_schema` and `jsonb_matches_schema`.
+//!
+//! As in `pg_jsonschema`, and unlike for collections, `$schema` selects the draft, which decides
+//! whether `format` is asserted.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use aerodb_sql::{CompiledJsonSchema, SqlError, SqlMeter, SqlResult, sqlstate};
+use jsonschema::Draft;
+use parking_lot::Mutex;
+use serde_json::{Value, json};
+
+use super::pattern::{PATTERN_KEYWORD, SchemaPattern};
+use super::validator::{BoundedValidator, ValidatorOptions};
+use super::{SCHEMA_BYTES_MAX, describe_error, pattern_options};
+use crate::base::work::WorkMeter;
+use crate::catalog::sql::errors::unsupported;
+
+/// The steps of a validation that make one step of the interpreter.
+const STEPS_PER_SQL_STEP: u64 = 8;
+/// The bytes of a compiled schema that are built in one step of the interpreter.
+const COMPILED_BYTES_PER_STEP: usize = 64;
+/// The estimated memory of a compiled schema for each byte of its source, besides its patterns.
+const SCHEMA_EXPANSION: usize = 8;
+/// The memory of the compiled schemas that a process keeps.
+const CACHED_BYTES_MAX: usize = 16 << 20;
+const CACHED_SCHEMAS_MAX: usize = 256;
+
+/// Compiled schemas by their source. A call is charged alike whether or not it finds one here.
+static CACHE: Mutex<BTreeMap<String, Arc<FunctionSchema>>> = Mutex::new(BTreeMap::new());
+
+struct FunctionSchema {
+    validator: BoundedValidator,
+    bytes: usize,
+}
+
+impl CompiledJsonSchema for FunctionSchema {
+    fn count_bytes(&self) -> usize {
+        self.bytes
+    }
+
+    fn accepts(&self, json: &str, meter: &mut SqlMeter) -> SqlResult<bool> {
+        let instance = parse_json(json)?;
+        let work =
+            WorkMeter::with_limit(meter.remaining_steps().saturating_mul(STEPS_PER_SQL_STEP));
+        let outcome = self.validator.is_valid(&instance, &work);
+        let steps = match outcome {
+            Ok(_) => work.spent() / STEPS_PER_SQL_STEP,
+            Err(_) => meter.remaining_steps().saturating_add(1),
+        };
+        meter.spend(steps as usize)?;
+        Ok(outcome == Ok(true))
+    }
+}
+
+fn parse_json(json: &str) -> SqlResult<Value> {
+    serde_json::from_str(json).map_err(|error| {
+        SqlError::new(
+            sqlstate::INVALID_PARAMETER_VALUE,
+            format!("cannot validate the JSON: {error}"),
+        )
+    })
+}
+
+/// Implements [`aerodb_sql::SqlHost::compile_json_schema`].
+///
+/// # Errors
+/// When the schema is invalid, or compiling it exceeds the limits of `meter`.
+pub fn compile_json_schema(
+    source: &str,
+    meter: &mut SqlMeter,
+) -> SqlResult<Arc<dyn CompiledJsonSchema>> {
+    if let Some(schema) = CACHE.lock().get(source).cloned() {
+        charge(schema.bytes, meter)?;
+        return Ok(schema);
+    }
+    let mut bytes = charge(source.len() * SCHEMA_EXPANSION, meter)?;
+    let mut schema = parse_json(source)?;
+    if schema.to_string().len() > SCHEMA_BYTES_MAX {
+        let message =
+            format!("a JSON schema of more than {SCHEMA_BYTES_MAX} bytes is not supported");
+        return Err(unsupported(message.as_str(), "Split it into several checks."));
+    }
+    bytes += prepare_patterns(&mut schema, meter)?;
+    let schema = Arc::new(FunctionSchema { validator: build_validator(&schema)?, bytes });
+    let mut cache = CACHE.lock();
+    let cached_bytes: usize = cache.values().map(|it| it.bytes).sum();
+    if cache.len() >= CACHED_SCHEMAS_MAX || cached_bytes + bytes > CACHED_BYTES_MAX {
+        cache.clear();
+    }
+    if bytes <= CACHED_BYTES_MAX {
+        cache.insert(source.to_owned(), schema.clone());
+    }
+    Ok(schema)
+}
+
+/// Charges for compiling `bytes`, and returns them rounded up to whole steps.
+fn charge(bytes: usize, meter: &mut SqlMeter) -> SqlResult<usize> {
+    let steps = bytes.div_ceil(COMPILED_BYTES_PER_STEP);
+    meter.spend(steps).map(|()| steps * COMPILED_BYTES_PER_STEP)
+}
+
+fn build_validator(schema: &Value) -> SqlResult<BoundedValidator> {
+    let options = || -> ValidatorOptions {
+        jsonschema::options_for().with_pattern_options(pattern_options())
+    };
+    let error = match BoundedValidator::compile(schema, options) {
+        Ok(validator) => return Ok(validator),
+        Err(error) => describe_error(&error),
+    };
+    // Earlier versions accepted a list as `items` whatever the draft.
+    BoundedValidator::compile(schema, || options().with_draft(Draft::Draft201909)).map_err(|_| {
+        SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("invalid JSON schema: {error}"))
+    })
+}
+
+/// Charges for the patterns in `schema`, and returns their memory. Lookaheads at the start of a
+/// pattern become patterns of their own, because the matcher has none.
+fn prepare_patterns(schema: &mut Value, meter: &mut SqlMeter) -> SqlResult<usize> {
+    let mut bytes = 0;
+    if let Some(mut pattern) = schema[PATTERN_KEYWORD].as_str().map(str::to_owned) {
+        let mut tests = schema["allOf"].as_array().cloned().unwrap_or_default();
+        while let Some((test, rest)) = split_lookahead(&pattern) {
+            bytes += charge(pattern.len(), meter)?;
+            tests.push(test);
+            pattern = rest;
+        }
+        if schema[PATTERN_KEYWORD] != pattern {
+            schema[PATTERN_KEYWORD] = pattern.into();
+            schema["allOf"] = tests.into();
+        }
+    }
+    let names = schema["patternProperties"].as_object().into_iter().flat_map(|all| all.keys());
+    for source in names.map(String::as_str).chain(schema[PATTERN_KEYWORD].as_str()) {
+        bytes += charge(SchemaPattern::estimate_bytes(source), meter)?;
+    }
+    let children: Vec<_> = match schema {
+        Value::Array(items) => items.iter_mut().collect(),
+        Value::Object(members) => members.values_mut().collect(),
+        _ => Vec::new(),
+    };
+    for child in children {
+        bytes += prepare_patterns(child, meter)?;
+        meter.check_memory(bytes)?;
+    }
+    Ok(bytes)
+}
+
+/// Splits `^(?=a)b` or `^(?!a)b` into a schema that tests `a`, and the pattern `^b`.
+fn split_lookahead(pattern: &str) -> Option<(Value, String)> {
+    let body = pattern.strip_prefix("^(?")?.strip_prefix(['=', '!'])?;
+    let mut depth = 1_usize;
+    let mut is_in_class = false;
+    let mut end = None;
+    let mut characters = body.char_indices();
+    while let Some((at, character)) = characters.next() {
+        match character {
+            '\\' => _ = characters.next(),
+            '[' | ']' => is_in_class = character == '[',
+            _ if is_in_class => {}
+            '(' => depth += 1,
+            ')' => depth = depth.checked_sub(1)?,
+            // The lookahead would apply to the first alternative only.
+            '|' if depth == 0 => return None,
+            _ => {}
+        }
+        end = end.or((depth == 0).then_some(at));
+    }
+    let (ahead, rest) = body.split_at(end?);
+    let ahead = format!("^(?:{ahead})");
+    let test = if pattern.starts_with("^(?=") {
+        json!({ PATTERN_KEYWORD: ahead })
+    } else {
+        json!({ "not": { "type": "string", PATTERN_KEYWORD: ahead } })
+    };
+    Some((test, format!("^{}", &rest[1..])))
+}

@@ -25,10 +25,12 @@ mod tests;
 mod translation;
 
 pub use adoption::{
-    AccessOptions, AdoptionPlan, IdCounter, KeyCheck, SourceDatabase, SourceKind, plan_adoption,
-    read_source,
+    AccessOptions, AdoptionPlan, DomainConstraints, IdCounter, KeyCheck, LostChecks,
+    NativeFallback, RoutineResult, SourceDatabase, SourceKind, SourceRoutine, SourceSettings,
+    SourceTable, SourceTrigger, SourceView, SqlStatement, TableCheck, TriggerAction,
+    describe_custom_settings, plan_adoption, read_source,
 };
-pub use aerodb_engine::ids::format_integer_id;
+pub use aerodb_engine::ids::{digest_key, format_integer_id, join_key};
 pub use commands::blocks::{BlockContext, RowSampler};
 pub use commands::buckets::MigrationBucket;
 pub use commands::script::{
@@ -49,17 +51,14 @@ pub use migration::{
     PlanReviewer, ReportedError, RowSelection, SqlDiagnostic, StepAction, TemporaryColumn,
     inspect_code, plan_migration,
 };
-pub use model::CopyOnWrite;
+pub use model::api_bodies::{name_operation, render_policy_body};
 pub use model::columns::{CollectionColumn, ColumnKind};
-pub use model::names::is_app_schema;
+pub use model::names::{free_name, is_app_schema};
 pub use model::plan::{
     BucketPlan, CollectionPlan, NoteCause, NoteKind, NoteSubject, PlanNote, ProjectPlan,
 };
-pub use model::source_schema::{
-    AccessRestriction, DatabaseSchema, DomainType, ForeignKey, IntegerForm, PolicyStatement,
-    ROW_OPERATIONS, Routine, SchemaGrant, SqlStatement, TableCheck, TableColumn, TableGrant,
-    TableIndex, TableSchema, TableTrigger, TriggerAction,
-};
+pub use model::source_schema::ROW_OPERATIONS;
+pub use model::{CopyOnWrite, ModelColumn, TableDeclaration};
 pub use planning::catalog_provider::install_system_catalog;
 pub use planning::exposure::CatalogExposure;
 pub use planning::lenient::find_defined_object;
@@ -81,4 +80,6 @@ pub use syntax::lexer::SqlLexer;
 pub use syntax::targets::{InsertStart, RowTarget, attached_partition, copy_target, insert_start};
 pub use syntax::vacuum::{FullVacuum, read_full_vacuum};
 pub use system_catalog::uses_buckets;
-pub use translation::{collection_columns, describe_custom_settings, document_id, plan_project};
+pub use translation::columns::ColumnField;
+pub use translation::layout::{RowKey, TableLayout};
+pub use translation::sql as expressions;

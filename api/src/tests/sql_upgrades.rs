@@ -55,6 +55,22 @@ impl TestApi {
             .unwrap();
     }
 
+    async fn run_upgrade(&self) {
+        crate::routes::admin::start_sql_upgrades(&self.state);
+        let is_outdated = |found: &Arc<aerodb_proto::Collection>| {
+            found
+                .sql_table
+                .as_ref()
+                .is_some_and(|it| aerodb_ddl::is_table_outdated(&found.name, it))
+        };
+        let upgraded = async {
+            while self.state.catalog().iter().any(is_outdated) {
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
+        };
+        timeout(PATIENCE, upgraded).await.unwrap();
+    }
+
     fn list_policy_names(&self, collection: &str) -> Vec<String> {
         let found = self.state.local().unwrap().collection(collection).unwrap();
         found.policies.iter().map(|policy| policy.name.clone()).collect()
@@ -66,8 +82,10 @@ impl TestApi {
         let describe = |it: &Value| {
             format!("{}: {}", it["kind"].as_str().unwrap(), it["object"].as_str().unwrap())
         };
-        let mut findings: Vec<_> =
-            items.map(describe).filter(|it| it.starts_with("policy_")).collect();
+        let mut findings: Vec<_> = items
+            .map(describe)
+            .filter(|it| it.starts_with("policy_") || it.contains("_changed"))
+            .collect();
         findings.sort();
         findings
     }
@@ -87,7 +105,13 @@ fn break_policy(record: &mut SqlTableSchema) {
 fn lower_version(record: &mut SqlTableSchema) {
     let translation = record.translation.as_mut().unwrap();
     translation.translator_version = 0;
-    translation.policies = json!([{ "name": "p" }, { "name": "any name" }]).to_string().into();
+    let name = "any name".to_owned();
+    translation
+        .table
+        .as_mut()
+        .unwrap()
+        .policies
+        .push(aerodb_proto::Policy { name, ..Default::default() });
 }
 
 fn open_policy(name: &str, role: &str) -> Value {
@@ -104,16 +128,7 @@ async fn the_leader_upgrades_records_and_reports_what_it_finds() {
     api.create_older_table("versioned", lower_version, &[open_policy("any name", "anon")]).await;
     api.create_older_table("unbound", break_policy, &[]).await;
 
-    crate::routes::admin::start_sql_upgrades(&api.state);
-    let is_outdated = |found: &Arc<aerodb_proto::Collection>| {
-        found.sql_table.as_ref().is_some_and(|it| aerodb_ddl::is_table_outdated(&found.name, it))
-    };
-    let upgraded = async {
-        while api.state.catalog().iter().any(is_outdated) {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    };
-    timeout(PATIENCE, upgraded).await.unwrap();
+    api.run_upgrade().await;
     assert_eq!(
         api.list_upgrade_findings().await,
         [
@@ -134,5 +149,50 @@ async fn the_leader_upgrades_records_and_reports_what_it_finds() {
     api.run_sql("revoke all on unbound from anon, authenticated; drop policy p on unclear").await;
     assert!(api.list_policy_names("unbound").is_empty());
     assert_eq!(api.list_policy_names("unclear"), ["p 2", "q"]);
+    api.end().await;
+}
+
+/// The policy now needs a part for each role.
+fn split_policy(record: &mut SqlTableSchema) {
+    remove_typed_records(record);
+    record.source = record.source.replace("n = 1", "n = 1 or id = auth.uid()::text");
+}
+
+fn call_namesake(record: &mut SqlTableSchema) {
+    remove_typed_records(record);
+    record.source = record.source.replace("n = 1", "n = public.abs(1)");
+}
+
+/// The earlier translator has not built an index.
+fn declare_index(record: &mut SqlTableSchema) {
+    record.declaration = None;
+    record.source.push_str("create index by_n on indexed (n);");
+    record.translation.as_mut().unwrap().translator_version = 0;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_upgrade_keeps_native_policies_builds_indexes_and_reports_changed_calls() {
+    let api = TestApi::start().await;
+    api.run_sql("create function public.abs(x int) returns int language sql as 'select 1'").await;
+    api.create_older_table("contested", split_policy, &[open_policy("p 2", "anon")]).await;
+    api.create_older_table("calling", call_namesake, &[]).await;
+    api.create_older_table("indexed", declare_index, &[]).await;
+    api.run_upgrade().await;
+    let findings = api.list_upgrade_findings().await;
+    for expected in [
+        r#"function_call_changed: public.abs() in policy "p" on table calling"#,
+        "index_translation_changed: index by_n on indexed",
+        r#"policy_owner_unknown: policy "p 2" on contested"#,
+    ] {
+        assert!(findings.iter().any(|it| it == expected), "{expected}: {findings:?}");
+    }
+    let find = |name: &str| api.state.local().unwrap().collection(name).unwrap();
+    assert_eq!(find("indexed").indexes[0].name, "by_n");
+
+    api.run_sql("alter table contested add note text").await;
+    assert_eq!(api.list_policy_names("contested"), ["p", "p 2", "p 2 2"]);
+    api.run_sql("drop policy p on contested").await;
+    assert_eq!(api.list_policy_names("contested"), ["p 2"]);
+    assert_eq!(find("contested").policies[0].using, "{}");
     api.end().await;
 }

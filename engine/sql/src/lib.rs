@@ -68,7 +68,7 @@ pub use syntax::definitions::{DefinitionName, SqlStatement, is_tuning_setting};
 pub use syntax::dialect::MeteredDialect;
 pub use syntax::facts::{CodeFacts, CodeFeature};
 pub use syntax::jobs::split_job_command;
-pub use syntax::plpgsql::outline::{OutlineKind, StatementOutline};
+pub use syntax::plpgsql::outline::{BodySignature, OutlineKind, StatementOutline};
 pub use syntax::tokens::{check_nesting, split_script};
 pub use syntax::tree::{QualifiedName, SortDirection};
 pub use table::{

@@ -9,8 +9,8 @@ mod schema;
 mod transaction;
 
 pub use backup::backup_document;
-pub use policy::{defaults, policy};
-pub use reference::references;
+pub use policy::{defaults, derived_policy, policy};
+pub use reference::{check_references, references};
 pub use schema::schema;
 pub use transaction::{check_operation_count, transaction};
 

@@ -124,6 +124,28 @@ pub fn policy(bytes: &[u8], limits: &Limits) -> Result<proto::Policy, Error> {
     Ok(policy)
 }
 
+/// Validates a policy that SQL defines, and canonicalizes its filters.
+///
+/// # Errors
+/// If [`policy`] would refuse the same definition.
+pub fn derived_policy(mut policy: proto::Policy, limits: &Limits) -> Result<proto::Policy, Error> {
+    let list = |names: &[String]| Value::Array(names.iter().cloned().map(Value::String).collect());
+    check_name(&policy.name)?;
+    policy.roles = read_roles(&list(&policy.roles))?;
+    if !policy.fields.is_empty() {
+        super::field_policy::read_fields(&list(&policy.fields))?;
+    }
+    let read_filter = |path: &str, json: &[u8]| {
+        let filter = body(json, limits)?;
+        check_filter(path, &filter).map(|()| filter.to_bytes())
+    };
+    if !policy.check.is_empty() {
+        policy.check = read_filter("/check", &policy.check)?.into();
+    }
+    policy.using = read_filter("/using", &policy.using)?.into();
+    Ok(policy)
+}
+
 /// Parses the default fields of new documents, such as `{"owner":"$auth.uid"}`. `null` or an empty
 /// object means none.
 ///

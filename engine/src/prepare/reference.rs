@@ -16,19 +16,7 @@ pub fn references(bytes: &[u8], limits: &Limits) -> Result<Vec<proto::NewReferen
     let list = body(bytes, limits)?;
     let items =
         list.as_array().ok_or_else(|| invalid("/references", "`references` must be an array"))?;
-    if items.len() > limits.references_max {
-        let message = format!(
-            "{} references exceed the limit of {} per collection",
-            items.len(),
-            limits.references_max
-        );
-        return Err(Error::new(
-            InputErrorKind::Malformed,
-            "too_many_references",
-            "/references",
-            message,
-        ));
-    }
+    check_count(items.len(), limits)?;
     let mut references: Vec<proto::NewReference> = Vec::with_capacity(items.len());
     for (at, item) in items.iter().enumerate() {
         let prefix_path =
@@ -54,6 +42,34 @@ pub fn references(bytes: &[u8], limits: &Limits) -> Result<Vec<proto::NewReferen
         references.push(reference);
     }
     Ok(references)
+}
+
+/// Validates the references of a SQL table, which were not parsed from a request.
+///
+/// # Errors
+/// If there are too many, or if a field is not a valid path.
+pub fn check_references(references: &[proto::NewReference], limits: &Limits) -> Result<(), Error> {
+    for reference in references {
+        FieldPath::parse(&reference.field)
+            .map_err(|error| invalid("/references", error.to_string()))?;
+    }
+    check_count(references.len(), limits)
+}
+
+fn check_count(count: usize, limits: &Limits) -> Result<(), Error> {
+    if count > limits.references_max {
+        let message = format!(
+            "{} references exceed the limit of {} per collection",
+            count, limits.references_max
+        );
+        return Err(Error::new(
+            InputErrorKind::Malformed,
+            "too_many_references",
+            "/references",
+            message,
+        ));
+    }
+    Ok(())
 }
 
 /// Whether one path is nested in the other.

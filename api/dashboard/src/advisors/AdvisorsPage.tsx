@@ -34,6 +34,8 @@ const KINDS: Record<Finding['kind'], { title: string; tab?: string; danger?: str
   unordered_policy_limit: { title: 'Policy depends on an arbitrary row', tab: 'policies' },
   policy_translation_kept: { title: 'Policy keeps an earlier translation', tab: 'policies' },
   policy_owner_unknown: { title: 'Policy may be left over from SQL', tab: 'policies' },
+  function_call_changed: { title: 'Call now reaches your function' },
+  index_translation_changed: { title: 'Index changed by an upgrade', tab: 'indexes' },
   policy_translation_changed: { title: 'Upgrade changed a policy', tab: 'policies' },
   anonymous_definer: {
     title: 'Definer function is open to anonymous callers',

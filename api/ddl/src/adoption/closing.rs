@@ -1,17 +1,22 @@
 //! Closes what skipped statements may have restricted. Whatever they may open is ignored.
+//!
+//! This code does not parse, is in another language, or is assembled at run time, so it has no
+//! syntax tree. Its tokens are searched instead, and a false match only closes too much.
 
 use std::collections::BTreeSet;
 
+use super::routines::SourceRoutine;
+use super::skipped::find_check_condition;
+use crate::model::is_key;
 use crate::model::names::is_app_schema;
 use crate::model::source_schema::{PolicyStatement, ROW_OPERATIONS};
 use crate::model::view_grants::{change_grants, list_view_grants};
-use crate::model::{is_key, mentions};
 use crate::planning::lenient::{
     LenientReader, ObjectKind, SkippedPart, StatementAction, StatementSubject,
 };
 use crate::rendering::{quote_always, quote_key};
 use crate::syntax::names::ObjectKey;
-use crate::syntax::tokens::{SqlToken, TokenCursor, TokenKind, flatten_tokens};
+use crate::syntax::tokens::{SqlToken, TokenCursor, TokenKind, flatten_tokens, tokenize};
 use crate::syntax::triggers::RULE_PREFIX;
 use crate::translation::USE_DUMP;
 
@@ -86,6 +91,8 @@ pub(super) struct PrivilegeScope {
     pub(super) is_granted: bool,
     /// `tables`, `functions`, `sequences` or `schema`.
     pub(super) objects: &'static str,
+    /// A privilege is limited to some columns.
+    pub(super) has_columns: bool,
     privileges: Vec<String>,
     roles: Vec<String>,
     named: NamedObjects,
@@ -117,7 +124,10 @@ impl PrivilegeScope {
     pub(super) fn read(mut cursor: TokenCursor<'_>, is_dynamic: bool) -> Option<Self> {
         let is_granted = cursor.name()? == "grant";
         (!cursor.starts_with("grant option for")).then_some(())?;
-        let privileges = list_names(cursor.take_until(&["on"])).collect();
+        let listed = cursor.take_until(&["on"]);
+        let has_columns =
+            listed.split(",").iter().any(|it| it.0.last().is_some_and(|end| end.is(")")));
+        let privileges = list_names(listed).collect();
         let mut kind = cursor.take_until(&["to", "from"]);
         let named = NamedObjects::read(kind, is_dynamic);
         kind.eat("on").then_some(())?;
@@ -131,7 +141,14 @@ impl PrivilegeScope {
                 Some("schema") => "schema",
                 _ => "tables",
             };
-        Some(Self { is_granted, objects, privileges, roles: list_names(cursor).collect(), named })
+        Some(Self {
+            is_granted,
+            objects,
+            has_columns,
+            privileges,
+            roles: list_names(cursor).collect(),
+            named,
+        })
     }
 
     pub(super) fn includes(&self, privilege: &str) -> bool {
@@ -413,11 +430,15 @@ fn has_unknown_effect(lenient: &LenientReader, part: &SkippedPart) -> bool {
 
 /// Records the checks of skipped domains for the tables that have such a column.
 fn skip_domain_checks(lenient: &mut LenientReader) {
-    let domains = lenient.list_current(ObjectKind::Type).filter(|it| mentions(&it.text, "check"));
+    let domains = lenient
+        .list_current(ObjectKind::Type)
+        .filter(|it| find_check_condition(&it.text).is_some());
     let mut checks = Vec::new();
     for part in domains {
         let (domain, model) = (&part.subject.key, &lenient.reader.model);
-        let replaced = lenient.replaced_types.iter().filter(|it| mentions(it.1, &domain.1));
+        let replaced = lenient.replaced_types.iter().filter(|(_, written)| {
+            TokenCursor(&tokenize(written)).qualified_name().is_some_and(|it| it.name == domain.1)
+        });
         let typed = model.tables.iter().filter(|(_, table)| {
             table.columns.iter().any(|column| column.column_type.named() == Some(domain))
         });
@@ -464,4 +485,25 @@ pub(super) fn close_skipped(lenient: &mut LenientReader) -> Vec<AccessClosure> {
     }
     skip_domain_checks(lenient);
     closures
+}
+
+/// The bodies of the functions that `text` can call, directly or through others.
+pub(super) fn list_called_bodies(lenient: &mut LenientReader, text: &str) -> String {
+    lenient.reader.collect_routines();
+    let defined = lenient.reader.model.functions.iter().map(|it| it.source.as_str());
+    let skipped = lenient.list_current(ObjectKind::Function).map(|it| it.text.as_str());
+    let name =
+        |source: &str| StatementSubject::read(source.split('(').next().unwrap_or_default()).key.1;
+    let mut unread: Vec<_> = defined.chain(skipped).map(|it| (name(it), it)).collect();
+    let (mut pending, mut bodies) = (vec![text.to_owned()], Vec::new());
+    while let Some(code) = pending.pop() {
+        let tokens = flatten_tokens(&code);
+        let calls: BTreeSet<_> = TokenCursor(&tokens).calls().map(|call| call.name).collect();
+        let called = unread.extract_if(.., |it| calls.contains(&it.0));
+        for routine in called.filter_map(|it| SourceRoutine::read(it.1, "")) {
+            bodies.push(routine.body.clone());
+            pending.push(routine.body);
+        }
+    }
+    bodies.join(";\n")
 }

@@ -2,63 +2,45 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use aerodb_sql::{SqlError, SqlResult};
+use aerodb_sql::{CodeFacts, QualifiedName, SqlError, SqlResult};
 
-use super::describe::is_skipped;
+use super::routines::{RoutineResult, SourceRoutine};
+use super::skipped::{find_check_condition, is_skipped};
 use crate::model::names::is_app_schema;
 use crate::planning::lenient::{LenientReader, ObjectKind, StatementAction, StatementSubject};
 use crate::rendering::{quote_key, render_policy};
 use crate::syntax::names::ObjectKey;
-use crate::syntax::tokens::{SqlToken, TokenCursor, WrittenName, tokenize};
+use crate::syntax::tokens::{TokenCursor, tokenize};
 
 /// A function, view, trigger, policy or check, with the names that it uses.
 struct CodeUnit {
     subject: StatementSubject,
     text: String,
-    calls: Vec<WrittenName>,
-    relations: Vec<WrittenName>,
+    calls: BTreeSet<QualifiedName>,
+    relations: BTreeSet<QualifiedName>,
     is_definer: bool,
     is_trigger_function: bool,
     /// It can catch errors.
     has_handler: bool,
 }
 
-/// The names that stand where a statement expects a table.
-fn list_relations(code: TokenCursor<'_>) -> Vec<WrittenName> {
-    let mut names = Vec::new();
-    for opener in ["from", "join", "insert into", "update", "using", "truncate"] {
-        for mut rest in code.after_each(opener) {
-            while rest.eat_any(&["(", "only", "lateral"]) {}
-            while let Some(name) = rest.qualified_name() {
-                if opener == "insert into" || !rest.starts_with("(") {
-                    names.push(name);
-                }
-                // An alias can precede the next table of a list.
-                rest.eat("as");
-                rest.name();
-                if !rest.eat(",") {
-                    break;
-                }
-            }
-        }
-    }
-    names
-}
-
 impl CodeUnit {
     fn read(subject: StatementSubject, text: &str) -> Self {
-        let head = tokenize(text);
-        let bodies = TokenCursor(&head).literals().filter(|_| subject.kind == ObjectKind::Function);
-        let tokens: Vec<SqlToken> = head.iter().cloned().chain(bodies.flat_map(tokenize)).collect();
-        let code = TokenCursor(&tokens);
-        let mut results = TokenCursor(&head).after_each("returns");
+        let function = SourceRoutine::read(text, "").unwrap_or_default();
+        let facts = match subject.kind {
+            ObjectKind::Function => function.facts,
+            ObjectKind::Check => {
+                CodeFacts::of_expression(find_check_condition(text).unwrap_or(text))
+            }
+            _ => CodeFacts::of_script(text),
+        };
         Self {
             text: text.to_owned(),
-            calls: code.calls().collect(),
-            relations: list_relations(code),
-            is_definer: TokenCursor(&head).contains("security definer"),
-            is_trigger_function: results.any(|mut result| result.name() == Some("trigger")),
-            has_handler: code.contains("exception when"),
+            relations: facts.relations().cloned().collect(),
+            calls: facts.calls,
+            is_definer: function.is_definer,
+            is_trigger_function: function.result == RoutineResult::Trigger,
+            has_handler: function.has_handler,
             subject,
         }
     }
@@ -67,7 +49,7 @@ impl CodeUnit {
     /// could resolve to one that stays.
     fn uses(&self, kind: ObjectKind, key: &ObjectKey) -> bool {
         let names = if kind == ObjectKind::Function { &self.calls } else { &self.relations };
-        names.iter().any(|it| it.name == key.1 && it.schema.as_ref().is_none_or(|it| *it == key.0))
+        names.iter().any(|it| it.can_mean(&key.0, &key.1))
     }
 
     fn is_callable(&self) -> bool {
@@ -103,8 +85,10 @@ fn list_units(lenient: &mut LenientReader) -> Vec<CodeUnit> {
 pub(super) fn list_hidden_tables(lenient: &LenientReader) -> BTreeSet<ObjectKey> {
     let policies = lenient.list_current(ObjectKind::Policy).filter(|part| {
         let tokens = tokenize(&part.text);
-        let head = TokenCursor(&tokens).take_until(&["using", "with"]);
-        !["for insert", "for update", "for delete"].iter().any(|phrase| head.contains(phrase))
+        let mut cursor = TokenCursor(&tokens);
+        cursor.take_until(&["policy"]);
+        cursor.take_until(&["for", "using", "with"]);
+        !cursor.eat_any(&["for insert", "for update", "for delete"])
     });
     policies.map(|part| part.subject.key.clone()).collect()
 }

@@ -5,35 +5,48 @@
 //! ([`dependents`]). The rest is rendered as a script, which creates objects and drops none.
 
 mod closing;
+mod custom_settings;
 mod dependents;
-mod describe;
-#[cfg(test)]
-mod dump_tests;
+mod guards;
+mod objects;
+mod omitted_settings;
 mod report;
+mod routines;
 mod rows;
 mod settings;
+mod skipped;
 mod source;
-#[cfg(test)]
-mod tests;
+mod source_catalog;
+mod tables;
+mod trigger_effects;
+mod triggers;
 mod unenforced;
+mod without_sql;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use aerodb_proto::{SqlDefinitions, SqlTableSchema};
+use aerodb_proto::{NativeTable, SqlDefinitions, SqlTableSchema};
 use aerodb_sql::{SqlError, SqlResult};
 use serde_json::Value;
 
+pub use custom_settings::describe_custom_settings;
+pub use objects::{DomainConstraints, SourceView};
+pub use routines::{RoutineResult, SourceRoutine};
 pub use rows::{IdCounter, KeyCheck};
-pub use source::{AccessOptions, SourceDatabase, SourceKind, read_source};
+pub use settings::SourceSettings;
+pub use skipped::TableCheck;
+pub use source::{AccessOptions, SourceDatabase, SourceKind, SqlStatement, read_source};
+pub use tables::SourceTable;
+pub use triggers::{SourceTrigger, TriggerAction};
+pub use without_sql::LostChecks;
 
 use crate::commands::reader::DefinitionReader;
 use crate::commands::script::classify_script;
 use crate::derivation::foreign_keys::is_service_key;
 use crate::derivation::records::{describe_definitions, describe_table};
 use crate::derivation::validate::refuse_level_9_forms;
-use crate::model::names::collections;
 use crate::model::plan::{CollectionPlan, ProjectPlan};
-use crate::model::source_schema::{ForeignKey, ROW_OPERATIONS, TableSchema};
+use crate::model::source_schema::{ForeignKey, ROW_OPERATIONS};
 use crate::model::{is_key, name_collection};
 use crate::planning::lenient::{LenientReader, ObjectKind, StatementSubject};
 use crate::planning::load::{apply_files, load_native, order_statements};
@@ -48,8 +61,8 @@ use crate::rendering::{
 use crate::syntax::cursor::refuse;
 use crate::syntax::names::ObjectKey;
 use crate::syntax::tokens::{TokenCursor, tokenize};
-use crate::translation::{list_guards, plan_project, policy_columns};
 use closing::{AccessClosure, is_client, revoke_calls, revoke_rows};
+use guards::GuardSearch;
 use source::CLIENT_ROLES;
 
 /// The quoted name of the trigger that stands in for the missing guards of a table.
@@ -90,12 +103,13 @@ pub struct AdoptionPlan {
 struct AdoptionPlanner<'s> {
     source: &'s SourceDatabase,
     lenient: LenientReader,
-    /// The tables that are migrated, with their collections.
-    tables: Vec<(&'s TableSchema, String)>,
+    /// The tables that are migrated.
+    tables: Vec<&'s SourceTable>,
     /// The other tables of the model: partitions, and those that the user leaves out.
     absent: BTreeSet<ObjectKey>,
     /// The translation without any SQL.
-    native: ProjectPlan,
+    native: &'s ProjectPlan,
+    lost_checks: &'s LostChecks,
     closures: Vec<AccessClosure>,
     /// The operations that are refused for everyone, because their guards are left out.
     closed_writes: BTreeMap<ObjectKey, Vec<&'static str>>,
@@ -103,25 +117,36 @@ struct AdoptionPlanner<'s> {
     failing: Vec<(StatementSubject, String)>,
 }
 
-/// Plans the SQL definitions of `source`. `base` is the [`plan_project`] of its schema, to which
-/// notes may have been appended. `absent` names the collections or tables that are not migrated.
+/// What a source becomes without any SQL.
+pub struct NativeFallback {
+    /// Its collections, with their JSON Schemas and defaults.
+    pub plan: ProjectPlan,
+    /// What those schemas do not enforce.
+    pub lost_checks: LostChecks,
+}
+
+/// Plans the SQL definitions of `source`. `base` is the plan of `fallback`, to which notes may have
+/// been appended. `absent` names the collections or tables that are not migrated.
 pub fn plan_adoption(
     source: &SourceDatabase,
+    fallback: &NativeFallback,
     base: &ProjectPlan,
     absent: &[String],
 ) -> Result<AdoptionPlan, String> {
-    let mut tables = collections(&source.schema);
-    tables.retain(|(table, name)| {
-        !absent.contains(name) && !absent.contains(&format!("{}.{}", table.schema, table.name))
+    let mut tables: Vec<_> = source.list_app_tables().collect();
+    tables.retain(|table| {
+        !absent.contains(&table.collection)
+            && !absent.contains(&format!("{}.{}", table.key.0, table.key.1))
     });
     let mut absent: BTreeSet<_> = source.lenient.reader.model.tables.keys().cloned().collect();
-    absent.retain(|key| tables.iter().all(|(table, _)| find_key(table) != *key));
+    absent.retain(|key| tables.iter().all(|table| table.key != *key));
     let planner = AdoptionPlanner {
         source,
         lenient: source.lenient.clone(),
         tables,
         absent,
-        native: plan_project(&source.schema, String::new()),
+        native: &fallback.plan,
+        lost_checks: &fallback.lost_checks,
         closures: source.closures.clone(),
         closed_writes: BTreeMap::new(),
         failing: Vec::new(),
@@ -129,15 +154,11 @@ pub fn plan_adoption(
     run_guarded(|| planner.plan(base)).map_err(|failure| failure.error.message.clone())
 }
 
-fn find_key(table: &TableSchema) -> ObjectKey {
-    (table.schema.clone(), table.name.clone())
-}
-
 fn find_collection<'p>(plan: &'p ProjectPlan, name: &str) -> Option<&'p CollectionPlan> {
     plan.collections.iter().find(|collection| collection.name == name)
 }
 
-fn find_defined<'p>(plan: &'p DefinitionPlan, name: &str) -> Option<&'p CollectionPlan> {
+fn find_defined<'p>(plan: &'p DefinitionPlan, name: &str) -> Option<&'p NativeTable> {
     plan.collections.iter().find(|change| change.name == name)?.after.as_ref()
 }
 
@@ -162,17 +183,24 @@ fn find_misread_field(native: &CollectionPlan, defined: &CollectionPlan) -> Opti
     found.map(|(field, _)| field.clone())
 }
 
+/// Whether a statement about one column gives it a generation expression.
+fn defines_generated_column(statement: &str) -> bool {
+    let tokens = tokenize(statement);
+    let clauses = TokenCursor(&tokens).split("generated");
+    clauses.iter().any(|clause| clause.starts_with("always as ("))
+}
+
 impl AdoptionPlanner<'_> {
     fn plan(mut self, base: &ProjectPlan) -> Result<AdoptionPlan, DefinitionError> {
         self.lenient.reader.steps = 0;
-        settings::apply_settings(&mut self.lenient.reader, &self.source.schema)?;
+        settings::apply_settings(&mut self.lenient.reader, &self.source.settings)?;
         for key in &self.absent {
             self.lenient.remove_table(key);
         }
         self.skip_service_keys();
         self.close_unknown_grants();
         // A move under PostgreSQL's rules implies feature level 9, and some definitions need it.
-        let is_below_level_9 = !self.source.schema.fails_closed
+        let is_below_level_9 = !self.source.settings.fails_closed
             && refuse_level_9_forms(&self.lenient.reader.model).is_ok();
         let mut catalog = StoredCatalog { is_below_level_9, ..StoredCatalog::default() };
         self.reduce(&StoredState::load(&catalog)?)?;
@@ -206,28 +234,28 @@ impl AdoptionPlanner<'_> {
         })
     }
 
-    fn is_sql_table(&self, table: &TableSchema) -> bool {
-        self.lenient.reader.model.tables.contains_key(&find_key(table))
+    fn is_sql_table(&self, table: &SourceTable) -> bool {
+        self.lenient.reader.model.tables.contains_key(&table.key)
     }
 
     /// The collections that do not become SQL tables, and whether their IDs are integers.
     fn list_native(&self) -> BTreeMap<String, bool> {
-        let native = self.tables.iter().filter(|(table, _)| !self.is_sql_table(table));
-        let plans = native.filter_map(|(_, name)| find_collection(&self.native, name));
+        let native = self.tables.iter().filter(|table| !self.is_sql_table(table));
+        let plans = native.filter_map(|table| find_collection(self.native, &table.collection));
         plans.map(|plan| (plan.name.clone(), plan.definition.contains_key("ids"))).collect()
     }
 
     /// Whether it is unknown which clients could call the source's functions and read its views.
     fn has_uncertain_grants(&self) -> bool {
-        let schema = &self.source.schema;
-        schema.lacks_grants
-            || (schema.pre_request.is_some() && !self.source.applies_pre_request)
+        let settings = &self.source.settings;
+        settings.lacks_grants
+            || (settings.pre_request.is_some() && !self.source.applies_pre_request)
             || self.hides_public()
     }
 
     /// Whether the source does not serve `public`, although the cluster will.
     fn hides_public(&self) -> bool {
-        !self.source.schema.fails_closed && !self.source.schema.is_exposed("public")
+        !self.source.settings.fails_closed && !self.source.settings.is_exposed("public")
     }
 
     fn close(&mut self, key: &ObjectKey, operations: &[&'static str], reason: &str) {
@@ -266,7 +294,7 @@ impl AdoptionPlanner<'_> {
         }
         // A write through such a view bypasses the privileges and policies of its table.
         let views = source.lenient.reader.model.views.iter();
-        for (key, _) in views.filter(|it| !it.1.is_invoker && !source.schema.has_all_grants) {
+        for (key, _) in views.filter(|it| !it.1.is_invoker && !source.settings.has_all_grants) {
             for operation in WRITE_OPERATIONS {
                 let is_assumed = |role: &str| !source.is_stated(key, role, operation, true);
                 revoke_rows(&mut self.lenient, key, &[operation], &is_assumed);
@@ -303,11 +331,14 @@ impl AdoptionPlanner<'_> {
             let defined = self.lenient.settle(empty)?;
             // Rows are converted as the native translation describes them. SQL can store a column
             // differently, as it does for a foreign key that is left out.
-            for (table, name) in &self.tables {
-                let plans = find_collection(&self.native, name).zip(find_defined(&defined, name));
-                if let Some(field) = plans.and_then(|(native, it)| find_misread_field(native, it)) {
+            for table in &self.tables {
+                let name = &table.collection;
+                let plans = find_collection(self.native, name).zip(find_defined(&defined, name));
+                if let Some(field) =
+                    plans.and_then(|(native, it)| find_misread_field(native, &it.into()))
+                {
                     let message = format!("SQL would store {field} in another form");
-                    self.lenient.skip_table(&find_key(table), SqlError::new("0A000", message));
+                    self.lenient.skip_table(&table.key, SqlError::new("0A000", message));
                 }
             }
             if self.lenient.skipped.len() == known {
@@ -319,8 +350,7 @@ impl AdoptionPlanner<'_> {
     /// The columns whose generation is left out.
     fn list_plain_columns(&self) -> Vec<StatementSubject> {
         let parts = self.lenient.list_current(ObjectKind::Column);
-        let generated =
-            parts.filter(|it| TokenCursor(&tokenize(&it.text)).contains("generated always as ("));
+        let generated = parts.filter(|it| defines_generated_column(&it.text));
         generated.map(|part| part.subject.clone()).collect()
     }
 
@@ -338,29 +368,31 @@ impl AdoptionPlanner<'_> {
 
     /// The operations that skipped guards restrict, by table, each with the reason.
     fn list_guarded_operations(&self) -> Vec<(ObjectKey, Vec<&'static str>, String)> {
-        let (source, lenient) = (self.source, &self.lenient);
-        let (mut rest, triggers) = (source.schema.clone(), source.list_skipped_triggers(lenient));
-        rest.pre_request.take_if(|_| source.applies_pre_request);
-        for table in &mut rest.tables {
-            let key = find_key(table);
-            if self.is_sql_table(table) || is_key(&key, "storage", "objects") {
-                let own = triggers.iter().filter(|(of, _)| *of == key);
-                table.triggers = own.map(|(_, trigger)| trigger.clone()).collect();
-                table.checks = source.list_skipped_checks(lenient, &key);
-                rest.installed_tables.insert(key);
-            }
-        }
+        let source = self.source;
+        let search = GuardSearch::new(source);
+        let skipped = source.list_skipped_triggers(&self.lenient);
         let mut guarded = Vec::new();
-        for (table, guards) in list_guards(&rest) {
+        for table in &source.tables {
+            let key = &table.key;
+            let (triggers, checks) =
+                if self.is_sql_table(table) || is_key(key, "storage", "objects") {
+                    (&skipped, source.list_skipped_checks(&self.lenient, key))
+                } else {
+                    (&source.triggers, self.lost_checks.get(key).cloned().unwrap_or_default())
+                };
+            let mut guards = search.list_trigger_guards(key, triggers);
+            guards.extend(search.list_check_guards(&checks));
+            if !source.applies_pre_request {
+                guards.extend(search.find_request_guard(key));
+            }
             for guard in guards {
                 let reason = format!("{}: {}", guard.subject, guard.reason);
-                guarded.push((find_key(table), guard.operations, reason));
+                guarded.push((key.clone(), guard.operations, reason));
             }
         }
         // Callers could write a column that is no longer generated, although a policy trusts it.
-        let trusted = policy_columns(&source.schema);
         for StatementSubject { key, name, .. } in self.list_plain_columns() {
-            if trusted.contains(&(key.1.clone(), name.clone())) {
+            if search.is_trusted(&key, &name) {
                 let reason = format!("a policy reads {name}, which is no longer generated");
                 guarded.push((key, vec!["insert", "update"], reason));
             }

@@ -1,47 +1,58 @@
 //! The plan and the report of a source whose SQL definitions are installed.
 
 use aerodb_sql::SqlResult;
+use serde_json::Value;
 
 use super::closing::AccessClosure;
 use super::dependents::list_hidden_tables;
+use super::routines::RoutineResult;
+use super::settings::SourceSettings;
 use super::source::SourceDatabase;
-use super::{AdoptionPlanner, CLOSING_TRIGGER, find_collection, find_defined, find_key};
+use super::tables::SourceTable;
+use super::triggers::SourceTrigger;
+use super::{AdoptionPlanner, CLOSING_TRIGGER, find_collection, find_defined};
 use crate::derivation::service_policies::render_channel_function;
+use crate::model::api_bodies::render_policy_body;
+use crate::model::is_key;
 use crate::model::names::is_app_schema;
 use crate::model::plan::{CollectionPlan, NoteCause, NoteKind, NoteSubject, PlanNote, ProjectPlan};
-use crate::model::source_schema::{DatabaseSchema, TableSchema, TriggerAction};
-use crate::model::{is_key, mentions, name_collection};
 use crate::planning::lenient::{ObjectKind, SkippedPart, StatementAction};
 use crate::planning::stored_state::StoredState;
 use crate::planning::{DefinitionPlan, StoredCatalog, StoredCollection, run_guarded};
 use crate::rendering::{quote_key, quote_name};
 use crate::syntax::names::ObjectKey;
-use crate::syntax::tokens::tokenize;
-use crate::translation::routines::{raises_error, returns};
 use crate::translation::{USE_DUMP, is_policy_role};
 
 const REWRITE: &str = "rewrite it in the supported SQL, and create it with `aerodb sql`";
 
 /// A dump lacks the values of generated columns, but the server computes them.
-fn is_about_generated_column(table: &TableSchema, note: &PlanNote) -> bool {
-    let mut generated = table.columns.iter().filter(|column| column.generated);
+fn is_about_generated_column(table: &SourceTable, note: &PlanNote) -> bool {
+    let mut generated = table.columns.iter().filter(|column| column.is_generated());
     generated.any(|column| note.subject == NoteSubject::Column(column.name.clone()))
 }
 
 /// Whether a note of the server's translation describes how `table` differs from the source.
-fn is_difference(schema: &DatabaseSchema, table: &TableSchema, note: &PlanNote) -> bool {
+fn is_difference(settings: &SourceSettings, table: &SourceTable, note: &PlanNote) -> bool {
     match note.subject {
-        NoteSubject::Table(_) | NoteSubject::Column(_) => matches!(
-            note.cause,
-            NoteCause::RowSecurityOff | NoteCause::DerivedIds | NoteCause::GeometryAsText
-        ),
+        NoteSubject::Table(_) => note.cause == NoteCause::RowSecurityOff,
         NoteSubject::Schema(_) => {
-            table.schema != "public"
-                && !schema.exposed_schemas.contains(&table.schema)
-                && schema.served_schemas.iter().flatten().any(|name| *name == table.schema)
+            table.key.0 != "public"
+                && !settings.exposed_schemas.contains(&table.key.0)
+                && settings.served_schemas.iter().flatten().any(|name| *name == table.key.0)
         }
         // PostgreSQL denies the same operations.
         _ => note.cause != NoteCause::AccessDenied,
+    }
+}
+
+/// Whether a policy, or a part of one, has a lookup into `collection`.
+fn has_lookup(policy: &Value, collection: &str) -> bool {
+    match policy {
+        Value::Array(items) => items.iter().any(|it| has_lookup(it, collection)),
+        Value::Object(members) => {
+            policy["$from"] == collection || members.values().any(|it| has_lookup(it, collection))
+        }
+        _ => false,
     }
 }
 
@@ -58,6 +69,7 @@ pub(super) fn describe_part(source: &SourceDatabase, part: &SkippedPart) -> Opti
     let advice = error.hint.as_deref().filter(|_| part.cause.is_none());
     let (mut kind, mut advice) = (NoteKind::Missing, advice.unwrap_or(REWRITE));
     let mut cause = NoteCause::Other;
+    let policies = source.lenient.reader.model.list_policies_on(&subject.key);
     let text = match subject.kind {
         ObjectKind::Extension | ObjectKind::Inert => {
             (kind, advice) = (NoteKind::Differs, "");
@@ -80,7 +92,9 @@ pub(super) fn describe_part(source: &SourceDatabase, part: &SkippedPart) -> Opti
         {
             format!("its values are stored as text: {reason}")
         }
-        ObjectKind::Policy if mentions(&part.text, "restrictive") => {
+        ObjectKind::Policy
+            if policies.iter().any(|it| it.name == subject.name && it.restrictive) =>
+        {
             format!("it denies all of its operations until it is replaced: {reason}")
         }
         ObjectKind::Policy => format!("it allows nothing: {reason}"),
@@ -122,10 +136,7 @@ impl AdoptionPlanner<'_> {
             StoredCollection {
                 name: change.name.clone(),
                 table: change.table.clone(),
-                has_integer_ids: change
-                    .after
-                    .as_ref()
-                    .is_some_and(|it| it.definition.contains_key("ids")),
+                has_integer_ids: change.after.as_ref().is_some_and(|it| it.integer_ids),
             }
             .into()
         }));
@@ -134,22 +145,23 @@ impl AdoptionPlanner<'_> {
         let mut plan = base.clone();
         for collection in &mut plan.collections {
             let name = collection.name.clone();
-            let Some((table, _)) = self.tables.iter().find(|(_, known)| *known == name) else {
+            let Some(table) = self.tables.iter().find(|table| table.collection == name) else {
                 continue;
             };
-            let plans = find_collection(&self.native, &name).zip(find_defined(defined, &name));
+            let plans = find_collection(self.native, &name).zip(find_defined(defined, &name));
             let Some((native, wanted)) = plans else {
                 self.restrict_native(table, collection);
                 continue;
             };
-            collection.indexes.clone_from(&wanted.indexes);
-            collection.references.clone_from(&wanted.references);
-            collection.policies.clone_from(&wanted.policies);
+            let wanted = CollectionPlan::from(wanted);
+            collection.indexes = wanted.indexes;
+            collection.references = wanted.references;
+            collection.policies = wanted.policies;
             let appended =
                 collection.notes.split_off(native.notes.len().min(collection.notes.len()));
-            let translated = installed.plan.collections.iter().find(|it| it.name == name);
-            let notes = translated.into_iter().flat_map(|it| it.notes.clone());
-            let notes = notes.filter(|note| is_difference(&self.source.schema, table, note));
+            let translated = installed.find_table(&name);
+            let notes = translated.into_iter().flat_map(|(_, it)| it.notes.clone());
+            let notes = notes.filter(|note| is_difference(&self.source.settings, table, note));
             let notes = notes.map(|note| {
                 let kind = if note.cause == NoteCause::AccessDenied {
                     NoteKind::Missing
@@ -158,14 +170,15 @@ impl AdoptionPlanner<'_> {
                 };
                 PlanNote { kind, ..note.at(&table.place) }
             });
-            collection.notes = notes.collect();
+            collection.notes.retain(|note| self.describes_storage(table, note));
+            collection.notes.extend(notes);
             let appended = appended.into_iter().filter(|it| !is_about_generated_column(table, it));
             collection.notes.extend(appended);
         }
         let appended = plan.notes.split_off(self.native.notes.len().min(plan.notes.len()));
         plan.notes
             .retain(|it| matches!(it.subject, NoteSubject::Grants | NoteSubject::RoleUsers(_)));
-        plan.file_policies.clone_from(&defined.file_policies_after);
+        plan.file_policies = defined.file_policies_after.iter().map(render_policy_body).collect();
         plan.file_notes.clear();
         plan.queries.clear();
         self.add_omissions(&mut plan);
@@ -175,29 +188,42 @@ impl AdoptionPlanner<'_> {
         self.add_settings(defined, &mut plan.notes);
         let skipped = self.source.list_skipped_triggers(&self.lenient);
         for guards in [&mut plan.lost_sign_up_guards, &mut plan.lost_account_guards] {
-            guards
-                .retain(|name| skipped.iter().any(|(key, it)| key.0 == "auth" && it.name == *name));
+            guards.retain(|name| skipped.iter().any(|it| it.table.0 == "auth" && it.name == *name));
         }
         Ok(plan)
     }
 
+    /// Whether a note of the translation without SQL also applies to the SQL table.
+    fn describes_storage(&self, table: &SourceTable, note: &PlanNote) -> bool {
+        match &note.subject {
+            // A column whose type was replaced has another note.
+            NoteSubject::Column(name) if note.cause == NoteCause::GeometryAsText => {
+                !self.source.lenient.replaced_types.contains_key(&(table.key.clone(), name.clone()))
+            }
+            _ => note.cause == NoteCause::DerivedIds,
+        }
+    }
+
     /// Keeps the translation of a table that stays a native collection safe beside SQL tables.
-    fn restrict_native(&self, table: &TableSchema, collection: &mut CollectionPlan) {
+    fn restrict_native(&self, table: &SourceTable, collection: &mut CollectionPlan) {
         let mut note = |subject: &str, text: &str| {
             collection.notes.push(PlanNote::new(NoteKind::Missing, subject, text).at(&table.place));
         };
-        let mut hidden = list_hidden_tables(&self.lenient).into_iter();
-        let policies = serde_json::Value::from(collection.policies.clone()).to_string();
-        if hidden.any(|key| {
-            key != find_key(table) && policies.contains(&format!("\"{}\"", name_collection(&key)))
-        }) {
+        let hidden = list_hidden_tables(&self.lenient);
+        let mut others = self
+            .source
+            .list_app_tables()
+            .filter(|it| it.key != table.key && hidden.contains(&it.key));
+        if others
+            .any(|other| collection.policies.iter().any(|it| has_lookup(it, &other.collection)))
+        {
             note(
                 "policies",
                 "they read a table of which callers see fewer rows, so none is created",
             );
             collection.policies.clear();
         }
-        if self.closed_writes.contains_key(&find_key(table)) && !collection.references.is_empty() {
+        if self.closed_writes.contains_key(&table.key) && !collection.references.is_empty() {
             note("references", "they restrict deletes, because a cascade would bypass its guards");
             collection.references.iter_mut().for_each(|it| it["on_delete"] = "restrict".into());
         }
@@ -214,7 +240,7 @@ impl AdoptionPlanner<'_> {
             );
             if part.subject.key.0 == "auth"
                 && part.subject.kind == ObjectKind::Trigger
-                && raises_error(&self.source.schema, &tokenize(&part.text))
+                && self.source.can_reject(&SourceTrigger::read(&part.subject, &part.text, ""))
             {
                 note.text = format!(
                     "THE TRIGGER CAN REJECT SIGN-UPS OR ACCOUNT CHANGES, but it is not migrated: {}",
@@ -249,12 +275,13 @@ impl AdoptionPlanner<'_> {
             return self.absent.contains(&subject.key);
         }
         // An event trigger runs only for DDL, which the app does not send.
-        let mut routines = self.source.schema.routines.iter();
-        routines.any(|it| it.name == subject.key && returns(it, "event_trigger"))
+        let mut routines = self.source.routines.iter();
+        routines.any(|it| it.name == subject.key && it.result == RoutineResult::EventTrigger)
     }
 
     fn describe_functions(&self) -> Vec<PlanNote> {
-        let (schema, mut notes) = (&self.source.schema, Vec::new());
+        let SourceDatabase { settings, routines, triggers, .. } = self.source;
+        let mut notes = Vec::new();
         for (subject, name) in &self.failing {
             let text =
                 format!("it uses {name}, which is not available, so a call that reaches it fails");
@@ -262,14 +289,11 @@ impl AdoptionPlanner<'_> {
             let place = self.source.find_place(self.lenient.find_origin(subject));
             notes.push(note.at(place).advise("replace it with `aerodb sql`"));
         }
-        let triggers = schema.tables.iter().flat_map(|table| &table.triggers);
-        let triggers: Vec<_> =
-            triggers.chain(schema.service_triggers.iter().map(|it| &it.1)).collect();
         let has_services =
             self.source.service_tables.iter().any(|it| is_key(&it.0, "auth", "users"));
         let functions = &self.lenient.reader.model.functions;
         let mut has_callable = false;
-        for function in schema.routines.iter().filter(|it| is_app_schema(&it.name.0)) {
+        for function in routines.iter().filter(|it| is_app_schema(&it.name.0)) {
             let (own, name) = &function.name;
             let mut note = |text: &str, advice: &str| {
                 let note = PlanNote::new(NoteKind::Missing, format!("function {name}"), text);
@@ -278,10 +302,11 @@ impl AdoptionPlanner<'_> {
             if functions.iter().all(|it| it.source != function.source.text) {
                 continue;
             }
-            if returns(function, "trigger") {
-                let action = TriggerAction::Function(function.name.clone());
+            if function.result == RoutineResult::Trigger {
                 // If the source has the triggers on Supabase's tables, the function is unused.
-                if !has_services && triggers.iter().all(|trigger| trigger.action != action) {
+                if !has_services
+                    && triggers.iter().all(|trigger| trigger.function() != Some(&function.name))
+                {
                     note(
                         "no trigger calls this trigger function, so the dump may lack a trigger on \
                          auth.users or storage.objects",
@@ -291,14 +316,14 @@ impl AdoptionPlanner<'_> {
                 }
                 continue;
             }
-            let is_served = schema.served_schemas.iter().flatten().any(|it| it == own);
-            if own != "public" && is_served && !schema.exposed_schemas.contains(own) {
+            let is_served = settings.served_schemas.iter().flatten().any(|it| it == own);
+            if own != "public" && is_served && !settings.exposed_schemas.contains(own) {
                 let advice = format!("add `--expose-schema {own}`");
                 note("`rpc` calls only the functions in exposed schemas", &advice);
                 continue;
             }
             has_callable = true;
-            let targets = aerodb_sql::CodeFacts::of_script(&function.source.text).writes;
+            let targets = &function.facts.writes;
             if let Some(key) = self
                 .closed_writes
                 .keys()
@@ -340,7 +365,7 @@ impl AdoptionPlanner<'_> {
 
     /// Adds the notes about schemas, roles, jobs and hooks.
     fn add_settings(&self, defined: &DefinitionPlan, notes: &mut Vec<PlanNote>) {
-        let schema = &self.source.schema;
+        let settings = &self.source.settings;
         if self.lenient.reader.model.extensions.contains("pg_cron") {
             let text = "scheduled jobs are not migrated";
             notes.push(PlanNote::new(
@@ -355,8 +380,9 @@ impl AdoptionPlanner<'_> {
             let note = PlanNote::new(NoteKind::Differs, NoteSubject::Schema(name.clone()), text);
             notes.push(note.because(NoteCause::Informational));
         }
-        let lacks_memberships = schema.fails_closed && schema.memberships.is_empty();
-        for role in schema.user_roles.iter().filter(|it| lacks_memberships && is_policy_role(it)) {
+        let lacks_memberships = settings.fails_closed && settings.memberships.is_empty();
+        for role in settings.user_roles.iter().filter(|it| lacks_memberships && is_policy_role(it))
+        {
             let text = "they have no access, because the source lists no role memberships";
             let advice = format!(
                 "add the output of `pg_dumpall --roles-only` to the sources, or run `grant {} to \
@@ -378,6 +404,6 @@ impl AdoptionPlanner<'_> {
             notes.push(note.advise(REWRITE));
         }
         super::unenforced::describe_unenforced(self.source, notes);
-        super::unenforced::describe_auth_hooks(schema, notes);
+        super::unenforced::describe_auth_hooks(self.source, notes);
     }
 }

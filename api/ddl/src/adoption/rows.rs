@@ -3,12 +3,13 @@
 
 use std::collections::BTreeMap;
 
-use super::{AdoptionPlanner, find_key};
-use crate::model::source_schema::{ForeignKey, TableSchema};
+use super::AdoptionPlanner;
+use super::tables::SourceTable;
+use crate::model::source_schema::ForeignKey;
 use crate::model::{ValueSource, name_collection};
 use crate::planning::DefinitionPlan;
 use crate::rendering::{quote_key, quote_name, quote_string};
-use crate::translation::is_sql_key;
+use crate::translation::references::is_sql_key;
 
 /// The integer IDs of a table in the source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,7 +29,7 @@ pub struct KeyCheck {
     pub query: String,
 }
 
-fn render_key_check(table: &TableSchema, key: &ForeignKey, referenced: &[String]) -> String {
+fn render_key_check(table: &SourceTable, key: &ForeignKey, referenced: &[String]) -> String {
     let own: Vec<_> = key.columns.iter().map(|it| format!("child.{}", quote_name(it))).collect();
     let pairs = own.iter().zip(referenced);
     let equal: Vec<_> =
@@ -37,7 +38,7 @@ fn render_key_check(table: &TableSchema, key: &ForeignKey, referenced: &[String]
         "select {} from {} child where {} is not null \
          and not exists (select 1 from {} parent where {}) limit 1",
         own.join(", "),
-        quote_key(&find_key(table)),
+        quote_key(&table.key),
         own.join(" is not null and "),
         quote_key(&key.table),
         equal.join(" and ")
@@ -48,21 +49,20 @@ impl AdoptionPlanner<'_> {
     /// The counter of each collection that has integer IDs.
     pub(super) fn list_id_counters(&self) -> BTreeMap<String, IdCounter> {
         let model = &self.source.lenient.reader.model;
-        let counters = self.tables.iter().filter_map(|(table, name)| {
-            let id = model.find_integer_id(model.tables.get(&find_key(table))?)?;
-            let usual = (table.schema.clone(), format!("{}_{}_seq", table.name, id.name));
+        let counters = self.tables.iter().filter_map(|table| {
+            let id = model.find_integer_id(model.tables.get(&table.key)?)?;
+            let usual = (table.key.0.clone(), format!("{}_{}_seq", table.key.1, id.name));
             let sequence = id.source.sequence().unwrap_or(&usual);
-            let position = self.source.schema.sequence_values.get(sequence);
+            let position = self.source.settings.sequence_values.get(sequence);
             let last =
                 position.map_or(0, |(value, is_used)| value.saturating_sub(i64::from(!is_used)));
-            let column = table.columns.iter().find(|column| column.name == id.name)?;
-            let maximum: i64 = match column.sql_type.as_str() {
+            let maximum: i64 = match table.find_field(&id.name)?.type_name.as_str() {
                 "smallint" => i16::MAX.into(),
                 "integer" => i32::MAX.into(),
                 _ => i64::MAX,
             };
             let (last, maximum) = (last.max(0).unsigned_abs(), maximum.unsigned_abs());
-            Some((name.clone(), IdCounter { last, maximum }))
+            Some((table.collection.clone(), IdCounter { last, maximum }))
         });
         counters.collect()
     }
@@ -83,10 +83,10 @@ impl AdoptionPlanner<'_> {
     /// The checks of the installed keys that only SQL enforces.
     pub(super) fn list_key_checks(&self) -> Vec<KeyCheck> {
         let (model, mut checks) = (&self.lenient.reader.model, Vec::new());
-        for (table, name) in &self.tables {
-            let keys =
-                model.tables.get(&find_key(table)).into_iter().flat_map(|it| &it.foreign_keys);
-            for key in keys.filter(|key| is_sql_key(&self.source.schema, key)) {
+        for table in &self.tables {
+            let name = &table.collection;
+            let keys = model.tables.get(&table.key).into_iter().flat_map(|it| &it.foreign_keys);
+            for key in keys.filter(|key| is_sql_key(model, key)) {
                 let Some(target) = model.tables.get(&key.table) else { continue };
                 let referenced =
                     if key.referred.is_empty() { &target.primary_key } else { &key.referred };
@@ -106,7 +106,7 @@ impl AdoptionPlanner<'_> {
         let (mut starts, mut updates) = (String::new(), Vec::new());
         for sequence in defined.definitions.iter().flat_map(|all| &all.sequences) {
             let key = (sequence.schema.clone(), sequence.name.clone());
-            let Some(&(value, is_used)) = self.source.schema.sequence_values.get(&key) else {
+            let Some(&(value, is_used)) = self.source.settings.sequence_values.get(&key) else {
                 continue;
             };
             let (quoted, step, start) = (quote_key(&key), sequence.increment, sequence.start);

@@ -1,21 +1,62 @@
 //! Carries the settings of a source over to its model.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use aerodb_sql::SqlResult;
 
+use super::source::SqlStatement;
 use crate::commands::blocks::is_defining;
 use crate::commands::reader::DefinitionReader;
 use crate::model::names::is_app_schema;
-use crate::model::source_schema::DatabaseSchema;
 use crate::rendering::settings::{SCHEMAS, render_api_setting};
+use crate::syntax::names::ObjectKey;
+
+/// What is known about a source besides its definitions.
+#[derive(Clone, Debug, Default)]
+pub struct SourceSettings {
+    /// The migration closes whatever depends on something that it lacks.
+    pub fails_closed: bool,
+    /// It lists all grants, as a dump or a database does. Migration files omit Supabase's defaults.
+    pub has_all_grants: bool,
+    /// The roles that users have, other than `authenticated`.
+    pub user_roles: BTreeSet<String>,
+    /// The schemas besides `public` whose tables may be opened to callers.
+    pub exposed_schemas: Vec<String>,
+    /// It is a dump without any privileges, as `--no-privileges` writes it.
+    pub(super) lacks_grants: bool,
+    /// Supabase's default grants on tables and views must not be assumed.
+    pub(super) has_no_default_grants: bool,
+    /// Pairs of a role and one of its members.
+    pub(super) memberships: BTreeSet<(String, String)>,
+    /// The schemas that PostgREST serves, if the database configures them.
+    pub(super) served_schemas: Option<Vec<String>>,
+    /// The values of `pgrst.db_max_rows` and `pgrst.db_aggregates_enabled`, by name.
+    pub(super) api_limits: BTreeMap<String, String>,
+    /// The custom settings whose values are unknown, so that reading them must fail.
+    pub(super) custom_settings: BTreeSet<String>,
+    /// The name of the function that PostgREST calls before each request.
+    pub(super) pre_request: Option<SqlStatement>,
+    /// The arguments of the last `setval` of each sequence: a value, and whether it has been used.
+    pub(super) sequence_values: BTreeMap<ObjectKey, (i64, bool)>,
+}
+
+impl SourceSettings {
+    /// Whether the API serves the schema `name`.
+    pub(super) fn is_exposed(&self, name: &str) -> bool {
+        let is_listed = |names: &Vec<String>| names.iter().any(|it| it == name);
+        is_listed(&self.exposed_schemas)
+            || (name == "public" && self.served_schemas.as_ref().is_none_or(is_listed))
+    }
+}
 
 /// The statement that exposes the source's schemas.
-fn render_exposure(schema: &DatabaseSchema) -> String {
-    let others = schema.exposed_schemas.iter().map(String::as_str).filter(|it| *it != "public");
+fn render_exposure(settings: &SourceSettings) -> String {
+    let others = settings.exposed_schemas.iter().map(String::as_str).filter(|it| *it != "public");
     // Another cluster can have an app that needs `public`, so only the migrated objects are closed.
-    let public = (schema.is_exposed("public") || !schema.fails_closed).then_some("public");
+    let public = (settings.is_exposed("public") || !settings.fails_closed).then_some("public");
     let mut names: Vec<&str> = public.into_iter().chain(others).collect();
     let served =
-        schema.served_schemas.as_deref().filter(|_| schema.fails_closed).unwrap_or_default();
+        settings.served_schemas.as_deref().filter(|_| settings.fails_closed).unwrap_or_default();
     names.sort_by_key(|name| served.iter().position(|it| it == name).unwrap_or(usize::MAX));
     render_api_setting(SCHEMAS, &names.join(", "))
 }
@@ -24,24 +65,24 @@ fn render_exposure(schema: &DatabaseSchema) -> String {
 /// objects.
 pub(super) fn apply_settings(
     reader: &mut DefinitionReader,
-    schema: &DatabaseSchema,
+    settings: &SourceSettings,
 ) -> SqlResult<()> {
     let model = &mut reader.model;
     // Grants and policies can name a role that no statement creates, and the cluster may have it.
     model.roles.clear();
     model.bypassing_roles.clear();
-    model.database_settings.clone_from(&schema.custom_settings);
+    model.database_settings.clone_from(&settings.custom_settings);
     reader.is_stale = true;
-    if schema.fails_closed {
+    if settings.fails_closed {
         // `supabase db dump` omits event triggers, but has their functions.
         secure_new_tables(reader);
-        for (name, value) in &schema.api_limits {
+        for (name, value) in &settings.api_limits {
             reader.apply(&render_api_setting(name, value))?;
         }
     } else {
         model.api_settings = Default::default();
     }
-    reader.apply(&render_exposure(schema))
+    reader.apply(&render_exposure(settings))
 }
 
 /// Turns `aerodb.auto_enable_rls` on if an event trigger function enables row-level security, or

@@ -3,15 +3,21 @@
 
 use std::collections::BTreeSet;
 
-use aerodb_sql::SqlError;
+use aerodb_sql::{CodeFacts, CodeFeature, QualifiedName, SqlError};
 
-use super::closing::{AccessClosure, PrivilegeScope, close_skipped, revoke_rows};
-use super::describe::{describe_model, read_routine};
+use super::closing::{
+    AccessClosure, PrivilegeScope, close_skipped, list_called_bodies, revoke_rows,
+};
+use super::omitted_settings::close_unknown_access;
+use super::routines::SourceRoutine;
+use super::settings::SourceSettings;
+use super::tables::SourceTable;
+use super::triggers::SourceTrigger;
 use crate::commands::reader::DefinitionReader;
 use crate::model::extensions::QUEUE_EXTENSION;
 use crate::model::names::is_app_schema;
 use crate::model::plan::PlanNote;
-use crate::model::source_schema::{DatabaseSchema, ROW_OPERATIONS, SqlStatement};
+use crate::model::source_schema::ROW_OPERATIONS;
 use crate::model::{DefinitionModel, is_key};
 use crate::planning::lenient::{
     LenientReader, ObjectKind, StatementAction, StatementSubject, list_column_names,
@@ -21,9 +27,8 @@ use crate::rendering::settings::{AGGREGATES, MAX_ROWS, SCHEMAS};
 use crate::rendering::{quote_key, quote_name};
 use crate::syntax::cursor::refuse;
 use crate::syntax::names::ObjectKey;
-use crate::syntax::tokens::{TokenCursor, WrittenName, flatten_tokens, tokenize};
-use crate::translation::routines::inherited_roles;
-use crate::translation::{close_unknown_access, is_policy_role};
+use crate::syntax::tokens::{TokenCursor, WrittenName, tokenize};
+use crate::translation::policies::{is_policy_role, list_inherited_roles};
 
 /// The statements that withdraw the privileges which Supabase gives to new objects.
 const NO_DEFAULT_GRANTS: [&str; 3] = [
@@ -44,6 +49,15 @@ const MEANINGFUL_SETTINGS: [&str; 4] =
 const OWNERS: [&str; 3] = ["pg_database_owner", "postgres", "supabase_admin"];
 /// The roles of the app's callers.
 pub(super) const CLIENT_ROLES: [&str; 2] = ["anon", "authenticated"];
+
+/// A statement of a dump, with its place.
+#[derive(Clone, Debug, Default)]
+pub struct SqlStatement {
+    /// The text, without the semicolon.
+    pub text: String,
+    /// The file and the line where it begins, such as `schema.sql:120`.
+    pub place: String,
+}
 
 /// Where the statements of a source come from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,8 +85,14 @@ pub struct AccessOptions {
 
 /// The definitions of a migration's source.
 pub struct SourceDatabase {
-    /// Its tables, for the translation into collections and for the conversion of rows.
-    pub schema: DatabaseSchema,
+    /// Its settings and roles.
+    pub settings: SourceSettings,
+    /// Its tables, including those of Supabase.
+    pub tables: Vec<SourceTable>,
+    /// Its functions and procedures.
+    pub routines: Vec<SourceRoutine>,
+    /// Its triggers and rules.
+    pub triggers: Vec<SourceTrigger>,
     /// What it was read from.
     pub statements: Vec<SqlStatement>,
     /// The notes about the custom settings that become unreadable.
@@ -118,26 +138,29 @@ fn read_statements(
     let texts: Vec<_> = statements.iter().map(|it| trim_comments(&it.text).to_owned()).collect();
     let subjects: Vec<_> = texts.iter().map(|text| StatementSubject::read(text)).collect();
     let lacks_grants = kind == SourceKind::Dump && !subjects.iter().any(is_about_privileges);
-    let schema = DatabaseSchema {
+    let settings = SourceSettings {
         has_all_grants: kind != SourceKind::Files && !lacks_grants,
         lacks_grants,
         has_no_default_grants: options.has_no_default_grants
             || (lacks_grants && options.has_postgres_rules),
         fails_closed: options.has_postgres_rules,
-        ..DatabaseSchema::default()
+        ..SourceSettings::default()
     };
-    let model = DefinitionModel { postgres_rules: schema.fails_closed, ..DefinitionModel::new() };
+    let model = DefinitionModel { postgres_rules: settings.fails_closed, ..DefinitionModel::new() };
     let mut lenient = LenientReader::new(DefinitionReader::new(model));
     lenient.has_foreign_rows = true;
     lenient.start_statement(0);
-    if schema.has_all_grants || schema.has_no_default_grants {
+    if settings.has_all_grants || settings.has_no_default_grants {
         NO_DEFAULT_GRANTS.into_iter().try_for_each(|text| lenient.reader.apply(text))?;
     }
-    if schema.has_all_grants {
+    if settings.has_all_grants {
         NO_SUPABASE_GRANTS.into_iter().try_for_each(|text| lenient.reader.apply(text))?;
     }
     let source = SourceDatabase {
-        schema,
+        settings,
+        tables: Vec::new(),
+        routines: Vec::new(),
+        triggers: Vec::new(),
         statements,
         notes: Vec::new(),
         lenient,
@@ -247,15 +270,30 @@ fn remove_partitioning(
     }
 }
 
-/// Whether a trigger calls one of the app's functions or a webhook.
-fn runs_app_function(trigger: TokenCursor<'_>) -> bool {
-    trigger.after_each("execute").any(|mut call| {
-        call.eat_any(&["function", "procedure"])
-            && call
-                .qualified_name()
-                .map(WrittenName::resolve)
-                .is_some_and(|(schema, _)| is_app_schema(&schema) || schema == "supabase_functions")
-    })
+/// Whether an `ALTER` statement attaches a partition to a table or an index.
+fn attaches_partition(mut cursor: TokenCursor<'_>) -> bool {
+    cursor.eat_any(&["alter table", "alter index"]);
+    cursor.eat("if exists");
+    cursor.eat("only");
+    cursor.qualified_name();
+    cursor.starts_with("attach partition")
+}
+
+/// Whether a `CREATE` statement names the schema of its table, view or function.
+fn names_schema(mut cursor: TokenCursor<'_>) -> bool {
+    cursor.take_until(&["table", "view", "function", "procedure", "aggregate"]);
+    cursor.name();
+    cursor.eat("if not exists");
+    cursor.qualified_name().is_some_and(|name| name.schema.is_some())
+}
+
+/// The role that `CREATE ROLE` or `ALTER ROLE` gives the option `NOINHERIT`.
+fn find_non_inheriting(mut cursor: TokenCursor<'_>) -> Option<&str> {
+    cursor.eat_any(&["create", "alter"]);
+    cursor.eat_any(&["role", "user", "group"]);
+    let role = cursor.name()?;
+    let options = cursor.take_until(&["set", "reset", "rename"]);
+    options.0.iter().any(|option| option.is("noinherit")).then_some(role)
 }
 
 impl SourceReader {
@@ -290,7 +328,7 @@ impl SourceReader {
                 self.read_event_trigger(text, cursor);
             }
             // The rows of partitions are given to their table.
-            (StatementAction::Alter, _) if cursor.contains("attach partition") => {}
+            (StatementAction::Alter, _) if attaches_partition(cursor) => {}
             _ => self.read_definition(origin, &subject, text, cursor),
         }
     }
@@ -323,10 +361,9 @@ impl SourceReader {
             ObjectKind::Function => "function",
             _ => return,
         };
-        let mut head = cursor;
         if let Some((_, other)) = path
             && subject.action == StatementAction::Create
-            && !head.take_until(&["(", "as"]).contains(".")
+            && !names_schema(cursor)
         {
             let (name, target) = (quote_key(&subject.key), quote_name(&other));
             let what = format!("creating it in the schema {other} through `search_path`");
@@ -348,7 +385,11 @@ impl SourceReader {
         let is_own = match subject.kind {
             ObjectKind::Policy => matches!(key.0.as_str(), "auth" | "realtime" | "storage"),
             ObjectKind::Trigger if subject.action == StatementAction::Create => {
-                is_users || runs_app_function(cursor)
+                let trigger = SourceTrigger::read(subject, text, "");
+                let is_apps = |(schema, _): &ObjectKey| {
+                    is_app_schema(schema) || schema == "supabase_functions"
+                };
+                is_users || trigger.function().is_some_and(is_apps)
             }
             ObjectKind::Trigger | ObjectKind::Rule => is_users || is_files,
             _ => false,
@@ -362,7 +403,8 @@ impl SourceReader {
             self.source.service_tables.extend(list_column_names(text).map(|it| (key.clone(), it)));
         } else if subject.action == StatementAction::Revoke
             && is_key(key, "realtime", "messages")
-            && CLIENT_ROLES.iter().any(|role| cursor.contains(role))
+            && PrivilegeScope::read(cursor, false)
+                .is_some_and(|scope| CLIENT_ROLES.iter().any(|role| scope.names_role(role)))
         {
             lenient.refuse(text, refuse("revoking access to channels", "Use policies."));
         } else if is_about_privileges(subject)
@@ -371,7 +413,7 @@ impl SourceReader {
             let scope = PrivilegeScope::read(cursor, false);
             if let Some(mut scope) = scope.filter(|it| ["schema", "tables"].contains(&it.objects)) {
                 // A privilege on some columns of files cannot be enforced.
-                scope.is_granted &= !cursor.contains("(");
+                scope.is_granted &= !scope.has_columns;
                 self.file_privileges.push(scope);
             }
         }
@@ -409,11 +451,14 @@ impl SourceReader {
         for member in &members {
             for role in &roles {
                 let membership = (role.clone(), member.clone());
-                self.source.schema.memberships.remove(&membership);
-                self.source.schema.memberships.extend(is_granted.then_some(membership));
+                self.source.settings.memberships.remove(&membership);
+                self.source.settings.memberships.extend(is_granted.then_some(membership));
             }
         }
-        if cursor.contains("inherit false") && members != ["authenticator"] {
+        let mut options = cursor;
+        options.eat("with");
+        let is_inherited = !options.split(",").iter().any(|it| it.starts_with("inherit false"));
+        if !is_inherited && members != ["authenticator"] {
             return;
         }
         // The other options say who can change the membership.
@@ -435,28 +480,27 @@ impl SourceReader {
         let name: String = cursor.take_until(&["to", "="]).0.iter().map(|it| &*it.text).collect();
         let has_value = cursor.eat_any(&["to", "="]) && !cursor.eat("default");
         let items = if has_value { list_items(cursor) } else { Vec::new() };
-        let SourceDatabase { schema, lenient, statements, applies_pre_request, .. } =
+        let SourceDatabase { settings, lenient, statements, applies_pre_request, .. } =
             &mut self.source;
         if name == SCHEMAS {
-            schema.served_schemas = has_value.then_some(items);
+            settings.served_schemas = has_value.then_some(items);
             return;
         }
         if name == MAX_ROWS || name == AGGREGATES {
-            schema.api_limits.remove(&name);
-            schema.api_limits.extend(items.into_iter().next().map(|value| (name, value)));
+            settings.api_limits.remove(&name);
+            settings.api_limits.extend(items.into_iter().next().map(|value| (name, value)));
             return;
         }
         let is_applied = lenient.try_apply(text).is_ok();
         // The cluster decides this setting.
-        lenient.reader.model.postgres_rules = schema.fails_closed;
+        lenient.reader.model.postgres_rules = settings.fails_closed;
         if name == "pgrst.db_pre_request" {
             let place = statements[origin].place.clone();
-            schema.pre_request = items.into_iter().next().map(|text| SqlStatement { text, place });
-            *applies_pre_request = is_applied && schema.pre_request.is_some();
-        } else if let Some(role) =
-            whole.0.get(2).filter(|_| !is_applied && whole.contains("noinherit"))
-        {
-            let _ = lenient.try_apply(&format!("alter role {} noinherit", quote_name(&role.text)));
+            settings.pre_request =
+                items.into_iter().next().map(|text| SqlStatement { text, place });
+            *applies_pre_request = is_applied && settings.pre_request.is_some();
+        } else if !is_applied && let Some(role) = find_non_inheriting(whole) {
+            let _ = lenient.try_apply(&format!("alter role {} noinherit", quote_name(role)));
         }
     }
 
@@ -477,8 +521,14 @@ impl SourceReader {
         self.search_path = other.map(|schema| (self.find_file(origin).to_owned(), schema));
     }
 
-    fn read_event_trigger(&mut self, text: &str, cursor: TokenCursor<'_>) {
-        if cursor.calls().filter_map(|call| call.schema).any(|schema| !is_app_schema(&schema)) {
+    fn read_event_trigger(&mut self, text: &str, mut cursor: TokenCursor<'_>) {
+        cursor.take_until(&["execute"]);
+        cursor.eat_any(&["execute function", "execute procedure"]);
+        if cursor
+            .qualified_name()
+            .and_then(|call| call.schema)
+            .is_some_and(|schema| !is_app_schema(&schema))
+        {
             return;
         }
         super::settings::secure_new_tables(&mut self.source.lenient.reader);
@@ -489,16 +539,20 @@ impl SourceReader {
     /// Reads a block, a query or a call. Its statements about rows are not run.
     fn read_code(&mut self, text: &str, cursor: TokenCursor<'_>) {
         if let Some((key, value)) = read_sequence_value(cursor) {
-            self.source.schema.sequence_values.insert(key, value);
+            self.source.settings.sequence_values.insert(key, value);
             return;
         }
-        let is_inert = |call: WrittenName| {
+        let is_inert = |call: &QualifiedName| {
             call.name.starts_with("lo_") || ["lowrite", "set_config"].contains(&call.name.as_str())
         };
-        if cursor.starts_with("select") && cursor.calls().all(is_inert) {
+        let code = CodeFacts::of_script(text);
+        if cursor.starts_with("select")
+            && !code.has(CodeFeature::InvalidSyntax)
+            && code.calls.iter().all(is_inert)
+        {
             return;
         }
-        let bodies = self.list_called_bodies(text);
+        let bodies = list_called_bodies(&mut self.source.lenient, text);
         let lenient = &mut self.source.lenient;
         let (known, data) = (lenient.skipped.len(), lenient.read(text));
         if !data.is_empty() {
@@ -506,7 +560,7 @@ impl SourceReader {
             let subject = StatementSubject::read(text);
             // The definitions of the block, and of the functions that it calls, have been applied.
             let data = data.join(";\n");
-            let bodies = self.list_called_bodies(&data);
+            let bodies = list_called_bodies(&mut self.source.lenient, &data);
             self.source.lenient.skip(subject, &format!("{data};\n{bodies}"), error);
         } else {
             let parts = lenient.skipped[known..].iter_mut();
@@ -514,29 +568,6 @@ impl SourceReader {
                 part.text = format!("{text};\n{bodies}");
             }
         }
-    }
-
-    /// The bodies of the functions that `text` can call, directly or through others.
-    fn list_called_bodies(&mut self, text: &str) -> String {
-        let lenient = &mut self.source.lenient;
-        lenient.reader.collect_routines();
-        let defined = lenient.reader.model.functions.iter().map(|it| it.source.as_str());
-        let skipped = lenient.list_current(ObjectKind::Function).map(|it| it.text.as_str());
-        let name = |source: &str| {
-            StatementSubject::read(source.split('(').next().unwrap_or_default()).key.1
-        };
-        let mut unread: Vec<_> = defined.chain(skipped).map(|it| (name(it), it)).collect();
-        let (mut pending, mut bodies) = (vec![text.to_owned()], Vec::new());
-        while let Some(code) = pending.pop() {
-            let tokens = flatten_tokens(&code);
-            let calls: BTreeSet<_> = TokenCursor(&tokens).calls().map(|call| call.name).collect();
-            let called = unread.extract_if(.., |it| calls.contains(&it.0));
-            for routine in called.filter_map(|it| read_routine(it.1, "")) {
-                bodies.push(routine.body.clone());
-                pending.push(routine.body);
-            }
-        }
-        bodies.join(";\n")
     }
 
     /// Closes the operations on files that the source does not grant, because the reader's
@@ -570,13 +601,13 @@ impl SourceReader {
 
     /// A restrictive policy also binds the members of its roles.
     fn extend_restrictive_policies(&mut self) {
-        let SourceDatabase { schema, lenient, .. } = &mut self.source;
+        let SourceDatabase { settings, lenient, .. } = &mut self.source;
         let model = &mut lenient.reader.model;
         let policies = model.tables.values_mut().flat_map(|table| &mut table.policies);
         let policies = policies.chain(model.service_policies.values_mut().flatten());
         for policy in policies.chain(&mut model.file_policies).filter(|it| it.restrictive) {
             for caller in CLIENT_ROLES {
-                let groups = inherited_roles(schema, caller);
+                let groups = list_inherited_roles(&settings.memberships, caller);
                 if policy.roles.iter().any(|it| it != "public" && groups.contains(it.as_str()))
                     && policy.roles.iter().all(|role| role != caller)
                 {
@@ -589,22 +620,22 @@ impl SourceReader {
     /// If both the database and the configuration file list schemas, only those in both lists are
     /// exposed.
     fn choose_exposed_schemas(&mut self, options: &AccessOptions) {
-        let SourceDatabase { schema, lenient, .. } = &mut self.source;
+        let SourceDatabase { settings, lenient, .. } = &mut self.source;
         let model = &mut lenient.reader.model;
         // A block has changed the setting.
         if model.api_settings.hides_public || !model.exposed_schemas.is_empty() {
             let listed = model.api_settings.list_schemas(&model.exposed_schemas);
-            schema.served_schemas = Some(listed.into_iter().map(str::to_owned).collect());
+            settings.served_schemas = Some(listed.into_iter().map(str::to_owned).collect());
             model.exposed_schemas.clear();
             (model.api_settings.hides_public, model.api_settings.default_schema) = (false, None);
         }
-        schema.exposed_schemas.clone_from(&options.exposed_schemas);
+        settings.exposed_schemas.clone_from(&options.exposed_schemas);
         if let Some(configured) = &options.configured_schemas {
-            let served = schema.served_schemas.get_or_insert_with(|| configured.clone());
+            let served = settings.served_schemas.get_or_insert_with(|| configured.clone());
             // The others stay, so that the report names them.
             served.retain(|name| name != "public" || configured.contains(name));
             let shared = configured.iter().filter(|name| served.contains(name)).cloned();
-            schema.exposed_schemas.extend(shared.filter(|_| options.has_postgres_rules));
+            settings.exposed_schemas.extend(shared.filter(|_| options.has_postgres_rules));
         }
     }
 
@@ -621,11 +652,12 @@ impl SourceReader {
         self.extend_restrictive_policies();
         self.choose_exposed_schemas(options);
         let mut source = self.source;
-        describe_model(&mut source);
+        source.lenient.reader.collect_routines();
+        source.routines = source.list_routines();
+        source.triggers = source.list_triggers();
+        source.tables = source.list_tables();
         if options.has_postgres_rules {
-            let has_settings = self.kind == SourceKind::Database;
-            source.notes =
-                close_unknown_access(&mut source.schema, &source.statements, has_settings);
+            close_unknown_access(&mut source, self.kind);
         }
         source
     }

@@ -3,8 +3,6 @@
 use super::source::SourceDatabase;
 use crate::model::names::is_app_schema;
 use crate::model::plan::{NoteKind, NoteSubject, PlanNote};
-use crate::model::source_schema::DatabaseSchema;
-use crate::planning::lenient::StatementSubject;
 use crate::syntax::tokens::{TokenCursor, tokenize};
 
 /// Adds a note for each such statement in `source`, unless `notes` has one with its subject.
@@ -14,7 +12,7 @@ pub(super) fn describe_unenforced(source: &SourceDatabase, notes: &mut Vec<PlanN
         let cursor = TokenCursor(&tokens);
         let note = describe_deferral(cursor)
             .or_else(|| describe_foreign_table(cursor))
-            .or_else(|| describe_service_policy(cursor, source.schema.fails_closed));
+            .or_else(|| describe_service_policy(cursor, source.settings.fails_closed));
         if let Some(note) = note
             && notes.iter().all(|known| known.subject != note.subject)
         {
@@ -25,10 +23,9 @@ pub(super) fn describe_unenforced(source: &SourceDatabase, notes: &mut Vec<PlanN
 
 /// Adds a note for each function that looks like an Auth hook: Supabase Auth can execute it, and it
 /// takes one JSON event.
-pub(super) fn describe_auth_hooks(schema: &DatabaseSchema, notes: &mut Vec<PlanNote>) {
-    for function in schema.routines.iter().filter(|it| is_app_schema(&it.name.0)) {
-        let parameters = StatementSubject::read(&function.source.text).name;
-        let takes_event = function.arguments == 1 && parameters.contains("json");
+pub(super) fn describe_auth_hooks(source: &SourceDatabase, notes: &mut Vec<PlanNote>) {
+    for function in source.routines.iter().filter(|it| is_app_schema(&it.name.0)) {
+        let takes_event = function.arguments == 1 && function.takes_json;
         let is_hook = function.executors.contains("supabase_auth_admin")
             || function.name.1 == "custom_access_token_hook";
         if takes_event && is_hook {
@@ -53,8 +50,13 @@ fn describe_deferral(mut cursor: TokenCursor<'_>) -> Option<PlanNote> {
     cursor.eat_any(&["if not exists", "if exists"]);
     cursor.eat("only");
     let (schema, table) = cursor.qualified_name()?.resolve();
-    (is_app_schema(&schema) && cursor.contains("initially deferred")).then_some(())?;
-    (cursor.contains("primary key") || cursor.contains("exclude")).then_some(())?;
+    let items = cursor.parenthesized().unwrap_or_else(|| cursor.split(","));
+    let is_deferred_key = |mut item: TokenCursor<'_>| {
+        item.take_until(&["primary", "exclude"]);
+        item.take_until(&["initially", "references", "unique"]);
+        item.starts_with("initially deferred")
+    };
+    (is_app_schema(&schema) && items.into_iter().any(is_deferred_key)).then_some(())?;
     let subject = format!("deferred constraints of {schema}.{table}");
     let text = "primary keys and exclusion constraints are checked after each statement";
     let note = PlanNote::new(NoteKind::Differs, subject, text);

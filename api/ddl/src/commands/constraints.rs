@@ -6,7 +6,7 @@ use aerodb_sql::{SqlError, SqlResult, sqlstate};
 use super::annotations::OptionChange;
 use super::reader::DefinitionReader;
 use super::tables::{USE_COLLECTION_API, is_linguistic, read_row_expression};
-use crate::derivation::validate::is_id_name;
+use crate::model::names::is_id_name;
 use crate::model::source_schema::{ConstraintTiming, ForeignKey};
 use crate::model::{
     AnnotationKind, IndexKey, ModelCheck, ModelIndex, ObjectPart, PartKind, choose_name,

@@ -134,6 +134,15 @@ fn list_different_keys<'m, K: Ord, V: PartialEq>(
     before: &'m BTreeMap<K, V>,
     after: &'m BTreeMap<K, V>,
 ) -> BTreeSet<&'m K> {
+    list_keys_unless(before, after, V::eq)
+}
+
+/// The keys of both maps, unless both have them and their values pass `is_equal`.
+pub(super) fn list_keys_unless<'m, K: Ord, V>(
+    before: &'m BTreeMap<K, V>,
+    after: &'m BTreeMap<K, V>,
+    is_equal: impl Fn(&V, &V) -> bool,
+) -> BTreeSet<&'m K> {
     let mut different = BTreeSet::new();
     let mut others = after.iter().peekable();
     for (key, value) in before {
@@ -145,7 +154,7 @@ fn list_different_keys<'m, K: Ord, V: PartialEq>(
             }
             others.next();
             if order.is_eq() {
-                is_same = other_value == value;
+                is_same = is_equal(other_value, value);
                 break;
             }
             different.insert(other);

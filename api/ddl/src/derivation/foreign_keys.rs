@@ -37,7 +37,11 @@ pub(crate) fn has_reference(model: &DefinitionModel, table: &ModelTable, key: &F
     is_key_to_id(model, key) && !stores_numbers(model, table, key)
 }
 
-fn stores_numbers(model: &DefinitionModel, table: &ModelTable, key: &ForeignKey) -> bool {
+pub(super) fn stores_numbers(
+    model: &DefinitionModel,
+    table: &ModelTable,
+    key: &ForeignKey,
+) -> bool {
     let mut columns = key.columns.iter().filter_map(|name| table.find_column(name));
     columns.any(|column| model.find_stored_form(table, column) == Some(IntegerForm::Number))
 }

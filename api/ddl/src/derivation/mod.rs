@@ -10,6 +10,7 @@ mod differences;
 pub(crate) mod foreign_keys;
 pub(crate) mod index_forms;
 mod names;
+mod native_table;
 pub(crate) mod owner_roles;
 pub(crate) mod partitions;
 pub(crate) mod records;
@@ -18,49 +19,46 @@ pub(crate) mod row_constraints;
 mod search_indexes;
 mod sequence_usage;
 pub(crate) mod service_policies;
-pub(crate) mod translate;
 pub(crate) mod typed_records;
 pub(crate) mod validate;
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use aerodb_engine::sql::SqlSchema;
 use aerodb_proto::{Collection, SqlClosedAccess};
-use serde_json::Value;
 
 pub(crate) use collections::list_collections;
+pub(crate) use native_table::TableTranslation;
 
-use crate::model::plan::{CollectionPlan, NoteKind, PlanNote};
-use crate::model::{API_ROLES, CopyOnWrite, DefinitionModel, name_collection};
+use crate::model::plan::{NoteKind, PlanNote};
+use crate::model::{CopyOnWrite, DefinitionModel, format_origin};
 use crate::syntax::names::ObjectKey;
-use crate::translation::{COLLECTIONS_MAX, REFERRERS_MAX, order_collections};
+use crate::translation::policies::{DatabaseFacts, FilterUse, describe_user_role};
+use crate::translation::references::{REFERRERS_MAX, list_distinct_keys, report_too_many};
 use differences::{TableDifferences, list_triggers};
 use names::{NameGraph, NameHash};
-use translate::{TranslationScope, translate_tables};
+use native_table::{find_layout, translate_files, translate_table};
 
-const FILES_COLLECTION: &str = "_objects";
+/// The expressions that are evaluated to translate the policies of one table.
+const POLICY_STEPS_MAX: usize = 1_000_000;
 
 /// A model with everything that is derived from it.
 pub(crate) struct CatalogDerivation {
     pub(crate) model: DefinitionModel,
     pub(crate) compiled: CopyOnWrite<SqlSchema>,
-    pub(crate) plan: NativePlan,
     pub(crate) tables: BTreeMap<ObjectKey, Arc<DerivedTable>>,
-    /// The names on which the policies of files can depend.
-    file_inputs: BTreeSet<NameHash>,
-}
-
-/// The native form of all tables, and of the policies of files.
-#[derive(Debug, Default)]
-pub(crate) struct NativePlan {
-    /// Referenced collections come first.
-    pub(crate) collections: Vec<Arc<CollectionPlan>>,
-    pub(crate) file_policies: Vec<Value>,
-    pub(crate) file_notes: Vec<PlanNote>,
-    file_closed_access: Vec<SqlClosedAccess>,
+    /// The policies of `storage.objects`.
+    pub(crate) files: Arc<TableTranslation>,
     /// The notes that concern no single table.
     pub(crate) notes: Vec<PlanNote>,
+    /// The names on which the policies of files can depend.
+    file_inputs: BTreeSet<NameHash>,
+    /// A policy for `authenticated` excludes these roles, whichever table names them.
+    user_roles: BTreeSet<String>,
+    /// A limit was reached, so the result for one table depends on the others.
+    has_reached_limit: bool,
 }
 
 /// What is derived for one table.
@@ -68,8 +66,7 @@ pub(crate) struct NativePlan {
 pub(crate) struct DerivedTable {
     /// What the interpreter compiles.
     pub(crate) collection: Arc<Collection>,
-    pub(crate) plan: Arc<CollectionPlan>,
-    closed_access: Vec<SqlClosedAccess>,
+    pub(crate) translation: TableTranslation,
     /// The names on which its translation can depend.
     inputs: BTreeSet<NameHash>,
 }
@@ -81,26 +78,37 @@ impl CatalogDerivation {
         compiled: CopyOnWrite<SqlSchema>,
         earlier: Option<&Self>,
     ) -> Self {
+        let excess = list_excess_references(&model);
         let mut derivation = Self {
+            user_roles: model.list_user_roles(),
             model,
             compiled,
-            plan: NativePlan::default(),
             tables: BTreeMap::new(),
+            files: Arc::default(),
+            notes: Vec::new(),
             file_inputs: BTreeSet::new(),
+            has_reached_limit: !excess.is_empty(),
         };
+        if !derivation.model.postgres_rules {
+            derivation.notes.extend(derivation.user_roles.iter().map(|it| describe_user_role(it)));
+        }
         if let Some(earlier) = earlier {
             derivation.share_unaffected(earlier);
         }
-        derivation.derive_missing(earlier);
-        let plans = derivation.tables.values().map(|table| table.plan.clone());
-        derivation.plan.collections = order_collections(plans.collect());
+        derivation.derive_missing(earlier, excess);
         derivation
+    }
+
+    /// The table that `collection` stores.
+    pub(crate) fn find_table(&self, collection: &str) -> Option<(&ObjectKey, &TableTranslation)> {
+        let (key, table) = self.tables.iter().find(|(_, it)| it.collection.name == collection)?;
+        Some((key, &table.translation))
     }
 
     /// How PostgreSQL responds to the operations that the policies leave closed.
     pub(crate) fn list_closed_access(&self) -> Vec<SqlClosedAccess> {
-        let tables = self.tables.values().flat_map(|table| &table.closed_access);
-        tables.chain(&self.plan.file_closed_access).cloned().collect()
+        let tables = self.tables.values().flat_map(|table| &table.translation.closed_access);
+        tables.chain(&self.files.closed_access).cloned().collect()
     }
 
     /// Whether both derivations have the very same result for the table `key`.
@@ -109,15 +117,21 @@ impl CatalogDerivation {
         both.is_some_and(|(own, other)| Arc::ptr_eq(own, other))
     }
 
+    /// The tables for which `other` does not have the very same result.
+    pub(crate) fn list_unshared<'d>(
+        &'d self,
+        other: &'d Self,
+    ) -> impl Iterator<Item = (&'d ObjectKey, &'d Arc<DerivedTable>)> {
+        let different = differences::list_keys_unless(&self.tables, &other.tables, Arc::ptr_eq);
+        different.into_iter().filter_map(|key| self.tables.get_key_value(key))
+    }
+
     fn share_unaffected(&mut self, earlier: &Self) {
         let Some(differences) = TableDifferences::find(&earlier.model, &self.model) else { return };
-        let has_same_roles =
-            list_policy_roles(&earlier.model).keys().eq(list_policy_roles(&self.model).keys());
-        if !has_same_roles
+        if earlier.user_roles != self.user_roles
             || earlier.compiled.problems() != self.compiled.problems()
-            || earlier.plan.notes.iter().any(|note| note.kind == NoteKind::Missing)
-            || exceeds_cluster_limits(&earlier.model)
-            || exceeds_cluster_limits(&self.model)
+            || earlier.has_reached_limit
+            || self.has_reached_limit
         {
             return;
         }
@@ -130,98 +144,73 @@ impl CatalogDerivation {
         }
         if earlier.file_inputs.is_disjoint(&changed) {
             self.file_inputs.clone_from(&earlier.file_inputs);
-            self.plan.file_policies.clone_from(&earlier.plan.file_policies);
-            self.plan.file_notes.clone_from(&earlier.plan.file_notes);
-            self.plan.file_closed_access.clone_from(&earlier.plan.file_closed_access);
+            self.files = earlier.files.clone();
         }
     }
 
-    fn derive_missing(&mut self, earlier: Option<&Self>) {
+    fn derive_missing(
+        &mut self,
+        earlier: Option<&Self>,
+        mut excess: BTreeMap<ObjectKey, Vec<PlanNote>>,
+    ) {
         let model = &self.model;
         let graph = NameGraph::new(model, &self.compiled);
-        let missing = model.tables.keys().filter(|key| !self.tables.contains_key(*key));
-        let inputs: BTreeMap<_, _> = missing
-            .map(|key| {
-                (key, graph.list_inputs(&key.1, list_triggers(model, &name_collection(key))))
-            })
-            .collect();
-        let mut needed: BTreeSet<NameHash> = inputs.values().flatten().copied().collect();
-        let has_files = self.file_inputs.is_empty();
-        if has_files {
-            self.file_inputs = graph.list_inputs(names::FILES_TABLE, &model.service_triggers);
-            needed.extend(&self.file_inputs);
-        }
-        let scope = TranslationScope {
-            translated: inputs.keys().copied().collect(),
-            described: list_described(model, &needed),
-            has_files,
+        let facts = DatabaseFacts {
+            model,
+            catalog: self.compiled.catalog(),
+            find_layout: &|key| find_layout(model, key),
+            policy_use: FilterUse::Exact,
+            memberships: model.resolve_memberships(),
+            user_roles: self.user_roles.clone(),
+            unknown_functions: Vec::new(),
+            steps_left: Cell::new(POLICY_STEPS_MAX),
+            cache: Default::default(),
         };
-        let translation = translate_tables(model, &self.compiled, &scope);
-        let mut closed_access = BTreeMap::<String, Vec<SqlClosedAccess>>::new();
-        for closed in translation.closed_access {
-            closed_access.entry(closed.collection.clone()).or_default().push(closed);
+        for (key, collection) in model.tables.keys().zip(list_collections(model, earlier)) {
+            if self.tables.contains_key(key) {
+                continue;
+            }
+            let Some(layout) = facts.find_table(key) else { continue };
+            let mut translation = translate_table(&facts, &layout);
+            translation.notes.extend(excess.remove(key).unwrap_or_default());
+            let inputs = graph.list_inputs(&key.1, list_triggers(model, &collection.name));
+            self.tables
+                .insert(key.clone(), Arc::new(DerivedTable { collection, translation, inputs }));
+            // Each table has its own limit, so that its result does not depend on the others.
+            if facts.steps_left.get() > 0 {
+                facts.steps_left.set(POLICY_STEPS_MAX);
+            }
         }
-        let plans = translation.collections.into_iter().map(|plan| (plan.name.clone(), plan));
-        let mut plans: BTreeMap<_, _> = plans.collect();
-        let collections: BTreeMap<_, _> =
-            model.tables.keys().zip(list_collections(model, earlier)).collect();
-        for (key, inputs) in inputs {
-            let name = name_collection(key);
-            let Some(plan) = plans.remove(&name) else { continue };
-            let table = DerivedTable {
-                collection: collections[key].clone(),
-                plan: Arc::new(plan),
-                closed_access: closed_access.remove(&name).unwrap_or_default(),
-                inputs,
-            };
-            self.tables.insert(key.clone(), Arc::new(table));
+        if self.file_inputs.is_empty() {
+            self.file_inputs = graph.list_inputs(names::FILES_TABLE, &model.service_triggers);
+            self.files = Arc::new(translate_files(&facts));
         }
-        self.plan.notes = translation.notes;
-        if has_files {
-            self.plan.file_policies = translation.file_policies;
-            self.plan.file_notes = translation.file_notes;
-            self.plan.file_closed_access =
-                closed_access.remove(FILES_COLLECTION).unwrap_or_default();
+        if facts.steps_left.get() == 0 {
+            let text = format!("translating them exceeds policy_steps_max ({POLICY_STEPS_MAX})");
+            let note = PlanNote::new(NoteKind::Missing, "policies", text);
+            self.notes.push(note.advise("simplify the policies and the functions that they call"));
+            self.has_reached_limit = true;
         }
     }
 }
 
-/// The tables that a translation with these inputs has to know.
-fn list_described<'m>(
-    model: &'m DefinitionModel,
-    inputs: &BTreeSet<NameHash>,
-) -> BTreeSet<&'m ObjectKey> {
-    // A policy for `authenticated` excludes the roles that the policies of any table name.
-    let mut described: BTreeSet<_> = list_policy_roles(model).into_values().flatten().collect();
+/// The notes about the references beyond the limit of their target, by referencing table.
+fn list_excess_references(model: &DefinitionModel) -> BTreeMap<ObjectKey, Vec<PlanNote>> {
+    let mut excess = BTreeMap::<_, Vec<_>>::new();
+    if model.tables.values().map(|table| table.foreign_keys.len()).sum::<usize>() <= REFERRERS_MAX {
+        return excess;
+    }
+    let mut counts = BTreeMap::<&ObjectKey, usize>::new();
     for (key, table) in &model.tables {
-        if inputs.contains(&NameHash::of(&key.1)) {
-            described.insert(key);
-            described.extend(table.foreign_keys.iter().map(|foreign_key| &foreign_key.table));
-        }
-    }
-    described
-}
-
-/// The roles that policies name, each with one table that has such a policy, or none for files.
-fn list_policy_roles(model: &DefinitionModel) -> BTreeMap<&str, Option<&ObjectKey>> {
-    let tables = model.tables.iter().map(|(key, table)| (Some(key), &table.policies));
-    let mut roles = BTreeMap::new();
-    for (key, policies) in tables.chain([(None, &model.file_policies)]) {
-        for role in policies.iter().flat_map(|policy| &policy.roles) {
-            if !API_ROLES.contains(&role.as_str()) {
-                roles.insert(role.as_str(), key);
+        let distinct = list_distinct_keys(model, table).into_iter();
+        for foreign_key in distinct.filter(|it| foreign_keys::has_reference(model, table, it)) {
+            let count = counts.entry(&foreign_key.table).or_default();
+            *count += 1;
+            if *count > REFERRERS_MAX {
+                let note = report_too_many(foreign_key).at(&format_origin(table.origin));
+                excess.entry(key.clone()).or_default().push(note);
             }
         }
     }
-    roles
-}
-
-/// Whether a limit may apply that only a translation of all tables reports.
-fn exceeds_cluster_limits(model: &DefinitionModel) -> bool {
-    let mut referrers = BTreeMap::<&ObjectKey, usize>::new();
-    for foreign_key in model.tables.values().flat_map(|table| &table.foreign_keys) {
-        *referrers.entry(&foreign_key.table).or_default() += 1;
-    }
-    model.tables.len() + model.native_collections.len() > COLLECTIONS_MAX
-        || referrers.values().any(|count| *count > REFERRERS_MAX)
+    excess
 }

@@ -15,6 +15,7 @@ use crate::rendering::settings::list_timeouts;
 use crate::rendering::{quote_always, render_next_value, render_type};
 use crate::syntax::names::ObjectKey;
 use crate::syntax::tokens::tokenize;
+use crate::translation::references::has_integer_ids;
 
 /// The characters of a field in the name of its reference's index.
 const REFERENCE_FIELD_CHARS_MAX: usize = 48;
@@ -134,14 +135,6 @@ fn can_count_ids(model: &DefinitionModel, key: &ObjectKey) -> bool {
     });
     (sequence.start, sequence.increment, sequence.bounds) == (1, 1, None)
         && id.is_some_and(|id| id.source.sequence() == Some(key))
-}
-
-/// Whether the IDs of a table or native collection are integers.
-pub(crate) fn has_integer_ids(model: &DefinitionModel, key: &ObjectKey) -> bool {
-    match model.tables.get(key) {
-        Some(table) => model.find_integer_id(table).is_some(),
-        None => key.0 == "public" && model.native_collections.get(&key.1) == Some(&true),
-    }
 }
 
 /// The record of a table, without its `source`.

@@ -5,13 +5,12 @@ use std::collections::BTreeSet;
 
 use aerodb_engine::credential::ADMIN;
 use aerodb_engine::policy::{ANON, AUTHENTICATED, AUTHENTICATED_ONLY, UNEXPOSED_POLICY};
-use aerodb_proto::SqlRole;
+use aerodb_proto::{Policy, SqlRole};
 
 use crate::model::DefinitionModel;
-use crate::model::plan::ProjectPlan;
-use crate::model::roles::is_built_in;
-use crate::model::source_schema::{DatabaseSchema, ROW_OPERATIONS, TableGrant};
-use crate::translation::is_policy_role;
+use crate::model::roles::{is_built_in, is_server_role};
+use crate::translation::layout::TableLayout;
+use crate::translation::policies::{is_policy_role, list_user_roles};
 
 impl DefinitionModel {
     /// `anon`, `authenticated`, and the custom roles of which `authenticator` is a member.
@@ -19,6 +18,32 @@ impl DefinitionModel {
         let named = self.assumable_roles.iter().flat_map(|role| self.list_grantees(role));
         let custom = named.filter(|role| !is_built_in(role) && *role != ADMIN);
         custom.chain([ANON, AUTHENTICATED]).collect()
+    }
+
+    /// The custom roles that get their own native policies under PostgreSQL's rules.
+    fn list_resolved_roles(&self) -> Vec<&str> {
+        if !self.postgres_rules {
+            return Vec::new();
+        }
+        self.list_client_roles().into_iter().filter(|role| is_policy_role(role)).collect()
+    }
+
+    /// The roles of users to whom policies for `authenticated` do not apply.
+    pub(super) fn list_user_roles(&self) -> BTreeSet<String> {
+        let policies = self.tables.values().flat_map(|table| &table.policies);
+        let mut roles = list_user_roles(policies.chain(&self.file_policies));
+        roles.extend(self.list_resolved_roles().into_iter().map(str::to_owned));
+        roles
+    }
+
+    /// Pairs of a grantee and a custom role that has its privileges.
+    pub(super) fn resolve_memberships(&self) -> BTreeSet<(String, String)> {
+        let mut memberships = BTreeSet::new();
+        for role in self.list_resolved_roles() {
+            let grantees = self.list_grantees(role).into_iter();
+            memberships.extend(grantees.map(|grantee| (grantee.to_owned(), role.to_owned())));
+        }
+        memberships
     }
 
     /// The grantees whose privileges and policies apply to `role`.
@@ -50,75 +75,62 @@ impl DefinitionModel {
     }
 }
 
-/// Gives each role in `schema` the grants and policies that it inherits.
-pub(super) fn resolve_roles(model: &DefinitionModel, schema: &mut DatabaseSchema) {
-    schema.revoked_roles.clone_from(&model.revoked_roles);
-    schema.has_postgres_rules = model.postgres_rules;
-    if !model.postgres_rules {
+/// Gives each role its privileges on a table.
+pub(super) fn add_grants(model: &DefinitionModel, layout: &mut TableLayout) {
+    if model.postgres_rules {
+        for role in [ANON, AUTHENTICATED].into_iter().chain(model.list_resolved_roles()) {
+            inherit_access(model, role, layout);
+        }
         return;
     }
-    let mut grants = std::mem::take(&mut schema.grants);
-    grants.extend(list_file_grants(model));
-    for role in model.list_client_roles() {
-        let is_custom = !is_built_in(role);
-        if is_custom && !is_policy_role(role) {
-            continue;
-        }
-        let grantees = model.list_grantees(role);
-        let is_held = |roles: &[String]| roles.iter().any(|it| grantees.contains(it.as_str()));
-        let mut tables = BTreeSet::new();
-        for grant in grants.iter().filter(|grant| is_held(&grant.roles)) {
-            let mut own = TableGrant { roles: vec![role.to_owned()], ..grant.clone() };
-            let key = (grant.schema.clone(), grant.table.clone().unwrap_or_default());
-            if !model.can_use_id_counter(&key, &grantees) {
-                own.operations.retain(|operation| *operation != "insert");
-                own.columns.retain(|(operation, _)| *operation != "insert");
-            }
-            schema.grants.push(own);
-            tables.insert(key);
-        }
-        if !is_custom {
-            continue;
-        }
-        schema.user_roles.insert(role.to_owned());
-        schema.memberships.extend(grantees.iter().map(|it| ((*it).to_owned(), role.to_owned())));
-        let granted = schema.tables.iter_mut();
-        let granted = granted.filter(|it| tables.contains(&(it.schema.clone(), it.name.clone())));
-        for policy in granted.flat_map(|table| &mut table.policies) {
-            if policy.roles.is_empty() {
-                policy.roles.push("public".to_owned());
-            }
-            if is_held(&policy.roles) && policy.roles.iter().all(|it| it != role) {
-                policy.roles.push(role.to_owned());
-            }
-        }
+    let TableLayout { declaration, access, .. } = layout;
+    for (role, operation) in declaration.grants.iter().filter(|(role, _)| !is_server_role(role)) {
+        access.grant(role, operation);
+    }
+    for (role, operation, column) in declaration.column_grants.list_entries() {
+        access.grant_column(role, operation, column);
     }
 }
 
-fn list_file_grants(model: &DefinitionModel) -> Vec<TableGrant> {
-    let fixed = [ANON, AUTHENTICATED].map(|role| (role.to_owned(), ROW_OPERATIONS.to_vec()));
-    let own = model.file_grants.iter().map(|(role, operation)| (role.clone(), vec![*operation]));
-    let grants = own.chain(fixed).map(|(role, operations)| TableGrant {
-        schema: "storage".to_owned(),
-        table: Some("objects".to_owned()),
-        roles: vec![role],
-        operations,
-        ..TableGrant::default()
-    });
-    grants.collect()
+/// Gives `role` the privileges and policies that it inherits.
+fn inherit_access(model: &DefinitionModel, role: &str, layout: &mut TableLayout) {
+    let TableLayout { key, declaration, access, .. } = layout;
+    let grantees = model.list_grantees(role);
+    let can_insert = model.can_use_id_counter(key, &grantees);
+    let whole = declaration.grants.iter().filter(|(holder, _)| !is_server_role(holder));
+    let whole = whole.map(|(holder, operation)| (holder.as_str(), *operation, None));
+    let columns = declaration.column_grants.list_entries();
+    let columns = columns.map(|(holder, operation, column)| (holder, operation, Some(column)));
+    let mut has_privilege = false;
+    for (_, operation, column) in whole.chain(columns).filter(|it| grantees.contains(it.0)) {
+        has_privilege = true;
+        match column {
+            _ if operation == "insert" && !can_insert => {}
+            Some(column) => access.grant_column(role, operation, column),
+            None => access.grant(role, operation),
+        }
+    }
+    if !has_privilege || is_built_in(role) {
+        return;
+    }
+    for policy in &mut declaration.policies {
+        if policy.roles.is_empty() {
+            policy.roles.push("public".to_owned());
+        }
+        let applies = policy.roles.iter().any(|it| grantees.contains(it.as_str()));
+        if applies && policy.roles.iter().all(|it| it != role) {
+            policy.roles.push(role.to_owned());
+        }
+    }
 }
 
 /// Keeps the policies for `authenticated` from custom roles, which a native policy would include.
-pub(super) fn exclude_custom_roles(plan: &mut ProjectPlan) {
-    let tables = plan.collections.iter_mut().flat_map(|collection| &mut collection.policies);
-    for policy in tables.chain(&mut plan.file_policies) {
-        if policy["name"] == UNEXPOSED_POLICY && policy["kind"] == "restrictive" {
-            continue;
-        }
-        for role in policy["roles"].as_array_mut().into_iter().flatten() {
-            if *role == AUTHENTICATED {
-                *role = AUTHENTICATED_ONLY.into();
-            }
+pub(super) fn exclude_custom_roles(policies: &mut [Policy]) {
+    let narrowed =
+        policies.iter_mut().filter(|it| !(it.restrictive && it.name == UNEXPOSED_POLICY));
+    for role in narrowed.flat_map(|policy| &mut policy.roles) {
+        if role == AUTHENTICATED {
+            AUTHENTICATED_ONLY.clone_into(role);
         }
     }
 }

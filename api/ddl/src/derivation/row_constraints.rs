@@ -4,23 +4,20 @@
 //! serializable, so no conflict can escape it. The triggers and their functions exist only in the
 //! stored records, never in the model or in project files.
 
-use std::collections::BTreeSet;
-
-use aerodb_proto::SqlFunctionSource;
+use aerodb_proto::{Index, IndexField, NativeTable, SqlFunctionSource};
 use aerodb_sql::names::{apply_edits, list_row_references};
-use serde_json::{Value, json};
 
+use super::native_table::TableTranslation;
 use crate::model::names::{free_name, name_field};
-use crate::model::plan::{CollectionPlan, NoteKind, NoteSubject, PlanNote, ProjectPlan};
+use crate::model::plan::{NoteKind, NoteSubject, PlanNote};
 use crate::model::source_schema::ConstraintTiming;
-use crate::model::{DefinitionModel, ModelIndex, ModelTable, name_collection};
+use crate::model::{DefinitionModel, ModelIndex, ModelTable};
 use crate::rendering::{FUNCTION_SCHEMA, quote_always, quote_key, quote_string, render_type};
 use crate::syntax::names::ObjectKey;
+use crate::translation::indexes::{INDEXES_MAX, add_index};
 
 /// The alias of the rows that are searched.
 const OTHER_ROW: &str = "aerodb_other";
-/// The indexes and references of a collection.
-const INDEXES_MAX: usize = 64;
 
 /// Whether an index restricts rows in a way that a native index would get wrong.
 pub(crate) fn lacks_native_form(
@@ -39,48 +36,43 @@ pub(crate) fn lacks_native_form(
 /// Replaces the notes about constraints without a native form, and completes `NULLS NOT DISTINCT`.
 pub(super) fn adapt_constraints(
     model: &DefinitionModel,
-    tables: &BTreeSet<&ObjectKey>,
-    plan: &mut ProjectPlan,
+    table: &ModelTable,
+    translation: &mut TableTranslation,
 ) {
-    for (key, table) in tables.iter().filter_map(|key| model.tables.get_key_value(*key)) {
-        let name = name_collection(key);
-        let Some(collection) = plan.collections.iter_mut().find(|it| it.name == name) else {
+    for index in &table.indexes {
+        let subject = NoteSubject::UniqueIndex(index.name.clone());
+        let lost = translation.notes.extract_if(.., |note| note.subject == subject).count();
+        let mut needs_trigger = lost > 0 || lacks_native_form(model, table, index);
+        if !needs_trigger && index.is_unique && index.has_equal_nulls {
+            needs_trigger = !compare_nulls(&mut translation.native, index);
+        } else if !needs_trigger {
             continue;
-        };
-        for index in &table.indexes {
-            let subject = NoteSubject::UniqueIndex(index.name.clone());
-            let lost = collection.notes.extract_if(.., |note| note.subject == subject).count();
-            let mut needs_trigger = lost > 0 || lacks_native_form(model, table, index);
-            if !needs_trigger && index.is_unique && index.has_equal_nulls {
-                needs_trigger = !compare_nulls(collection, index);
-            } else if !needs_trigger {
-                continue;
-            }
-            add_lookup_index(model, table, index, collection);
-            if needs_trigger {
-                let text = "a trigger enforces it by searching the table, and ON CONFLICT cannot \
+        }
+        add_lookup_index(model, table, index, &mut translation.native);
+        if needs_trigger {
+            translation.row_constraints.push(index.name.clone());
+            let text = "a trigger enforces it by searching the table, and ON CONFLICT cannot \
                             use it";
-                let mut text = text.to_owned();
-                text.extend(
-                    (index.timing != ConstraintTiming::Immediate)
-                        .then_some("; it is never deferred"),
-                );
-                let subject = NoteSubject::RowConstraint(index.name.clone());
-                collection.notes.push(PlanNote::new(NoteKind::Differs, subject, text));
-            }
+            let mut text = text.to_owned();
+            text.extend(
+                (index.timing != ConstraintTiming::Immediate).then_some("; it is never deferred"),
+            );
+            let subject = NoteSubject::RowConstraint(index.name.clone());
+            translation.notes.push(PlanNote::new(NoteKind::Differs, subject, text));
         }
     }
 }
 
 /// Makes the native form of `index` compare nulls. Returns false if it has none of its own.
-fn compare_nulls(collection: &mut CollectionPlan, index: &ModelIndex) -> bool {
+fn compare_nulls(collection: &mut NativeTable, index: &ModelIndex) -> bool {
     let name = free_name(&index.name, |_| false);
-    let body = collection.indexes.iter_mut().find(|body| body["name"] == name);
-    let Some(Value::Array(fields)) = body.and_then(|body| body.get_mut("fields")) else {
+    let Some(built) =
+        collection.indexes.iter_mut().find(|it| it.name == name && !it.fields.is_empty())
+    else {
         return false;
     };
-    for field in fields {
-        field["path"] = format!("{}.$nulls", field["path"].as_str().unwrap_or_default()).into();
+    for field in &mut built.fields {
+        field.path.push_str(".$nulls");
     }
     true
 }
@@ -90,7 +82,7 @@ fn add_lookup_index(
     model: &DefinitionModel,
     table: &ModelTable,
     index: &ModelIndex,
-    collection: &mut CollectionPlan,
+    collection: &mut NativeTable,
 ) {
     const TYPES: [&str; 7] =
         ["uuid", "bigint", "integer", "smallint", "text", "character varying", "date"];
@@ -103,16 +95,17 @@ fn add_lookup_index(
             && !name.ends_with("[]")
     });
     let Some(path) = columns.next().map(|column| name_field(&column.name)) else { return };
-    let starts = |body: &Value| body["fields"][0]["path"] == path && body["filter"].is_null();
+    let starts = |built: &Index| {
+        built.filter.is_empty() && built.fields.first().is_some_and(|it| it.path == path)
+    };
     if collection.indexes.iter().any(starts)
-        || collection.references.iter().any(|reference| reference["field"] == path)
+        || collection.references.iter().any(|reference| reference.field == path)
         || collection.indexes.len() + collection.references.len() >= INDEXES_MAX
     {
         return;
     }
-    let is_taken = |name: &str| collection.indexes.iter().any(|body| body["name"] == name);
-    let name = free_name(&format!("{}_rows", index.name), is_taken);
-    collection.indexes.push(json!({ "name": name, "fields": [{ "path": path, "order": "asc" }] }));
+    let lookup = Index { fields: vec![IndexField { path, descending: false }], ..Index::default() };
+    add_index(&mut collection.indexes, &format!("{}_rows", index.name), lookup);
 }
 
 /// A constraint that a trigger enforces.
@@ -126,15 +119,10 @@ pub(crate) struct RowConstraint<'m> {
 pub(crate) fn list_triggered<'m>(
     key: &'m ObjectKey,
     table: &'m ModelTable,
-    collection: &CollectionPlan,
+    translation: &TableTranslation,
 ) -> Vec<RowConstraint<'m>> {
-    let is_noted = |index: &&ModelIndex| {
-        let mut subjects = collection.notes.iter().map(|note| &note.subject);
-        subjects.any(
-            |subject| matches!(subject, NoteSubject::RowConstraint(name) if *name == index.name),
-        )
-    };
-    table.indexes.iter().filter(is_noted).map(|index| RowConstraint { key, table, index }).collect()
+    let indexes = table.indexes.iter().filter(|it| translation.row_constraints.contains(&it.name));
+    indexes.map(|index| RowConstraint { key, table, index }).collect()
 }
 
 impl RowConstraint<'_> {

@@ -1,81 +1,74 @@
 //! Translates `hnsw`, `ivfflat` and `gin` indexes into vector and text indexes.
 
-use std::collections::BTreeSet;
+use std::ops::ControlFlow;
 
+use aerodb_engine::prepare::define_text_index;
 use aerodb_engine::search::text::{TextAnalysis, TextLanguage};
-use serde_json::{Value, json};
+use aerodb_proto::{Index, TextField, VectorIndex};
+use sqlparser::ast::{Expr, visit_expressions};
 
-use crate::model::names::free_name;
-use crate::model::plan::{NoteSubject, ProjectPlan};
+use super::native_table::TableTranslation;
+use crate::model::plan::NoteSubject;
 use crate::model::{
-    DefinitionModel, ElementType, ModelColumn, ModelIndex, ModelTable, ValueSource, name_collection,
+    DefinitionModel, ElementType, ModelColumn, ModelIndex, ModelTable, ValueSource,
 };
-use crate::syntax::names::ObjectKey;
-use crate::syntax::tokens::{SqlToken, TokenCursor, TokenKind, tokenize};
+use crate::translation::indexes::add_index;
+use crate::translation::sql::{
+    arguments, bare, name_of, parse_expression, parts_of, text_of, uncast,
+};
 
 /// The dimensions of a vector index.
 const DIMENSIONS_MAX: u32 = 4_096;
 /// The configuration of `to_tsvector` without one, as in a Supabase project.
 const DEFAULT_LANGUAGE: &str = "english";
 
-/// Adds the search indexes to `plan`, in place of the notes that they have no equivalent.
+/// Adds the search indexes, in place of the notes that they have no equivalent.
 pub(super) fn add_search_indexes(
     model: &DefinitionModel,
-    tables: &BTreeSet<&ObjectKey>,
-    plan: &mut ProjectPlan,
+    table: &ModelTable,
+    translation: &mut TableTranslation,
 ) {
-    for (key, table) in tables.iter().filter_map(|key| model.tables.get_key_value(*key)) {
-        let name = name_collection(key);
-        let Some(collection) = plan.collections.iter_mut().find(|it| it.name == name) else {
-            continue;
-        };
-        for index in table.indexes.iter().filter(|index| !index.is_unique) {
-            let Some((kind, definition)) = describe_index(table, index, model.postgres_rules)
-            else {
-                continue;
-            };
-            collection.notes.retain(|note| note.subject != NoteSubject::Index(index.name.clone()));
-            if collection.indexes.iter().all(|known| known[kind] != definition) {
-                let is_taken = |name: &str| collection.indexes.iter().any(|it| it["name"] == name);
-                let mut body = json!({ "name": free_name(&index.name, is_taken) });
-                body[kind] = definition;
-                collection.indexes.push(body);
-            }
+    for index in table.indexes.iter().filter(|index| !index.is_unique) {
+        let Some(built) = describe_index(model, table, index) else { continue };
+        translation.notes.retain(|note| note.subject != NoteSubject::Index(index.name.clone()));
+        let indexes = &mut translation.native.indexes;
+        if indexes.iter().all(|known| known.text != built.text || known.vector != built.vector) {
+            add_index(indexes, &index.name, built);
         }
     }
 }
 
-/// The member of a native index that makes it a search index, and its value.
 fn describe_index(
+    model: &DefinitionModel,
     table: &ModelTable,
     index: &ModelIndex,
-    has_postgres_rules: bool,
-) -> Option<(&'static str, Value)> {
+) -> Option<Index> {
     let [key] = &index.keys[..] else { return None };
     let describe_text = |column: &ModelColumn, language: TextLanguage| {
-        let analysis = if has_postgres_rules && find_type(column) == Some("tsvector") {
+        let analysis = if model.postgres_rules && find_type(column) == Some("tsvector") {
             TextAnalysis::load_for_vectors(language)
         } else {
-            TextAnalysis::load(language, has_postgres_rules)
+            TextAnalysis::load(language, model.postgres_rules)
         };
-        let fields = json!([{ "path": column.name, "weight": 1 }]);
-        ("text", json!({ "fields": fields, "language": analysis.name() }))
+        let fields = vec![TextField { path: column.name.clone(), weight: 1 }];
+        let text = define_text_index(analysis.language(), analysis.version(), fields);
+        Index { text: Some(text), ..Index::default() }
     };
     match index.method.as_str() {
         "gin" | "gist" if key.is_expression => {
-            let tokens = tokenize(&key.source);
-            let column = table.find_column(find_searched_column(&tokens)?)?;
+            let expression = parse_expression(&key.source).ok()?;
+            let column = table.find_column(&find_searched_column(&expression)?)?;
             let is_plain = column.name != "id" && table.primary_key != [column.name.as_str()];
-            is_plain.then_some(describe_text(column, find_language(&tokens)?))
+            is_plain.then_some(describe_text(column, find_language(Some(&expression))?))
         }
         "gin" | "gist" => {
             let column = table.find_column(&key.source)?;
-            let tokens = match &column.source {
-                ValueSource::Generated(expression) => tokenize(expression),
-                _ => Vec::new(),
+            let expression = match &column.source {
+                ValueSource::Generated(source) => parse_expression(source).ok(),
+                _ => None,
             };
             (find_type(column)? == "tsvector")
-                .then_some(describe_text(column, find_language(&tokens)?))
+                .then_some(describe_text(column, find_language(expression.as_ref())?))
         }
         "hnsw" | "ivfflat" if !key.is_expression => {
             let column = table.find_column(&key.source)?;
@@ -87,11 +80,13 @@ fn describe_index(
                 "vector_l2_ops" | "" => "euclidean",
                 _ => return None,
             };
-            let path = &column.name;
-            Some((
-                "vector",
-                json!({ "path": path, "dimensions": dimensions, "distance": distance }),
-            ))
+            let vector = VectorIndex {
+                path: column.name.clone(),
+                dimensions,
+                distance: distance.to_owned(),
+                ..VectorIndex::default()
+            };
+            Some(Index { vector: Some(vector), ..Index::default() })
         }
         _ => None,
     }
@@ -104,22 +99,27 @@ fn find_type(column: &ModelColumn) -> Option<&str> {
     }
 }
 
+/// The arguments, if `expression` is a call of `to_tsvector`.
+fn read_conversion(expression: &Expr) -> Option<Vec<&Expr>> {
+    let Expr::Function(call) = bare(expression) else { return None };
+    if parts_of(&call.name).last()? == "to_tsvector" { arguments(call) } else { None }
+}
+
 /// The column in `to_tsvector('language', column)`.
-fn find_searched_column(tokens: &[SqlToken]) -> Option<&str> {
-    let mut call = TokenCursor(tokens);
-    while call.eat("(") {}
-    call.qualified_name().filter(|function| function.name == "to_tsvector")?;
-    match call.parenthesized()?.last()?.0 {
-        [column] if call.0.iter().all(|token| token.is(")")) => column.name(),
+fn find_searched_column(expression: &Expr) -> Option<String> {
+    match read_conversion(expression)?.pop()? {
+        Expr::Identifier(column) => Some(name_of(column)),
         _ => None,
     }
 }
 
-/// The language of the first call of `to_tsvector`. `None` if text indexes do not have it.
-fn find_language(tokens: &[SqlToken]) -> Option<TextLanguage> {
-    let written = tokens.windows(3).find_map(|call| {
-        let is_call = call[0].name() == Some("to_tsvector") && call[2].kind == TokenKind::Literal;
-        is_call.then_some(call[2].text.as_str())
-    });
-    TextLanguage::from_name(written.unwrap_or(DEFAULT_LANGUAGE))
+/// The first language that a call of `to_tsvector` names. `None` if text indexes do not have it.
+fn find_language(expression: Option<&Expr>) -> Option<TextLanguage> {
+    let read_name = |call: &Expr| match uncast(read_conversion(call)?.first()?) {
+        Expr::Value(literal) => text_of(&literal.value).map(str::to_owned),
+        _ => None,
+    };
+    let visit = |call: &Expr| read_name(call).map_or(ControlFlow::Continue(()), ControlFlow::Break);
+    let written = expression.and_then(|it| visit_expressions(it, visit).break_value());
+    TextLanguage::from_name(written.as_deref().unwrap_or(DEFAULT_LANGUAGE))
 }

@@ -12,8 +12,7 @@ use aerodb_sql::{
 };
 
 use super::foreign_keys::is_service_key;
-use super::records::has_integer_ids;
-use crate::model::names::{EXTENSIONS_SCHEMA, name_field};
+use crate::model::names::{EXTENSIONS_SCHEMA, is_id_name, name_field};
 use crate::model::{
     DefinitionModel, ElementType, ModelColumn, ModelTable, ValueSource, describe_key, is_key,
     report_missing_relation,
@@ -23,17 +22,12 @@ use crate::syntax::cursor::refuse;
 use crate::syntax::names::ObjectKey;
 use crate::syntax::signatures::TEMPORARY_SCHEMA;
 use crate::syntax::trigger_events::TriggerEvents;
+use crate::translation::references::has_integer_ids;
 
 /// The work of one query on a database without rows.
 const PROBE_LIMITS: SqlLimits = SqlLimits { steps_max: 20_000, ..SqlLimits::READING };
 /// The column names that are always valid field names.
 const NAME_RULE: &str = "Use ASCII letters, digits and _, starting with a letter.";
-
-/// Whether rows can show the document ID under this name.
-pub(crate) fn is_id_name(name: &str) -> bool {
-    name.starts_with(|first: char| first.is_ascii_alphabetic())
-        && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
-}
 
 /// Refuses what a collection cannot store as PostgreSQL does.
 pub(crate) fn check_storage(model: &DefinitionModel, table: &ModelTable) -> SqlResult<()> {

@@ -2,9 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::source_schema::TableGrant;
-use crate::syntax::names::ObjectKey;
-
 /// The columns on which each role has each operation. No set is empty.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct ColumnGrants(pub(crate) BTreeMap<(String, &'static str), BTreeSet<String>>);
@@ -51,17 +48,5 @@ impl ColumnGrants {
         self.0.iter().flat_map(|((role, operation), columns)| {
             columns.iter().map(move |column| (role.as_str(), *operation, column.as_str()))
         })
-    }
-
-    /// These privileges on `table`, for the translation into policies.
-    pub(crate) fn describe(&self, table: &ObjectKey) -> Vec<TableGrant> {
-        let grants = self.0.iter().map(|((role, operation), columns)| TableGrant {
-            schema: table.0.clone(),
-            table: Some(table.1.clone()),
-            roles: vec![role.clone()],
-            columns: columns.iter().map(|column| (*operation, column.clone())).collect(),
-            ..TableGrant::default()
-        });
-        grants.collect()
     }
 }

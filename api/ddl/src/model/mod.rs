@@ -1,5 +1,6 @@
 //! The definitions that DDL statements change. Functions and triggers are kept as their source.
 
+pub(crate) mod api_bodies;
 pub(crate) mod column_edits;
 pub(crate) mod column_grants;
 pub(crate) mod columns;
@@ -36,7 +37,6 @@ pub(crate) use identities::{
 };
 
 use crate::syntax::names::{NAME_BYTES_MAX, ObjectKey};
-use crate::syntax::tokens::tokenize;
 use names::{EXTENSIONS_SCHEMA, free_name, is_app_schema};
 use source_schema::{ConstraintTiming, ForeignKey, IntegerForm, PolicyStatement, ROW_OPERATIONS};
 
@@ -147,12 +147,15 @@ pub(crate) struct ModelSequence {
 
 pub(crate) type ModelTable = CopyOnWrite<TableDeclaration>;
 
+/// A table as its statements define it.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct TableDeclaration {
+pub struct TableDeclaration {
     /// The name of its collection, if that does not follow from its own name.
     pub(crate) collection: Option<String>,
-    pub(crate) columns: Vec<ModelColumn>,
-    pub(crate) primary_key: Vec<String>,
+    /// In their order.
+    pub columns: Vec<ModelColumn>,
+    /// The names of its columns.
+    pub primary_key: Vec<String>,
     pub(crate) primary_key_name: String,
     pub(crate) foreign_keys: Vec<ForeignKey>,
     pub(crate) indexes: Vec<ModelIndex>,
@@ -185,11 +188,14 @@ pub(crate) struct TableDeclaration {
     pub(crate) inexact_columns: BTreeSet<String>,
 }
 
+/// A column of a table.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct ModelColumn {
-    pub(crate) name: String,
+pub struct ModelColumn {
+    /// Its name in SQL.
+    pub name: String,
     pub(crate) column_type: ColumnType,
-    pub(crate) is_not_null: bool,
+    /// It has its own `NOT NULL` constraint.
+    pub is_not_null: bool,
     pub(crate) source: ValueSource,
     /// The option `aerodb.stored_as`. Read it with [`DefinitionModel::find_stored_form`].
     pub(crate) stored_form: Option<IntegerForm>,
@@ -302,6 +308,23 @@ impl DefinitionModel {
             || self.sequences.contains_key(key))
     }
 
+    /// The collection of a table.
+    pub(crate) fn name_collection(&self, key: &ObjectKey) -> String {
+        let chosen = self.tables.get(key).and_then(|table| table.collection.clone());
+        chosen.unwrap_or_else(|| name_collection(key))
+    }
+
+    /// Whether a table or a native collection has this collection name.
+    pub(crate) fn has_collection(&self, name: &str) -> bool {
+        self.native_collections.contains_key(name)
+            || self.tables.keys().any(|key| self.name_collection(key) == name)
+    }
+
+    /// A collection name for the new table `key`.
+    pub(crate) fn choose_collection(&self, key: &ObjectKey) -> String {
+        free_name(&name_collection(key), |name| self.has_collection(name))
+    }
+
     pub(crate) fn is_native(&self, key: &ObjectKey) -> bool {
         key.0 == "public" && self.native_collections.contains_key(&key.1)
     }
@@ -348,6 +371,38 @@ impl ColumnType {
     pub(crate) fn is_integer(&self) -> bool {
         matches!(&self.element, ElementType::BuiltIn(name)
             if !self.is_array && matches!(name.as_str(), "smallint" | "integer" | "bigint"))
+    }
+}
+
+impl ModelColumn {
+    /// A nullable column of a built-in type.
+    pub(crate) fn of_type(name: &str, type_name: &str) -> Self {
+        let element = ElementType::BuiltIn(type_name.to_owned());
+        Self {
+            name: name.to_owned(),
+            column_type: ColumnType { element, is_array: false },
+            is_not_null: false,
+            source: ValueSource::Plain,
+            stored_form: None,
+        }
+    }
+
+    /// Whether it is `GENERATED ALWAYS AS (...)`.
+    pub fn is_generated(&self) -> bool {
+        matches!(self.source, ValueSource::Generated(_))
+    }
+
+    /// Whether a sequence fills it.
+    pub fn has_sequence(&self) -> bool {
+        self.source.sequence().is_some()
+    }
+
+    /// Its default, or the expression that generates it.
+    pub fn expression(&self) -> Option<&str> {
+        match &self.source {
+            ValueSource::Default(source) | ValueSource::Generated(source) => Some(source),
+            _ => None,
+        }
     }
 }
 
@@ -406,11 +461,6 @@ pub(crate) fn describe_key((schema, name): &ObjectKey) -> String {
 
 pub(crate) fn is_key(key: &ObjectKey, schema: &str, name: &str) -> bool {
     key.0 == schema && key.1 == name
-}
-
-/// Whether an expression contains a name.
-pub(crate) fn mentions(expression: &str, name: &str) -> bool {
-    tokenize(expression).iter().any(|token| token.name() == Some(name))
 }
 
 /// The name that PostgreSQL generates, such as `todos_title_key1`. `columns` can be empty. If the

@@ -19,9 +19,7 @@ pub struct ProjectPlan {
     /// What differs about access to files. The report lists these with the collection `_objects`.
     #[serde(skip)]
     pub file_notes: Vec<PlanNote>,
-    /// How PostgreSQL responds to the operations that the policies leave closed.
-    #[serde(skip)]
-    pub closed_access: Vec<aerodb_proto::SqlClosedAccess>,
+
     /// Stored queries, in the place of views and functions in SQL: names, and bodies of
     /// `PUT /admin/queries/{name}`. They are set once the collections are there.
     pub queries: Vec<(String, Value)>,

@@ -11,12 +11,11 @@ use super::index_forms::choose_forms;
 use super::load::{load_native, read_sources};
 use super::ownership::RecordedChange;
 use super::stored_state::StoredState;
-use super::table_changes::{
-    CollectionOrigins, TableComparison, WantedTable, list_renamed, remove_notes,
-};
+use super::table_changes::{CollectionOrigins, TableComparison, WantedTable, list_renamed};
 use super::{CollectionChange, DefinitionError, DefinitionPlan, SqlFile};
 use crate::commands::reader::DefinitionReader;
 use crate::commands::sequences::remove_type_bounds;
+use crate::derivation::CatalogDerivation;
 use crate::derivation::foreign_keys::check_key_targets;
 use crate::derivation::owner_roles::check_owner_roles;
 use crate::derivation::records::{describe_definitions, describe_native, describe_table};
@@ -25,7 +24,6 @@ use crate::derivation::service_policies::{render_bucket_function, render_channel
 use crate::derivation::validate::{
     bind_expressions, check_storage, refuse_level_9_forms, refuse_level_10_forms, run_probe,
 };
-use crate::derivation::{CatalogDerivation, NativePlan};
 use crate::model::plan::{NoteCause, NoteKind, NoteSubject, PlanNote};
 use crate::model::roles::is_server_role;
 use crate::model::source_schema::ConstraintTiming;
@@ -34,6 +32,7 @@ use crate::rendering::{quote_key, render_definitions, render_table};
 use crate::syntax::cursor::{advise, exceed, refuse};
 use crate::syntax::names::ObjectKey;
 use crate::system_catalog::refuse_catalog_uses;
+use crate::translation::references::order_collections;
 
 /// The size of all rendered definitions, besides functions and triggers.
 const SOURCES_BYTES_MAX: usize = 4 << 20;
@@ -61,8 +60,7 @@ pub(crate) fn plan_changes(
     choose_forms(old, &mut reader.model, is_incremental);
     let mut wanted = describe_wanted(old, &mut reader)?;
     let derivation = wanted.derivation.clone();
-    let plan = &derivation.plan;
-    review_notes(&old.plan, plan, &mut reader)?;
+    review_notes(old, &derivation, &mut reader)?;
     let channels = render_channel_function(&reader.model, &derivation.compiled);
     if let Some((function, warning)) = channels {
         wanted.definitions.functions.push(function);
@@ -90,13 +88,15 @@ pub(crate) fn plan_changes(
         unverified,
         is_incremental,
     };
-    let tables = plan.collections.iter().filter_map(|plan| {
-        let (key, record) = wanted.records.get(&plan.name)?;
-        let plan = owned.kept.get(&plan.name).unwrap_or(plan);
+    let tables = wanted.records.iter().filter_map(|(name, (key, record))| {
+        let plan = owned.kept.get(name).unwrap_or(&derivation.tables.get(key)?.translation.native);
         Some(WantedTable { key, table: model.tables.get(key)?, record, plan })
     });
+    let mut tables: Vec<_> = tables.collect();
+    tables.sort_by_key(|table| table.key);
+    let tables = order_collections(tables, |table| table.plan);
     let compare = |comparison: TableComparison<'_>| -> Vec<_> {
-        tables.clone().filter_map(|table| Some((table, comparison.compare(table)?))).collect()
+        tables.iter().filter_map(|&table| Some((table, comparison.compare(table)?))).collect()
     };
     let mut changes = compare(comparison);
     // The leader checks by name that a table is empty, so such a table cannot be renamed as well.
@@ -124,13 +124,13 @@ pub(crate) fn plan_changes(
         }
     }
     let is_kept = |name: &str| comparison.find_new_name(name).is_some();
-    let remaining: BTreeSet<_> = plan.collections.iter().map(|it| &it.name).collect();
-    let dropped = old.plan.collections.iter().rev();
-    let dropped = dropped.filter(|it| !remaining.contains(&it.name) && !is_kept(&it.name));
-    collections.extend(
-        dropped
-            .map(|it| CollectionChange { before: Some(remove_notes(it)), ..unchanged(&it.name) }),
-    );
+    let replaced = old.list_unshared(&derivation).map(|(_, it)| &it.translation.native);
+    let dropped =
+        replaced.filter(|it| !wanted.records.contains_key(&it.name) && !is_kept(&it.name));
+    for table in order_collections(dropped.cloned().collect(), |table| table).into_iter().rev() {
+        let change = unchanged(&table.name);
+        collections.push(CollectionChange { before: Some(table), ..change });
+    }
     for change in collections.iter_mut().filter(|it| it.before.is_some()) {
         let name = change.stored_name();
         if reader.renamed_collections.iter().any(|it| it == name) && !is_kept(name) {
@@ -159,7 +159,7 @@ pub(crate) fn plan_changes(
 /// `DROP POLICY` would leave one in force that this node has written.
 fn refuse_hidden_key(change: &CollectionChange) -> Result<(), SqlError> {
     let mut policies = change.after.iter().flat_map(|after| &after.policies);
-    if policies.all(|policy| policy["name"] != HIDDEN_KEY_POLICY) {
+    if policies.all(|policy| policy.name != HIDDEN_KEY_POLICY) {
         return Ok(());
     }
     let what = format!(
@@ -177,9 +177,11 @@ fn add_row_constraints(
     wanted: &mut WantedState,
 ) -> Result<BTreeMap<ObjectKey, String>, DefinitionError> {
     let mut unverified = BTreeMap::new();
-    for (key, derived) in &derivation.tables {
+    for (key, derived) in
+        derivation.tables.iter().filter(|(_, it)| !it.translation.row_constraints.is_empty())
+    {
         let table = &derivation.model.tables[key];
-        for constraint in list_triggered(key, table, &derived.plan) {
+        for constraint in list_triggered(key, table, &derived.translation) {
             let (function, trigger) = constraint.render_trigger();
             let name = &constraint.index.name;
             if old.stored.definitions.functions.iter().all(|it| it.source != function.source) {
@@ -203,7 +205,7 @@ fn add_row_constraints(
                     unverified.insert(key.clone(), reason);
                 }
             }
-            if let Some((_, record)) = wanted.records.get_mut(&derived.plan.name) {
+            if let Some((_, record)) = wanted.records.get_mut(&derived.collection.name) {
                 record.triggers.push(trigger);
             }
             wanted.definitions.functions.push(function);
@@ -349,7 +351,7 @@ fn check_sources(old: &StoredState<'_>, wanted: &WantedState) -> Result<(), Defi
     let shared = SqlFile { name: "_sql", content: &wanted.definitions.source };
     let mut sources: Vec<_> = tables.chain([shared]).collect();
     let remaining: BTreeSet<_> =
-        wanted.derivation.plan.collections.iter().map(|it| &it.name).collect();
+        wanted.derivation.tables.values().map(|it| &it.collection.name).collect();
     let unchanged = old
         .stored
         .collections
@@ -383,34 +385,31 @@ fn check_sources(old: &StoredState<'_>, wanted: &WantedState) -> Result<(), Defi
     Err(refuse(what, "Use plain names and standard string literals.").into())
 }
 
-/// The notes of `plan`, except those of the tables that it shares with `other`.
+/// The notes of `derivation`, except those of the tables that it shares with `other`.
 fn list_notes<'p>(
-    plan: &'p NativePlan,
-    other: &NativePlan,
-) -> impl Iterator<Item = (&'p str, &'p PlanNote)> + use<'p> {
-    let shared: BTreeSet<_> = other.collections.iter().map(Arc::as_ptr).collect();
-    let tables = plan.collections.iter().filter(move |it| !shared.contains(&Arc::as_ptr(it)));
-    let tables = tables.flat_map(|it| it.notes.iter().map(move |note| (it.source.as_str(), note)));
-    let files = plan.file_notes.iter().map(|note| ("storage.objects", note));
-    tables.chain(files).chain(plan.notes.iter().map(|note| ("", note)))
+    derivation: &'p CatalogDerivation,
+    other: &'p CatalogDerivation,
+) -> impl Iterator<Item = (String, &'p PlanNote)> {
+    let tables = derivation.list_unshared(other).flat_map(|((schema, name), table)| {
+        table.translation.notes.iter().map(move |note| (format!("{schema}.{name}"), note))
+    });
+    let files = derivation.files.notes.iter().map(|note| ("storage.objects".to_owned(), note));
+    tables.chain(files).chain(derivation.notes.iter().map(|note| (String::new(), note)))
 }
 
 /// The notes of `new` about what is new or changed, each with its table and whether `old` has it.
 fn list_changed_notes<'p>(
-    old: &NativePlan,
-    new: &'p NativePlan,
-) -> Vec<(&'p str, &'p PlanNote, bool)> {
+    old: &'p CatalogDerivation,
+    new: &'p CatalogDerivation,
+) -> Vec<(String, &'p PlanNote, bool)> {
     let known: BTreeSet<_> =
         list_notes(old, new).map(|(at, it)| (at, &it.subject, &it.text)).collect();
     let mut changed = Vec::new();
     for (table, note) in list_notes(new, old) {
-        // These describe the import of rows; `list_table_notices` replaces them.
-        let is_about_rows = matches!(
-            note.subject,
-            NoteSubject::Table(_) | NoteSubject::Column(_) | NoteSubject::Schema(_)
-        );
-        let is_known = known.contains(&(table, &note.subject, &note.text));
-        if !(is_about_rows || (is_known && note.place.is_empty())) {
+        // `list_table_notices` replaces these.
+        let is_replaced = matches!(note.subject, NoteSubject::Table(_) | NoteSubject::Schema(_));
+        let is_known = known.contains(&(table.clone(), &note.subject, &note.text));
+        if !(is_replaced || (is_known && note.place.is_empty())) {
             changed.push((table, note, is_known));
         }
     }
@@ -424,14 +423,14 @@ fn describe_subject(table: &str, note: &PlanNote) -> String {
 
 /// The notes about what has no native form, each with its table and its error.
 pub(super) fn list_refusals<'p>(
-    old: &NativePlan,
-    new: &'p NativePlan,
-) -> Vec<(&'p str, &'p PlanNote, SqlError)> {
+    old: &'p CatalogDerivation,
+    new: &'p CatalogDerivation,
+) -> Vec<(String, &'p PlanNote, SqlError)> {
     let mut refusals = Vec::new();
     for (table, note, _) in list_changed_notes(old, new) {
         // An index that is not unique cannot change a result.
         if note.kind == NoteKind::Missing && !matches!(note.subject, NoteSubject::Index(_)) {
-            let subject = describe_subject(table, note);
+            let subject = describe_subject(&table, note);
             let mut error = refuse(&subject, "Use the SQL that functions support.");
             error.message = format!("{}: {}", error.message, note.text);
             let error = if note.advice.is_empty() { error } else { advise(error, &note.advice) };
@@ -443,15 +442,15 @@ pub(super) fn list_refusals<'p>(
 
 /// Fails if something new has no native form, and reports new harmless differences.
 fn review_notes(
-    old: &NativePlan,
-    new: &NativePlan,
+    old: &CatalogDerivation,
+    new: &CatalogDerivation,
     reader: &mut DefinitionReader,
 ) -> Result<(), DefinitionError> {
     if let Some((_, note, error)) = list_refusals(old, new).into_iter().next() {
         return Err(attribute(note.place.parse().ok())(error));
     }
     for (table, note, _) in list_changed_notes(old, new).into_iter().filter(|it| !it.2) {
-        let (subject, text) = (describe_subject(table, note), &note.text);
+        let (subject, text) = (describe_subject(&table, note), &note.text);
         if note.kind == NoteKind::Missing {
             reader.notify("warning", format!("{subject} is not built: {text}; {}", note.advice));
         } else {

@@ -10,6 +10,7 @@ use aerodb_sql::names::{apply_edits, list_row_references};
 
 use super::{CollectionChange, DefinitionPlan};
 use crate::derivation::validate::evaluate_constant;
+use crate::model::api_bodies::read_json;
 use crate::model::column_edits::ColumnEdit;
 use crate::model::names::name_field;
 use crate::model::{DefinitionModel, ModelTable, name_collection};
@@ -217,29 +218,23 @@ impl CollectionChange {
 
     /// Whether it adds a unique index or a foreign key, which existing rows can violate.
     pub fn adds_constraint(&self) -> bool {
-        self.adds_reference_or(|index| index["unique"] == true)
-    }
-
-    /// Whether it adds a reference, or an index that `counts`. One that follows a renamed column is
-    /// not new.
-    fn adds_reference_or(&self, counts: impl Fn(&serde_json::Value) -> bool) -> bool {
+        // One that follows a renamed column is not new.
         let Some((before, after)) = self.before.as_ref().zip(self.after.as_ref()) else {
             return false;
         };
-        let follow = |path: &mut serde_json::Value| {
-            *path = path.as_str().and_then(|path| self.follow_path(path)).into();
-        };
-        let (mut indexes, mut references) = (before.indexes.clone(), before.references.clone());
-        references.iter_mut().filter_map(|it| it.get_mut("field")).for_each(follow);
-        for index in &mut indexes {
-            let fields = index.get_mut("fields").and_then(serde_json::Value::as_array_mut);
-            fields.into_iter().flatten().filter_map(|it| it.get_mut("path")).for_each(follow);
-            if let Some(filter) = index.get_mut("filter") {
-                self.follow_filter(filter);
+        let follow = |path: &mut String| *path = self.follow_path(path).unwrap_or_default();
+        let mut known = before.clone();
+        known.references.iter_mut().for_each(|it| follow(&mut it.field));
+        for index in &mut known.indexes {
+            index.fields.iter_mut().for_each(|it| follow(&mut it.path));
+            if !index.filter.is_empty() {
+                let mut filter = read_json(&index.filter);
+                self.follow_filter(&mut filter);
+                index.filter = filter.to_string().into();
             }
         }
-        after.indexes.iter().any(|it| counts(it) && !indexes.contains(it))
-            || after.references.iter().any(|it| !references.contains(it))
+        after.indexes.iter().any(|it| it.unique && !known.indexes.contains(it))
+            || after.references.iter().any(|it| !known.references.contains(it))
     }
 
     fn follow_filter(&self, filter: &mut serde_json::Value) {

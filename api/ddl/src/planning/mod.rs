@@ -12,21 +12,20 @@ mod index_forms;
 pub(crate) mod lenient;
 pub(crate) mod load;
 mod ownership;
+mod rebound_calls;
 pub(crate) mod restrictions;
 pub(crate) mod rewrites;
 pub(crate) mod stored_state;
 pub(crate) mod table_changes;
 pub(crate) mod upgrade;
 
-use aerodb_proto::{ChangeColumns, SqlDefinitions, SqlNotice, SqlTableSchema};
+use aerodb_proto::{ChangeColumns, NativeTable, Policy, SqlDefinitions, SqlNotice, SqlTableSchema};
 use aerodb_sql::{SqlError, contain_panics};
-use serde_json::Value;
 
 use crate::commands::grants::SERVICE_ROLE_WARNING;
 use crate::commands::reader::DefinitionReader;
 use crate::commands::script::{ScriptStatement, StatementKind};
 use crate::model::CopyOnWrite;
-use crate::model::plan::CollectionPlan;
 use catalog_provider::install_system_catalog;
 use changes::plan_changes;
 use stored_state::{PlannerCache, StoredState};
@@ -100,9 +99,9 @@ pub struct DefinitionPlan {
     /// The new definitions that belong to no collection, if they change.
     pub definitions: Option<SqlDefinitions>,
     /// The policies of `_objects` that SQL defines now.
-    pub file_policies_before: Vec<Value>,
+    pub file_policies_before: Vec<Policy>,
     /// The policies of `_objects` that SQL defines afterwards.
-    pub file_policies_after: Vec<Value>,
+    pub file_policies_after: Vec<Policy>,
     /// Skipped statements, cascades, and harmless differences from PostgreSQL.
     pub notices: Vec<SqlNotice>,
 }
@@ -114,9 +113,9 @@ pub struct CollectionChange {
     /// The collection.
     pub name: String,
     /// Its current native form, as far as SQL defines it. `None` if it is created.
-    pub before: Option<CollectionPlan>,
+    pub before: Option<NativeTable>,
     /// Its wanted native form. `None` if it is dropped.
-    pub after: Option<CollectionPlan>,
+    pub after: Option<NativeTable>,
     /// Its wanted record.
     pub table: Option<SqlTableSchema>,
     /// The collection that takes this name and keeps its rows. `before` describes that one.
@@ -209,7 +208,7 @@ pub fn apply_plan(stored: &StoredCatalog, plan: &DefinitionPlan) -> StoredCatalo
         let position = collections.iter().position(|found| found.name == change.name);
         let former = position.map(|position| collections.remove(position));
         let has_integer_ids = match &change.after {
-            Some(after) => after.definition.get("ids").is_some_and(|ids| ids == "integer"),
+            Some(after) => after.integer_ids,
             None if change.before.is_some() => continue,
             None => former.is_some_and(|former| former.has_integer_ids),
         };

@@ -6,19 +6,22 @@
 
 use std::collections::BTreeMap;
 
-use aerodb_proto::{SqlDefinitions, SqlTableSchema, SqlTranslation, SqlUpgradeOutcome};
+use aerodb_proto::{
+    NativeTable, Policy, SqlDefinitions, SqlTableSchema, SqlTranslation, SqlUpgradeOutcome,
+};
 use aerodb_sql::SqlResult;
-use serde_json::Value;
 
+use super::rebound_calls::list_rebound;
 use super::stored_state::StoredState;
 use super::table_changes::CollectionOrigins;
 use crate::derivation::CatalogDerivation;
 use crate::derivation::codec::{decode_translation, encode_translation};
 use crate::derivation::typed_records::{RecordEncoder, has_shared_objects};
-use crate::model::plan::{CollectionPlan, NoteKind, NoteSubject, PlanNote};
+use crate::model::plan::{NoteKind, NoteSubject, PlanNote};
 use crate::model::source_schema::PolicyStatement;
 use crate::model::{DefinitionModel, ModelTable};
 use crate::syntax::names::ObjectKey;
+use crate::translation::policies::name_policy;
 
 /// The collection whose policies `storage.objects` has.
 pub(super) const OBJECTS: &str = "_objects";
@@ -26,12 +29,12 @@ pub(super) const OBJECTS: &str = "_objects";
 /// What SQL owns in the collections that a plan compares.
 pub(crate) struct OwnedDefinitions {
     /// The recorded translations, by stored collection. Older records have none.
-    pub(crate) before: BTreeMap<String, CollectionPlan>,
+    pub(crate) before: BTreeMap<String, NativeTable>,
     /// The wanted translations that are not the derived ones.
-    pub(crate) kept: BTreeMap<String, CollectionPlan>,
+    pub(crate) kept: BTreeMap<String, NativeTable>,
     pub(crate) warnings: Vec<String>,
-    pub(crate) file_policies_before: Vec<Value>,
-    pub(crate) file_policies_after: Vec<Value>,
+    pub(crate) file_policies_before: Vec<Policy>,
+    pub(crate) file_policies_after: Vec<Policy>,
 }
 
 /// A change from the stored definitions to the `wanted` ones.
@@ -53,8 +56,8 @@ impl RecordedChange<'_> {
             before: BTreeMap::new(),
             kept: BTreeMap::new(),
             warnings: self.list_unrecorded_losses(),
-            file_policies_before: old.plan.file_policies.clone(),
-            file_policies_after: wanted.plan.file_policies.clone(),
+            file_policies_before: old.files.native.policies.clone(),
+            file_policies_after: wanted.files.native.policies.clone(),
         };
         if old.stored.is_below_level_10 {
             return Ok(owned);
@@ -68,15 +71,19 @@ impl RecordedChange<'_> {
             let stored = old.find_record(stored_name);
             let recorded = stored.and_then(|it| it.translation.as_deref());
             if stored.is_none() || recorded.is_some() {
-                record.translation =
-                    Some(self.record(&derived.plan, stored_name, recorded, &mut owned)?);
+                record.translation = Some(self.record(
+                    &derived.translation.native,
+                    stored_name,
+                    recorded,
+                    &mut owned,
+                ));
             }
         }
         encoder.complete_definitions(definitions)?;
         let recorded = old.stored.definitions.file_translation.as_deref();
         if recorded.is_some() || !has_shared_objects(&old.stored.definitions) {
-            let derived = describe_files(wanted.plan.file_policies.clone());
-            let translation = self.record(&derived, OBJECTS, recorded, &mut owned)?;
+            let derived = wanted.files.native.clone();
+            let translation = self.record(&derived, OBJECTS, recorded, &mut owned);
             definitions.file_translation = has_shared_objects(definitions).then_some(translation);
             owned.file_policies_before = owned.before.remove(OBJECTS).unwrap_or_default().policies;
             owned.file_policies_after = owned.kept.remove(OBJECTS).unwrap_or(derived).policies;
@@ -89,13 +96,13 @@ impl RecordedChange<'_> {
         let mut warnings = Vec::new();
         for (key, table) in self.wanted.model.tables.iter().filter(|(_, it)| it.origin.is_some()) {
             if let Some(derived) = self.wanted.tables.get(key)
-                && table.policies.iter().any(|it| is_untranslated(it, &derived.plan.notes))
+                && table.policies.iter().any(|it| is_untranslated(it, &derived.translation.notes))
                 && self
                     .old
-                    .find_record(&derived.plan.name)
+                    .find_record(&derived.collection.name)
                     .is_some_and(|it| it.translation.is_none())
             {
-                warnings.push(warn_of_untranslated(&derived.plan.name));
+                warnings.push(warn_of_untranslated(&derived.collection.name));
             }
         }
         warnings
@@ -103,7 +110,7 @@ impl RecordedChange<'_> {
 
     /// Whether the change cannot affect what the policies of `collection` mean.
     fn can_keep(&self, collection: &str) -> bool {
-        let table = self.old.tables.iter().find(|(_, table)| table.plan.name == collection);
+        let table = self.old.find_table(collection);
         table.is_some_and(|(key, _)| self.old.shares_table(self.wanted, key))
             || has_same_access(&self.old.model, &self.wanted.model)
     }
@@ -111,38 +118,57 @@ impl RecordedChange<'_> {
     /// The translation that replaces the `recorded` one.
     fn record(
         &self,
-        derived: &CollectionPlan,
+        derived: &NativeTable,
         stored_name: &str,
         recorded: Option<&SqlTranslation>,
         owned: &mut OwnedDefinitions,
-    ) -> SqlResult<Box<SqlTranslation>> {
+    ) -> Box<SqlTranslation> {
         let Some(recorded) = recorded else {
-            return Ok(Box::new(encode_translation(derived, Vec::new())));
+            return Box::new(encode_translation(derived, Vec::new()));
         };
-        let before = decode_translation(stored_name, recorded)?;
+        let before = decode_translation(stored_name, recorded);
         let mut findings = recorded.findings.clone();
-        let mut after = derived;
+        let mut after = derived.clone();
         if is_kept(recorded) && self.can_keep(stored_name) {
-            let kept = CollectionPlan { policies: before.policies.clone(), ..derived.clone() };
-            after = owned.kept.entry(derived.name.clone()).or_insert(kept);
+            after.policies.clone_from(&before.policies);
         } else {
             if is_kept(recorded) {
                 owned.warnings.push(warn_of_untranslated(stored_name));
             }
+            let native = findings.iter().filter(|it| it.outcome() == SqlUpgradeOutcome::Ambiguous);
+            avoid_names(
+                &mut after.policies,
+                &native.map(|it| it.policy.clone()).collect::<Vec<_>>(),
+            );
+            let rebound = std::cell::LazyCell::new(|| list_rebound(self.wanted));
             findings.retain(|finding| match finding.outcome() {
-                SqlUpgradeOutcome::Changed => before.policies == derived.policies,
-                SqlUpgradeOutcome::Kept | SqlUpgradeOutcome::Rebuilt => false,
-                SqlUpgradeOutcome::Ambiguous | SqlUpgradeOutcome::Rebound => true,
+                SqlUpgradeOutcome::Changed => before.policies == after.policies,
+                SqlUpgradeOutcome::Rebuilt => before == after,
+                SqlUpgradeOutcome::Rebound => {
+                    rebound.get(&after.name).is_some_and(|all| all.contains(&finding.policy))
+                }
+                SqlUpgradeOutcome::Kept => false,
+                SqlUpgradeOutcome::Ambiguous => true,
             });
         }
-        let translation = encode_translation(after, findings);
+        let translation = encode_translation(&after, findings);
         owned.before.insert(stored_name.to_owned(), before);
-        Ok(Box::new(translation))
+        if after != *derived {
+            owned.kept.insert(derived.name.clone(), after);
+        }
+        Box::new(translation)
     }
 }
 
-pub(super) fn describe_files(policies: Vec<Value>) -> CollectionPlan {
-    CollectionPlan { name: OBJECTS.to_owned(), policies, ..CollectionPlan::default() }
+/// Renames the derived `policies` whose names belong to the `native` ones.
+pub(super) fn avoid_names(policies: &mut [Policy], native: &[String]) {
+    while let Some(position) = policies.iter().position(|it| native.contains(&it.name)) {
+        let is_taken = |name: &str| {
+            native.iter().chain(policies.iter().map(|it| &it.name)).any(|it| it == name)
+        };
+        let name = name_policy(&policies[position].name, is_taken);
+        policies[position].name = name;
+    }
 }
 
 /// Whether the native policies come from an earlier translator, because this one has failed.
@@ -179,10 +205,14 @@ pub(super) fn accept_kept_policies(old: &StoredState<'_>, model: &mut Definition
         };
     for (key, table) in &mut model.tables {
         if let Some(derived) = old.tables.get(key) {
-            accept(&mut table.policies, old.model.list_policies_on(key), &derived.plan.notes);
+            accept(
+                &mut table.policies,
+                old.model.list_policies_on(key),
+                &derived.translation.notes,
+            );
         }
     }
-    accept(&mut model.file_policies, &old.model.file_policies, &old.plan.file_notes);
+    accept(&mut model.file_policies, &old.model.file_policies, &old.files.notes);
 }
 
 fn remove_place(policy: &PolicyStatement) -> PolicyStatement {

@@ -3,14 +3,13 @@
 use std::collections::BTreeMap;
 
 use aerodb_engine::sql::SqlSchema;
-use aerodb_proto::SqlTableSchema;
+use aerodb_proto::{NativeTable, SqlTableSchema};
 
 use super::CollectionChange;
 use super::column_edits::{EditedTable, follow_edits};
 use super::rewrites::{ExistingRows, TableVersion, describe_rewrite};
 use super::stored_state::StoredState;
 use crate::commands::table_renames::FORMER_TABLE;
-use crate::model::plan::CollectionPlan;
 use crate::model::{DefinitionModel, ModelTable, name_collection};
 use crate::syntax::names::ObjectKey;
 
@@ -40,7 +39,7 @@ pub(crate) struct TableComparison<'c> {
     pub(crate) compiled: &'c SqlSchema,
     pub(crate) origins: &'c CollectionOrigins,
     /// The stored translations, by collection.
-    pub(crate) recorded: &'c BTreeMap<String, CollectionPlan>,
+    pub(crate) recorded: &'c BTreeMap<String, NativeTable>,
     /// Why a table with a new constraint must be empty.
     pub(crate) unverified: &'c BTreeMap<ObjectKey, String>,
     /// The wanted definitions come from statements, and not from files.
@@ -53,13 +52,13 @@ pub(crate) struct WantedTable<'c> {
     pub(crate) key: &'c ObjectKey,
     pub(crate) table: &'c ModelTable,
     pub(crate) record: &'c SqlTableSchema,
-    pub(crate) plan: &'c CollectionPlan,
+    pub(crate) plan: &'c NativeTable,
 }
 
 impl<'c> TableComparison<'c> {
     /// The stored table whose collection is `name`.
     pub(super) fn find_stored(self, name: &str) -> Option<(&'c ObjectKey, &'c ModelTable)> {
-        self.old.model.tables.iter().find(|(key, _)| name_collection(key) == name)
+        self.old.model.tables.get_key_value(self.old.find_table(name)?.0)
     }
 
     /// The name that the stored collection `name` gets, if a wanted table has it as its origin.
@@ -68,13 +67,12 @@ impl<'c> TableComparison<'c> {
     }
 
     /// The native form of the stored collection `name`, with the new names of what it references.
-    fn describe_stored(self, name: &str) -> Option<CollectionPlan> {
-        let derived = self.old.plan.collections.iter().find(|it| it.name == name)?;
-        let mut plan = remove_notes(self.recorded.get(name).unwrap_or(derived));
-        plan.source.clone_from(&derived.source);
-        for target in plan.references.iter_mut().filter_map(|it| it.get_mut("collection")) {
-            if let Some(new) = target.as_str().and_then(|name| self.find_new_name(name)) {
-                *target = new.as_str().into();
+    fn describe_stored(self, name: &str) -> Option<NativeTable> {
+        let (_, derived) = self.old.find_table(name)?;
+        let mut plan = self.recorded.get(name).unwrap_or(&derived.native).clone();
+        for reference in &mut plan.references {
+            if let Some(new) = self.find_new_name(&reference.collection) {
+                reference.collection.clone_from(new);
             }
         }
         Some(plan)
@@ -86,7 +84,7 @@ impl<'c> TableComparison<'c> {
         let (name, origin) = (&after.name, self.origins.get(&after.name));
         let mut change = CollectionChange {
             name: name.clone(),
-            after: Some(remove_notes(after)),
+            after: Some(after.clone()),
             table: Some(record.clone()),
             renamed_from: origin.filter(|origin| *origin != name).cloned(),
             ..CollectionChange::default()
@@ -120,22 +118,18 @@ impl<'c> TableComparison<'c> {
         if origin.is_none() || (self.is_incremental && key.1 != FORMER_TABLE) {
             self.compare_rows(wanted, (stored, stored_record), &mut change);
         }
-        let differs = |member: &str| before.definition.get(member) != after.definition.get(member);
+        let renames_id = before.id_name != after.id_name;
+        let retypes_id = before.integer_ids != after.integer_ids;
         let maps_names = origin.is_some() || self.maps_columns();
-        if differs("id_name") && !differs("ids") && maps_names && change.requires_empty.is_none() {
-            let id_name = after.definition.get("id_name").and_then(|name| name.as_str());
-            change.columns.get_or_insert_default().id_name =
-                Some(id_name.unwrap_or_default().to_owned());
-        } else if differs("id_name") || differs("ids") {
+        if renames_id && !retypes_id && maps_names && change.requires_empty.is_none() {
+            change.columns.get_or_insert_default().id_name = Some(after.id_name.clone());
+        } else if renames_id || retypes_id {
             let reason = || format!("changing the primary key requires table {name} to be empty");
             change.requires_empty.get_or_insert_with(reason);
             change.is_recreated = true;
         }
         let is_same = stored_record == record
-            && before.definition == after.definition
-            && before.indexes == after.indexes
-            && before.references == after.references
-            && before.policies == after.policies
+            && before == *after
             && change.requires_empty.is_none()
             && change.columns.is_none()
             && change.renamed_from.is_none();
@@ -174,10 +168,6 @@ impl<'c> TableComparison<'c> {
         let rewrite = describe_rewrite(key, from, to, rows);
         change.requires_empty = rewrite.or_else(|| self.unverified.get(key).cloned());
     }
-}
-
-pub(super) fn remove_notes(plan: &CollectionPlan) -> CollectionPlan {
-    CollectionPlan { notes: Vec::new(), ..plan.clone() }
 }
 
 impl CollectionChange {

@@ -262,14 +262,6 @@ impl<'t> TokenCursor<'t> {
             cursor.qualified_name().filter(|_| cursor.starts_with("("))
         })
     }
-
-    /// The names that follow `FROM` or `JOIN`.
-    pub(crate) fn read_tables(self) -> impl Iterator<Item = WrittenName> {
-        self.after_each("from").chain(self.after_each("join")).filter_map(|mut cursor| {
-            while cursor.eat_any(&["(", "only"]) {}
-            cursor.qualified_name()
-        })
-    }
 }
 
 /// The tokens of `text`, with each string replaced by its own tokens, since it can be SQL.

@@ -99,7 +99,7 @@ fn constraints_without_a_native_form_get_hidden_triggers() {
     let plan = try_plan(&stored, script).unwrap();
     let sales = find_change(&plan, "sales");
     assert!(sales.requires_empty.is_some());
-    assert!(json!(sales.after.as_ref().unwrap().indexes).to_string().contains("total.$nulls"));
+    assert!(format!("{:?}", sales.after).contains("total.$nulls"));
     let files = render_after(&mut stored, script);
     assert!(!files.contains("pg_constraints") && files.contains("shops_owner_excl"), "{files}");
     assert_eq!(stored.definitions.functions.len(), 4);

@@ -73,8 +73,9 @@ impl SeededDice {
 }
 
 fn describe_derivation(state: &StoredState<'_>) -> String {
-    let collections: Vec<_> = state.tables.values().map(|table| &table.collection).collect();
-    format!("{collections:?}\n{:?}\n{:?}", state.plan, state.list_closed_access())
+    let collections: Vec<_> =
+        state.tables.values().map(|it| (&it.collection, &it.translation)).collect();
+    format!("{collections:?}\n{:?}\n{:?}", state.files, state.notes)
 }
 
 fn assert_fully_derived(stored: &StoredCatalog, history: &str) {

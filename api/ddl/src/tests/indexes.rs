@@ -1,7 +1,5 @@
 //! The native forms of indexes, across feature levels.
 
-use serde_json::Value;
-
 use super::*;
 use crate::planning::upgrade::read_translations;
 use crate::planning::{SqlFile, StoredCatalog, plan_files};
@@ -17,9 +15,9 @@ const LEVEL_9_PATHS: [&str; 5] =
     ["name.$lower", "email.$lower", "name.$substrings", "name", "name.$collate1"];
 
 /// The first field of each index that SQL owns.
-fn list_paths(stored: &StoredCatalog) -> Vec<Value> {
+fn list_paths(stored: &StoredCatalog) -> Vec<String> {
     let tables = read_translations(stored).unwrap();
-    tables["people"].indexes.iter().map(|index| index["fields"][0]["path"].clone()).collect()
+    tables["people"].indexes.iter().map(|index| index.fields[0].path.clone()).collect()
 }
 
 fn check_unchanged_by_push(stored: &StoredCatalog) {

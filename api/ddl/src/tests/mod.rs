@@ -23,6 +23,7 @@ use serde_json::json;
 
 use crate::commands::script::{StatementKind, classify_script};
 use crate::migration::plan_migration;
+use crate::model::plan::CollectionPlan;
 use crate::planning::{
     CollectionChange, DefinitionError, DefinitionPlan, SqlFile, StoredCatalog, StoredCollection,
     plan_files, plan_statements,
@@ -78,10 +79,7 @@ fn apply(stored: &mut StoredCatalog, script: &str) -> DefinitionPlan {
                 StoredCollection {
                     name: change.name.clone(),
                     table: change.table.clone(),
-                    has_integer_ids: change
-                        .after
-                        .iter()
-                        .any(|it| it.definition.contains_key("ids")),
+                    has_integer_ids: change.after.iter().any(|it| it.integer_ids),
                 }
                 .into(),
             );
@@ -106,8 +104,12 @@ fn find_change<'p>(plan: &'p DefinitionPlan, name: &str) -> &'p CollectionChange
     plan.collections.iter().find(|change| change.name == name).unwrap()
 }
 
+fn render_bodies(plan: &DefinitionPlan, name: &str) -> CollectionPlan {
+    find_change(plan, name).after.as_ref().unwrap().into()
+}
+
 fn list_policies(plan: &DefinitionPlan, name: &str) -> String {
-    json!(find_change(plan, name).after.as_ref().unwrap().policies).to_string()
+    json!(render_bodies(plan, name).policies).to_string()
 }
 
 #[test]
@@ -155,7 +157,8 @@ fn tables_get_a_native_form_and_a_record() {
     let (stored, plan) = create_catalog();
     assert_eq!(plan.collections[0].name, "boards");
     let change = find_change(&plan, "notes");
-    let (native, record) = (change.after.as_ref().unwrap(), change.table.as_ref().unwrap());
+    let native = render_bodies(&plan, "notes");
+    let record = change.table.as_ref().unwrap();
     assert_eq!(
         native.references,
         [
@@ -273,7 +276,7 @@ fn the_statements_of_a_dump_are_accepted() {
         DROP POLICY IF EXISTS old ON items;
         NOTIFY pgrst, 'reload schema';"#,
     );
-    assert_eq!(plan.collections[0].after.as_ref().unwrap().definition["ids"], "integer");
+    assert!(plan.collections[0].after.as_ref().unwrap().integer_ids);
     assert_eq!(stored.definitions.enums[0].labels, ["s"]);
     assert!(stored.definitions.sequences.is_empty());
     assert!(plan.notices.iter().any(|notice| notice.message.contains("is not built")));
@@ -334,7 +337,7 @@ fn column_grants_become_field_policies_and_follow_their_columns() {
     let mut stored = StoredCatalog::default();
     let mut list_fields = |script: &str| {
         let plan = apply(&mut stored, script);
-        let policies = &find_change(&plan, "cards").after.as_ref().unwrap().policies;
+        let policies = render_bodies(&plan, "cards").policies;
         let lists = policies.iter().filter(|policy| policy["fields"].is_array());
         lists.map(|it| json!([it["operation"], it["roles"], it["fields"]])).collect::<Vec<_>>()
     };

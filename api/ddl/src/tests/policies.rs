@@ -17,7 +17,7 @@ const TABLES: &str = "
 
 fn plan_docs(script: &str) -> CollectionPlan {
     let plan = apply(&mut StoredCatalog::default(), &format!("{TABLES} {script}"));
-    find_change(&plan, "docs").after.clone().unwrap()
+    render_bodies(&plan, "docs")
 }
 
 fn translate(definitions: &str, condition: &str) -> Value {

@@ -55,7 +55,7 @@ fn integer_columns_keep_their_stored_form_when_keys_change() {
     assert_eq!(find_record(&stored, "authors").referenced_by, ["books"]);
     let translated = read_translations(&stored).unwrap();
     assert!(translated["books"].references.is_empty());
-    assert_eq!(translated["books"].indexes[0]["name"], "books_author_fkey_rows");
+    assert_eq!(translated["books"].indexes[0].name, "books_author_fkey_rows");
 
     // A restore creates the tables from their sources.
     let files = ["authors", "books"]

@@ -74,7 +74,7 @@ fn search_indexes_get_a_native_form() {
         create index by_meaning on pages using hnsw (meaning vector_cosine_ops);
         create index by_words on pages using gin (words);";
     let plan = apply(&mut StoredCatalog::default(), script);
-    let indexes = &find_change(&plan, "pages").after.as_ref().unwrap().indexes;
+    let indexes = render_bodies(&plan, "pages").indexes;
     assert_eq!(
         indexes[0]["vector"],
         json!({ "path": "meaning", "dimensions": 3, "distance": "cosine" })

@@ -1,15 +1,13 @@
 //! The fields that a table's columns become, and what their values are.
 
+use std::collections::BTreeMap;
+
 use aerodb_sql::{RowType, SqlType, SqlValue};
 use serde_json::{Value, json};
 
-use super::references::{ReferencePlan, references};
 use crate::model::columns::{CollectionColumn, ColumnKind};
-use crate::model::names::{base_type, fields};
-use crate::model::source_schema::{DatabaseSchema, IntegerForm, TableColumn, TableSchema};
-
-/// Stands for any composite type, or an array of one. Only the interpreter can compare its values.
-pub(crate) const COMPOSITE_TYPE: &str = "record";
+use crate::model::{ColumnType, DefinitionModel, ElementType};
+use crate::syntax::names::ObjectKey;
 
 impl ColumnKind {
     /// The `count` fields of a row literal such as `(1,"a b",)`, or `None` if it is malformed.
@@ -22,87 +20,107 @@ impl ColumnKind {
     }
 }
 
-/// The columns in the table's order, as many as the table has.
-pub fn collection_columns(table: &TableSchema, schema: &DatabaseSchema) -> Vec<CollectionColumn> {
-    columns_with(table, schema, &references(schema).0)
+/// The field that stores a column.
+#[derive(Clone, Debug)]
+pub struct ColumnField {
+    /// `id` for a primary key of one column.
+    pub name: String,
+    /// What its values are in JSON.
+    pub kind: ColumnKind,
+    /// The column's type as PostgreSQL prints it, or the base type of its domain.
+    pub type_name: String,
+    /// The labels, if that type or its element is an enum.
+    pub(super) labels: Option<Vec<String>>,
 }
 
-/// The columns of a table, where all references are known.
-pub(super) fn columns_with(
-    table: &TableSchema,
-    schema: &DatabaseSchema,
-    references: &[ReferencePlan<'_>],
-) -> Vec<CollectionColumn> {
-    let is_own = |it: &TableSchema| it.schema == table.schema && it.name == table.name;
-    let own: Vec<_> = references.iter().filter(|reference| is_own(reference.table)).collect();
-    let fields = fields(table).into_iter();
-    let column = |(column, name): (&TableColumn, String)| {
-        let reference = own.iter().find(|reference| reference.column == column.name);
-        let kind = match (reference, kind_of(&column.sql_type, schema)) {
-            _ if name == "id" => id_kind(kind_of(&column.sql_type, schema)),
-            _ if column.stored_form == Some(IntegerForm::Id) => ColumnKind::IntegerId,
-            (Some(reference), _) if reference.integer_ids => ColumnKind::IntegerId,
-            (Some(_), _) => ColumnKind::Text,
-            (None, kind) => kind,
-        };
-        CollectionColumn { name, kind }
+impl ColumnField {
+    pub(super) fn new(model: &DefinitionModel, name: String, column_type: &ColumnType) -> Self {
+        let base = model.resolve_type(column_type);
+        Self {
+            name,
+            kind: find_kind(model, base, &BTreeMap::new()),
+            type_name: describe_type(base),
+            labels: base.named().and_then(|key| model.enums.get(key)).cloned(),
+        }
+    }
+
+    /// The name of its type, without a schema and modifiers.
+    pub fn name_plain_type(&self) -> &str {
+        let name = self.type_name.rsplit('.').next().unwrap_or_default();
+        name.split('(').next().unwrap_or_default()
+    }
+
+    /// The JSON Schema of its values, including null.
+    pub fn describe_values(&self) -> Value {
+        describe_values(&self.type_name, &self.kind, self.labels.as_deref())
+    }
+}
+
+pub(crate) fn describe_type(column_type: &ColumnType) -> String {
+    let element = match &column_type.element {
+        ElementType::BuiltIn(name) => match name.split_once('(') {
+            Some(("timestamp", _)) => "timestamp without time zone".to_owned(),
+            Some(("timestamptz", _)) => "timestamp with time zone".to_owned(),
+            _ => name.clone(),
+        },
+        ElementType::Named((schema, name)) => format!("{schema}.{name}"),
     };
-    fields.map(column).collect()
+    if column_type.is_array { element + "[]" } else { element }
 }
 
-/// Ids are texts.
-fn id_kind(kind: ColumnKind) -> ColumnKind {
-    if kind == ColumnKind::Integer { ColumnKind::IntegerId } else { ColumnKind::Text }
+/// What the values of each composite type are.
+pub(crate) fn list_row_kinds(model: &DefinitionModel) -> BTreeMap<&ObjectKey, ColumnKind> {
+    let mut rows = BTreeMap::new();
+    for (key, fields) in model.order_composite_types() {
+        let fields = fields.iter().map(|(name, field_type)| CollectionColumn {
+            name: name.clone(),
+            kind: find_kind(model, field_type, &rows),
+        });
+        let kind = ColumnKind::Row(fields.collect());
+        rows.insert(key, kind);
+    }
+    rows
 }
 
-/// What the values of a type are.
-pub(crate) fn kind_of(sql_type: &str, schema: &DatabaseSchema) -> ColumnKind {
-    let base = base_type(sql_type, schema);
-    if let Some(element) = base.strip_suffix("[]") {
-        // PostgreSQL does not tell `integer[]` from `integer[][]`.
-        let element = element.trim_end_matches("[]");
-        let name = base_type(element, schema).split('(').next().unwrap_or_default();
-        let element = match name.rsplit('.').next().unwrap_or_default() {
-            "box" if matches!(name, "box" | "pg_catalog.box") => ColumnKind::DelimitedText(b';'),
+/// What the values of a type are. A composite type that is not in `rows` is opaque JSON.
+pub(crate) fn find_kind(
+    model: &DefinitionModel,
+    column_type: &ColumnType,
+    rows: &BTreeMap<&ObjectKey, ColumnKind>,
+) -> ColumnKind {
+    let base = model.resolve_type(column_type);
+    let element = match &base.element {
+        ElementType::Named(key) => match rows.get(key) {
+            Some(row) => row.clone(),
+            None if model.composite_types.contains_key(key) => return ColumnKind::Json,
+            None => ColumnKind::Text,
+        },
+        ElementType::BuiltIn(name) => match name.split('(').next().unwrap_or_default() {
+            "integer" | "bigint" | "smallint" => ColumnKind::Integer,
+            "numeric" | "real" | "double precision" => ColumnKind::Number,
+            "boolean" => ColumnKind::Boolean,
+            "json" | "jsonb" => ColumnKind::Json,
+            "timestamptz" | "timestamp with time zone" => ColumnKind::DateTime,
+            "timestamp" | "timestamp without time zone" => ColumnKind::LocalDateTime,
+            "date" => ColumnKind::Date,
+            "bytea" => ColumnKind::Bytes,
+            "box" if base.is_array => ColumnKind::DelimitedText(b';'),
             // The types of PostGIS, in whichever schema it is installed.
-            "geometry" | "geography" if labels(element, schema).is_none() => {
+            name if base.is_array
+                && matches!(name.rsplit('.').next(), Some("geometry" | "geography")) =>
+            {
                 ColumnKind::DelimitedText(b':')
             }
-            _ => kind_of(element, schema),
-        };
-        return ColumnKind::Array(Box::new(element));
-    }
-    match base.split('(').next().unwrap_or_default() {
-        "integer" | "bigint" | "smallint" => ColumnKind::Integer,
-
-        "numeric" | "real" | "double precision" => ColumnKind::Number,
-        "boolean" => ColumnKind::Boolean,
-        "json" | "jsonb" | COMPOSITE_TYPE => ColumnKind::Json,
-        "timestamp with time zone" => ColumnKind::DateTime,
-        "timestamp without time zone" => ColumnKind::LocalDateTime,
-        "date" => ColumnKind::Date,
-        "bytea" => ColumnKind::Bytes,
-        _ => schema.composite_types.get(base).cloned().unwrap_or(ColumnKind::Text),
-    }
+            _ => ColumnKind::Text,
+        },
+    };
+    if base.is_array { ColumnKind::Array(Box::new(element)) } else { element }
 }
 
-/// The labels of an enum.
-pub(super) fn labels<'s>(sql_type: &str, schema: &'s DatabaseSchema) -> Option<&'s [String]> {
-    let base = base_type(sql_type, schema);
-    schema.enums.iter().find(|(name, _)| name == base).map(|(_, labels)| &labels[..])
-}
-
-/// The JSON Schema of the values of a type.
-pub(super) fn json_schema(
-    sql_type: &str,
-    kind: &ColumnKind,
-    nullable: bool,
-    schema: &DatabaseSchema,
-) -> Value {
-    let base = base_type(sql_type, schema);
+fn describe_values(base: &str, kind: &ColumnKind, labels: Option<&[String]>) -> Value {
     let (name, length) = base.split_once('(').unwrap_or((base, ""));
     let length = length.trim_end_matches(')').parse::<u64>().ok();
-    let of = |name: &str| if nullable { json!([name, "null"]) } else { json!(name) };
+    let of = |name: &str| json!([name, "null"]);
     match kind {
         ColumnKind::Json | ColumnKind::Row(_) => json!({}),
         ColumnKind::Integer => json!({ "type": of("integer") }),
@@ -117,7 +135,7 @@ pub(super) fn json_schema(
             json!({ "type": of("string") })
         }
         ColumnKind::Array(element) => {
-            let mut items = json_schema(base.trim_end_matches("[]"), element, true, schema);
+            let mut items = describe_values(base.trim_end_matches("[]"), element, labels);
             // Any array can have more dimensions. `enum` would refuse the inner arrays anyway.
             if items.get("enum").is_none()
                 && let Some(Value::Array(types)) = items.get_mut("type")
@@ -128,9 +146,9 @@ pub(super) fn json_schema(
         }
         ColumnKind::Text => {
             let mut text = json!({ "type": of("string") });
-            if let Some(labels) = labels(sql_type, schema) {
-                let null = nullable.then_some(Value::Null);
-                text["enum"] = labels.iter().map(|label| json!(label)).chain(null).collect();
+            if let Some(labels) = labels {
+                text["enum"] =
+                    labels.iter().map(|label| json!(label)).chain([Value::Null]).collect();
             } else if name == "uuid" {
                 text["format"] = json!("uuid");
             } else if let (Some(length), "character varying" | "character") = (length, name) {

@@ -1,204 +1,245 @@
 //! Unique constraints and indexes.
 
-use serde_json::{Map, Value, json};
+use aerodb_proto::{Index, IndexField};
 use sqlparser::ast::{
     BinaryOperator, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, TrimWhereField,
 };
 
+use super::columns::{ColumnField, describe_type};
+use super::layout::{RowKey, TableLayout};
 use super::policies::{DatabaseFacts, translate_index_condition};
-use super::references::lacks_reference;
 use super::sql::{bare, name_of, parse_expression, readable, text_of, uncast};
-use crate::model::columns::{CollectionColumn, ColumnKind};
-use crate::model::names::{RowKey, base_type, free_name};
-use crate::model::plan::{NoteCause, NoteKind, NoteSubject, PlanNote};
-use crate::model::source_schema::{ForeignKey, TableIndex, TableSchema};
+use crate::model::columns::ColumnKind;
+use crate::model::names::free_name;
+use crate::model::plan::{NoteKind, NoteSubject, PlanNote};
+use crate::model::{IndexKey, ModelIndex, TableDeclaration, format_origin};
+use crate::rendering::quote_name;
 
 /// Fields of an index at most.
 const FIELDS_MAX: usize = 8;
 /// The functions of one field.
 const KEY_FUNCTIONS_MAX: usize = 4;
 /// Indexes of a collection at most, references among them.
-const INDEXES_MAX: usize = 64;
+pub(crate) const INDEXES_MAX: usize = 64;
 
 /// What an index becomes.
 enum IndexOutcome {
-    /// This body, without its name.
-    Body(Map<String, Value>),
+    /// This index, without its name.
+    Built(Box<Index>),
     /// Nothing: what it does is done anyway.
     Needless,
     /// Nothing: the reason, and what to do.
     Lost(String, &'static str),
 }
 
-/// Bodies of indexes, and notes about those that have no counterpart.
-pub(super) fn indexes(
+/// A wanted native index. One SQL index can need several.
+#[derive(Clone, Default)]
+pub(crate) struct IndexRequest {
+    pub(crate) name: String,
+    pub(crate) keys: Vec<RequestedKey>,
+    pub(crate) is_unique: bool,
+    pub(crate) method: String,
+    pub(crate) condition: Option<String>,
+    pub(crate) place: String,
+}
+
+#[derive(Clone, PartialEq)]
+pub(crate) enum RequestedKey {
+    /// `functions` are those of a native path, such as `$lower`.
+    Column {
+        name: String,
+        functions: Vec<&'static str>,
+        is_descending: bool,
+    },
+    Expression(String),
+}
+
+impl IndexRequest {
+    pub(crate) fn new(table: &TableDeclaration, index: &ModelIndex) -> Self {
+        let request = |key: &IndexKey| {
+            let column = table.find_column(&key.source);
+            let is_text = column.is_some_and(|it| describe_type(&it.column_type) == "text");
+            if key.is_expression {
+                RequestedKey::Expression(key.source.clone())
+            } else if is_text && matches!(index.method.as_str(), "gin" | "gist" | "spgist") {
+                // An ordered index would refuse long strings, and serve none of the same queries.
+                RequestedKey::Expression(format!("show_trgm({})", quote_name(&key.source)))
+            } else {
+                RequestedKey::Column {
+                    name: key.source.clone(),
+                    functions: Vec::new(),
+                    is_descending: key.is_descending,
+                }
+            }
+        };
+        Self {
+            name: index.name.clone(),
+            keys: index.keys.iter().map(request).collect(),
+            is_unique: index.is_unique,
+            method: index.method.clone(),
+            condition: index.condition.clone(),
+            place: format_origin(index.origin),
+        }
+    }
+
+    /// An ascending index that no statement declares.
+    pub(crate) fn on_columns(table: &TableLayout, name: String, columns: &[String]) -> Self {
+        let keys = columns.iter().map(|name| RequestedKey::Column {
+            name: name.clone(),
+            functions: Vec::new(),
+            is_descending: false,
+        });
+        Self {
+            name,
+            keys: keys.collect(),
+            method: "btree".to_owned(),
+            place: table.place.clone(),
+            ..Self::default()
+        }
+    }
+
+    pub(crate) fn note(&self, kind: NoteKind, text: &str) -> PlanNote {
+        let subject = if self.is_unique { NoteSubject::UniqueIndex } else { NoteSubject::Index };
+        PlanNote::new(kind, subject(self.name.clone()), text).at(&self.place)
+    }
+}
+
+/// Adds `index` under `name`, or under a similar name if that one is taken.
+pub(crate) fn add_index(indexes: &mut Vec<Index>, name: &str, index: Index) {
+    let name = free_name(name, |name| indexes.iter().any(|known| known.name == name));
+    indexes.push(Index { name, ..index });
+}
+
+/// The indexes for the primary key and `requests`. Those without a native form get `notes`.
+pub(crate) fn translate_indexes(
     facts: &DatabaseFacts<'_>,
-    table: &TableSchema,
-    columns: &[CollectionColumn],
-) -> (Vec<Value>, Vec<PlanNote>) {
-    let (mut bodies, mut notes): (Vec<Value>, Vec<PlanNote>) = (Vec::new(), Vec::new());
-    let references: Vec<_> = facts
-        .references
-        .iter()
-        .filter(|reference| std::ptr::eq(reference.table, table))
-        .filter_map(|reference| reference.definition["field"].as_str())
-        .collect();
-    let key = (RowKey::of(table) == RowKey::Several).then(|| TableIndex {
-        name: format!("{}_pkey", table.name),
-        columns: table.primary_key.clone(),
-        unique: true,
-        method: "btree".to_owned(),
-        condition: None,
-        nulls_equal: false,
-        place: table.place.clone(),
-    });
-    // Unique ones first: they bind, and the others only make queries quick.
-    let lookups =
-        if facts.schema.runs_in_server { list_key_indexes(facts, table) } else { Vec::new() };
-    let (unique, others): (Vec<_>, Vec<_>) =
-        key.iter().chain(&table.indexes).chain(&lookups).partition(|index| index.unique);
-    for index in unique.into_iter().chain(others) {
-        let outcome = match outcome(facts, table, index, columns, &references) {
-            IndexOutcome::Body(_) if bodies.len() + references.len() >= INDEXES_MAX => {
-                IndexOutcome::Lost(
-                    format!("a collection can have at most {INDEXES_MAX} indexes and references"),
+    table: &TableLayout,
+    mut requests: Vec<IndexRequest>,
+    notes: &mut Vec<PlanNote>,
+) -> Vec<Index> {
+    if table.row_key == RowKey::Several {
+        let key =
+            IndexRequest::on_columns(table, format!("{}_pkey", table.key.1), &table.primary_key);
+        requests.insert(0, IndexRequest { is_unique: true, ..key });
+    }
+    // Constraints come first, because the other indexes only speed up queries.
+    requests.sort_by_key(|request| !request.is_unique);
+    let mut indexes: Vec<Index> = Vec::new();
+    for request in &requests {
+        let mut lose = |text: &str, advice: &str| {
+            notes.push(request.note(NoteKind::Missing, text).advise(advice))
+        };
+        match translate_index(facts, table, request) {
+            IndexOutcome::Built(_) if indexes.len() + table.references.len() >= INDEXES_MAX => {
+                lose(
+                    &format!("a collection can have at most {INDEXES_MAX} indexes and references"),
                     "remove an index that no query uses",
                 )
             }
-            outcome => outcome,
-        };
-        match outcome {
-            IndexOutcome::Body(mut body) => {
-                if bodies.iter().any(|known| {
-                    known.get("fields") == body.get("fields")
-                        && known.get("filter") == body.get("filter")
-                }) {
-                    continue;
+            IndexOutcome::Built(index) => {
+                let is_equal =
+                    |known: &Index| known.fields == index.fields && known.filter == index.filter;
+                if !indexes.iter().any(is_equal) {
+                    add_index(&mut indexes, &request.name, *index);
                 }
-                let name = if index.name.is_empty() { "by_fields" } else { &index.name };
-                let name = free_name(name, |name| bodies.iter().any(|body| body["name"] == name));
-                body.insert("name".to_owned(), name.into());
-                bodies.push(Value::Object(body));
             }
             IndexOutcome::Needless => {}
-            IndexOutcome::Lost(text, advice) => {
-                notes.push(note(index, NoteKind::Missing, &text, advice))
+            IndexOutcome::Lost(text, advice) => lose(&text, advice),
+        }
+    }
+    indexes
+}
+
+fn translate_key(
+    table: &TableLayout,
+    index: &IndexRequest,
+    key: &RequestedKey,
+) -> Option<IndexField> {
+    match key {
+        RequestedKey::Column { name, functions, is_descending } => {
+            let field = table.find_field(name)?;
+            let mut path = vec![field.name.as_str()];
+            if index.is_unique && field.name_plain_type() == "citext" && field.name != "id" {
+                path.push("$lower");
+            } else {
+                path.extend(functions.iter().copied());
             }
+            Some(IndexField { path: path.join("."), descending: *is_descending })
         }
-        if index.unique && index.nulls_equal {
-            notes.push(note(
-                index,
-                NoteKind::Differs,
-                "multiple documents can have null in the indexed fields",
-                "require a value in the schema",
-            ));
+        RequestedKey::Expression(source) => {
+            let expression = parse_expression(source).ok()?;
+            let path = match find_path(&expression, table) {
+                None if index.is_unique => find_computed_path(&expression, table),
+                path => path,
+            };
+            Some(IndexField { path: path?, descending: false })
         }
     }
-    (bodies, notes)
 }
 
-/// Indexes that find the referencing rows of the foreign keys that SQL enforces.
-fn list_key_indexes(facts: &DatabaseFacts<'_>, table: &TableSchema) -> Vec<TableIndex> {
-    let is_indexed = |columns: &[String]| {
-        let mut whole = table.indexes.iter().filter(|index| index.condition.is_none());
-        table.primary_key.starts_with(columns)
-            || whole.any(|index| index.columns.starts_with(columns))
-    };
-    let keys = table.foreign_keys.iter().filter(|key| lacks_reference(facts.schema, table, key));
-    let index = |key: &ForeignKey| TableIndex {
-        name: format!("{}_rows", key.name),
-        columns: key.columns.clone(),
-        method: "btree".to_owned(),
-        place: table.place.clone(),
-        ..TableIndex::default()
-    };
-    keys.filter(|key| !is_indexed(&key.columns)).map(index).collect()
-}
-
-fn outcome(
-    facts: &DatabaseFacts<'_>,
-    table: &TableSchema,
-    index: &TableIndex,
-    columns: &[CollectionColumn],
-    references: &[&str],
-) -> IndexOutcome {
-    let mut fields: Vec<Value> = Vec::new();
-    let mut paths: Vec<String> = Vec::new();
-    for column in &index.columns {
-        let (name, order) = match column.strip_suffix(" desc") {
-            Some(name) if !column.starts_with('(') => (name, "desc"),
-            _ => (column.as_str(), "asc"),
-        };
-        // The server appends the functions of a native path to a column.
-        let start =
-            name.find(".$").filter(|_| facts.schema.runs_in_server && !name.starts_with('('));
-        let (name, functions) = name.split_at(start.unwrap_or(name.len()));
-        let computed = || find_computed_path(name, table, columns).filter(|_| index.unique);
-        let Some(path) = path_of(name, table, columns).or_else(computed) else {
-            return lost_expression(index, column);
-        };
-        let mut declared = table.columns.iter().filter(|column| column.name == name);
-        let ignores_case = declared
-            .any(|it| base_type(&it.sql_type, facts.schema).rsplit('.').next() == Some("citext"));
-        let path = if index.unique && ignores_case && path != "id" {
-            path + ".$lower"
-        } else {
-            path + functions
-        };
-        if !paths.contains(&path) {
-            fields.push(json!({ "path": path, "order": order }));
-            paths.push(path);
-        }
-    }
-    if paths.first().is_none_or(|path| path == "id")
-        || (index.unique && paths.iter().any(|path| path == "id"))
-    {
-        // Documents are found by their ids, of which no two are equal.
-        return IndexOutcome::Needless;
-    }
-    let kind =
-        |path: &str| columns.iter().find(|column| column.name == path).map(|column| &column.kind);
-    let is_whole = |path: &String| {
-        matches!(kind(path), Some(ColumnKind::Json)) || is_special(path, table, columns)
-    };
-    if let Some(path) = paths.iter().find(|path| is_special(path, table, columns))
+/// Why an ordered index on `fields` would not serve the queries of `index`.
+fn find_unordered(
+    table: &TableLayout,
+    index: &IndexRequest,
+    fields: &[IndexField],
+) -> Option<IndexOutcome> {
+    let mut columns =
+        fields.iter().filter_map(|key| table.fields.iter().find(|it| it.name == key.path));
+    if let Some(field) = columns.clone().find(|field| is_special(field))
         && let Some(advice) = search_index(&index.method)
     {
-        let text = format!("`{path}` requires a different kind of index");
-        return IndexOutcome::Lost(text, advice);
+        let text = format!("`{}` requires a different kind of index", field.name);
+        return Some(IndexOutcome::Lost(text, advice));
     }
-    if let Some(path) = paths.iter().find(|path| is_whole(path)) {
-        return IndexOutcome::Lost(
-            format!("`{path}` is not indexed: {} has no equivalent", index.method),
-            "create an index on the nested fields that queries use, such as `data.city`",
-        );
+    let field = columns.find(|field| field.kind == ColumnKind::Json || is_special(field))?;
+    Some(IndexOutcome::Lost(
+        format!("`{}` is not indexed: {} has no equivalent", field.name, index.method),
+        "create an index on the nested fields that queries use, such as `data.city`",
+    ))
+}
+
+fn translate_index(
+    facts: &DatabaseFacts<'_>,
+    table: &TableLayout,
+    index: &IndexRequest,
+) -> IndexOutcome {
+    let mut fields: Vec<IndexField> = Vec::new();
+    for key in &index.keys {
+        let Some(field) = translate_key(table, index, key) else {
+            return lost_expression(index, key);
+        };
+        if fields.iter().all(|known| known.path != field.path) {
+            fields.push(field);
+        }
     }
-    if !index.unique
+    let is_id = |field: &IndexField| field.path == "id";
+    if fields.first().is_none_or(is_id) || (index.is_unique && fields.iter().any(is_id)) {
+        // Documents are stored by their IDs, which are unique.
+        return IndexOutcome::Needless;
+    }
+    if let Some(lost) = find_unordered(table, index, &fields) {
+        return lost;
+    }
+    if !index.is_unique
         && index.condition.is_none()
-        && paths.len() == 1
-        && references.contains(&&*paths[0])
+        && fields.len() == 1
+        && table.references.iter().any(|reference| reference.field == fields[0].path)
     {
         // A reference is an index, too.
         return IndexOutcome::Needless;
     }
-    if fields.len() > FIELDS_MAX {
-        if index.unique {
-            return IndexOutcome::Lost(
-                format!("the index has {} fields, but the maximum is {FIELDS_MAX}", fields.len()),
-                "concatenate the values into one field, and create a unique index on it",
-            );
-        }
-        fields.truncate(FIELDS_MAX);
+    if index.is_unique && fields.len() > FIELDS_MAX {
+        return IndexOutcome::Lost(
+            format!("the index has {} fields, but the maximum is {FIELDS_MAX}", fields.len()),
+            "concatenate the values into one field, and create a unique index on it",
+        );
     }
-    let mut body = Map::new();
-    body.insert("fields".to_owned(), fields.into());
-    if index.unique {
-        body.insert("unique".to_owned(), true.into());
-    }
+    fields.truncate(FIELDS_MAX);
+    let mut built = Index { fields, unique: index.is_unique, ..Index::default() };
     if let Some(condition) = &index.condition {
         match translate_index_condition(facts, table, condition) {
-            Some(filter) => drop(body.insert("filter".to_owned(), filter)),
-            None if index.unique => {
+            Some(filter) => built.filter = filter.to_string().into(),
+            None if index.is_unique => {
                 return IndexOutcome::Lost(
                     format!(
                         "the index condition has no equivalent filter: {}",
@@ -211,23 +252,17 @@ fn outcome(
             None => {}
         }
     }
-    IndexOutcome::Body(body)
+    IndexOutcome::Built(Box::new(built))
 }
 
 /// The path of `lower`, `upper` or `trim` of a string, such as `email.$lower`.
-fn find_computed_path(
-    text: &str,
-    table: &TableSchema,
-    columns: &[CollectionColumn],
-) -> Option<String> {
-    let expression = parse_expression(text).ok()?;
-    let (operand, functions) = split_key_functions(&expression);
-    let path = path_of(&format!("({operand})"), table, columns)?;
+fn find_computed_path(expression: &Expr, table: &TableLayout) -> Option<String> {
+    let (operand, functions) = split_key_functions(expression);
+    let path = find_path(operand, table)?;
     // The string functions would not apply to the stored value of another type.
-    let is_string =
-        |column: &CollectionColumn| column.name != path || column.kind == ColumnKind::Text;
+    let is_string = |column: &ColumnField| column.name != path || column.kind == ColumnKind::Text;
     let is_supported =
-        (1..=KEY_FUNCTIONS_MAX).contains(&functions.len()) && columns.iter().all(is_string);
+        (1..=KEY_FUNCTIONS_MAX).contains(&functions.len()) && table.fields.iter().all(is_string);
     is_supported.then(|| format!("{path}.{}", functions.join(".")))
 }
 
@@ -276,14 +311,9 @@ fn split_key_function(call: &Expr) -> Option<(&'static str, &Expr)> {
 }
 
 /// The path of an indexed column, or of `(data ->> 'city')`.
-fn path_of(text: &str, table: &TableSchema, columns: &[CollectionColumn]) -> Option<String> {
-    if !text.starts_with('(') {
-        let at = table.columns.iter().position(|column| column.name == text)?;
-        return Some(columns[at].name.clone());
-    }
-    let expression = parse_expression(text).ok()?;
+fn find_path(expression: &Expr, table: &TableLayout) -> Option<String> {
     let mut names = Vec::new();
-    let mut rest = bare(&expression);
+    let mut rest = bare(expression);
     while let Expr::BinaryOp {
         left,
         op: BinaryOperator::Arrow | BinaryOperator::LongArrow,
@@ -295,7 +325,7 @@ fn path_of(text: &str, table: &TableSchema, columns: &[CollectionColumn]) -> Opt
         rest = bare(left);
     }
     let Expr::Identifier(column) = rest else { return None };
-    names.push(path_of(&name_of(column), table, columns)?);
+    names.push(table.find_field(&name_of(column))?.name.clone());
     names.reverse();
     Some(names.join("."))
 }
@@ -313,11 +343,8 @@ fn search_index(method: &str) -> Option<&'static str> {
 }
 
 /// Whether values of a column mean more than their text: full texts, vectors, places.
-fn is_special(path: &str, table: &TableSchema, columns: &[CollectionColumn]) -> bool {
-    let at = columns.iter().position(|column| column.name == path);
-    let sql_type = at.map_or("", |at| &table.columns[at].sql_type);
-    let name = sql_type.rsplit('.').next().unwrap_or_default();
-    let name = name.split('(').next().unwrap_or_default();
+fn is_special(field: &ColumnField) -> bool {
+    let name = field.name_plain_type();
     matches!(
         name,
         "tsvector"
@@ -332,32 +359,13 @@ fn is_special(path: &str, table: &TableSchema, columns: &[CollectionColumn]) -> 
     ) || name.ends_with("range")
 }
 
-fn lost_expression(index: &TableIndex, column: &str) -> IndexOutcome {
-    let advice = match index.unique {
-        true => {
-            "store the result of the expression in a separate field, and create a unique index on \
-             it"
-        }
-        false => {
-            "store the result of the expression in a separate field, and create an index on it"
-        }
+fn lost_expression(index: &IndexRequest, key: &RequestedKey) -> IndexOutcome {
+    let advice = if index.is_unique {
+        "store the result of the expression in a separate field, and create a unique index on it"
+    } else {
+        "store the result of the expression in a separate field, and create an index on it"
     };
-    let column = readable(column);
-    IndexOutcome::Lost(format!("expression indexes are not supported: {column}"), advice)
-}
-
-fn note(index: &TableIndex, kind: NoteKind, text: &str, advice: &str) -> PlanNote {
-    let name = index.name.clone();
-    PlanNote {
-        kind,
-        cause: NoteCause::Other,
-        subject: if index.unique {
-            NoteSubject::UniqueIndex(name)
-        } else {
-            NoteSubject::Index(name)
-        },
-        place: index.place.clone(),
-        text: text.to_owned(),
-        advice: advice.to_owned(),
-    }
+    let (RequestedKey::Column { name: source, .. } | RequestedKey::Expression(source)) = key;
+    let text = format!("expression indexes are not supported: ({})", readable(source));
+    IndexOutcome::Lost(text, advice)
 }

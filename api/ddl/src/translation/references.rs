@@ -1,183 +1,161 @@
 //! Foreign keys become references.
 
-use serde_json::{Value, json};
+use std::collections::{BTreeMap, BTreeSet};
 
-use crate::model::names::{RowKey, collection_of, collections, field_of, is_app_table};
-use crate::model::plan::{NoteCause, NoteKind, NoteSubject, PlanNote};
-use crate::model::source_schema::{DatabaseSchema, ForeignKey, IntegerForm, TableSchema};
+use aerodb_engine::credential::USERS;
+use aerodb_proto::{NativeTable, NewReference, OnDelete};
+
+use super::layout::TableLayout;
+use crate::model::columns::ColumnKind;
+use crate::model::plan::{NoteKind, NoteSubject, PlanNote};
+use crate::model::source_schema::ForeignKey;
+use crate::model::{DefinitionModel, ModelTable, is_key};
+use crate::syntax::names::ObjectKey;
 
 /// The references of one collection.
 const REFERENCES_MAX: usize = 32;
 /// The references to one collection.
 pub(crate) const REFERRERS_MAX: usize = 512;
 
-/// A foreign key that becomes a reference.
-#[derive(Debug)]
-pub(super) struct ReferencePlan<'s> {
-    /// The table that has it.
-    pub(super) table: &'s TableSchema,
-    /// Its column.
-    pub(super) column: &'s str,
-    /// The ids that it leads to are integers.
-    pub(super) integer_ids: bool,
-    /// The entry of `references`.
-    pub(super) definition: Value,
-}
-
-/// Foreign keys that have no counterpart, with the reason and what to do.
-type LostKey<'s> = (&'s TableSchema, PlanNote);
-
 /// Whether a key references something other than a table's ID, so that only SQL can enforce it.
-pub(crate) fn is_sql_key(schema: &DatabaseSchema, key: &ForeignKey) -> bool {
-    let target = schema.tables.iter().find(|it| it.schema == key.table.0 && it.name == key.table.1);
-    target.is_some_and(|target| {
-        is_app_table(schema, target) && !key.references_id(&target.primary_key)
-    })
-}
-
-/// Whether the server enforces a key of `table` without a native reference.
-pub(super) fn lacks_reference(
-    schema: &DatabaseSchema,
-    table: &TableSchema,
-    key: &ForeignKey,
-) -> bool {
-    let mut columns = table.columns.iter().filter(|column| key.columns.contains(&column.name));
-    is_sql_key(schema, key) || columns.any(|column| column.stored_form == Some(IntegerForm::Number))
-}
-
-impl ForeignKey {
-    /// Whether it references the document ID of a table with this primary key.
-    pub(crate) fn references_id(&self, primary_key: &[String]) -> bool {
-        self.columns.len() == 1
-            && primary_key.len() == 1
-            && (self.referred.is_empty() || self.referred == primary_key)
+pub(crate) fn is_sql_key(model: &DefinitionModel, key: &ForeignKey) -> bool {
+    match model.tables.get(&key.table) {
+        Some(target) => !key.references_id(&target.primary_key),
+        None => model.is_native(&key.table) && !key.references_id(&["id".to_owned()]),
     }
 }
 
-/// The references of all tables, and notes about the others.
-pub(super) fn references(schema: &DatabaseSchema) -> (Vec<ReferencePlan<'_>>, Vec<LostKey<'_>>) {
-    let (mut plans, mut lost): (Vec<ReferencePlan<'_>>, Vec<LostKey<'_>>) =
-        (Vec::new(), Vec::new());
-    let named = collections(schema);
-    for (table, _) in &named {
-        let table = *table;
-        for (at, key) in table.foreign_keys.iter().enumerate() {
-            // Of two equal keys, PostgreSQL applies the older one's action first, which leaves
-            // nothing for the other to do.
-            let is_equal = |older: &ForeignKey| {
-                older.columns == key.columns
-                    && older.table == key.table
-                    && is_sql_key(schema, older) == is_sql_key(schema, key)
-            };
-            if table.foreign_keys[..at].iter().any(is_equal) {
-                continue;
-            }
-            if schema.runs_in_server && lacks_reference(schema, table, key) {
-                continue;
-            }
-            match reference(table, key, (schema, &named), &plans) {
-                Ok((plan, difference)) => {
-                    plans.push(plan);
-                    lost.extend(difference.map(|(text, advice)| {
-                        (table, note(NoteKind::Differs, table, key, &text, advice))
-                    }));
-                }
-                Err((text, advice)) => {
-                    lost.push((table, note(NoteKind::Missing, table, key, &text, advice)));
-                }
-            }
-        }
+/// Whether the IDs of a table or native collection are integers.
+pub(crate) fn has_integer_ids(model: &DefinitionModel, key: &ObjectKey) -> bool {
+    match model.tables.get(key) {
+        Some(table) => model.find_integer_id(table).is_some(),
+        None => key.0 == "public" && model.native_collections.get(&key.1) == Some(&true),
     }
-    (plans, lost)
 }
 
-/// What happens to a key, and what to do.
-type Difference = (String, &'static str);
+/// Of two equal keys, PostgreSQL applies the older one's action first, which leaves nothing for the
+/// other to do.
+pub(crate) fn list_distinct_keys<'t>(
+    model: &DefinitionModel,
+    table: &'t ModelTable,
+) -> Vec<&'t ForeignKey> {
+    let mut seen = BTreeSet::new();
+    let keys = table.foreign_keys.iter();
+    keys.filter(|&key| seen.insert((&key.columns, &key.table, is_sql_key(model, key)))).collect()
+}
 
-fn reference<'s>(
-    table: &'s TableSchema,
-    key: &'s ForeignKey,
-    (schema, named): (&DatabaseSchema, &[(&TableSchema, String)]),
-    others: &[ReferencePlan<'_>],
-) -> Result<(ReferencePlan<'s>, Option<Difference>), Difference> {
-    let [column] = &key.columns[..] else {
-        return Err((
-            format!(
-                "a reference must have exactly one field, but this key has {}",
-                key.columns.join(", ")
-            ),
+/// The note about a key that exceeds a limit of references.
+pub(crate) fn report_too_many(key: &ForeignKey) -> PlanNote {
+    let text = format!(
+        "a collection can have at most {REFERENCES_MAX} outgoing and {REFERRERS_MAX} incoming \
+         references"
+    );
+    report_lost(key, text).advise("delete referencing documents in a trigger")
+}
+
+fn report_lost(key: &ForeignKey, text: String) -> PlanNote {
+    PlanNote::new(NoteKind::Missing, NoteSubject::ForeignKey(key.name.clone()), text)
+}
+
+/// The collection whose IDs `key` references.
+fn find_target(model: &DefinitionModel, key: &ForeignKey) -> Result<String, Box<PlanNote>> {
+    let refuse = |text: String, advice: &str| Err(Box::new(report_lost(key, text).advise(advice)));
+    if key.columns.len() != 1 {
+        let columns = key.columns.join(", ");
+        return refuse(
+            format!("a reference must have exactly one field, but this key has {columns}"),
             "reference the other document's ID, or enforce the key in a function that performs \
              the write",
-        ));
-    };
+        );
+    }
     let target = format!("{}.{}", key.table.0, key.table.1);
-    let Some(collection) = collection_of(named, &key.table) else {
-        return Err((
+    let is_to_users = is_key(&key.table, "auth", "users");
+    if !(is_to_users || model.tables.contains_key(&key.table) || model.is_native(&key.table)) {
+        return refuse(
             format!("{target} is not migrated to a collection"),
             "enforce the foreign key in a function that performs the write",
-        ));
-    };
-    let referred =
-        schema.tables.iter().find(|it| it.schema == key.table.0 && it.name == key.table.1);
-    let referred_key = referred.map_or(RowKey::Text, RowKey::of);
-    let id = match referred {
-        Some(table) if collection != "_users" => table.primary_key.clone(),
-        _ => vec!["id".to_owned()],
-    };
-    if id.len() != 1 || !(key.referred.is_empty() || key.referred == id) {
-        return Err((
+        );
+    }
+    if is_sql_key(model, key) || (is_to_users && !key.references_id(&["id".to_owned()])) {
+        return refuse(
             format!(
                 "the foreign key references {} of {target}, but a reference must point to an ID",
                 key.referred.join(", ")
             ),
             "store the other document's ID in the field, or enforce the key in a function that \
              performs the write",
-        ));
+        );
     }
-    let field = field_of(table, column);
-    let is_own = |other: &&ReferencePlan<'_>| std::ptr::eq(other.table, table);
-    let leads_there = |other: &&ReferencePlan<'_>| other.definition["collection"] == collection;
-    if others.iter().filter(is_own).count() >= REFERENCES_MAX
-        || others.iter().filter(leads_there).count() >= REFERRERS_MAX
-    {
-        return Err((
-            format!(
-                "a collection can have at most {REFERENCES_MAX} outgoing and {REFERRERS_MAX} \
-                 incoming references"
-            ),
-            "delete referencing documents in a trigger",
-        ));
-    }
-    let (on_delete, difference) = match key.on_delete.as_str() {
-        "cascade" => ("cascade", None),
-        "set null" if field != "id" => ("set_null", None),
-        "set default" if !schema.runs_in_server => (
-            "restrict",
-            Some((
-                format!("a delete in {target} is rejected instead of setting the default"),
-                "choose `set_null` or `cascade` in the collection's references",
-            )),
-        ),
-        _ => ("restrict", None),
-    };
-    let definition = json!({ "field": field, "collection": collection, "on_delete": on_delete });
-    let integer_ids = referred_key == RowKey::Integer;
-    Ok((ReferencePlan { table, column, integer_ids, definition }, difference))
+    Ok(if is_to_users { USERS.name.to_owned() } else { model.name_collection(&key.table) })
 }
 
-fn note(
-    kind: NoteKind,
-    table: &TableSchema,
-    key: &ForeignKey,
-    text: &str,
-    advice: &str,
-) -> PlanNote {
-    PlanNote {
-        kind,
-        cause: NoteCause::Other,
-        subject: NoteSubject::ForeignKey(key.name.clone()),
-        place: table.place.clone(),
-        text: text.to_owned(),
-        advice: advice.to_owned(),
+impl TableLayout {
+    /// Adds the reference of `key` and returns true, or notes why it has none.
+    pub(crate) fn add_reference(&mut self, model: &DefinitionModel, key: &ForeignKey) -> bool {
+        let collection = match find_target(model, key) {
+            Ok(collection) if self.references.len() < REFERENCES_MAX => collection,
+            result => {
+                let note = result.err().map_or_else(|| report_too_many(key), |note| *note);
+                self.key_notes.push(note.at(&self.place));
+                return false;
+            }
+        };
+        let Some(position) = self.find_position(&key.columns[0]) else { return false };
+        let field = &mut self.fields[position];
+        if field.name != "id" && field.kind != ColumnKind::IntegerId {
+            field.kind = if has_integer_ids(model, &key.table) {
+                ColumnKind::IntegerId
+            } else {
+                ColumnKind::Text
+            };
+        }
+        let on_delete = match key.on_delete.as_str() {
+            "cascade" => OnDelete::Cascade,
+            "set null" if field.name != "id" => OnDelete::SetNull,
+            _ => OnDelete::Restrict,
+        };
+        self.references.push(NewReference {
+            field: field.name.clone(),
+            collection,
+            on_delete: on_delete.into(),
+        });
+        true
     }
+}
+
+/// Puts referenced collections first, and otherwise keeps the order. A cycle is broken at the first
+/// collection that is left.
+pub(crate) fn order_collections<P>(
+    collections: Vec<P>,
+    describe: impl Fn(&P) -> &NativeTable,
+) -> Vec<P> {
+    let plans: Vec<&NativeTable> = collections.iter().map(describe).collect();
+    let positions: BTreeMap<&str, usize> =
+        plans.iter().map(|plan| plan.name.as_str()).zip(0..).collect();
+    let mut referrers = vec![Vec::new(); plans.len()];
+    let mut missing_targets = vec![0_usize; plans.len()];
+    for (position, plan) in plans.iter().enumerate() {
+        let names = plan.references.iter().map(|reference| reference.collection.as_str());
+        for &target in names.filter_map(|name| positions.get(name)) {
+            if target != position {
+                referrers[target].push(position);
+                missing_targets[position] += 1;
+            }
+        }
+    }
+    let mut ready: BTreeSet<usize> =
+        (0..plans.len()).filter(|position| missing_targets[*position] == 0).collect();
+    let mut waiting: BTreeMap<usize, P> = collections.into_iter().enumerate().collect();
+    let mut ordered = Vec::with_capacity(waiting.len());
+    while let Some(next) = ready.pop_first().or_else(|| waiting.keys().next().copied()) {
+        let Some(plan) = waiting.remove(&next) else { continue };
+        ordered.push(plan);
+        for &referrer in &referrers[next] {
+            missing_targets[referrer] -= 1;
+            if missing_targets[referrer] == 0 {
+                ready.insert(referrer);
+            }
+        }
+    }
+    ordered
 }

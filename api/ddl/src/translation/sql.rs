@@ -1,7 +1,10 @@
 //! Names, types and expressions as `sqlparser` reads them.
 
 use aerodb_sql::MeteredDialect;
-use sqlparser::ast::{ArrayElemTypeDef, DataType, Expr, Ident, ObjectName, Value};
+use sqlparser::ast::{
+    ArrayElemTypeDef, BinaryOperator, DataType, Expr, Function, FunctionArg, FunctionArgExpr,
+    FunctionArguments, Ident, ObjectName, Value,
+};
 use sqlparser::dialect::PostgreSqlDialect;
 use sqlparser::parser::Parser;
 use sqlparser::tokenizer::{Token, Tokenizer};
@@ -10,24 +13,24 @@ use sqlparser::tokenizer::{Token, Tokenizer};
 const EXPRESSION_BYTES_MAX: usize = 16 << 10;
 
 /// A name as PostgreSQL has it: in small letters unless it is quoted.
-pub(crate) fn name_of(ident: &Ident) -> String {
+pub fn name_of(ident: &Ident) -> String {
     if ident.quote_style.is_some() { ident.value.clone() } else { ident.value.to_lowercase() }
 }
 
 /// The parts of a name, such as `["auth", "uid"]`.
-pub(crate) fn parts_of(name: &ObjectName) -> Vec<String> {
+pub fn parts_of(name: &ObjectName) -> Vec<String> {
     name.0.iter().filter_map(|part| part.as_ident()).map(name_of).collect()
 }
 
 /// The schema and the name of a table or type; `public` where no schema is named.
-pub(crate) fn table_name(name: &ObjectName) -> (String, String) {
+pub fn table_name(name: &ObjectName) -> (String, String) {
     let mut parts = parts_of(name);
     let last = parts.pop().unwrap_or_default();
     (parts.pop().unwrap_or_else(|| "public".to_owned()), last)
 }
 
 /// A type as PostgreSQL prints it.
-pub(crate) fn type_text(data_type: &DataType) -> String {
+pub fn type_text(data_type: &DataType) -> String {
     match data_type {
         DataType::Array(
             ArrayElemTypeDef::SquareBracket(element, _) | ArrayElemTypeDef::AngleBracket(element),
@@ -160,7 +163,7 @@ fn normal_type(text: &str) -> String {
 }
 
 /// Reads an expression. `Err` says in words why it cannot be read.
-pub(crate) fn parse_expression(text: &str) -> Result<Expr, String> {
+pub fn parse_expression(text: &str) -> Result<Expr, String> {
     if text.len() > EXPRESSION_BYTES_MAX {
         return Err(format!("the expression exceeds {EXPRESSION_BYTES_MAX} bytes"));
     }
@@ -174,7 +177,7 @@ pub(crate) fn parse_expression(text: &str) -> Result<Expr, String> {
 }
 
 /// An expression without parentheses around it.
-pub(crate) fn bare(mut expression: &Expr) -> &Expr {
+pub fn bare(mut expression: &Expr) -> &Expr {
     while let Expr::Nested(inner) = expression {
         expression = inner;
     }
@@ -182,7 +185,7 @@ pub(crate) fn bare(mut expression: &Expr) -> &Expr {
 }
 
 /// An expression without parentheses and casts around it.
-pub(crate) fn uncast(expression: &Expr) -> &Expr {
+pub fn uncast(expression: &Expr) -> &Expr {
     match bare(expression) {
         Expr::Cast { expr, .. } => uncast(expr),
         other => other,
@@ -191,7 +194,7 @@ pub(crate) fn uncast(expression: &Expr) -> &Expr {
 
 /// An expression as notes show it: without quotes that its names do not need, and types in small
 /// letters.
-pub(crate) fn readable(sql: &str) -> String {
+pub fn readable(sql: &str) -> String {
     let tokens = Tokenizer::new(&PostgreSqlDialect {}, sql).with_unescape(false).tokenize();
     let Ok(tokens) = tokens else { return sql.to_owned() };
     let is_small =
@@ -213,7 +216,7 @@ pub(crate) fn readable(sql: &str) -> String {
 }
 
 /// The text of a literal.
-pub(crate) fn text_of(value: &Value) -> Option<&str> {
+pub fn text_of(value: &Value) -> Option<&str> {
     match value {
         Value::SingleQuotedString(text)
         | Value::EscapedStringLiteral(text)
@@ -221,6 +224,32 @@ pub(crate) fn text_of(value: &Value) -> Option<&str> {
         Value::DollarQuotedString(text) => Some(&text.value),
         _ => None,
     }
+}
+
+/// The parts of `a and b and c`, without a call for each of them.
+pub fn chain<'e>(expression: &'e Expr, operator: &BinaryOperator) -> Vec<&'e Expr> {
+    let mut parts = Vec::new();
+    let mut rest = bare(expression);
+    while let Expr::BinaryOp { left, op, right } = rest {
+        if op != operator {
+            break;
+        }
+        parts.push(&**right);
+        rest = bare(left);
+    }
+    parts.push(rest);
+    parts.reverse();
+    parts
+}
+
+/// The arguments of a call. `None`: they have names, or are no values.
+pub fn arguments(function: &Function) -> Option<Vec<&Expr>> {
+    let FunctionArguments::List(list) = &function.args else { return Some(Vec::new()) };
+    let value = |argument| match argument {
+        &FunctionArg::Unnamed(FunctionArgExpr::Expr(ref value)) => Some(value),
+        _ => None,
+    };
+    list.args.iter().map(value).collect()
 }
 
 #[cfg(test)]

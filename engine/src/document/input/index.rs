@@ -5,6 +5,8 @@ mod text;
 
 use aerodb_proto as proto;
 
+pub use text::define_text_index;
+
 use super::{Error, InputErrorKind, body, check_collection_name};
 use crate::base::limits::Limits;
 use crate::document::filter::Filter;
@@ -70,24 +72,7 @@ pub fn index(bytes: &[u8], limits: &Limits) -> Result<proto::Index, Error> {
                 index.ttl_seconds = Some(seconds.ok_or_else(problem)?);
             }
             "filter" if value.is_null() => {}
-            "filter" => {
-                let filter = Filter::parse(&value).map_err(|error| {
-                    Error::new(
-                        InputErrorKind::Malformed,
-                        error.code(),
-                        format!("{path}{}", error.path),
-                        error.message,
-                    )
-                })?;
-                if filter.has_search() {
-                    return Err(invalid(&path, "an index filter cannot contain search operators"));
-                }
-                if filter.has_typed_test() {
-                    // Entries must not change when the interpreter does.
-                    return Err(invalid(&path, "an index filter cannot contain $typed"));
-                }
-                index.filter = value.to_bytes().into();
-            }
+            "filter" => index.filter = read_filter(&value)?,
             _ => {
                 let message = "unknown field: an index requires `name` and one of `fields`, `text`, `geo` \
                      or `vector`, and accepts `unique`, `filter` and `ttl_seconds`";
@@ -100,6 +85,46 @@ pub fn index(bytes: &[u8], limits: &Limits) -> Result<proto::Index, Error> {
             }
         }
     }
+    check_shape(index)
+}
+
+/// Validates the paths and the filter of an index that SQL defines, and canonicalizes the filter.
+///
+/// # Errors
+/// If one of them is invalid.
+pub fn derived_index(mut index: proto::Index, limits: &Limits) -> Result<proto::Index, Error> {
+    let ordered = index.fields.iter().map(|field| split_key_functions(&field.path).0);
+    let searched = index.text.iter().flat_map(|text| &text.fields).map(|field| field.path.as_str());
+    for path in ordered.chain(searched).chain(index.vector.iter().map(|it| it.path.as_str())) {
+        FieldPath::parse(path).map_err(|error| invalid("/fields", error.to_string()))?;
+    }
+    if !index.filter.is_empty() {
+        index.filter = read_filter(&body(&index.filter, limits)?)?;
+    }
+    check_shape(index)
+}
+
+fn read_filter(value: &Value) -> Result<bytes::Bytes, Error> {
+    let path = "/filter";
+    let filter = Filter::parse(value).map_err(|error| {
+        Error::new(
+            InputErrorKind::Malformed,
+            error.code(),
+            format!("{path}{}", error.path),
+            error.message,
+        )
+    })?;
+    if filter.has_search() {
+        return Err(invalid(path, "an index filter cannot contain search operators"));
+    }
+    if filter.has_typed_test() {
+        // Entries must not change when the interpreter does.
+        return Err(invalid(path, "an index filter cannot contain $typed"));
+    }
+    Ok(value.to_bytes().into())
+}
+
+fn check_shape(index: proto::Index) -> Result<proto::Index, Error> {
     if search::is_search_index(&index) {
         check_name(&index)?;
         search::check(&index)?;

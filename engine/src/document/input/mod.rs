@@ -14,7 +14,7 @@ use crate::document::json::{self, Value};
 use crate::document::order::{DISTANCE, RELEVANCE};
 use crate::document::update::DocumentUpdate;
 
-pub use index::index;
+pub use index::{define_text_index, derived_index, index};
 pub use system::{SystemCollection, SystemWrite, WriteTarget};
 
 /// The member that holds the excerpts of a text search.

@@ -6,6 +6,7 @@ mod connection;
 mod documents;
 mod dump;
 mod equal_rows;
+mod fallback;
 mod files;
 mod jobs;
 mod partitions;
@@ -16,13 +17,6 @@ mod table_reader;
 #[cfg(test)]
 mod tests;
 
-pub use aerodb_ddl::{
-    AccessOptions, CollectionColumn, ColumnKind, collection_columns, document_id, plan_project,
-};
-pub use aerodb_ddl::{
-    AccessRestriction, DatabaseSchema, DomainType, ForeignKey, PolicyStatement, ROW_OPERATIONS,
-    Routine, SchemaGrant, SqlStatement, TableCheck, TableColumn, TableGrant, TableIndex,
-    TableSchema, TableTrigger, TriggerAction,
-};
+pub use aerodb_ddl::{AccessOptions, ColumnKind, SqlStatement};
 
 pub use project::{PostgresProject, open_database, open_dump, open_dump_with};

@@ -4,7 +4,7 @@ use std::io::Read;
 use std::path::PathBuf;
 
 use aerodb_ddl::{
-    AccessOptions, AdoptionPlan, SourceDatabase, SourceKind, describe_custom_settings,
+    AccessOptions, AdoptionPlan, SourceDatabase, SourceKind, SourceTable, describe_custom_settings,
     plan_adoption, read_source,
 };
 
@@ -12,13 +12,13 @@ use crate::postgres::accounts::{AccountReader, count_users, describe_sign_in};
 use crate::postgres::connection::read_database;
 use crate::postgres::documents::{DocumentWriter, changed_values, describe_unchecked_values};
 use crate::postgres::dump::DumpContent;
+use crate::postgres::fallback::plan_fallback;
 use crate::postgres::files::{bucket_plans, read_files};
 use crate::postgres::jobs::add_jobs;
 use crate::postgres::partitions::join_partitions;
 use crate::postgres::rows::{RowPart, RowSource, TableRows};
 use crate::postgres::sources::read_paths;
 use crate::postgres::table_reader::TableReader;
-use crate::postgres::{TableSchema, plan_project};
 use crate::storable::ConversionLog;
 use crate::{
     NoteCause, NoteKind, PlanNote, ProjectPlan, RecordStream, SourceDocument, SourceError,
@@ -91,11 +91,10 @@ impl PostgresProject {
     ) -> Result<Self, SourceError> {
         let statements = std::mem::take(&mut content.statements);
         let mut source = read_source(statements, kind, options).map_err(SourceError::new)?;
-        let schema = &mut source.schema;
         for (assumed, name) in &content.assumed {
             // Definitions without a schema are taken for those of `public`.
             let is_in = |schema_name: &str| {
-                schema.tables.iter().any(|it| it.schema == schema_name && it.name == *name)
+                source.tables.iter().any(|it| it.key.0 == schema_name && it.key.1 == *name)
             };
             if !is_in(assumed)
                 && is_in("public")
@@ -104,15 +103,15 @@ impl PostgresProject {
                 content.rows.entry(("public".to_owned(), name.clone())).or_default().extend(parts);
             }
         }
-        join_partitions(&source.statements, schema, &mut content.rows);
+        join_partitions(&mut source, &mut content.rows);
         let mut undefined: Vec<_> = content
             .rows
             .iter()
             .filter(|((table_schema, name), parts)| {
                 let is_it =
-                    |table: &TableSchema| table.schema == *table_schema && table.name == *name;
+                    |table: &SourceTable| table.key.0 == *table_schema && table.key.1 == *name;
                 !SERVICE_SCHEMAS.contains(&&table_schema[..])
-                    && !schema.tables.iter().any(is_it)
+                    && !source.tables.iter().any(is_it)
                     && parts.iter().any(|part| part.count != Some(0))
             })
             .collect();
@@ -148,17 +147,17 @@ impl PostgresProject {
     }
 
     /// The table that a collection of the plan is made of.
-    fn table_of(&self, source: &str) -> Option<&TableSchema> {
-        self.source.schema.tables.iter().find(|table| {
-            let name = source.strip_prefix(&table.schema[..]);
-            name.and_then(|name| name.strip_prefix('.')) == Some(&table.name[..])
+    fn table_of(&self, source: &str) -> Option<&SourceTable> {
+        self.source.tables.iter().find(|table| {
+            let name = source.strip_prefix(&table.key.0[..]);
+            name.and_then(|name| name.strip_prefix('.')) == Some(&table.key.1[..])
         })
     }
 
     /// Reads a table of Supabase's services by the names of its columns.
     fn table(&self, schema: &str, table: &str) -> TableReader<'_> {
-        let is_it = |it: &&TableSchema| it.schema == schema && it.name == table;
-        let defined = self.source.schema.tables.iter().find(is_it);
+        let is_it = |it: &&SourceTable| it.key.0 == schema && it.key.1 == table;
+        let defined = self.source.tables.iter().find(is_it);
         let columns = defined.map(|table| table.columns.iter().map(|it| it.name.clone()).collect());
         TableReader::new(self.parts(schema, table), columns.unwrap_or_default())
     }
@@ -166,8 +165,8 @@ impl PostgresProject {
     /// Notes about what the app may need of Supabase's services, and the source does not provide.
     fn describe_services(&self, plan: &ProjectPlan) -> Vec<PlanNote> {
         let mut notes = Vec::new();
-        let has_storage = self.source.schema.tables.iter().any(|table| table.schema == "storage");
-        if self.source.schema.has_all_grants && !has_storage && !plan.buckets.is_empty() {
+        let has_storage = self.source.tables.iter().any(|table| table.key.0 == "storage");
+        if self.source.settings.has_all_grants && !has_storage && !plan.buckets.is_empty() {
             let text = "the dump has buckets, but not the policies of their files";
             let note = PlanNote::new(NoteKind::Missing, "storage policies", text);
             notes.push(note.advise("add the output of `supabase db dump -s auth,storage`"));
@@ -185,17 +184,18 @@ impl PostgresProject {
         let (identities, factors) =
             (self.table("auth", "identities"), self.table("auth", "mfa_factors"));
         user_notes.extend(describe_sign_in(identities, factors));
-        self.source.schema.user_roles = roles;
-        let mut plan = plan_project(&self.source.schema, self.origin.clone());
+        self.source.settings.user_roles = roles;
+        let mut plan =
+            ProjectPlan { origin: self.origin.clone(), ..plan_fallback(&self.source).plan };
         plan.notes.extend(self.notes.iter().cloned());
-        if !self.source.schema.fails_closed {
+        if !self.source.settings.fails_closed {
             plan.notes.extend(describe_custom_settings(&self.source.statements));
         }
         for collection in &mut plan.collections {
             let Some(table) = self.table_of(&collection.source) else { continue };
-            let parts = self.parts(&table.schema, &table.name);
+            let parts = self.parts(&table.key.0, &table.key.1);
             collection.documents = parts.iter().map(RowPart::count_rows).sum();
-            collection.notes.extend(changed_values(table, &self.source.schema, parts));
+            collection.notes.extend(changed_values(table, parts));
         }
         let buckets = bucket_plans(
             self.table("storage", "buckets"),
@@ -221,7 +221,9 @@ impl SourceProject for PostgresProject {
 
     fn plan_sql(&mut self, absent: &[String]) -> Option<Result<AdoptionPlan, String>> {
         let base = self.plan().map_err(|error| error.problem);
-        let mut adoption = base.and_then(|base| plan_adoption(&self.source, &base, absent));
+        let mut adoption = base.and_then(|base| {
+            plan_adoption(&self.source, &plan_fallback(&self.source), &base, absent)
+        });
         if let Ok(adoption) = &mut adoption {
             add_jobs(self.table("cron", "job"), adoption);
             let notes = self.describe_services(&adoption.plan);
@@ -230,9 +232,9 @@ impl SourceProject for PostgresProject {
         // Only this plan can have the verdict that the app runs unchanged.
         for collection in adoption.iter_mut().flat_map(|it| &mut it.plan.collections) {
             let Some(table) = self.table_of(&collection.source) else { continue };
-            let mut parts = self.parts(&table.schema, &table.name).iter();
+            let mut parts = self.parts(&table.key.0, &table.key.1).iter();
             if parts.any(|part| matches!(part.source, RowSource::Query { .. })) {
-                collection.notes.extend(describe_unchecked_values(table, &self.source.schema));
+                collection.notes.extend(describe_unchecked_values(table));
             }
         }
         Some(adoption)
@@ -258,14 +260,14 @@ impl SourceProject for PostgresProject {
         let table = self
             .table_of(source)
             .ok_or_else(|| SourceError::new(format!("no table maps to collection {collection}")))?;
-        let parts = self.parts(&table.schema, &table.name);
+        let parts = self.parts(&table.key.0, &table.key.1);
         // Without this, each table of a lost database would look like one with a bad row.
         for part in parts {
             if let RowSource::Query { connection, .. } = &part.source {
                 connection.check()?;
             }
         }
-        let mut writer = DocumentWriter::new(table, &self.source.schema);
+        let mut writer = DocumentWriter::new(table);
         let mut reader = TableReader::new(parts, Vec::new());
         Ok(Box::new(std::iter::from_fn(move || {
             reader.next_with(|part, row, number, is_first| {
@@ -280,10 +282,11 @@ impl SourceProject for PostgresProject {
 
     fn users(&mut self) -> Result<RecordStream<'_, SourceUser>, SourceError> {
         let identities = self.table("auth", "identities");
-        let (users, schema) = (self.table("auth", "users"), &self.source.schema);
+        let users = self.table("auth", "users");
+        let source = &self.source;
         Ok(Box::new(AccountReader::new(users, identities)?.map(move |user| {
             let user = user?;
-            let role = user.role.as_deref().and_then(|role| schema.find_substitute_role(role));
+            let role = user.role.as_deref().and_then(|role| source.find_substitute_role(role));
             Ok(SourceUser { role: role.map(str::to_owned).or(user.role), ..user })
         })))
     }

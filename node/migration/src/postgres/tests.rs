@@ -18,6 +18,8 @@ use crate::postgres::table_reader::TableReader;
 use crate::{NoteKind, SourceError, SourceProject};
 
 mod access;
+mod adopted_dumps;
+mod adoption;
 
 /// The rows of each table, with their values.
 type TableTexts = BTreeMap<String, Vec<Vec<String>>>;

@@ -37,7 +37,7 @@ impl TestCluster {
                     StoredCollection {
                         name: change.name.clone(),
                         table: change.table.clone(),
-                        has_integer_ids: it.definition.contains_key("ids"),
+                        has_integer_ids: it.integer_ids,
                     }
                     .into()
                 }));

@@ -1,5 +1,6 @@
 //! Lists, replaces and removes the pieces of SQL that a model stores.
 
+use aerodb_sql::CodeFacts;
 use aerodb_sql::names::{CatalogObject, ObjectRename};
 
 use crate::model::source_schema::PolicyStatement;
@@ -54,6 +55,16 @@ impl Definition {
                 Ok(trigger) => format!("trigger {}", trigger.name),
                 Err(_) => "a trigger".to_owned(),
             },
+        }
+    }
+
+    /// What it reads and calls, including in a body that is bound only when it runs.
+    pub(crate) fn collect_facts(&self) -> CodeFacts {
+        match self.kind {
+            DefinitionKind::View | DefinitionKind::Function | DefinitionKind::Trigger => {
+                CodeFacts::of_script(&self.source)
+            }
+            _ => CodeFacts::of_expression(&self.source),
         }
     }
 

@@ -214,9 +214,9 @@ impl LenientReader {
     fn remove_untranslated(&mut self, old: &StoredState<'_>, compiled: &CopyOnWrite<SqlSchema>) {
         let mut model = self.copy_settled().model;
         choose_forms(old, &mut model, true);
-        let plan = CatalogDerivation::new(model, compiled.clone(), Some(&old.derivation)).plan;
+        let plan = CatalogDerivation::new(model, compiled.clone(), Some(&old.derivation));
         let mut policies = self.list_policies();
-        for (source, note, error) in list_refusals(&old.plan, &plan) {
+        for (source, note, error) in list_refusals(old, &plan) {
             let is_it = |key: &ObjectKey| format!("{}.{}", key.0, key.1) == source;
             let refused = policies.extract_if(.., |(key, policy)| {
                 is_it(key)

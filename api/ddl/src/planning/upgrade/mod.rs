@@ -1,24 +1,23 @@
 //! Brings stored definitions up to date: it imports those from below feature level 10, and derives
-//! the policies of an older translator again. Nothing is validated, so no definition can block it.
+//! the tables of an older translator again. Nothing is validated, so no definition can block it.
 
 mod policy_owners;
 
 use std::collections::BTreeMap;
 
-use aerodb_proto::{SqlDefinitions, SqlTableSchema, SqlTranslation};
+use aerodb_proto::{NativeTable, Policy, SqlDefinitions, SqlTableSchema, SqlTranslation};
 use aerodb_sql::SqlResult;
-use serde_json::Value;
 
 pub use policy_owners::{InferredOwners, infer_policy_owners};
 
 use super::load::find_table_key;
-use super::ownership::{OBJECTS, describe_files, is_untranslated};
+use super::ownership::{OBJECTS, avoid_names, is_untranslated};
+use super::rebound_calls::list_rebound;
 use super::stored_state::StoredState;
-use super::table_changes::remove_notes;
 use super::{StoredCatalog, run_guarded};
+use crate::derivation::TableTranslation;
 use crate::derivation::codec::{TRANSLATOR_VERSION, decode_translation};
 use crate::derivation::typed_records::{RecordEncoder, has_shared_objects};
-use crate::model::plan::{CollectionPlan, PlanNote};
 use crate::model::source_schema::PolicyStatement;
 
 /// The outdated records, with their declarations and identities. They still have their former
@@ -37,30 +36,40 @@ pub struct CatalogUpgrade {
 #[derive(Debug)]
 pub struct NewTranslation {
     /// Its native form.
-    pub plan: CollectionPlan,
+    pub plan: NativeTable,
     /// The SQL policies that it cannot translate.
     pub untranslated: Vec<String>,
+    /// Describes the calls that mean another function than in the release that stored them.
+    pub rebound: Vec<String>,
     has_only_untranslated: bool,
 }
 
 impl NewTranslation {
-    fn new(plan: CollectionPlan, policies: &[PolicyStatement], notes: &[PlanNote]) -> Self {
-        let untranslated = policies.iter().filter(|policy| is_untranslated(policy, notes));
+    fn new(derived: &TableTranslation, policies: &[PolicyStatement]) -> Self {
+        let untranslated = policies.iter().filter(|policy| is_untranslated(policy, &derived.notes));
         let untranslated: Vec<_> = untranslated.map(|policy| policy.name.clone()).collect();
         let has_only_untranslated = !policies.is_empty() && untranslated.len() == policies.len();
-        Self { plan, untranslated, has_only_untranslated }
+        Self {
+            plan: derived.native.clone(),
+            untranslated,
+            rebound: Vec::new(),
+            has_only_untranslated,
+        }
     }
 
     /// The new form, with those of the policies `in_force` that depend on an untranslated one.
-    pub fn merge(&self, in_force: &[Value]) -> CollectionPlan {
-        let is_kept = |policy: &&Value| {
-            let name = policy["name"].as_str().unwrap_or_default();
+    /// None has the name of a `native` policy.
+    pub fn merge(&self, in_force: &[Policy], native: &[String]) -> NativeTable {
+        let is_kept = |policy: &&Policy| {
+            let name = &policy.name;
             self.has_only_untranslated
                 || self.untranslated.iter().any(|source| policy_owners::depends_on(name, source))
         };
         let translated = self.plan.policies.iter().filter(|policy| !is_kept(policy));
-        let policies = translated.chain(in_force.iter().filter(is_kept)).cloned().collect();
-        CollectionPlan { policies, ..self.plan.clone() }
+        let mut policies: Vec<_> =
+            translated.chain(in_force.iter().filter(is_kept)).cloned().collect();
+        avoid_names(&mut policies, native);
+        NativeTable { policies, ..self.plan.clone() }
     }
 }
 
@@ -89,34 +98,45 @@ fn upgrade_records(old: &StoredState<'_>) -> SqlResult<CatalogUpgrade> {
     let encoder = RecordEncoder::new(model, old.compiled.catalog(), model.tables.keys());
     let mut definitions = old.stored.definitions.clone();
     let mut tables = Vec::new();
-    for derived in &old.plan.collections {
-        let mut plan = remove_notes(derived);
-        let record = old.find_record(&plan.name).filter(|it| is_table_outdated(&plan.name, it));
+    let mut rebound = list_rebound(old);
+    for (key, derived) in &old.tables {
+        let name = &derived.collection.name;
+        let record = old.find_record(name).filter(|it| is_table_outdated(name, it));
         let Some(mut record) = record.cloned() else { continue };
-        let Some(key) = find_table_key(&plan.name, &record) else { continue };
-        encoder.complete_table(&key, &mut record)?;
-        if let Some(recorded) = &record.translation {
-            // Indexes stay as they were built, until a statement changes the table.
-            let built = decode_translation(&plan.name, recorded)?;
-            plan = CollectionPlan { policies: plan.policies, ..built };
+        encoder.complete_table(key, &mut record)?;
+        let mut new = NewTranslation::new(&derived.translation, model.list_policies_on(key));
+        match &record.translation {
+            Some(recorded) => keep_constraints(&mut new.plan, decode_translation(name, recorded)),
+            None => new.rebound.extend(rebound.remove(name).unwrap_or_default()),
         }
-        tables.push((
-            record,
-            NewTranslation::new(plan, model.list_policies_on(&key), &derived.notes),
-        ));
+        tables.push((record, new));
     }
     let files = are_definitions_outdated(&definitions).then(|| {
-        let plan = describe_files(old.plan.file_policies.clone());
-        NewTranslation::new(plan, &model.file_policies, &old.plan.file_notes)
+        let mut new = NewTranslation::new(&old.files, &model.file_policies);
+        if definitions.file_translation.is_none() {
+            new.rebound.extend(rebound.remove(OBJECTS).unwrap_or_default());
+        }
+        new
     });
     encoder.complete_definitions(&mut definitions)?;
     definitions.closed_access = old.list_closed_access();
     Ok(CatalogUpgrade { tables, definitions, files })
 }
 
+/// Keeps the form of IDs, and the unique indexes and references that have no successor. Replacing
+/// them with checks in SQL needs the validation of a statement that changes the table.
+fn keep_constraints(new: &mut NativeTable, mut built: NativeTable) {
+    built.indexes.retain(|old| old.unique && new.indexes.iter().all(|it| it.name != old.name));
+    built.references.retain(|old| new.references.iter().all(|it| it.field != old.field));
+    new.indexes.extend(built.indexes);
+    new.references.extend(built.references);
+    new.integer_ids = built.integer_ids;
+    new.id_name = built.id_name;
+}
+
 /// What SQL owns in each collection that it created, and in `_objects`. Only records that have not
 /// been upgraded yet are translated for this.
-pub fn read_translations(stored: &StoredCatalog) -> SqlResult<BTreeMap<String, CollectionPlan>> {
+pub fn read_translations(stored: &StoredCatalog) -> SqlResult<BTreeMap<String, NativeTable>> {
     let mut records = Vec::new();
     for collection in &stored.collections {
         if let Some(table) = &collection.table
@@ -128,18 +148,18 @@ pub fn read_translations(stored: &StoredCatalog) -> SqlResult<BTreeMap<String, C
     if has_shared_objects(&stored.definitions) {
         records.push((OBJECTS, &stored.definitions.file_translation));
     }
-    let mut plans = vec![describe_files(Vec::new())];
+    let mut plans = vec![NativeTable { name: OBJECTS.to_owned(), ..NativeTable::default() }];
     if records.iter().any(|(_, recorded)| recorded.is_none()) {
         let imported =
             run_guarded(|| StoredState::load(stored)).map_err(|failure| failure.error)?;
-        plans.extend(imported.plan.collections.iter().map(|plan| remove_notes(plan)));
-        plans.push(describe_files(imported.plan.file_policies.clone()));
+        plans.extend(imported.tables.values().map(|table| table.translation.native.clone()));
+        plans.push(imported.files.native.clone());
     }
     let mut owned = BTreeMap::new();
     owned.extend(plans.into_iter().map(|plan| (plan.name.clone(), plan)));
     for (name, recorded) in records {
         if let Some(recorded) = recorded {
-            owned.insert(name.to_owned(), decode_translation(name, recorded)?);
+            owned.insert(name.to_owned(), decode_translation(name, recorded));
         }
     }
     Ok(owned)

@@ -10,6 +10,7 @@ use aerodb_proto::{Policy, PolicyOperation};
 use aerodb_sql::SqlResult;
 use serde_json::Value;
 
+use crate::model::api_bodies::{name_operation, read_json};
 use crate::model::name_collection;
 use crate::model::source_schema::PolicyStatement;
 use crate::planning::load::load_stored;
@@ -20,13 +21,15 @@ const NAME_BYTES_MAX: usize = 64;
 /// The restrictive policies that belong to no single SQL policy.
 const FIXED_NAMES: [&str; 3] = [READABLE_POLICY, UNEXPOSED_POLICY, HIDDEN_KEY_POLICY];
 
-/// The native policies that have generated names, but are not in the current translation.
+/// The native policies that have generated names, but differ from the current translation.
 #[derive(Debug, Default, PartialEq)]
 pub struct InferredOwners {
     /// Those of an earlier translation.
     pub former: Vec<String>,
     /// Those that the native API can have created as well.
     pub ambiguous: Vec<String>,
+    /// Those that no earlier translation explains, although the current one wants their names.
+    pub contested: Vec<String>,
 }
 
 /// Classifies the `live` policies of `collection`, whose current translation is `derived`. `stored`
@@ -34,7 +37,7 @@ pub struct InferredOwners {
 pub fn infer_policy_owners(
     stored: &StoredCatalog,
     collection: &str,
-    derived: &[Value],
+    derived: &[Policy],
     live: &[Policy],
 ) -> SqlResult<InferredOwners> {
     let model = run_guarded(|| load_stored(stored)).map_err(|failure| failure.error)?;
@@ -45,7 +48,13 @@ pub fn infer_policy_owners(
         None => return Ok(InferredOwners::default()),
     };
     let mut owners = InferredOwners::default();
-    for policy in live.iter().filter(|policy| derived.iter().all(|it| it["name"] != policy.name)) {
+    for policy in live {
+        if derived.iter().any(|it| it.name == policy.name) {
+            if is_contested(declared, policy, derived, live) {
+                owners.contested.push(policy.name.clone());
+            }
+            continue;
+        }
         let mut sources = declared.iter().filter(|source| can_generate(source, policy)).peekable();
         let is_former = if sources.peek().is_some() {
             sources.any(|source| is_former_part(source, policy, derived, live))
@@ -65,14 +74,23 @@ pub fn infer_policy_owners(
     Ok(owners)
 }
 
-fn name_operation(policy: &Policy) -> &'static str {
-    match policy.operation() {
-        PolicyOperation::Select => "select",
-        PolicyOperation::Insert => "insert",
-        PolicyOperation::Update => "update",
-        PolicyOperation::Delete => "delete",
-        PolicyOperation::All | PolicyOperation::Unknown => "all",
-    }
+/// Whether `policy` only happens to have the name of a part that an earlier release did not need.
+fn is_contested(
+    declared: &[PolicyStatement],
+    policy: &Policy,
+    derived: &[Policy],
+    live: &[Policy],
+) -> bool {
+    // An entry that has only a name claims the policy, whatever it is.
+    let is_claimed = derived
+        .iter()
+        .filter(|it| it.name == policy.name)
+        .any(|it| it.operation() == PolicyOperation::Unknown || is_same_rule(policy, it));
+    let number = declared.iter().filter_map(|it| find_part_number(&it.name, &policy.name)).min();
+    let mut sources = declared.iter().filter(|source| can_generate(source, policy));
+    !is_claimed
+        && number > Some(1)
+        && !sources.any(|source| is_former_part(source, policy, derived, live))
 }
 
 fn shorten(name: &str, bytes_max: usize) -> &str {
@@ -111,7 +129,7 @@ fn can_generate(source: &PolicyStatement, policy: &Policy) -> bool {
 fn is_former_part(
     source: &PolicyStatement,
     policy: &Policy,
-    derived: &[Value],
+    derived: &[Policy],
     live: &[Policy],
 ) -> bool {
     let find_number = |name: &str| find_part_number(&source.name, name);
@@ -122,15 +140,11 @@ fn is_former_part(
     if number.map(usize::from) != Some(earlier.len() + 1) {
         return false;
     }
-    let current: Vec<_> =
-        derived.iter().filter(|it| it["name"].as_str().and_then(find_number).is_some()).collect();
+    let current: Vec<_> = derived.iter().filter(|it| find_number(&it.name).is_some()).collect();
     let is_target = |role: &String| {
-        let is_listed = |part: &&Value| {
-            part["roles"].as_array().is_some_and(|all| all.iter().any(|it| it == role))
-        };
         source.roles.is_empty()
             || source.roles.iter().any(|it| it == role || it == "public")
-            || current.iter().any(is_listed)
+            || current.iter().any(|part| part.roles.contains(role))
     };
     // If the first parts are as today, the translator had no reason to add another one.
     let is_unchanged = !current.is_empty()
@@ -139,7 +153,7 @@ fn is_former_part(
         other.operation == policy.operation
             && other.roles.iter().any(|it| policy.roles.contains(it))
     });
-    // Only a condition on the caller's claims was split into alternatives.
+    // Only a condition on optional claims was split into alternatives.
     let has_claims = reads_claims(policy) || earlier.iter().copied().any(reads_claims);
     let is_open = policy.using[..] == *b"{}" && policy.check.is_empty();
     let is_plausible = !is_alternative || current.is_empty() || (has_claims && !is_open);
@@ -153,29 +167,28 @@ fn reads_claims(policy: &Policy) -> bool {
         .any(|json| serde_json::from_slice::<Value>(json).is_ok_and(|it| has_variable(&it)))
 }
 
+fn is_optional_claim(variable: &str) -> bool {
+    variable.strip_prefix("$auth.").is_some_and(|claim| !matches!(claim, "uid" | "role"))
+}
+
 fn has_variable(filter: &Value) -> bool {
     match filter {
-        Value::String(operand) => operand.starts_with("$auth."),
+        Value::String(operand) => is_optional_claim(operand),
         Value::Array(items) => items.iter().any(has_variable),
         Value::Object(members) => {
-            members.iter().any(|(name, it)| name.starts_with("$auth.") || has_variable(it))
+            members.iter().any(|(name, it)| is_optional_claim(name) || has_variable(it))
         }
         _ => false,
     }
 }
 
-fn is_same_rule(policy: &Policy, derived: &Value) -> bool {
-    let roles = derived["roles"].as_array().map(Vec::as_slice).unwrap_or_default();
-    let has_filter = |member: &str, stored: &[u8]| {
-        derived.get(member).is_none_or(|it| {
-            serde_json::from_slice::<Value>(stored).is_ok_and(|known| known == *it)
-        })
-    };
-    derived["operation"] == name_operation(policy)
-        && roles.len() == policy.roles.len()
-        && policy.roles.iter().all(|role| roles.iter().any(|it| it == role))
-        && has_filter("using", &policy.using)
-        && has_filter("check", &policy.check)
+fn is_same_rule(policy: &Policy, derived: &Policy) -> bool {
+    policy.operation == derived.operation
+        && policy.restrictive == derived.restrictive
+        && policy.roles.len() == derived.roles.len()
+        && policy.roles.iter().all(|role| derived.roles.contains(role))
+        && read_json(&policy.using) == read_json(&derived.using)
+        && read_json(&policy.check) == read_json(&derived.check)
 }
 
 /// Whether it has the name and form of a policy that is generated from grants or settings.

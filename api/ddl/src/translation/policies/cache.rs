@@ -1,17 +1,17 @@
 //! Results that the translation needs many times: for each role, for the check of updated rows, and
 //! for each lookup into a table.
 
-use std::cell::{OnceCell, RefCell};
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use aerodb_sql::logical::LogicalSource;
 use sqlparser::ast::Expr;
 
 use super::facts::FilterObstacle;
 use super::formula::Formula;
-use super::source_catalog::SourceCatalog;
-use crate::model::columns::CollectionColumn;
+use crate::translation::layout::TableLayout;
 use crate::translation::sql::parse_expression;
 
 /// The results of one function, by its arguments.
@@ -44,11 +44,10 @@ type CallKey = (usize, Option<Vec<String>>);
 
 /// What has been translated for one database.
 #[derive(Default)]
-pub(in crate::translation) struct TranslationCache {
+pub(crate) struct TranslationCache {
     expressions: ResultCache<String, Result<Rc<Expr>, String>>,
     /// By a table's schema and name.
-    pub(super) columns: ResultCache<(String, String), Rc<[CollectionColumn]>>,
-    pub(super) source_catalog: OnceCell<SourceCatalog>,
+    pub(super) layouts: ResultCache<(String, String), Option<Arc<TableLayout>>>,
     pub(super) conditions: ResultCache<ConditionKey, Rc<LogicalSource>>,
     pub(super) bodies: ResultCache<CallKey, Option<Rc<LogicalSource>>>,
     /// Also by the caller's role.

@@ -58,7 +58,7 @@ impl FilterTranslator<'_> {
     /// Without PostgreSQL's rules, a policy for `authenticated` also applies to custom roles.
     fn read_role(&self) -> FilterValue {
         let role = self.caller.role();
-        if role == "authenticated" && !self.facts.schema.has_postgres_rules {
+        if role == "authenticated" && !self.facts.model.postgres_rules {
             self.read_variable("$auth.role", VariableKind::Required)
         } else {
             FilterValue::Constant(SqlValue::text(role))

@@ -2,14 +2,15 @@
 //! or as if a policy admitted no row.
 
 use aerodb_engine::policy::UNEXPOSED_POLICY;
-use aerodb_proto::SqlClosedAccess;
-use serde_json::{Value, json};
+use aerodb_proto::{Policy, SqlClosedAccess};
 
 use super::facts::DatabaseFacts;
-use super::free_name;
+use super::formula::Formula;
 use super::grants::{CALLERS, TableAccess};
-use crate::model::source_schema::{ROW_OPERATIONS, TableSchema};
-use crate::translation::routines::may_use_schema;
+use super::{PolicyRule, add_policy};
+use crate::model::api_bodies::name_operation;
+use crate::model::source_schema::ROW_OPERATIONS;
+use crate::translation::layout::TableLayout;
 
 /// The SQLSTATE of a missing privilege.
 pub(super) const DENIED: &str = "42501";
@@ -17,42 +18,37 @@ pub(super) const DENIED: &str = "42501";
 pub(super) const RECURSIVE: &str = "42P17";
 
 /// Closes a table that only SQL may reach to all other routes, if `bodies` open anything.
-pub(in crate::translation) fn hide_unexposed(access: &TableAccess, bodies: &mut Vec<Value>) {
+pub(in crate::translation) fn hide_unexposed(access: &TableAccess, bodies: &mut Vec<Policy>) {
     if access.is_unexposed && !bodies.is_empty() {
-        let body = json!({
-            "name": free_name(UNEXPOSED_POLICY, bodies),
-            "operation": "all",
-            "roles": CALLERS,
-            "kind": "restrictive",
-            "using": { "id": { "$in": [] } },
-        });
-        bodies.push(body);
+        let closed = PolicyRule::new("all", Formula::NEVER);
+        add_policy(bodies, UNEXPOSED_POLICY, closed.require(&CALLERS));
     }
 }
 
 /// The responses for `collection`, which stores `table` and has the policies `bodies`.
-pub(in crate::translation) fn list_closed_access(
+pub(crate) fn list_closed_access(
     facts: &DatabaseFacts<'_>,
-    (table, collection): (&TableSchema, &str),
+    table: &TableLayout,
+    collection: &str,
     access: &TableAccess,
-    bodies: &[Value],
+    bodies: &[Policy],
 ) -> Vec<SqlClosedAccess> {
     let mut found: Vec<SqlClosedAccess> = Vec::new();
     for role in CALLERS.into_iter().chain(facts.user_roles.iter().map(String::as_str)) {
         for operation in ROW_OPERATIONS {
-            let opens = |body: &Value| {
-                body.get("kind").is_none()
-                    && (body["operation"] == operation || body["operation"] == "all")
-                    && body["roles"].as_array().is_some_and(|all| all.iter().any(|it| it == role))
+            let opens = |policy: &Policy| {
+                !policy.restrictive
+                    && [operation, "all"].contains(&name_operation(policy))
+                    && policy.roles.iter().any(|it| it == role)
             };
             let (sqlstate, message) = if let Some(failure) = access.find_failure(role, operation) {
                 (failure.sqlstate, failure.message.clone())
-            } else if !may_use_schema(facts.schema, &table.schema, role) {
-                (DENIED, format!("permission denied for schema {}", table.schema))
+            } else if !facts.may_use_schema(&table.key.0, role) {
+                (DENIED, format!("permission denied for schema {}", table.key.0))
             } else if !access.has_privilege(role, operation) {
-                (DENIED, format!("permission denied for table {}", table.name))
+                (DENIED, format!("permission denied for table {}", table.key.1))
             } else if operation != "select"
-                && facts.schema.is_exposed(&table.schema)
+                && facts.model.is_exposed(&table.key.0)
                 && access.allows(role, operation)
                 && !bodies.iter().any(opens)
             {

@@ -1,19 +1,20 @@
 //! Translates privileges on columns into field policies.
 
 use aerodb_engine::field_access::HIDDEN_KEY_POLICY;
-use serde_json::{Value, json};
+use aerodb_proto::Policy;
 
+use super::formula::Formula;
 use super::grants::{CALLERS, TableAccess};
 use super::restrictions::is_key_hidden;
-use super::{free_name, is_policy_role};
-use crate::model::names::fields;
-use crate::model::source_schema::{COLUMN_OPERATIONS, TableSchema};
+use super::{PolicyRule, add_policy, is_policy_role};
+use crate::model::source_schema::COLUMN_OPERATIONS;
+use crate::translation::layout::TableLayout;
 
 /// Adds field policies to `bodies` for each operation that some role has on some columns only.
 pub(in crate::translation) fn add_field_policies(
-    table: &TableSchema,
+    table: &TableLayout,
     access: &TableAccess,
-    bodies: &mut Vec<Value>,
+    bodies: &mut Vec<Policy>,
 ) {
     let own_roles = access.list_roles().into_iter();
     let own_roles = own_roles.filter(|role| is_policy_role(role));
@@ -22,14 +23,8 @@ pub(in crate::translation) fn add_field_policies(
         |role: &&str| access.allows(role, "select") && is_key_hidden(table, access, role);
     let without_key: Vec<&str> = roles.iter().copied().filter(lacks_key).collect();
     if !without_key.is_empty() {
-        let body = json!({
-            "name": free_name(HIDDEN_KEY_POLICY, bodies),
-            "operation": "select",
-            "roles": without_key,
-            "kind": "restrictive",
-            "using": { "id": { "$in": [] } },
-        });
-        bodies.push(body);
+        let closed = PolicyRule::new("select", Formula::NEVER);
+        add_policy(bodies, HIDDEN_KEY_POLICY, closed.require(&without_key));
     }
     for operation in COLUMN_OPERATIONS {
         // Each list of fields, with its roles. `None` is all fields.
@@ -47,21 +42,15 @@ pub(in crate::translation) fn add_field_policies(
         }
         for (fields, holders) in lists {
             let name = format!("columns to {operation} for {}", holders.join(" and "));
-            let body = json!({
-                "name": free_name(&name, bodies),
-                "operation": operation,
-                "roles": holders,
-                "kind": "restrictive",
-                "using": {},
-                "fields": fields.unwrap_or_else(|| vec!["*".to_owned()]),
-            });
-            bodies.push(body);
+            let fields = fields.unwrap_or_else(|| vec!["*".to_owned()]);
+            let all_rows = PolicyRule::new(operation, Formula::ALWAYS).require(&holders);
+            add_policy(bodies, &name, Policy { fields, ..all_rows });
         }
     }
 }
 
 /// The document fields that store `columns`.
-fn list_fields(table: &TableSchema, columns: &[&str]) -> Vec<String> {
-    let stored = fields(table).into_iter();
-    stored.filter(|(it, _)| columns.contains(&it.name.as_str())).map(|(_, field)| field).collect()
+fn list_fields(table: &TableLayout, columns: &[&str]) -> Vec<String> {
+    let fields = columns.iter().filter_map(|column| table.find_field(column));
+    fields.map(|field| field.name.clone()).collect()
 }

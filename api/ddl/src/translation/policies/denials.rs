@@ -10,14 +10,14 @@ use super::closed_access::{DENIED, RECURSIVE};
 use super::facts::DatabaseFacts;
 use super::grants::TableAccess;
 use super::recursion::{find_recursion, list_conditions, list_sides};
+use super::restrictions::AccessRestriction;
 use super::translator::DEPTH_MAX;
 use crate::model::plan::NoteSubject;
-use crate::model::source_schema::{
-    AccessRestriction, PolicyStatement, ROW_OPERATIONS, TableSchema,
-};
-use crate::translation::routines::{may_execute, may_use_schema};
+use crate::model::source_schema::{PolicyStatement, ROW_OPERATIONS};
+use crate::translation::layout::TableLayout;
 
 /// Operations that PostgreSQL fails for a role because of a table's policies.
+#[derive(Clone)]
 pub(super) struct PolicyFailure {
     pub(super) restriction: AccessRestriction,
     pub(super) sqlstate: &'static str,
@@ -39,7 +39,7 @@ struct MissingPrivilege {
 /// The operations on a table that its policies fail for a role.
 pub(super) fn list_policy_failures(
     facts: &DatabaseFacts<'_>,
-    table: &TableSchema,
+    table: &TableLayout,
     access: &TableAccess,
     role: &str,
 ) -> Vec<PolicyFailure> {
@@ -50,7 +50,7 @@ pub(super) fn list_policy_failures(
             facts.has_interpreter().then(|| find_recursion(facts, table, role, operation));
         let mut is_function_denial = false;
         let (subject, place, reason, sqlstate, message) = if let Some(Some(at)) = recursion {
-            let name = &at.name;
+            let name = &at.1;
             let reason = format!("the subqueries of the policies of {name} lead back to it");
             let message = format!("infinite recursion detected in policy for relation \"{name}\"");
             (NoteSubject::from("recursive policies"), &table.place, reason, RECURSIVE, message)
@@ -110,7 +110,7 @@ impl DenialSearch<'_> {
     /// The privilege that PostgreSQL reports: it checks all tables before any function.
     fn find_first<'t>(
         &mut self,
-        table: &'t TableSchema,
+        table: &'t TableLayout,
         operation: &str,
     ) -> Option<(&'t PolicyStatement, MissingPrivilege)> {
         self.visited.clear();
@@ -126,7 +126,7 @@ impl DenialSearch<'_> {
 
     fn in_policies<'t>(
         &mut self,
-        table: &'t TableSchema,
+        table: &'t TableLayout,
         operation: &str,
         depth: usize,
     ) -> Option<(&'t PolicyStatement, MissingPrivilege)> {
@@ -202,8 +202,8 @@ impl DenialSearch<'_> {
         }
         let calls = source.uses.unknown_calls.iter();
         let mut routines = calls.flat_map(|name| facts.list_unknown_routines(name));
-        let denied = routines.find(|it| !may_execute(facts.schema, &it.executors, role))?;
-        Some(lacks_execute(&denied.name.1))
+        let denied = routines.find(|it| !facts.may_execute(&it.executors, role))?;
+        Some(lacks_execute(&denied.name))
     }
 
     fn in_table(
@@ -223,26 +223,25 @@ impl DenialSearch<'_> {
         if facts.has_interpreter() && key.0 == "auth" && key.1 == "users" {
             return Some(lacks_select("auth.users"));
         }
-        let mut tables = facts.collections.iter().map(|(table, _)| *table);
-        let table = tables.find(|it| it.schema == key.0 && it.name == key.1)?;
-        let access = TableAccess::of(table, facts.schema);
+        let table = facts.find_app_table(key)?;
+        let access = &table.access;
         if let Some(granted) = access.find_column_limit(role, "select")
             && let Some(column) = columns.iter().find(|it| !granted.contains(&it.as_str()))
         {
-            return Some(lacks_select(&format!("{}.{column}", table.name)));
+            return Some(lacks_select(&format!("{}.{column}", table.key.1)));
         }
         if !access.has_privilege(role, "select") {
-            return Some(lacks_select(&table.name));
+            return Some(lacks_select(&table.key.1));
         }
-        self.in_schema(&table.schema, kind).or_else(|| {
+        self.in_schema(&table.key.0, kind).or_else(|| {
             self.visit(key, depth)?;
-            self.in_policies(table, "select", depth + 1).map(|(_, missing)| missing)
+            self.in_policies(&table, "select", depth + 1).map(|(_, missing)| missing)
         })
     }
 
     fn in_schema(&self, name: &str, kind: SourceKind) -> Option<MissingPrivilege> {
         let role = self.role;
-        if kind == SourceKind::Condition || may_use_schema(self.facts.schema, name, role) {
+        if kind == SourceKind::Condition || self.facts.may_use_schema(name, role) {
             return None;
         }
         Some(MissingPrivilege {

@@ -2,38 +2,71 @@
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use aerodb_sql::SqlCatalog;
 
 use super::cache::TranslationCache;
-use crate::model::names::collection_of;
-use crate::model::source_schema::{DatabaseSchema, TableSchema};
-use crate::translation::references::ReferencePlan;
+use super::translator::FilterUse;
+use crate::model::DefinitionModel;
+use crate::model::names::is_app_schema;
+use crate::syntax::names::ObjectKey;
+use crate::translation::layout::TableLayout;
 use crate::translation::sql::readable;
 
-/// What is known of a database, found out once.
-pub(in crate::translation) struct DatabaseFacts<'s> {
-    /// All tables.
-    pub(in crate::translation) schema: &'s DatabaseSchema,
-    /// The tables that become collections, with the names of these.
-    pub(in crate::translation) collections: Vec<(&'s TableSchema, String)>,
-    /// Foreign keys that become references.
-    pub(in crate::translation) references: Vec<ReferencePlan<'s>>,
-    /// The names of the tables and columns that any policy reads.
-    pub(in crate::translation) policy_columns: BTreeSet<(String, String)>,
-    /// Roles of users for whom policies for `authenticated` do not hold.
-    pub(in crate::translation) user_roles: BTreeSet<String>,
+/// Returns the layout of a table, if it exists.
+type LayoutSource<'s> = &'s dyn Fn(&ObjectKey) -> Option<Arc<TableLayout>>;
+
+/// What the conditions of a table can depend on.
+pub(crate) struct DatabaseFacts<'s> {
+    pub(crate) model: &'s DefinitionModel,
+    /// Binds the conditions.
+    pub(crate) catalog: &'s SqlCatalog,
+    /// It is called once for each table that is needed.
+    pub(crate) find_layout: LayoutSource<'s>,
+    /// What the filters of policies are for.
+    pub(crate) policy_use: FilterUse,
+    /// Pairs of a role and a member that inherits its privileges on schemas and functions.
+    pub(crate) memberships: BTreeSet<(String, String)>,
+    /// The roles of users to whom policies for `authenticated` do not apply.
+    pub(crate) user_roles: BTreeSet<String>,
+    pub(crate) unknown_functions: Vec<UnknownFunction>,
     /// The work that remains for translating policies. Inlining functions can be exponential.
-    pub(in crate::translation) steps_left: Cell<usize>,
-    pub(in crate::translation) cache: TranslationCache,
+    pub(crate) steps_left: Cell<usize>,
+    pub(crate) cache: TranslationCache,
 }
 
-impl<'s> DatabaseFacts<'s> {
-    pub(super) fn find_table(&self, key: &(String, String)) -> Option<&'s TableSchema> {
-        self.schema.tables.iter().find(|table| table.schema == key.0 && table.name == key.1)
+/// A function whose definition the binder lacks. A call could mean it instead of the function that
+/// it is bound to.
+pub(crate) struct UnknownFunction {
+    pub(crate) name: String,
+    pub(crate) executors: BTreeSet<String>,
+}
+
+/// A role, and all roles whose privileges and policies it inherits.
+pub(crate) fn list_inherited_roles<'s>(
+    memberships: &'s BTreeSet<(String, String)>,
+    role: &'s str,
+) -> BTreeSet<&'s str> {
+    let mut roles = BTreeSet::from(["public"]);
+    let mut pending = vec![role];
+    while let Some(role) = pending.pop() {
+        if roles.insert(role) {
+            let groups = memberships.iter().filter(|(_, member)| member == role);
+            pending.extend(groups.map(|(group, _)| group.as_str()));
+        }
+    }
+    roles
+}
+
+impl DatabaseFacts<'_> {
+    pub(crate) fn find_table(&self, key: &ObjectKey) -> Option<Arc<TableLayout>> {
+        self.cache.layouts.find_or(key.clone(), || (self.find_layout)(key))
     }
 
-    /// Whether the server runs SQL for this database.
+    /// Whether policies can have SQL predicates.
     pub(super) fn has_interpreter(&self) -> bool {
-        self.schema.interpreter.is_some()
+        self.policy_use == FilterUse::Exact
     }
 
     /// Counts work, and fails once none remains.
@@ -45,8 +78,29 @@ impl<'s> DatabaseFacts<'s> {
         Ok(())
     }
 
-    pub(super) fn collection_of(&self, table: &(String, String)) -> Option<String> {
-        collection_of(&self.collections, table).map(str::to_owned)
+    /// The table `key`, unless it belongs to a service.
+    pub(super) fn find_app_table(&self, key: &ObjectKey) -> Option<Arc<TableLayout>> {
+        self.find_table(key).filter(|table| !table.collection.is_empty())
+    }
+
+    /// Whether `role` has a privilege. Without PostgreSQL's rules, custom roles count as members of
+    /// `authenticated`.
+    fn holds(&self, role: &str, is_granted: impl Fn(&str) -> bool) -> bool {
+        (role != "anon" && !self.model.postgres_rules && is_granted("authenticated"))
+            || list_inherited_roles(&self.memberships, role).into_iter().any(is_granted)
+    }
+
+    /// Whether `role` has `EXECUTE` on a function that is granted to `executors`.
+    pub(super) fn may_execute(&self, executors: &BTreeSet<String>, role: &str) -> bool {
+        self.holds(role, |grantee| executors.contains(grantee))
+    }
+
+    /// Whether `role` has `USAGE` on `schema`. All roles can use those of Supabase.
+    pub(super) fn may_use_schema(&self, schema: &str, role: &str) -> bool {
+        let usage = &self.model.schema_usage;
+        let is_granted = |grantee: &str| usage.contains(&(schema.to_owned(), grantee.to_owned()));
+        !self.model.revoked_roles.contains(role)
+            && (self.holds(role, is_granted) || !is_app_schema(schema))
     }
 }
 

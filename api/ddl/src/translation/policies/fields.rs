@@ -9,8 +9,6 @@ use serde_json::{Number, Value, json};
 use super::translator::{FilterTranslator, FilterUse};
 use super::values::{FilterValue, VariableKind};
 use crate::model::columns::ColumnKind;
-use crate::model::names::base_type;
-use crate::translation::columns::{COMPOSITE_TYPE, columns_with, labels};
 
 /// The length of a date such as `2026-01-02`. Other dates do not sort as strings.
 const DATE_BYTES: usize = 10;
@@ -80,34 +78,34 @@ impl FilterTranslator<'_> {
     pub(super) fn find_field(&self, table_id: usize, name: &str) -> Option<StoredField> {
         let row = self.rows.iter().find(|row| row.id == table_id)?;
         let table = row.table;
-        if table.schema == "storage" && table.name == "objects" {
+        if table.key.0 == "storage" && table.key.1 == "objects" {
             return find_file_field(row.number, name);
         }
-        let position = table.columns.iter().position(|column| column.name == name)?;
+        let position = table.find_position(name)?;
         let column = &table.columns[position];
         // Without SQL, the writer of a document chooses the value of a generated column.
-        let is_untrusted = column.generated && self.usage != FilterUse::Index;
-        if is_untrusted || column.sql_type == COMPOSITE_TYPE {
+        let is_untrusted = column.is_generated() && self.usage == FilterUse::Fallback;
+        let field = &table.fields[position];
+        // Only the interpreter can compare composite values.
+        let is_opaque =
+            self.facts.has_interpreter() && self.facts.model.is_composite(&column.column_type);
+        if is_untrusted || is_opaque {
             return None;
         }
-        let schema = self.facts.schema;
-        let key = (table.schema.clone(), table.name.clone());
-        let list_fields = || columns_with(table, schema, &self.facts.references).into();
-        let field = self.facts.cache.columns.find_or(key, list_fields).get(position)?.clone();
-        let element = base_type(column.sql_type.trim_end_matches("[]"), schema);
+        let element = field.type_name.trim_end_matches("[]");
         let content = match element.split_once('(').map_or(element, |(name, _)| name) {
             "uuid" => FieldContent::Uuid,
             "text" | "name" | "character varying" => FieldContent::PlainText,
-            "numeric" if !column.is_inexact => FieldContent::Decimal,
+            "numeric" if !table.inexact_columns.contains(name) => FieldContent::Decimal,
             "real" => FieldContent::Real,
-            _ if labels(element, schema).is_some() => FieldContent::PlainText,
+            _ if field.labels.is_some() => FieldContent::PlainText,
             _ => FieldContent::Other,
         };
         Some(StoredField {
             row: row.number,
-            path: field.name,
-            kind: field.kind,
-            is_not_null: column.not_null,
+            path: field.name.clone(),
+            kind: field.kind.clone(),
+            is_not_null: column.is_not_null,
             content,
         })
     }

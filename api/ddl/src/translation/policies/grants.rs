@@ -2,22 +2,23 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::{Value, json};
+use aerodb_proto::Policy;
 
-use super::PolicyRule;
 use super::denials::PolicyFailure;
-use super::facts::DatabaseFacts;
-use crate::model::names::is_app_table;
+use super::formula::Formula;
+use super::restrictions::AccessRestriction;
+use super::{PolicyRule, add_policy};
 use crate::model::plan::{NoteCause, NoteKind, NoteSubject, PlanNote};
-use crate::model::source_schema::{
-    AccessRestriction, DatabaseSchema, ROW_OPERATIONS, TableGrant, TableSchema,
-};
+use crate::model::source_schema::ROW_OPERATIONS;
+use crate::model::{DefinitionModel, TableDeclaration};
+use crate::translation::layout::TableLayout;
 
 /// Roles of callers in Supabase.
 pub(super) const CALLERS: [&str; 2] = ["anon", "authenticated"];
 
 /// What is granted on a table.
-pub(in crate::translation) struct TableAccess {
+#[derive(Clone)]
+pub(crate) struct TableAccess {
     /// Whether each operation is granted to each role, by the last statement that names both.
     grants: BTreeMap<(String, &'static str), bool>,
     /// The roles, operations and columns of the privileges on single columns.
@@ -30,9 +31,8 @@ pub(in crate::translation) struct TableAccess {
     pub(super) failures: Vec<PolicyFailure>,
     /// Only SQL can reach the table.
     pub(super) is_unexposed: bool,
-    /// What is not granted is closed: the source has all grants, some role is granted something, or
-    /// the table is in a schema where Supabase grants nothing by itself.
-    is_known: bool,
+    /// The callers have each privilege that is not revoked, as by Supabase's default grants.
+    pub(crate) assumes_grants: bool,
     /// Custom roles have the privileges of `authenticated`.
     assumes_membership: bool,
 }
@@ -43,55 +43,36 @@ fn closes(restriction: &AccessRestriction, role: &str, operation: &str) -> bool 
 }
 
 impl TableAccess {
-    /// What the statements say of `table`.
-    pub(in crate::translation) fn of(table: &TableSchema, schema: &DatabaseSchema) -> Self {
-        let own = |name: &Option<String>| name.as_ref() == Some(&table.name);
-        let grants = schema.grants.iter().filter(|it| it.schema == table.schema && own(&it.table));
-        let is_whole =
-            schema.has_all_grants || schema.has_no_default_grants || table.schema != "public";
-        let mut access = Self {
+    /// No role has a privilege yet.
+    pub(in crate::translation) fn new(model: &DefinitionModel, table: &TableDeclaration) -> Self {
+        Self {
             grants: BTreeMap::new(),
             column_grants: BTreeSet::new(),
-            columns: Vec::new(),
+            columns: table.columns.iter().map(|column| column.name.clone()).collect(),
             restrictions: Vec::new(),
             failures: Vec::new(),
             is_unexposed: false,
-            is_known: is_whole && is_app_table(schema, table),
-            assumes_membership: !schema.has_postgres_rules,
-        };
-        for grant in grants {
-            access.is_known |= !grant.revoked && !grant.operations.is_empty();
-            let everybody =
-                if grant.roles.iter().any(|it| it == "public") { &CALLERS[..] } else { &[] };
-            for role in grant.roles.iter().map(String::as_str).chain(everybody.iter().copied()) {
-                for operation in &grant.operations {
-                    access.grants.insert((role.to_owned(), *operation), !grant.revoked);
-                }
-            }
-            access.change_columns(grant);
+            assumes_grants: false,
+            assumes_membership: !model.postgres_rules,
         }
-        if !access.column_grants.is_empty() {
-            access.columns = table.columns.iter().map(|column| column.name.clone()).collect();
-        }
-        access
     }
 
-    /// Revoking a privilege on a table also revokes it on each column.
-    fn change_columns(&mut self, grant: &TableGrant) {
-        if grant.revoked {
-            self.column_grants.retain(|(role, operation, column)| {
-                let is_named = |(own, name): &(&str, String)| {
-                    own == operation && (name == column || name == "%")
-                };
-                !(grant.roles.contains(role)
-                    && (grant.operations.contains(operation) || grant.columns.iter().any(is_named)))
-            });
-            return;
+    /// Once a privilege is stated, no other one is assumed.
+    pub(crate) fn grant(&mut self, role: &str, operation: &'static str) {
+        self.assumes_grants = false;
+        self.grants.insert((role.to_owned(), operation), true);
+        if role == "public" {
+            self.grants.extend(CALLERS.map(|caller| ((caller.to_owned(), operation), true)));
         }
-        for role in &grant.roles {
-            let columns = grant.columns.iter();
-            self.column_grants.extend(columns.map(|(it, name)| (role.clone(), *it, name.clone())));
-        }
+    }
+
+    pub(crate) fn grant_column(&mut self, role: &str, operation: &'static str, column: &str) {
+        self.column_grants.insert((role.to_owned(), operation, column.to_owned()));
+    }
+
+    /// Denies a privilege that the role would be assumed to have.
+    pub(crate) fn revoke(&mut self, role: &str, operation: &'static str) {
+        self.grants.insert((role.to_owned(), operation), false);
     }
 
     /// The roles that a statement names.
@@ -142,7 +123,7 @@ impl TableAccess {
     fn has_table_privilege(&self, role: &str, operation: &str) -> bool {
         self.explicit_grant(role, operation).unwrap_or_else(|| {
             if CALLERS.contains(&role) {
-                !self.is_known
+                self.assumes_grants
             } else {
                 // Dumps omit memberships; the app's own roles usually inherit from this one.
                 self.assumes_membership && self.has_table_privilege("authenticated", operation)
@@ -166,7 +147,7 @@ impl TableAccess {
     }
 
     /// Whether callers may do something with the table, if a policy opens it.
-    pub(super) fn is_granted(&self) -> bool {
+    pub(crate) fn is_granted(&self) -> bool {
         CALLERS
             .iter()
             .any(|role| ROW_OPERATIONS.iter().any(|operation| self.has_privilege(role, operation)))
@@ -202,9 +183,9 @@ impl TableAccess {
 /// Policies of a table without row-level security, and what to say about it: it is open as far as
 /// the grants say so.
 pub(in crate::translation) fn open_table(
-    table: &TableSchema,
+    table: &TableLayout,
     access: &TableAccess,
-) -> (Vec<Value>, PlanNote) {
+) -> (Vec<Policy>, PlanNote) {
     let mut open: Vec<(Vec<&str>, Vec<&str>)> = Vec::new();
     let custom = access.list_roles().into_iter();
     let custom = custom.filter(|role| !access.assumes_membership && !CALLERS.contains(role));
@@ -224,9 +205,8 @@ pub(in crate::translation) fn open_table(
             if granted.len() == ROW_OPERATIONS.len() { &["all"][..] } else { &granted[..] };
         for operation in operations {
             let name = format!("granted {operation} to {}", roles.join(" and "));
-            let name = super::free_name(&name, &bodies);
-            bodies
-                .push(json!({ "name": name, "operation": operation, "roles": roles, "using": {} }));
+            let all_rows = PolicyRule::new(operation, Formula::ALWAYS);
+            add_policy(&mut bodies, &name, all_rows.permit(roles));
         }
     }
     let who: Vec<_> = open
@@ -253,7 +233,7 @@ pub(in crate::translation) fn open_table(
         )
     };
     let cause = if open.is_empty() { NoteCause::Other } else { NoteCause::RowSecurityOff };
-    let subject = NoteSubject::Table(format!("{}.{}", table.schema, table.name));
+    let subject = NoteSubject::Table(format!("{}.{}", table.key.0, table.key.1));
     (
         bodies,
         PlanNote {
@@ -265,38 +245,4 @@ pub(in crate::translation) fn open_table(
             advice: advice.to_owned(),
         },
     )
-}
-
-/// The note about a dump without grants, which stands for all its tables.
-pub(in crate::translation) fn absent_grants(facts: &DatabaseFacts<'_>) -> PlanNote {
-    if facts.schema.has_no_default_grants {
-        let text = "the dump contains no grants, so the app's callers get no privileges";
-        return PlanNote::new(NoteKind::Missing, NoteSubject::Grants, text)
-            .advise("dump without `--no-privileges`, or run GRANT with `aerodb sql` afterwards");
-    }
-    let is_closed = |table: &TableSchema| {
-        !table.row_security || !TableAccess::of(table, facts.schema).is_granted()
-    };
-    let closed = facts.collections.iter().filter(|(table, _)| is_closed(table));
-    let closed: Vec<_> = closed.map(|(_, name)| name.as_str()).collect();
-    let mut text = "the dump contains no grants, so Supabase's defaults are assumed: `anon` and \
-         `authenticated` can access every table in `public`, subject to its policies"
-        .to_owned();
-    if !closed.is_empty() {
-        text.push_str(&format!(
-            ". Inaccessible to users, because row-level security is disabled or the table is in \
-             another schema: {}",
-            closed.join(", ")
-        ));
-    }
-    let advice = "if the source grants less, include the grants in the dump: use `supabase db dump`, or \
-         `pg_dump` without `--no-privileges`, `--no-acl` and `-x`";
-    PlanNote {
-        kind: NoteKind::Differs,
-        cause: NoteCause::Other,
-        subject: NoteSubject::Grants,
-        place: String::new(),
-        text,
-        advice: advice.to_owned(),
-    }
 }

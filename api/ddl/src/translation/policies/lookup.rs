@@ -10,8 +10,7 @@ use super::joins::nest_joins;
 use super::translator::{FilterTranslator, TableRow};
 use super::values::FilterValue;
 use crate::model::columns::ColumnKind;
-use crate::model::names::field_of;
-use crate::model::source_schema::TableSchema;
+use crate::translation::layout::TableLayout;
 
 /// How deep subqueries can be nested. Each condition is tried for two rows.
 const ROWS_MAX: usize = 8;
@@ -55,9 +54,7 @@ impl FilterTranslator<'_> {
     ) -> Result<Formula, FilterObstacle> {
         let query = nest_joins(query);
         let [source] = &query.tables[..] else { return Err(FilterObstacle::COMPLEX_LOOKUP) };
-        let collection = self.facts.collection_of(&source.key).filter(|name| name != "_users");
-        let (Some(table), Some(collection)) = (self.facts.find_table(&source.key), collection)
-        else {
+        let Some(layout) = self.facts.find_app_table(&source.key) else {
             let reason = "the subquery reads a table that is not migrated to a collection";
             return Err(FilterObstacle::new(reason)
                 .advise("use `$auth` for the user's ID, email address, role and metadata"));
@@ -65,11 +62,13 @@ impl FilterTranslator<'_> {
         if self.last_row >= ROWS_MAX {
             return Err(FilterObstacle::new("subqueries are nested too deeply"));
         }
-        let mut outer = self.clone();
+        let table = &*layout;
+        let collection = &table.collection;
+        let mut outer: FilterTranslator<'_> = self.clone();
         outer.last_row += 1;
         outer.is_negated |= !wanted;
         outer.rows.push(TableRow { id: source.id, number: outer.last_row, table });
-        let inner = Self { tested_row: outer.last_row, ..outer.clone() };
+        let inner = FilterTranslator { tested_row: outer.last_row, ..outer.clone() };
         let sides = LookupSides { inner, outer };
         let parts = sides.split_query(&query, table, test)?;
         if !wanted && test.is_some_and(|test| *test.value == FilterValue::Null) {
@@ -79,7 +78,7 @@ impl FilterTranslator<'_> {
         }
 
         let asked = Formula::all(parts.inner);
-        let visible = sides.inner.find_visible(table, &collection, &asked)?;
+        let visible = sides.inner.find_visible(table, collection, &asked)?;
         let conditions = Formula::all([asked, visible]);
         let own = Formula::all(parts.outer);
         let is_empty = conditions == Formula::NEVER || own == Formula::NEVER;
@@ -119,7 +118,7 @@ impl LookupSides<'_> {
     fn split_query(
         &self,
         query: &LogicalQuery,
-        table: &TableSchema,
+        table: &TableLayout,
         test: Option<OutputTest<'_>>,
     ) -> Result<LookupParts, FilterObstacle> {
         let mut parts = LookupParts::default();
@@ -206,7 +205,7 @@ fn choose_link(
 }
 
 /// Whether `links` and `conditions` fix a unique key of `table`.
-fn is_one_row(table: &TableSchema, links: &[(String, String)], conditions: &[Formula]) -> bool {
+fn is_one_row(table: &TableLayout, links: &[(String, String)], conditions: &[Formula]) -> bool {
     let conditions = conditions.iter().flat_map(Formula::conjuncts);
     let equal = conditions.filter_map(|condition| match condition {
         Formula::Test(test) if test.test.get("$eq").is_some_and(|value| !value.is_null()) => {
@@ -215,14 +214,16 @@ fn is_one_row(table: &TableSchema, links: &[(String, String)], conditions: &[For
         _ => None,
     });
     let fixed: Vec<&str> = equal.chain(links.iter().map(|(_, listed)| listed.as_str())).collect();
-    let is_fixed = |column: &String| {
-        let name = column.strip_suffix(" desc").unwrap_or(column);
-        fixed.contains(&field_of(table, name).as_str())
+    // In a filter, an array equals each of its elements.
+    let is_fixed = |column: &str| {
+        table.find_field(column).is_some_and(|field| {
+            fixed.contains(&field.name.as_str()) && !matches!(field.kind, ColumnKind::Array(_))
+        })
     };
-    let unique = table.indexes.iter().filter(|it| it.unique && it.condition.is_none());
-    std::iter::once(&table.primary_key)
-        .chain(unique.map(|index| &index.columns))
-        .any(|columns| !columns.is_empty() && columns.iter().all(is_fixed))
+    let mut unique = table.indexes.iter().filter(|it| it.is_unique && it.condition.is_none());
+    (!table.primary_key.is_empty() && table.primary_key.iter().all(|column| is_fixed(column)))
+        || unique
+            .any(|index| index.keys.iter().all(|key| !key.is_expression && is_fixed(&key.source)))
 }
 
 /// Whether only rows that belong to the caller, directly or through a lookup, satisfy `conditions`.

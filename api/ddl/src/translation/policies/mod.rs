@@ -18,7 +18,6 @@ mod facts;
 mod fields;
 mod formula;
 mod grants;
-mod guards;
 mod joins;
 mod lookup;
 mod operators;
@@ -26,9 +25,7 @@ mod partial_indexes;
 mod predicates;
 mod recursion;
 mod restrictions;
-mod source_catalog;
 mod subqueries;
-mod syntax;
 mod translator;
 mod updates;
 mod values;
@@ -37,23 +34,20 @@ mod visibility;
 use std::collections::BTreeSet;
 
 use aerodb_engine::policy::READABLE_POLICY;
-use serde_json::{Map, Value};
+use aerodb_proto::{Policy, PolicyOperation};
 
-pub(super) use closed_access::{hide_unexposed, list_closed_access};
-pub(super) use column_grants::add_field_policies;
-pub(super) use facts::DatabaseFacts;
-pub(super) use grants::{absent_grants, open_table};
-pub(crate) use guards::policy_columns;
-pub(super) use guards::{list_account_guards, list_sign_up_guards};
+pub(crate) use closed_access::list_closed_access;
+pub(crate) use facts::{DatabaseFacts, UnknownFunction, list_inherited_roles};
+pub(crate) use grants::TableAccess;
 pub(super) use partial_indexes::translate_index_condition;
-pub(super) use restrictions::{list_table_guards, restricted_access};
-pub(super) use syntax::{arguments, boolean, chain, only_table, query_function, written_name};
+pub(crate) use restrictions::{AccessRestriction, restrict_access};
+pub(crate) use translator::FilterUse;
 
 use crate::model::plan::{NoteCause, NoteKind, NoteSubject, PlanNote};
-use crate::model::source_schema::{DatabaseSchema, PolicyStatement, ROW_OPERATIONS, TableSchema};
+use crate::model::source_schema::{PolicyStatement, ROW_OPERATIONS};
+use crate::translation::layout::TableLayout;
 use facts::{CallerClass, Refusal};
 use formula::{Formula, about_roles};
-use grants::TableAccess;
 use predicates::PolicyTranslation;
 use updates::readable_updates;
 use visibility::is_for;
@@ -67,7 +61,7 @@ const NAME_BYTES_MAX: usize = 64;
 const POLICIES_MAX: usize = 64;
 
 /// Roles of PostgreSQL that no policy binds, or that nobody signs in with.
-const SERVICE_ROLES: [&str; 8] = [
+pub(crate) const SERVICE_ROLES: [&str; 8] = [
     "service_role",
     "postgres",
     "supabase_admin",
@@ -78,17 +72,37 @@ const SERVICE_ROLES: [&str; 8] = [
     "supabase_read_only_user",
 ];
 
-/// Bodies of policies for a table, and notes about those that have no counterpart.
-pub(super) fn policies(
+/// All native policies of a table: for its rows, its columns and its schema.
+pub(crate) fn translate_access(
     facts: &DatabaseFacts<'_>,
-    table: &TableSchema,
+    table: &TableLayout,
     access: &TableAccess,
-) -> (Vec<Value>, Vec<PlanNote>) {
-    let (mut bodies, mut notes) = (Vec::new(), Vec::new());
+    notes: &mut Vec<PlanNote>,
+) -> Vec<Policy> {
+    let mut policies = if table.has_row_security {
+        translate_policies(facts, table, access, notes)
+    } else {
+        let (policies, note) = grants::open_table(table, access);
+        notes.push(note);
+        policies
+    };
+    column_grants::add_field_policies(table, access, &mut policies);
+    closed_access::hide_unexposed(access, &mut policies);
+    policies
+}
+
+/// The native form of a table's SQL policies. Those that have none get `notes`.
+fn translate_policies(
+    facts: &DatabaseFacts<'_>,
+    table: &TableLayout,
+    access: &TableAccess,
+    notes: &mut Vec<PlanNote>,
+) -> Vec<Policy> {
+    let mut bodies = Vec::new();
     for policy in &table.policies {
         let mut rules: Vec<(Vec<String>, Vec<PolicyRule>)> = Vec::new();
         let mut refused: Vec<(Refusal, Vec<String>)> = Vec::new();
-        for caller in callers(policy, &mut notes) {
+        for caller in callers(policy, notes) {
             let role = caller.role().to_owned();
             let translated = translated(facts, table, policy, &caller).unwrap_or_else(|refusal| {
                 let is_reachable = ROW_OPERATIONS.iter().any(|operation| {
@@ -116,7 +130,7 @@ pub(super) fn policies(
                     // All users are `authenticated` here; there, those with another role are not.
                     let others = facts.user_roles.iter().filter(|own| !is_for(policy, own));
                     let asked = match role.as_str() {
-                        "authenticated" if !facts.schema.has_postgres_rules => {
+                        "authenticated" if !facts.model.postgres_rules => {
                             about_roles(others, false)
                         }
                         _ => Formula::ALWAYS,
@@ -131,7 +145,7 @@ pub(super) fn policies(
             }
         }
         notes.extend(refused.iter().map(|(refusal, roles)| {
-            if facts.schema.runs_in_server {
+            if facts.has_interpreter() {
                 note(policy, &refusal.text, &refusal.advice)
             } else {
                 lost(policy, refusal, roles)
@@ -139,25 +153,22 @@ pub(super) fn policies(
         }));
         for (roles, rules) in rules {
             for rule in rules {
-                let name = free_name(&policy.name, &bodies);
-                bodies.push(rule.body(&name, &roles, policy.restrictive));
+                let native = Policy { restrictive: policy.restrictive, ..rule.permit(&roles) };
+                add_policy(&mut bodies, &policy.name, native);
             }
         }
     }
     for (role, rule) in readable_updates(facts, table, access) {
-        let name = free_name(READABLE_POLICY, &bodies);
-        bodies.push(rule.body(&name, &[role.to_owned()], true));
+        add_policy(&mut bodies, READABLE_POLICY, rule.require(&[role]));
     }
-    let is_permissive = |body: &Value| body.get("kind").is_none();
-    if !facts.schema.lacks_grants
-        && !access.is_granted()
+    if !access.is_granted()
         && table.policies.iter().any(|policy| !policy.restrictive)
-        && !bodies.iter().any(is_permissive)
+        && bodies.iter().all(|policy| policy.restrictive)
     {
         notes.push(PlanNote {
             kind: NoteKind::Differs,
             cause: NoteCause::Informational,
-            subject: NoteSubject::Policies(table.name.clone()),
+            subject: NoteSubject::Policies(table.key.1.clone()),
             place: table.place.clone(),
             text: "the app's callers have no privileges on the table, so its policies allow no \
                  access"
@@ -173,14 +184,14 @@ pub(super) fn policies(
         notes.push(PlanNote {
             kind: NoteKind::Missing,
             cause: NoteCause::Other,
-            subject: NoteSubject::Policies(table.name.clone()),
+            subject: NoteSubject::Policies(table.key.1.clone()),
             place: table.place.clone(),
             text,
             advice: "merge policies for the same operation".to_owned(),
         });
         bodies.clear();
     }
-    (bodies, notes)
+    bodies
 }
 
 /// What a policy allows one class of callers.
@@ -200,42 +211,44 @@ impl PolicyRule {
         Self { using: narrowed(self.using), check: narrowed(self.check), ..self }
     }
 
-    fn body(&self, name: &str, roles: &[String], restrictive: bool) -> Value {
-        let mut body = Map::new();
-        body.insert("name".to_owned(), name.into());
-        body.insert("operation".to_owned(), self.operation.as_str().into());
-        body.insert("roles".to_owned(), roles.into());
-        if restrictive {
-            body.insert("kind".to_owned(), "restrictive".into());
+    fn new(operation: &str, using: Formula) -> Self {
+        Self { operation: operation.to_owned(), using: Some(using), check: None }
+    }
+
+    /// The rule as a permissive policy without a name.
+    fn permit(&self, roles: &[impl AsRef<str>]) -> Policy {
+        let operation = match self.operation.as_str() {
+            "select" => PolicyOperation::Select,
+            "insert" => PolicyOperation::Insert,
+            "update" => PolicyOperation::Update,
+            "delete" => PolicyOperation::Delete,
+            _ => PolicyOperation::All,
+        };
+        let encode = |rule: Option<&Formula>| {
+            rule.map(|rule| rule.to_filter().to_string()).unwrap_or_default()
+        };
+        Policy {
+            operation: operation.into(),
+            roles: roles.iter().map(|role| role.as_ref().to_owned()).collect(),
+            using: encode(self.using.as_ref().or(self.check.as_ref())).into(),
+            check: encode(self.check.as_ref()).into(),
+            ..Policy::default()
         }
-        for (member, rule) in [("using", &self.using), ("check", &self.check)] {
-            if let Some(rule) = rule {
-                body.insert(member.to_owned(), rule.to_filter());
-            }
-        }
-        Value::Object(body)
+    }
+
+    /// The rule as a restrictive policy without a name.
+    fn require(&self, roles: &[&str]) -> Policy {
+        Policy { restrictive: true, ..self.permit(roles) }
     }
 }
 
 /// Whether users can have a role here, beside `authenticated`.
-fn is_user_role(role: &str) -> bool {
+pub(crate) fn is_user_role(role: &str) -> bool {
     role.len() <= NAME_BYTES_MAX
         && role.starts_with(|one: char| one.is_ascii_lowercase())
         && role.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'_' | b'-'))
         && !SERVICE_ROLES.contains(&role)
         && !matches!(role, "public" | "anon" | "authenticated" | "admin" | "service")
-}
-
-impl DatabaseSchema {
-    /// The role without privileges that replaces one that AeroDB cannot store, whose users would
-    /// otherwise gain the rights of `authenticated`.
-    pub fn find_substitute_role(&self, role: &str) -> Option<&'static str> {
-        let is_safe = role.is_empty()
-            || is_user_role(role)
-            || SERVICE_ROLES.contains(&role)
-            || role == "authenticated";
-        (self.fails_closed && !is_safe).then_some("unmigrated")
-    }
 }
 
 /// Whether a native policy can name this custom role.
@@ -244,49 +257,21 @@ pub(crate) fn is_policy_role(role: &str) -> bool {
     is_user_role(role) && !reserved.contains(&role)
 }
 
-/// Roles that users have or policies name, beside `authenticated`, and notes about them.
-pub(super) fn user_roles(schema: &DatabaseSchema) -> (BTreeSet<String>, Vec<PlanNote>) {
-    let named = schema.tables.iter().flat_map(|table| &table.policies);
-    let named = named.flat_map(|policy| &policy.roles).filter(|role| is_user_role(role));
-    let (mut roles, mut notes) = (named.cloned().collect::<BTreeSet<_>>(), Vec::new());
-    let mut note = |role: &str, text: &str, advice: &str| {
-        notes.push(PlanNote {
-            kind: NoteKind::Differs,
-            cause: NoteCause::Other,
-            subject: NoteSubject::RoleUsers(role.to_owned()),
-            place: String::new(),
-            text: text.to_owned(),
-            advice: advice.to_owned(),
-        });
-    };
-    for role in schema.user_roles.iter().filter(|role| !SERVICE_ROLES.contains(&role.as_str())) {
-        if is_user_role(role) {
-            roles.insert(role.clone());
-        } else if let Some(substitute) = schema.find_substitute_role(role) {
-            roles.insert(substitute.to_owned());
-            let text = format!(
-                "this role is not valid in AeroDB: they get the role `{substitute}`, which has no \
-                 privileges"
-            );
-            note(role, &text, "assign them another role");
-        } else {
-            note(
-                role,
-                "this role is not valid in AeroDB: they become ordinary users, and all policies \
-                 for `authenticated` apply to them",
-                "assign them another role in the source before you migrate, or ban them in AeroDB",
-            );
-        }
-    }
-    for role in roles.iter().filter(|_| !schema.has_postgres_rules) {
-        note(
-            role,
-            "policies for `authenticated` do not apply to them",
-            "if the role is a member of `authenticated` in the source, remove `$auth.role` from \
-             these policies",
-        );
-    }
-    (roles, notes)
+/// The roles that `policies` name and that users can have, besides `authenticated`.
+pub(crate) fn list_user_roles<'p>(
+    policies: impl Iterator<Item = &'p PolicyStatement>,
+) -> BTreeSet<String> {
+    let named = policies.flat_map(|policy| &policy.roles);
+    named.filter(|role| *role != "authenticated" && is_user_role(role)).cloned().collect()
+}
+
+/// The note about such a role, unless PostgreSQL's rules apply.
+pub(crate) fn describe_user_role(role: &str) -> PlanNote {
+    let text = "policies for `authenticated` do not apply to them";
+    PlanNote::new(NoteKind::Differs, NoteSubject::RoleUsers(role.to_owned()), text).advise(
+        "if the role is a member of `authenticated` in the source, remove `$auth.role` from \
+         these policies",
+    )
 }
 
 /// The classes of callers that a policy is for.
@@ -326,7 +311,7 @@ fn callers(policy: &PolicyStatement, notes: &mut Vec<PlanNote>) -> Vec<CallerCla
 
 fn translated(
     facts: &DatabaseFacts<'_>,
-    table: &TableSchema,
+    table: &TableLayout,
     policy: &PolicyStatement,
     caller: &CallerClass,
 ) -> Result<Vec<PolicyRule>, Refusal> {
@@ -356,14 +341,14 @@ fn translated(
 /// Whether the result of a write policy can change while a statement writes rows.
 fn sees_own_statement(
     facts: &DatabaseFacts<'_>,
-    table: &TableSchema,
+    table: &TableLayout,
     policy: &PolicyStatement,
 ) -> bool {
-    if !facts.schema.has_postgres_rules || policy.operation == "select" {
+    if !facts.model.postgres_rules || policy.operation == "select" {
         return false;
     }
-    let Some(catalog) = &facts.schema.interpreter else { return false };
-    let Some(written) = catalog.table(&table.schema, &table.name) else { return false };
+    let catalog = facts.catalog;
+    let Some(written) = catalog.table(&table.key.0, &table.key.1) else { return false };
     policy.using.iter().chain(&policy.check).any(|source| {
         catalog.can_see_own_writes(&facts.bind_condition(table, source).uses.functions, written)
     })
@@ -420,8 +405,14 @@ fn build_rules(
     Ok(rules.filter(|rule| !(is_idle(&rule.using) && is_idle(&rule.check))).collect())
 }
 
-/// A name that a policy can have, other than those of `bodies`.
-fn free_name(name: &str, bodies: &[Value]) -> String {
+/// Adds `policy` under `name`, or under a similar name if that one is invalid or taken.
+fn add_policy(policies: &mut Vec<Policy>, name: &str, policy: Policy) {
+    let name = name_policy(name, |name| policies.iter().any(|known| known.name == name));
+    policies.push(Policy { name, ..policy });
+}
+
+/// A name that a policy can have, and that is not taken.
+pub(crate) fn name_policy(name: &str, is_taken: impl Fn(&str) -> bool) -> String {
     let allowed = |one: char| if one.is_control() || "/\\?#%".contains(one) { '-' } else { one };
     let name: String = name.chars().map(allowed).collect();
     let short = |text: &str, max: usize| {
@@ -437,7 +428,7 @@ fn free_name(name: &str, bodies: &[Value]) -> String {
     }
     let base = free.clone();
     for number in 2.. {
-        if bodies.iter().all(|body| body["name"] != free.as_str()) {
+        if !is_taken(&free) {
             break;
         }
         let end = format!(" {number}");

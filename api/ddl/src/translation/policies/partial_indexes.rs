@@ -6,15 +6,14 @@ use serde_json::Value;
 use sqlparser::ast::{BinaryOperator, Expr, visit_expressions};
 
 use super::facts::{CallerClass, DatabaseFacts};
-use super::syntax::arguments;
 use super::translator::{FilterTranslator, FilterUse};
-use crate::model::source_schema::TableSchema;
-use crate::translation::sql::{bare, type_text};
+use crate::translation::layout::TableLayout;
+use crate::translation::sql::{arguments, bare, type_text};
 
 /// Returns `None` if the index has no filter.
 pub(in crate::translation) fn translate_index_condition(
     facts: &DatabaseFacts<'_>,
-    table: &TableSchema,
+    table: &TableLayout,
     condition: &str,
 ) -> Option<Value> {
     let syntax = facts.cache.parse(condition).ok()?;

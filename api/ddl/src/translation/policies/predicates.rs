@@ -7,10 +7,9 @@ use sqlparser::ast::{BinaryOperator, Expr};
 
 use super::facts::{CallerClass, DatabaseFacts, FilterObstacle, Refusal};
 use super::formula::Formula;
-use super::syntax::chain;
-use super::translator::{FilterTranslator, FilterUse};
-use crate::model::source_schema::TableSchema;
-use crate::translation::sql::bare;
+use super::translator::FilterTranslator;
+use crate::translation::layout::TableLayout;
+use crate::translation::sql::{bare, chain};
 
 /// The key of a predicate in a filter.
 const PREDICATE: &str = "$sql";
@@ -20,7 +19,7 @@ const COOKIES_SETTING: &str = "request.cookies";
 /// A policy as it applies to one class of callers.
 pub(super) struct PolicyTranslation<'s> {
     pub(super) facts: &'s DatabaseFacts<'s>,
-    pub(super) table: &'s TableSchema,
+    pub(super) table: &'s TableLayout,
     pub(super) caller: &'s CallerClass,
 }
 
@@ -48,7 +47,7 @@ impl PolicyTranslation<'_> {
     }
 
     fn identify(&self, text: &str) -> (String, String, String) {
-        (self.table.schema.clone(), self.table.name.clone(), text.to_owned())
+        (self.table.key.0.clone(), self.table.key.1.clone(), text.to_owned())
     }
 
     fn translate_to_filter(&self, text: &str) -> Result<Formula, Refusal> {
@@ -71,9 +70,9 @@ impl PolicyTranslation<'_> {
 
     fn decide(&self, source: &str) -> Result<Formula, FilterObstacle> {
         let facts = self.facts;
-        let usage = if facts.has_interpreter() { FilterUse::Exact } else { FilterUse::Fallback };
         facts.cache.filters.find_or((self.identify(source), self.caller.role().to_owned()), || {
-            FilterTranslator::new(facts, self.caller, usage).translate(self.table, source)
+            FilterTranslator::new(facts, self.caller, facts.policy_use)
+                .translate(self.table, source)
         })
     }
 
@@ -130,17 +129,15 @@ impl PolicyTranslation<'_> {
 
     /// Why the server could not evaluate the predicate `source`.
     fn find_problem(&self, source: &str) -> Option<String> {
-        let (schema, table) = (self.facts.schema, self.table);
+        let table = self.table;
         if source.len() > PREDICATE_BYTES_MAX {
             return Some(format!("the condition exceeds {PREDICATE_BYTES_MAX} bytes"));
         }
         if self.facts.bind_condition(table, source).uses.settings.contains(COOKIES_SETTING) {
             return Some(format!("a policy cannot read the setting {COOKIES_SETTING}"));
         }
-        let Some(catalog) = &schema.interpreter else {
-            return Some("SQL is not installed".to_owned());
-        };
-        let table = catalog.table(&table.schema, &table.name).map(|it| &**it);
+        let catalog = self.facts.catalog;
+        let table = catalog.table(&table.key.0, &table.key.1).map(|it| &**it);
         RowCondition::bind(catalog, table, source).err().map(|error| error.message.clone())
     }
 }

@@ -5,18 +5,20 @@ use std::collections::BTreeSet;
 
 use super::facts::DatabaseFacts;
 use super::visibility::is_for;
-use crate::model::source_schema::{PolicyStatement, TableSchema};
+use crate::model::source_schema::PolicyStatement;
+use crate::syntax::names::ObjectKey;
+use crate::translation::layout::TableLayout;
 
 /// The policies that PostgreSQL adds to a statement, each with its condition. `is_check` selects
 /// those for the new row. Restrictive policies count only beside a permissive one.
 pub(super) fn list_conditions<'t>(
-    table: &'t TableSchema,
+    table: &'t TableLayout,
     role: &str,
     operation: &str,
     is_check: bool,
 ) -> Vec<(&'t PolicyStatement, &'t str)> {
     let applies = |policy: &&PolicyStatement| {
-        table.row_security
+        table.has_row_security
             && is_for(policy, role)
             && (policy.operation == operation || policy.operation == "all")
     };
@@ -37,7 +39,7 @@ pub(super) fn list_sides(operation: &str) -> &'static [bool] {
 }
 
 /// Any subquery counts, even `(select auth.uid())` or one in the policy's other condition.
-fn has_subquery(facts: &DatabaseFacts<'_>, table: &TableSchema, policy: &PolicyStatement) -> bool {
+fn has_subquery(facts: &DatabaseFacts<'_>, table: &TableLayout, policy: &PolicyStatement) -> bool {
     let mut conditions = policy.using.iter().chain(&policy.check);
     conditions.any(|text| facts.bind_condition(table, text).uses.has_subquery)
 }
@@ -45,10 +47,10 @@ fn has_subquery(facts: &DatabaseFacts<'_>, table: &TableSchema, policy: &PolicyS
 /// The table at which `operation` on `table` runs into infinite recursion for `role`.
 pub(super) fn find_recursion<'s>(
     facts: &'s DatabaseFacts<'s>,
-    table: &'s TableSchema,
+    table: &TableLayout,
     role: &'s str,
     operation: &str,
-) -> Option<&'s TableSchema> {
+) -> Option<ObjectKey> {
     RecursionSearch { facts, role, active: Vec::new(), finished: Vec::new() }
         .visit(table, operation)
 }
@@ -57,15 +59,14 @@ struct RecursionSearch<'s> {
     facts: &'s DatabaseFacts<'s>,
     role: &'s str,
     /// The tables whose policies are being applied.
-    active: Vec<&'s TableSchema>,
+    active: Vec<ObjectKey>,
     /// The tables whose policies lead to no recursion.
-    finished: Vec<&'s TableSchema>,
+    finished: Vec<ObjectKey>,
 }
 
-impl<'s> RecursionSearch<'s> {
-    fn visit(&mut self, table: &'s TableSchema, operation: &str) -> Option<&'s TableSchema> {
-        let is_it = |other: &&TableSchema| std::ptr::eq(*other, table);
-        if self.finished.iter().any(is_it) {
+impl RecursionSearch<'_> {
+    fn visit(&mut self, table: &TableLayout, operation: &str) -> Option<ObjectKey> {
+        if self.finished.contains(&table.key) {
             return None;
         }
         let (facts, role) = (self.facts, self.role);
@@ -78,21 +79,21 @@ impl<'s> RecursionSearch<'s> {
         if conditions.is_empty() {
             return None;
         }
-        if self.active.iter().any(is_it) {
-            return Some(table);
+        if self.active.contains(&table.key) {
+            return Some(table.key.clone());
         }
-        self.active.push(table);
+        self.active.push(table.key.clone());
         let mut read = BTreeSet::new();
         for (_, text) in conditions {
             read.extend(facts.bind_condition(table, text).uses.relations.keys().cloned());
         }
         for other in read.iter().filter_map(|key| facts.find_table(key)) {
-            if let Some(recursive) = self.visit(other, "select") {
+            if let Some(recursive) = self.visit(&other, "select") {
                 return Some(recursive);
             }
         }
         self.active.pop();
-        self.finished.push(table);
+        self.finished.push(table.key.clone());
         None
     }
 }

@@ -10,14 +10,14 @@ use super::USE_DUMP;
 use super::facts::{CallerClass, DatabaseFacts, FilterObstacle};
 use super::formula::Formula;
 use super::values::FilterValue;
-use crate::model::source_schema::TableSchema;
+use crate::translation::layout::TableLayout;
 
 /// How deep functions and the policies of other tables are followed.
 pub(super) const DEPTH_MAX: usize = 4;
 
 /// What a filter is for.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum FilterUse {
+pub(crate) enum FilterUse {
     /// A policy that can have a predicate instead, so the filter must admit the same rows as SQL.
     Exact,
     /// A policy where SQL is not installed. The filter may admit fewer rows.
@@ -33,7 +33,7 @@ pub(super) struct TableRow<'s> {
     pub(super) id: usize,
     /// The policy's own row is 0, and each nested lookup takes the next number.
     pub(super) number: usize,
-    pub(super) table: &'s TableSchema,
+    pub(super) table: &'s TableLayout,
 }
 
 #[derive(Clone)]
@@ -91,7 +91,7 @@ impl<'s> FilterTranslator<'s> {
     /// When the condition `source` is true for the tested row, which is a row of `table`.
     pub(super) fn translate(
         &self,
-        table: &'s TableSchema,
+        table: &'s TableLayout,
         source: &str,
     ) -> Result<Formula, FilterObstacle> {
         let bound = self.facts.bind_condition(table, source);

@@ -12,7 +12,8 @@ use super::grants::TableAccess;
 use super::predicates::PolicyTranslation;
 use super::visibility::is_for;
 use super::{PolicyRule, SERVICE_ROLES};
-use crate::model::source_schema::{PolicyStatement, TableSchema};
+use crate::model::source_schema::PolicyStatement;
+use crate::translation::layout::TableLayout;
 
 /// Translates a condition of a policy, if it can.
 type ConditionTranslator<'f> = &'f dyn Fn(&PolicyTranslation<'_>, &str) -> Option<Formula>;
@@ -20,7 +21,7 @@ type ConditionTranslator<'f> = &'f dyn Fn(&PolicyTranslation<'_>, &str) -> Optio
 /// Callers of one kind, and the roles that policies know them by.
 struct UpdateScope<'s> {
     facts: &'s DatabaseFacts<'s>,
-    table: &'s TableSchema,
+    table: &'s TableLayout,
     access: &'s TableAccess,
     roles: Vec<CallerClass>,
 }
@@ -28,7 +29,7 @@ struct UpdateScope<'s> {
 /// Restrictive policies that keep changed documents readable, with the role that each is for.
 pub(super) fn readable_updates<'t>(
     facts: &DatabaseFacts<'_>,
-    table: &'t TableSchema,
+    table: &'t TableLayout,
     access: &TableAccess,
 ) -> Vec<(&'t str, PolicyRule)> {
     let own = table.policies.iter().flat_map(|policy| &policy.roles).map(String::as_str);
@@ -38,7 +39,7 @@ pub(super) fn readable_updates<'t>(
     let users = std::iter::once("authenticated").chain(own);
     let to_class = |role: &str| CallerClass::User(role.to_owned());
     let mut kinds = vec![("anon", vec![CallerClass::Anonymous])];
-    if facts.schema.has_postgres_rules {
+    if facts.model.postgres_rules {
         let users: BTreeSet<&str> = users.collect();
         kinds.extend(users.into_iter().map(|role| (role, vec![to_class(role)])));
     } else {
@@ -121,7 +122,7 @@ impl UpdateScope<'_> {
                 let text = check.or(policy.using.as_deref());
                 let condition = text.and_then(|text| translate(&translation, text));
                 conditions.extend(condition.map(|condition| match caller {
-                    _ if facts.schema.has_postgres_rules => condition,
+                    _ if facts.model.postgres_rules => condition,
                     CallerClass::User(role) if role != "authenticated" => {
                         let has_role = Formula::test("$auth.role", json!({ "$eq": role }));
                         Formula::all([has_role, condition])

@@ -4,10 +4,9 @@ use serde_json::Value;
 
 use super::facts::FilterObstacle;
 use super::formula::{Formula, LISTS_DEEP_MAX, membership};
-use super::grants::TableAccess;
 use super::translator::{DEPTH_MAX, FilterTranslator};
-use crate::model::source_schema::{PolicyStatement, TableSchema};
-use crate::translation::routines::may_use_schema;
+use crate::model::source_schema::PolicyStatement;
+use crate::translation::layout::TableLayout;
 
 const UNKNOWN_ROWS: FilterObstacle = FilterObstacle::new(
     "the rows that the caller can see in that table depend on its own policies",
@@ -15,17 +14,16 @@ const UNKNOWN_ROWS: FilterObstacle = FilterObstacle::new(
 .advise("read the table in a function with `security definer`, or write a simpler policy for it");
 
 impl<'s> FilterTranslator<'s> {
-    pub(super) fn require_select(&self, table: &TableSchema) -> Result<(), FilterObstacle> {
+    pub(super) fn require_select(&self, table: &TableLayout) -> Result<(), FilterObstacle> {
         if self.is_definer {
             return Ok(());
         }
-        let schema = self.facts.schema;
         let role = self.caller.role();
-        let access = TableAccess::of(table, schema);
+        let access = &table.access;
         // The privileges that a policy itself needs are checked for the whole statement.
         let needs_all = self.is_exact() && self.depth > 0;
         let has_all = access.find_column_limit(role, "select").is_none()
-            && may_use_schema(schema, &table.schema, role);
+            && self.facts.may_use_schema(&table.key.0, role);
         if access.allows(role, "select") && (has_all || !needs_all) {
             return Ok(());
         }
@@ -38,11 +36,11 @@ impl<'s> FilterTranslator<'s> {
     /// What the policies of `table` require of the tested row, given that it satisfies `asked`.
     pub(super) fn find_visible(
         &self,
-        table: &'s TableSchema,
+        table: &'s TableLayout,
         collection: &str,
         asked: &Formula,
     ) -> Result<Formula, FilterObstacle> {
-        if self.is_definer || !table.row_security {
+        if self.is_definer || !table.has_row_security {
             return Ok(Formula::ALWAYS);
         }
         let policies = table.policies.iter().filter(|policy| {

@@ -13,6 +13,7 @@ use super::super::description::AuditSetting;
 use super::super::indexes::{TextIndexSpec, VectorIndexSpec};
 use super::super::references::OnDelete;
 use super::super::settings::ValidationMode;
+use super::sql_parts::refuse_both_owners;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
 
@@ -72,11 +73,7 @@ impl CollectionDefinition {
 
     /// Reads a file: the body of `POST /admin/collections` without the name, and `indexes`, each as
     /// in the body that creates it.
-    pub(in crate::routes::admin) fn read(
-        name: &str,
-        mut file: Value,
-        state: &ApiState,
-    ) -> Result<Self, Problem> {
+    pub(super) fn read(name: &str, mut file: Value, state: &ApiState) -> Result<Self, Problem> {
         let Some(members) = file.as_object_mut() else {
             return Err(Problem::parameter("", "the collection definition must be a JSON object"));
         };
@@ -107,6 +104,63 @@ impl CollectionDefinition {
             }
         }
         Ok(Self { settings, indexes, failed_indexes: Vec::new() })
+    }
+
+    /// A new collection with the default settings.
+    pub(in crate::routes::admin) fn new(name: &str, state: &ApiState) -> Result<Self, Problem> {
+        prepare::check_collection_name(name)?;
+        let settings = proto::CreateCollection {
+            name: name.to_owned(),
+            history_retention_seconds: state.limits().history_seconds_default,
+            ..Default::default()
+        };
+        Ok(Self { settings, indexes: Vec::new(), failed_indexes: Vec::new() })
+    }
+
+    /// The definition without the indexes and references of a SQL table. The others lose their
+    /// state, so that a new collection can have them too.
+    pub(in crate::routes::admin) fn without_table(mut self, table: &proto::NativeTable) -> Self {
+        self.settings
+            .references
+            .retain(|own| table.references.iter().all(|it| it.field != own.field));
+        self.indexes.retain(|own| table.indexes.iter().all(|it| it.name != own.name));
+        self.indexes = self.indexes.into_iter().map(remove_state).collect();
+        self
+    }
+
+    /// Validates and adds what a SQL table defines, apart from its policies.
+    pub(in crate::routes::admin) fn with_table(
+        mut self,
+        table: &proto::NativeTable,
+        state: &ApiState,
+    ) -> Result<Self, Problem> {
+        let limits = state.limits();
+        let settings = &mut self.settings;
+        settings.integer_ids = table.integer_ids;
+        settings.id_name.clone_from(&table.id_name);
+        settings.defaults.clear();
+        settings.schema = if table.schema.is_empty() {
+            None
+        } else {
+            Some(proto::Schema {
+                json: prepare::schema(&table.schema, limits)?,
+                ..Default::default()
+            })
+        };
+        let is_taken =
+            |new: &&proto::NewReference| settings.references.iter().any(|it| it.field == new.field);
+        if let Some(taken) = table.references.iter().find(is_taken) {
+            return Err(refuse_both_owners("/references", &taken.field));
+        }
+        settings.references.extend_from_slice(&table.references);
+        prepare::check_references(&settings.references, limits)?;
+        for index in &table.indexes {
+            if self.indexes.iter().any(|own| own.name == index.name) {
+                return Err(refuse_both_owners("/indexes", &index.name));
+            }
+            self.indexes.push(prepare::derived_index(index.clone(), limits)?);
+        }
+        Ok(self)
     }
 
     /// Refuses settings that a leader at the cluster's feature level would silently drop.
@@ -265,6 +319,25 @@ impl CollectionDefinition {
         changes
             .extend(self.indexes.iter().filter(is_new).map(|index| create_index(&new.name, index)));
         Ok(changes)
+    }
+}
+
+/// An index as a request would define it.
+fn remove_state(index: proto::Index) -> proto::Index {
+    let proto::Index { name, fields, unique, filter, ttl_seconds, text, place, vector, .. } = index;
+    let vector = vector.map(|proto::VectorIndex { path, dimensions, distance, .. }| {
+        proto::VectorIndex { path, dimensions, distance, ..Default::default() }
+    });
+    proto::Index {
+        name,
+        fields,
+        unique,
+        filter,
+        ttl_seconds,
+        text,
+        place,
+        vector,
+        ..Default::default()
     }
 }
 

@@ -13,6 +13,7 @@ pub(super) mod policies;
 mod risks;
 mod schemas;
 mod sql;
+mod sql_parts;
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -9,6 +9,7 @@ use proto::change_policies::Change as PolicyChange;
 use serde_json::Value;
 
 use super::super::policies::PolicyDescription;
+use super::sql_parts::refuse_both_owners;
 use aerodb_api_core::project::file_of;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::Problem;
@@ -45,6 +46,21 @@ pub(in crate::routes::admin) fn read(
     Ok(policies)
 }
 
+/// Validates the policies that SQL defines, and adds them to the `native` ones.
+pub(in crate::routes::admin) fn add_derived(
+    mut native: Vec<proto::Policy>,
+    derived: &[proto::Policy],
+    state: &ApiState,
+) -> Result<Vec<proto::Policy>, Problem> {
+    for policy in derived {
+        if native.iter().any(|own| own.name == policy.name) {
+            return Err(refuse_both_owners("/name", &policy.name));
+        }
+        native.push(prepare::derived_policy(policy.clone(), state.limits())?);
+    }
+    Ok(native)
+}
+
 /// The changes that make `new` of the policies that a collection has.
 pub(in crate::routes::admin) fn changes(
     collection: &str,
@@ -69,7 +85,7 @@ pub(in crate::routes::admin) fn changes(
     for policy in new {
         let former = old.iter().find(|old| old.name == policy.name);
         let is_same = match former {
-            Some(former) => policy_file(former)? == policy_file(policy)?,
+            Some(former) => former == policy || policy_file(former)? == policy_file(policy)?,
             None => false,
         };
         if !is_same {

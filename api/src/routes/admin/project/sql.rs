@@ -6,21 +6,21 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use aerodb_ddl::{
-    CollectionPlan, DefinitionPlan, SqlFile, StoredCatalog, StoredCollection, plan_files,
-};
+use aerodb_ddl::{DefinitionPlan, SqlFile, StoredCatalog, StoredCollection, plan_files};
 use aerodb_engine::StateView;
 use aerodb_engine::sql::interpreter::{SourcePosition, SqlFunction};
+use aerodb_proto::NativeTable;
 use aerodb_proto::catalog_change::Change;
 use serde_json::{Value, json};
 
 use super::super::sql::changes::{OBJECTS, build_sql_change, check_empty, check_function_names};
+use super::super::sql::ownership;
 use super::super::sql::redaction::contains_word;
 use super::super::sql::secrets::{hide_secrets, resolve_secrets};
 use super::super::sql::stored::{self, DEFINITIONS_FILE, SqlScripts};
-use super::super::sql::{native, ownership};
 use super::differences::MemberChange;
 use super::plan::{COLLECTIONS, FileAction, FileChange, POLICIES, ProjectWarning, WantedProject};
+use super::sql_parts;
 use aerodb_api_core::project::{ProjectFiles, ProjectSecrets};
 use aerodb_api_http::error::Problem;
 
@@ -30,7 +30,7 @@ pub(super) const SQL: &str = "sql";
 const MARKER: &str = "defined_in_sql";
 
 /// What SQL defines, by collection.
-type SqlTables = BTreeMap<String, CollectionPlan>;
+type SqlTables = BTreeMap<String, NativeTable>;
 /// An invalid file, with its path.
 pub(super) type InvalidFile = (String, Problem);
 
@@ -42,11 +42,11 @@ pub(super) fn separate_definitions(
     let catalog = stored::read_catalog(view);
     for (name, table) in ownership::list_owned(view, &catalog)? {
         if let Some(file) = files.get_mut(&format!("{COLLECTIONS}/{name}")) {
-            *file = native::remove_table(file.take(), &table);
+            *file = sql_parts::remove_table(file.take(), &table);
             file[MARKER] = true.into();
         }
         if let Some(file) = files.get_mut(&format!("{POLICIES}/{name}")) {
-            *file = native::remove_policies(file.take(), &table.policies);
+            *file = sql_parts::remove_policies(file.take(), &table.policies);
         }
     }
     for (name, script) in stored::render_scripts(&catalog) {
@@ -289,9 +289,9 @@ impl SqlPlanner<'_> {
             if name != OBJECTS {
                 let file = format!("{COLLECTIONS}/{name}");
                 let own = wanted.remove(&file).unwrap_or_else(|| {
-                    live(&file).map_or(json!({}), |(all, old)| native::remove_table(all, old))
+                    live(&file).map_or(json!({}), |(all, old)| sql_parts::remove_table(all, old))
                 });
-                let complete = native::add_table(own, table).map_err(|it| (file.clone(), it))?;
+                let complete = sql_parts::add_table(own, table).map_err(|it| (file.clone(), it))?;
                 wanted.insert(file, complete);
             } else if table.policies.is_empty() && before.get(name).is_none_or(has_no_policies) {
                 continue;
@@ -301,10 +301,10 @@ impl SqlPlanner<'_> {
                 let is_deleted = self.project.deletes && !self.project.is_left_alone(&file);
                 let all = self.found.get(&file).filter(|_| !is_deleted).cloned();
                 let old = before.get(name).map_or(&[][..], |old| &old.policies);
-                native::remove_policies(all.unwrap_or_else(|| json!([])), old)
+                sql_parts::remove_policies(all.unwrap_or_else(|| json!([])), old)
             });
             let complete =
-                native::add_policies(own, &table.policies).map_err(|it| (file.clone(), it))?;
+                sql_parts::add_policies(own, &table.policies).map_err(|it| (file.clone(), it))?;
             wanted.insert(file, complete);
         }
         Ok(())
@@ -322,7 +322,7 @@ fn changes_translation(plan: &DefinitionPlan) -> bool {
         })
 }
 
-fn has_no_policies(table: &CollectionPlan) -> bool {
+fn has_no_policies(table: &NativeTable) -> bool {
     table.policies.is_empty()
 }
 

@@ -10,7 +10,7 @@ use aerodb_engine::prepare::SystemWrite;
 use aerodb_proto as proto;
 use aerodb_raft::ReadConsistency;
 use proto::catalog_change::Change;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::super::project::collections::CollectionDefinition;
 use super::super::project::policies;
@@ -19,9 +19,9 @@ use super::builds::{StartedBuilds, list_unenforced};
 use super::columns::{RemappedTable, ReplacedNames};
 use super::errors::{OBJECT, sql_problem};
 pub(in crate::routes::admin) use super::ownership::OBJECTS;
-use super::ownership::{changes_file_policies, list_owned_policies};
+use super::ownership::{changes_file_policies, list_native_policies};
 use super::undo::DefinitionUndo;
-use super::{native, run_planner, stored};
+use super::{run_planner, stored};
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::catalog_change::{CatalogChangeSet, change_catalog};
 use aerodb_api_core::project::ProjectPart;
@@ -132,9 +132,9 @@ pub(super) fn check_definitions(
     stored::check_plan_level(view, plan)?;
     for change in &plan.collections {
         let Some(after) = &change.after else { continue };
-        native::add_table(json!({}), after)
-            .and_then(|file| CollectionDefinition::read(&change.name, file, state))
-            .and_then(|_| policies::read(&after.policies.clone().into(), state))
+        CollectionDefinition::new(&change.name, state)
+            .and_then(|empty| empty.with_table(after, state))
+            .and_then(|_| policies::add_derived(Vec::new(), &after.policies, state))
             .map_err(|problem| attribute(problem, &change.name))?;
     }
     if plan.definitions.is_none() {
@@ -248,9 +248,8 @@ pub(super) fn list_changes(
     }
     if changes_file_policies(view, plan)? {
         let live = super::super::policies::policies(view, OBJECTS)?;
-        let owned = list_owned_policies(view, OBJECTS, &plan.file_policies_before)?;
-        let own = native::remove_policies(policies::file(&live)?, &owned);
-        let wanted = policies::read(&native::add_policies(own, &plan.file_policies_after)?, state)?;
+        let native = list_native_policies(view, OBJECTS, &live, &plan.file_policies_before)?;
+        let wanted = policies::add_derived(native, &plan.file_policies_after, state)?;
         changes.extend(policies::changes(OBJECTS, &live, &wanted)?);
     }
     let mut changes: Vec<Change> = [first, changes, last].into_iter().flatten().collect();
@@ -277,17 +276,13 @@ fn list_table_changes(
     let remapped = remapped.transpose()?;
     let (own, own_policies) = match &remapped {
         Some(RemappedTable { before, live, .. }) => (
-            native::remove_table(CollectionDefinition::of(live).file()?, before),
-            native::remove_policies(
-                policies::file(&live.policies)?,
-                &list_owned_policies(view, change.stored_name(), &before.policies)?,
-            ),
+            CollectionDefinition::of(live).without_table(before),
+            list_native_policies(view, change.stored_name(), &live.policies, &before.policies)?,
         ),
-        None => (json!({}), json!([])),
+        None => (CollectionDefinition::new(name, state)?, Vec::new()),
     };
-    let wanted = CollectionDefinition::read(name, native::add_table(own, after)?, state)?;
-    let wanted_policies =
-        policies::read(&native::add_policies(own_policies, &after.policies)?, state)?;
+    let wanted = own.with_table(after, state)?;
+    let wanted_policies = policies::add_derived(own_policies, &after.policies, state)?;
     let Some(((_, stored), remapped)) = existing.zip(remapped).filter(|_| !change.is_recreated)
     else {
         let mut changes = wanted.creation();
@@ -312,10 +307,10 @@ fn list_table_changes(
 /// Failed indexes are in no collection file, so comparing files does not drop them.
 fn list_failed_index_drops(
     live: &proto::Collection,
-    before: &[Value],
-    after: &[Value],
+    before: &[proto::Index],
+    after: &[proto::Index],
 ) -> Vec<Change> {
-    let has = |indexes: &[Value], name: &str| indexes.iter().any(|index| index["name"] == name);
+    let has = |indexes: &[proto::Index], name: &str| indexes.iter().any(|index| index.name == name);
     let failed = live.indexes.iter().filter(|index| index.state() == proto::IndexState::Failed);
     failed
         .filter(|index| has(before, &index.name) && !has(after, &index.name))

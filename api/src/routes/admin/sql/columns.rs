@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use aerodb_ddl::{CollectionChange, CollectionPlan, DefinitionPlan};
+use aerodb_ddl::{CollectionChange, DefinitionPlan};
 use aerodb_engine::StateView;
 use aerodb_engine::column_changes::{
     COLUMN_CHANGES_BYTES_MAX, COLUMN_CHANGES_MAX, ColumnChangeError, change_columns,
@@ -43,7 +43,7 @@ pub(super) struct RemappedTable {
     /// `live` without its references to the collections that are dropped first.
     pub(super) released: proto::Collection,
     /// What SQL defines in `live`.
-    pub(super) before: CollectionPlan,
+    pub(super) before: proto::NativeTable,
     columns: Option<proto::ChangeColumns>,
 }
 
@@ -51,7 +51,7 @@ impl RemappedTable {
     pub(super) fn new(
         view: &StateView,
         stored: &proto::Collection,
-        before: &CollectionPlan,
+        before: &proto::NativeTable,
         change: &CollectionChange,
         names: &ReplacedNames<'_>,
     ) -> Result<Self, Problem> {
@@ -75,8 +75,8 @@ impl RemappedTable {
         let indexes = stored.indexes.iter().zip(&live.indexes);
         let fields = indexes.filter_map(|(old, new)| old.fields.first().zip(new.fields.first()));
         for reference in &mut before.references {
-            if let Some((_, new)) = fields.clone().find(|(old, _)| reference["field"] == old.path) {
-                reference["field"] = new.path.as_str().into();
+            if let Some((_, new)) = fields.clone().find(|(old, _)| reference.field == old.path) {
+                reference.field.clone_from(&new.path);
             }
         }
         let mut released = live.clone();

@@ -1,12 +1,9 @@
 //! Refuses native changes to the parts of a collection that SQL defines. Otherwise the collection
 //! would contradict the statements from which later definitions and project files start.
 
-use aerodb_ddl::CollectionPlan;
 use aerodb_proto as proto;
 use aerodb_raft::ReadConsistency;
-use serde_json::{Value, json};
 
-use super::super::references::OnDelete;
 use super::ownership::{self, OBJECTS};
 use super::{run_planner, stored};
 use aerodb_api_core::caller::Caller;
@@ -32,17 +29,9 @@ pub(in crate::routes::admin) async fn check_settings(
         return Err(refuse("the schema or defaults", name, "ALTER TABLE"));
     }
     let wanted = change.references.as_ref().map_or(&[][..], |new| &new.references);
-    let is_kept = |defined: &Value| {
-        let on_delete = defined.get("on_delete").cloned().unwrap_or_else(|| json!("restrict"));
-        wanted.iter().any(|new| {
-            defined["field"] == new.field
-                && defined["collection"] == new.collection
-                && on_delete == json!(OnDelete::from(new.on_delete()))
-        })
-    };
-    match table.references.iter().find(|defined| !is_kept(defined)) {
+    match table.references.iter().find(|defined| !wanted.contains(defined)) {
         Some(lost) => {
-            let what = format!("the reference on {}", lost["field"]);
+            let what = format!("the reference on {:?}", lost.field);
             Err(refuse(&what, name, "ALTER TABLE ... DROP CONSTRAINT"))
         }
         None => Ok(()),
@@ -57,7 +46,7 @@ pub(in crate::routes::admin) async fn check_index(
     index: &str,
 ) -> Result<(), Problem> {
     let table = find_table(state, caller, collection).await?;
-    if table.is_some_and(|table| table.indexes.iter().any(|defined| defined["name"] == index)) {
+    if table.is_some_and(|table| table.indexes.iter().any(|defined| defined.name == index)) {
         let alternative = "DROP INDEX or ALTER TABLE ... DROP CONSTRAINT";
         return Err(refuse(&format!("index {index:?}"), collection, alternative));
     }
@@ -72,7 +61,7 @@ pub(in crate::routes::admin) async fn check_policy(
     policy: &str,
 ) -> Result<(), Problem> {
     let table = find_table(state, caller, collection).await?;
-    if table.is_some_and(|table| table.policies.iter().any(|defined| defined["name"] == policy)) {
+    if table.is_some_and(|table| table.policies.iter().any(|defined| defined.name == policy)) {
         let alternative =
             "ALTER POLICY, DROP POLICY, REVOKE or ALTER TABLE ... ENABLE ROW LEVEL SECURITY";
         return Err(refuse(&format!("policy {policy:?}"), collection, alternative));
@@ -85,12 +74,12 @@ async fn find_table(
     state: &ApiState,
     caller: &Caller,
     name: &str,
-) -> Result<Option<CollectionPlan>, Problem> {
+) -> Result<Option<proto::NativeTable>, Problem> {
     let (view, _) = state.read(caller, ReadConsistency::Linearizable).await?;
     if name != OBJECTS && view.collection(name).is_none_or(|found| found.sql_table.is_none()) {
         return Ok(None);
     }
-    if let Some(recorded) = ownership::read_recorded(&view, name)? {
+    if let Some(recorded) = ownership::read_recorded(&view, name) {
         return Ok(Some(recorded));
     }
     let import = move || ownership::list_owned(&view, &stored::read_catalog(&view));

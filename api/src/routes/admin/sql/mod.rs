@@ -16,7 +16,6 @@ pub(super) mod guard;
 mod inspection;
 pub(super) mod listing;
 pub(super) mod migrations;
-pub(super) mod native;
 pub(super) mod ownership;
 pub(super) mod restore;
 mod script;

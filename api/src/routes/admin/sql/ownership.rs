@@ -4,12 +4,11 @@
 use std::collections::BTreeMap;
 
 use aerodb_ddl::{
-    CollectionPlan, DefinitionPlan, InferredOwners, StoredCatalog, StoredCollection,
-    decode_translation, infer_policy_owners,
+    DefinitionPlan, InferredOwners, StoredCatalog, StoredCollection, decode_translation,
+    infer_policy_owners,
 };
 use aerodb_engine::StateView;
-use aerodb_proto as proto;
-use serde_json::{Value, json};
+use aerodb_proto::{NativeTable, Policy, SqlTranslation};
 
 use super::super::policies::find_collection;
 use super::errors::convert_error;
@@ -19,7 +18,7 @@ use aerodb_api_http::error::Problem;
 /// The collection whose policies `storage.objects` has.
 pub(in crate::routes::admin) const OBJECTS: &str = "_objects";
 
-fn find_record(view: &StateView, collection: &str) -> Option<Box<proto::SqlTranslation>> {
+fn find_record(view: &StateView, collection: &str) -> Option<Box<SqlTranslation>> {
     if collection == OBJECTS {
         view.sql_definitions().file_translation
     } else {
@@ -28,12 +27,8 @@ fn find_record(view: &StateView, collection: &str) -> Option<Box<proto::SqlTrans
 }
 
 /// What SQL owns in `collection`, if that is recorded.
-pub(super) fn read_recorded(
-    view: &StateView,
-    collection: &str,
-) -> Result<Option<CollectionPlan>, Problem> {
-    let decoded = find_record(view, collection).map(|it| decode_translation(collection, &it));
-    decoded.transpose().map_err(|error| convert_error(&error))
+pub(super) fn read_recorded(view: &StateView, collection: &str) -> Option<NativeTable> {
+    find_record(view, collection).map(|it| decode_translation(collection, &it))
 }
 
 /// The further policies that SQL may own in a collection whose translation is `derived`. There are
@@ -41,10 +36,10 @@ pub(super) fn read_recorded(
 pub(super) fn infer_unrecorded(
     view: &StateView,
     collection: &str,
-    derived: &[Value],
+    derived: &[Policy],
 ) -> Result<InferredOwners, Problem> {
     let live = find_collection(view, collection)?;
-    let is_derived = |policy: &proto::Policy| derived.iter().any(|it| it["name"] == policy.name);
+    let is_derived = |policy: &Policy| derived.contains(policy);
     if live.policies.iter().all(is_derived) || find_record(view, collection).is_some() {
         return Ok(InferredOwners::default());
     }
@@ -64,14 +59,29 @@ pub(super) fn infer_unrecorded(
 
 /// The policies that SQL owns in a collection whose translation is `derived`. Those that an earlier
 /// release has added to it have only their names.
-pub(super) fn list_owned_policies(
+fn list_owned_policies(
     view: &StateView,
     collection: &str,
-    derived: &[Value],
-) -> Result<Vec<Value>, Problem> {
-    let former = infer_unrecorded(view, collection, derived)?.former;
-    let former = former.into_iter().map(|name| json!({ "name": name }));
-    Ok(derived.iter().cloned().chain(former).collect())
+    derived: &[Policy],
+) -> Result<Vec<Policy>, Problem> {
+    let InferredOwners { former, contested, .. } = infer_unrecorded(view, collection, derived)?;
+    let former = former.into_iter().map(|name| Policy { name, ..Policy::default() });
+    Ok(derived.iter().filter(|it| !contested.contains(&it.name)).cloned().chain(former).collect())
+}
+
+/// Those of the `live` policies that SQL does not own.
+pub(super) fn list_native_policies(
+    view: &StateView,
+    collection: &str,
+    live: &[Policy],
+    derived: &[Policy],
+) -> Result<Vec<Policy>, Problem> {
+    let owned = list_owned_policies(view, collection, derived)?;
+    Ok(live
+        .iter()
+        .filter(|policy| owned.iter().all(|it| it.name != policy.name))
+        .cloned()
+        .collect())
 }
 
 /// Whether `plan` changes the native policies of files. Before the upgrade, it can also drop a SQL
@@ -100,7 +110,7 @@ pub(super) fn changes_file_policies(
 pub(in crate::routes::admin) fn list_owned(
     view: &StateView,
     catalog: &StoredCatalog,
-) -> Result<BTreeMap<String, CollectionPlan>, Problem> {
+) -> Result<BTreeMap<String, NativeTable>, Problem> {
     let mut tables = stored::read_translations(catalog)?;
     for (name, table) in &mut tables {
         table.policies = list_owned_policies(view, name, &table.policies)?;

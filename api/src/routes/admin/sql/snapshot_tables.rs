@@ -12,7 +12,6 @@ use aerodb_engine::snapshots::NamedSnapshot;
 use aerodb_engine::sql::RowLayout;
 use aerodb_engine::{StateView, levels};
 use aerodb_proto as proto;
-use serde_json::json;
 
 use super::restore::{SqlBackupScripts, check_layouts};
 use super::stored::{self, DEFINITIONS_FILE};
@@ -134,11 +133,11 @@ fn include_tables(
 /// SQL had defined. That must not stay behind as if the native API had added it.
 fn add_unrecorded(view: &StateView, change: &mut CollectionChange) -> Result<(), Problem> {
     if let Some((before, after)) = change.before.as_mut().zip(change.after.as_ref())
-        && ownership::read_recorded(view, &change.name)?.is_none()
+        && ownership::read_recorded(view, &change.name).is_none()
     {
         let inferred = ownership::infer_unrecorded(view, &change.name, &before.policies)?;
-        let names = inferred.former.into_iter().chain(inferred.ambiguous);
-        before.policies.extend(names.map(|name| json!({ "name": name })));
+        let names = inferred.former.into_iter().chain(inferred.ambiguous).chain(inferred.contested);
+        before.policies.extend(names.map(|name| proto::Policy { name, ..Default::default() }));
         before.indexes.extend(after.indexes.iter().cloned());
     }
     Ok(())

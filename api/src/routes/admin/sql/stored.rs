@@ -5,8 +5,8 @@ use std::sync::LazyLock;
 
 pub(in crate::routes::admin) use aerodb_ddl::apply_plan;
 use aerodb_ddl::{
-    CollectionChange, CollectionPlan, CopyOnWrite, DefinitionPlan, PlannerCache, StoredCatalog,
-    StoredCollection, render_definitions_file, render_table_file,
+    CollectionChange, CopyOnWrite, DefinitionPlan, PlannerCache, StoredCatalog, StoredCollection,
+    render_definitions_file, render_table_file,
 };
 use aerodb_engine::sql::SqlSchema;
 use aerodb_engine::{StateView, levels};
@@ -98,6 +98,6 @@ pub(in crate::routes::admin) fn render_scripts(stored: &StoredCatalog) -> SqlScr
 /// What SQL defines in each collection that it created, and in `_objects`.
 pub(in crate::routes::admin) fn read_translations(
     stored: &StoredCatalog,
-) -> Result<BTreeMap<String, CollectionPlan>, Problem> {
+) -> Result<BTreeMap<String, proto::NativeTable>, Problem> {
     aerodb_ddl::read_translations(stored).map_err(|error| convert_error(&error))
 }

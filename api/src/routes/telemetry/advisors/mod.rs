@@ -73,6 +73,10 @@ enum AdvisorKind {
     UnorderedPolicyLimit,
     PolicyTranslationKept,
     PolicyOwnerUnknown,
+    /// A stored call now reaches a function of the app instead of a built-in one.
+    FunctionCallChanged,
+    /// An upgrade has changed an index or the references of a SQL table.
+    IndexTranslationChanged,
     PolicyTranslationChanged,
     MissingIndex,
     UnindexedPolicy,

@@ -1,4 +1,4 @@
-//! What an upgrade has found when it translated the SQL policies again.
+//! What an upgrade has found when it translated the SQL definitions again.
 
 use aerodb_engine::StateView;
 use aerodb_proto::{Collection, SqlTranslation, SqlUpgradeOutcome};
@@ -14,9 +14,8 @@ pub(super) fn list_findings(view: &StateView) -> Vec<AdvisorFinding> {
             findings.extend(describe_findings(&collection, translation));
         }
     }
-    if let Some(objects) = view.system_collection("_objects")
-        && let Some(translation) = view.sql_definitions().file_translation
-    {
+    if let Some(translation) = view.sql_definitions().file_translation {
+        let objects = view.system_collection("_objects").unwrap_or_default();
         findings.extend(describe_findings(&objects, &translation));
     }
     findings
@@ -48,13 +47,33 @@ fn describe_findings(collection: &Collection, translation: &SqlTranslation) -> V
                  native policy, which SQL statements do not change. Delete it unless you created \
                  it.",
             ),
-            _ => continue,
+            SqlUpgradeOutcome::Ambiguous => continue,
+            SqlUpgradeOutcome::Rebound => (
+                AdvisorKind::FunctionCallChanged,
+                AdvisorSeverity::Warning,
+                "If your function accepts these arguments, this now calls it, as PostgreSQL \
+                 does. Earlier releases called the built-in function of that name. To keep that, \
+                 remove the schema from the call. Otherwise, rename your function.",
+            ),
+            SqlUpgradeOutcome::Rebuilt => (
+                AdvisorKind::IndexTranslationChanged,
+                AdvisorSeverity::Info,
+                "An upgrade has translated this differently than the earlier release. Check that \
+                 the table's indexes are ready with `aerodb index list`.",
+            ),
+        };
+        let (object, is_shared) = match found.outcome() {
+            SqlUpgradeOutcome::Rebound => (found.policy.clone(), collection.sql_table.is_none()),
+            SqlUpgradeOutcome::Rebuilt => {
+                (format!("{} on {}", found.policy, collection.name), false)
+            }
+            _ => (format!("policy {:?} on {}", found.policy, collection.name), false),
         };
         findings.push(AdvisorFinding {
             kind,
             severity,
-            object: format!("policy {:?} on {}", found.policy, collection.name),
-            collection: Some(collection.name.clone()),
+            object,
+            collection: (!is_shared).then(|| collection.name.clone()),
             detail: detail.to_owned(),
             sql: None,
         });

@@ -48,6 +48,26 @@ pub struct StatementOutline {
     pub facts: CodeFacts,
     /// The variables that it assigns itself.
     pub targets: BTreeSet<String>,
+    /// The same targets in their order, each as a variable followed by any fields.
+    pub target_paths: Vec<Vec<String>>,
+    /// The source of its own queries. An expression has the form `SELECT expression`.
+    pub queries: Vec<String>,
+    /// Whether it runs the list of the first query that is true, as `IF` does. A further list is
+    /// that of `ELSE`.
+    pub is_conditional: bool,
+}
+
+/// What the body of a function needs to know about its signature.
+#[derive(Debug, Default)]
+pub struct BodySignature<'s> {
+    /// The names of its input and output parameters.
+    pub parameters: Vec<&'s str>,
+    /// Whether it returns a set.
+    pub returns_set: bool,
+    /// Whether `RETURN` takes an expression.
+    pub has_value: bool,
+    /// Whether it returns `trigger`.
+    pub is_trigger: bool,
 }
 
 pub(super) struct OutlineRecorder {
@@ -60,14 +80,21 @@ pub(super) struct OutlineRecorder {
 impl StatementOutline {
     /// Parses the body of a `DO` block.
     pub fn parse_block(body: &str) -> SqlResult<Self> {
+        Self::parse_function(body, &BodySignature::default())
+    }
+
+    /// Parses the body of a function, whose queries need not be supported.
+    pub fn parse_function(body: &str, signature: &BodySignature<'_>) -> SqlResult<Self> {
+        let rules =
+            ReturnRules { returns_set: signature.returns_set, has_value: signature.has_value };
         let tokens = separate_ranges(tokenize(body)?);
-        let mut parser = ProgramParser::new(&tokens, "", &[], ReturnRules::default())?;
+        let mut parser = ProgramParser::new(&tokens, "", &signature.parameters, rules)?;
         let current = Self { kind: OutlineKind::Block(None), ..Self::default() };
         let mut recorder =
             OutlineRecorder { tokens: SourceTokens::read(body)?, current, enclosing: Vec::new() };
         parser.is_delegated = true;
         parser.outline = Some(&mut recorder);
-        contain_panics(|| with_parser_stack(|| parser.parse_plpgsql(false)))?;
+        contain_panics(|| with_parser_stack(|| parser.parse_plpgsql(signature.is_trigger)))?;
         Ok(recorder.current)
     }
 
@@ -134,6 +161,7 @@ impl ProgramParser<'_> {
     /// Records a query or a definition of the current statement.
     pub(super) fn record_command(&mut self, source: &str) {
         if let Some(recorder) = &mut self.outline {
+            recorder.current.queries.push(source.to_owned());
             recorder.current.facts.add_command(&tokenize(source).unwrap_or_default());
         }
     }
@@ -143,6 +171,7 @@ impl ProgramParser<'_> {
         let Some(recorder) = &mut self.outline else { return };
         let name = &self.program.variables[variable].name;
         recorder.current.targets.insert(name.clone());
+        recorder.current.target_paths.push([std::slice::from_ref(name), fields].concat());
         if !fields.is_empty() || self.cursor.is_at("[") {
             recorder.current.facts.identifiers.insert(name.clone());
         }
@@ -192,6 +221,7 @@ impl ProgramParser<'_> {
         let mut statement = std::mem::replace(&mut recorder.current, parent);
         statement.bytes.end = recorder.tokens.find_offset(self.cursor.position()) + 1;
         statement.kind = statement.classify(kind);
+        statement.is_conditional = matches!(kind, StatementKind::Branch { selector: None, .. });
         if statement.facts.has(CodeFeature::DynamicSql) {
             statement.facts.add_executed_strings();
         }

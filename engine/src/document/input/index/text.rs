@@ -50,14 +50,29 @@ pub(super) fn text_index(value: &Value) -> Result<proto::TextIndex, Error> {
         let problem = "PostgreSQL's configurations have fixed stop words: omit `stop_words`";
         return Err(invalid("/text/stop_words", problem));
     }
-    // The index stores its own list, so that later changes to the language's default do not affect
-    // it.
-    let stop_words =
-        stop_words.unwrap_or_else(|| language.stop_words().map(str::to_owned).collect());
-    // Every leader supports version 1. From feature level 8, the leader substitutes the latest.
-    let version = if version.is_postgres() { version } else { TokenizerVersion::V1 };
-    let (analysis_version, language) = (version.number(), language.name().to_owned());
-    Ok(proto::TextIndex { analysis_version, language, fields, stop_words })
+    let index = define_text_index(language, version, fields);
+    Ok(proto::TextIndex { stop_words: stop_words.unwrap_or(index.stop_words), ..index })
+}
+
+/// A text index with the default stop words.
+pub fn define_text_index(
+    language: TextLanguage,
+    version: TokenizerVersion,
+    fields: Vec<proto::TextField>,
+) -> proto::TextIndex {
+    let mut index = proto::TextIndex {
+        analysis_version: version.number(),
+        language: language.name().to_owned(),
+        fields,
+        stop_words: Vec::new(),
+    };
+    if !version.is_postgres() {
+        // Every leader supports version 1. From feature level 8, it substitutes the latest.
+        index.analysis_version = TokenizerVersion::V1.number();
+        // The index stores its own list, so that a change of the default does not affect it.
+        index.stop_words = language.stop_words().map(str::to_owned).collect();
+    }
+    index
 }
 
 fn parse_text_fields(items: &[Value]) -> Result<Vec<proto::TextField>, Error> {

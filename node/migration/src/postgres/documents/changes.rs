@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use aerodb_ddl::SourceTable;
+
 use crate::postgres::documents::DocumentWriter;
 use crate::postgres::rows::{RowPart, RowSource};
 use crate::postgres::table_reader::TableReader;
-use crate::postgres::{DatabaseSchema, TableSchema};
 use crate::storable::ConversionLog;
 use crate::{NoteCause, NoteKind, NoteSubject, PlanNote};
 
@@ -14,23 +15,19 @@ const INFINITE_WORDS: [&[u8]; 2] = [b"nfinity", b"NaN"];
 
 /// Notes about values that are missing or become others. Tables of a dump are read for them if they
 /// may have such values. Those of a running database are not: all would be sent twice.
-pub(crate) fn changed_values(
-    table: &TableSchema,
-    schema: &DatabaseSchema,
-    parts: &[RowPart],
-) -> Vec<PlanNote> {
+pub(crate) fn changed_values(table: &SourceTable, parts: &[RowPart]) -> Vec<PlanNote> {
     let mut notes = unknown_columns(table, parts);
     if parts.iter().any(|part| matches!(part.source, RowSource::Query { .. })) {
         return notes;
     }
-    let has = |is_it: fn(&str, &DatabaseSchema) -> bool| {
-        table.columns.iter().any(|column| is_it(column.sql_type.trim_end_matches("[]"), schema))
+    let has = |is_it: fn(&str) -> bool| {
+        table.fields.iter().any(|column| is_it(column.type_name.trim_end_matches("[]")))
     };
     // What cannot be read is reported when it should come.
     let has_infinite = || parts.iter().any(|part| part.has_words(&INFINITE_WORDS).unwrap_or(false));
     if has(may_change) || has(may_be_infinite) && has_infinite() {
         let mut log = ConversionLog::default();
-        let mut writer = DocumentWriter::new(table, schema);
+        let mut writer = DocumentWriter::new(table);
         let mut reader = TableReader::new(parts, Vec::new());
         let rows = std::iter::from_fn(|| {
             reader.next_with(|part, row, number, is_first| {
@@ -45,7 +42,7 @@ pub(crate) fn changed_values(
         notes.extend(log.into_notes());
     }
     let has_rows = parts.iter().any(|part| part.count != Some(0));
-    for column in table.columns.iter().filter(|column| column.generated && has_rows) {
+    for column in table.columns.iter().filter(|column| column.is_generated() && has_rows) {
         notes.push(PlanNote {
             kind: NoteKind::Missing,
             cause: NoteCause::Other,
@@ -60,14 +57,11 @@ pub(crate) fn changed_values(
 }
 
 /// Notes about the columns whose values [`changed_values`] would check in a dump.
-pub(crate) fn describe_unchecked_values(
-    table: &TableSchema,
-    schema: &DatabaseSchema,
-) -> Vec<PlanNote> {
+pub(crate) fn describe_unchecked_values(table: &SourceTable) -> Vec<PlanNote> {
     let text = "the values are not checked in a running database: JSON `null` can become `NULL`";
-    let columns = table.columns.iter();
-    let columns = columns.filter(|it| may_change(it.sql_type.trim_end_matches("[]"), schema));
-    let notes = columns.map(|column| {
+    let columns = table.columns.iter().zip(&table.fields);
+    let columns = columns.filter(|(_, it)| may_change(it.type_name.trim_end_matches("[]")));
+    let notes = columns.map(|(column, _)| {
         let note = PlanNote::new(NoteKind::Differs, NoteSubject::Column(column.name.clone()), text);
         note.at(&table.place).advise("migrate from a dump to see which values change")
     });
@@ -76,7 +70,7 @@ pub(crate) fn describe_unchecked_values(
 
 /// Notes about columns of the rows that the table's definition lacks: it is older, or a part of it
 /// cannot be read.
-fn unknown_columns(table: &TableSchema, parts: &[RowPart]) -> Vec<PlanNote> {
+fn unknown_columns(table: &SourceTable, parts: &[RowPart]) -> Vec<PlanNote> {
     let mut unknown = BTreeMap::new();
     for part in parts {
         for name in &part.columns {
@@ -99,12 +93,12 @@ fn unknown_columns(table: &TableSchema, parts: &[RowPart]) -> Vec<PlanNote> {
 }
 
 /// Whether values of a type often change in a document, as JSON `null` and duplicate keys do.
-fn may_change(sql_type: &str, schema: &DatabaseSchema) -> bool {
-    matches!(sql_type, "json" | "jsonb") || schema.domains.iter().any(|it| it.name == sql_type)
+fn may_change(sql_type: &str) -> bool {
+    matches!(sql_type, "json" | "jsonb")
 }
 
 /// Whether a type has values such as `infinity`, which are rare.
-fn may_be_infinite(sql_type: &str, _: &DatabaseSchema) -> bool {
+fn may_be_infinite(sql_type: &str) -> bool {
     let types = ["timestamp", "date", "real", "double precision", "numeric"];
     types.iter().any(|name| sql_type.starts_with(name))
 }
@@ -120,8 +114,7 @@ mod tests {
         let text = "create table t (a jsonb, b numeric(8,2), c numeric, d text)".to_owned();
         let statements = vec![SqlStatement { text, place: String::new() }];
         let source = read_source(statements, SourceKind::Files, &AccessOptions::default());
-        let schema = source.unwrap().schema;
-        let notes = describe_unchecked_values(&schema.tables[0], &schema);
+        let notes = describe_unchecked_values(&source.unwrap().tables[0]);
         let subjects: Vec<_> = notes.iter().map(|note| note.subject.to_string()).collect();
         assert_eq!(subjects, ["column a"]);
     }

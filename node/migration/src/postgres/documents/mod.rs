@@ -2,6 +2,7 @@
 
 mod array;
 mod changes;
+mod ids;
 mod time;
 mod value;
 mod writer;

@@ -1,11 +1,11 @@
 //! Documents of a table's rows.
 
+use aerodb_ddl::{ColumnField, ColumnKind, SourceTable};
+
+use crate::postgres::documents::ids::document_id;
 use crate::postgres::documents::value::write_value;
 use crate::postgres::equal_rows::EqualRows;
 use crate::postgres::rows::{RowPart, RowValues};
-use crate::postgres::{
-    CollectionColumn, ColumnKind, DatabaseSchema, TableSchema, collection_columns, document_id,
-};
 use crate::storable::{ConversionLog, DocumentConversion};
 use crate::{SourceDocument, SourceError};
 
@@ -23,8 +23,7 @@ fn trim_zeros(number: &str) -> &str {
 
 /// Makes documents of the rows of one table.
 pub(crate) struct DocumentWriter {
-    table: TableSchema,
-    columns: Vec<CollectionColumn>,
+    table: SourceTable,
     /// Each field's name as JSON with its colon, before the value.
     labels: Vec<String>,
     /// Where the row has the value of each column.
@@ -38,16 +37,14 @@ pub(crate) struct DocumentWriter {
 }
 
 impl DocumentWriter {
-    pub(crate) fn new(table: &TableSchema, schema: &DatabaseSchema) -> Self {
-        let columns = collection_columns(table, schema);
-        let label = |column: &CollectionColumn| format!(",{}:", serde_json::json!(column.name));
+    pub(crate) fn new(table: &SourceTable) -> Self {
+        let label = |column: &ColumnField| format!(",{}:", serde_json::json!(column.name));
         Self {
-            labels: columns.iter().map(label).collect(),
+            labels: table.fields.iter().map(label).collect(),
             positions: Vec::new(),
             id_positions: Vec::new(),
             given: 0,
             table: table.clone(),
-            columns,
             json: Vec::new(),
             equal_rows: EqualRows::default(),
         }
@@ -90,12 +87,12 @@ impl DocumentWriter {
             count = self.equal_rows.count(&id, number);
             id.push(Some(&count));
         }
-        let id = document_id(&self.table, &id);
+        let id = document_id(self.table.row_key, &id);
         self.json.clear();
         self.json.extend_from_slice(b"{\"id\":");
         // Writing to memory does not fail.
         let _ = serde_json::to_writer(&mut self.json, &id);
-        let fields = self.columns.iter().zip(&self.labels).zip(&self.positions);
+        let fields = self.table.fields.iter().zip(&self.labels).zip(&self.positions);
         for (((column, label), position), defined) in fields.zip(&self.table.columns) {
             // A generated column has no values in a dump.
             let Some(position) = position else { continue };
@@ -108,7 +105,7 @@ impl DocumentWriter {
                 continue;
             };
             // The column restores its scale, and indexes hold the value of a float but no decimal.
-            let has_scale = column.kind == ColumnKind::Number && defined.sql_type.contains(',');
+            let has_scale = column.kind == ColumnKind::Number && column.type_name.contains(',');
             let text = if has_scale { trim_zeros(text) } else { text };
             let written = write_value(&column.kind, text, 2, &mut document, &mut self.json);
             let change = written.map_err(|problem| {
@@ -123,7 +120,7 @@ impl DocumentWriter {
                         "change the value or the column's type in the database, then dump again",
                     )
             })?;
-            let is_lost = column.kind == ColumnKind::Json && !defined.not_null && text == "null";
+            let is_lost = column.kind == ColumnKind::Json && !defined.is_not_null && text == "null";
             if let Some(change) = change.or(is_lost.then_some(JSON_NULL)) {
                 document.changed(&format!("column {}", column.name), change, "");
             }

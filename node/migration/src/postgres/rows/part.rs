@@ -4,10 +4,10 @@ use std::collections::HashMap;
 use std::io::{BufRead, Read};
 use std::sync::Arc;
 
+use aerodb_ddl::SourceTable;
 use memchr::memmem;
 
 use crate::SourceError;
-use crate::postgres::TableSchema;
 use crate::postgres::archive::ArchiveBlock;
 use crate::postgres::connection::DatabaseConnection;
 use crate::postgres::dump::InputFile;
@@ -66,12 +66,12 @@ pub(crate) enum RowSource {
 impl RowPart {
     /// The columns in the order of the values. Where the part names none, `INSERT` has all of the
     /// table, and `COPY` all but generated ones.
-    pub(crate) fn columns_of(&self, table: &TableSchema) -> Vec<String> {
+    pub(crate) fn columns_of(&self, table: &SourceTable) -> Vec<String> {
         if !self.columns.is_empty() {
             return self.columns.clone();
         }
         let has_generated = matches!(self.format, RowFormat::Inserts { .. });
-        let given = table.columns.iter().filter(|column| has_generated || !column.generated);
+        let given = table.columns.iter().filter(|column| has_generated || !column.is_generated());
         given.map(|column| column.name.clone()).collect()
     }
 

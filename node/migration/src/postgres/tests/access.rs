@@ -1,20 +1,20 @@
 //! A migration never opens what the source had closed, and closes no more than it must.
 
-use aerodb_ddl::{SourceKind, read_source};
+use aerodb_ddl::{AccessOptions, ROW_OPERATIONS, SourceKind, read_source};
 use serde_json::{Value, json};
 
 use crate::postgres::dump::split_statements;
-use crate::postgres::{AccessOptions, ROW_OPERATIONS, plan_project};
+use crate::postgres::fallback::plan_fallback;
 use crate::{CollectionPlan, ProjectPlan};
 
 fn plan(sql: &str, exposed_schemas: &[&str]) -> ProjectPlan {
     let exposed_schemas = exposed_schemas.iter().map(|name| (*name).to_owned()).collect();
     let options = AccessOptions { exposed_schemas, ..AccessOptions::default() };
     let source = read_source(split_statements(sql, "schema.sql"), SourceKind::Files, &options);
-    plan_project(&source.unwrap().schema, String::new())
+    plan_fallback(&source.unwrap()).plan
 }
 
-fn collection<'p>(plan: &'p ProjectPlan, name: &str) -> &'p CollectionPlan {
+pub(super) fn collection<'p>(plan: &'p ProjectPlan, name: &str) -> &'p CollectionPlan {
     plan.collections.iter().find(|collection| collection.name == name).unwrap()
 }
 

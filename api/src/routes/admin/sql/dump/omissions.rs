@@ -1,10 +1,9 @@
 //! What a cluster has besides its SQL definitions and rows, and a dump therefore lacks.
 
-use aerodb_ddl::{CollectionPlan, NativeRestriction, StoredCatalog};
+use aerodb_ddl::{NativeRestriction, StoredCatalog, name_operation};
 use aerodb_engine::StateView;
 use aerodb_engine::delayed_jobs::PENDING_JOBS;
-use aerodb_proto::{Collection, Policy, PolicyOperation};
-use serde_json::Value;
+use aerodb_proto::{Collection, NativeTable};
 
 use super::super::changes::OBJECTS;
 use super::super::stored::read_translations;
@@ -66,15 +65,12 @@ impl NativeDefinitions {
     fn add_collection(
         &mut self,
         collection: &Collection,
-        plan: Option<&CollectionPlan>,
+        plan: Option<&NativeTable>,
         remark: &str,
     ) {
         let name = &collection.name;
-        let lists = |entries: Option<&Vec<Value>>, key: &str, value: &str| {
-            entries.is_some_and(|entries| entries.iter().any(|entry| entry[key] == value))
-        };
         for policy in collection.policies.iter().filter(|policy| !policy.disabled) {
-            if lists(plan.map(|plan| &plan.policies), "name", &policy.name) {
+            if plan.is_some_and(|plan| plan.policies.iter().any(|it| it.name == policy.name)) {
                 continue;
             }
             let effect = if policy.restrictive { remark } else { "" };
@@ -91,9 +87,10 @@ impl NativeDefinitions {
         for index in collection.indexes.iter().filter(|index| index.replaces == 0) {
             let field = index.fields.first().map_or("", |field| field.path.as_str());
             if index.reference.is_none() {
-                let is_native = !lists(plan.map(|plan| &plan.indexes), "name", &index.name);
+                let is_native =
+                    plan.is_none_or(|plan| plan.indexes.iter().all(|it| it.name != index.name));
                 self.omissions.extend(is_native.then(|| format!("index {} on {name}", index.name)));
-            } else if !lists(plan.map(|plan| &plan.references), "field", field) {
+            } else if plan.is_none_or(|plan| plan.references.iter().all(|it| it.field != field)) {
                 self.omissions.push(format!("reference {field} of {name}"));
             }
         }
@@ -114,16 +111,6 @@ pub(in crate::routes::admin::sql) fn list_native_parts(
     catalog: &StoredCatalog,
 ) -> Result<Vec<String>, Problem> {
     Ok(NativeDefinitions::find_in_collections(view, catalog, "")?.omissions)
-}
-
-fn name_operation(policy: &Policy) -> &'static str {
-    match policy.operation() {
-        PolicyOperation::Select => "select",
-        PolicyOperation::Insert => "insert",
-        PolicyOperation::Update => "update",
-        PolicyOperation::Delete => "delete",
-        PolicyOperation::All | PolicyOperation::Unknown => "all",
-    }
 }
 
 pub(super) fn describe_findings(findings: &RowFindings) -> impl Iterator<Item = String> {

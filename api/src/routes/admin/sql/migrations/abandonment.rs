@@ -106,7 +106,7 @@ fn list_parents(view: &StateView, change: &CollectionChange) -> Vec<EndangeredTa
     let known = live.as_ref().and_then(|it| it.sql_table.as_deref());
     let keys = change.table.iter().flat_map(|it| &it.foreign_keys);
     let keys = keys.filter(|key| known.is_none_or(|it| !it.foreign_keys.contains(key)));
-    let names = references.filter_map(|it| it["collection"].as_str());
+    let names = references.map(|it| it.collection.as_str());
     let names = names.chain(keys.map(|it| it.collection.as_str()));
     let query = "select 'affected'::text";
     names

@@ -115,7 +115,7 @@ fn add_unchanged_tables(
 
 fn close_table(change: &mut CollectionChange) {
     if let Some(after) = &mut change.after {
-        after.policies.retain(|policy| policy["kind"] == "restrictive");
+        after.policies.retain(|policy| policy.restrictive);
     }
 }
 
@@ -333,11 +333,11 @@ pub(super) fn plan_revert(
         let (Some(after), Some(live)) = (&mut change.after, live) else {
             continue;
         };
-        after.definition.remove("schema");
+        after.schema.clear();
         let before = change.before.as_ref();
         after.indexes.retain(|index| {
             before.is_some_and(|it| it.indexes.contains(index))
-                && live.indexes.iter().any(|it| index["name"] == it.name)
+                && live.indexes.iter().any(|it| index.name == it.name)
         });
         after.references.retain(|reference| {
             before.is_some_and(|it| it.references.contains(reference))
@@ -346,7 +346,7 @@ pub(super) fn plan_revert(
                     .iter()
                     .filter(|it| it.reference.is_some())
                     .flat_map(|it| &it.fields)
-                    .any(|it| reference["field"] == it.path)
+                    .any(|it| reference.field == it.path)
         });
     }
     Ok(plan)

@@ -14,6 +14,7 @@ mod diff;
 mod history;
 mod local_files;
 mod planning;
+mod policy_bodies;
 mod records;
 mod runner;
 mod samples;

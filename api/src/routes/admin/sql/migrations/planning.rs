@@ -152,12 +152,15 @@ pub(super) fn plan_start(
         let found = before.collections.iter().find(|it| it.name == column.collection);
         moved.extend(found.map(|it| name_table(it)));
         // A policy must not decide on a column whose values are being moved.
-        let reads_table = |policy: &Value| {
-            has_operand(policy, &|operator, operand| match operator {
-                "$from" => operand == column.collection,
-                "$sql" => can_use_tables(catalog, CodeFacts::of_expression(operand), &moved),
-                _ => false,
-            })
+        let reads_table = |policy: &aerodb_proto::Policy| {
+            has_operand(
+                &aerodb_ddl::render_policy_body(policy),
+                &|operator, operand| match operator {
+                    "$from" => operand == column.collection,
+                    "$sql" => can_use_tables(catalog, CodeFacts::of_expression(operand), &moved),
+                    _ => false,
+                },
+            )
         };
         let readers = translated
             .values()

@@ -9,7 +9,7 @@ use aerodb_engine::{StateView, VaultKey};
 use aerodb_proto::precondition::Kind as Condition;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::json;
 use sha2::{Digest, Sha256};
 use utoipa::ToSchema;
 
@@ -127,7 +127,8 @@ pub(super) struct MigrationPlan {
     /// The fingerprints of the functions and views that stay available.
     pub(super) open_functions: BTreeSet<String>,
     /// The earlier policies of files, which stay in effect until the last step.
-    pub(super) file_policies: Vec<Value>,
+    #[serde(with = "super::policy_bodies")]
+    pub(super) file_policies: Vec<aerodb_proto::Policy>,
     /// The existing collections whose rows the migration can change.
     pub(super) affected: BTreeSet<String>,
     /// Whether the file asks to run in steps even if it fits into one transaction.

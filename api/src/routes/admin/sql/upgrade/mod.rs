@@ -82,13 +82,13 @@ async fn upgrade_catalog(state: &ApiState) -> Result<(), Problem> {
     let mut revision = view.catalog_revision();
     let planning = state.clone();
     for step in run_planner(state, &caller, move || steps::plan_steps(&planning, &view)).await? {
-        let result = submit(state, &caller, step.command, revision).await;
-        revision = match (result, step.fallback) {
-            (Err(problem), Some(fallback)) if !is_temporary(&problem) => {
-                submit(state, &caller, fallback, revision).await?
+        let mut result = submit(state, &caller, step.command, revision).await;
+        for fallback in step.fallbacks {
+            if result.as_ref().is_err_and(|problem| !is_temporary(problem)) {
+                result = submit(state, &caller, fallback, revision).await;
             }
-            (result, _) => result?,
-        };
+        }
+        revision = result?;
     }
     tracing::info!(event = "sql_upgraded", revision, "upgraded the stored SQL definitions");
     Ok(())
@@ -138,7 +138,7 @@ async fn submit(
             collection = collection.as_str(),
             policy = found.policy.as_str(),
             outcome = name_outcome(found),
-            "review the translation of this SQL policy; the advisors have details"
+            "review the translation of this SQL definition; the advisors have details"
         );
     }
     Ok(revision)

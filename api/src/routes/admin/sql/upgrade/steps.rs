@@ -1,16 +1,18 @@
-//! Compares new translations with the policies in force, and divides an upgrade into commands.
+//! Compares new translations with those in force, and divides an upgrade into commands.
 
-use aerodb_ddl::{CollectionPlan, NewTranslation, encode_translation, plan_upgrade};
+use aerodb_ddl::{NewTranslation, encode_translation, plan_upgrade};
 use aerodb_engine::StateView;
 use aerodb_proto::catalog_change::Change;
 use aerodb_proto::change_policies::Change as PolicyChange;
 use aerodb_proto::{
-    ChangeSql, ChangeSqlTable, Policy, SqlTranslation, SqlUpgradeFinding, SqlUpgradeOutcome,
+    ChangeSql, ChangeSqlTable, Collection, NativeTable, Policy, SqlTranslation, SqlUpgradeFinding,
+    SqlUpgradeOutcome,
 };
 
 use super::super::errors::convert_error;
-use super::super::{native, ownership, stored};
+use super::super::{ownership, stored};
 use crate::routes::admin::policies::find_collection;
+use crate::routes::admin::project::collections::CollectionDefinition;
 use crate::routes::admin::project::policies;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::Problem;
@@ -21,7 +23,7 @@ const BATCH_SOURCE_BYTES_MAX: usize = 64 << 10;
 /// One atomic change.
 #[derive(Default)]
 pub(super) struct UpgradeCommand {
-    /// The changes of native policies.
+    /// The changes of native definitions.
     pub(super) changes: Vec<Change>,
     pub(super) records: ChangeSql,
     /// What to report, with its collection.
@@ -30,16 +32,16 @@ pub(super) struct UpgradeCommand {
 
 pub(super) struct UpgradeStep {
     pub(super) command: UpgradeCommand,
-    /// Keeps the policies in force, in case the leader refuses the new ones.
-    pub(super) fallback: Option<UpgradeCommand>,
+    /// Tried in order if the leader refuses it. Each keeps more of what is in force.
+    pub(super) fallbacks: Vec<UpgradeCommand>,
 }
 
 impl UpgradeStep {
-    /// A table whose policies change has its own step, so that a refusal affects no other.
+    /// A table that changes has its own step, so that a refusal affects no other.
     fn can_join(&self, next: &Self) -> bool {
         let tables = self.command.records.tables.iter().flat_map(|change| &change.table);
-        self.fallback.is_none()
-            && next.fallback.is_none()
+        self.fallbacks.is_empty()
+            && next.fallbacks.is_empty()
             && tables.map(|table| table.source.len()).sum::<usize>() < BATCH_SOURCE_BYTES_MAX
     }
 }
@@ -76,7 +78,7 @@ pub(super) fn plan_steps(state: &ApiState, view: &StateView) -> Result<Vec<Upgra
     } else if upgrade.definitions != catalog.definitions {
         let records = ChangeSql { definitions: Some(upgrade.definitions), ..ChangeSql::default() };
         let command = UpgradeCommand { records, ..UpgradeCommand::default() };
-        steps.push(UpgradeStep { command, fallback: None });
+        steps.push(UpgradeStep { command, fallbacks: Vec::new() });
     }
     Ok(steps)
 }
@@ -90,39 +92,106 @@ fn plan_step(
 ) -> Result<UpgradeStep, Problem> {
     let name = &new.plan.name;
     let live = find_collection(view, name)?;
-    let recorded = ownership::read_recorded(view, name)?;
-    let known = &recorded.as_ref().unwrap_or(&new.plan).policies;
-    let inferred = ownership::infer_unrecorded(view, name, known)?;
-    let (owned, added): (Vec<Policy>, Vec<Policy>) =
-        live.policies.iter().cloned().partition(|policy| {
-            inferred.former.contains(&policy.name)
-                || known.iter().any(|it| it["name"] == policy.name)
-        });
-    let build = |plan: &CollectionPlan, mut findings: Vec<SqlUpgradeFinding>| {
-        findings.extend(list_findings(SqlUpgradeOutcome::Ambiguous, &inferred.ambiguous));
+    let CurrentOwners { in_force, native, ambiguous } = CurrentOwners::find(view, &live, new)?;
+    let build = |table: &NativeTable, mut findings: Vec<SqlUpgradeFinding>, changes| {
+        findings.extend(list_findings(SqlUpgradeOutcome::Ambiguous, &ambiguous));
+        findings.extend(list_findings(SqlUpgradeOutcome::Rebound, &new.rebound));
         UpgradeCommand {
-            changes: Vec::new(),
-            records: store(encode_translation(plan, findings.clone())),
+            changes,
+            records: store(encode_translation(table, findings.clone())),
             findings: findings.into_iter().map(|found| (name.clone(), found)).collect(),
         }
     };
-    let in_force = policies::file(&owned)?.as_array().cloned().unwrap_or_default();
-    let kept = CollectionPlan { policies: in_force, ..new.plan.clone() };
-    let keep = |causes: &[String]| build(&kept, list_findings(SqlUpgradeOutcome::Kept, causes));
-    let merged = new.merge(&kept.policies);
-    let wanted = native::add_policies(policies::file(&added)?, &merged.policies);
-    let Ok(wanted) = wanted.and_then(|file| policies::read(&file, state)) else {
-        let names = merged.policies.iter().filter_map(|policy| policy["name"].as_str());
-        let names: Vec<_> = names.map(str::to_owned).collect();
-        return Ok(UpgradeStep { command: keep(&names), fallback: None });
+    let keep = |causes: &[String]| {
+        build(&in_force, list_findings(SqlUpgradeOutcome::Kept, causes), Vec::new())
+    };
+    let merged = new.merge(&in_force.policies, &ambiguous);
+    let Ok(wanted) = policies::add_derived(native, &merged.policies, state) else {
+        let names: Vec<_> = merged.policies.into_iter().map(|policy| policy.name).collect();
+        return Ok(UpgradeStep { command: keep(&names), fallbacks: Vec::new() });
     };
     let changes = policies::changes(name, &live.policies, &wanted)?;
     let changed: Vec<_> = changes.iter().filter_map(name_changed_policy).collect();
     let mut findings = list_findings(SqlUpgradeOutcome::Changed, &changed);
     findings.extend(list_findings(SqlUpgradeOutcome::Kept, &new.untranslated));
-    let command = build(&merged, findings);
-    let fallback = (!changes.is_empty()).then(|| keep(&changed));
-    Ok(UpgradeStep { command: UpgradeCommand { changes, ..command }, fallback })
+    let mut fallbacks = Vec::from_iter((!changes.is_empty()).then(|| keep(&changed)));
+    let only_policies = NativeTable { policies: merged.policies.clone(), ..in_force.clone() };
+    let mut command = build(&only_policies, findings.clone(), changes.clone());
+    if only_policies != merged
+        && let Ok(rebuilds) = list_rebuilds(state, &live, &in_force, &merged)
+    {
+        let mut rebuilt: Vec<_> = rebuilds.iter().filter_map(describe_rebuild).collect();
+        rebuilt.sort();
+        rebuilt.dedup();
+        findings.extend(list_findings(SqlUpgradeOutcome::Rebuilt, &rebuilt));
+        fallbacks.insert(0, command);
+        command = build(&merged, findings, [rebuilds, changes].concat());
+    }
+    Ok(UpgradeStep { command, fallbacks })
+}
+
+/// Who owns the definitions of a collection before its upgrade.
+struct CurrentOwners {
+    /// What SQL owns.
+    in_force: NativeTable,
+    /// The other policies.
+    native: Vec<Policy>,
+    /// The names of those that look generated, which new translations must avoid.
+    ambiguous: Vec<String>,
+}
+
+impl CurrentOwners {
+    fn find(view: &StateView, live: &Collection, new: &NewTranslation) -> Result<Self, Problem> {
+        let name = &new.plan.name;
+        // Releases without records have derived the same indexes and references as this one.
+        let mut in_force = ownership::read_recorded(view, name).unwrap_or_else(|| {
+            let mut assumed = new.plan.clone();
+            if let Some(schema) = &live.schema
+                && !assumed.schema.is_empty()
+            {
+                assumed.schema = schema.json.clone();
+            }
+            assumed
+        });
+        let mut ambiguous = ownership::infer_unrecorded(view, name, &in_force.policies)?.ambiguous;
+        let native =
+            ownership::list_native_policies(view, name, &live.policies, &in_force.policies)?;
+        let contested =
+            native.iter().filter(|own| new.plan.policies.iter().any(|it| it.name == own.name));
+        ambiguous.extend(contested.map(|policy| policy.name.clone()));
+        in_force.policies =
+            live.policies.iter().filter(|it| !native.contains(it)).cloned().collect();
+        Ok(Self { in_force, native, ambiguous })
+    }
+}
+
+/// The changes of the JSON Schema, the indexes and the references. One that has failed is not
+/// tried again unless its definition changes.
+fn list_rebuilds(
+    state: &ApiState,
+    live: &Collection,
+    before: &NativeTable,
+    after: &NativeTable,
+) -> Result<Vec<Change>, Problem> {
+    let subtract = |table: &NativeTable, other: &NativeTable| {
+        let mut rest = table.clone();
+        rest.indexes.retain(|index| !other.indexes.contains(index));
+        if rest.references == other.references {
+            rest.references.clear();
+        }
+        rest
+    };
+    let kept = CollectionDefinition::of(live).without_table(&subtract(before, after));
+    kept.with_table(&subtract(after, before), state)?.changes_from(&CollectionDefinition::of(live))
+}
+
+fn describe_rebuild(change: &Change) -> Option<String> {
+    match change {
+        Change::DropIndex(drop) => Some(format!("index {}", drop.name)),
+        Change::CreateIndex(create) => Some(format!("index {}", create.index.as_ref()?.name)),
+        Change::ChangeSettings(it) => it.references.is_some().then(|| "references".to_owned()),
+        _ => None,
+    }
 }
 
 fn list_findings(outcome: SqlUpgradeOutcome, policies: &[String]) -> Vec<SqlUpgradeFinding> {

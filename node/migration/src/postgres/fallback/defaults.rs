@@ -1,13 +1,13 @@
 //! Defaults of columns.
 
-use aerodb_engine::ids::format_integer_id;
+use aerodb_ddl::expressions::{arguments, bare, parse_expression, parts_of, text_of, uncast};
+use aerodb_ddl::{ColumnKind, format_integer_id};
+use aerodb_sql::CodeFacts;
 use serde_json::{Value, json};
 use sqlparser::ast::{Expr, UnaryOperator, Value as Literal};
 
 use super::checks::number;
-use super::policies::boolean;
-use super::sql::{bare, parse_expression, parts_of, text_of, uncast};
-use crate::model::columns::ColumnKind;
+use super::syntax::boolean;
 
 /// The default that new documents get.
 #[derive(Debug, PartialEq)]
@@ -32,6 +32,14 @@ pub(super) fn default_value(text: &str, kind: &ColumnKind) -> DefaultValue {
         .map_or(DefaultValue::Unknown, DefaultValue::Value)
 }
 
+/// Whether a default calls one of the usual generators of UUIDs.
+pub(super) fn generates_uuid(default: &str) -> bool {
+    CodeFacts::of_expression(default).calls.iter().any(|call| {
+        matches!(call.name.as_str(), "gen_random_uuid" | "uuidv4" | "uuidv7")
+            || call.name.starts_with("uuid_generate_")
+    })
+}
+
 fn variable(value: &Expr, kind: &ColumnKind) -> Option<Value> {
     let Expr::Function(function) = value else { return None };
     let name = parts_of(&function.name);
@@ -50,7 +58,7 @@ fn variable(value: &Expr, kind: &ColumnKind) -> Option<Value> {
         ] if is_time => Some(json!("$now")),
         // `timezone('utc'::text, now())`, as Supabase's table editor once wrote it.
         ["timezone"] if is_time => {
-            let arguments = super::policies::arguments(function)?;
+            let arguments = arguments(function)?;
             let [zone, time] = arguments[..] else { return None };
             let is_utc = matches!(uncast(zone), Expr::Value(zone)
                 if text_of(&zone.value).is_some_and(|zone| zone.eq_ignore_ascii_case("utc")));

@@ -1,7 +1,8 @@
 //! Separates and combines what SQL defines in a collection and what the native API has added, such
 //! as history settings and further indexes or policies. Both are in the form of project files.
 
-use aerodb_ddl::CollectionPlan;
+use aerodb_ddl::{CollectionPlan, render_policy_body};
+use aerodb_proto::{NativeTable, Policy};
 use serde_json::{Value, json};
 
 use aerodb_api_http::error::Problem;
@@ -9,8 +10,9 @@ use aerodb_api_http::error::Problem;
 /// The members of a collection file that only SQL sets in a table.
 const SQL_MEMBERS: [&str; 5] = ["schema", "validation", "defaults", "ids", "id_name"];
 
-/// Removes what `plan` defines from a collection file.
-pub(in crate::routes::admin) fn remove_table(mut file: Value, plan: &CollectionPlan) -> Value {
+/// Removes what `table` defines from a collection file.
+pub(super) fn remove_table(mut file: Value, table: &NativeTable) -> Value {
+    let plan = CollectionPlan::from(table);
     if let Some(members) = file.as_object_mut() {
         members.retain(|name, _| !SQL_MEMBERS.contains(&name.as_str()));
     }
@@ -19,11 +21,9 @@ pub(in crate::routes::admin) fn remove_table(mut file: Value, plan: &CollectionP
     file
 }
 
-/// Adds what `plan` defines to a collection file, which must not define any of it.
-pub(in crate::routes::admin) fn add_table(
-    mut file: Value,
-    plan: &CollectionPlan,
-) -> Result<Value, Problem> {
+/// Adds what `table` defines to a collection file, which must not define any of it.
+pub(super) fn add_table(mut file: Value, table: &NativeTable) -> Result<Value, Problem> {
+    let plan = CollectionPlan::from(table);
     let Some(members) = file.as_object_mut() else {
         return Err(Problem::parameter("", "the collection definition must be a JSON object"));
     };
@@ -44,16 +44,13 @@ pub(in crate::routes::admin) fn add_table(
 }
 
 /// Removes the policies that SQL defines from a policy file.
-pub(in crate::routes::admin) fn remove_policies(file: Value, defined: &[Value]) -> Value {
-    remove_entries(file, defined, "name")
+pub(super) fn remove_policies(file: Value, defined: &[Policy]) -> Value {
+    remove_entries(file, &defined.iter().map(render_policy_body).collect::<Vec<_>>(), "name")
 }
 
 /// Adds the policies that SQL defines to a policy file, which must not use their names.
-pub(in crate::routes::admin) fn add_policies(
-    file: Value,
-    defined: &[Value],
-) -> Result<Value, Problem> {
-    add_entries(file, defined, "name")
+pub(super) fn add_policies(file: Value, defined: &[Policy]) -> Result<Value, Problem> {
+    add_entries(file, &defined.iter().map(render_policy_body).collect::<Vec<_>>(), "name")
 }
 
 fn remove_entries(mut array: Value, defined: &[Value], key: &str) -> Value {
@@ -69,10 +66,14 @@ fn add_entries(array: Value, defined: &[Value], key: &str) -> Result<Value, Prob
     };
     let is_defined = |entry: &Value| defined.iter().any(|other| other[key] == entry[key]);
     if let Some(position) = entries.iter().position(is_defined) {
-        let name = &entries[position][key];
-        let message = format!("{name} is defined both natively and in SQL; remove one of them");
-        return Err(Problem::parameter(&format!("/{position}/{key}"), message));
+        let name = entries[position][key].as_str().unwrap_or_default();
+        return Err(refuse_both_owners(&format!("/{position}/{key}"), name));
     }
     entries.extend(defined.iter().cloned());
     Ok(entries.into())
+}
+
+pub(super) fn refuse_both_owners(path: &str, name: &str) -> Problem {
+    let message = format!("{name:?} is defined both natively and in SQL; remove one of them");
+    Problem::parameter(path, message)
 }

@@ -1,11 +1,12 @@
 //! What is installed for sources in which a mistake would open or misread data.
 
+use aerodb_ddl::{
+    AccessOptions, AdoptionPlan, SourceKind, SqlStatement, plan_adoption, read_source,
+};
 use serde_json::{Value, json};
 
-use super::source::{AccessOptions, SourceKind, read_source};
-use super::{AdoptionPlan, find_collection, plan_adoption};
-use crate::model::source_schema::SqlStatement;
-use crate::translation::plan_project;
+use super::access::collection;
+use crate::postgres::fallback::plan_fallback;
 
 /// A table that signed-in users can read and write.
 const DOCS: &str = "create table docs (id uuid primary key, owner uuid, role text)
@@ -35,7 +36,8 @@ fn adopt_with(parts: &[&str], options: &AccessOptions, absent: &[String]) -> Ado
         place: format!("schema.sql:{line}"),
     });
     let source = read_source(statements.collect(), SourceKind::Files, options).unwrap();
-    plan_adoption(&source, &plan_project(&source.schema, String::new()), absent).unwrap()
+    let fallback = plan_fallback(&source);
+    plan_adoption(&source, &fallback, &fallback.plan, absent).unwrap()
 }
 
 fn adopt(parts: &[&str], absent: &[String]) -> AdoptionPlan {
@@ -48,7 +50,7 @@ fn skip(change: &str) -> String {
 }
 
 fn list_policies<'a>(adoption: &'a AdoptionPlan, name: &str) -> &'a [Value] {
-    &find_collection(&adoption.plan, name).unwrap().policies
+    &collection(&adoption.plan, name).policies
 }
 
 /// Whether a trigger refuses every update of `docs`, also by definers and cascades.
@@ -317,7 +319,7 @@ drop policy gate on papers
 drop function keep()";
     let adoption = adopt(&[DOCS, history], &[]);
     assert!(adoption.plan.notes.is_empty(), "{:?}", adoption.plan.notes);
-    let papers = find_collection(&adoption.plan, "papers").unwrap();
+    let papers = collection(&adoption.plan, "papers");
     assert!(papers.notes.is_empty() && papers.policies.len() == 1, "{papers:?}");
     assert!(!adoption.script.contains("drop "), "{}", adoption.script);
 }
@@ -333,7 +335,7 @@ create policy everything on docs to authenticated using (true)";
     let adoption = adopt(&[table], &[]);
     assert!(adoption.script.contains("path text not null"), "{}", adoption.script);
     assert!(refuses_updates(&adoption) && !allows_updates(&adoption, "docs"));
-    let notes = &find_collection(&adoption.plan, "docs").unwrap().notes;
+    let notes = &collection(&adoption.plan, "docs").notes;
     for subject in ["column path", "check docs_owner_check", "column title"] {
         assert!(
             notes.iter().any(|note| note.subject.to_string() == subject),

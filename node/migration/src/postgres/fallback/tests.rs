@@ -1,32 +1,30 @@
 //! What a project in Supabase becomes, as `pg_dump` prints it and as people write it.
 
+use aerodb_ddl::{AccessOptions, ColumnKind, SourceKind, SqlStatement, read_source};
 use serde_json::{Value, json};
 use sqlparser::dialect::PostgreSqlDialect;
 use sqlparser::tokenizer::{Token, Tokenizer};
 
 use super::*;
-use crate::adoption::{AccessOptions, SourceKind, read_source};
-use crate::model::columns::ColumnKind;
-use crate::model::plan::{CollectionPlan, ProjectPlan};
-use crate::model::source_schema::{DatabaseSchema, SqlStatement};
+use crate::{CollectionPlan, ProjectPlan};
 
 /// A schema of statements between which a line is empty.
-fn schema(sql: &str) -> DatabaseSchema {
+fn schema(sql: &str) -> SourceDatabase {
     read(sql, SourceKind::Files)
 }
 
-fn read(sql: &str, kind: SourceKind) -> DatabaseSchema {
+fn read(sql: &str, kind: SourceKind) -> SourceDatabase {
     let mut line = 1;
     let statements = sql.split("\n\n").map(|text| {
         let place = format!("schema.sql:{line}");
         line += text.matches('\n').count() + 2;
         SqlStatement { text: text.trim_end().trim_end_matches(';').to_owned(), place }
     });
-    read_source(statements.collect(), kind, &AccessOptions::default()).unwrap().schema
+    read_source(statements.collect(), kind, &AccessOptions::default()).unwrap()
 }
 
 fn project() -> ProjectPlan {
-    plan_project(&read(include_str!("tests/project.sql"), SourceKind::Dump), "test".to_owned())
+    plan_fallback(&read(include_str!("tests/project.sql"), SourceKind::Dump)).plan
 }
 
 fn collection<'p>(plan: &'p ProjectPlan, name: &str) -> &'p CollectionPlan {
@@ -50,7 +48,7 @@ alter table todos enable row level security
 
 alter table todos force row level security";
     let schema = schema(&format!("{tables}\n\ncreate policy p on todos {policy}"));
-    let plan = plan_project(&schema, String::new());
+    let plan = plan_fallback(&schema).plan;
     let todos = collection(&plan, "todos");
     let body = |body: &Value| {
         let mut body = body.clone();
@@ -198,9 +196,8 @@ CREATE FUNCTION public.names() RETURNS SETOF text
 
 CREATE INDEX kinds_words ON public.kinds USING gin (words);
 ";
-    let plan = |sql: &str| {
-        serde_json::to_value(plan_project(&read(sql, SourceKind::Dump), "test".to_owned())).unwrap()
-    };
+    let plan =
+        |sql: &str| serde_json::to_value(plan_fallback(&read(sql, SourceKind::Dump)).plan).unwrap();
     let quoted = quoted(&more);
     assert!(quoted.contains("\"meta\" \"jsonb\" DEFAULT '{}'::\"jsonb\""), "{quoted}");
     assert_eq!(plan(&quoted), plan(&more));
@@ -211,7 +208,7 @@ fn views_with_aggregates_become_stored_queries() {
     let table = "create table reviews (id int primary key, product_id int, stars int, body text)";
     let query = |view: &str| {
         let schema = schema(&format!("{table}\n\ncreate view v as {view}"));
-        let plan = plan_project(&schema, String::new());
+        let plan = plan_fallback(&schema).plan;
         assert_eq!(
             plan.queries.is_empty(),
             plan.notes[0].text.contains("not available to `from"),
@@ -244,7 +241,7 @@ fn notes_say_what_stands_in_the_place_of_code() {
     let notes = |statements: &str| {
         let tables = "create table t (id int primary key, at timestamptz)";
         let schema = schema(&format!("{tables}\n\n{statements}"));
-        let notes = plan_project(&schema, String::new()).notes;
+        let notes = plan_fallback(&schema).plan.notes;
         let texts = notes.iter().map(|note| format!("{} {}", note.text, note.advice));
         texts.collect::<Vec<_>>().join("\n")
     };
@@ -273,12 +270,8 @@ fn notes_say_what_stands_in_the_place_of_code() {
 #[test]
 fn columns_say_what_documents_have() {
     let schema = read(include_str!("tests/project.sql"), SourceKind::Dump);
-    let table = schema.tables.iter().find(|table| table.name == "todos").unwrap();
-    let kinds: Vec<_> = collection_columns(table, &schema)
-        .into_iter()
-        .take(3)
-        .map(|it| (it.name, it.kind))
-        .collect();
+    let table = schema.tables.iter().find(|table| table.key.1 == "todos").unwrap();
+    let kinds: Vec<_> = table.fields.iter().take(3).cloned().map(|it| (it.name, it.kind)).collect();
     let column = |name: &str, kind| (name.to_owned(), kind);
     assert_eq!(
         kinds,
@@ -647,8 +640,8 @@ fn policies_open_what_is_granted() {
             "grant usage on schema app to public\n\n{before}\n\ncreate table {table} (id uuid primary key)\n\nalter table {table} enable row level \
              security\n\ncreate policy p on {table} using (true)\n\n{after}"
         ));
-        schema.exposed_schemas = vec!["app".to_owned()];
-        let plan = plan_project(&schema, String::new());
+        schema.settings.exposed_schemas = vec!["app".to_owned()];
+        let plan = plan_fallback(&schema).plan;
         let policies = plan.collections[0].policies.iter();
         let short = policies.map(|one| json!([one["operation"], one["roles"]]));
         Value::from(short.collect::<Vec<_>>())
@@ -666,7 +659,7 @@ fn policies_open_what_is_granted() {
     let block = "do $$ declare t text; begin for t in select tablename from pg_tables loop
         execute format('alter table %I enable row level  security', t); end loop; end $$";
     for (statements, count) in [(open.to_owned(), 1), (format!("{open}\n\n{block}"), 0)] {
-        let plan = plan_project(&schema(&statements), String::new());
+        let plan = plan_fallback(&schema(&statements)).plan;
         assert_eq!(plan.collections[0].policies.len(), count);
     }
     // Supabase grants nothing in other schemas by itself.
@@ -691,7 +684,7 @@ create policy q on notes for delete to authenticated using (owner in (select who
     let policies = |has_all_grants: bool, grants: &str| {
         let kind = if has_all_grants { SourceKind::Database } else { SourceKind::Files };
         let schema = read(&format!("{tables}{grants}"), kind);
-        let plan = plan_project(&schema, String::new());
+        let plan = plan_fallback(&schema).plan;
         let names = collection(&plan, "notes").policies.iter().map(|one| one["name"].clone());
         names.collect::<Vec<_>>()
     };
@@ -711,7 +704,8 @@ fn a_part_that_cannot_be_read_does_not_take_its_table_along() {
     let columns: Vec<_> =
         schema.tables[0].columns.iter().map(|column| column.name.as_str()).collect();
     assert_eq!(columns, ["id", "a, (b", "what", "name"]);
-    let notes = &schema.tables[0].notes;
+    let mut notes = plan_fallback(&schema).plan.collections.remove(0).notes;
+    notes.retain(|note| !matches!(note.subject, crate::NoteSubject::Table(_)));
     assert!(matches!(&notes[..], [only] if only.subject.to_string() == "column what"), "{notes:?}");
 }
 
@@ -744,7 +738,7 @@ create policy \"read\" on articles for select using (true)
 
 drop policy if exists \"read\" on articles",
     );
-    let plan = plan_project(&schema, String::new());
+    let plan = plan_fallback(&schema).plan;
     assert_eq!(plan.collections.len(), 1);
     let articles = &plan.collections[0];
     assert_eq!(articles.name, "articles");

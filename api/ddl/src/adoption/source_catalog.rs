@@ -8,74 +8,71 @@ use aerodb_sql::{
     ColumnDefinition, ColumnSource, SqlCatalog, SqlStatement, SqlType, TableDefinition,
 };
 
-use crate::model::names::base_type;
-use crate::model::source_schema::{DatabaseSchema, Routine, TableSchema};
+use super::source::SourceDatabase;
+use super::tables::SourceTable;
+use crate::translation::columns::describe_type;
+use crate::translation::policies::UnknownFunction;
 
 pub(super) struct SourceCatalog {
     pub(super) catalog: SqlCatalog,
     /// The functions that `catalog` lacks, or that a skipped statement may have changed.
-    pub(super) unknown_routines: Vec<Routine>,
+    pub(super) unknown_functions: Vec<UnknownFunction>,
 }
 
 impl SourceCatalog {
     /// A type or table that cannot be added is left out, so conditions that use it do not bind.
     /// The tables of services keep their built-in columns.
-    pub(super) fn build(schema: &DatabaseSchema) -> Self {
+    pub(super) fn build(source: &SourceDatabase) -> Self {
+        let model = &source.lenient.reader.model;
         let services = SqlSchema::compile([], &SqlDefinitions::default(), None);
         let mut catalog = services.catalog().clone();
-        for (qualified, labels) in &schema.enums {
-            if let Some((namespace, name)) = qualified.split_once('.') {
-                let _ = catalog.add_enum(namespace, name, labels.clone());
-            }
+        for ((schema, name), labels) in &model.enums {
+            let _ = catalog.add_enum(schema, name, labels.clone());
         }
-        for domain in &schema.domains {
-            if let Some((namespace, name)) = domain.name.split_once('.') {
-                let base = resolve_type(&catalog, schema, &domain.sql_type);
-                let _ = catalog.add_type(namespace, name, base);
-            }
+        for ((schema, name), domain) in &model.domains {
+            let base = resolve_type(&catalog, &describe_type(&domain.base));
+            let _ = catalog.add_type(schema, name, base);
         }
-        for table in &schema.tables {
-            let definition = describe_table(&catalog, schema, table);
+        for table in &source.tables {
+            let definition = describe_table(&catalog, table);
             let _ = catalog.add_table(definition);
         }
-        let mut unknown_routines = Vec::new();
-        for routine in &schema.routines {
+        let mut unknown_functions = Vec::new();
+        for routine in &source.routines {
             catalog.set_default_grantees(routine.executors.iter().cloned().collect());
             let is_defined = !routine.is_skipped
                 && SqlStatement::parse(&routine.source.text)
                     .and_then(|statement| catalog.define(&statement))
                     .is_ok();
             if !is_defined || routine.is_uncertain {
-                unknown_routines.push(routine.clone());
+                unknown_functions.push(UnknownFunction {
+                    name: routine.name.1.clone(),
+                    executors: routine.executors.clone(),
+                });
             }
         }
-        Self { catalog, unknown_routines }
+        Self { catalog, unknown_functions }
     }
 }
 
-fn describe_table(
-    catalog: &SqlCatalog,
-    schema: &DatabaseSchema,
-    table: &TableSchema,
-) -> TableDefinition {
-    let columns = table.columns.iter().map(|column| ColumnDefinition {
+fn describe_table(catalog: &SqlCatalog, table: &SourceTable) -> TableDefinition {
+    let columns = table.columns.iter().zip(&table.fields).map(|(column, field)| ColumnDefinition {
         name: column.name.clone(),
-        column_type: resolve_type(catalog, schema, &column.sql_type),
-        is_not_null: column.not_null,
+        column_type: resolve_type(catalog, &field.type_name),
+        is_not_null: column.is_not_null,
         source: ColumnSource::Plain,
     });
     TableDefinition {
-        schema: table.schema.clone(),
-        name: table.name.clone(),
+        schema: table.key.0.clone(),
+        name: table.key.1.clone(),
         columns: columns.collect(),
         ..TableDefinition::default()
     }
 }
 
 /// An unsupported type binds as `text`. Its declared type still keeps filters from comparing it.
-fn resolve_type(catalog: &SqlCatalog, schema: &DatabaseSchema, declared: &str) -> SqlType {
-    let base = base_type(declared, schema);
-    let element = base_type(base.trim_end_matches("[]"), schema);
+fn resolve_type(catalog: &SqlCatalog, base: &str) -> SqlType {
+    let element = base.trim_end_matches("[]");
     let source = match element.split_once('.') {
         Some((namespace, name)) => format!("{}.{}", quote_always(namespace), quote_always(name)),
         None => element.to_owned(),

@@ -1,13 +1,17 @@
 //! `CHECK` constraints become keywords of the JSON Schema, where these say the same. A check holds
 //! for null, and so do the keywords.
 
+use aerodb_ddl::expressions::{
+    arguments, bare, chain, name_of, parse_expression, parts_of, text_of, type_text, uncast,
+};
+use aerodb_ddl::{ColumnField, ColumnKind};
 use serde_json::{Map, Number, Value, json};
 use sqlparser::ast::{BinaryOperator, Expr, InTarget, UnaryOperator, Value as Literal};
 
-use super::policies::{boolean, chain};
-use super::sql::{bare, name_of, parse_expression, parts_of, text_of, type_text, uncast};
-use crate::model::columns::{CollectionColumn, ColumnKind};
-use crate::model::source_schema::TableSchema;
+use super::syntax::boolean;
+
+/// The names that a check can use, each with its field.
+pub(super) type CheckedColumns<'c> = [(&'c str, &'c ColumnField)];
 
 /// What a check says of a field.
 type FieldKeywords = (String, Value);
@@ -15,14 +19,12 @@ type FieldKeywords = (String, Value);
 /// Adds what a check says to the schemas of the fields. False: it does not fit there.
 pub(super) fn add_check(
     text: &str,
-    table: &TableSchema,
-    columns: &[CollectionColumn],
+    columns: &CheckedColumns<'_>,
     properties: &mut Map<String, Value>,
 ) -> bool {
     let Ok(expression) = parse_expression(text) else { return false };
     let parts = chain(&expression, &BinaryOperator::And).into_iter();
-    let Some(keywords) =
-        parts.map(|part| keywords(part, table, columns)).collect::<Option<Vec<_>>>()
+    let Some(keywords) = parts.map(|part| keywords(part, columns)).collect::<Option<Vec<_>>>()
     else {
         return false;
     };
@@ -65,12 +67,8 @@ enum CheckedValue {
     Constant(String),
 }
 
-fn keywords(
-    part: &Expr,
-    table: &TableSchema,
-    columns: &[CollectionColumn],
-) -> Option<FieldKeywords> {
-    let value = |expression: &Expr| checked_value(expression, table);
+fn keywords(part: &Expr, columns: &CheckedColumns<'_>) -> Option<FieldKeywords> {
+    let value = |expression: &Expr| checked_value(expression, columns);
     match bare(part) {
         Expr::BinaryOp { left, op, right } => match (value(left)?, value(right)?) {
             (subject, CheckedValue::Constant(text)) => compared(&subject, op, &text, columns),
@@ -96,18 +94,18 @@ fn keywords(
             Some((field, keywords))
         }
         Expr::In { expr, target: InTarget::List(items), negated: false, .. } => {
-            one_of(&value(expr)?, items, table, columns)
+            one_of(&value(expr)?, items, columns)
         }
         Expr::AnyOp { left, compare_op: BinaryOperator::Eq, right, .. } => match uncast(right) {
-            Expr::Array(items) => one_of(&value(left)?, &items.elem, table, columns),
+            Expr::Array(items) => one_of(&value(left)?, &items.elem, columns),
             _ => None,
         },
         _ => None,
     }
 }
 
-fn checked_value(expression: &Expr, table: &TableSchema) -> Option<CheckedValue> {
-    let column = |name: &str| table.columns.iter().position(|column| column.name == name);
+fn checked_value(expression: &Expr, columns: &CheckedColumns<'_>) -> Option<CheckedValue> {
+    let column = |name: &str| columns.iter().position(|(known, _)| *known == name);
     Some(match bare(expression) {
         Expr::Identifier(name) => CheckedValue::Column(column(&name_of(name))?),
         Expr::Value(value) => CheckedValue::Constant(match &value.value {
@@ -115,13 +113,14 @@ fn checked_value(expression: &Expr, table: &TableSchema) -> Option<CheckedValue>
             Literal::Boolean(value) => value.to_string(),
             other => text_of(other)?.to_owned(),
         }),
-        Expr::UnaryOp { op: UnaryOperator::Minus, expr } => match checked_value(expr, table)? {
+        Expr::UnaryOp { op: UnaryOperator::Minus, expr } => match checked_value(expr, columns)? {
             CheckedValue::Constant(number) => CheckedValue::Constant(format!("-{number}")),
             _ => return None,
         },
-        Expr::Cast { expr, data_type, .. } => match checked_value(expr, table)? {
+        Expr::Cast { expr, data_type, .. } => match checked_value(expr, columns)? {
             CheckedValue::Column(at) => {
-                let (from, to) = (&*table.columns[at].sql_type, type_text(data_type));
+                let from = columns[at].1.type_name.as_str();
+                let to = type_text(data_type);
                 let is_text = from.starts_with("character varying") || from.contains('.');
                 let is_number =
                     matches!(from, "integer" | "bigint" | "smallint" | "numeric" | "real")
@@ -132,8 +131,8 @@ fn checked_value(expression: &Expr, table: &TableSchema) -> Option<CheckedValue>
             other => other,
         },
         Expr::Function(function) => {
-            let arguments = super::policies::arguments(function)?;
-            let CheckedValue::Column(at) = checked_value(arguments.first()?, table)? else {
+            let arguments = arguments(function)?;
+            let CheckedValue::Column(at) = checked_value(arguments.first()?, columns)? else {
                 return None;
             };
             match parts_of(&function.name).last()?.as_str() {
@@ -160,12 +159,12 @@ fn compared(
     subject: &CheckedValue,
     operator: &BinaryOperator,
     text: &str,
-    columns: &[CollectionColumn],
+    columns: &CheckedColumns<'_>,
 ) -> Option<FieldKeywords> {
-    let field = |at: usize| columns[at].name.clone();
+    let field = |at: usize| columns[at].1.name.clone();
     match subject {
         CheckedValue::Column(at) => {
-            let column = &columns[*at];
+            let column = columns[*at].1;
             let value = constant(text, &column.kind)?;
             let is_number = value.is_number();
             let keywords = match operator {
@@ -208,12 +207,11 @@ fn compared(
 fn one_of(
     subject: &CheckedValue,
     items: &[Expr],
-    table: &TableSchema,
-    columns: &[CollectionColumn],
+    columns: &CheckedColumns<'_>,
 ) -> Option<FieldKeywords> {
     let CheckedValue::Column(at) = subject else { return None };
-    let column = &columns[*at];
-    let value = |item: &Expr| match checked_value(item, table)? {
+    let column = columns[*at].1;
+    let value = |item: &Expr| match checked_value(item, columns)? {
         CheckedValue::Constant(text) => constant(&text, &column.kind),
         _ => None,
     };

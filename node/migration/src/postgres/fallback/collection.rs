@@ -1,135 +1,67 @@
-//! What a table becomes.
+//! The JSON Schema and the defaults of a table's collection.
 
+use aerodb_ddl::expressions::readable;
+use aerodb_ddl::{
+    ColumnField, DomainConstraints, ModelColumn, RowKey, SourceDatabase, SourceTable, TableCheck,
+};
 use serde_json::{Map, Value, json};
 
-use super::checks::add_check;
-use super::columns::{columns_with, json_schema};
-use super::defaults::{DefaultValue, default_value};
-use super::indexes::indexes;
-use super::policies::{DatabaseFacts, open_table, policies, restricted_access};
-use super::sql::readable;
-use crate::model::columns::CollectionColumn;
-use crate::model::names::{RowKey, base_type, id_name};
-use crate::model::plan::{CollectionPlan, NoteCause, NoteKind, NoteSubject, PlanNote};
-use crate::model::source_schema::{TableCheck, TableColumn, TableSchema};
-
-fn define_fields<'f>(
-    facts: &'f DatabaseFacts<'f>,
-    table: &'f TableSchema,
-    columns: &[CollectionColumn],
-) -> FieldDefinitions<'f> {
-    let mut fields = FieldDefinitions::new(facts, table);
-    for (column, field) in table.columns.iter().zip(columns) {
-        fields.add(column, field);
-    }
-    for check in &table.checks {
-        fields.check(check, columns);
-    }
-    fields
-}
-
-/// The checks of a table and of its domains that a JSON Schema cannot enforce.
-pub(super) fn list_lost_checks(facts: &DatabaseFacts<'_>, table: &TableSchema) -> Vec<TableCheck> {
-    define_fields(facts, table, &columns_with(table, facts.schema, &facts.references)).lost_checks
-}
-
-/// The collection of a table, without notes about its foreign keys.
-pub(super) fn collection(
-    facts: &DatabaseFacts<'_>,
-    table: &TableSchema,
-    name: &str,
-    closed: &mut Vec<aerodb_proto::SqlClosedAccess>,
-) -> CollectionPlan {
-    let columns = columns_with(table, facts.schema, &facts.references);
-    let mut fields = define_fields(facts, table, &columns);
-    fields.about_key(&columns);
-    let (definition, mut notes) = fields.finish();
-    if name != table.name {
-        notes.push(about(
-            table,
-            NoteKind::Differs,
-            &format!("renamed to {name}"),
-            "use this name in the app",
-        ));
-    }
-    let (indexes, more) = indexes(facts, table, &columns);
-    notes.extend(more);
-    let (access, more) = restricted_access(facts, table);
-    notes.extend(more);
-    let mut policies = if table.row_security {
-        let (bodies, more) = policies(facts, table, &access);
-        notes.extend(more);
-        bodies
-    } else {
-        let (bodies, note) = open_table(table, &access);
-        // Of a dump without grants one note tells of all these tables.
-        notes.extend((!facts.schema.lacks_grants).then_some(note));
-        bodies
-    };
-    super::policies::add_field_policies(table, &access, &mut policies);
-    super::policies::hide_unexposed(&access, &mut policies);
-    if facts.schema.runs_in_server {
-        let target = (table, name);
-        closed.extend(super::policies::list_closed_access(facts, target, &access, &policies));
-    }
-    let own = facts.references.iter().filter(|reference| std::ptr::eq(reference.table, table));
-    CollectionPlan {
-        name: name.to_owned(),
-        source: format!("{}.{}", table.schema, table.name),
-        definition,
-        references: own.map(|reference| reference.definition.clone()).collect(),
-        indexes,
-        policies,
-        documents: None,
-        notes,
-    }
-}
+use super::checks::{CheckedColumns, add_check};
+use super::defaults::{DefaultValue, default_value, generates_uuid};
+use crate::{CollectionPlan, NoteCause, NoteKind, NoteSubject, PlanNote};
 
 /// The definition of a collection while columns are added.
-struct FieldDefinitions<'s> {
-    facts: &'s DatabaseFacts<'s>,
-    table: &'s TableSchema,
+pub(super) struct FieldDefinitions<'s> {
+    table: &'s SourceTable,
     properties: Map<String, Value>,
     required: Vec<Value>,
     defaults: Map<String, Value>,
     notes: Vec<PlanNote>,
-    lost_checks: Vec<TableCheck>,
+    /// The checks of the table and of its domains that a JSON Schema cannot enforce.
+    pub(super) lost_checks: Vec<TableCheck>,
 }
 
 impl<'s> FieldDefinitions<'s> {
-    fn new(facts: &'s DatabaseFacts<'s>, table: &'s TableSchema) -> Self {
-        let (properties, required, defaults) = (Map::new(), Vec::new(), Map::new());
-        Self {
-            facts,
+    pub(super) fn new(source: &SourceDatabase, table: &'s SourceTable) -> Self {
+        let mut fields = Self {
             table,
-            properties,
-            required,
-            defaults,
+            properties: Map::new(),
+            required: Vec::new(),
+            defaults: Map::new(),
             notes: Vec::new(),
             lost_checks: Vec::new(),
+        };
+        for (column, field) in table.columns.iter().zip(&table.fields) {
+            fields.add(column, field, &source.find_domain(column).unwrap_or_default());
         }
+        let names = table.columns.iter().map(|column| column.name.as_str());
+        let columns: Vec<_> = names.zip(&table.fields).collect();
+        for check in source.list_checks(table) {
+            fields.check(&check, &columns);
+        }
+        fields.about_key();
+        if table.collection != table.key.1 {
+            let text = format!("renamed to {}", table.collection);
+            fields.notes.push(about(table, NoteKind::Differs, &text, "use this name in the app"));
+        }
+        fields
     }
 
-    fn add(&mut self, column: &TableColumn, field: &CollectionColumn) {
+    fn add(&mut self, column: &ModelColumn, field: &ColumnField, domain: &DomainConstraints) {
         if field.name == "id" {
             return;
         }
-        let domain = self.facts.schema.domains.iter().find(|domain| domain.name == column.sql_type);
-        let not_null = column.not_null || domain.is_some_and(|domain| domain.not_null);
+        let not_null = column.is_not_null || domain.is_not_null;
         // Dumps do not have the values of generated columns.
-        let is_required = not_null && !column.generated;
-        let schema = json_schema(&column.sql_type, &field.kind, !is_required, self.facts.schema);
+        let is_required = not_null && !column.is_generated();
+        let mut schema = field.describe_values();
+        if is_required {
+            forbid_null(&mut schema);
+        }
         self.properties.insert(field.name.clone(), schema);
-        for check in domain.iter().flat_map(|domain| &domain.checks) {
+        for check in &domain.checks {
             // The condition of a domain is about a column of this name.
-            let value = TableColumn { name: "value".to_owned(), ..column.clone() };
-            let one = TableSchema { columns: vec![value], ..TableSchema::default() };
-            if !add_check(
-                &check.expression,
-                &one,
-                std::slice::from_ref(field),
-                &mut self.properties,
-            ) {
+            if !add_check(&check.expression, &[("value", field)], &mut self.properties) {
                 self.lost_check(check);
             }
         }
@@ -145,16 +77,16 @@ impl<'s> FieldDefinitions<'s> {
             );
         }
         self.add_default(column, field, is_required);
-        self.about_type(column);
+        self.about_type(column, field);
     }
 
-    fn add_default(&mut self, column: &TableColumn, field: &CollectionColumn, is_required: bool) {
+    fn add_default(&mut self, column: &ModelColumn, field: &ColumnField, is_required: bool) {
         let consequence = if is_required {
             "new documents must provide a value"
         } else {
             "the field is null in new documents"
         };
-        if column.counts_up {
+        if column.has_sequence() {
             let text = format!("only IDs can auto-increment; {consequence}");
             self.note(
                 column,
@@ -163,8 +95,8 @@ impl<'s> FieldDefinitions<'s> {
                 "assign the number in a function, or sort by `_created_at`",
             );
         }
-        let Some(default) = &column.default else { return };
-        if column.generated {
+        let Some(default) = column.expression() else { return };
+        if column.is_generated() {
             let text = format!(
                 "the column is no longer generated from other fields: {}",
                 readable(default)
@@ -193,10 +125,8 @@ impl<'s> FieldDefinitions<'s> {
     }
 
     /// Notes what values of a type no longer do.
-    fn about_type(&mut self, column: &TableColumn) {
-        let base = base_type(&column.sql_type, self.facts.schema);
-        let name = base.rsplit('.').next().unwrap_or(base);
-        let (cause, text, advice) = match name.split('(').next().unwrap_or_default() {
+    fn about_type(&mut self, column: &ModelColumn, field: &ColumnField) {
+        let (cause, text, advice) = match field.name_plain_type() {
             "citext" => (
                 NoteCause::Other,
                 "comparisons become case-sensitive",
@@ -225,14 +155,14 @@ impl<'s> FieldDefinitions<'s> {
         self.notes.push(note.because(cause).at(&self.table.place).advise(advice));
     }
 
-    fn check(&mut self, check: &TableCheck, columns: &[CollectionColumn]) {
+    fn check(&mut self, check: &TableCheck, columns: &CheckedColumns<'_>) {
         if check.is_unvalidated {
             self.lost_checks.push(check.clone());
             let text = "the constraint is NOT VALID, and a JSON Schema would reject the existing \
                         rows that violate it";
             let note = PlanNote::new(NoteKind::Missing, format!("check {}", check.name), text);
             self.notes.push(note.at(&check.place).advise("fix the rows, and validate it"));
-        } else if !add_check(&check.expression, self.table, columns, &mut self.properties) {
+        } else if !add_check(&check.expression, columns, &mut self.properties) {
             self.lost_check(check);
         }
     }
@@ -252,10 +182,11 @@ impl<'s> FieldDefinitions<'s> {
         });
     }
 
-    fn about_key(&mut self, columns: &[CollectionColumn]) {
-        let id = self.table.columns.iter().zip(columns).find(|(_, field)| field.name == "id");
-        let key = RowKey::of(self.table);
-        let default = id.and_then(|(column, _)| column.default.as_deref()).unwrap_or_default();
+    fn about_key(&mut self) {
+        let id =
+            self.table.columns.iter().zip(&self.table.fields).find(|(_, field)| field.name == "id");
+        let key = self.table.row_key;
+        let default = id.and_then(|(column, _)| column.expression()).unwrap_or_default();
         let has_derived_ids = matches!(key, RowKey::Absent | RowKey::Several);
         let cause = if has_derived_ids { NoteCause::DerivedIds } else { NoteCause::Other };
         let (kind, text, advice) = match (key, id) {
@@ -271,14 +202,14 @@ impl<'s> FieldDefinitions<'s> {
                 format!("document IDs are derived from {}", self.table.primary_key.join(" and ")),
                 "query and update documents by these fields, which have a unique index",
             ),
-            (RowKey::Integer, Some((column, _))) if !column.counts_up => (
+            (RowKey::Integer, Some((column, _))) if !column.has_sequence() => (
                 NoteKind::Differs,
                 "new documents get sequential IDs; only the service key can set an ID that has \
                  not been assigned yet"
                     .to_owned(),
                 "",
             ),
-            (RowKey::Text, _) if !default.is_empty() && !default.contains("uuid") => (
+            (RowKey::Text, _) if !default.is_empty() && !generates_uuid(default) => (
                 NoteKind::Differs,
                 format!("new documents without an ID get a UUID instead of {}", readable(default)),
                 "set the ID in the app",
@@ -288,8 +219,8 @@ impl<'s> FieldDefinitions<'s> {
         self.notes.push(about(self.table, kind, &text, advice).because(cause));
     }
 
-    fn finish(self) -> (Map<String, Value>, Vec<PlanNote>) {
-        let mut definition = Map::new();
+    pub(super) fn add_to(self, collection: &mut CollectionPlan) {
+        let definition = &mut collection.definition;
         if !self.properties.is_empty() {
             let mut schema = json!({ "type": "object", "properties": self.properties });
             if !self.required.is_empty() {
@@ -300,16 +231,10 @@ impl<'s> FieldDefinitions<'s> {
         if !self.defaults.is_empty() {
             definition.insert("defaults".to_owned(), self.defaults.into());
         }
-        if RowKey::of(self.table) == RowKey::Integer {
-            definition.insert("ids".to_owned(), "integer".into());
-        }
-        if let Some(name) = id_name(self.table) {
-            definition.insert("id_name".to_owned(), name.into());
-        }
-        (definition, self.notes)
+        collection.notes.splice(..0, self.notes);
     }
 
-    fn note(&mut self, column: &TableColumn, kind: NoteKind, text: &str, advice: &str) {
+    fn note(&mut self, column: &ModelColumn, kind: NoteKind, text: &str, advice: &str) {
         self.notes.push(PlanNote {
             kind,
             cause: NoteCause::Other,
@@ -321,13 +246,25 @@ impl<'s> FieldDefinitions<'s> {
     }
 }
 
-fn about(table: &TableSchema, kind: NoteKind, text: &str, advice: &str) -> PlanNote {
+fn about(table: &SourceTable, kind: NoteKind, text: &str, advice: &str) -> PlanNote {
     PlanNote {
         kind,
         cause: NoteCause::Other,
-        subject: NoteSubject::Table(format!("{}.{}", table.schema, table.name)),
+        subject: NoteSubject::Table(format!("{}.{}", table.key.0, table.key.1)),
         place: table.place.clone(),
         text: text.to_owned(),
         advice: advice.to_owned(),
+    }
+}
+
+fn forbid_null(schema: &mut Value) {
+    for keyword in ["type", "enum"] {
+        let null = if keyword == "type" { json!("null") } else { Value::Null };
+        if let Some(Value::Array(allowed)) = schema.get_mut(keyword) {
+            allowed.retain(|it| *it != null);
+        }
+    }
+    if schema["type"].as_array().is_some_and(|types| types.len() == 1) {
+        schema["type"] = schema["type"][0].take();
     }
 }

@@ -2,23 +2,20 @@
 
 use std::collections::BTreeSet;
 
+use aerodb_ddl::expressions::{bare, chain, name_of, parts_of, text_of, type_text, uncast};
+use aerodb_ddl::{ColumnKind, SourceDatabase, SourceTable};
 use serde_json::{Value, json};
 use sqlparser::ast::{
     BinaryOperator, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, GroupByExpr, InTarget,
     OrderByKind, OrderBySort, Query, Select, SelectItem, SetExpr, UnaryOperator, Value as Literal,
 };
 
-use super::columns::columns_with;
-use super::policies::{DatabaseFacts, chain, only_table};
-use super::sql::{bare, name_of, parts_of, text_of, type_text, uncast};
-use crate::model::columns::{CollectionColumn, ColumnKind};
-use crate::model::names::{fields, id_name};
-use crate::model::source_schema::TableSchema;
+use super::syntax::only_table;
 
 /// The body of `PUT /admin/queries/{name}` for a query of one table. `None`: a stored query cannot
 /// say the same. `arguments` are those of a function.
 pub(super) fn stored_query(
-    facts: &DatabaseFacts<'_>,
+    source: &SourceDatabase,
     query: &Query,
     arguments: &[String],
 ) -> Option<Value> {
@@ -32,14 +29,10 @@ pub(super) fn stored_query(
         return None;
     }
     let (table, alias) = only_table(select)?;
-    let (table, collection) =
-        facts.collections.iter().find(|(it, _)| (&it.schema, &it.name) == (&table.0, &table.1))?;
-    let reader = QueryTable {
-        table,
-        columns: columns_with(table, facts.schema, &facts.references),
-        alias: alias.unwrap_or_else(|| table.name.clone()),
-        arguments,
-    };
+    let table = source.list_app_tables().find(|it| it.key == table)?;
+    let collection = &table.collection;
+    let reader =
+        QueryTable { table, alias: alias.unwrap_or_else(|| table.key.1.clone()), arguments };
     let is_grouped = reader.is_grouped(select)?;
     let mut parameters: Vec<(String, String)> = Vec::new();
     let items =
@@ -59,7 +52,7 @@ pub(super) fn stored_query(
             let column = reader.column(&key.expr)?;
             let is_descending = matches!(key.options.sort, Some(OrderBySort::Desc));
             let order = if is_descending { "desc" } else { "asc" };
-            if table.columns.iter().any(|known| known.name == column && known.not_null) {
+            if table.columns.iter().any(|known| known.name == column && known.is_not_null) {
                 return Some(format!("{column}.{order}"));
             }
             // Null comes last in PostgreSQL, and first here.
@@ -86,9 +79,7 @@ pub(super) fn stored_query(
 
 /// The table of a query, and what names mean in it.
 struct QueryTable<'q> {
-    table: &'q TableSchema,
-    /// What its columns become, in the same order.
-    columns: Vec<CollectionColumn>,
+    table: &'q SourceTable,
     alias: String,
     arguments: &'q [String],
 }
@@ -104,14 +95,16 @@ impl QueryTable<'_> {
             },
             _ => return None,
         };
-        self.table.columns.iter().position(|column| column.name == name)
+        self.table.find_position(&name)
     }
 
     /// What rows of `/rest/v1` call a column.
     fn column(&self, expression: &Expr) -> Option<String> {
-        let (_, field) = fields(self.table).into_iter().nth(self.position(expression)?)?;
-        let name = if field == "id" { id_name(self.table).unwrap_or(field) } else { field };
-        name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_').then_some(name)
+        let field = self.table.fields.get(self.position(expression)?)?.name.as_str();
+        let name = if field == "id" { self.table.id_name().unwrap_or(field) } else { field };
+        name.bytes()
+            .all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
+            .then(|| name.to_owned())
     }
 
     fn selected(&self, item: &SelectItem) -> Option<String> {
@@ -147,7 +140,7 @@ impl QueryTable<'_> {
             [FunctionArg::Unnamed(FunctionArgExpr::Expr(column))] => column,
             _ => return None,
         };
-        let kind = &self.columns.get(self.position(column)?)?.kind;
+        let kind = &self.table.fields.get(self.position(column)?)?.kind;
         let is_number = matches!(kind, ColumnKind::Integer | ColumnKind::Number);
         let is_time =
             matches!(kind, ColumnKind::Date | ColumnKind::DateTime | ColumnKind::LocalDateTime);

@@ -1,13 +1,12 @@
 //! Dumps, in the forms that `pg_dump` writes.
 
-use super::rows::IdCounter;
-use super::source::{AccessOptions, SourceKind, read_source};
-use super::{AdoptionPlan, find_collection, plan_adoption};
-use crate::commands::script::classify_script;
-use crate::model::plan::NoteKind;
-use crate::model::source_schema::SqlStatement;
-use crate::planning::{StoredCatalog, plan_statements};
-use crate::translation::plan_project;
+use aerodb_ddl::{
+    AccessOptions, AdoptionPlan, IdCounter, NoteKind, SourceKind, SqlStatement, StoredCatalog,
+    classify_script, plan_adoption, plan_statements, read_source,
+};
+
+use super::access::collection;
+use crate::postgres::fallback::plan_fallback;
 
 const DUMP: &str = "
 SET row_security = off;
@@ -40,7 +39,8 @@ fn adopt(more: &[&str]) -> AdoptionPlan {
         .map(|(it, at)| SqlStatement { text: it.text.to_owned(), place: format!("dump.sql:{at}") })
         .collect();
     let source = read_source(statements, SourceKind::Dump, &AccessOptions::default()).unwrap();
-    plan_adoption(&source, &plan_project(&source.schema, String::new()), &[]).unwrap()
+    let fallback = plan_fallback(&source);
+    plan_adoption(&source, &fallback, &fallback.plan, &[]).unwrap()
 }
 
 fn list_subjects(adoption: &AdoptionPlan) -> Vec<String> {
@@ -52,9 +52,9 @@ fn a_dump_is_installed_with_exactly_its_privileges() {
     let adoption = adopt(&[]);
     assert!(adoption.plan.notes.is_empty(), "{:?}", adoption.plan.notes);
     assert!(!adoption.script.contains("auth.users"));
-    let policies = &find_collection(&adoption.plan, "boats").unwrap().policies;
+    let policies = &collection(&adoption.plan, "boats").policies;
     assert!(!policies.is_empty() && policies.iter().all(|it| it["operation"] == "select"));
-    assert!(find_collection(&adoption.plan, "moorings").unwrap().policies.is_empty());
+    assert!(collection(&adoption.plan, "moorings").policies.is_empty());
     assert_eq!(adoption.id_counters["boats"], IdCounter { last: 12, maximum: 32_767 });
     assert_eq!(adoption.key_checks[0].subject, "moorings, foreign key moored");
 
@@ -91,7 +91,7 @@ fn refused_restrictions_keep_their_operations_closed() {
          FOR EACH ROW EXECUTE FUNCTION public.gate();",
     ] {
         let adoption = adopt(&[NATIVE_CODE, grant, restriction]);
-        let policies = &find_collection(&adoption.plan, "boats").unwrap().policies;
+        let policies = &collection(&adoption.plan, "boats").policies;
         let updates: Vec<_> = policies.iter().filter(|it| it["operation"] == "update").collect();
         let never = serde_json::json!({ "id": { "$in": [] } });
         let is_denied =
@@ -117,7 +117,7 @@ fn a_handler_cannot_hide_a_missing_function() {
 #[test]
 fn later_statements_change_a_dump() {
     let adoption = adopt(&["DROP POLICY own ON public.boats;"]);
-    assert!(find_collection(&adoption.plan, "boats").unwrap().policies.is_empty());
+    assert!(collection(&adoption.plan, "boats").policies.is_empty());
 }
 
 #[test]
@@ -182,6 +182,6 @@ fn a_foreign_key_to_storage_is_left_out() {
     let adoption = adopt(&["ALTER TABLE ONLY public.boats
         ADD CONSTRAINT photo FOREIGN KEY (skipper) REFERENCES storage.objects(id);"]);
     assert!(!adoption.script.contains("photo"), "{}", adoption.script);
-    let notes = &find_collection(&adoption.plan, "boats").unwrap().notes;
+    let notes = &collection(&adoption.plan, "boats").notes;
     assert!(notes.iter().any(|note| note.subject.to_string() == "constraint photo"), "{notes:?}");
 }

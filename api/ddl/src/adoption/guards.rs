@@ -1,0 +1,237 @@
+//! Triggers, rules and check constraints that narrow what a policy allows.
+//!
+//! A trigger is a guard if it can reject a write, skip it, or replace a value that the caller
+//! wrote. Bookkeeping is not: timestamps, counters, defaults for missing values, columns derived
+//! from the same row, and writes to other tables.
+
+use std::collections::BTreeSet;
+
+use aerodb_sql::CodeFacts;
+
+use super::routines::depends_on_caller;
+use super::skipped::TableCheck;
+use super::source::SourceDatabase;
+use super::tables::SourceTable;
+use super::trigger_effects::{AssignedValue, ColumnOverride, TriggerEffects};
+use super::triggers::{SourceTrigger, TriggerAction};
+use crate::model::columns::ColumnKind;
+use crate::model::is_key;
+use crate::model::names::is_app_schema;
+use crate::model::plan::NoteSubject;
+use crate::model::source_schema::ROW_OPERATIONS;
+use crate::syntax::names::ObjectKey;
+use crate::translation::policies::AccessRestriction;
+
+/// Trigger functions of PostgreSQL and its extensions that restrict nothing.
+const HARMLESS_FUNCTIONS: [&str; 4] = [
+    "moddatetime",
+    "suppress_redundant_updates_trigger",
+    "tsvector_update_trigger",
+    "tsvector_update_trigger_column",
+];
+
+/// Finds the guards of a source.
+pub(super) struct GuardSearch<'s> {
+    source: &'s SourceDatabase,
+    /// The columns that any policy may read, each with its table.
+    trusted: BTreeSet<(&'s ObjectKey, &'s str)>,
+}
+
+impl SourceTable {
+    /// What each condition of its policies reads and calls.
+    pub fn list_policy_facts(&self) -> impl Iterator<Item = CodeFacts> {
+        let conditions = self.policies.iter().flat_map(|it| it.using.iter().chain(&it.check));
+        conditions.map(|condition| CodeFacts::of_expression(condition))
+    }
+}
+
+impl SourceDatabase {
+    /// Whether all that `trigger` does is to write the time of an update into the row.
+    pub fn sets_change_time(&self, trigger: &SourceTrigger) -> bool {
+        if !trigger.is_before_row || !trigger.operations.contains(&"update") {
+            return false;
+        }
+        let Some(body) = self.find_trigger_function(trigger).and_then(|it| it.outline.as_ref())
+        else {
+            return trigger.function().is_some_and(|(_, name)| name == "moddatetime");
+        };
+        let effects = TriggerEffects::find(body, "update");
+        !effects.can_skip
+            && !effects.has_other_statements
+            && !effects.overrides.is_empty()
+            && effects.overrides.iter().all(|it| it.value == AssignedValue::CurrentTime)
+    }
+}
+
+impl<'s> GuardSearch<'s> {
+    pub(super) fn new(source: &'s SourceDatabase) -> Self {
+        let mut trusted = BTreeSet::new();
+        for table in &source.tables {
+            for code in table.list_policy_facts().map(|code| source.add_called(code)) {
+                let is_read = |other: &&SourceTable| {
+                    code.relations().any(|it| it.can_mean(&other.key.0, &other.key.1))
+                };
+                for read in source.tables.iter().filter(is_read).chain([table]) {
+                    let columns =
+                        read.columns.iter().filter(|it| code.identifiers.contains(&it.name));
+                    trusted.extend(columns.map(|column| (&read.key, column.name.as_str())));
+                }
+            }
+        }
+        Self { source, trusted }
+    }
+
+    /// Whether a policy may read this column.
+    pub(super) fn is_trusted(&self, table: &ObjectKey, column: &str) -> bool {
+        self.trusted.contains(&(table, column))
+    }
+
+    /// Those of `triggers` that guard `table`. Auth has its own lists.
+    pub(super) fn list_trigger_guards(
+        &self,
+        table: &ObjectKey,
+        triggers: &[SourceTrigger],
+    ) -> Vec<AccessRestriction> {
+        let mut guards: Vec<AccessRestriction> = Vec::new();
+        if !is_app_schema(&table.0) && !is_key(table, "storage", "objects") {
+            return guards;
+        }
+        for trigger in triggers.iter().filter(|trigger| trigger.table == *table) {
+            let kind = if trigger.function().is_some() { "trigger" } else { "rule" };
+            let subject = NoteSubject::Other(format!("{kind} {}", trigger.name));
+            let advice = if trigger.action == TriggerAction::Also {
+                "replace the rule with a trigger"
+            } else {
+                "write a policy whose `check` enforces the same rule, or make these writes in a \
+                 function"
+            };
+            for &operation in &trigger.operations {
+                let Some(effect) = self.describe_effect(trigger, operation) else { continue };
+                let reason = format!("{effect}, but it is not migrated");
+                match guards.last_mut().filter(|it| it.subject == subject && it.reason == reason) {
+                    Some(known) => known.operations.push(operation),
+                    None => guards.push(AccessRestriction {
+                        operations: vec![operation],
+                        role: None,
+                        subject: subject.clone(),
+                        reason,
+                        advice: advice.to_owned(),
+                        place: trigger.place.clone(),
+                    }),
+                }
+            }
+        }
+        guards
+    }
+
+    /// The names of the triggers in `auth` that guard a table and an operation that `is_wanted`.
+    pub(super) fn list_auth_guards(&self, is_wanted: fn(&str, &str) -> bool) -> Vec<String> {
+        let guards = self.source.triggers.iter().filter(|trigger| {
+            let mut operations =
+                trigger.operations.iter().filter(|it| is_wanted(&trigger.table.1, it));
+            trigger.table.0 == "auth"
+                && operations.any(|it| self.describe_effect(trigger, it).is_some())
+        });
+        guards.map(|trigger| trigger.name.clone()).collect()
+    }
+
+    /// The guards among the checks that are `lost`. Unless the migration fails closed, only those
+    /// count that depend on the caller.
+    pub(super) fn list_check_guards(&self, lost: &[TableCheck]) -> Vec<AccessRestriction> {
+        let fails_closed = self.source.settings.fails_closed;
+        let reason = if fails_closed {
+            "the constraint is not migrated"
+        } else {
+            "the constraint depends on the caller and is not migrated"
+        };
+        let guards = lost.iter().filter(|check| {
+            fails_closed
+                || depends_on_caller(
+                    &self.source.add_called(CodeFacts::of_expression(&check.expression)),
+                )
+        });
+        let restrict = |check: &TableCheck| AccessRestriction {
+            operations: vec!["insert", "update"],
+            role: None,
+            subject: format!("check {}", check.name).into(),
+            reason: reason.to_owned(),
+            advice: "write a policy whose `check` enforces the same rule".to_owned(),
+            place: check.place.clone(),
+        };
+        guards.map(restrict).collect()
+    }
+
+    /// PostgREST's `db_pre_request` function can reject any request for a table of the app.
+    pub(super) fn find_request_guard(&self, table: &ObjectKey) -> Option<AccessRestriction> {
+        let setting = self.source.settings.pre_request.as_ref()?;
+        let call = CodeFacts::of_expression(&format!("{}()", setting.text));
+        let is_known =
+            call.calls.iter().flat_map(|it| self.source.find_routines(it)).any(|it| !it.is_foreign);
+        let can_reject = is_app_schema(&table.0) && (!is_known || self.source.raises_error(call));
+        can_reject.then(|| AccessRestriction {
+            operations: ROW_OPERATIONS.to_vec(),
+            role: None,
+            subject: format!("function {}", setting.text).into(),
+            reason: "`pgrst.db_pre_request` may run this function before each request, and the \
+                     function can reject requests"
+                .to_owned(),
+            advice:
+                "write policies that make the same checks. If the setting is not needed, add a \
+                     file with `alter role authenticator reset pgrst.db_pre_request;` to the \
+                     sources"
+                    .to_owned(),
+            place: setting.place.clone(),
+        })
+    }
+
+    /// How a trigger restricts an operation, if it does.
+    fn describe_effect(&self, trigger: &SourceTrigger, operation: &str) -> Option<String> {
+        let name = match &trigger.action {
+            _ if trigger.is_disabled => return None,
+            TriggerAction::Instead => return Some("the rule replaces the write".to_owned()),
+            TriggerAction::Also if self.source.settings.fails_closed => {
+                return Some("the rule can reject the write".to_owned());
+            }
+            TriggerAction::Function((schema, name)) if is_app_schema(schema) => name,
+            _ => return None,
+        };
+        let routine = self.source.find_trigger_function(trigger).filter(|it| !it.is_uncertain);
+        let Some(body) = routine.and_then(|it| it.outline.as_ref()) else {
+            return (!HARMLESS_FUNCTIONS.contains(&name.as_str()))
+                .then(|| format!("the behavior of the trigger function {name} is unknown"));
+        };
+        let effects = TriggerEffects::find(body, operation);
+        if self.source.raises_error(effects.facts) {
+            return Some("the trigger can reject the write".to_owned());
+        }
+        if trigger.is_before_row && effects.can_skip {
+            return Some("the trigger can skip the write".to_owned());
+        }
+        if !trigger.is_before_row || operation == "delete" {
+            return None;
+        }
+        let guarded =
+            effects.overrides.iter().find(|it| !self.is_bookkeeping(&trigger.table, it))?;
+        Some(match &guarded.column {
+            None => "the trigger replaces the row that the caller writes".to_owned(),
+            Some(column) => format!("the trigger overrides what the caller writes to {column}"),
+        })
+    }
+
+    fn is_bookkeeping(&self, table: &ObjectKey, assigned: &ColumnOverride) -> bool {
+        let Some(column) = &assigned.column else { return false };
+        let field = self.source.find_table(table).and_then(|it| it.find_field(column));
+        let is_time = field
+            .is_some_and(|it| matches!(it.kind, ColumnKind::DateTime | ColumnKind::LocalDateTime));
+        match assigned.value {
+            _ if self.is_trusted(table, column) => false,
+            AssignedValue::CurrentTime | AssignedValue::Incremented | AssignedValue::Derived => {
+                true
+            }
+            AssignedValue::Null => is_time,
+            // Only its name tells a creation time from a deadline that callers must not move.
+            AssignedValue::Previous => is_time && column.contains("created"),
+            AssignedValue::Other => false,
+        }
+    }
+}

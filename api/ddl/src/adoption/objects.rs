@@ -1,0 +1,84 @@
+//! The checks, views and extensions of a source, whether or not the reader has accepted them.
+
+use super::skipped::{TableCheck, is_skipped, list_created};
+use super::source::SourceDatabase;
+use super::tables::SourceTable;
+use crate::model::{ModelCheck, ModelColumn};
+use crate::planning::lenient::{ObjectKind, StatementSubject};
+use crate::syntax::names::ObjectKey;
+
+/// The constraints that a column has through its domain.
+#[derive(Default)]
+pub struct DomainConstraints {
+    /// It is never null.
+    pub is_not_null: bool,
+    /// In these, `VALUE` stands for the column.
+    pub checks: Vec<TableCheck>,
+}
+
+/// A view of a source.
+pub struct SourceView<'s> {
+    /// Its schema and name.
+    pub key: &'s ObjectKey,
+    /// `None` if the view renames its columns, or if a skipped statement may have changed it.
+    pub query: Option<&'s str>,
+    /// Where it is created.
+    pub place: String,
+}
+
+fn place_check(check: &ModelCheck, place: String) -> TableCheck {
+    let ModelCheck { name, expression, is_unvalidated } = check.clone();
+    TableCheck { name, expression, is_unvalidated, place }
+}
+
+impl SourceDatabase {
+    /// The checks of a table.
+    pub fn list_checks(&self, table: &SourceTable) -> Vec<TableCheck> {
+        let locate = |check: &ModelCheck| {
+            place_check(check, self.locate(ObjectKind::Check, &table.key, &check.name))
+        };
+        table
+            .checks
+            .iter()
+            .map(locate)
+            .chain(self.list_skipped_checks(&self.lenient, &table.key))
+            .collect()
+    }
+
+    /// `None` unless the type of `column` is a domain.
+    pub fn find_domain(&self, column: &ModelColumn) -> Option<DomainConstraints> {
+        let key = column.column_type.named()?;
+        let domain = self.lenient.reader.model.domains.get(key)?;
+        let checks =
+            domain.checks.iter().map(|it| place_check(it, self.locate(ObjectKind::Type, key, "")));
+        (!column.column_type.is_array).then(|| DomainConstraints {
+            is_not_null: domain.is_not_null,
+            checks: checks.collect(),
+        })
+    }
+
+    /// The views that the reader has accepted. The others are reported as skipped.
+    pub fn list_views(&self) -> impl Iterator<Item = SourceView<'_>> {
+        self.lenient.reader.model.views.iter().map(|(key, view)| {
+            let is_plain = view.columns.is_empty()
+                && !is_skipped(&self.lenient, &StatementSubject::new(ObjectKind::View, key, ""));
+            SourceView {
+                key,
+                query: is_plain.then_some(view.query.as_str()),
+                place: self.locate(ObjectKind::View, key, ""),
+            }
+        })
+    }
+
+    /// The name of each extension, and where it is created.
+    pub fn list_extensions(&self) -> Vec<(&str, String)> {
+        let public = ("public".to_owned(), String::new());
+        let created = self.lenient.reader.model.extensions.iter();
+        let created =
+            created.map(|name| (name.as_str(), self.locate(ObjectKind::Extension, &public, name)));
+        let skipped = list_created(&self.lenient, ObjectKind::Extension);
+        let skipped =
+            skipped.map(|it| (it.subject.name.as_str(), self.find_place(it.origin).to_owned()));
+        created.chain(skipped).collect()
+    }
+}

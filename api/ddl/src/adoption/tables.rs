@@ -1,0 +1,226 @@
+//! The tables whose rows are copied, which include those that the reader has refused.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Deref;
+use std::sync::Arc;
+
+use sqlparser::dialect::PostgreSqlDialect;
+use sqlparser::parser::Parser;
+
+use super::skipped::list_created;
+use super::source::{CLIENT_ROLES, SourceDatabase};
+use crate::model::plan::{NoteKind, NoteSubject, PlanNote};
+use crate::model::roles::is_server_role;
+use crate::model::source_schema::ROW_OPERATIONS;
+use crate::model::{
+    ColumnType, DefinitionModel, ElementType, ModelColumn, ModelTable, TableDeclaration, is_key,
+};
+use crate::planning::lenient::{ObjectKind, StatementSubject, list_column_names};
+use crate::syntax::names::ObjectKey;
+use crate::syntax::targets::attached_partition;
+use crate::translation::columns::{describe_type, find_kind, list_row_kinds};
+use crate::translation::layout::TableLayout;
+use crate::translation::references::{REFERRERS_MAX, list_distinct_keys, report_too_many};
+use crate::translation::sql::type_text;
+
+/// A table of a source, as its rows are stored before any SQL is installed.
+#[derive(Clone)]
+pub struct SourceTable(pub(super) Arc<TableLayout>);
+
+impl Deref for SourceTable {
+    type Target = TableLayout;
+
+    fn deref(&self) -> &TableLayout {
+        &self.0
+    }
+}
+
+/// A table of which only the names of the columns are known, and which is closed to callers.
+fn declare_columns(names: &[String]) -> ModelTable {
+    let columns = names.iter().map(|name| ModelColumn::of_type(name, "text")).collect();
+    TableDeclaration { columns, has_row_security: true, ..TableDeclaration::default() }.into()
+}
+
+/// Reads a type that the reader has replaced with `text`.
+fn read_unsupported_type(written: &str) -> Option<ColumnType> {
+    let mut parser = Parser::new(&PostgreSqlDialect {}).try_with_sql(written).ok()?;
+    let name = type_text(&parser.parse_data_type().ok()?);
+    let element = ElementType::BuiltIn(name.trim_end_matches("[]").to_owned());
+    Some(ColumnType { element, is_array: name.ends_with("[]") })
+}
+
+/// Adds a reference for each foreign key that can have one. `referrers` counts them by target.
+fn add_references(
+    model: &DefinitionModel,
+    layout: &mut TableLayout,
+    referrers: &mut BTreeMap<ObjectKey, usize>,
+) {
+    let table = layout.declaration.clone();
+    for key in list_distinct_keys(model, &table) {
+        let count = referrers.entry(key.table.clone()).or_default();
+        if *count >= REFERRERS_MAX {
+            layout.key_notes.push(report_too_many(key).at(&layout.place));
+        } else if layout.add_reference(model, key) {
+            *count += 1;
+            if key.on_delete == "set default" {
+                let (schema, name) = &key.table;
+                let text = format!(
+                    "a delete in {schema}.{name} is rejected instead of setting the default"
+                );
+                let note = PlanNote::new(
+                    NoteKind::Differs,
+                    NoteSubject::ForeignKey(key.name.clone()),
+                    text,
+                );
+                let advice = "choose `set_null` or `cascade` in the collection's references";
+                layout.key_notes.push(note.at(&layout.place).advise(advice));
+            }
+        }
+    }
+}
+
+impl SourceDatabase {
+    /// The table with this schema and name.
+    pub fn find_table(&self, key: &ObjectKey) -> Option<&SourceTable> {
+        self.tables.iter().find(|table| table.key == *key)
+    }
+
+    /// The tables that become collections.
+    pub fn list_app_tables(&self) -> impl Iterator<Item = &SourceTable> {
+        self.tables.iter().filter(|table| !table.collection.is_empty())
+    }
+
+    /// Whether a statement, and not Supabase's default, grants or revokes this privilege.
+    pub(super) fn is_stated(
+        &self,
+        key: &ObjectKey,
+        role: &str,
+        operation: &str,
+        is_granted: bool,
+    ) -> bool {
+        let mut scopes = self.privileges.iter().filter(|scope| scope.is_granted == is_granted);
+        scopes.any(|scope| scope.covers(key, role, operation))
+    }
+
+    /// Whether Supabase's default grants are all that would open this table to callers.
+    pub(super) fn assumes_grants(&self, key: &ObjectKey, table: &ModelTable) -> bool {
+        !self.settings.has_all_grants && key.0 == "public" && !table.has_row_security
+    }
+
+    /// The reader's model with the tables and column types that it has refused.
+    fn complete_model(&self) -> DefinitionModel {
+        let read = &self.lenient.reader.model;
+        let mut model = DefinitionModel { postgres_rules: false, ..read.clone() };
+        for (key, table) in &mut model.tables {
+            table.origin =
+                Some(self.lenient.find_origin(&StatementSubject::new(ObjectKind::Table, key, "")));
+            let id = read.find_integer_id(table).map(|column| column.name.clone());
+            for column in &mut table.columns {
+                column.stored_form = None;
+                let own = describe_type(&column.column_type);
+                if id.as_ref() == Some(&column.name) {
+                    // The key of a domain type has string IDs, which a repeated move must keep.
+                    column.column_type.element = ElementType::BuiltIn(own);
+                } else if matches!(own.as_str(), "text" | "text[]")
+                    && let Some(written) =
+                        self.lenient.replaced_types.get(&(key.clone(), column.name.clone()))
+                    && let Some(written) = read_unsupported_type(written)
+                {
+                    column.column_type = written;
+                }
+            }
+        }
+        for part in list_created(&self.lenient, ObjectKind::Table) {
+            let key = &part.subject.key;
+            if !model.has_relation(key)
+                && let Some(names) = list_column_names(&part.text)
+            {
+                let mut table = declare_columns(&names);
+                table.origin = Some(part.origin);
+                table.collection = Some(model.choose_collection(key));
+                model.tables.insert(key.clone(), table);
+            }
+        }
+        model
+    }
+
+    /// The tables of Supabase that the source defines, or on which it has policies or triggers.
+    fn list_service_tables(&self) -> BTreeMap<ObjectKey, ModelTable> {
+        let model = &self.lenient.reader.model;
+        let defined =
+            self.service_tables.iter().map(|(key, names)| (key.clone(), declare_columns(names)));
+        let mut tables: BTreeMap<_, _> = defined.collect();
+        let files = ("storage".to_owned(), "objects".to_owned());
+        let has_file_triggers = self.triggers.iter().any(|it| it.table == files);
+        for (key, policies) in model.service_policies.iter().chain([(&files, &model.file_policies)])
+        {
+            if !policies.is_empty() || (*key == files && has_file_triggers) {
+                let table = tables.entry(key.clone()).or_insert_with(|| declare_columns(&[]));
+                table.policies.clone_from(policies);
+            }
+        }
+        tables
+    }
+
+    pub(super) fn list_tables(&self) -> Vec<SourceTable> {
+        let mut model = self.complete_model();
+        let declared = model.tables.clone().into_iter().chain(self.list_service_tables());
+        // The rows of a partition are given to its table.
+        for (partition, _) in self.statements.iter().filter_map(|it| attached_partition(&it.text)) {
+            model.tables.remove(&partition);
+        }
+        let row_kinds = list_row_kinds(&model);
+        let mut referrers = BTreeMap::new();
+        let mut tables = Vec::new();
+        for (key, mut table) in declared {
+            for policy in &mut table.policies {
+                policy.place =
+                    policy.place.parse().map_or("", |origin| self.find_place(origin)).to_owned();
+            }
+            let mut layout = TableLayout::new(&model, &key, table.clone());
+            layout.place = table.origin.map_or("", |origin| self.find_place(origin)).to_owned();
+            // Rows are converted field by field.
+            for (column, field) in table.columns.iter().zip(&mut layout.fields) {
+                if field.name != "id" && model.is_composite(&column.column_type) {
+                    field.kind = find_kind(&model, &column.column_type, &row_kinds);
+                }
+            }
+            if model.tables.contains_key(&key) {
+                add_references(&model, &mut layout, &mut referrers);
+            }
+            self.add_grants(&mut layout);
+            tables.push(SourceTable(Arc::new(layout)));
+        }
+        tables
+    }
+
+    /// A table without row-level security is opened only as far as statements grant it, so
+    /// Supabase's defaults are merely assumed for those.
+    fn add_grants(&self, layout: &mut TableLayout) {
+        let TableLayout { key, access, .. } = layout;
+        let has_defaults = !self.settings.has_all_grants && !self.settings.has_no_default_grants;
+        access.assumes_grants =
+            is_key(key, "storage", "objects") || (key.0 == "public" && has_defaults);
+        let Some(table) = self.lenient.reader.model.tables.get(&*key) else { return };
+        let named = table.policies.iter().flat_map(|policy| &policy.roles).map(String::as_str);
+        let roles: BTreeSet<_> =
+            named.filter(|role| *role != "public").chain(CLIENT_ROLES).collect();
+        for role in roles {
+            for operation in ROW_OPERATIONS {
+                if !table.grants.contains(&(role.to_owned(), operation))
+                    && (CLIENT_ROLES.contains(&role) || self.is_stated(key, role, operation, false))
+                {
+                    access.revoke(role, operation);
+                }
+            }
+        }
+        for (role, operation) in table.grants.iter().filter(|(role, _)| !is_server_role(role)) {
+            if !self.assumes_grants(key, table) || self.is_stated(key, role, operation, true) {
+                access.grant(role, operation);
+            }
+        }
+        for (role, operation, column) in table.column_grants.list_entries() {
+            access.grant_column(role, operation, column);
+        }
+    }
+}

@@ -1,0 +1,150 @@
+//! Derives the JSON Schema, the references, the indexes and the policies of one table. Defaults,
+//! checks and triggers have no native form, because the interpreter runs them.
+
+use std::sync::Arc;
+
+use aerodb_engine::sql::OBJECTS_COLLECTION;
+use aerodb_proto::{NativeTable, SqlClosedAccess};
+use serde_json::{Map, json};
+
+use super::foreign_keys::{is_service_key, stores_numbers};
+use super::index_forms::{note_unused, request_forms};
+use super::role_access::{add_grants, exclude_custom_roles};
+use super::row_constraints::{adapt_constraints, lacks_native_form};
+use super::search_indexes::add_search_indexes;
+use crate::model::plan::PlanNote;
+use crate::model::source_schema::{ForeignKey, ROW_OPERATIONS};
+use crate::model::{DefinitionModel, ModelColumn, ModelTable, TableDeclaration, is_key};
+use crate::syntax::names::ObjectKey;
+use crate::translation::indexes::{IndexRequest, translate_indexes};
+use crate::translation::layout::TableLayout;
+use crate::translation::policies::{
+    DatabaseFacts, list_closed_access, restrict_access, translate_access,
+};
+use crate::translation::references::{has_integer_ids, is_sql_key, list_distinct_keys};
+
+/// The native form of a table.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct TableTranslation {
+    pub(crate) native: NativeTable,
+    /// What differs from PostgreSQL, or has no native form.
+    pub(crate) notes: Vec<PlanNote>,
+    /// The constraints that a generated trigger enforces.
+    pub(crate) row_constraints: Vec<String>,
+    /// How PostgreSQL responds to the operations that the policies leave closed.
+    pub(super) closed_access: Vec<SqlClosedAccess>,
+}
+
+pub(super) fn translate_table(facts: &DatabaseFacts<'_>, table: &TableLayout) -> TableTranslation {
+    let model = facts.model;
+    let mut notes = Vec::new();
+    let mut native = table.describe_collection();
+    native.schema = describe_documents(table).into();
+    native.indexes = translate_indexes(facts, table, request_indexes(model, table), &mut notes);
+    let mut translation = TableTranslation { native, notes, ..TableTranslation::default() };
+    add_policies(facts, table, &mut translation);
+    translation.notes.extend_from_slice(&table.key_notes);
+    add_search_indexes(model, &table.declaration, &mut translation);
+    adapt_constraints(model, &table.declaration, &mut translation);
+    note_unused(model, facts.catalog, &table.declaration, &mut translation);
+    translation
+}
+
+/// The policies of `storage.objects`.
+pub(super) fn translate_files(facts: &DatabaseFacts<'_>) -> TableTranslation {
+    let mut translation = TableTranslation::default();
+    OBJECTS_COLLECTION.clone_into(&mut translation.native.name);
+    if !facts.model.file_policies.is_empty()
+        && let Some(files) = facts.find_table(&("storage".to_owned(), "objects".to_owned()))
+    {
+        add_policies(facts, &files, &mut translation);
+    }
+    translation
+}
+
+fn add_policies(
+    facts: &DatabaseFacts<'_>,
+    table: &TableLayout,
+    translation: &mut TableTranslation,
+) {
+    let TableTranslation { native, notes, closed_access, .. } = translation;
+    let served = facts.model.api_settings.hides_public.then(Vec::new);
+    let (access, restrictions) = restrict_access(facts, table, served.as_deref(), Vec::new());
+    notes.extend(restrictions);
+    native.policies = translate_access(facts, table, &access, notes);
+    let opening: &[_] = if table.collection.is_empty() { &[] } else { &native.policies };
+    *closed_access = list_closed_access(facts, table, &native.name, &access, opening);
+    if facts.model.postgres_rules {
+        exclude_custom_roles(&mut native.policies);
+    }
+}
+
+/// The layout of a table, of a native collection or of `storage.objects`.
+pub(super) fn find_layout(model: &DefinitionModel, key: &ObjectKey) -> Option<Arc<TableLayout>> {
+    let table = model.tables.get(key).cloned().or_else(|| declare_implicit(model, key))?;
+    let mut layout = TableLayout::new(model, key, table.clone());
+    for foreign_key in list_distinct_keys(model, &table) {
+        if !is_service_key(foreign_key) && !needs_lookup(model, &table, foreign_key) {
+            layout.add_reference(model, foreign_key);
+        }
+    }
+    add_grants(model, &mut layout);
+    Some(Arc::new(layout))
+}
+
+/// What policies can assume about a table that no statement creates.
+fn declare_implicit(model: &DefinitionModel, key: &ObjectKey) -> Option<ModelTable> {
+    let mut table = TableDeclaration { has_row_security: true, ..TableDeclaration::default() };
+    if is_key(key, "storage", "objects") {
+        table.policies.clone_from(&model.file_policies);
+        for role in ["anon", "authenticated"] {
+            table.grants.extend(ROW_OPERATIONS.map(|operation| (role.to_owned(), operation)));
+        }
+        table.grants.extend(model.file_grants.iter().cloned());
+    } else if model.is_native(key) {
+        let id_type = if has_integer_ids(model, key) { "bigint" } else { "text" };
+        table.columns =
+            vec![ModelColumn { is_not_null: true, ..ModelColumn::of_type("id", id_type) }];
+        table.primary_key = vec!["id".to_owned()];
+    } else {
+        return None;
+    }
+    Some(table.into())
+}
+
+/// The JSON Schema. It allows null, because the interpreter checks `NOT NULL` after triggers.
+fn describe_documents(table: &TableLayout) -> String {
+    let fields = table.fields.iter().filter(|field| field.name != "id");
+    let properties: Map<_, _> =
+        fields.map(|field| (field.name.clone(), field.describe_values())).collect();
+    if properties.is_empty() {
+        return String::new();
+    }
+    json!({ "type": "object", "properties": properties }).to_string()
+}
+
+/// Whether SQL enforces `key` by searching for the referencing rows.
+fn needs_lookup(model: &DefinitionModel, table: &ModelTable, key: &ForeignKey) -> bool {
+    is_sql_key(model, key) || stores_numbers(model, table, key)
+}
+
+/// The declared indexes, followed by those that foreign keys need.
+fn request_indexes(model: &DefinitionModel, layout: &TableLayout) -> Vec<IndexRequest> {
+    let table = &layout.declaration;
+    let declared = table.indexes.iter().filter(|index| !lacks_native_form(model, table, index));
+    let mut requests: Vec<_> =
+        declared.flat_map(|index| request_forms(model, table, index)).collect();
+    let declared_count = requests.len();
+    for key in table.foreign_keys.iter().filter(|key| needs_lookup(model, table, key)) {
+        let lookup = IndexRequest::on_columns(layout, format!("{}_rows", key.name), &key.columns);
+        let serves = |index: &IndexRequest| {
+            index.condition.is_none() && index.keys.starts_with(&lookup.keys)
+        };
+        if !table.primary_key.starts_with(&key.columns)
+            && !requests[..declared_count].iter().any(serves)
+        {
+            requests.push(lookup);
+        }
+    }
+    requests
+}

@@ -1,0 +1,135 @@
+//! How a collection stores the rows of a table.
+
+use std::ops::Deref;
+
+use aerodb_proto::{NativeTable, NewReference};
+
+use super::columns::ColumnField;
+use super::policies::TableAccess;
+use crate::model::columns::ColumnKind;
+use crate::model::names::{is_id_name, name_field};
+use crate::model::plan::PlanNote;
+use crate::model::source_schema::IntegerForm;
+use crate::model::{DefinitionModel, ModelTable, TableDeclaration, format_origin};
+use crate::syntax::names::ObjectKey;
+
+/// What identifies the rows of a table.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RowKey {
+    /// One column of integers.
+    Integer,
+    /// One other column.
+    Text,
+    /// Several columns.
+    Several,
+    /// Nothing.
+    Absent,
+}
+
+/// A table with the fields and references that store it, and the access that roles have to it.
+#[derive(Clone)]
+pub struct TableLayout {
+    /// Its schema and name.
+    pub key: ObjectKey,
+    /// Empty for the table of a service.
+    pub collection: String,
+    /// What its document IDs are made of.
+    pub row_key: RowKey,
+    /// One for each column.
+    pub fields: Vec<ColumnField>,
+    /// The `place` of the notes about it.
+    pub place: String,
+    pub(crate) declaration: ModelTable,
+    pub(crate) references: Vec<NewReference>,
+    /// The foreign keys that have no exact reference.
+    pub(crate) key_notes: Vec<PlanNote>,
+    pub(crate) access: TableAccess,
+}
+
+impl Deref for TableLayout {
+    type Target = TableDeclaration;
+
+    fn deref(&self) -> &TableDeclaration {
+        &self.declaration
+    }
+}
+
+impl TableLayout {
+    /// The layout without references and grants.
+    pub(crate) fn new(model: &DefinitionModel, key: &ObjectKey, declaration: ModelTable) -> Self {
+        let row_key = match &declaration.primary_key[..] {
+            [_] if model.find_integer_id(&declaration).is_some() => RowKey::Integer,
+            [name] if declaration.find_column(name).is_some() => RowKey::Text,
+            [] | [_] => RowKey::Absent,
+            _ => RowKey::Several,
+        };
+        let is_stored = model.tables.contains_key(key) || model.is_native(key);
+        Self {
+            key: key.clone(),
+            collection: if is_stored { model.name_collection(key) } else { String::new() },
+            row_key,
+            fields: list_fields(model, &declaration),
+            place: format_origin(declaration.origin),
+            references: Vec::new(),
+            key_notes: Vec::new(),
+            access: TableAccess::new(model, &declaration),
+            declaration,
+        }
+    }
+
+    /// What rows call the document ID, unless that is `id`.
+    pub fn id_name(&self) -> Option<&str> {
+        find_id_name(&self.declaration)
+    }
+
+    /// The position of a column, and of its field.
+    pub fn find_position(&self, column: &str) -> Option<usize> {
+        self.columns.iter().position(|it| it.name == column)
+    }
+
+    pub(crate) fn find_field(&self, column: &str) -> Option<&ColumnField> {
+        self.fields.get(self.find_position(column)?)
+    }
+
+    /// Its collection without a JSON Schema, indexes and policies.
+    pub(crate) fn describe_collection(&self) -> NativeTable {
+        NativeTable {
+            name: self.collection.clone(),
+            integer_ids: self.row_key == RowKey::Integer,
+            id_name: self.id_name().unwrap_or_default().to_owned(),
+            references: self.references.clone(),
+            ..NativeTable::default()
+        }
+    }
+}
+
+fn find_id_name(table: &ModelTable) -> Option<&str> {
+    match &table.primary_key[..] {
+        [name] if name != "id" && is_id_name(name) => Some(name),
+        _ => None,
+    }
+}
+
+fn list_fields(model: &DefinitionModel, table: &ModelTable) -> Vec<ColumnField> {
+    let id_name = find_id_name(table);
+    let mut fields: Vec<ColumnField> = Vec::with_capacity(table.columns.len());
+    for column in &table.columns {
+        let mut field = ColumnField::new(model, name_field(&column.name), &column.column_type);
+        while id_name == Some(field.name.as_str()) || fields.iter().any(|it| it.name == field.name)
+        {
+            field.name.push('_');
+        }
+        if table.primary_key == [column.name.as_str()] {
+            "id".clone_into(&mut field.name);
+            field.kind = if field.kind == ColumnKind::Integer {
+                ColumnKind::IntegerId
+            } else {
+                ColumnKind::Text
+            };
+        } else if model.find_stored_form(table, column) == Some(IntegerForm::Id) {
+            field.kind = ColumnKind::IntegerId;
+        }
+        fields.push(field);
+    }
+    fields
+}

@@ -1,0 +1,24 @@
+//! The policies in a migration's record. They are request bodies, which every release can read.
+
+use aerodb_ddl::render_policy_body;
+use aerodb_engine::{Limits, prepare};
+use aerodb_proto::Policy;
+use serde::de::Error;
+use serde::{Deserialize, Deserializer, Serializer};
+use serde_json::Value;
+
+pub(super) fn serialize<S: Serializer>(
+    policies: &[Policy],
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
+    serializer.collect_seq(policies.iter().map(render_policy_body))
+}
+
+pub(super) fn deserialize<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Vec<Policy>, D::Error> {
+    let read = |body: &Value| {
+        prepare::policy(body.to_string().as_bytes(), &Limits::default()).map_err(D::Error::custom)
+    };
+    Vec::<Value>::deserialize(deserializer)?.iter().map(read).collect()
+}

@@ -1,0 +1,105 @@
+//! Reads the literals, tables and function bodies that have a native form.
+
+use aerodb_ddl::expressions::{bare, name_of, table_name, text_of};
+use aerodb_ddl::is_app_schema;
+use aerodb_sql::{BodySignature, MeteredDialect, OutlineKind, StatementOutline};
+use sqlparser::ast::{
+    CreateFunction, CreateFunctionBody, Expr, Query, Select, Statement, TableFactor,
+};
+use sqlparser::parser::Parser;
+
+/// What PostgreSQL takes for true and false.
+pub(super) fn boolean(text: &str) -> Option<bool> {
+    match text.to_lowercase().as_str() {
+        "t" | "true" | "yes" | "on" | "1" => Some(true),
+        "f" | "false" | "no" | "off" | "0" => Some(false),
+        _ => None,
+    }
+}
+
+/// The only table of a query, and what it is called there.
+pub(super) fn only_table(select: &Select) -> Option<((String, String), Option<String>)> {
+    let [from] = &select.from[..] else { return None };
+    if from.joins.is_empty() { named_table(&from.relation) } else { None }
+}
+
+/// The table that a query reads, and what it is called there. `None`: it reads something else, a
+/// part of a table, or one whose columns have other names there.
+fn named_table(relation: &TableFactor) -> Option<((String, String), Option<String>)> {
+    let TableFactor::Table { name, alias, args: None, sample: None, .. } = relation else {
+        return None;
+    };
+    if alias.as_ref().is_some_and(|alias| !alias.columns.is_empty()) {
+        return None;
+    }
+    Some((table_name(name), alias.as_ref().map(|alias| name_of(&alias.name))))
+}
+
+/// A function that is one query.
+#[derive(Debug)]
+pub(super) struct QueryFunction {
+    /// Names of its arguments; empty for one without.
+    pub(super) arguments: Vec<String>,
+    /// What it returns.
+    pub(super) query: Query,
+}
+
+/// A function as a query, if it is one.
+pub(super) fn query_function(create: CreateFunction) -> Option<QueryFunction> {
+    let (schema, _) = table_name(&create.name);
+    if !is_app_schema(&schema) {
+        return None;
+    }
+    let language = create.language.as_ref().map(name_of);
+    let query = match create.function_body? {
+        CreateFunctionBody::AsBeforeOptions { body, .. }
+        | CreateFunctionBody::AsAfterOptions(body) => {
+            let Expr::Value(value) = bare(&body) else { return None };
+            body_query(text_of(&value.value)?, language.as_deref())?
+        }
+        CreateFunctionBody::Return(result) => parse_query(&format!("select {result}"))?,
+        CreateFunctionBody::BeginAtomic(body) => match &body.statements[..] {
+            [Statement::Query(query)] => (**query).clone(),
+            _ => return None,
+        },
+        _ => return None,
+    };
+    let arguments = create.args.unwrap_or_default();
+    let argument_name = |name: &Option<_>| name.as_ref().map(name_of).unwrap_or_default();
+    Some(QueryFunction {
+        arguments: arguments.iter().map(|argument| argument_name(&argument.name)).collect(),
+        query,
+    })
+}
+
+/// The query of a body. In PL/pgSQL, its only statement must be `RETURN` or `RETURN QUERY`.
+fn body_query(text: &str, language: Option<&str>) -> Option<Query> {
+    if language != Some("plpgsql") {
+        return parse_query(text);
+    }
+    let parse = |returns_set| {
+        StatementOutline::parse_function(
+            text,
+            &BodySignature { returns_set, has_value: !returns_set, ..BodySignature::default() },
+        )
+    };
+    // A body parses only as one of a set if it has `RETURN QUERY`.
+    let (block, kind) = match parse(false) {
+        Ok(block) => (block, OutlineKind::Return),
+        Err(_) => (parse(true).ok()?, OutlineKind::Other),
+    };
+    let [body] = &block.lists[..] else { return None };
+    let [statement] = &body[..] else { return None };
+    let [query] = &statement.queries[..] else { return None };
+    let is_alone = block.queries.is_empty() && statement.lists.is_empty();
+    if is_alone && statement.kind == kind { parse_query(query) } else { None }
+}
+
+/// A text that is one query and nothing else.
+pub(super) fn parse_query(text: &str) -> Option<Query> {
+    let mut statements = Parser::parse_sql(&MeteredDialect::default(), text).ok()?;
+    match (statements.pop(), statements.pop()) {
+        (Some(Statement::Query(query)), None) => Some(*query),
+        _ => None,
+    }
+}

@@ -567,7 +567,7 @@ impl QueryBinder<'_> {
             }
             Err(_) if name == "pg_sleep" => refuse!("the function pg_sleep", "Wait in the client."),
             Err(_) if builtins::text_search::is_unsupported_function(name) => {
-                refuse!(format!("the function {name}"), "Use to_tsvector, unnest and replace.")
+                refuse!(format!("this call of {name}"), "Use to_tsvector, unnest and replace.")
             }
             Err(error) if error.code == "42883" && builtins::is_timescale_function(&call.name) => {
                 bail!("0A000", "the function {name} of TimescaleDB is not supported")

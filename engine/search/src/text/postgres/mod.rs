@@ -13,6 +13,7 @@ mod native_ranking;
 mod query;
 mod query_value;
 mod ranking;
+mod rewriting;
 mod stop_words;
 #[cfg(test)]
 mod tests;

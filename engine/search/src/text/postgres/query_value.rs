@@ -143,7 +143,7 @@ const NOT_PRECEDENCE: u8 = 4;
 
 /// The checksum by which PostgreSQL orders lexemes. It takes the table of the reflected CRC-32, but
 /// shifts to the left.
-fn compute_checksum(lexeme: &str) -> u32 {
+pub(super) fn compute_checksum(lexeme: &str) -> u32 {
     let look_up = |index: u32| (0..8).fold(index, |it, _| (it >> 1) ^ ((it & 1) * 0xedb8_8320));
     !lexeme.bytes().fold(u32::MAX, |sum, byte| look_up((sum >> 24) ^ u32::from(byte)) ^ (sum << 8))
 }

@@ -17,7 +17,7 @@ pub(crate) use vectors::convert_columns;
 
 use super::FunctionRegistry;
 
-/// Whether PostgreSQL has a text search function of this name that is not supported.
+/// Whether PostgreSQL has a text search function of this name with an unsupported overload.
 pub(crate) fn is_unsupported_function(name: &str) -> bool {
     ["ts_debug", "ts_lexize", "ts_parse", "ts_rewrite", "ts_stat", "ts_token_type"].contains(&name)
 }

@@ -108,6 +108,11 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     r.add_typed("<@", "tsquery, tsquery -> bool", |_, a| {
         Ok(Bool(a[1].text_query().query.contains(&a[0].text_query().query)))
     });
+    r.add("ts_rewrite", "tsquery, tsquery, tsquery -> tsquery", |c, a| {
+        let query = &a[0].text_query().query;
+        c.meter().reserve(query.count_nodes() * SqlValue::count_bytes(a))?;
+        derive_query(c, a, query.rewrite(&a[1].text_query().query, &a[2].text_query().query))
+    });
     r.add("numnode", "tsquery -> int4", |_, a| {
         Ok(Int(a[0].text_query().query.count_nodes() as i64))
     });

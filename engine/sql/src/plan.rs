@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use crate::builtins::BuiltInFunction;
 use crate::limits::with_stack;
-use crate::syntax::tree::{JoinKind, ModifySyntax, SetOperator, SubqueryKind};
+use crate::syntax::tree::{JoinKind, SetOperator, SubqueryKind};
 use crate::syntax::window_frame::WindowFrame;
 use crate::{
     RowOperation, RowType, ScanFunction, ScanOperator, ScanOrder, SortDirection, SqlFunction,
@@ -377,6 +377,7 @@ pub(crate) enum PlanNode {
         base: usize,
     },
     Modify(Box<ModifyPlan>),
+    Merge(Box<MergePlan>),
     Barrier(Box<BarrierPlan>),
 }
 
@@ -620,23 +621,46 @@ pub(crate) struct ModifyPlan {
     pub(crate) has_instead_trigger: bool,
     /// Whether a CTE or a statement trigger may already have changed the input rows.
     pub(crate) reads_earlier_rows: bool,
+    /// Whether each row is written before the next is computed, for a volatile function that reads
+    /// the table.
+    pub(crate) is_interleaved: bool,
+    /// The first slots of `old` and `new`, if `RETURNING` can read them.
+    pub(crate) version_bases: Vec<usize>,
+}
+
+/// For each input row, runs the first clause whose conditions hold.
+#[derive(Clone, Debug)]
+pub(crate) struct MergePlan {
+    pub(crate) input: PlanNode,
+    pub(crate) clauses: Vec<MergeClausePlan>,
+    /// The slot that receives the value of `merge_action()`.
+    pub(crate) action_slot: usize,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct MergeClausePlan {
+    pub(crate) conditions: Vec<BoundExpr>,
+    /// A [`PlanNode::Modify`], or [`PlanNode::Unit`] for `DO NOTHING`.
+    pub(crate) write: PlanNode,
 }
 
 impl ModifyPlan {
-    /// A write without rows.
-    pub(crate) fn new(table: &Arc<SqlTable>, base: usize, modify: &ModifySyntax) -> Self {
+    /// An insert without rows.
+    pub(crate) fn new(table: &Arc<SqlTable>, base: usize) -> Self {
         Self {
             table: table.clone(),
-            operation: modify.operation(),
+            operation: RowOperation::Insert,
             input: PlanNode::Unit,
             base,
             rows: Vec::new(),
             carried: Vec::new(),
             conflict: None,
-            is_returned: modify.returning.is_some(),
+            is_returned: false,
             view_checks: Vec::new(),
             has_instead_trigger: false,
             reads_earlier_rows: false,
+            is_interleaved: false,
+            version_bases: Vec::new(),
         }
     }
 }

@@ -143,7 +143,7 @@ pub(crate) fn classify_statement(text: &str) -> (StatementKind, String) {
         "commit" | "end" if is_bare => (Commit, "commit"),
         "rollback" | "abort" if is_bare => (Rollback, "rollback"),
         "with" => {
-            cursor.take_until(&["select", "insert", "update", "delete"]);
+            cursor.take_until(&["select", "insert", "update", "delete", "merge"]);
             (Data, cursor.name().unwrap_or("select"))
         }
         "values" | "table" => (Data, "select"),

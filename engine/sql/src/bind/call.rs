@@ -528,6 +528,7 @@ impl QueryBinder<'_> {
                     return Ok((call?, false));
                 }
                 ("pg_typeof", 1) => return Ok((self.bind_type_of(&arguments[0]), false)),
+                ("merge_action", 0) => return Ok((self.bind_merge_action_call()?, false)),
                 ("grouping", 1..) => return Ok((self.bind_grouping_call(arguments)?, false)),
                 _ => {}
             }
@@ -588,6 +589,9 @@ impl QueryBinder<'_> {
         self.note_call(call, &candidate, &types);
         if let CallTarget::Defined(function) = &candidate.target {
             self.writing_calls += usize::from(self.catalog.can_call_write(function));
+            if !function.is_stable() {
+                self.volatile_functions.push(function.clone());
+            }
         }
         self.volatile_calls += usize::from(match &candidate.target {
             CallTarget::BuiltIn(function) => function.is_volatile,

@@ -23,6 +23,7 @@ mod joins;
 mod json_table;
 mod logical_form;
 mod logical_sources;
+mod merge;
 mod modify;
 mod narrow;
 mod optimize;
@@ -41,8 +42,8 @@ mod system_columns;
 mod type_names;
 mod unordered_limits;
 mod view;
-mod view_writes;
 mod walk;
+mod write_targets;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -135,10 +136,14 @@ struct QueryBinder<'a> {
     field_uses: field_uses::FieldUses,
     /// The [`BoundRelation::marker`] slots that system columns can read, and what each one holds.
     system_columns: Vec<(usize, system_columns::SystemColumn)>,
-    /// The number of calls of user-defined functions that can write.
+    /// The number of function calls and writes that can change a table while a scan is open.
     writing_calls: usize,
     /// How many calls of volatile functions have been bound so far.
     volatile_calls: usize,
+    /// Those of the called functions that are volatile and user-defined.
+    volatile_functions: Vec<Arc<crate::SqlFunction>>,
+    /// The slot of `merge_action()`, while the `RETURNING` list of `MERGE` is bound.
+    merge_action_slot: Option<usize>,
     /// The locking clauses of the innermost query, each with the table that its `OF` names, if any.
     locks: Vec<Option<String>>,
     /// The slot that holds the row of the latest `SET (a, b) = row`.
@@ -303,6 +308,8 @@ impl<'a> QueryBinder<'a> {
             system_columns: Vec::new(),
             writing_calls: 0,
             volatile_calls: 0,
+            volatile_functions: Vec::new(),
+            merge_action_slot: None,
             locks: Vec::new(),
             assigned_row: None,
             slot_domains: BTreeMap::new(),

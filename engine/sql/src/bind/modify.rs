@@ -1,17 +1,18 @@
-//! Binds `INSERT`, `UPDATE` and `DELETE` on tables.
+//! Binds `INSERT`, `UPDATE` and `DELETE`.
 //!
 //! The result is a [`ModifyPlan`], which has an input plan for the source or target rows and the
-//! values to assign for each. `RETURNING` is a projection above it. `view_writes` reuses these
-//! steps for views.
+//! values to assign for each. `RETURNING` is a projection above it. `merge` reuses these steps for
+//! its actions.
 
-use super::from::{BoundFrom, join, scan_table};
+use super::from::{BoundFrom, join};
 use super::parts::assign_whole;
 use super::system_columns::SystemColumn;
+use super::write_targets::BoundTarget;
 use super::{NameScope, QueryBinder, QueryOutput};
 use crate::plan::*;
 use crate::syntax::program::NameConflict;
 use crate::syntax::tree::*;
-use crate::{IndexKind, RowOperation, SqlResult, SqlTable, SqlType, TableField};
+use crate::{IndexKind, RowOperation, SqlResult, SqlTable, SqlType, TableField, sqlstate};
 
 /// The values of `INSERT`, where `None` is `DEFAULT`.
 pub(super) type InsertedRows = Vec<Vec<Option<BoundExpr>>>;
@@ -82,57 +83,134 @@ impl QueryBinder<'_> {
             refuse!("a write to a transition table", "Use a CTE.");
         }
         self.note_write(modify);
-        let catalog = self.catalog;
-        let temporary = self.find_temporary(&modify.table);
-        if temporary.is_none()
-            && let Some(view) = catalog.find_view(&modify.table, self.path)
-        {
-            return self.bind_view_write(view, modify);
+        let name = modify.alias.as_ref().unwrap_or(&modify.table.name);
+        let target = self.bind_target(&modify.table, name, &modify.action)?;
+        let versions = self.allocate_row_versions(&target, modify)?;
+        let template = ModifyPlan {
+            is_returned: modify.returning.is_some(),
+            has_instead_trigger: target.has_instead_trigger,
+            reads_earlier_rows: self.can_change_earlier(&target.table),
+            version_bases: versions.iter().map(|version| version.base).collect(),
+            ..ModifyPlan::new(&target.table, target.base)
+        };
+        let mut written = match &modify.action {
+            ModifyAction::Merge(merge) => self.bind_merge(merge, &target, template)?,
+            _ => self.bind_single_write(modify, &target, template)?,
+        };
+        if !target.is_view() {
+            // The marker is the extra slot after the table's columns. In `RETURNING`, it holds
+            // whether an upsert updated the row (for `xmax`) instead of the row's key.
+            let marker = target.relation.marker;
+            self.system_columns.retain(|(slot, _)| *slot != marker);
+            self.system_columns.push((marker, SystemColumn::WasUpdated));
+        } else if modify.returning.is_some() {
+            written = target.project_written(written);
         }
-        let table = temporary.map_or_else(|| catalog.find_table(&modify.table, self.path), Ok)?;
+        if let Some(scope) = self.scopes.last_mut() {
+            scope.relations.extend(versions);
+        }
+        self.bind_returning(written, &target.table, modify)
+    }
 
-        let target =
-            self.allocate_table(table, modify.alias.as_ref().unwrap_or(&modify.table.name))?;
-        let mut plan = ModifyPlan::new(table, target.base, modify);
-        let (marker, scope) = (target.marker, NameScope::from_relation(target));
-        match &modify.action {
-            ModifyAction::Insert { columns, source, overrides_identity, conflict } => {
-                let named = find_fields(table, columns.iter(), "42701")?;
-                let rows = self.bind_insert_rows(&mut plan, source.as_ref())?;
-                let fields = if columns.is_empty() {
-                    let width = rows.first().map_or(0, Vec::len);
-                    self.note_leading_columns(width, table);
-                    (0..width.min(table.definition.columns.len())).map(TableField::Column).collect()
-                } else {
-                    named
-                };
-                assign_rows(&mut plan, &fields, rows, *overrides_identity)?;
-                self.add_conflict(&mut plan, conflict.as_deref(), &scope)?;
-                self.scopes.push(scope);
+    /// The relations `old` and `new` of `RETURNING`, if the code has those names and they do not
+    /// mean variables, as in a trigger function.
+    fn allocate_row_versions(
+        &mut self,
+        target: &BoundTarget,
+        modify: &ModifySyntax,
+    ) -> SqlResult<Vec<super::BoundRelation>> {
+        let names = ["old", "new"];
+        let is_variable =
+            |name: &&str| self.program.find_variable(self.variable_scope, None, name).is_some();
+        let is_needed = modify.returning.is_some() && self.program.summary.names_row_versions;
+        if !is_needed || target.is_view() || names.iter().any(is_variable) {
+            return Ok(Vec::new());
+        }
+        names.into_iter().map(|name| self.allocate_table(&target.table, name)).collect()
+    }
+
+    /// Binds a statement other than `MERGE`, and opens the scope of `RETURNING`.
+    fn bind_single_write(
+        &mut self,
+        modify: &ModifySyntax,
+        target: &BoundTarget,
+        mut plan: ModifyPlan,
+    ) -> SqlResult<PlanNode> {
+        if let ModifyAction::Change { change, from } = &modify.action {
+            let first_read = self.read_slots.len();
+            let input = (target.read_rows(Some(change.operation())), target.scope());
+            self.bind_change_input(&mut plan, input, change, from.as_ref())?;
+            self.bind_written_values(&mut plan, target, &modify.action)?;
+            // If the statement reads the target row, read policies apply as for `RETURNING`.
+            let slots = target.scope().list_slots();
+            plan.is_returned |= self.read_slots[first_read..].iter().any(|it| slots.contains(it));
+            self.mark_blind_write(&mut plan);
+        } else {
+            self.bind_written_values(&mut plan, target, &modify.action)?;
+            self.scopes.push(target.scope());
+        }
+        self.check_rules(&plan, modify)?;
+        let is_one_row = matches!(plan.input, PlanNode::Unit) && plan.rows.len() == 1;
+        plan.is_interleaved = !is_one_row && self.needs_interleaving(&target.table);
+        Ok(self.finish_write(plan, target))
+    }
+
+    /// Adds the operation of `action` to `plan`, with the values that it assigns.
+    pub(super) fn bind_written_values(
+        &mut self,
+        plan: &mut ModifyPlan,
+        target: &BoundTarget,
+        action: &ModifyAction,
+    ) -> SqlResult<()> {
+        let table = target.named_table();
+        if let ModifyAction::Change { change, .. } = action {
+            plan.operation = change.operation();
+            let names = change.assignments.iter().map(|(name, _)| name);
+            let fields = target.translate(find_fields(table, names, sqlstate::SYNTAX_ERROR)?)?;
+            plan.rows.push(self.bind_assigned_values(&target.table, &fields, change)?);
+        } else if let ModifyAction::Insert { columns, source, overrides_identity, conflict } =
+            action
+        {
+            let mut fields = find_fields(table, columns.iter(), sqlstate::DUPLICATE_COLUMN)?;
+            let rows = self.bind_insert_rows(plan, source.as_ref())?;
+            if columns.is_empty() {
+                let width = rows.first().map_or(0, Vec::len);
+                self.note_leading_columns(width, table);
+                fields
+                    .extend((0..width.min(table.definition.columns.len())).map(TableField::Column));
             }
-            ModifyAction::Change { change, from } => {
-                let first_read = self.read_slots.len();
-                self.system_columns.push((marker, SystemColumn::RowKey));
-                let scan = scan_table(table, plan.base, Some(plan.operation), false);
-                let input = (scan, scope);
-                self.bind_change_input(&mut plan, input, change, from.as_ref())?;
-                plan.rows.push(self.bind_assignments(table, change)?);
-                // If the statement reads the target row, set `is_returned`, which applies the
-                // table's read policies as `RETURNING` does.
-                plan.is_returned |= self.read_slots[first_read..]
-                    .iter()
-                    .any(|slot| (plan.base..=marker).contains(slot));
-                self.mark_blind_write(&mut plan);
+            assign_rows(plan, &target.translate(fields)?, rows, *overrides_identity)?;
+            if conflict.is_some() {
+                self.system_columns.retain(|(slot, _)| *slot != target.base + target.table.width());
+                self.add_conflict(plan, conflict.as_deref(), &target.build_conflict_scope()?)?;
             }
         }
-        plan.reads_earlier_rows = self.can_change_earlier(table);
-        self.check_rules(&plan, modify)?;
-        self.record_writes(&plan);
-        // The marker is the extra slot after the table's columns. In `RETURNING`, it holds whether
-        // an upsert updated the row (for `xmax`) instead of the row's key.
-        self.system_columns.retain(|(slot, _)| *slot != marker);
-        self.system_columns.push((marker, SystemColumn::WasUpdated));
-        self.bind_returning(PlanNode::Modify(Box::new(plan)), table, modify)
+        Ok(())
+    }
+
+    /// Adds the check option to a bound write, and records the privileges that it needs.
+    pub(super) fn finish_write(&mut self, mut plan: ModifyPlan, target: &BoundTarget) -> PlanNode {
+        if plan.operation != RowOperation::Delete {
+            plan.view_checks.extend(self.build_view_check(target));
+        }
+        self.require_view_privileges(target, Some(plan.operation));
+        if plan.is_returned {
+            self.require_view_privileges(target, None);
+        }
+        if plan.conflict.as_ref().is_some_and(|conflict| conflict.assignments.is_some()) {
+            self.require_view_privileges(target, Some(RowOperation::Update));
+        }
+        if !plan.has_instead_trigger {
+            self.record_writes(&plan);
+        }
+        PlanNode::Modify(Box::new(plan))
+    }
+
+    /// Whether a function that the statement calls must see the rows that it writes to `table`.
+    pub(super) fn needs_interleaving(&mut self, table: &SqlTable) -> bool {
+        let is_needed = self.catalog.can_see_own_writes(&self.volatile_functions, table);
+        self.writing_calls += usize::from(is_needed);
+        is_needed
     }
 
     /// Binds the rows of an `UPDATE` or `DELETE`, and opens the scope of its other clauses.
@@ -183,6 +261,7 @@ impl QueryBinder<'_> {
     ) -> SqlResult<QueryOutput> {
         let outputs = self.bind_items(modify.returning.as_deref().unwrap_or_default())?;
         self.scopes.pop();
+        self.merge_action_slot = None;
         self.written_tables.push(table.definition.id);
         let visible = outputs.len();
         Ok(self.project(written, outputs, visible)?.0)

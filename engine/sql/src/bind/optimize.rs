@@ -296,6 +296,10 @@ pub(super) fn optimize(plan: PlanNode, mut conditions: Vec<BoundExpr>) -> PlanNo
                     work_buffer,
                 }
             }
+            PlanNode::Merge(mut merge) => {
+                merge.input = optimize(merge.input, Vec::new());
+                PlanNode::Merge(merge)
+            }
             PlanNode::Modify(mut modify) => {
                 modify.input = optimize(modify.input, Vec::new());
                 if modify.operation == crate::RowOperation::Update {

@@ -188,15 +188,18 @@ impl QueryBinder<'_> {
         }
         let Some(relation) = self.catalog.identify_type(&modify.table, self.path) else { return };
         let mut columns = Vec::new();
-        let change = match &modify.action {
-            ModifyAction::Change { change, .. } => Some(change),
-            ModifyAction::Insert { columns: listed, conflict, .. } => {
-                columns.extend(listed);
-                columns.extend(conflict.iter().flat_map(|conflict| &conflict.columns));
-                conflict.as_ref().and_then(|conflict| conflict.update.as_ref())
-            }
-        };
-        columns.extend(change.iter().flat_map(|it| &it.assignments).map(|(name, _)| name));
+        for action in modify.action.list_actions() {
+            let change = match action {
+                ModifyAction::Change { change, .. } => Some(change),
+                ModifyAction::Insert { columns: listed, conflict, .. } => {
+                    columns.extend(listed);
+                    columns.extend(conflict.iter().flat_map(|conflict| &conflict.columns));
+                    conflict.as_ref().and_then(|conflict| conflict.update.as_ref())
+                }
+                ModifyAction::Merge(_) => None,
+            };
+            columns.extend(change.iter().flat_map(|it| &it.assignments).map(|(name, _)| name));
+        }
         for name in columns {
             let column = CatalogObject::column(relation.key(), name);
             self.note_object(column, NameForm::Implied, modify.position);

@@ -101,11 +101,45 @@ fn trace_origins(plan: &PlanNode, origins: &mut BTreeMap<usize, ColumnOrigin>) {
         PlanNode::Unit
         | PlanNode::Values(..)
         | PlanNode::SetOperation { .. }
+        | PlanNode::Merge(_)
         | PlanNode::Modify(_) => {}
     });
 }
 
 impl<'a> QueryBinder<'a> {
+    /// Calls `bind` with the names and rights of the query of `view`, which must not see the
+    /// statement's variables, relations or CTEs.
+    pub(super) fn enter_view<T>(
+        &mut self,
+        view: &'a SqlView,
+        bind: impl FnOnce(&mut Self) -> SqlResult<T>,
+    ) -> SqlResult<T> {
+        let outer = self.view;
+        if outer.depth >= VIEW_DEPTH_MAX {
+            return Err(too_complex("view_depth_max", VIEW_DEPTH_MAX));
+        }
+        let program = std::mem::replace(&mut self.program, find_program(&view.query)?);
+        let variable_scope = self.variable_scope.take();
+        let path = self.path.take();
+        let scopes = std::mem::take(&mut self.scopes);
+        let ctes = std::mem::take(&mut self.ctes);
+        let recorder = self.recorder.take();
+        self.view = ViewContext { depth: outer.depth + 1, as_owner: !view.definition.is_invoker };
+        let result = with_stack(|| bind(self));
+        self.view = outer;
+        self.program = program;
+        self.variable_scope = variable_scope;
+        self.path = path;
+        self.scopes = scopes;
+        self.ctes = ctes;
+        self.recorder = recorder;
+        // Drop the position, which refers to the view's source and not to the statement.
+        result.map_err(|mut error| {
+            error.position = None;
+            error
+        })
+    }
+
     /// Expands a view in `FROM`. Unless it is `security_invoker`, it reads with its owner's rights,
     /// and its plan is wrapped in a security barrier.
     pub(super) fn bind_view(
@@ -114,9 +148,6 @@ impl<'a> QueryBinder<'a> {
         alias: Option<&AliasSyntax>,
     ) -> SqlResult<BoundFrom> {
         let (outer, definition) = (self.view, &view.definition);
-        if outer.depth >= VIEW_DEPTH_MAX {
-            return Err(too_complex("view_depth_max", VIEW_DEPTH_MAX));
-        }
         self.views.push(ViewUse {
             view: view.clone(),
             is_nested: outer.depth > 0,
@@ -124,26 +155,9 @@ impl<'a> QueryBinder<'a> {
             write: None,
             writes_as_owner: false,
         });
-        // The view's query must not see the statement's variables, relations or CTEs, so set them
-        // aside while it is bound.
-        let (program, first_slot) = (find_program(&view.query)?, self.slot_count);
-        let names = (self.program, self.variable_scope, self.path);
-        (self.program, self.variable_scope, self.path) = (program, None, None);
-        let hidden = (
-            std::mem::take(&mut self.scopes),
-            std::mem::take(&mut self.ctes),
-            self.recorder.take(),
-        );
-        self.view = ViewContext { depth: outer.depth + 1, as_owner: !definition.is_invoker };
-        let output = self.bind_statement(&program.queries[0].0, false);
-        (self.program, self.variable_scope, self.path) = names;
-        (self.scopes, self.ctes, self.recorder) = hidden;
-        self.view = outer;
-        // Drop the position, which refers to the view's source and not to the statement.
-        let output = output.map_err(|mut error| {
-            error.position = None;
-            error
-        })?;
+        let first_slot = self.slot_count;
+        let (query, _) = &find_program(&view.query)?.queries[0];
+        let output = self.enter_view(view, |this| this.bind_statement(query, false))?;
 
         let row_type = name_columns(&output, definition)?;
         let base = output.columns.first().and_then(|(_, column)| column.as_slot()).unwrap_or(0);

@@ -29,6 +29,9 @@ impl PlanNode {
             }
             Self::Sort(sort) => vec![&sort.input],
             Self::Modify(modify) => vec![&modify.input],
+            Self::Merge(merge) => {
+                merge.clauses.iter().map(|it| &it.write).chain([&merge.input]).collect()
+            }
             Self::Barrier(barrier) => vec![&barrier.input],
         }
     }
@@ -55,6 +58,7 @@ impl PlanNode {
                 limit.iter().chain(offset).map(|it| &**it).collect()
             }
             Self::Barrier(barrier) => barrier.operands.iter().collect(),
+            Self::Merge(merge) => merge.clauses.iter().flat_map(|it| &it.conditions).collect(),
             Self::Modify(modify) => {
                 let updates = modify.conflict.iter().filter_map(|it| it.assignments.as_ref());
                 let values = modify.rows.iter().chain(updates).flatten();

@@ -151,6 +151,7 @@ impl<'a> SqlSession<'a> {
                 self.emit_rows(frame, rows.iter().cloned(), *base.., sink)
             }
             PlanNode::Modify(modify) => self.run_modify(frame, modify, sink),
+            PlanNode::Merge(merge) => self.run_merge(frame, merge, sink),
             PlanNode::Barrier(barrier) => self.run_barrier(frame, barrier, sink),
         })
     }

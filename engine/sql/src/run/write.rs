@@ -10,18 +10,19 @@
 //! triggers. Rows that do not come from SQL take the same steps, through [`typed_rows`].
 
 mod generated;
+mod inputs;
+mod merge;
 mod statements;
 pub(crate) mod typed_rows;
-mod views;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 pub(super) use statements::StatementEvents;
 
-use super::{QueryFrame, RowSink};
+use super::QueryFrame;
 use crate::catalog::TriggerAction;
-use crate::plan::{ConflictPlan, FieldAssignments, ModifyPlan};
+use crate::plan::{ConflictPlan, FieldAssignments};
 use crate::{
     ColumnSource, HttpRequest, JsonValue, RowOperation, SqlResult, SqlSession, SqlTable,
     SqlTrigger, SqlType, SqlValue, StoredRow, TableField,
@@ -105,7 +106,7 @@ fn matches_trigger_event(
             || columns.iter().any(is_assigned))
 }
 
-impl<'a> SqlSession<'a> {
+impl SqlSession<'_> {
     fn eval_assignments<'p>(
         &mut self,
         frame: &mut QueryFrame<'_>,
@@ -425,90 +426,6 @@ impl<'a> SqlSession<'a> {
         self.run_before_write(&mut write)?
             .then(|| self.store_write(write, expected_writes, events))
             .transpose()
-    }
-
-    /// Runs a write statement, and sends each written row to `sink` for `RETURNING`. Returns
-    /// whether `sink` wants more rows; all rows are written either way.
-    pub(super) fn run_modify(
-        &mut self,
-        frame: &mut QueryFrame<'_>,
-        modify: &ModifyPlan,
-        sink: RowSink<'_, 'a>,
-    ) -> SqlResult<bool> {
-        if modify.has_instead_trigger {
-            return self.run_instead_triggers(frame, modify, sink);
-        }
-        let (table, slots) = (&modify.table, modify.base..modify.base + modify.table.width());
-        // A `DO INSTEAD NOTHING` rule turns the statement into a no-op.
-        if self.catalog.has_rule(table, modify.operation) && !self.host.skips_triggers() {
-            return Ok(true);
-        }
-        let update = modify.conflict.as_ref().and_then(|conflict| conflict.assignments.as_ref());
-        // An upsert fires the statement triggers of both `INSERT` and `UPDATE`.
-        let parts = [(modify.operation, modify.rows.first()), (RowOperation::Update, update)];
-        for (operation, assignments) in parts {
-            let Some(assignments) = assignments else { continue };
-            let assigned: Vec<_> = assignments.iter().map(|(field, _)| field).collect();
-            self.begin_writes((table, operation), &assigned, &mut frame.events)?;
-        }
-        let (mut inputs, mut seen, mut expected_writes) =
-            (Vec::new(), BTreeSet::new(), self.write_count);
-        if modify.reads_earlier_rows {
-            // A CTE may have changed the input rows, so make `store_write` read them again.
-            expected_writes = 0;
-        }
-        // All input is read first, so that the statement does not see its own writes.
-        frame.rows_wanted = None;
-        self.run_plan(frame, &modify.input, &mut |session, frame| {
-            let mut old = None;
-            if modify.operation != RowOperation::Insert {
-                // The slot after a row's fields holds its storage key.
-                let key: Arc<str> = frame.slots[slots.end].str().into();
-                // A join can produce a target row several times. Only the first one is written.
-                if !seen.insert(key.clone()) {
-                    return Ok(true);
-                }
-                old =
-                    Some(StoredRow { key, values: session.retain_row(frame.save(slots.clone()))? });
-            }
-            for row in &modify.rows {
-                // Save the other input values that `RETURNING` needs.
-                let carried = session.retain_row(frame.save(modify.carried.iter().copied()))?;
-                inputs.push((old.take(), session.eval_assignments(frame, row)?, carried));
-            }
-            Ok(true)
-        })?;
-        let (mut wants_more, mut touched) = (true, BTreeSet::new());
-        for (old, fields, carried) in inputs {
-            let mut write = self.prepare_write(
-                table,
-                old,
-                (modify.operation != RowOperation::Delete).then_some(fields),
-            )?;
-            write.is_returned = modify.is_returned;
-            // `RETURNING xmax` reads this slot, which an update of a conflicting row sets to 1.
-            frame.slots[slots.end] = SqlValue::Int(0);
-            let stored = match &modify.conflict {
-                None => self.perform_write(write, &mut expected_writes, &mut frame.events)?,
-                Some(conflict) => {
-                    self.upsert_row(frame, modify.base, conflict, write, &mut touched)?
-                }
-            };
-            if let Some(row) = stored.as_ref().filter(|_| !modify.view_checks.is_empty()) {
-                self.check_view_option(frame, modify, row)?;
-            }
-            if let Some(row) = stored
-                && wants_more
-            {
-                frame.restore(modify.carried.iter().copied(), carried);
-                wants_more = self.emit_rows(frame, [row], slots.clone(), sink)?;
-            }
-        }
-        if update.is_some() {
-            self.end_writes((table, RowOperation::Update), &mut frame.events);
-        }
-        self.end_writes((table, modify.operation), &mut frame.events);
-        Ok(wants_more)
     }
 
     /// Inserts a row with `ON CONFLICT`, and returns the stored row, if any. `touched` has the rows

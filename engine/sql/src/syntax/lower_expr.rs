@@ -152,6 +152,8 @@ impl<'a> TreeLowering<'a> {
         if span.start.line > 0 {
             self.position = locate(*span);
         }
+        self.summary.names_row_versions |=
+            ["old", "new"].iter().any(|it| value.eq_ignore_ascii_case(it));
         match quote_style {
             None => Ok(value.to_ascii_lowercase()),
             Some('"') => Ok(value.clone()),

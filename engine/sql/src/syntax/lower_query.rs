@@ -90,6 +90,7 @@ impl TreeLowering<'_> {
             ast::Statement::Insert(insert) => self.lower_insert(insert)?,
             ast::Statement::Update(update) => self.lower_update(update)?,
             ast::Statement::Delete(delete) => self.lower_delete(delete)?,
+            ast::Statement::Merge(merge) => self.lower_merge(merge)?,
             _ => refuse!("this statement", "Use SELECT, INSERT, UPDATE or DELETE."),
         };
         self.summary.has_writes = true;
@@ -176,34 +177,33 @@ impl TreeLowering<'_> {
                         sides,
                     }
                 }
-                // `VALUES (NEW.*)` becomes `SELECT NEW.*`, which expands the fields.
-                SetExpr::Values(values)
-                    if let [row] = &values.rows[..]
-                        && row.content.iter().any(is_spread) =>
-                {
-                    let items = this.lower_all(&row.content, Self::lower_unnamed)?;
-                    QueryBody::Select(Box::new(SelectSyntax { items, ..Default::default() }))
-                }
-                SetExpr::Values(ast::Values {
-                    explicit_row: false,
-                    value_keyword: false,
-                    rows,
-                }) => {
-                    QueryBody::Values(this.lower_all(rows, |this, row| {
-                        this.lower_all(&row.content, Self::lower_expr)
-                    })?)
-                }
+                SetExpr::Values(values) => this.lower_values(values)?,
                 SetExpr::Insert(statement)
+                | SetExpr::Merge(statement)
                 | SetExpr::Update(statement)
                 | SetExpr::Delete(statement) => {
                     return this.lower_statement(statement);
                 }
-                SetExpr::Merge(_) => refuse!("MERGE", "Use INSERT ... ON CONFLICT."),
-                SetExpr::Table(_) | SetExpr::SetOperation { .. } | SetExpr::Values(_) => {
+                SetExpr::Table(_) | SetExpr::SetOperation { .. } => {
                     refuse!("this form of query", OTHER_DIALECT_HINT)
                 }
             }))
         })
+    }
+
+    pub(super) fn lower_values(&mut self, values: &ast::Values) -> SqlResult<QueryBody> {
+        let ast::Values { explicit_row: false, value_keyword: false, rows } = values else {
+            refuse!("this form of VALUES", OTHER_DIALECT_HINT)
+        };
+        // `VALUES (NEW.*)` becomes `SELECT NEW.*`, which expands the fields.
+        if let [row] = &rows[..]
+            && row.content.iter().any(is_spread)
+        {
+            let items = self.lower_all(&row.content, Self::lower_unnamed)?;
+            return Ok(QueryBody::Select(Box::new(SelectSyntax { items, ..Default::default() })));
+        }
+        self.lower_all(rows, |this, row| this.lower_all(&row.content, Self::lower_expr))
+            .map(QueryBody::Values)
     }
 
     fn lower_select(&mut self, select: &ast::Select) -> SqlResult<SelectSyntax> {
@@ -386,7 +386,7 @@ impl TreeLowering<'_> {
         Ok(left)
     }
 
-    fn lower_relation(&mut self, relation: &ast::TableFactor) -> SqlResult<FromSyntax> {
+    pub(super) fn lower_relation(&mut self, relation: &ast::TableFactor) -> SqlResult<FromSyntax> {
         use ast::TableFactor;
         self.count_relation()?;
         let lower_alias = |this: &mut Self, alias: &Option<ast::TableAlias>| {
@@ -525,7 +525,7 @@ impl TreeLowering<'_> {
     }
 
     /// Lowers the `SET` and `WHERE` clauses of a write.
-    fn lower_change(
+    pub(super) fn lower_change(
         &mut self,
         assignments: &[ast::Assignment],
         filter: Option<&ast::Expr>,
@@ -660,7 +660,7 @@ impl TreeLowering<'_> {
         })
     }
 
-    fn lower_target(
+    pub(super) fn lower_target(
         &mut self,
         target: &ast::TableWithJoins,
         action: ModifyAction,

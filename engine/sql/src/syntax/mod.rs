@@ -11,6 +11,7 @@ pub(crate) mod jobs;
 mod lower_call;
 mod lower_expr;
 mod lower_grouping;
+mod lower_merge;
 pub(crate) mod lower_parts;
 mod lower_query;
 mod lower_window;

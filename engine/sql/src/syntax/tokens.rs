@@ -202,6 +202,7 @@ pub(crate) fn starts_query(cursor: &TokenCursor<'_>) -> bool {
         "insert",
         "update",
         "delete",
+        "merge",
         "table",
         "call",
         "refresh",

@@ -44,6 +44,8 @@ pub(crate) struct SyntaxSummary {
     pub(crate) temporary_tables: BTreeSet<String>,
     /// Whether it has `EXECUTE`, which can compute any name.
     pub(crate) is_dynamic: bool,
+    /// Whether it has the name `old` or `new`.
+    pub(crate) names_row_versions: bool,
     /// Whether it calls `pg_typeof`.
     pub(crate) inspects_types: bool,
     /// The first words of statements such as `CREATE` and `GRANT`, which a function can contain but
@@ -302,15 +304,27 @@ pub(crate) struct ModifySyntax {
     pub(crate) position: SourcePosition,
 }
 
-impl ModifySyntax {
-    pub(crate) fn operation(&self) -> RowOperation {
-        match &self.action {
-            ModifyAction::Insert { .. } => RowOperation::Insert,
-            ModifyAction::Change { change, .. } if change.assignments.is_empty() => {
-                RowOperation::Delete
-            }
-            ModifyAction::Change { .. } => RowOperation::Update,
+impl ModifyAction {
+    /// The actions of a `MERGE`, or else this action.
+    pub(crate) fn list_actions(&self) -> Vec<&Self> {
+        match self {
+            Self::Merge(merge) => merge.clauses.iter().flat_map(|clause| &clause.action).collect(),
+            single => vec![single],
         }
+    }
+
+    pub(crate) fn list_operations(&self) -> Vec<RowOperation> {
+        let classify = |action: &Self| match action {
+            Self::Change { change, .. } => change.operation(),
+            _ => RowOperation::Insert,
+        };
+        self.list_actions().into_iter().map(classify).collect()
+    }
+}
+
+impl ChangeSyntax {
+    pub(crate) fn operation(&self) -> RowOperation {
+        if self.assignments.is_empty() { RowOperation::Delete } else { RowOperation::Update }
     }
 }
 
@@ -324,7 +338,36 @@ pub(crate) enum ModifyAction {
         conflict: Option<Box<ConflictSyntax>>,
     },
     /// `UPDATE`, or `DELETE` if there are no assignments.
-    Change { change: ChangeSyntax, from: Option<FromSyntax> },
+    Change {
+        change: ChangeSyntax,
+        from: Option<FromSyntax>,
+    },
+    Merge(Box<MergeSyntax>),
+}
+
+#[derive(Debug)]
+pub(crate) struct MergeSyntax {
+    pub(crate) source: FromSyntax,
+    pub(crate) on: SyntaxExpr,
+    pub(crate) clauses: Vec<MergeClauseSyntax>,
+}
+
+#[derive(Debug)]
+pub(crate) struct MergeClauseSyntax {
+    pub(crate) rows: MergedRows,
+    pub(crate) condition: Option<SyntaxExpr>,
+    /// `None` is `DO NOTHING`.
+    pub(crate) action: Option<ModifyAction>,
+}
+
+/// The rows to which a `WHEN` clause of `MERGE` applies.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum MergedRows {
+    Matched,
+    /// `NOT MATCHED [BY TARGET]`.
+    SourceOnly,
+    /// `NOT MATCHED BY SOURCE`.
+    TargetOnly,
 }
 
 #[derive(Debug)]

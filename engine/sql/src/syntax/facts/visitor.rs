@@ -75,7 +75,11 @@ impl FactCollector<'_> {
 
     fn add_update(&mut self, update: &Update) {
         self.targets.insert(ptr::from_ref(&update.table.relation));
-        for assignment in &update.assignments {
+        self.add_assignments(&update.assignments);
+    }
+
+    fn add_assignments(&mut self, assignments: &[sqlparser::ast::Assignment]) {
+        for assignment in assignments {
             let columns = match &assignment.target {
                 AssignmentTarget::ColumnName(column) => std::slice::from_ref(column),
                 AssignmentTarget::Tuple(columns) => columns.as_slice(),
@@ -117,6 +121,14 @@ impl Visitor for FactCollector<'_> {
                 if merge.clauses.iter().any(|it| matches!(it.action, MergeAction::Delete { .. })) {
                     self.facts.features.insert(CodeFeature::Deletion);
                 }
+                for clause in &merge.clauses {
+                    if let MergeAction::Update(update) = &clause.action
+                        && let sqlparser::ast::MergeUpdateKind::Set(assignments) = &update.kind
+                    {
+                        self.add_assignments(assignments);
+                    }
+                }
+                self.facts.features.insert(CodeFeature::InsertedQuery);
                 merge.output.is_some()
             }
             _ => false,

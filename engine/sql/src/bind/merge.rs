@@ -1,0 +1,132 @@
+//! Binds `MERGE`: a join of the source and the target, and one ordinary write for each action.
+
+use super::expr::compare;
+use super::from::join;
+use super::write_targets::{BoundTarget, build_marker};
+use super::{NameScope, QueryBinder};
+use crate::plan::*;
+use crate::syntax::tree::*;
+use crate::{RowOperation, SqlResult, SqlType, SqlValue, sqlstate};
+
+/// The join of the source (left) and the target (right) that has the rows for all clauses.
+fn choose_join(merge: &MergeSyntax) -> JoinKind {
+    let acts_on = |rows| merge.clauses.iter().any(|it| it.rows == rows && it.action.is_some());
+    match (acts_on(MergedRows::SourceOnly), acts_on(MergedRows::TargetOnly)) {
+        (false, false) => JoinKind::Inner,
+        (true, false) => JoinKind::Left,
+        (false, true) => JoinKind::Right,
+        (true, true) => JoinKind::Full,
+    }
+}
+
+/// The conditions that select `rows` by the marker slots of the source and the target.
+fn test_markers(rows: MergedRows, markers: [usize; 2]) -> SqlResult<Vec<BoundExpr>> {
+    let presence = [rows != MergedRows::TargetOnly, rows != MergedRows::SourceOnly];
+    let test = |(marker, is_present): (usize, bool)| {
+        let symbol = if is_present { "is distinct from" } else { "is not distinct from" };
+        let null = BoundExpr::constant(SqlValue::Null, SqlType::Text);
+        compare(symbol, BoundExpr::slot(marker, SqlType::Text), null)
+    };
+    markers.into_iter().zip(presence).map(test).collect()
+}
+
+impl QueryBinder<'_> {
+    /// Binds the statement, and opens the scope of `RETURNING`. Each write is a copy of `template`.
+    pub(super) fn bind_merge(
+        &mut self,
+        merge: &MergeSyntax,
+        target: &BoundTarget,
+        mut template: ModifyPlan,
+    ) -> SqlResult<PlanNode> {
+        let (rows, source) = self.bind_from(&merge.source, self.scopes.len())?;
+        let source_marker = self.allocate_slots(1)?;
+        let action_slot = self.allocate_slots(1)?;
+        template.carried = source.list_slots();
+        template.carried.push(action_slot);
+        let rows = PlanNode::Project(Box::new(rows), vec![build_marker()], source_marker);
+        // Only read policies filter the target. A row that the others forbid is an error.
+        let kind = choose_join(merge);
+        let (mut joined, mut scope) =
+            join(kind, (rows, source.clone()), (target.read_rows(None), target.scope()), false)?;
+        // `*` lists the source first, but assignments expect the target as the first relation.
+        scope.relations.rotate_right(1);
+        let source_side = usize::from(kind == JoinKind::Right);
+        joined.slots[source_side].push(source_marker);
+        if target.base != target.relation.base {
+            joined.slots[1 - source_side].extend(target.base..=target.base + target.table.width());
+        }
+        self.require_view_privileges(target, None);
+        joined.conditions = self.bind_in_scope(scope.clone(), |this| {
+            this.bind_condition(Some(&merge.on), "argument of ON")
+        })?;
+
+        let mut clauses = Vec::new();
+        for clause in &merge.clauses {
+            let visible = match clause.rows {
+                MergedRows::Matched => scope.clone(),
+                MergedRows::SourceOnly => source.clone(),
+                MergedRows::TargetOnly => target.scope(),
+            };
+            self.count_nodes(scope.columns.len())?;
+            let mut conditions =
+                test_markers(clause.rows, [source_marker, target.relation.marker])?;
+            let write = self.bind_in_scope(visible, |this| {
+                conditions
+                    .extend(this.bind_condition(clause.condition.as_ref(), "argument of WHEN")?);
+                match &clause.action {
+                    Some(action) => this.bind_merge_action(action, target, template.clone()),
+                    None => Ok(PlanNode::Unit),
+                }
+            })?;
+            clauses.push(MergeClausePlan { conditions, write });
+        }
+        // A function in one clause also sees the writes of the other clauses.
+        let is_interleaved = self.needs_interleaving(&target.table);
+        for clause in &mut clauses {
+            if let PlanNode::Modify(write) = &mut clause.write {
+                write.is_interleaved = is_interleaved;
+            }
+        }
+        self.scopes.push(scope);
+        self.merge_action_slot = Some(action_slot);
+        let input = PlanNode::Join(Box::new(joined));
+        Ok(PlanNode::Merge(Box::new(MergePlan { input, clauses, action_slot })))
+    }
+
+    fn bind_in_scope<T>(
+        &mut self,
+        scope: NameScope,
+        bind: impl FnOnce(&mut Self) -> SqlResult<T>,
+    ) -> SqlResult<T> {
+        self.scopes.push(scope);
+        let result = bind(self);
+        self.scopes.pop();
+        result
+    }
+
+    fn bind_merge_action(
+        &mut self,
+        action: &ModifyAction,
+        target: &BoundTarget,
+        mut plan: ModifyPlan,
+    ) -> SqlResult<PlanNode> {
+        self.bind_written_values(&mut plan, target, action)?;
+        if self.catalog.has_rule(&plan.table, plan.operation) {
+            bail!(sqlstate::FEATURE_NOT_SUPPORTED, "cannot execute MERGE on a relation with rules");
+        }
+        // The join reads the target, so an updated row must stay readable.
+        plan.is_returned |= plan.operation != RowOperation::Insert;
+        Ok(self.finish_write(plan, target))
+    }
+
+    /// Binds a call of `merge_action()`.
+    pub(super) fn bind_merge_action_call(&mut self) -> SqlResult<BoundExpr> {
+        let Some(slot) = self.merge_action_slot else {
+            bail!(
+                sqlstate::SYNTAX_ERROR,
+                "MERGE_ACTION() can only be used in the RETURNING list of MERGE"
+            )
+        };
+        self.record_use(BoundExpr::slot(slot, SqlType::Text))
+    }
+}

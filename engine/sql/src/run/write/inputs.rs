@@ -1,0 +1,216 @@
+//! Turns the input rows of a statement into writes, and sends the written rows to `RETURNING`.
+//!
+//! All input is normally read first, because a write invalidates the cursors of open scans.
+
+use std::collections::BTreeSet;
+
+use super::FieldValues;
+use crate::plan::ModifyPlan;
+use crate::run::{QueryFrame, RowSink};
+use crate::{RowOperation, SqlResult, SqlSession, SqlValue, StoredRow, sqlstate};
+
+/// A write whose values are computed.
+struct QueuedWrite<'p> {
+    plan: &'p ModifyPlan,
+    old: Option<StoredRow>,
+    fields: FieldValues<'p>,
+    /// The values of the plan's `carried` slots.
+    carried: Vec<SqlValue>,
+}
+
+/// The progress of one statement.
+pub(super) struct WriteQueue<'p> {
+    pending: Vec<QueuedWrite<'p>>,
+    /// The keys of the target rows so far.
+    claimed: BTreeSet<SqlValue>,
+    /// See [`SqlSession::store_write`].
+    expected_writes: u64,
+    /// See [`SqlSession::upsert_row`].
+    touched: BTreeSet<Vec<SqlValue>>,
+    /// Whether `RETURNING` wants more rows. All rows are written either way.
+    pub(super) wants_more: bool,
+}
+
+impl ModifyPlan {
+    /// The slot after the fields of the target row, which holds its key.
+    fn key_slot(&self) -> usize {
+        self.base + self.table.width()
+    }
+}
+
+impl WriteQueue<'_> {
+    pub(super) fn new(plan: &ModifyPlan, write_count: u64) -> Self {
+        // A count that is too low makes `store_write` check that each input row is unchanged.
+        let expected_writes = if plan.reads_earlier_rows { 0 } else { write_count };
+        Self {
+            pending: Vec::new(),
+            claimed: BTreeSet::new(),
+            expected_writes,
+            touched: BTreeSet::new(),
+            wants_more: true,
+        }
+    }
+
+    /// Returns false if an earlier input row had the same target row.
+    pub(super) fn claim_target(&mut self, frame: &QueryFrame<'_>, plan: &ModifyPlan) -> bool {
+        plan.operation == RowOperation::Insert
+            || plan.has_instead_trigger
+            || self.claimed.insert(frame.slots[plan.key_slot()].clone())
+    }
+}
+
+impl<'a> SqlSession<'a> {
+    /// Runs `INSERT`, `UPDATE` or `DELETE`, and returns whether `sink` wants more rows.
+    pub(in crate::run) fn run_modify(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        modify: &ModifyPlan,
+        sink: RowSink<'_, 'a>,
+    ) -> SqlResult<bool> {
+        let table = &modify.table;
+        // A `DO INSTEAD NOTHING` rule turns the statement into a no-op.
+        if self.catalog.has_rule(table, modify.operation) && !self.host.skips_triggers() {
+            return Ok(true);
+        }
+        let update = modify.conflict.as_ref().and_then(|conflict| conflict.assignments.as_ref());
+        // An upsert fires the statement triggers of both `INSERT` and `UPDATE`.
+        let parts = [(modify.operation, modify.rows.first()), (RowOperation::Update, update)];
+        for (operation, assignments) in parts {
+            let Some(assignments) = assignments else { continue };
+            let assigned: Vec<_> = assignments.iter().map(|(field, _)| field).collect();
+            self.begin_writes((table, operation), &assigned, &mut frame.events)?;
+        }
+        let mut queue = WriteQueue::new(modify, self.write_count);
+        frame.rows_wanted = None;
+        self.run_plan(frame, &modify.input, &mut |session, frame| {
+            // A join can produce a target row several times. Only the first one is written.
+            if queue.claim_target(frame, modify) {
+                let old = session.read_target_row(frame, modify)?;
+                session.queue_writes(frame, modify, old, &mut queue, sink)?;
+            }
+            Ok(true)
+        })?;
+        self.flush_writes(frame, &mut queue, sink)?;
+        if update.is_some() {
+            self.end_writes((table, RowOperation::Update), &mut frame.events);
+        }
+        self.end_writes((table, modify.operation), &mut frame.events);
+        Ok(queue.wants_more)
+    }
+
+    /// The row that the current input row updates or deletes.
+    pub(super) fn read_target_row(
+        &mut self,
+        frame: &QueryFrame<'_>,
+        plan: &ModifyPlan,
+    ) -> SqlResult<Option<StoredRow>> {
+        if plan.operation == RowOperation::Insert {
+            return Ok(None);
+        }
+        let key = if plan.has_instead_trigger { "" } else { frame.slots[plan.key_slot()].str() };
+        let values = self.retain_row(frame.save(plan.base..plan.key_slot()))?;
+        Ok(Some(StoredRow { key: key.into(), values }))
+    }
+
+    /// Computes the values that the current input row writes.
+    pub(super) fn queue_writes<'p>(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        plan: &'p ModifyPlan,
+        mut old: Option<StoredRow>,
+        queue: &mut WriteQueue<'p>,
+        sink: RowSink<'_, 'a>,
+    ) -> SqlResult<()> {
+        for row in &plan.rows {
+            let carried = self.retain_row(frame.save(plan.carried.iter().copied()))?;
+            let fields = self.eval_assignments(frame, row)?;
+            queue.pending.push(QueuedWrite { plan, old: old.take(), fields, carried });
+            if plan.is_interleaved {
+                // Writing overwrites slots that the input still needs.
+                self.meter.spend(frame.slots.len() / 4)?;
+                let slots = frame.slots.clone();
+                self.flush_writes(frame, queue, sink)?;
+                frame.slots = slots;
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn flush_writes(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        queue: &mut WriteQueue<'_>,
+        sink: RowSink<'_, 'a>,
+    ) -> SqlResult<()> {
+        for mut write in std::mem::take(&mut queue.pending) {
+            let plan = write.plan;
+            let carried = std::mem::take(&mut write.carried);
+            let Some(row) = self.apply_queued(frame, write, queue)? else { continue };
+            if !plan.view_checks.is_empty() {
+                frame.restore(plan.base.., row.iter().cloned());
+                if !self.test_all(frame, &plan.view_checks)? {
+                    bail!(
+                        sqlstate::WITH_CHECK_OPTION_VIOLATION,
+                        "new row violates the check option of the view"
+                    );
+                }
+            }
+            if queue.wants_more {
+                frame.restore(plan.carried.iter().copied(), carried);
+                queue.wants_more =
+                    self.emit_rows(frame, [row], plan.base..plan.key_slot(), sink)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Writes one row, and returns it unless a trigger or a conflict skips it.
+    fn apply_queued(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        queued: QueuedWrite<'_>,
+        queue: &mut WriteQueue<'_>,
+    ) -> SqlResult<Option<Vec<SqlValue>>> {
+        let QueuedWrite { plan, old, fields, .. } = queued;
+        let is_delete = plan.operation == RowOperation::Delete;
+        let mut write = self.prepare_write(&plan.table, old, (!is_delete).then_some(fields))?;
+        if plan.has_instead_trigger {
+            let is_kept = self.run_before_triggers(&mut write)?;
+            return Ok(if is_kept { write.new.or(write.old.map(|old| old.values)) } else { None });
+        }
+        write.is_returned = plan.is_returned;
+        if let [old_base, _] = plan.version_bases[..] {
+            fill_version(frame, plan, old_base, write.old.as_ref().map(|old| &old.values[..]));
+        }
+        // `RETURNING xmax` reads this slot. An update of a conflicting row sets it to 1, and
+        // leaves that row in the slots before it.
+        frame.slots[plan.key_slot()] = SqlValue::Int(0);
+        let stored = match &plan.conflict {
+            None => self.perform_write(write, &mut queue.expected_writes, &mut frame.events)?,
+            Some(conflict) => {
+                self.upsert_row(frame, plan.base, conflict, write, &mut queue.touched)?
+            }
+        };
+        if let [old_base, new_base] = plan.version_bases[..] {
+            if frame.slots[plan.key_slot()] == SqlValue::Int(1) {
+                let existing = frame.save(plan.base..plan.key_slot());
+                fill_version(frame, plan, old_base, Some(&existing));
+            }
+            fill_version(frame, plan, new_base, if is_delete { None } else { stored.as_deref() });
+        }
+        Ok(stored)
+    }
+}
+
+/// Sets `old` or `new` for `RETURNING`. A missing row is all nulls, including its marker.
+fn fill_version(
+    frame: &mut QueryFrame<'_>,
+    plan: &ModifyPlan,
+    base: usize,
+    row: Option<&[SqlValue]>,
+) {
+    match row {
+        Some(row) => frame.restore(base.., row.iter().cloned().chain([SqlValue::Bool(true)])),
+        None => frame.slots[base..=base + plan.table.width()].fill(SqlValue::Null),
+    }
+}

@@ -1,0 +1,98 @@
+//! Runs `MERGE`: chooses an action for each row of the join, and queues it like any other write.
+
+use super::inputs::WriteQueue;
+use crate::plan::{MergeClausePlan, MergePlan, ModifyPlan, PlanNode};
+use crate::run::function::name_operation;
+use crate::run::{QueryFrame, RowSink};
+use crate::{RowOperation, SqlResult, SqlSession, SqlValue, sqlstate};
+
+/// The order of BEFORE statement triggers. AFTER triggers fire in reverse.
+const OPERATIONS: [RowOperation; 3] =
+    [RowOperation::Insert, RowOperation::Update, RowOperation::Delete];
+
+impl MergeClausePlan {
+    fn as_write(&self) -> Option<&ModifyPlan> {
+        if let PlanNode::Modify(write) = &self.write { Some(write) } else { None }
+    }
+}
+
+impl<'a> SqlSession<'a> {
+    pub(in crate::run) fn run_merge(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        merge: &MergePlan,
+        sink: RowSink<'_, 'a>,
+    ) -> SqlResult<bool> {
+        frame.rows_wanted = None;
+        let writes: Vec<_> = merge.clauses.iter().filter_map(MergeClausePlan::as_write).collect();
+        let Some(first) = writes.first() else {
+            return self.run_plan(frame, &merge.input, &mut |session, frame| {
+                session.choose_action(frame, merge).map(|_| true)
+            });
+        };
+        let mut operations = OPERATIONS.to_vec();
+        operations.retain(|operation| writes.iter().any(|write| write.operation == *operation));
+        for operation in &operations {
+            let rows =
+                writes.iter().filter(|it| it.operation == *operation).flat_map(|it| &it.rows);
+            let assigned: Vec<_> = rows.flatten().map(|(field, _)| field).collect();
+            self.begin_writes((&first.table, *operation), &assigned, &mut frame.events)?;
+        }
+        let mut queue = WriteQueue::new(first, self.write_count);
+        self.run_plan(frame, &merge.input, &mut |session, frame| {
+            if let Some(write) = session.choose_action(frame, merge)? {
+                frame.slots[merge.action_slot] = SqlValue::text(name_operation(write.operation));
+                session.queue_action(frame, write, &mut queue, sink)?;
+            }
+            Ok(true)
+        })?;
+        self.flush_writes(frame, &mut queue, sink)?;
+        for operation in operations.into_iter().rev() {
+            self.end_writes((&first.table, operation), &mut frame.events);
+        }
+        Ok(queue.wants_more)
+    }
+
+    /// The write of the first clause that applies to the current row.
+    fn choose_action<'p>(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        merge: &'p MergePlan,
+    ) -> SqlResult<Option<&'p ModifyPlan>> {
+        for clause in &merge.clauses {
+            if self.test_all(frame, &clause.conditions)? {
+                return Ok(clause.as_write());
+            }
+        }
+        Ok(None)
+    }
+
+    fn queue_action<'p>(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        write: &'p ModifyPlan,
+        queue: &mut WriteQueue<'p>,
+        sink: RowSink<'_, 'a>,
+    ) -> SqlResult<()> {
+        if !queue.claim_target(frame, write) {
+            let mut error = error!(
+                sqlstate::CARDINALITY_VIOLATION,
+                "MERGE command cannot affect row a second time"
+            );
+            error.hint = Some("Let at most one source row match each target row.".to_owned());
+            return Err(error);
+        }
+        let mut old = self.read_target_row(frame, write)?;
+        if let Some(old) = &old
+            && !write.has_instead_trigger
+            && !write.table.is_temporary
+        {
+            self.host.authorize_conflict(&write.table, write.operation, old, &mut self.meter)?;
+        }
+        // The input has one row, which holds the fields of `VALUES (source.*)`.
+        self.run_plan(frame, &write.input, &mut |session, frame| {
+            session.queue_writes(frame, write, old.take(), queue, sink).map(|()| false)
+        })?;
+        Ok(())
+    }
+}

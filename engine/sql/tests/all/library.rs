@@ -4,8 +4,26 @@ use super::{check, describe, set_up};
 
 #[test]
 fn functions_return_what_postgresql_returns() {
-    let db = &mut set_up("create type size as enum ('small', 'medium', 'large')");
-    let lines: Vec<_> = include_str!("library.txt").lines().skip(1).collect();
+    let setup = "create type size as enum ('small', 'medium', 'large')";
+    check_recorded_results(setup, include_str!("library.txt"));
+}
+
+#[test]
+fn text_and_window_functions_return_what_postgresql_returns() {
+    let setup = "alter database postgres set aerodb.postgres_rules = on";
+    check_recorded_results(setup, include_str!("text_and_windows.txt"));
+}
+
+#[test]
+fn without_postgresql_rules_a_query_still_matches_and_ranks_natively() {
+    let query = "select q, v @@ q, ts_rank(v, q) > 0, v @@ 'open & !shut'
+        from to_tsvector('Open cafés') v, plainto_tsquery('cafes') q";
+    check(&mut set_up(""), query, "('cafe',t,t,t)");
+}
+
+fn check_recorded_results(setup: &str, recorded: &str) {
+    let db = &mut set_up(setup);
+    let lines: Vec<_> = recorded.lines().skip(1).collect();
     let differences: Vec<_> = lines
         .chunks(2)
         .map(|case| (case[0], case[1].trim(), describe(db, &format!("select {}", case[0]))))

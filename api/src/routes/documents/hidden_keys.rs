@@ -66,8 +66,8 @@ pub(super) async fn insert(
         row => (vec![row], format!("[{text}]")),
     };
     let columns = list_columns(&rows).ok_or_else(|| {
-        Problem::parameter(
-            "",
+        Problem::new(
+            Code::InvalidJson,
             "expected a JSON object, or an array of objects with the same fields",
         )
     })?;

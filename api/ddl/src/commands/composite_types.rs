@@ -81,7 +81,9 @@ fn find_field(fields: &[CompositeField], name: &str) -> SqlResult<usize> {
 
 impl DefinitionReader {
     fn read_field(&self, cursor: &mut StatementCursor<'_>) -> SqlResult<CompositeField> {
-        Ok((cursor.read_name()?, self.read_any_type(cursor, true)?))
+        let field = (cursor.read_name()?, self.read_any_type(cursor, true)?);
+        super::tables::read_collation(cursor)?;
+        Ok(field)
     }
 
     /// Reads what follows the name in `CREATE TYPE name AS (...)`.

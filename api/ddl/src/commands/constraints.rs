@@ -412,8 +412,7 @@ impl DefinitionReader {
         let is_optional = cursor.eat("if not exists");
         let name = (!cursor.is_at("on")).then(|| cursor.read_name()).transpose()?;
         cursor.expect("on")?;
-        cursor.eat("only");
-        let key = cursor.read_key()?;
+        let key = cursor.read_table()?;
         self.check_constraint_count(&key)?;
         let method = cursor.eat("using").then(|| cursor.read_name()).transpose()?;
         let keys = cursor.read_group(read_index_key)?;

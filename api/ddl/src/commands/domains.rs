@@ -5,7 +5,7 @@ use aerodb_sql::{SqlError, SqlResult, sqlstate};
 
 use super::constraints::CONSTRAINTS_MAX;
 use super::reader::DefinitionReader;
-use super::tables::{COLUMN_OPTIONS, read_row_expression};
+use super::tables::{read_default_expression, read_row_expression};
 use super::types::report_missing_type;
 use crate::model::{ModelCheck, ModelDomain, ObjectName, PartKind, choose_name, describe_key};
 use crate::syntax::cursor::{StatementCursor, exceed};
@@ -61,7 +61,7 @@ impl DefinitionReader {
             return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, message));
         };
         if cursor.eat("set default") {
-            domain.default = Some(cursor.read_expression(&COLUMN_OPTIONS)?);
+            domain.default = Some(read_default_expression(cursor)?);
         } else if cursor.eat("drop default") {
             domain.default = None;
         } else if cursor.eat_any(&["set not null", "add not null"]).is_some() {

@@ -166,8 +166,7 @@ impl DefinitionReader {
     /// Reads what follows `ALTER TABLE`, if it attaches or changes a partition.
     fn alter_partitions(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<bool> {
         cursor.eat("if exists");
-        cursor.eat("only");
-        let key = cursor.read_key()?;
+        let key = cursor.read_table()?;
         if cursor.eat("attach partition") {
             return self.attach_partition(cursor, &key).map(|()| true);
         }

@@ -107,7 +107,7 @@ impl DefinitionReader {
         is_added: bool,
     ) -> SqlResult<()> {
         cursor.eat("only");
-        let key = cursor.read_key()?;
+        let key = cursor.read_table()?;
         if !self.has_table(&key) {
             return Err(report_missing_relation(&key));
         }

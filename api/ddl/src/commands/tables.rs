@@ -22,6 +22,8 @@ use crate::translation::COLLECTIONS_MAX;
 
 /// The columns of one table, as in PostgreSQL.
 const COLUMNS_MAX: usize = 1_600;
+/// The operands `NULL` that a default can have outside parentheses.
+const DEFAULT_NULLS_MAX: usize = 8;
 /// What ends a column's type or default.
 pub(crate) const COLUMN_OPTIONS: [&str; 14] = [
     ",",
@@ -299,9 +301,8 @@ impl DefinitionReader {
 
     pub(super) fn alter_table(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
         let is_optional = cursor.eat("if exists");
-        let is_only = cursor.eat("only");
-        let key = cursor.read_key()?;
-        cursor.eat("*");
+        let is_only = cursor.is_at("only");
+        let key = cursor.read_table()?;
         let partitioning =
             self.model.tables.get(&key).and_then(|table| table.partitioning.as_ref());
         if is_only
@@ -548,7 +549,7 @@ pub(super) fn is_linguistic(name: &str) -> bool {
 }
 
 /// Reads a `COLLATE` clause, if there is one. It must name the order that all text has.
-fn read_collation(cursor: &mut StatementCursor<'_>) -> SqlResult<bool> {
+pub(super) fn read_collation(cursor: &mut StatementCursor<'_>) -> SqlResult<bool> {
     let start = *cursor;
     if !cursor.eat("collate") {
         return Ok(false);
@@ -579,12 +580,36 @@ fn read_default(cursor: &mut StatementCursor<'_>) -> SqlResult<ValueSource> {
         *cursor = ahead;
         return Ok(ValueSource::Sequence(sequence));
     }
-    let expression = cursor.read_expression(&COLUMN_OPTIONS)?;
+    let expression = read_default_expression(cursor)?;
     reject_subquery(&expression)?;
     if expression.eq_ignore_ascii_case("null") {
         return Ok(ValueSource::Plain);
     }
     Ok(ValueSource::Default(expression))
+}
+
+/// Reads a default up to the next option. `NULL` is no option where the expression needs an operand.
+pub(super) fn read_default_expression(cursor: &mut StatementCursor<'_>) -> SqlResult<String> {
+    let mut end = *cursor;
+    let first_error = match cursor.read_expression(&COLUMN_OPTIONS) {
+        Ok(expression) => return Ok(expression),
+        Err(error) => error,
+    };
+    let tokens = end.tokens.0;
+    end.take_until(&COLUMN_OPTIONS);
+    for _ in 0..DEFAULT_NULLS_MAX {
+        if !end.is_at("null") && !end.is_at("not null") {
+            break;
+        }
+        end.eat("not");
+        end.take_until(&COLUMN_OPTIONS);
+        let read = &tokens[..tokens.len() - end.tokens.0.len()];
+        if let Ok(expression) = StatementCursor::new(end.text, read).read_expression(&[]) {
+            *cursor = end;
+            return Ok(format!("({expression})"));
+        }
+    }
+    Err(first_error)
 }
 
 /// The sequence of an expression that is just a call of `nextval`.

@@ -116,7 +116,9 @@ impl DefinitionReader {
         let from = cursor.read_name()?;
         cursor.expect("on")?;
         let key = cursor.read_key()?;
-        cursor.expect("rename to")?;
+        if !cursor.eat("rename to") {
+            return Err(cursor.refuse_next("A trigger can only be renamed."));
+        }
         let (to, mut is_found) = (cursor.read_name()?, false);
         if !self.has_table(&key) {
             return Err(report_missing_relation(&key));

@@ -7,7 +7,7 @@ use sqlparser::dialect::PostgreSqlDialect;
 use sqlparser::parser::Parser;
 
 use super::reader::DefinitionReader;
-use super::tables::COLUMN_OPTIONS;
+use super::tables::{COLUMN_OPTIONS, read_default_expression};
 use crate::model::{ColumnType, ElementType, ModelDomain, describe_key};
 use crate::syntax::cursor::{StatementCursor, exceed, refuse};
 use crate::syntax::names::ObjectKey;
@@ -206,7 +206,7 @@ impl DefinitionReader {
                     let message = "conflicting NULL/NOT NULL constraints";
                     return Err(SqlError::new(aerodb_sql::sqlstate::SYNTAX_ERROR, message));
                 }
-                Some("default") => domain.default = Some(cursor.read_expression(&COLUMN_OPTIONS)?),
+                Some("default") => domain.default = Some(read_default_expression(cursor)?),
                 Some("check") => domain.add_check(cursor, &key, name)?,
                 Some(option) => domain.is_not_null = option == "not null",
                 None => return Err(cursor.refuse_next("Remove this clause.")),

@@ -443,8 +443,7 @@ fn read_table_head(cursor: &mut StatementCursor<'_>) -> Option<ObjectKey> {
         return None;
     }
     cursor.eat("if exists");
-    cursor.eat("only");
-    cursor.read_key().ok()
+    cursor.read_table().ok()
 }
 
 /// Whether one of the actions of an `ALTER TABLE` adds a primary key, or a column with one.

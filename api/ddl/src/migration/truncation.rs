@@ -85,10 +85,7 @@ impl MigrationPlanner<'_, '_> {
         let tokens = tokenize(statement.text);
         let mut cursor = StatementCursor::new(statement.text, &tokens);
         cursor.eat_any(&["truncate table", "truncate"]);
-        let mut pending = cursor.read_list(|cursor| {
-            cursor.eat("only");
-            cursor.read_key()
-        })?;
+        let mut pending = cursor.read_list(StatementCursor::read_table)?;
         cursor.eat("continue identity");
         let (restarts, cascades) = (cursor.eat("restart identity"), cursor.read_cascade());
         cursor.expect_end()?;

@@ -138,6 +138,17 @@ impl<'t> StatementCursor<'t> {
         Ok(if self.eat(".") { (first, self.read_name()?) } else { ("public".to_owned(), first) })
     }
 
+    /// Reads the name of a table, with `ONLY` or `*`. No table inherits, so both mean the same.
+    pub(crate) fn read_table(&mut self) -> SqlResult<ObjectKey> {
+        let is_enclosed = self.eat_any(&["only (", "only"]) == Some("only (");
+        let key = self.read_key()?;
+        if is_enclosed {
+            self.expect(")")?;
+        }
+        self.eat("*");
+        Ok(key)
+    }
+
     pub(crate) fn read_string(&mut self) -> SqlResult<String> {
         match self.tokens.0.split_first() {
             Some((token, rest)) if token.kind == TokenKind::Literal || self.is_at("u &") => {
@@ -159,7 +170,16 @@ impl<'t> StatementCursor<'t> {
 
     pub(crate) fn read_integer(&mut self) -> SqlResult<i64> {
         let sign = self.eat_any(&["-", "+"]).unwrap_or_default();
-        let number = self.tokens.0.first().and_then(|it| format!("{sign}{}", it.text).parse().ok());
+        let number = self.tokens.0.first().and_then(|it| {
+            let digits = it.text.replace('_', "");
+            let (radix, digits) = match digits.split_at_checked(2) {
+                Some(("0x", rest)) => (16, rest),
+                Some(("0o", rest)) => (8, rest),
+                Some(("0b", rest)) => (2, rest),
+                _ => (10, digits.as_str()),
+            };
+            i64::from_str_radix(&format!("{sign}{digits}"), radix).ok()
+        });
         let number = number.ok_or_else(|| self.reject("an integer"))?;
         self.tokens.0 = &self.tokens.0[1..];
         Ok(number)

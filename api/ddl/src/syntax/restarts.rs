@@ -19,8 +19,7 @@ impl SequenceRestart {
     pub(crate) fn read(mut cursor: StatementCursor<'_>) -> Option<Self> {
         let verb = cursor.eat_any(&["alter sequence", "alter table"])?;
         let is_optional = cursor.eat("if exists");
-        cursor.eat("only");
-        let relation = cursor.read_key().ok()?;
+        let relation = cursor.read_table().ok()?;
         let mut column = None;
         if verb == "alter table" {
             cursor.eat_any(&["alter column", "alter"])?;

@@ -67,7 +67,7 @@ pub(super) async fn insert(
     };
     let columns = list_columns(&rows).ok_or_else(|| {
         Problem::new(
-            Code::InvalidJson,
+            Code::BadRequest,
             "expected a JSON object, or an array of objects with the same fields",
         )
     })?;

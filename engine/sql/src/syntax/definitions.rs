@@ -392,10 +392,12 @@ fn read_atomic_body(cursor: &mut TokenCursor<'_>) -> SqlResult<Vec<TokenWithSpan
 }
 
 fn read_word_or_string(cursor: &mut TokenCursor<'_>) -> SqlResult<String> {
-    cursor
-        .read_string()
-        .or_else(|_| cursor.read_number().map(|it| it.to_string()))
-        .or_else(|_| cursor.read_name())
+    let sign = cursor.eat_any(&["-", "+"]).unwrap_or_default();
+    if let Token::Number(digits, _) = cursor.peek() {
+        cursor.advance();
+        return Ok(format!("{sign}{digits}"));
+    }
+    cursor.read_string().or_else(|_| cursor.read_name())
 }
 
 /// Reads `CREATE FUNCTION` or `CREATE PROCEDURE` from the name on. The options can come in any

@@ -470,8 +470,22 @@ impl<'a> TokenCursor<'a> {
         {
             refuse!("a type of PostGIS", "Store GeoJSON in a jsonb column.");
         }
-        let modifiers =
-            if self.is_at("(") { self.read_group(Self::read_number)? } else { Vec::new() };
+        let continuations: &[_] = match parts.last().map(String::as_str) {
+            Some("interval") => &["year", "month", "day", "hour", "minute", "second"],
+            Some("bit" | "char" | "nchar") => &["varying"],
+            Some("national") => &["character", "char"],
+            _ => &[],
+        };
+        if let Some(word) = self.eat_any(continuations) {
+            refuse!(format!("the type {} {word}", parts.join(".")), "Use interval or varchar.");
+        }
+        let read_modifier = |cursor: &mut Self| {
+            if cursor.is_at("-") {
+                refuse!("a negative scale", "Omit it, and round explicitly.");
+            }
+            cursor.read_number()
+        };
+        let modifiers = if self.is_at("(") { self.read_group(read_modifier)? } else { Vec::new() };
         if let (Some(zone), Some(last)) =
             (self.eat_any(&["with time zone", "without time zone"]), parts.last_mut())
         {

@@ -14,6 +14,7 @@ use http::Method;
 use http::request::Parts;
 
 use crate::error::{RestError, RestFailure};
+use crate::request::find_time_zone;
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::postgrest_query::SelectItem;
 use aerodb_api_core::request::idempotency;
@@ -226,10 +227,11 @@ pub(super) fn attach_request(
     parts: &Parts,
     collection: &str,
 ) -> Caller {
-    if !catalog.has_postgres_rules() && !catalog.sql().reads_request() {
+    let time_zone = find_time_zone(&parts.headers);
+    if !catalog.has_postgres_rules() && !catalog.sql().reads_request() && time_zone.is_none() {
         return caller;
     }
     let path = format!("/{}", split_name(catalog, collection).1);
-    let settings = describe_request(catalog, &caller, parts, &path, None);
+    let settings = describe_request(catalog, &caller, parts, &path, time_zone);
     caller.with_request_settings(settings.into_iter().collect())
 }

@@ -1,9 +1,9 @@
 //! Inserts, upserts, updates and deletes of rows. Each request is one transaction: all rows change,
 //! or none.
 //!
-//! Where the rows are known only after a read (a filter, `on_conflict`), the transaction names the
-//! revision that was read. If a row has changed since, nothing is written and the request reads
-//! again.
+//! Where the documents of a collection are known only after a read (a filter, `on_conflict`), the
+//! transaction names the revision that was read. If a row has changed since, nothing is written and
+//! the request reads again.
 //!
 //! What can refuse a request is checked before it writes: a client takes an error for a write that
 //! did not happen.

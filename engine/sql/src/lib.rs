@@ -72,8 +72,8 @@ pub use syntax::plpgsql::outline::{BodySignature, OutlineKind, StatementOutline}
 pub use syntax::tokens::{check_nesting, split_script};
 pub use syntax::tree::{QualifiedName, SortDirection};
 pub use table::{
-    ColumnDefinition, ColumnSource, DomainColumn, IndexDefinition, IndexKind, SqlTable,
-    TableDefinition,
+    ColumnDefinition, ColumnSource, DOCUMENT_ID_COLUMN, DomainColumn, IndexDefinition, IndexKind,
+    SqlTable, TableDefinition,
 };
 pub use value::collation::{build_sort_key, collate_text};
 pub use value::decimal::ExactDecimal;

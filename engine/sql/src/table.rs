@@ -7,6 +7,9 @@ use crate::syntax::program::ProgramSyntax;
 use crate::syntax::tokens::tokenize;
 use crate::{RowType, ScanFunction, SqlResult, SqlType, TableField, UNDECLARED_FIELDS};
 
+/// The system column with a row's key. Unlike `ctid`, it needs privileges only on the primary key.
+pub const DOCUMENT_ID_COLUMN: &str = "aerodb document id";
+
 /// What the host declares about a collection.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TableDefinition {

@@ -155,6 +155,11 @@ fn is_allowed(principal: &Principal, caller: &proto::Caller, command: &Command) 
         Op::Patch(patch) => may(&patch.collection, update),
         Op::PatchOrCreate(patch) => may(&patch.collection, &patch_or_create()),
         Op::Delete(delete) => may(&delete.collection, &[AccessOperation::Delete]),
+        Op::Bulk(bulk)
+            if bulk.listed.is_some() && !may(&bulk.collection, &[AccessOperation::Select]) =>
+        {
+            false
+        }
         Op::Bulk(bulk) => match &bulk.action {
             Some(proto::bulk_write::Action::Patch(_)) => {
                 may(&bulk.collection, &[AccessOperation::Update])

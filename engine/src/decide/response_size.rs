@@ -15,7 +15,9 @@ pub(super) fn check_response_size(
     bytes_max: usize,
 ) -> Result<OperationDecision, DecideError> {
     // One statement names each row once, so `transaction_bytes_max` bounds its response.
-    if matches!(&command.op, Some(proto::command::Op::Transaction(it)) if it.is_one_statement) {
+    if matches!(&command.op, Some(proto::command::Op::Transaction(it)) if it.is_one_statement)
+        || matches!(command.op, Some(proto::command::Op::Bulk(_)))
+    {
         return Ok(decision);
     }
     let (OperationDecision::Change { result, .. }

@@ -198,9 +198,13 @@ fn change_table(
     check_size(&format!("the SQL definitions of {name:?}"), bytes, TABLE_BYTES_MAX)?;
     let mut sql_table = change.table.clone().map(Box::new);
     if overlay.feature_level() < proto::FEATURE_LEVEL_9 {
-        // Older nodes support neither exact decimals nor deferrable constraints, so disable both.
+        // Older nodes would drop these fields.
         sql_table.iter_mut().flat_map(|it| &mut it.columns).for_each(|it| it.is_exact = false);
-        sql_table.iter_mut().for_each(|it| it.deferrable.clear());
+        if let Some(table) = &mut sql_table {
+            table.deferrable.clear();
+            table.implied_keys.clear();
+            table.domain_columns.clear();
+        }
     }
     let mut changed = Collection { sql_table, ..Collection::clone(&collection) };
     if overlay.feature_level() >= proto::FEATURE_LEVEL_9 && has_history(overlay, &collection)? {

@@ -239,12 +239,6 @@ impl OverlayWriter<'_> {
                 let document = NewDocument { id: id.to_owned(), fields: fields.to_bytes().into() };
                 self.write_for_caller(target, &document, None)
             }
-            // An empty patch is not an update, so no trigger fires. Batched bulk writes use such a
-            // patch to record where a batch ends.
-            (Some(existing), _) if target.may_run_sql && change.list_fields().is_empty() => {
-                self.check_after(target, id, &existing.body, AccessOperation::Update)?;
-                Ok(WrittenDocument::unchanged(id, existing))
-            }
             (existing, _) => self.patch_existing(target, id, change, existing),
         }
     }
@@ -260,6 +254,12 @@ impl OverlayWriter<'_> {
         let Some(existing) = existing else {
             return Err(document_not_found(&target.name, id).into());
         };
+        // An empty patch is not an update, so no trigger fires. Batched bulk writes use such a
+        // patch to record where a batch ends.
+        if target.may_run_sql && change.list_fields().is_empty() {
+            self.check_after(target, id, &existing.body, AccessOperation::Update)?;
+            return Ok(WrittenDocument::unchanged(id, existing));
+        }
         self.check_patched_fields(target, change)?;
         let fields = self.compute_patched_fields(change, &existing)?;
         let fields = fields.map_err(|refusal| DecideError::from(refusal).with_document_id(id))?;

@@ -28,6 +28,8 @@ pub struct BulkSelection {
     pub max_affected: u64,
     /// Restricts the write to one batch of the matching documents.
     pub part: Option<BulkPart>,
+    /// Asks for the written rows of a SQL table.
+    pub listed: Option<proto::ListedRows>,
 }
 
 /// The result of a bulk write.
@@ -41,6 +43,8 @@ pub struct BulkOutcome {
     pub revision: u64,
     /// For a batched write, the cursor of the next batch, if any.
     pub next_cursor: Option<Option<String>>,
+    /// The written rows, if they were asked for.
+    pub rows: Vec<proto::Operated>,
 }
 
 impl CallerWriter<'_> {
@@ -78,22 +82,27 @@ impl CallerWriter<'_> {
                     (filter, text, Some(end))
                 }
             };
-            let op =
-                documents.build_bulk_op(filter, text, which.max_affected, action.clone()).await?;
+            let op = documents.build_bulk_op(filter, text, which, action.clone()).await?;
             let outcome = match self.submit(op).await {
                 Err(problem) if problem.code() == Code::PreparedTooEarly && look < LOOKS_MAX => {
                     continue;
                 }
                 other => other?,
             };
-            let Some(outcome::Result::Affected(affected)) = outcome.result else {
-                return Err(unexpected_result_error(outcome.result.as_ref()));
+            let (affected, rows) = match outcome.result {
+                Some(outcome::Result::Affected(affected)) => (affected, Vec::new()),
+                Some(outcome::Result::Transacted(proto::Transacted { operations })) => {
+                    let count = operations.len() as u64;
+                    (proto::Affected { matched: count, modified: count }, operations)
+                }
+                other => return Err(unexpected_result_error(other.as_ref())),
             };
             return Ok(BulkOutcome {
                 matched: affected.matched,
                 modified: affected.modified,
                 revision: outcome.revision,
                 next_cursor: end.map(|end| end.next_cursor()),
+                rows,
             });
         }
         Err(Problem::internal("the retry loop of a bulk write exited unexpectedly"))
@@ -118,7 +127,7 @@ impl DocumentReader<'_> {
         &self,
         filter: Filter,
         text: Bytes,
-        max_affected: u64,
+        which: &BulkSelection,
         action: Action,
     ) -> Result<Op, Problem> {
         let (view, collection) = (self.reading.view.clone(), self.reading.collection.clone());
@@ -130,12 +139,17 @@ impl DocumentReader<'_> {
         // decides.
         let wanted = ListQuery { filter: Some(filter), ..ListQuery::of(1) };
         let filter = self.restrict_query(&wanted).into_owned().filter.unwrap_or_default();
-        let found = self.state.blocking_of(self.caller.as_ref(), move |expired| {
-            // Run at full priority: too many concurrent writes would invalidate the search.
-            keep_priority();
-            view.matching(&collection, filter, expired)
-        });
-        let (candidates, more) = found.await.map_err(|problem| problem.at(self.at()))?;
+        let has_query = which.listed.as_ref().is_some_and(|listed| !listed.query.is_empty());
+        let (candidates, more) = if has_query {
+            (Vec::new(), false)
+        } else {
+            let found = self.state.blocking_of(self.caller.as_ref(), move |expired| {
+                // Run at full priority: too many concurrent writes would invalidate the search.
+                keep_priority();
+                view.matching(&collection, filter, expired)
+            });
+            found.await.map_err(|problem| problem.at(self.at()))?
+        };
         Ok(Op::Bulk(proto::BulkWrite {
             collection: self.reading.collection.name.clone(),
             collection_id: self.reading.collection.id,
@@ -144,9 +158,9 @@ impl DocumentReader<'_> {
             candidates,
             more,
             search_indexes,
-            max_affected,
+            max_affected: which.max_affected,
             action: Some(action),
-            listed: None,
+            listed: which.listed.clone(),
         }))
     }
 }

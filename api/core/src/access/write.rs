@@ -160,10 +160,14 @@ impl CallerWriter<'_> {
     /// Submits `op` to the leader.
     pub(super) async fn submit(&self, op: Op) -> Result<proto::Outcome, Problem> {
         let (idempotency, minimal) = (self.key.clone(), self.minimal);
-        // The leader applies the read policies to a transaction with `is_read_back`. An idempotent
-        // retry is checked again, because the policies may have changed.
-        let is_checked =
-            self.key.is_none() && matches!(&op, Op::Transaction(it) if it.is_read_back);
+        // The leader applies the read policies to these rows. An idempotent retry is checked again,
+        // because the policies may have changed.
+        let is_read_back = match &op {
+            Op::Transaction(transaction) => transaction.is_read_back,
+            Op::Bulk(bulk) => bulk.listed.as_ref().is_some_and(|listed| listed.is_read_back),
+            _ => false,
+        };
+        let is_checked = self.key.is_none() && is_read_back;
         let command = proto::Command { idempotency, minimal, op: Some(op), ..Default::default() };
         let mut outcome = self.state.submit_unmasked(self.caller, command).await?;
         if self.caller.is_bound_by_policies() && outcome.documents_mut().next().is_some() {

@@ -201,7 +201,7 @@ pub(crate) fn describe_table(
         referenced_by: list_referrers(model, key),
         deferrable: list_deferrable(table),
         service_denials: list_service_denials(model, key, table),
-        implied_keys: if model.postgres_rules { list_implied_keys(table) } else { Vec::new() },
+        implied_keys: list_implied_keys(table),
         domain_columns: list_domain_columns(model, table),
         declaration: None,
         identities: Vec::new(),
@@ -213,7 +213,7 @@ fn list_domain_columns(model: &DefinitionModel, table: &ModelTable) -> Vec<SqlDo
     let describe = |column: &ModelColumn| {
         let key = column.column_type.named().filter(|key| model.domains.contains_key(*key))?;
         let is_generated = matches!(column.source, ValueSource::Generated(_));
-        (model.postgres_rules && !is_generated).then(|| SqlDomainColumn {
+        (!is_generated).then(|| SqlDomainColumn {
             column: column.name.clone(),
             domain_schema: key.0.clone(),
             domain_name: key.1.clone(),

@@ -115,7 +115,7 @@ impl<'q> SelectClauses<'q> {
         render_clause("group by", &keys.chain(&self.groups).cloned().collect::<Vec<_>>(), ", ")
     }
 
-    fn render_page(&self, columns: &str, groups: &str) -> String {
+    pub(super) fn render_page(&self, columns: &str, groups: &str) -> String {
         let order = render_clause("order by", &self.order, ", ");
         format!("select {columns} {}{groups}{order}{}", self.render_source(), self.range)
     }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use aerodb_engine::Catalog;
-use aerodb_engine::sql::interpreter::{RowType, SessionZone};
+use aerodb_engine::sql::interpreter::{DOCUMENT_ID_COLUMN, RowType, SessionZone};
 
 use super::clauses::{EmbeddedSelect, SelectClauses, render_cast};
 use super::links::{SourceLink, find_link};
@@ -244,6 +244,27 @@ impl<'a> QueryBuilder<'a> {
         );
         clauses.range.clear();
         Ok((clauses.render(), std::mem::take(&mut self.embedded_tables)))
+    }
+
+    /// The query for the IDs of the rows of the table `name` that an update or delete changes, and
+    /// the collections that it embeds. It returns one row more than `rows_max` if there are too
+    /// many.
+    pub(crate) fn build_for_row_ids(
+        mut self,
+        name: &str,
+        rows_max: usize,
+    ) -> Result<(String, Vec<String>), RestError> {
+        let asked = self.asked;
+        let source = find_source(self.catalog, name, self.may_suggest)?;
+        let items = if has_aggregates(&asked.items) { &[] } else { asked.items.as_slice() };
+        let mut clauses = self.build_select(&source, name, items, "")?;
+        self.break_ties(&mut clauses, &source, name);
+        let alias = quote_name(name);
+        let limit = asked.rows.limit.unwrap_or(usize::MAX).min(rows_max + 1);
+        clauses.range =
+            format!(" limit {limit} offset {} for update of {alias}", asked.rows.offset);
+        let id = format!("{alias}.{}", quote_name(DOCUMENT_ID_COLUMN));
+        Ok((clauses.render_page(&id, ""), self.embedded_tables))
     }
 
     /// For a write to the view `source`: the condition on its rows, and the query for the response

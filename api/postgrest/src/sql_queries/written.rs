@@ -39,18 +39,17 @@ impl WrittenRowsQuery {
     ) -> Result<Option<Self>, RestFailure> {
         let is_filter =
             |item: &SelectItem| matches!(item, SelectItem::Embedded(it) if it.required.is_some());
-        if matches!(
-            choose_route(catalog, caller, collection, asked),
-            QueryRoute::Either | QueryRoute::Documents
-        ) || asked.items.iter().any(is_filter)
-            || !asked.rows.on_embedded.is_empty()
-        {
+        let needs_sql = match choose_route(catalog, caller, collection, asked) {
+            QueryRoute::Either => asked.time_zone.is_some(),
+            route => route != QueryRoute::Documents,
+        };
+        if !needs_sql || asked.items.iter().any(is_filter) || !asked.rows.on_embedded.is_empty() {
             return Ok(None);
         }
         let mut builder = QueryBuilder::new(catalog, asked, caller);
         let (statement, tables) = builder.build_for_written(collection)?;
         let path = format!("/{}", split_name(catalog, collection).1);
-        let settings = describe_request(catalog, caller, parts, &path, None);
+        let settings = describe_request(catalog, caller, parts, &path, asked.time_zone.as_deref());
         Ok(Some(Self { statement, settings, tables }))
     }
 

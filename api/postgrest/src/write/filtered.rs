@@ -1,13 +1,19 @@
 //! Updates and deletes of the rows that filters select.
+//!
+//! The leader selects and writes the rows of a SQL table in one command, so concurrent requests
+//! never conflict. The documents of a collection are read first if the response or a range needs
+//! them, and the write is retried if they have changed. So are rows below feature level 10.
 
 use aerodb_engine::credential::AccessOperation;
 use aerodb_engine::filter::Filter;
 use aerodb_engine::json::Value;
 use aerodb_proto::bulk_write::Action;
+use aerodb_proto::{FEATURE_LEVEL_10, ListedRows};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use http::{StatusCode, header};
 
+use super::preparation::find_rows_max;
 use super::{ROUNDS_MAX, RowWrite, set, too_many_affected};
 use crate::embed::{Embedder, query, query_time};
 use crate::embedding_budget::EMBEDDED_BYTES_MAX;
@@ -15,8 +21,11 @@ use crate::error::{RestError, RestFailure};
 use crate::read::content_range;
 use crate::request::{ROWS_MAX, RowSelection};
 use crate::rows::DocumentRow;
+use crate::sql_queries::{QueryBuilder, QueryRoute, check_readable, choose_route};
 use crate::written_rows::WrittenRows;
-use aerodb_api_core::access::{BulkSelection, CallerWriter, DocumentReader, WriteScope};
+use aerodb_api_core::access::{
+    BulkOutcome, BulkSelection, CallerWriter, DocumentReader, WriteScope,
+};
 use aerodb_api_core::postgrest_query::TableSchema;
 use aerodb_api_core::state::{Freshness, FreshnessMode};
 use aerodb_api_http::error::{Code, Problem};
@@ -57,10 +66,72 @@ impl<'a> RowWrite<'a> {
             && query(&self.query.rows.conditions, None, &self.types, Vec::new())?
                 .filter
                 .is_some_and(|filter| filter.has_typed_test());
-        let is_whole = limit.is_none() && offset == 0 && self.assigned_id.is_none() && !is_too_new;
-        if !self.returns_rows() && is_whole && may_change_rows {
-            return self.bulk(all).await;
+        let has_range = limit.is_some() || offset > 0;
+        let is_whole = !has_range && self.assigned_id.is_none() && !is_too_new;
+        let needs_query =
+            has_range || self.query.rows.order.is_some() || self.preferences.has_time_zone;
+        let can_list = self.sql_key.is_some() && self.state.feature_level() >= FEATURE_LEVEL_10;
+        if can_list && needs_query && self.has_sql_form() {
+            let query = self.build_row_query().await?;
+            return self.write_listed(all, query).await;
         }
+        if !self.returns_rows() && is_whole && may_change_rows {
+            return self.write_counted(all).await;
+        }
+        if can_list && !needs_query {
+            return self.write_listed(all, String::new()).await;
+        }
+        self.read_and_write(change).await
+    }
+
+    /// Whether the request means the same in SQL. It can use system fields or document operators.
+    pub(super) fn has_sql_form(&self) -> bool {
+        let route = choose_route(&self.state.catalog(), self.caller, self.collection, &self.query);
+        self.sql_key.is_some() && route != QueryRoute::Documents
+    }
+
+    /// The query with which the leader selects the rows.
+    async fn build_row_query(&self) -> Result<String, RestFailure> {
+        let rows_max = find_rows_max(self.state, self.caller);
+        let (query, tables) = QueryBuilder::new(&self.state.catalog(), &self.query, self.caller)
+            .build_for_row_ids(self.collection, rows_max)?;
+        check_readable(self.state, self.caller, &tables).await?;
+        Ok(query)
+    }
+
+    /// Changes the rows on the leader, which returns them. Without a `query`, it uses the filter.
+    async fn write_listed(
+        &self,
+        mut action: Action,
+        query: String,
+    ) -> Result<Response, RestFailure> {
+        if let Action::Patch(patch) = &mut action {
+            self.add_assigned_id(patch)?;
+        }
+        let listed = ListedRows {
+            query,
+            is_read_back: self.returns_rows(),
+            expects_one_row: self.is_single(),
+            affected_rows_max: self.preferences.affected_max,
+        };
+        let done = self.submit_bulk(action, Some(listed)).await?;
+        let written = self.complete_rows(WrittenRows::of(done.revision, done.rows)).await?;
+        self.answer(StatusCode::NO_CONTENT, written).await
+    }
+
+    /// Changes the rows on the leader, which only counts them.
+    async fn write_counted(&self, action: Action) -> Result<Response, RestFailure> {
+        let done = self.submit_bulk(action, None).await?;
+        let counted = (self.preferences.count != Default::default()).then_some(done.matched);
+        let mut response = StatusCode::NO_CONTENT.into_response();
+        response.headers_mut().insert(header::CONTENT_RANGE, content_range(0, 0, counted));
+        Ok(ReadRevision::revision(done.revision).add_to(response))
+    }
+
+    async fn read_and_write(
+        &self,
+        change: impl Fn(&DocumentRow) -> Value,
+    ) -> Result<Response, RestFailure> {
         for round in 1.. {
             let (read, rows) = self.rows(None).await?;
             let checked = self.check(rows.len());
@@ -106,7 +177,7 @@ impl<'a> RowWrite<'a> {
         Err(Problem::internal("the retry loop of a write exited unexpectedly").into())
     }
 
-    async fn bulk(&self, action: Action) -> Result<Response, RestFailure> {
+    async fn build_filter(&self) -> Result<Filter, RestFailure> {
         let documents = self.open(None).await?;
         let types = TableSchema::for_filters(
             &self.state.catalog(),
@@ -116,30 +187,35 @@ impl<'a> RowWrite<'a> {
         let revision = documents.at().revision;
         let mut embedder = Embedder::new(self.state, self.caller, revision, &self.query);
         let joined = embedder.inner_join_filters(self.collection, &self.query.items, "").await?;
-        let filter =
-            query(&self.query.rows.conditions, None, &types, joined)?.filter.unwrap_or_default();
+        Ok(query(&self.query.rows.conditions, None, &types, joined)?.filter.unwrap_or_default())
+    }
+
+    async fn submit_bulk(
+        &self,
+        action: Action,
+        listed: Option<ListedRows>,
+    ) -> Result<BulkOutcome, RestFailure> {
+        let has_query = listed.as_ref().is_some_and(|listed| !listed.query.is_empty());
+        let filter = if has_query { Filter::default() } else { self.build_filter().await? };
         let text = filter.to_value().to_bytes().into();
         let max_affected = self.preferences.affected_max.unwrap_or(0);
-        let which = BulkSelection { filter, text, max_affected, part: None };
+        let which = BulkSelection { filter, text, max_affected, part: None, listed };
         let writer = CallerWriter {
             state: self.state,
             caller: self.caller,
             key: self.key.clone(),
-            minimal: true,
+            minimal: which.listed.is_none(),
         };
-        let done = match writer.bulk(self.collection, &which, action).await {
-            Err(problem) if problem.code() == Code::TooManyAffected => {
-                return Err(too_many_affected().details(problem.detail()).into());
+        let done = writer.bulk(self.collection, &which, action).await;
+        done.map_err(|problem| match problem.code() {
+            Code::TooManyAffected => too_many_affected().details(problem.detail()).into(),
+            Code::TooLarge if has_query => {
+                let refused = RestError::new(400, "54000", problem.detail());
+                refused.hint("narrow the filter, or add a limit").into()
             }
-            Err(problem) if problem.code() == Code::TooLarge => {
-                return Err(self.too_large(problem.detail(), &which.filter).into());
-            }
-            done => done?,
-        };
-        let counted = (self.preferences.count != Default::default()).then_some(done.matched);
-        let mut response = StatusCode::NO_CONTENT.into_response();
-        response.headers_mut().insert(header::CONTENT_RANGE, content_range(0, 0, counted));
-        Ok(ReadRevision::revision(done.revision).add_to(response))
+            Code::TooLarge => self.too_large(problem.detail(), &which.filter).into(),
+            _ => problem.into(),
+        })
     }
 
     /// The documents that the caller may read and change in this way, now or at a former revision.

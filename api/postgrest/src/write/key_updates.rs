@@ -1,8 +1,7 @@
 //! Updates of a SQL table's single-column primary key, which give a document another ID.
 
 use aerodb_engine::json::{self, Value};
-use aerodb_proto::Operation;
-use aerodb_proto::operation::Action;
+use bytes::Bytes;
 
 use super::RowWrite;
 use crate::error::{RestError, RestFailure};
@@ -23,23 +22,16 @@ impl RowWrite<'_> {
         Ok(document.get("id").map(text))
     }
 
-    /// Adds the assigned ID to the patches of the documents that have another one, and to empty
-    /// patches, which fire no trigger. This follows their preparation, which refuses it because no
-    /// other document can change its ID.
-    pub(super) fn add_assigned_id(&self, operations: &mut [Operation]) -> Result<(), Problem> {
+    /// Adds the assigned ID to `patch`. This follows its preparation, which refuses the ID because
+    /// no other document can change it.
+    pub(super) fn add_assigned_id(&self, patch: &mut Bytes) -> Result<(), Problem> {
         let Some(id) = &self.assigned_id else { return Ok(()) };
-        for operation in operations {
-            let Some(Action::Patch(patch)) = &mut operation.action else { continue };
-            let parsed = json::parse(&patch[..], &json::STORED).map_err(Problem::internal)?;
-            let mut columns =
-                parsed.get("$set").and_then(Value::as_object).unwrap_or_default().to_vec();
-            if operation.id == *id && !columns.is_empty() {
-                continue;
-            }
-            columns.push(("id".to_owned(), Value::from(id.as_str())));
-            let update = Value::Object(vec![("$set".to_owned(), Value::Object(columns))]);
-            *patch = update.to_bytes().into();
-        }
+        let parsed = json::parse(&patch[..], &json::STORED).map_err(Problem::internal)?;
+        let mut columns =
+            parsed.get("$set").and_then(Value::as_object).unwrap_or_default().to_vec();
+        columns.push(("id".to_owned(), Value::from(id.as_str())));
+        let update = Value::Object(vec![("$set".to_owned(), Value::Object(columns))]);
+        *patch = update.to_bytes().into();
         Ok(())
     }
 }

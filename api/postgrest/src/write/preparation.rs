@@ -92,7 +92,6 @@ impl<'a> RowWrite<'a> {
         let sql_key = table.map(|table| table.primary_key.clone());
         drop(catalog);
         query.items = with_own_count(std::mem::take(&mut query.items), &types);
-        preferences.refuse_time_zone()?;
         check_groups(&query.items)?;
         check_filters(&query.rows, &query.items, &types)?;
         let mut write = Self {
@@ -112,6 +111,11 @@ impl<'a> RowWrite<'a> {
             sql_embedding: None,
             key,
         };
+        if preferences.has_time_zone
+            && !(write.has_sql_form() && state.feature_level() >= proto::FEATURE_LEVEL_10)
+        {
+            preferences.refuse_time_zone()?;
+        }
         if write.returns_rows() && write.sql_key.is_some() {
             let (catalog, asked) = (state.catalog(), &write.query);
             write.sql_embedding =

@@ -42,7 +42,13 @@ impl RowWrite<'_> {
         let asked = Value::Object(members).to_bytes();
         let mut transaction = prepare::transaction(&asked, &mut new_id, &self.build_limits())
             .map_err(Problem::from)?;
-        self.add_assigned_id(&mut transaction.operations)?;
+        for operation in &mut transaction.operations {
+            if let Some(proto::operation::Action::Patch(patch)) = &mut operation.action
+                && (self.assigned_id.as_ref() != Some(&operation.id) || *patch == "{}")
+            {
+                self.add_assigned_id(patch)?;
+            }
+        }
         // One request is one SQL statement: no row may authorize another.
         let is_one_statement = true;
         // `RETURNING` and `ON CONFLICT` read the new row.
@@ -66,7 +72,14 @@ impl RowWrite<'_> {
                 read.document = None;
             }
         }
-        let written = WrittenRows::of(revision, operated);
+        self.complete_rows(WrittenRows::of(revision, operated)).await
+    }
+
+    /// Reads the rows whose content the outcome lacks.
+    pub(super) async fn complete_rows(
+        &self,
+        written: WrittenRows,
+    ) -> Result<WrittenRows, RestFailure> {
         // Only a repeated request is answered with versions that history no longer has.
         if self.key.is_none() || !written.is_incomplete() {
             return Ok(written);

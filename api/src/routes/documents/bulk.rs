@@ -139,7 +139,13 @@ fn selection(state: &ApiState, parts: &Parts) -> Result<BulkSelection, Problem> 
     }
     // The leader may be an older node, which knows the `fuzzy` search option only by its old name.
     let forwarded = if filter.has_search() { filter.to_value() } else { value };
-    Ok(BulkSelection { filter, text: forwarded.to_bytes().into(), max_affected, part })
+    Ok(BulkSelection {
+        filter,
+        text: forwarded.to_bytes().into(),
+        max_affected,
+        part,
+        listed: None,
+    })
 }
 
 /// Takes `?limit=` and `?cursor=`; none where all documents are meant.

@@ -6,7 +6,7 @@ use super::QueryBinder;
 use crate::plan::BoundExpr;
 use crate::syntax::program::TRANSITION_TABLES;
 use crate::system::RELATION_OID_FUNCTION;
-use crate::{SqlResult, SqlType, SqlValue};
+use crate::{DOCUMENT_ID_COLUMN, IndexKind, SqlResult, SqlType, SqlValue, TableField};
 
 /// What a table's marker slot holds. That is the extra slot after its columns.
 #[derive(Clone, Copy, PartialEq)]
@@ -42,7 +42,7 @@ impl QueryBinder<'_> {
     /// Binds `path` if it names a system column of the nearest table that has it.
     pub(super) fn bind_system_column(&mut self, path: &[String]) -> SqlResult<Option<BoundExpr>> {
         let (column, result, qualifier) = match path {
-            [rest @ .., name] if name == "ctid" || name == "xmin" => {
+            [rest @ .., name] if ["ctid", "xmin", DOCUMENT_ID_COLUMN].contains(&name.as_str()) => {
                 (SystemColumn::RowKey, SqlType::Text, rest)
             }
             [rest @ .., name] if name == "xmax" => (SystemColumn::WasUpdated, SqlType::Int4, rest),
@@ -54,8 +54,19 @@ impl QueryBinder<'_> {
                 && self.system_columns.contains(&(relation.marker, column))
         });
         let Some(relation) = relation.cloned() else { return Ok(None) };
-        // As in PostgreSQL, it needs the privilege to read the whole table.
-        self.record_reads(&relation.build_row());
+        if path.last().is_some_and(|name| name == DOCUMENT_ID_COLUMN) {
+            let indexes = relation.table.iter().flat_map(|table| &table.definition.indexes);
+            for field in
+                indexes.filter(|it| it.kind == IndexKind::Primary).flat_map(|it| &it.fields)
+            {
+                let TableField::Column(at) = *field else { continue };
+                let column_type = relation.row_type.fields[at].1.clone();
+                self.record_reads(&BoundExpr::slot(relation.base + at, column_type));
+            }
+        } else {
+            // As in PostgreSQL, it needs the privilege to read the whole table.
+            self.record_reads(&relation.build_row());
+        }
         let marker = self.record_use(BoundExpr::slot(relation.marker, result))?;
         if path.last().is_none_or(|name| name != "xmin") {
             return Ok(Some(marker));

@@ -1,9 +1,9 @@
 //! Converts and checks values that clients send to SQL columns: relative times such as `now`,
 //! `tsvector` literals, and numbers that could lose digits.
 
-use aerodb_sql::{SqlError, SqlResult, SqlType, SqlValue, StoredRow};
+use aerodb_sql::{SessionZone, SqlError, SqlResult, SqlType, SqlValue, StoredRow};
 
-use super::tables::MappedTable;
+use super::tables::{ID_FIELD, MappedTable};
 use crate::document::json::Value;
 use crate::document::sql_values::write_value;
 use crate::document::update::DocumentUpdate;
@@ -27,7 +27,66 @@ fn resolve_times(value: &mut Value, column_type: &SqlType, now_micros: i64) {
     }
 }
 
+fn resolve_in_zone(
+    value: &mut Value,
+    column_type: &SqlType,
+    zone: &SessionZone,
+    now_micros: i64,
+) -> SqlResult<()> {
+    match (value, column_type) {
+        (Value::String(text), _) => {
+            // `now` is an instant, whereas `today` is a local date.
+            let is_instant = column_type.has_time_zone() && text.trim().eq_ignore_ascii_case("now");
+            let offset = if is_instant { 0 } else { zone.find_offset(now_micros) };
+            let absolute = column_type.resolve_relative_times(text, now_micros + offset);
+            *text = zone
+                .resolve_literal(absolute.as_deref().unwrap_or(text), column_type)?
+                .into_owned();
+        }
+        (Value::Array(items), SqlType::Array(element)) => {
+            for item in items {
+                let item_type = if matches!(item, Value::Array(_)) { column_type } else { element };
+                resolve_in_zone(item, item_type, zone, now_micros)?;
+            }
+        }
+        (Value::Object(members), SqlType::Row(row)) => {
+            for (name, member) in members {
+                if let Some(at) = row.find(name) {
+                    resolve_in_zone(member, &row.fields()[at].1, zone, now_micros)?;
+                }
+            }
+        }
+        _ => {}
+    }
+    Ok(())
+}
+
 impl MappedTable {
+    /// Reads the times without an offset in a request's `fields` as local times of `zone`. A new
+    /// `id` that is a time becomes one of the fields.
+    pub(crate) fn resolve_local_times(
+        &self,
+        fields: &mut Value,
+        id: Option<&str>,
+        zone: &SessionZone,
+        now_ms: u64,
+    ) -> SqlResult<()> {
+        let definition = &self.table.definition;
+        let (Value::Object(members), false) = (fields, definition.is_schemaless) else {
+            return Ok(());
+        };
+        let now_micros = now_ms.cast_signed().saturating_mul(1_000);
+        for (column, storage) in definition.columns.iter().zip(&self.layout.columns) {
+            if storage.field == ID_FIELD && column.column_type.has_time_zone() {
+                members.extend(id.map(|id| (ID_FIELD.to_owned(), Value::from(id))));
+            }
+            if let Some((_, value)) = members.iter_mut().find(|(name, _)| *name == storage.field) {
+                resolve_in_zone(value, &column.column_type, zone, now_micros)?;
+            }
+        }
+        Ok(())
+    }
+
     /// Replaces words such as `now` in the date and time columns of a request's `fields`.
     pub(crate) fn resolve_relative_times(&self, fields: &mut Value, now_ms: u64) {
         let definition = &self.table.definition;

@@ -113,6 +113,8 @@ pub(super) struct OverlayHost<'h, 'w> {
     pub(super) owner_guard: Option<Box<PolicyGuard<'w>>>,
     /// A trigger is running as `supabase_auth_admin`.
     pub(super) has_auth_role: bool,
+    /// The table whose locked rows are about to be deleted, and not updated.
+    pub(super) locked_for_delete: Option<u32>,
     /// Set for a script that may switch roles.
     pub(super) assumed: Option<super::AssumedCallers<'w>>,
     /// The innermost statement, and those that enclose it.
@@ -147,6 +149,7 @@ impl<'h, 'w> OverlayHost<'h, 'w> {
             is_definer: false,
             owner_guard: None,
             has_auth_role: false,
+            locked_for_delete: None,
             assumed: None,
             statement: RunningStatement::default(),
             outer_statements: Vec::new(),

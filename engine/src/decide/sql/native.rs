@@ -8,13 +8,14 @@
 mod moves;
 mod requests;
 mod rows;
+mod selection;
 mod services;
 mod statement;
 
 use std::sync::Arc;
 
 use aerodb_proto::OnConflict;
-use aerodb_sql::{RowOperation, SqlError};
+use aerodb_sql::{RowOperation, SessionZone, SqlError};
 
 pub(super) use requests::RequestedRow;
 pub(super) use services::ServiceRow;
@@ -143,6 +144,12 @@ impl OverlayWriter<'_> {
         }
         table.check_writable().map_err(refuse_sql)?;
         Ok(Some(table.clone()))
+    }
+
+    /// The time zone that the request asks for.
+    fn find_request_zone(&self) -> Result<Option<SessionZone>, DecideError> {
+        let name = self.overlay.sql.request_settings.as_ref().and_then(|all| all.get("timezone"));
+        name.map(|name| SessionZone::find(name)).transpose().map_err(refuse_sql)
     }
 
     /// Whether the collection has SQL columns.

@@ -124,7 +124,10 @@ impl OverlayHost<'_, '_> {
             self.find_access(table, AccessOperation::Select, PolicySide::Before)?
         };
         // A scan for an `UPDATE` or `DELETE` returns only the rows that may also be written.
-        if let Some(purpose) = request.purpose {
+        if let Some(mut purpose) = request.purpose {
+            if self.locked_for_delete == Some(table.id()) {
+                purpose = RowOperation::Delete;
+            }
             let writable = self.find_access(table, to_access(purpose), PolicySide::Before)?;
             access = Rc::new(Rc::unwrap_or_clone(access).and(Rc::unwrap_or_clone(writable)));
         }

@@ -33,7 +33,7 @@ const NOTICES_MAX: usize = 64;
 /// Longer notices are truncated to this size.
 const NOTICE_BYTES_MAX: usize = 1 << 10;
 /// The steps that parsing costs for each byte of a statement.
-const PARSE_STEPS_PER_BYTE: u64 = 2;
+pub(crate) const PARSE_STEPS_PER_BYTE: u64 = 2;
 
 /// The messages of `RAISE NOTICE` and the other levels that do not fail.
 #[derive(Debug, Default)]
@@ -134,7 +134,8 @@ pub(crate) fn execute_with_state(
         None if run.is_generated => {
             let results = execution.run_generated(&run.statements, &[])?;
             let row_count = results.first().map_or(0, |it| it.row_count);
-            check_row_counts(run, row_count, row_count).map(|()| results)
+            check_row_counts(run.expects_one_row, run.affected_rows_max, row_count, row_count)
+                .map(|()| results)
         }
         None if who.is_developer() || who.is_read_only_key() => {
             if who.is_developer() {
@@ -179,11 +180,16 @@ fn wrap_in_rows(function: &SqlFunction, result: SqlValue) -> SqlValue {
 
 /// Enforces PostgREST's single-object and `max-affected` options. `returned` is the number of rows
 /// from the function, and `selected` is the number left after the generated query.
-fn check_row_counts(run: &RunSql, returned: u64, selected: u64) -> SqlResult<()> {
-    let (code, message, detail) = if run.expects_one_row && selected != 1 {
+pub(crate) fn check_row_counts(
+    expects_one_row: bool,
+    affected_rows_max: Option<u64>,
+    returned: u64,
+    selected: u64,
+) -> SqlResult<()> {
+    let (code, message, detail) = if expects_one_row && selected != 1 {
         let detail = format!("The result contains {selected} rows");
         ("PGRST116", "Cannot coerce the result to a single JSON object", detail)
-    } else if run.affected_rows_max.is_some_and(|max| returned > max) {
+    } else if affected_rows_max.is_some_and(|max| returned > max) {
         let detail = format!("The query affects {returned} rows");
         ("PGRST124", "Query result exceeds max-affected preference constraint", detail)
     } else {
@@ -220,7 +226,12 @@ impl RequestExecution<'_> {
             let rows = self.load_rows(function, arguments, &run.returned_rows)?;
             let row_count = if let SqlValue::Array(all) = &rows.0 { all.len() as u64 } else { 0 };
             let mut results = self.run_generated(&run.statements, &[rows])?;
-            check_row_counts(run, row_count, results.first().map_or(0, |it| it.row_count))?;
+            check_row_counts(
+                run.expects_one_row,
+                run.affected_rows_max,
+                row_count,
+                results.first().map_or(0, |it| it.row_count),
+            )?;
             // The first result reports only the function's own row count.
             results.insert(0, SqlResultSet { row_count, ..SqlResultSet::default() });
             return Ok(results);
@@ -230,7 +241,7 @@ impl RequestExecution<'_> {
             SqlValue::Array(rows) if function.returns_set() => rows.len() as u64,
             _ => 1,
         };
-        check_row_counts(run, row_count, row_count)?;
+        check_row_counts(run.expects_one_row, run.affected_rows_max, row_count, row_count)?;
         if *function.result_type() != SqlType::Void {
             self.writer.write_value(&self.session.localize(&wrap_in_rows(function, value))?)?;
         }

@@ -25,8 +25,8 @@ pub use access::{
 };
 pub(crate) use access::{check_available, decide_access};
 pub use aerodb_sql as interpreter;
-pub(crate) use execute::execute_with_state;
 pub use execute::{NoticeLog, READ_RESULT_BYTES_MAX, SqlOutput, WRITE_RESULT_BYTES_MAX, execute};
+pub(crate) use execute::{PARSE_STEPS_PER_BYTE, check_row_counts, execute_with_state};
 pub use explain::{ExplainMode, SqlInspection};
 pub(crate) use explain::{ScanReport, record_policy_lookup};
 pub(crate) use field_privileges::authorize_fields;

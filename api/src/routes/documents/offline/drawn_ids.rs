@@ -174,6 +174,13 @@ pub(super) fn inserted_ids(operations: &Value) -> Vec<String> {
     inserts.filter_map(drawn_id).map(str::to_owned).collect()
 }
 
+/// Whether the counter of `collection` fills a `GENERATED ALWAYS AS IDENTITY` key.
+pub(super) fn has_counted_identity(catalog: &aerodb_engine::Catalog, collection: &str) -> bool {
+    let table = catalog.get(collection).and_then(|found| found.sql_table.as_ref());
+    let mut columns = table.into_iter().flat_map(|table| &table.columns);
+    columns.any(|it| it.source() == proto::SqlColumnSource::Identity && it.expression.is_empty())
+}
+
 fn drawn_id(operation: &Value) -> Option<&str> {
     let id = operation.get("id").or_else(|| operation.get("document")?.get("id"))?;
     id.as_str().filter(|id| is_placeholder_id(id))

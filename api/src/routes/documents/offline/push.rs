@@ -20,7 +20,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::client_record::{CLIENTS, ClientRecord, record_id};
-use super::drawn_ids::{DrawnIds, inserted_ids, remembering};
+use super::drawn_ids::{DrawnIds, has_counted_identity, inserted_ids, remembering};
 use super::members::{BodyMembers, invalid};
 use crate::routes::documents::transaction::TransactionOperation;
 use aerodb_api_core::access::{check_revision_tests, new_id};
@@ -257,10 +257,13 @@ impl ChangeWriter<'_> {
             return Ok(revision);
         }
         let inserted = inserted_ids(&operations);
-        let proto::Transaction { mut operations, generated_ids, .. } =
+        let proto::Transaction { mut operations, mut generated_ids, .. } =
             self.operations(operations)?;
-        for operation in &mut operations {
+        // Only a reserved ID can go into a `GENERATED ALWAYS` key, so the leader must know them.
+        let has_identity_key = has_counted_identity(&self.state.catalog(), self.collection);
+        for (position, operation) in (0..).zip(&mut operations) {
             if let Some(id) = self.ids.document_id(&operation.id) {
+                generated_ids.extend(has_identity_key.then_some(position));
                 operation.id.clone_from(id);
             }
             self.check_rights(operation)?;
@@ -281,6 +284,7 @@ impl ChangeWriter<'_> {
         let transaction = write.transaction.get_or_insert_default();
         // First, so that a refusal names them by their places in the change.
         transaction.operations.splice(0..0, operations);
+        generated_ids.sort_unstable();
         transaction.generated_ids = generated_ids;
         let command = proto::Command { op: Some(Op::System(write)), ..Default::default() };
         let caller = self.caller.for_next_write();

@@ -32,6 +32,13 @@ impl OverlayWriter<'_> {
             let old = self.read_old_row(table, existing.as_ref())?;
             self.meter.spend(estimate_parse_steps(&sent.fields))?;
             let mut fields = parse_fields(sent)?;
+            if let Some(zone) = self.find_request_zone()? {
+                let is_new_key = old.is_none() && !origin.insert_options().is_id_generated;
+                let id = is_new_key.then_some(sent.id.as_str());
+                table
+                    .resolve_local_times(&mut fields, id, &zone, self.stamp.time_ms)
+                    .map_err(refuse_sql)?;
+            }
             table.resolve_relative_times(&mut fields, self.stamp.time_ms);
             let row = self.describe_write((target, table), (&sent.id, &fields), old, origin)?;
             let conflict = describe_conflict(table, &row, origin.insert_options());
@@ -108,7 +115,7 @@ impl OverlayWriter<'_> {
         // Keep the ID if the caller chose it, it came from the integer ID counter, or the table is
         // schemaless. Otherwise the primary key's default or a trigger provides the ID.
         let has_id = !options.is_id_generated || uses_id_counter || definition.is_schemaless;
-        // Only an update of the primary key through `/rest/v1` has the ID among its fields.
+        // The ID is among the fields if `/rest/v1` updates it, or has sent it as a local time.
         let id = fields.get("id").and_then(Value::as_str).unwrap_or(id);
         // Apply the conversion limit of reads too, so that no unreadable row is stored.
         let mut limit = limit_conversion();

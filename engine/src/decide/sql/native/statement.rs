@@ -4,7 +4,7 @@
 //! suspended there. A request is one statement, except that each operation of a transaction is one.
 
 use aerodb_proto::Refusal;
-use aerodb_sql::{OpenStatement, RowOperation, SessionZone, SqlMeter, SqlResult, SqlSession};
+use aerodb_sql::{OpenStatement, RowOperation, SqlMeter, SqlResult, SqlSession};
 
 use crate::catalog::sql::SQL_ERROR;
 use crate::decide::change::DocumentPatch;
@@ -159,11 +159,9 @@ impl OverlayWriter<'_> {
         &mut self,
         run: impl FnOnce(&mut SqlSession<'_>, &mut OpenStatement) -> SqlResult<()>,
     ) -> Result<(), DecideError> {
+        let zone = self.find_request_zone()?;
         let state = &mut self.overlay.sql;
         let mut statement = state.native.statement.take().unwrap_or_else(NativeStatement::create);
-        let zone = state.request_settings.as_ref().and_then(|settings| settings.get("timezone"));
-        let zone =
-            zone.map(|name| SessionZone::find(name)).transpose().map_err(super::refuse_sql)?;
         let is_auth_service = state.native.writes_user && statement.host.requested.is_none();
         let mut writer = OverlayWriter { overlay: &mut *self.overlay, ..*self };
         if is_auth_service {

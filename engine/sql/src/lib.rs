@@ -20,6 +20,7 @@ mod error;
 mod bind;
 mod builtins;
 mod catalog;
+mod expression_keys;
 pub mod fuzzing;
 mod host;
 mod limits;
@@ -48,6 +49,7 @@ pub use builtins::{BuiltInSignature, list_built_in_signatures};
 pub use builtins::{HIDDEN_PASSWORD_HASH, is_identity_setting};
 pub use catalog::{ConditionInputs, SqlCatalog, SqlFunction, SqlTrigger};
 pub use error::{ErrorCause, ErrorKind, ErrorReport, SourcePosition, SqlError, SqlResult};
+pub use expression_keys::ExpressionKey;
 pub use host::{
     CascadeAction, HttpRequest, RowOperation, ScanCondition, ScanOperator, ScanOrder, ScanPage,
     ScanRequest, ScanSearch, SearchKind, SqlCaller, SqlHost, StoredRow, TableField,

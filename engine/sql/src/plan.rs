@@ -669,6 +669,8 @@ impl ModifyPlan {
 pub(crate) struct ConflictPlan {
     /// The unique indexes that `ON CONFLICT` checks, as positions in the table's index list.
     pub(crate) indexes: Vec<usize>,
+    /// The constraints without an index that it checks, as positions in the table's key searches.
+    pub(crate) searches: Vec<usize>,
     /// The `WHERE` of the conflict target. A conflict in a partial index counts only if both the
     /// proposed and the existing row satisfy it.
     pub(crate) predicate: Vec<BoundExpr>,

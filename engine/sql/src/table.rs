@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use crate::expression_keys::{ExpressionKey, KeySearch};
 use crate::syntax::definitions::parse_standalone;
 use crate::syntax::program::ProgramSyntax;
 use crate::syntax::tokens::tokenize;
@@ -29,6 +30,17 @@ pub struct TableDefinition {
     pub indexes: Vec<IndexDefinition>,
     /// The columns whose domain is checked before triggers run. `checks` applies it again later.
     pub domain_columns: Vec<DomainColumn>,
+    /// The unique and exclusion constraints that `indexes` lacks, or does not describe fully.
+    pub expression_keys: Vec<ExpressionKey>,
+    /// Whether its rows belong to partitions.
+    pub is_partitioned: bool,
+}
+
+impl TableDefinition {
+    /// Whether an index enforces the constraint `name`.
+    pub fn has_unique_index(&self, name: &str) -> bool {
+        self.indexes.iter().any(|index| index.name == name && index.kind != IndexKind::Plain)
+    }
 }
 
 /// A column whose type is a domain, or an array of one.
@@ -107,6 +119,8 @@ pub struct SqlTable {
     pub(crate) sources: Vec<Option<ProgramSyntax>>,
     /// The check constraints, sorted by name, which is the order in which PostgreSQL tests them.
     pub(crate) checks: Vec<(String, ProgramSyntax)>,
+    /// One for each of the `expression_keys` without an index.
+    pub(crate) key_searches: Vec<KeySearch>,
     /// Whether its rows come from the system catalog instead of the host.
     pub(crate) is_system: bool,
     /// Whether its rows are kept by the session instead of the host.
@@ -142,12 +156,18 @@ impl SqlTable {
         checks.sort_by(|a, b| a.0.cmp(&b.0));
         let field_types =
             row_type.fields.iter().map(|(_, field_type)| field_type.clone()).collect();
+        let keys = definition.expression_keys.iter();
+        let key_searches = keys
+            .filter(|key| !definition.has_unique_index(&key.name))
+            .map(|key| KeySearch::new(&definition, key, |source| parse(source, &names)))
+            .collect::<SqlResult<_>>()?;
         let column_fields = (0..definition.columns.len()).map(TableField::Column).collect();
         Ok(Self {
             definition,
             row_type,
             field_types,
             column_fields,
+            key_searches,
             sources,
             checks,
             is_system: false,

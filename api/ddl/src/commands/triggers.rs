@@ -87,9 +87,27 @@ impl DefinitionReader {
         key: &ObjectKey,
         is_enabled: bool,
     ) -> SqlResult<()> {
+        if !is_enabled && cursor.is_at("all") {
+            self.check_no_key_actions(key)?;
+        }
         let is_all = cursor.eat_any(&["all", "user"]).is_some();
         let name = (!is_all).then(|| cursor.read_name()).transpose()?;
         self.switch_named_triggers(key, name, is_enabled)
+    }
+
+    /// In PostgreSQL, `DISABLE TRIGGER ALL` also suspends foreign keys. Here they stay in force, so
+    /// a script that reloads the table would delete or change the referencing rows.
+    fn check_no_key_actions(&self, target: &ObjectKey) -> SqlResult<()> {
+        let writes_rows = |action: &str| !["no action", "restrict"].contains(&action);
+        for key in self.model.tables.values().flat_map(|table| &table.foreign_keys) {
+            if key.table == *target && (writes_rows(&key.on_delete) || writes_rows(&key.on_update))
+            {
+                let what = format!("disabling the actions of foreign key \"{}\"", key.name);
+                let advice = "Use DISABLE TRIGGER USER, or drop the key and add it again.";
+                return Err(refuse(&what, advice));
+            }
+        }
+        Ok(())
     }
 
     /// Enables or disables one trigger, or without a name all that do not stand for rules.

@@ -51,9 +51,7 @@ pub(super) fn adapt_constraints(
         add_lookup_index(model, table, index, &mut translation.native);
         if needs_trigger {
             translation.row_constraints.push(index.name.clone());
-            let text = "a trigger enforces it by searching the table, and ON CONFLICT cannot \
-                            use it";
-            let mut text = text.to_owned();
+            let mut text = "a trigger enforces it by searching the table".to_owned();
             text.extend(
                 (index.timing != ConstraintTiming::Immediate).then_some("; it is never deferred"),
             );

@@ -137,6 +137,7 @@ impl QueryBinder<'_> {
     ) -> SqlResult<BoundFrom> {
         with_stack(|| match from {
             FromSyntax::Table(name, alias, position) => {
+                self.check_only(name, *position)?;
                 let bound =
                     self.bind_table(name, alias.as_ref()).map_err(|error| error.at(*position))?;
                 self.note_relation(alias.as_ref().map(|alias| alias.columns.len()), *position);
@@ -149,6 +150,7 @@ impl QueryBinder<'_> {
                 } else {
                     clause_start
                 });
+                self.locks_next_query = self.is_locked(alias.as_ref().map_or("", |it| &it.name));
                 let output = self.bind_statement(query, false)?;
                 self.scopes.extend(hidden_scopes);
                 let base =
@@ -241,6 +243,29 @@ impl QueryBinder<'_> {
         Ok((plan, NameScope::from_relation(relation)))
     }
 
+    /// A locking clause such as `FOR UPDATE` covers the relation that its `OF` names, or all of
+    /// them.
+    fn is_locked(&self, relation: &str) -> bool {
+        self.locks.iter().any(|of| of.as_deref().is_none_or(|of| of == relation))
+    }
+
+    /// Refuses `ONLY` before a partitioned table, which stores the rows of its partitions itself.
+    pub(super) fn check_only(
+        &self,
+        name: &QualifiedName,
+        position: crate::SourcePosition,
+    ) -> SqlResult<()> {
+        if self.program.summary.only_relations.contains(&(name.clone(), position))
+            && self.catalog.find_table(name, self.path).is_ok_and(|it| it.definition.is_partitioned)
+        {
+            refuse!(
+                "ONLY on a partitioned table",
+                "It would match no row. Remove it to include the partitions."
+            );
+        }
+        Ok(())
+    }
+
     /// Resolves `name` as a CTE, a temporary or transition table, a view or a table, in that order.
     fn bind_table(
         &mut self,
@@ -274,6 +299,7 @@ impl QueryBinder<'_> {
         if temporary.is_none()
             && let Some(view) = catalog.find_view(name, self.path)
         {
+            self.locks_next_query = self.is_locked(alias.map_or(&name.name, |it| &it.name));
             return self.bind_view(view, alias);
         }
         let table = match temporary.map_or_else(|| catalog.find_readable_table(name, self.path), Ok)
@@ -292,10 +318,8 @@ impl QueryBinder<'_> {
         } else {
             self.system_columns.push((relation.marker, SystemColumn::RowKey));
         }
-        // A locking clause such as `FOR UPDATE` covers the table that its `OF` names, or all tables
-        // if it has no `OF`. A locked table is scanned as for an update.
-        let is_locked =
-            self.locks.iter().any(|of| of.as_ref().is_none_or(|of| *of == relation.name));
+        // A locked table is scanned as for an update.
+        let is_locked = self.is_locked(&relation.name);
         Ok((
             scan_table(
                 table,

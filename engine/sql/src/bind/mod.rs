@@ -13,6 +13,7 @@ mod blind_writes;
 mod bodies;
 mod call;
 mod column_names;
+mod conflict_target;
 mod definitions;
 mod expr;
 mod field_uses;
@@ -146,6 +147,8 @@ struct QueryBinder<'a> {
     merge_action_slot: Option<usize>,
     /// The locking clauses of the innermost query, each with the table that its `OF` names, if any.
     locks: Vec<Option<String>>,
+    /// A locking clause covers the view or subquery that is bound next, and so all its tables.
+    locks_next_query: bool,
     /// The slot that holds the row of the latest `SET (a, b) = row`.
     assigned_row: Option<BoundExpr>,
     /// The name of the domain of each slot that is known to have one.
@@ -311,6 +314,7 @@ impl<'a> QueryBinder<'a> {
             volatile_functions: Vec::new(),
             merge_action_slot: None,
             locks: Vec::new(),
+            locks_next_query: false,
             assigned_row: None,
             slot_domains: BTreeMap::new(),
             slot_count: 0,

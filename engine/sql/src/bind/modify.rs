@@ -4,15 +4,15 @@
 //! values to assign for each. `RETURNING` is a projection above it. `merge` reuses these steps for
 //! its actions.
 
+use super::conflict_target::ConflictTarget;
 use super::from::{BoundFrom, join};
 use super::parts::assign_whole;
 use super::system_columns::SystemColumn;
 use super::write_targets::BoundTarget;
 use super::{NameScope, QueryBinder, QueryOutput};
 use crate::plan::*;
-use crate::syntax::program::NameConflict;
 use crate::syntax::tree::*;
-use crate::{IndexKind, RowOperation, SqlResult, SqlTable, SqlType, TableField, sqlstate};
+use crate::{RowOperation, SqlResult, SqlTable, SqlType, TableField, sqlstate};
 
 /// The values of `INSERT`, where `None` is `DEFAULT`.
 pub(super) type InsertedRows = Vec<Vec<Option<BoundExpr>>>;
@@ -82,6 +82,7 @@ impl QueryBinder<'_> {
         if self.find_row_array(&modify.table).is_some() {
             refuse!("a write to a transition table", "Use a CTE.");
         }
+        self.check_only(&modify.table, modify.position)?;
         self.note_write(modify);
         let name = modify.alias.as_ref().unwrap_or(&modify.table.name);
         let target = self.bind_target(&modify.table, name, &modify.action)?;
@@ -342,22 +343,6 @@ impl QueryBinder<'_> {
         })
     }
 
-    /// Resolves a name in the target list of `ON CONFLICT` to an index field. The name is resolved
-    /// as in an expression, so it can collide with a variable.
-    fn find_conflict_key(&self, table: &SqlTable, name: &str) -> SqlResult<TableField> {
-        // The key of an expression index, such as `lower(email)`, is encoded as a path with `.$`.
-        if name.contains(".$") {
-            return Ok(TableField::Undeclared(name.to_owned()));
-        }
-        let field = table.find_field(name)?;
-        if self.program.name_conflict == NameConflict::Error
-            && self.program.find_variable(self.variable_scope, None, name).is_some()
-        {
-            bail!("42702", "column reference \"{name}\" is ambiguous: it is also a variable");
-        }
-        Ok(field)
-    }
-
     /// Binds `ON CONFLICT`: finds the unique indexes that it targets, and binds `DO UPDATE` with
     /// the proposed row in scope as `excluded`.
     fn bind_conflict(
@@ -367,36 +352,12 @@ impl QueryBinder<'_> {
         target: &NameScope,
     ) -> SqlResult<ConflictPlan> {
         let table = &plan.table;
-        let fields = conflict
-            .columns
-            .iter()
-            .map(|name| self.find_conflict_key(table, name))
-            .collect::<SqlResult<Vec<_>>>()?;
-        let unique = table
-            .definition
-            .indexes
-            .iter()
-            .enumerate()
-            .filter(|(_, index)| index.kind != IndexKind::Plain);
-        let matching = unique.filter(|(_, index)| match &conflict.constraint {
-            Some(name) => index.name == *name,
-            None => {
-                fields.is_empty()
-                    || fields.iter().all(|it| index.fields.contains(it))
-                        && index.fields.iter().all(|it| fields.contains(it))
-                        && (conflict.predicate.is_some() || !index.is_partial)
-            }
-        });
-        let indexes: Vec<_> = matching.map(|(at, _)| at).collect();
-        if indexes.is_empty() && (conflict.constraint.is_some() || !fields.is_empty()) {
-            bail!(
-                if fields.is_empty() { "42704" } else { "42P10" },
-                "there is no unique constraint matching the ON CONFLICT specification"
-            );
-        }
+        let ConflictTarget { indexes, searches } =
+            self.bind_conflict_target(table, conflict, target)?;
         let (excluded, mut scope) = (self.allocate_table(table, "excluded")?, target.clone());
         let mut bound = ConflictPlan {
             indexes,
+            searches,
             predicate: Vec::new(),
             excluded_base: excluded.base,
             assignments: None,
@@ -405,7 +366,7 @@ impl QueryBinder<'_> {
         // The predicates of partial indexes are unknown here. If several match, the executor tests
         // the clause's `WHERE` on the conflicting rows instead.
         let partial = bound.indexes.iter().filter(|at| table.definition.indexes[**at].is_partial);
-        if partial.count() > 1 {
+        if partial.count() + bound.searches.len() > 1 {
             self.scopes.push(target.clone());
             bound.predicate =
                 self.bind_condition(conflict.predicate.as_ref(), "argument of WHERE")?;

@@ -2,8 +2,9 @@
 //! reads with its owner's rights.
 
 use super::{QueryFrame, RowSink};
+use crate::catalog::TriggerAction;
 use crate::plan::{BarrierPlan, ViewUse};
-use crate::{SqlResult, SqlSession};
+use crate::{RowOperation, SqlResult, SqlSession, SqlTable};
 
 impl<'a> SqlSession<'a> {
     /// Checks that the current role has the privileges that the statement needs on each view.
@@ -39,6 +40,27 @@ impl<'a> SqlSession<'a> {
                     error.hint = Some("Read it as a user, or set security_invoker.".to_owned());
                     error
                 })?;
+            }
+        }
+        Ok(())
+    }
+
+    /// No table is checked before an `INSTEAD OF` trigger runs, so a caller with limited rights
+    /// needs the permission to call its function if that is `SECURITY DEFINER`.
+    pub(super) fn authorize_instead_triggers(
+        &self,
+        view: &SqlTable,
+        operation: RowOperation,
+    ) -> SqlResult<()> {
+        for trigger in self.catalog.triggers(view).iter().filter(|it| it.fires_on(operation)) {
+            if let TriggerAction::Function(key) = &trigger.action
+                && self
+                    .catalog
+                    .find_trigger_function(key)
+                    .is_some_and(|it| it.syntax.options.is_definer)
+                && !self.is_in_definer()
+            {
+                self.host.authorize_definer()?;
             }
         }
         Ok(())

@@ -9,6 +9,7 @@
 //! [`SqlSession::finish_statement`] then runs foreign key actions, constraint checks and AFTER
 //! triggers. Rows that do not come from SQL take the same steps, through [`typed_rows`].
 
+mod conflicts;
 mod generated;
 mod inputs;
 mod merge;
@@ -444,28 +445,7 @@ impl SqlSession<'_> {
         }
         let table = write.table;
         let proposed = write.new.as_deref().unwrap_or_default();
-        let mut existing = None;
-        for &index in &conflict.indexes {
-            let found = if table.is_temporary {
-                self.temporary.find_conflict(table, index, proposed, &mut self.meter)?
-            } else {
-                self.host.find_conflict(table, index, proposed, &mut self.meter)?
-            };
-            let Some(row) = found else { continue };
-            // A conflict in a partial index counts only if both rows satisfy the `WHERE` clause of
-            // the conflict target.
-            let mut is_target = true;
-            if table.definition.indexes[index].is_partial {
-                for values in [proposed, &row.values[..]] {
-                    frame.restore(base.., values.iter().cloned());
-                    is_target &= self.test_all(frame, &conflict.predicate)?;
-                }
-            }
-            if is_target {
-                existing = Some(row);
-                break;
-            }
-        }
+        let existing = self.find_conflicting_row(frame, base, conflict, table, proposed)?;
         let mut expected_writes = self.write_count;
         let stored = match (existing, &conflict.assignments) {
             (None, _) => Some(self.store_write(write, &mut expected_writes, &mut frame.events)?),

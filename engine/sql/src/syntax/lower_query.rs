@@ -393,7 +393,6 @@ impl TreeLowering<'_> {
             alias.as_ref().map(|it| this.lower_alias(it)).transpose()
         };
         let (calls, alias, has_ordinality) = match relation {
-            // `ONLY` is ignored, because there is no table inheritance.
             TableFactor::Table {
                 name,
                 alias,
@@ -405,7 +404,7 @@ impl TreeLowering<'_> {
                 json_path,
                 sample,
                 index_directives,
-                inheritance: _,
+                inheritance,
             } => {
                 refuse_foreign!(with_hints, version, partitions, json_path, index_directives);
                 refuse_clauses(&[(sample.is_some(), "TABLESAMPLE")], "Filter on random().")?;
@@ -415,6 +414,9 @@ impl TreeLowering<'_> {
                         "Use row_number().",
                     )?;
                     let (name, position) = (self.lower_table_name(name)?, self.position);
+                    if matches!(inheritance, Some(ast::TableInheritance::Only { .. })) {
+                        self.summary.only_relations.insert((name.clone(), position));
+                    }
                     return Ok(FromSyntax::Table(name, lower_alias(self, alias)?, position));
                 };
                 refuse_foreign!(settings);
@@ -555,6 +557,13 @@ impl TreeLowering<'_> {
         items.map(|items| self.lower_all(items, Self::lower_item)).transpose()
     }
 
+    fn lower_conflict_key(&mut self, key: &ast::Ident) -> SqlResult<String> {
+        if key.value.starts_with(super::rewrite::KEY_EXPRESSION) {
+            return Ok(key.value.clone());
+        }
+        self.lower_ident(key)
+    }
+
     fn lower_conflict(&mut self, on: &ast::OnInsert) -> SqlResult<ConflictSyntax> {
         let ast::OnInsert::OnConflict(ast::OnConflict { conflict_target, action }) = on else {
             refuse!("ON DUPLICATE KEY", "Use ON CONFLICT.");
@@ -564,7 +573,7 @@ impl TreeLowering<'_> {
             None => (Vec::new(), None),
             Some(ast::ConflictTarget::Columns { columns, predicate: condition }) => {
                 predicate = condition.as_ref().map(|it| self.lower_expr(it)).transpose()?;
-                (self.lower_all(columns, Self::lower_ident)?, None)
+                (self.lower_all(columns, Self::lower_conflict_key)?, None)
             }
             Some(ast::ConflictTarget::OnConstraint(name)) => {
                 (Vec::new(), Some(self.lower_column(name)?))

@@ -12,6 +12,8 @@ use super::tokens::TokenCursor;
 pub(crate) const VARIADIC_ARGUMENT: &str = "variadic argument";
 /// The field that stands for the `*` of `(row).*`.
 pub(crate) const ALL_FIELDS: &str = "all fields";
+/// Precedes the source of an expression in the target list of `ON CONFLICT`.
+pub(crate) const KEY_EXPRESSION: &str = "key expression ";
 const LOCK_STRENGTHS: [&str; 4] = ["for update", "for share", "for no key update", "for key share"];
 
 /// The source of `tokens`, without comments.
@@ -149,7 +151,7 @@ fn read_replacement(cursor: &mut TokenCursor<'_>) -> Option<Vec<Token>> {
     }
     let mut ahead = cursor.clone();
     ahead.eat("on conflict");
-    let keys = ahead.read_group(read_index_key).ok()?;
+    let keys = ahead.read_group(read_conflict_key).ok()?;
     *cursor = ahead;
     let mut tokens = vec![Token::make_keyword("ON"), Token::make_keyword("CONFLICT")];
     for (at, key) in keys.iter().enumerate() {
@@ -159,9 +161,17 @@ fn read_replacement(cursor: &mut TokenCursor<'_>) -> Option<Vec<Token>> {
     Some(tokens)
 }
 
+/// Reads an item of a conflict target, as a column's name or a [`KEY_EXPRESSION`].
+fn read_conflict_key(cursor: &mut TokenCursor<'_>) -> crate::SqlResult<String> {
+    match cursor.take_until(&[",", ")"]) {
+        tokens @ ([] | [_]) => TokenCursor::new(tokens).read_name(),
+        tokens => Ok(format!("{KEY_EXPRESSION}{}", write_tokens(tokens))),
+    }
+}
+
 /// Reads a column, or `lower`, `upper` or `trim` of one, as the path of an index field such as
 /// `email.$lower`.
-fn read_index_key(cursor: &mut TokenCursor<'_>) -> crate::SqlResult<String> {
+pub(crate) fn read_index_key(cursor: &mut TokenCursor<'_>) -> crate::SqlResult<String> {
     let mut openings = Vec::new();
     while let Some(opening) = cursor.eat_any(&["(", "lower (", "upper (", "trim (", "btrim ("]) {
         // Keep only the function name, which is empty for a plain parenthesis. `btrim` becomes
@@ -176,5 +186,6 @@ fn read_index_key(cursor: &mut TokenCursor<'_>) -> crate::SqlResult<String> {
             path = format!("{path}.${function}");
         }
     }
+    cursor.expect_end()?;
     Ok(path)
 }

@@ -40,6 +40,8 @@ pub(crate) struct SyntaxSummary {
     pub(crate) has_writes: bool,
     /// The tables, views and CTEs that the SQL names.
     pub(crate) relations: BTreeSet<QualifiedName>,
+    /// The relations that follow `ONLY`, and where they do.
+    pub(crate) only_relations: BTreeSet<(QualifiedName, SourcePosition)>,
     /// The temporary tables that it creates.
     pub(crate) temporary_tables: BTreeSet<String>,
     /// Whether it has `EXECUTE`, which can compute any name.

@@ -6,11 +6,12 @@ use std::sync::Arc;
 
 use aerodb_proto::{
     Collection, Index, IndexState, SqlColumn, SqlColumnSource, SqlDeferral, SqlForeignKey,
-    SqlTableSchema,
+    SqlIndexKey, SqlTableDeclaration, SqlTableSchema,
 };
+use aerodb_sql::names::quote_always;
 use aerodb_sql::{
-    ColumnDefinition, ColumnSource, DomainColumn, ErrorKind, IndexDefinition, IndexKind,
-    SqlCatalog, SqlError, SqlResult, SqlTable, SqlType, TableDefinition, TableField,
+    ColumnDefinition, ColumnSource, DomainColumn, ErrorKind, ExpressionKey, IndexDefinition,
+    IndexKind, SqlCatalog, SqlError, SqlResult, SqlTable, SqlType, TableDefinition, TableField,
 };
 
 use super::errors::with_hint;
@@ -292,7 +293,34 @@ impl TableDraft {
             }
         }
         draft.add_indexes(&collection.indexes);
+        if let Some(declaration) = stored.and_then(|table| table.declaration.as_ref()) {
+            draft.add_declaration(declaration);
+        }
         Ok(draft)
+    }
+
+    /// Adds what only the declaration records, from feature level 10.
+    fn add_declaration(&mut self, declaration: &SqlTableDeclaration) {
+        let definition = &mut self.definition;
+        definition.is_partitioned = declaration.partitioning.is_some();
+        let render = |key: &SqlIndexKey| {
+            if key.is_expression { key.source.clone() } else { quote_always(&key.source) }
+        };
+        for index in
+            declaration.indexes.iter().filter(|it| it.is_unique || !it.operators.is_empty())
+        {
+            if index.keys.iter().any(|key| key.is_expression)
+                || !definition.has_unique_index(&index.name)
+            {
+                definition.expression_keys.push(ExpressionKey {
+                    name: index.name.clone(),
+                    expressions: index.keys.iter().map(render).collect(),
+                    operators: index.operators.clone(),
+                    predicate: index.condition.clone(),
+                    has_equal_nulls: index.has_equal_nulls,
+                });
+            }
+        }
     }
 
     /// Adds a nullable column without a default.
@@ -442,7 +470,9 @@ impl TableDraft {
                 {
                     return Some(TableField::Column(at));
                 }
-                let expression = has_key_function(path).then(|| path.to_owned());
+                let is_unique_path = index.unique && path.contains('.');
+                let expression =
+                    (has_key_function(path) || is_unique_path).then(|| path.to_owned());
                 expression
                     .map(TableField::Undeclared)
                     .or_else(|| layout.find_column(definition, path))

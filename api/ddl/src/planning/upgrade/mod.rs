@@ -104,6 +104,11 @@ fn upgrade_records(old: &StoredState<'_>) -> SqlResult<CatalogUpgrade> {
         let record = old.find_record(name).filter(|it| is_table_outdated(name, it));
         let Some(mut record) = record.cloned() else { continue };
         encoder.complete_table(key, &mut record)?;
+        if let Some(current) = &derived.collection.sql_table {
+            // Earlier versions stored these only under `aerodb.postgres_rules`.
+            record.implied_keys.clone_from(&current.implied_keys);
+            record.domain_columns.clone_from(&current.domain_columns);
+        }
         let mut new = NewTranslation::new(&derived.translation, model.list_policies_on(key));
         match &record.translation {
             Some(recorded) => keep_constraints(&mut new.plan, decode_translation(name, recorded)),

@@ -175,6 +175,7 @@ impl<'a> SqlSession<'a> {
         let is_delete = plan.operation == RowOperation::Delete;
         let mut write = self.prepare_write(&plan.table, old, (!is_delete).then_some(fields))?;
         if plan.has_instead_trigger {
+            self.authorize_instead_triggers(&plan.table, plan.operation)?;
             let is_kept = self.run_before_triggers(&mut write)?;
             return Ok(if is_kept { write.new.or(write.old.map(|old| old.values)) } else { None });
         }

@@ -12,7 +12,8 @@ use crate::plan::{BoundExpr, ConflictPlan};
 use crate::regex::ActiveRegex;
 use crate::run::QueryFrame;
 use crate::{
-    RowOperation, SessionState, SqlResult, SqlSession, SqlTable, SqlValue, StoredRow, TableField,
+    IndexKind, RowOperation, SessionState, SqlResult, SqlSession, SqlTable, SqlValue, StoredRow,
+    TableField,
 };
 
 /// A change of one row.
@@ -31,8 +32,8 @@ pub struct RowWrite {
 /// The `ON CONFLICT` clause of an inserted row.
 #[derive(Debug)]
 pub struct RowConflict {
-    /// The position of the unique index in the table's index list.
-    pub index: usize,
+    /// The name of the unique constraint.
+    pub constraint: String,
     /// The columns that the existing row takes from the proposed one. `None` is `DO NOTHING`.
     pub updated: Option<Vec<usize>>,
 }
@@ -45,8 +46,13 @@ impl RowConflict {
             let value = BoundExpr::slot(excluded_base + at, table.field_types[at].clone());
             (TableField::Column(at), Some(value))
         };
+        let mut indexes = table.definition.indexes.iter();
+        let index =
+            indexes.position(|it| it.name == self.constraint && it.kind != IndexKind::Plain);
+        let search = table.key_searches.iter().position(|it| it.name == self.constraint);
         ConflictPlan {
-            indexes: vec![self.index],
+            indexes: index.into_iter().collect(),
+            searches: search.into_iter().collect(),
             predicate: Vec::new(),
             excluded_base,
             assignments: self.updated.map(|columns| columns.into_iter().map(assign).collect()),

@@ -1,9 +1,11 @@
 //! Converts the documents of a native request to the typed rows that the interpreter writes.
 
 use aerodb_proto::{FEATURE_LEVEL_10, NewDocument};
+use aerodb_sql::names::quote_always;
 use aerodb_sql::{
-    ColumnSource, ConversionCharge, IndexDefinition, IndexKind, RowConflict, RowWrite, SqlError,
-    SqlResult, SqlValue, StoredRow, TableField, contain_panics, limit_conversion, sqlstate,
+    ColumnSource, ConversionCharge, ExpressionKey, IndexDefinition, IndexKind, RowConflict,
+    RowWrite, SqlError, SqlResult, SqlValue, StoredRow, TableField, contain_panics,
+    limit_conversion, sqlstate,
 };
 
 use super::{InsertOptions, RequestedRow, WriteOrigin, refuse_sql};
@@ -208,7 +210,7 @@ fn describe_conflict(
     let Some(on_conflict) = options.on_conflict else { return Ok(None) };
     let columns = on_conflict.columns.iter().map(|name| table.table.find_field(name));
     let columns = columns.collect::<SqlResult<Vec<_>>>()?;
-    let is_target = |index: &IndexDefinition| {
+    let is_target = |index: &&IndexDefinition| {
         if columns.is_empty() {
             return index.kind == IndexKind::Primary;
         }
@@ -217,7 +219,19 @@ fn describe_conflict(
             && index.fields.len() == columns.len()
             && index.fields.iter().all(|field| columns.contains(field))
     };
-    let Some(index) = table.table.definition.indexes.iter().position(is_target) else {
+    let is_searched_target = |key: &&ExpressionKey| {
+        key.operators.is_empty()
+            && key.predicate.is_none()
+            && key.expressions.len() == columns.len()
+            && key
+                .expressions
+                .iter()
+                .all(|key| on_conflict.columns.iter().any(|it| quote_always(it) == *key))
+    };
+    let definition = &table.table.definition;
+    let index = definition.indexes.iter().find(is_target).map(|index| &index.name);
+    let searched = definition.expression_keys.iter().find(is_searched_target).map(|key| &key.name);
+    let Some(constraint) = index.or(searched).cloned() else {
         if columns.is_empty() {
             return Ok(None);
         }
@@ -231,7 +245,7 @@ fn describe_conflict(
         _ => None,
     });
     let updated = (!on_conflict.ignores_duplicates).then(|| sent.collect());
-    Ok(Some(RowConflict { index, updated }))
+    Ok(Some(RowConflict { constraint, updated }))
 }
 
 pub(super) fn parse_fields(document: &NewDocument) -> Result<Value, DecideError> {

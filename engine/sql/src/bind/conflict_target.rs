@@ -1,0 +1,134 @@
+//! Finds the unique and exclusion constraints that the target of `ON CONFLICT` means.
+
+use super::{NameScope, QueryBinder};
+use crate::names::quote_always;
+use crate::plan::BoundExpr;
+use crate::syntax::definitions::parse_standalone;
+use crate::syntax::program::NameConflict;
+use crate::syntax::rewrite::{KEY_EXPRESSION, read_index_key};
+use crate::syntax::tokens::{TokenCursor, tokenize};
+use crate::syntax::tree::{ConflictSyntax, QueryBody};
+use crate::{IndexKind, SqlResult, SqlTable, TableField, sqlstate};
+
+/// The constraints in which an upsert looks for a conflict.
+pub(super) struct ConflictTarget {
+    /// Positions in the table's index list.
+    pub(super) indexes: Vec<usize>,
+    /// Positions in its list of key searches.
+    pub(super) searches: Vec<usize>,
+}
+
+fn has_same_items<T: PartialEq>(left: &[T], right: &[T]) -> bool {
+    left.iter().all(|it| right.contains(it)) && right.iter().all(|it| left.contains(it))
+}
+
+impl QueryBinder<'_> {
+    /// `scope` has the table's row.
+    pub(super) fn bind_conflict_target(
+        &mut self,
+        table: &SqlTable,
+        conflict: &ConflictSyntax,
+        scope: &NameScope,
+    ) -> SqlResult<ConflictTarget> {
+        let names = match &conflict.constraint {
+            Some(name) => Some(vec![name.as_str()]),
+            None if conflict.columns.is_empty() => None,
+            None => Some(self.infer_constraints(table, conflict, scope)?),
+        };
+        let is_meant = |name: &str| names.as_ref().is_none_or(|names| names.contains(&name));
+        let indexes = table.definition.indexes.iter().enumerate();
+        let indexes = indexes.filter(|(_, it)| it.kind != IndexKind::Plain && is_meant(&it.name));
+        let searches = table.key_searches.iter().enumerate().filter(|(_, it)| is_meant(&it.name));
+        if conflict.update.is_some() && searches.clone().any(|(_, it)| it.is_exclusion) {
+            bail!(
+                sqlstate::WRONG_OBJECT_TYPE,
+                "ON CONFLICT DO UPDATE not supported with exclusion constraints"
+            );
+        }
+        let target = ConflictTarget {
+            indexes: indexes.map(|(at, _)| at).collect(),
+            searches: searches.map(|(at, _)| at).collect(),
+        };
+        if names.is_some() && target.indexes.is_empty() && target.searches.is_empty() {
+            let code = if conflict.constraint.is_some() {
+                sqlstate::UNDEFINED_OBJECT
+            } else {
+                sqlstate::INVALID_COLUMN_REFERENCE
+            };
+            bail!(code, "there is no unique constraint matching the ON CONFLICT specification");
+        }
+        Ok(target)
+    }
+
+    /// The names of the unique constraints whose keys are those of the target list.
+    fn infer_constraints<'t>(
+        &mut self,
+        table: &'t SqlTable,
+        conflict: &ConflictSyntax,
+        scope: &NameScope,
+    ) -> SqlResult<Vec<&'t str>> {
+        let fields = conflict.columns.iter().map(|name| self.find_conflict_key(table, name));
+        let fields = fields.collect::<SqlResult<Vec<_>>>()?;
+        let allows_partial = conflict.predicate.is_some();
+        let indexes = table.definition.indexes.iter().filter(|index| {
+            index.kind != IndexKind::Plain
+                && (allows_partial || !index.is_partial)
+                && has_same_items(&index.fields, &fields)
+        });
+        let mut names: Vec<_> = indexes.map(|index| index.name.as_str()).collect();
+        if !names.is_empty() && (!allows_partial || table.key_searches.is_empty()) {
+            return Ok(names);
+        }
+        let to_source = |name: &String| {
+            name.strip_prefix(KEY_EXPRESSION).map_or_else(|| quote_always(name), str::to_owned)
+        };
+        let sources: Vec<_> = conflict.columns.iter().map(to_source).collect();
+        let wanted = self.bind_keys(&sources, scope)?;
+        for key in &table.definition.expression_keys {
+            if key.operators.is_empty()
+                && (allows_partial || key.predicate.is_none())
+                && self
+                    .bind_keys(&key.expressions, scope)
+                    .is_ok_and(|it| has_same_items(&it, &wanted))
+            {
+                names.push(&key.name);
+            }
+        }
+        Ok(names)
+    }
+
+    /// Binds expressions over the row in `scope`, only to compare them.
+    fn bind_keys(&mut self, sources: &[String], scope: &NameScope) -> SqlResult<Vec<BoundExpr>> {
+        let program = parse_standalone(&tokenize(&sources.join(", "))?, &[])?;
+        let QueryBody::Select(select) = &program.queries[0].0.body else { return Ok(Vec::new()) };
+        let variable_scope = self.variable_scope.take();
+        let recorder = self.recorder.take();
+        let scopes = std::mem::replace(&mut self.scopes, vec![scope.clone()]);
+        let keys = self.bind_items(&select.items);
+        self.scopes = scopes;
+        self.recorder = recorder;
+        self.variable_scope = variable_scope;
+        Ok(keys?.into_iter().map(|(_, key)| key).collect())
+    }
+
+    /// Resolves an item of the target list to an index field. A name is resolved as in an
+    /// expression, so it can collide with a variable.
+    fn find_conflict_key(&self, table: &SqlTable, name: &str) -> SqlResult<TableField> {
+        if let Some(source) = name.strip_prefix(KEY_EXPRESSION) {
+            // An index lists `lower(email)` as `email.$lower`.
+            let path = read_index_key(&mut TokenCursor::new(&tokenize(source)?));
+            let path = path.unwrap_or_else(|_| name.to_owned());
+            return Ok(table.find_field(&path).unwrap_or(TableField::Undeclared(path)));
+        }
+        let field = table.find_field(name)?;
+        if self.program.name_conflict == NameConflict::Error
+            && self.program.find_variable(self.variable_scope, None, name).is_some()
+        {
+            bail!(
+                sqlstate::AMBIGUOUS_COLUMN,
+                "column reference \"{name}\" is ambiguous: it is also a variable"
+            );
+        }
+        Ok(field)
+    }
+}

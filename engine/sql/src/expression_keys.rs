@@ -1,0 +1,69 @@
+//! Unique and exclusion constraints as SQL expressions, for `ON CONFLICT`. A target list is
+//! compared with the expressions. If the host has no index for a constraint, a query finds the
+//! conflict.
+
+use crate::names::quote_always;
+use crate::syntax::definitions::parse_standalone;
+use crate::syntax::program::ProgramSyntax;
+use crate::syntax::tokens::tokenize;
+use crate::{SqlResult, TableDefinition};
+
+/// A constraint that has an expression among its keys, or no index.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ExpressionKey {
+    /// The name of the constraint, and of its index if it has one.
+    pub name: String,
+    /// The SQL of each key.
+    pub expressions: Vec<String>,
+    /// The operator of each key of an exclusion constraint. Empty for a unique one.
+    pub operators: Vec<String>,
+    /// The condition of a partial constraint.
+    pub predicate: Option<String>,
+    /// `NULLS NOT DISTINCT`.
+    pub has_equal_nulls: bool,
+}
+
+/// Finds the row that a proposed one conflicts with.
+#[derive(Debug)]
+pub(crate) struct KeySearch {
+    pub(crate) name: String,
+    pub(crate) is_exclusion: bool,
+    /// This and `keys` have the columns of the proposed row as their variables.
+    pub(crate) predicate: Option<ProgramSyntax>,
+    pub(crate) keys: Vec<ProgramSyntax>,
+    /// Returns the storage key of a conflicting row. Its variables are the values of `keys`.
+    pub(crate) query: ProgramSyntax,
+}
+
+impl KeySearch {
+    /// `parse` parses an expression over a row of `table`.
+    pub(crate) fn new(
+        table: &TableDefinition,
+        key: &ExpressionKey,
+        parse: impl Fn(&str) -> SqlResult<ProgramSyntax>,
+    ) -> SqlResult<Self> {
+        let equals = if key.has_equal_nulls { "is not distinct from" } else { "=" };
+        let mut conditions: Vec<_> = key.predicate.iter().map(|it| format!("({it})")).collect();
+        let mut variables = Vec::new();
+        for (at, expression) in key.expressions.iter().enumerate() {
+            let operator = key.operators.get(at).map_or(equals, String::as_str);
+            let variable = format!("aerodb key {at}");
+            conditions.push(format!("(({expression}) {operator} {})", quote_always(&variable)));
+            variables.push(variable);
+        }
+        let query = format!(
+            "(select ctid from {}.{} where {} limit 1)",
+            quote_always(&table.schema),
+            quote_always(&table.name),
+            conditions.join(" and ")
+        );
+        let variables: Vec<_> = variables.iter().map(String::as_str).collect();
+        Ok(Self {
+            name: key.name.clone(),
+            is_exclusion: !key.operators.is_empty(),
+            predicate: key.predicate.as_deref().map(&parse).transpose()?,
+            keys: key.expressions.iter().map(|it| parse(it)).collect::<SqlResult<_>>()?,
+            query: parse_standalone(&tokenize(&query)?, &variables)?,
+        })
+    }
+}

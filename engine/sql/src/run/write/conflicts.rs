@@ -1,0 +1,86 @@
+//! Finds the existing row that the proposed row of an upsert conflicts with.
+
+use crate::expression_keys::KeySearch;
+use crate::plan::ConflictPlan;
+use crate::run::{QueryContext, QueryFrame};
+use crate::syntax::program::ProgramSyntax;
+use crate::{SqlResult, SqlSession, SqlTable, SqlType, SqlValue, StoredRow};
+
+impl SqlSession<'_> {
+    /// `base` is the first slot of the table's row.
+    pub(super) fn find_conflicting_row(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        base: usize,
+        conflict: &ConflictPlan,
+        table: &SqlTable,
+        proposed: &[SqlValue],
+    ) -> SqlResult<Option<StoredRow>> {
+        // A conflict in a partial constraint counts only if both rows satisfy the `WHERE` clause of
+        // the conflict target.
+        let mut is_targeted = |session: &mut Self, row: &StoredRow| {
+            for values in [proposed, &row.values[..]] {
+                frame.restore(base.., values.iter().cloned());
+                if !session.test_all(frame, &conflict.predicate)? {
+                    return Ok(false);
+                }
+            }
+            SqlResult::Ok(true)
+        };
+        for &index in &conflict.indexes {
+            let found = if table.is_temporary {
+                self.temporary.find_conflict(table, index, proposed, &mut self.meter)?
+            } else {
+                self.host.find_conflict(table, index, proposed, &mut self.meter)?
+            };
+            if let Some(row) = found
+                && (!table.definition.indexes[index].is_partial || is_targeted(self, &row)?)
+            {
+                return Ok(Some(row));
+            }
+        }
+        for search in conflict.searches.iter().map(|at| &table.key_searches[*at]) {
+            // Like an index, the search ignores policies.
+            let was_definer = self.set_definer(true);
+            let found = self.search_key(table, search, proposed);
+            self.set_definer(was_definer);
+            if let Some(row) = found?
+                && (search.predicate.is_none() || is_targeted(self, &row)?)
+            {
+                return Ok(Some(row));
+            }
+        }
+        Ok(None)
+    }
+
+    fn search_key(
+        &mut self,
+        table: &SqlTable,
+        search: &KeySearch,
+        proposed: &[SqlValue],
+    ) -> SqlResult<Option<StoredRow>> {
+        let row_types = &table.field_types;
+        if let Some(predicate) = &search.predicate
+            && !self.evaluate_now(predicate, proposed, row_types)?.0.is_true()
+        {
+            return Ok(None);
+        }
+        let keys = search.keys.iter().map(|key| self.evaluate_now(key, proposed, row_types));
+        let (values, types): (Vec<_>, Vec<_>) = keys.collect::<SqlResult<_>>()?;
+        let (key, _) = self.evaluate_now(&search.query, &values, &types)?;
+        if key.is_null() { Ok(None) } else { self.host.read_row(table, key.str()) }
+    }
+
+    /// Evaluates an expression that sees the statement's earlier rows.
+    fn evaluate_now(
+        &mut self,
+        program: &ProgramSyntax,
+        values: &[SqlValue],
+        types: &[SqlType],
+    ) -> SqlResult<(SqlValue, SqlType)> {
+        let cache = self.catalog.load_program(program, None, types, None)?;
+        let context =
+            QueryContext { program, cache: &cache, path: None, values, types, is_stable: false };
+        self.evaluate(&context, 0)
+    }
+}

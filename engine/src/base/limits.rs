@@ -17,6 +17,9 @@ pub struct Limits {
     pub allows_any_nested_names: bool,
     /// Whether numbers keep all of their digits instead of being rounded to 64 bits.
     pub keeps_digits: bool,
+    /// Whether documents keep their [`VerbatimJson`](crate::json::VerbatimJson), as those of a
+    /// backup or a migration do.
+    pub keeps_verbatim: bool,
     /// Documents of one insert.
     pub insert_documents_max: usize,
     /// Operations of one transaction.
@@ -148,6 +151,7 @@ impl Default for Limits {
             json_depth_max: 64,
             allows_any_nested_names: false,
             keeps_digits: false,
+            keeps_verbatim: false,
             insert_documents_max: 1_000,
             transaction_operations_max: 1_000,
             transaction_bytes_max: 8 << 20,

@@ -60,6 +60,11 @@ fn stage_backup_document(
     {
         writer.overlay.require_level(proto::FEATURE_LEVEL_9, "An exact decimal")?;
     }
+    if writer.overlay.feature_level() < proto::FEATURE_LEVEL_10
+        && json::parse_row(&saved.fields).is_ok_and(|it| it.has_verbatim())
+    {
+        writer.overlay.require_level(proto::FEATURE_LEVEL_10, "JSON null, or the text of json")?;
+    }
     let render =
         |revision: u64| body::render(&document, saved.created_ms, saved.updated_ms, revision);
     let existing = writer.overlay.document(target.id, &saved.id)?;

@@ -397,6 +397,23 @@ mod tests {
     use super::*;
 
     #[test]
+    fn older_feature_levels_store_plain_json() {
+        for (column, text, plain) in [
+            (SqlType::Jsonb, "null", "null"),
+            (SqlType::Json, "[1, 2]", "[1,2]"),
+            (SqlType::Jsonb.to_array(), r#"{"null",NULL}"#, "[null,null]"),
+        ] {
+            let value = SqlValue::parse(text, &column).unwrap();
+            let [old, new] = [false, true].map(|is_verbatim| {
+                let fidelity = ColumnFidelity { is_exact: true, is_verbatim };
+                store_value(&value, &column, StoredForm::Plain, fidelity).unwrap()
+            });
+            assert_eq!(old.to_string(), plain);
+            assert_eq!(read_value(&new, &column, StoredForm::Plain).unwrap(), value);
+        }
+    }
+
+    #[test]
     fn only_exact_columns_store_decimals() {
         let (free, wide) = (SqlType::Numeric(None), SqlType::Numeric(Some((38, 2))));
         for (column, text, exact, rounded) in [

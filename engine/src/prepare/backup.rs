@@ -16,7 +16,7 @@ pub fn backup_document(
     bytes: &[u8],
     limits: &Limits,
 ) -> Result<BackupDocument, Error> {
-    let limits = limits.with_any_nested_names();
+    let limits = Limits { keeps_verbatim: true, ..limits.with_any_nested_names() };
     let value = body(bytes, &limits)?;
     if value.get("id").is_none() {
         return Err(Error::new(

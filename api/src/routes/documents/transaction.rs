@@ -131,6 +131,7 @@ pub(super) async fn transact(
     let is_migrating = caller.skips_triggers() && state.feature_level() >= proto::FEATURE_LEVEL_8;
     let migrating = is_migrating.then(|| Limits {
         keeps_digits: state.feature_level() >= proto::FEATURE_LEVEL_9,
+        keeps_verbatim: state.feature_level() >= proto::FEATURE_LEVEL_10,
         ..state.limits().with_any_nested_names()
     });
     let limits = migrating.as_ref().unwrap_or(state.limits());

@@ -117,6 +117,27 @@ impl MappedTable {
         Ok(())
     }
 
+    /// Keeps the old value of each JSON column that `fields` repeat. A client that writes back a
+    /// document cannot express JSON `null` or the text of `json`.
+    pub(crate) fn keep_unchanged_json(
+        &self,
+        old: &[SqlValue],
+        new: &mut [SqlValue],
+        fields: &Value,
+    ) {
+        let columns = self.table.definition.columns.iter().zip(&self.layout.columns);
+        for (at, (column, storage)) in columns.enumerate() {
+            let column_type = &column.column_type;
+            if (column_type.holds(&SqlType::Json) || column_type.holds(&SqlType::Jsonb))
+                && let Some(sent) = fields.get(&storage.field)
+                && write_value(&old[at], column_type, storage.form)
+                    .is_ok_and(|plain| plain == *sent)
+            {
+                new[at] = old[at].clone();
+            }
+        }
+    }
+
     /// Recomputes each `$inc` of a `numeric` column in decimal arithmetic, because `update` used
     /// floats.
     pub(crate) fn add_exactly(

@@ -104,7 +104,8 @@ pub(crate) fn command_limits(limits: &Limits) -> json::Limits {
 /// # Errors
 /// If it is not valid JSON, or cannot be stored exactly.
 pub fn body(bytes: &[u8], limits: &Limits) -> Result<Value, Error> {
-    json::parse(bytes, &json_limits(limits))
+    let parse = if limits.keeps_verbatim { json::parse_restored } else { json::parse };
+    parse(bytes, &json_limits(limits))
         .map_err(|error| Error::new(InputErrorKind::Malformed, error.code(), "", error.to_string()))
 }
 
@@ -115,7 +116,8 @@ pub fn body(bytes: &[u8], limits: &Limits) -> Result<Value, Error> {
 pub fn put(id: &str, bytes: &[u8], limits: &Limits) -> Result<NewDocument, Error> {
     check_id_within(id, limits)?;
     // Try the fast path first. `false` means that the body is one object, not an array.
-    if let Some((mut documents, false)) = plain::documents(bytes, limits)
+    if !limits.keeps_verbatim
+        && let Some((mut documents, false)) = plain::documents(bytes, limits)
         && let Some(plain::PlainDocument { id: named, fields }) = documents.pop()
         && named.is_none_or(|named| named == id)
     {

@@ -30,6 +30,6 @@ pub use value::{JsonType, Value};
 pub use verbatim::VerbatimJson;
 
 pub(crate) use floats::read_floats;
-pub(crate) use parse::parse_row;
+pub(crate) use parse::{parse_restored, parse_row};
 pub(crate) use splice::{SpliceResult, splice};
 pub(crate) use write::write_string;

@@ -113,6 +113,16 @@ pub(crate) fn parse_row(bytes: &[u8]) -> Result<Value, Error> {
     JsonParser { keeps_text: true, ..JsonParser::new(bytes, &STORED) }.run()
 }
 
+/// Like [`parse`], but keeps the [`VerbatimJson`] in `bytes` if all of it is well-formed.
+pub(crate) fn parse_restored(bytes: &[u8], limits: &Limits) -> Result<Value, Error> {
+    let plain = parse(bytes, limits)?;
+    if !bytes.contains(&b'\t') {
+        return Ok(plain);
+    }
+    let kept = JsonParser { keeps_text: true, ..JsonParser::new(bytes, limits) }.run()?;
+    Ok(if kept.has_verbatim_where(|it| !it.is_well_formed()) { plain } else { kept })
+}
+
 /// An array or object whose end has not been seen.
 enum OpenContainer {
     Array(Vec<Value>),

@@ -60,6 +60,13 @@ impl VerbatimJson {
         String::from_utf8_lossy(&text).into_owned()
     }
 
+    /// Whether [`Self::encode`] could have produced it, so that its text and its value agree.
+    pub(super) fn is_well_formed(&self) -> bool {
+        JsonText::parse(&self.decode())
+            .and_then(|json| Self::encode(&json))
+            .is_ok_and(|encoded| encoded == *self)
+    }
+
     /// The start of the form, if the value after `before` has it.
     #[inline]
     pub(super) fn find_start(before: &[u8]) -> Option<usize> {
@@ -108,10 +115,16 @@ impl Value {
 
     /// Whether it is or contains a [`Value::Verbatim`].
     pub(crate) fn has_verbatim(&self) -> bool {
+        self.has_verbatim_where(|_| true)
+    }
+
+    pub(super) fn has_verbatim_where(&self, test: fn(&VerbatimJson) -> bool) -> bool {
         match self {
-            Self::Verbatim(_) => true,
-            Self::Array(items) => items.iter().any(Self::has_verbatim),
-            Self::Object(members) => members.iter().any(|(_, value)| value.has_verbatim()),
+            Self::Verbatim(json) => test(json),
+            Self::Array(items) => items.iter().any(|item| item.has_verbatim_where(test)),
+            Self::Object(members) => {
+                members.iter().any(|(_, value)| value.has_verbatim_where(test))
+            }
             _ => false,
         }
     }
@@ -121,6 +134,7 @@ impl Value {
 mod tests {
     use super::super::{EXACT, STORED, members_as_text, parse, parse_row};
     use super::*;
+    use crate::base::limits::Limits;
 
     #[test]
     fn only_rows_see_the_text_of_a_verbatim_value() {
@@ -140,6 +154,15 @@ mod tests {
             assert_eq!(parse_row(&body).unwrap(), row);
             assert_eq!(members_as_text(&body).unwrap()[0], ("a", verbatim.as_str().as_bytes()));
             assert!(parse(&body, &STORED).unwrap().equals(&plain));
+            let document =
+                aerodb_proto::NewDocument { id: "1".to_owned(), fields: body.clone().into() };
+            let saved = crate::document::body::render(&document, 0, 0, 1);
+            let restored = crate::document::input::put(
+                "1",
+                &saved,
+                &Limits { keeps_verbatim: true, ..Limits::default() },
+            );
+            assert_eq!(restored.unwrap(), document);
             // A client cannot send the form.
             assert_eq!(parse(&body, &EXACT).unwrap(), plain);
         }

@@ -146,6 +146,9 @@ impl OverlayWriter<'_> {
                 new[at] = old.values[at].clone();
             }
         }
+        if let (WriteOrigin::Replace | WriteOrigin::Internal, Some(old)) = (origin, &old) {
+            table.keep_unchanged_json(&old.values, &mut new, fields);
+        }
         let sent_id = table.id_column().filter(|_| has_id && old.is_none()).map(TableField::Column);
         if !self.overlay.sql.skips_triggers {
             let mut checked: Vec<_> = assigned.iter().chain(&sent_id).collect();

@@ -219,7 +219,16 @@ fn has_same_fields(a: &[u8], b: &[u8]) -> Result<bool, QueryError> {
 
 /// The fields of a document without its ID and system fields, as canonical JSON.
 pub(super) fn fields(body: &[u8]) -> Result<Vec<u8>, Error> {
-    let document =
-        json::parse(body, &json::STORED).map_err(|e| Error::malformed("a document", e))?;
+    let document = json::parse_row(body).map_err(|e| Error::malformed("a document", e))?;
     Ok(fields_of(document).to_bytes())
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn restored_fields_keep_json_null_and_the_text_of_json() {
+        let members = "\"a\": \tnull,\"b\": \t[1, 2]}";
+        let fields = super::fields(format!("{{\"id\":\"1\",{members}").as_bytes()).unwrap();
+        assert_eq!(fields, format!("{{{members}").as_bytes());
+    }
 }

@@ -58,7 +58,7 @@ pub(crate) fn changed_values(table: &SourceTable, parts: &[RowPart]) -> Vec<Plan
 
 /// Notes about the columns whose values [`changed_values`] would check in a dump.
 pub(crate) fn describe_unchecked_values(table: &SourceTable) -> Vec<PlanNote> {
-    let text = "the values are not checked in a running database: JSON `null` can become `NULL`";
+    let text = "the values are not checked in a running database: duplicate JSON keys can be lost";
     let columns = table.columns.iter().zip(&table.fields);
     let columns = columns.filter(|(_, it)| may_change(it.type_name.trim_end_matches("[]")));
     let notes = columns.map(|(column, _)| {
@@ -92,7 +92,7 @@ fn unknown_columns(table: &SourceTable, parts: &[RowPart]) -> Vec<PlanNote> {
     unknown.into_iter().map(note).collect()
 }
 
-/// Whether values of a type often change in a document, as JSON `null` and duplicate keys do.
+/// Whether values of a type often change in a document, as duplicate JSON keys do.
 fn may_change(sql_type: &str) -> bool {
     matches!(sql_type, "json" | "jsonb")
 }

@@ -49,6 +49,8 @@ pub(super) fn write_value(
             }
             let _ = write!(into, "{is_true}");
         }
+        // The stored form of JSON `null`, as opposed to `NULL`. See the engine's `VerbatimJson`.
+        ColumnKind::Json if text == "null" => into.extend_from_slice(b" \tnull"),
         ColumnKind::Json => {
             let json = column_json(text, depth, document);
             let json = json.map_err(|error| format!("invalid JSON: {error}"))?;

@@ -11,8 +11,6 @@ use crate::{SourceDocument, SourceError};
 
 /// Letters of a value that an error shows.
 const SHOWN_CHARACTERS: usize = 60;
-/// A document has one `null` for both, which a nullable column reads as `NULL`.
-const JSON_NULL: &str = "is the JSON value `null`, which becomes `NULL`";
 
 /// Removes trailing zeros from the fraction of `number`, but leaves it one digit.
 fn trim_zeros(number: &str) -> &str {
@@ -93,7 +91,7 @@ impl DocumentWriter {
         // Writing to memory does not fail.
         let _ = serde_json::to_writer(&mut self.json, &id);
         let fields = self.table.fields.iter().zip(&self.labels).zip(&self.positions);
-        for (((column, label), position), defined) in fields.zip(&self.table.columns) {
+        for ((column, label), position) in fields {
             // A generated column has no values in a dump.
             let Some(position) = position else { continue };
             if column.name == "id" || row.is_default(*position) {
@@ -120,8 +118,7 @@ impl DocumentWriter {
                         "change the value or the column's type in the database, then dump again",
                     )
             })?;
-            let is_lost = column.kind == ColumnKind::Json && !defined.is_not_null && text == "null";
-            if let Some(change) = change.or(is_lost.then_some(JSON_NULL)) {
+            if let Some(change) = change {
                 document.changed(&format!("column {}", column.name), change, "");
             }
         }

@@ -34,6 +34,7 @@ mod transactions;
 mod vacuum;
 mod vault;
 mod views;
+mod write_paths;
 
 use std::time::Duration;
 

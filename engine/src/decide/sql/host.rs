@@ -9,8 +9,8 @@ use std::sync::LazyLock;
 use aerodb_proto::{NewDocument, Refusal, RunSql};
 use aerodb_sql::system::SystemCatalog;
 use aerodb_sql::{
-    CascadeAction, ErrorKind, HttpRequest, ScanPage, ScanRequest, SqlCaller, SqlError, SqlHost,
-    SqlMeter, SqlResult, SqlTable, SqlValue, StoredRow,
+    CascadeAction, ErrorKind, HttpRequest, RowOperation, ScanPage, ScanRequest, SqlCaller,
+    SqlError, SqlHost, SqlMeter, SqlResult, SqlTable, SqlValue, StoredRow,
 };
 
 use super::constraints::ConstraintQueue;

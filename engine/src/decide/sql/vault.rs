@@ -3,6 +3,7 @@
 use aerodb_proto::FEATURE_LEVEL_9;
 use aerodb_sql::{ScanRequest, SecretChange, SqlError, SqlHost, SqlMeter, SqlType, SqlValue};
 
+use super::changes::{ChangeOrigin, DocumentChange, DocumentVersion};
 use super::host::{HostError, OverlayHost, stage_system_document};
 use crate::catalog::policy::DocumentAccess;
 use crate::catalog::sql::rows::parse_document;
@@ -76,11 +77,17 @@ impl OverlayHost<'_, '_> {
         }
         let target = self.ensure_collection(&VAULT_SECRETS)?;
         stage_system_document(self.writer, &target, (id.clone(), fields), existing.clone())?;
-        if let Some(now) = self.writer.overlay.document(target.id, &id)? {
-            for index in self.writer.overlay.catalog().indexes(target.id) {
-                self.check_unique((target.id, index), &id, (existing.as_ref(), &now), meter)?;
-            }
-        }
+        // The calling statement may only read, and then never checks its keys.
+        let now = self.writer.overlay.document(target.id, &id)?;
+        let written = DocumentChange {
+            collection: target.id,
+            old: existing.map(|record| DocumentVersion::new(&id, record)),
+            new: now.map(|record| DocumentVersion::new(&id, record)),
+            origin: ChangeOrigin::Sql,
+            is_action: false,
+            position: 0,
+        };
+        self.check_unique_keys(&written.into(), meter)?;
         Ok(SqlValue::parse(&id, &SqlType::Uuid)?)
     }
 

@@ -197,7 +197,7 @@ async fn random_writes_have_the_same_effects_on_every_path_and_in_postgres() -> 
         .await?;
     let cluster = Cluster::start(1, Options::unproxied()).await?;
     cluster.define_sql("select 1").await?;
-    let service = cluster.client(1).clone();
+    let service = cluster.client(1);
     let user = TestAccount::sign_up(&service, "ann").await?;
     let mut comparison = WriteComparison { postgres, service, user, history: Vec::new() };
     let mut failures = Vec::new();

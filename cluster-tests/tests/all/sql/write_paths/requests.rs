@@ -11,7 +11,8 @@ const SCHEMA: &str = "
     create table rooms (id int primary key, writer int, version int not null default 0);
     create function count_version() returns trigger language plpgsql
       as 'begin new.version := old.version + 1; return new; end';
-    create trigger count_version before update on rooms for each row execute function count_version();
+    create trigger count_version before update on rooms
+      for each row execute function count_version();
     create table jobs (id int primary key);
     create table teams (id text primary key, name text unique);
     create table members (id text primary key, team text references teams on delete cascade);
@@ -19,7 +20,8 @@ const SCHEMA: &str = "
     create view new_projects with (security_invoker = on) as select id from projects;
     create function add_project() returns trigger language plpgsql security definer
       as 'begin insert into projects default values; return new; end';
-    create trigger add instead of insert on new_projects for each row execute function add_project();
+    create trigger add instead of insert on new_projects
+      for each row execute function add_project();
     grant insert on new_projects to public;
     insert into rooms values (1);
     insert into jobs values (1), (2), (3);
@@ -30,7 +32,7 @@ const SCHEMA: &str = "
 async fn requests_keep_their_guarantees_on_sql_tables() -> Result<()> {
     let cluster = Cluster::start(3, Options::unproxied()).await?;
     cluster.define_sql(SCHEMA).await?;
-    let service = cluster.client(1);
+    let service = &cluster.client(1);
     assert_checks_pass(&[
         ("one row", write_one_row_concurrently(&cluster).await),
         ("retry", retry_a_limited_delete(service).await),
@@ -44,7 +46,7 @@ async fn requests_keep_their_guarantees_on_sql_tables() -> Result<()> {
 async fn write_one_row_concurrently(cluster: &Cluster) -> Result<()> {
     let mut writers = JoinSet::new();
     for number in 0..CLIENT_COUNT {
-        let client = cluster.client(1 + number % 3).clone();
+        let client = cluster.client(1 + number % 3);
         let (method, query) = match number % 4 {
             0 => (Method::POST, "on_conflict=id"),
             1 => (Method::PATCH, "id=eq.1&order=id&limit=1"),

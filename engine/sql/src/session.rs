@@ -70,6 +70,8 @@ pub struct SqlSession<'a> {
     /// The triggers to fire when the call ends: a row change, and an index into its table's
     /// triggers.
     pub(crate) deferred_triggers: Vec<(RowChange, usize)>,
+    /// Whether another statement of the same transaction follows, so that those triggers wait.
+    has_next_statement: bool,
     open_savepoints: usize,
     /// The step count at which the host is next asked for an interrupt.
     next_interrupt_check: u64,
@@ -130,6 +132,7 @@ impl<'a> SqlSession<'a> {
             truncated_searches: 0,
             path_owner: None,
             deferred_triggers: Vec::new(),
+            has_next_statement: false,
             open_savepoints: 0,
             next_interrupt_check: INTERRUPT_INTERVAL_STEPS,
         }
@@ -138,6 +141,12 @@ impl<'a> SqlSession<'a> {
     /// The work done so far.
     pub fn meter(&mut self) -> &mut SqlMeter {
         &mut self.meter
+    }
+
+    /// Says whether the transaction continues after the next statement. Deferred triggers fire
+    /// after its last one.
+    pub fn set_has_next_statement(&mut self, has_next_statement: bool) {
+        self.has_next_statement = has_next_statement;
     }
 
     /// Sets the time zone of the following calls.
@@ -251,7 +260,10 @@ impl<'a> SqlSession<'a> {
         let mut result = contain_panics(|| {
             self.with_savepoint(|session| {
                 let value = run(session)?;
-                session.fire_deferred().map(|()| value)
+                if !session.has_next_statement {
+                    session.fire_deferred()?;
+                }
+                Ok(value)
             })
         });
         if let Err(error) = &mut result {
@@ -266,7 +278,9 @@ impl<'a> SqlSession<'a> {
         self.call_stack.clear();
         // The program of the next statement can reuse the memory address of this one.
         self.temporary.plans.clear();
-        self.deferred_triggers.clear();
+        if result.is_err() {
+            self.deferred_triggers.clear();
+        }
         (self.call_depth, self.trigger_depth) = (0, 0);
         self.is_in_stored_expression = false;
         (self.is_in_script, self.is_in_rpc, self.is_refreshing) = (false, false, false);

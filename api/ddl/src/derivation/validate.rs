@@ -137,7 +137,11 @@ pub(crate) fn refuse_level_10_forms(model: &DefinitionModel) -> SqlResult<()> {
     let lists =
         model.tables.values().map(|table| &table.policies).chain(model.service_policies.values());
     let mut policies = lists.flatten().chain(&model.file_policies);
-    let what = if columns.any(|column| column.stored_form.is_some()) {
+    let functions = model.functions.iter().map(|function| &function.source);
+    let mut code = functions.chain(model.views.values().map(|view| &view.query));
+    let what = if code.any(|source| CodeFacts::of_script(source).has(CodeFeature::Level10Syntax)) {
+        "a function or view with newer syntax, such as MERGE or grouping sets,"
+    } else if columns.any(|column| column.stored_form.is_some()) {
         "adding or dropping an integer foreign key on a table with rows (aerodb.stored_as)"
     } else if !super::service_policies::list_channel_denials(model).is_empty() {
         "REVOKE on realtime.messages"

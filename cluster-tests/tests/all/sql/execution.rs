@@ -84,7 +84,7 @@ async fn check_refusals(client: &TestClient) -> Result<()> {
     // The definitions start on line 2 of the script.
     for (definition, line, columns) in [
         (format!("{header}\nbegin\n  savepoint a;\nend $$"), 4, 3..=11),
-        (format!("{header}\ndeclare\n  c alias for new;\nbegin end $$"), 4, 3..=15),
+        (format!("{header}\ndeclare\n  c money;\nbegin end $$"), 4, 3..=15),
         (
             "create trigger refused after insert on marks referencing new table as added\n\
              for each row execute function moddatetime()"

@@ -403,7 +403,15 @@ impl QueryBinder<'_> {
             }
             SyntaxExpr::Row(fields) => build_row(self.bind_row_fields(fields)?),
             SyntaxExpr::Field(row, name, position) => {
-                let field = read_field(self.bind_expr(row)?, name)?;
+                let bound_row = self.bind_expr(row)?;
+                // `(alias).name` can use the names in the column list of the alias.
+                if let (SyntaxExpr::Name(path, _), ExprKind::Case, SqlType::Row(row_type)) =
+                    (&**row, &bound_row.kind, &bound_row.result)
+                    && row_type.find(name).is_none()
+                {
+                    return self.bind_name(&[&path[..], std::slice::from_ref(name)].concat());
+                }
+                let field = read_field(bound_row, name)?;
                 self.note_field(&field, NameForm::Word, *position);
                 Ok(field)
             }

@@ -257,9 +257,11 @@ impl BoundRelation {
         if self.is_scalar {
             return self.list_columns().remove(0).1;
         }
-        let result = SqlType::Row(self.row_type.clone());
+        // The column list of an alias does not change the row type of a table.
+        let row_type = self.table.as_ref().map_or(&self.row_type, |table| &table.row_type);
+        let result = SqlType::Row(row_type.clone());
         let fields = self.list_columns().into_iter().map(|(_, column)| column).collect();
-        let row = BoundExpr::new(ExprKind::Row(self.row_type.clone()), fields, result.clone());
+        let row = BoundExpr::new(ExprKind::Row(row_type.clone()), fields, result.clone());
         let null = BoundExpr::constant(SqlValue::Null, result.clone());
         let is_same = ExprKind::Compare(ValueComparison {
             nulls: NullHandling::Comparable,

@@ -8,7 +8,7 @@ use sqlparser::ast::{Expr, Ident, ObjectNamePart, UnaryOperator};
 use sqlparser::dialect::{BindPlaceholderStyle, Dialect, PostgreSqlDialect, Precedence};
 use sqlparser::keywords::Keyword;
 use sqlparser::parser::{Parser, ParserError};
-use sqlparser::tokenizer::Token;
+use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use super::normalize::{ALL_ELEMENTS, ANY_ELEMENT};
 use super::time_syntax::{is_at_local, parse_at_local, parse_rounded_interval};
@@ -32,9 +32,8 @@ impl Default for MeteredDialect {
     }
 }
 
-/// Whether `U&"name"` is next, which `sqlparser` would read as `u & "name"`.
-fn is_at_unicode_name(parser: &Parser) -> bool {
-    let [prefix, ampersand, name] = [0, 1, 2].map(|at| parser.peek_nth_token_ref(at));
+/// Whether the tokens are `U&"name"`, which `sqlparser` would read as `u & "name"`.
+pub(super) fn is_unicode_name([prefix, ampersand, name]: [&TokenWithSpan; 3]) -> bool {
     is_token(&prefix.token, "u")
         && ampersand.token == Token::Ampersand
         && matches!(&name.token, Token::Word(word) if word.quote_style.is_some())
@@ -85,7 +84,7 @@ impl Dialect for MeteredDialect {
         if let Some(interval) = parse_rounded_interval(parser) {
             return Some(interval);
         }
-        if is_at_unicode_name(parser) {
+        if is_unicode_name([0, 1, 2].map(|at| parser.peek_nth_token_ref(at))) {
             let message = "U& names are not supported: write the characters themselves";
             return Some(Err(ParserError::ParserError(message.to_owned())));
         }

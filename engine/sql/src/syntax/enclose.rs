@@ -116,8 +116,10 @@ impl TargetReader<'_> {
     }
 
     fn read_insert(mut self) -> Option<Vec<Range<usize>>> {
-        self.cursor.eat("into").then_some(())?;
-        self.cursor.read_qualified().ok()?;
+        // The `INSERT` of `MERGE` names no table.
+        if self.cursor.eat("into") {
+            self.cursor.read_qualified().ok()?;
+        }
         if self.cursor.eat("as") {
             self.cursor.advance();
         }

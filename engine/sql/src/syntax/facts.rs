@@ -35,6 +35,8 @@ pub enum CodeFeature {
     CallStack,
     /// A parameter, result or variable of type `regclass`.
     RelationVariable,
+    /// Syntax that nodes below feature level 10 cannot parse, such as `MERGE`.
+    Level10Syntax,
     /// A statement that does not parse, so the facts are incomplete.
     InvalidSyntax,
 }

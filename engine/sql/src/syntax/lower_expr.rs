@@ -119,6 +119,13 @@ impl<'a> TreeLowering<'a> {
         }
     }
 
+    /// Records syntax that a definition can have only from feature level 10 on.
+    pub(super) fn require_level_10(&mut self) {
+        if let Some(facts) = &mut self.summary.facts {
+            facts.features.insert(crate::CodeFeature::Level10Syntax);
+        }
+    }
+
     /// Calls `lower` one level deeper, and enforces the limits on the tree's depth and size.
     pub(super) fn descend<T>(
         &mut self,
@@ -434,6 +441,7 @@ impl<'a> TreeLowering<'a> {
                     Expr::Prefixed { prefix, value }
                         if prefix.value.eq_ignore_ascii_case("symmetric") =>
                     {
+                        self.require_level_10();
                         ("between symmetric", value)
                     }
                     Expr::Prefixed { prefix: _, value } => ("between", value),

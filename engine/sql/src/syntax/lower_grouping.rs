@@ -53,6 +53,7 @@ impl TreeLowering<'_> {
 
     /// Enforces the limits before a list of sets is built.
     fn count_sets(&mut self, set_count: usize, key_count: usize) -> SqlResult<()> {
+        self.require_level_10();
         self.grouping_set_keys += set_count + key_count;
         if set_count > GROUPING_SETS_MAX {
             return Err(too_complex("grouping_sets_max", GROUPING_SETS_MAX));

@@ -129,7 +129,10 @@ impl TreeLowering<'_> {
             Some(ast::LimitClause::LimitOffset { limit, offset, limit_by }) => {
                 refuse_foreign!(limit_by);
                 let tied = limit.as_ref().and_then(|count| match_call(count, WITH_TIES)?.pop());
-                lowered.has_ties = tied.is_some();
+                if tied.is_some() {
+                    self.require_level_10();
+                    lowered.has_ties = true;
+                }
                 lowered.limit = self.lower_optional(tied.or(limit.as_ref()))?;
                 lowered.offset = self
                     .lower_optional(offset.as_ref().map(|ast::Offset { value, rows: _ }| value))?;
@@ -376,6 +379,7 @@ impl TreeLowering<'_> {
             left = FromSyntax::Join { sides: Box::new([left, right]), kind, on, using };
             if let JoinConstraint::UsingAlias(columns, alias) = constraint {
                 let alias = self.lower_ident(alias)?;
+                self.require_level_10();
                 left = FromSyntax::AliasedUsing {
                     join: Box::new(left),
                     alias,
@@ -453,7 +457,10 @@ impl TreeLowering<'_> {
             TableFactor::NestedJoin { table_with_joins, alias } => {
                 let join = self.descend(|this| this.lower_joins(table_with_joins))?;
                 return Ok(match lower_alias(self, alias)? {
-                    Some(alias) => FromSyntax::AliasedJoin(Box::new(join), alias),
+                    Some(alias) => {
+                        self.require_level_10();
+                        FromSyntax::AliasedJoin(Box::new(join), alias)
+                    }
                     None => join,
                 });
             }
@@ -472,6 +479,7 @@ impl TreeLowering<'_> {
     /// Replaces `ROWS FROM (calls)` by its calls, and `unnest(a, b)` by one call for each array.
     fn expand_rows_from(&mut self, mut calls: Vec<CallSyntax>) -> SqlResult<Vec<CallSyntax>> {
         if let Some(list) = calls.pop_if(|call| call.name.name == ROWS_FROM) {
+            self.require_level_10();
             self.summary.calls.remove(&list.name);
             for argument in list.arguments {
                 let SyntaxExpr::Call(call) = argument else {

@@ -149,6 +149,9 @@ impl ClauseNormalizer<'_> {
             {
                 self.cursor.eat(". *");
             }
+            Token::Ampersand if self.is_in_unicode_name() => {
+                return Err(self.cursor.refuse("a U& name", "Write the characters themselves."));
+            }
             Token::Mul
                 if continues_row(self.look_ahead(1))
                     && !matches!(self.look_ahead(1), Token::Word(_) | Token::DoubleColon) =>
@@ -182,6 +185,9 @@ impl ClauseNormalizer<'_> {
             Keyword::IS if cursor.is_at("is document") || cursor.is_at("is not document") => {
                 ("XML", "Use jsonb.")
             }
+            Keyword::UESCAPE if matches!(self.previous(), Token::UnicodeStringLiteral(_)) => {
+                ("UESCAPE", "Use the default escape character.")
+            }
             _ if *self.look_ahead(1) == Token::LParen
                 && XML_FUNCTIONS.iter().any(|name| is_token(cursor.peek(), name)) =>
             {
@@ -190,6 +196,14 @@ impl ClauseNormalizer<'_> {
             _ => return Ok(()),
         };
         Err(cursor.refuse(what, alternative))
+    }
+
+    /// Whether the next token is the `&` of `U&"name"`.
+    fn is_in_unicode_name(&self) -> bool {
+        let (Some(prefix), [_, name, ..]) = (self.output.last(), self.cursor.rest) else {
+            return false;
+        };
+        super::dialect::is_unicode_name([prefix, &self.cursor.rest[0], name])
     }
 
     fn is_at_cycle_clause(&self) -> bool {

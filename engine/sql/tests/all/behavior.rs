@@ -326,13 +326,13 @@ fn an_administrative_statement_is_reported_and_fails_when_it_is_reached() {
     let db = &mut set_up(
         "create function reset(is_admin bool) returns void language plpgsql as $$ begin
            if not is_admin then raise insufficient_privilege; end if;
-           truncate t; execute format('drop table %I', 't');
+           alter table t add b int; execute format('drop table %I', 't');
          exception when feature_not_supported then null; end $$",
     );
     let function = db.catalog.find_rpc("public", "reset", &["is_admin"]).unwrap();
     assert_eq!(
         db.catalog.list_missing_calls(function),
-        ["DROP in a function", "TRUNCATE in a function"]
+        ["ALTER in a function", "DROP in a function"]
     );
     assert_eq!(call(db, "reset", r#"{"is_admin": false}"#), "42501");
     assert_eq!(call(db, "reset", r#"{"is_admin": true}"#), "0A000");
@@ -379,13 +379,11 @@ fn before_triggers_of_a_cascade_have_the_rights_of_the_owner() {
 #[test]
 fn unsupported_syntax_is_refused_at_definition_with_a_position() {
     for statement in [
-        "fetch prior from c into found",
-        "perform 1 from t group by rollup (a)",
+        "delete from t where current of c",
+        "perform xmlelement(name a)",
         "perform 1 from t tablesample system (1)",
-        "perform 1 from t fetch first 1 row with ties",
         "perform a collate \"C\" from t",
         "perform '1'::money",
-        "update t set (a, b) = (select 1, random())",
         "delete from t limit 1",
     ] {
         let source = format!(

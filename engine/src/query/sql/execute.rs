@@ -298,6 +298,7 @@ impl RequestExecution<'_> {
         for (position, source) in (0..).zip(sources) {
             self.statement = Some(position);
             self.parsed_bytes += source.len() as u64;
+            self.session.set_has_next_statement(results.len() + 1 < sources.len());
             let mut result = self.session.execute(&SqlStatement::parse(source)?, &[])?;
             for value in result.rows.iter_mut().flatten() {
                 *value = self.session.localize(value)?;

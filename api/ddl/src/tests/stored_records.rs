@@ -167,6 +167,20 @@ fn dumps_and_diffs_have_comments() {
 }
 
 #[test]
+fn newer_syntax_needs_feature_level_10() {
+    let mut stored = StoredCatalog { is_below_level_10: true, ..StoredCatalog::default() };
+    apply(&mut stored, "create table t (id int primary key)");
+    for script in [
+        "create view v as select id from t group by rollup (id)",
+        "create function f() returns void language sql as
+         'merge into t using t s on true when matched then delete'",
+    ] {
+        let error = try_plan(&stored, script).unwrap_err().error;
+        assert!(error.message.contains("below feature level 10"), "{error}");
+    }
+}
+
+#[test]
 fn a_hidden_primary_key_needs_feature_level_10() {
     let mut stored = StoredCatalog { is_below_level_10: true, ..StoredCatalog::default() };
     apply(&mut stored, "create table people (id int primary key, handle text)");

@@ -78,3 +78,24 @@ fn convert_setting(mut cursor: TokenCursor<'_>) -> SqlResult<Option<String>> {
     }
     Ok(None)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::split_job_command;
+    use crate::SqlStatement;
+
+    #[test]
+    fn maintenance_statements_are_converted_or_skipped() {
+        let command = "begin; set search_path to public; set statement_timeout = 0; analyze t;
+                       truncate \"it's\"; delete from t; commit";
+        let statements = split_job_command(command).unwrap();
+        assert_eq!(statements.len(), 3, "{statements:?}");
+        for statement in statements {
+            SqlStatement::parse(&statement).unwrap();
+        }
+        assert_eq!(split_job_command("vacuum (analyze) t").unwrap(), ["select 1"]);
+        for command in ["vacuum full", "vacuum (analyze, full) t", "set search_path = private"] {
+            assert_eq!(split_job_command(command).unwrap_err().code, "0A000", "{command}");
+        }
+    }
+}

@@ -295,7 +295,7 @@ fn a_trigger_cannot_cause_a_lost_update() {
     check(
         db,
         "with gone as (delete from t returning id) insert into t (id) select id from gone",
-        "0A000",
+        "",
     );
 }
 

@@ -106,6 +106,7 @@ impl DefinitionReader {
         let defaults = self.model.list_defaults(&schema).into_iter();
         let roles = defaults.filter(|(_, privilege)| *privilege == "execute").map(|(role, _)| role);
         let grantees = roles.collect();
+        self.model.lenient_helpers.remove(cursor.text);
         let overload = self.find_new_overload(&name, cursor.text)?;
         self.revalidates_all |= overload.is_some();
         self.add_objects(overload.as_slice(), |reader| {

@@ -180,6 +180,7 @@ fn has_same_environment(before: &DefinitionModel, after: &DefinitionModel) -> bo
         memberships,
         non_inheriting_roles,
         bypassing_roles,
+        lenient_helpers,
         assumable_roles,
         sequence_defaults,
         revoked_roles,
@@ -227,6 +228,7 @@ fn has_same_environment(before: &DefinitionModel, after: &DefinitionModel) -> bo
         && *memberships == after.memberships
         && *non_inheriting_roles == after.non_inheriting_roles
         && *bypassing_roles == after.bypassing_roles
+        && *lenient_helpers == after.lenient_helpers
         && *assumable_roles == after.assumable_roles
         && *sequence_defaults == after.sequence_defaults
         && *revoked_roles == after.revoked_roles

@@ -1,6 +1,7 @@
 //! Adds declarations and identities to the records of a model.
 
 use aerodb_proto::{SqlDefinitions, SqlObjectIdentity, SqlTableSchema};
+use aerodb_sql::logical::TypeRules;
 use aerodb_sql::{SqlCatalog, SqlResult};
 
 use super::codec::{encode_identity, encode_shared, encode_table};
@@ -43,8 +44,22 @@ impl<'m> RecordEncoder<'m> {
     pub(crate) fn complete_definitions(&self, record: &mut SqlDefinitions) -> SqlResult<()> {
         record.declaration =
             has_shared_objects(record).then(|| Box::new(encode_shared(self.model)));
+        if let Some(declaration) = &mut record.declaration {
+            declaration.lenient_helpers.retain(|source| self.is_mistyped(source));
+        }
         record.identities = self.encode_identities(&self.shared)?;
         Ok(())
+    }
+
+    /// Whether a function has this source, and a body that only the lenient type rules accept.
+    fn is_mistyped(&self, source: &str) -> bool {
+        self.catalog.functions().filter(|it| it.source() == source).any(|function| {
+            let is_accepted = |rules| {
+                let body = self.catalog.bind_logical_body(function, None, rules);
+                body.is_some_and(|body| body.query.is_ok())
+            };
+            is_accepted(TypeRules::Lenient) && !is_accepted(TypeRules::Strict)
+        })
     }
 
     fn encode_identities(&self, objects: &[ObjectName]) -> SqlResult<Vec<SqlObjectIdentity>> {

@@ -69,6 +69,9 @@ pub(crate) struct DefinitionModel {
     pub(crate) non_inheriting_roles: BTreeSet<String>,
     /// The roles with `BYPASSRLS`, which applies only to the functions that they own.
     pub(crate) bypassing_roles: BTreeSet<String>,
+    /// The sources of the functions from earlier versions whose type errors policies ignore, so
+    /// that an upgrade closes no table. A function leaves this set when it is defined again.
+    pub(crate) lenient_helpers: BTreeSet<String>,
     /// The custom roles that were granted to `authenticator`.
     pub(crate) assumable_roles: BTreeSet<String>,
     /// The privileges that new sequences get under PostgreSQL's rules.

@@ -227,6 +227,9 @@ pub(super) fn load_similar(
         }
     }
     add_routines(&mut model, stored);
+    if definitions.declaration.is_none() && !model.postgres_rules {
+        model.lenient_helpers = model.functions.iter().map(|it| it.source.clone()).collect();
+    }
     decode_identities(&mut model.identities, &definitions.identities, None)?;
     for ((key, record), earlier) in tables.into_iter().zip(decoded_in) {
         if let Some(declaration) = &record.declaration {

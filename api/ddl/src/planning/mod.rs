@@ -178,6 +178,7 @@ pub fn plan_earlier_files(
         load::apply_files(&mut reader, &statements)
             .and_then(|_| {
                 reader.model.inherit_key_order(Some(&old.model));
+                reader.model.lenient_helpers.clone_from(&old.model.lenient_helpers);
                 reader.model.inherit_stored(&old.model, origins);
                 ownership::accept_kept_policies(&old, &mut reader.model);
                 plan_changes(&old, reader, Some(origins))

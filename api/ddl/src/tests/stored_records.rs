@@ -46,6 +46,7 @@ pub(super) fn check_round_trip(stored: &StoredCatalog) {
         let mut model = run_guarded(|| load_stored(catalog)).unwrap();
         model.identities.objects.clear();
         model.inherit_key_order(None);
+        model.lenient_helpers.clear();
         model
     });
     for (key, table) in &decoded.tables {

@@ -40,7 +40,8 @@ impl DatabaseFacts<'_> {
             return None;
         }
         // PostgreSQL raises the type errors of a body when it runs.
-        let is_strict = self.model.postgres_rules;
+        let is_strict = self.model.postgres_rules
+            || (self.has_interpreter() && !self.model.lenient_helpers.contains(function.source()));
         let rules = if is_strict { TypeRules::Strict } else { TypeRules::Lenient };
         let key = (Arc::as_ptr(function).addr(), caller_path.map(<[String]>::to_vec));
         self.cache.bodies.find_or(key, || {

@@ -9,9 +9,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use aerodb_sql::system::SystemCatalog;
 use aerodb_sql::{
-    BlockQuery, CodeFacts, CodeFeature, ErrorKind, FieldUse, QualifiedName, QueryResult, RowType,
-    ScanPage, ScanRequest, SqlCaller, SqlCatalog, SqlError, SqlHost, SqlLimits, SqlMeter,
-    SqlResult, SqlSession, SqlTable, SqlType, SqlValue, StoredRow, sqlstate,
+    BlockQuery, CodeFacts, CodeFeature, ErrorKind, FieldUse, QualifiedName, QueryResult,
+    RowOperation, RowType, ScanPage, ScanRequest, SqlCaller, SqlCatalog, SqlError, SqlHost,
+    SqlLimits, SqlMeter, SqlResult, SqlSession, SqlTable, SqlType, SqlValue, StoredRow, sqlstate,
 };
 use sha2::{Digest, Sha256};
 

@@ -35,7 +35,11 @@ pub(super) fn insert(
             // The request itself may contain an ID twice.
             let exists = existing.is_some() || writer.overlay.is_staged(target.id, &document.id);
             let is_id_generated = target.may_run_sql && is_listed(&insert.generated_ids, index);
-            let options = InsertOptions { is_id_generated, ..InsertOptions::default() };
+            let options = InsertOptions {
+                is_id_generated,
+                has_only_inserts: true,
+                ..InsertOptions::default()
+            };
             let written = writer.insert_new(&target, document, body, exists, options);
             documents.extend(written.map_err(|error| error.with_index(index))?.into_reference());
         }

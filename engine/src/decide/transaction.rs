@@ -102,6 +102,7 @@ pub(super) fn stage(
         let options = InsertOptions {
             is_id_generated: is_listed(&transaction.generated_ids, index),
             on_conflict: transaction.on_conflict.as_ref(),
+            has_only_inserts: transaction.is_one_statement,
             is_sql_insert: transaction.is_one_statement,
             ..InsertOptions::default()
         };

@@ -75,6 +75,8 @@ pub(super) struct ConstraintQueue {
     changes: Vec<Arc<DocumentChange>>,
     /// How many of `changes` belong to earlier operations of a native transaction.
     finished: usize,
+    /// How many of `changes` have had their unique keys checked before the statement ended.
+    checked_early: usize,
     level: Range<usize>,
     pass: ConstraintPass,
     /// The part of `level` that `pass` has yet to visit.
@@ -229,13 +231,24 @@ impl OverlayHost<'_, '_> {
         }
     }
 
+    /// Checks the unique keys of the row that was just stored, if the statement has only inserted
+    /// so far. A duplicate is then reported before any error of the next row.
+    pub(super) fn check_inserted_row(&mut self, meter: &mut SqlMeter) -> Result<(), HostError> {
+        let queue = &mut self.statement.constraints;
+        let next = queue.changes.get(queue.checked_early).filter(|it| it.old.is_none());
+        let Some(change) = next.cloned() else { return Ok(()) };
+        queue.checked_early += 1;
+        self.check_unique_keys(&change, meter)
+    }
+
     /// Visits `change` before any action of its level has run.
     fn begin_change(
         &mut self,
         change: &Arc<DocumentChange>,
         meter: &mut SqlMeter,
     ) -> Result<(), HostError> {
-        if !self.statement.constraints.waits_for_transaction(change) {
+        let queue = &self.statement.constraints;
+        if queue.unvisited.start > queue.checked_early && !queue.waits_for_transaction(change) {
             self.check_unique_keys(change, meter)?;
         }
         if change.operation() == RowOperation::Update && self.statement.constraints.level.len() > 1

@@ -67,6 +67,8 @@ pub(in crate::decide) struct InsertOptions<'a> {
     pub(in crate::decide) is_id_free: bool,
     /// The row is inserted as by SQL, which assigns no ID to a key without a default.
     pub(in crate::decide) is_sql_insert: bool,
+    /// No later operation of the request can release a unique value.
+    pub(in crate::decide) has_only_inserts: bool,
 }
 
 /// The kind of operation behind a write. It determines the fields that `UPDATE OF` triggers see.

@@ -311,6 +311,14 @@ impl OverlayHost<'_, '_> {
         }
         let mut random = [0; 10];
         aerodb_sql::SqlHost::fill_random(self, &mut random);
+        if self.writer.is_sql_table(target.id) {
+            // Keep the rows of one command in their order, by a counter in the 18 leading bits that
+            // the UUID's version and variant leave.
+            let counter = self.writer.overlay.staged_count();
+            random[0] = (counter >> 14) as u8;
+            random[1] = (counter >> 6) as u8;
+            random[2] = counter as u8;
+        }
         let id = uuid::Builder::from_unix_timestamp_millis(self.writer.stamp.time_ms, &random);
         Ok(id.into_uuid().to_string())
     }

@@ -174,6 +174,11 @@ impl OverlayHost<'_, '_> {
             self.vacate_id(table, &target, &row, meter)?;
             values.swap_with_slice(&mut row.values);
             self.stage_proposed(&target, row)?;
+            if old.is_none()
+                && self.statement.requested.as_ref().is_none_or(|it| it.has_only_inserts)
+            {
+                self.check_inserted_row(meter)?;
+            }
         } else if let Some(old) = old {
             let old = self.read_stored(table, old)?;
             self.admit_write(table, Some(&old), None, meter)?;

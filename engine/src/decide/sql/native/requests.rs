@@ -20,6 +20,7 @@ pub(in crate::decide::sql) struct RequestedRow {
     pub(in crate::decide::sql) target: TargetCollection,
     pub(in crate::decide::sql) sent: NewDocument,
     pub(in crate::decide::sql) is_id_generated: bool,
+    pub(in crate::decide::sql) has_only_inserts: bool,
     /// The result. It counts as skipped until the row is stored.
     pub(in crate::decide::sql) written: WrittenDocument,
     /// The version that the request replaces.
@@ -44,6 +45,7 @@ impl RequestedRow {
             sent,
             existing,
             is_id_generated: options.is_id_generated,
+            has_only_inserts: options.has_only_inserts,
             is_id_free: options.is_id_free,
             has_policies: !matches!(origin, WriteOrigin::Internal),
             keeps_unchanged_version: writer.keeps_unchanged_version(target, origin),

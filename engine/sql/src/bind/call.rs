@@ -222,7 +222,7 @@ fn choose_candidate(
     });
     // Built-in functions come first on every search path, except for those of extensions.
     keep_best(&mut candidates, |it| match it.target {
-        CallTarget::BuiltIn(function) if function.is_extension => 0,
+        CallTarget::BuiltIn(function) if function.is_extension || function.is_recent => 0,
         CallTarget::Defined(_) => 1,
         CallTarget::BuiltIn(_) => 2,
     });

@@ -122,19 +122,19 @@ fn read_item_count(a: &[SqlValue], code: &str) -> SqlResult<usize> {
 
 /// Apps defined these names before PostgreSQL did, so their own functions take precedence.
 fn register_reordering(r: &mut FunctionRegistry) {
-    r.add_extension(
+    r.add_recent(
         "array_sort",
         "array: T[], descending: bool = false -> T[]; \
          array: T[], descending: bool, nulls_first: bool -> T[]",
         sort_array,
     );
-    r.add_extension("array_reverse", "T[] -> T[]", |_, a| {
+    r.add_recent("array_reverse", "T[] -> T[]", |_, a| {
         Ok(a[0].with_items(a[0].items().iter().rev().cloned().collect()))
     });
     let mut add_random = |name: &str, signature: &'static str, body: ScalarBody| {
         r.register(name, signature, FunctionBody::Scalar(body), |it| {
             it.is_volatile = true;
-            it.is_extension = true;
+            it.is_recent = true;
         });
     };
     add_random("array_shuffle", "T[] -> T[]", |c, a| {

@@ -107,6 +107,9 @@ pub(super) fn register(r: &mut FunctionRegistry) {
         |_, a| find_bucket(a),
     );
     r.add("width_bucket", "T, T[] -> int4", |c, a| {
+        if a[1].is_multidimensional() {
+            bail!(sqlstate::ARRAY_SUBSCRIPT_ERROR, "thresholds must be one-dimensional array");
+        }
         let thresholds = a[1].items();
         if thresholds.iter().any(SqlValue::is_null) {
             bail!(sqlstate::NULL_VALUE_NOT_ALLOWED, "thresholds array must not contain NULLs");

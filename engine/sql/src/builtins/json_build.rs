@@ -241,7 +241,7 @@ fn build_object_from_arrays(
 pub(super) fn register(r: &mut FunctionRegistry) {
     r.add("to_jsonb", "any -> jsonb", |c, a| c.convert_to_json(&a[0]).map(Json));
     r.add("to_json", "any -> json", convert_value);
-    r.add_extension("json_scalar", "any -> json", convert_value);
+    r.add_recent("json_scalar", "any -> json", convert_value);
     r.add("row_to_json", "record, pretty: bool = false -> json", convert_value);
     r.add("array_to_json", "T[], pretty: bool = false -> json", convert_value);
     r.add("json*_object", "text[] -> jsonb; text[], text[] -> jsonb", build_object_from_arrays);

@@ -209,6 +209,8 @@ pub(crate) struct BuiltInFunction {
     /// Whether the function belongs to an extension, so that a user-defined function can override
     /// it.
     pub(crate) is_extension: bool,
+    /// Whether PostgreSQL 15 lacks it, so that an app can have its own, which takes precedence.
+    pub(crate) is_recent: bool,
     /// The overload is skipped if all arguments are untyped, because it would make such calls
     /// ambiguous.
     pub(crate) needs_typed_argument: bool,
@@ -342,6 +344,7 @@ impl FunctionRegistry {
                     is_volatile: false,
                     is_writing: false,
                     is_extension: false,
+                    is_recent: false,
                     needs_typed_argument: false,
                     postgres_rules: None,
                     reads_arguments: true,
@@ -383,6 +386,11 @@ impl FunctionRegistry {
     /// precedence.
     fn add_extension(&mut self, names: &str, signatures: &'static str, body: ScalarBody) {
         self.register(names, signatures, FunctionBody::Scalar(body), |it| it.is_extension = true);
+    }
+
+    /// Registers a function that PostgreSQL 15 lacks.
+    fn add_recent(&mut self, names: &str, signatures: &'static str, body: ScalarBody) {
+        self.register(names, signatures, FunctionBody::Scalar(body), |it| it.is_recent = true);
     }
 
     /// Registers an overload that is skipped if all arguments are untyped.

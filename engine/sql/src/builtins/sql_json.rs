@@ -108,7 +108,8 @@ fn find_json(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<Sql
         match (json.json_type_name(), result) {
             ("string", _) if a[8].is_true() => convert_text(context, &json.unquote_json()?),
             (_, SqlType::Jsonb) => Ok(json),
-            ("array" | "object" | "null", SqlType::Array(_) | SqlType::Row(_)) => {
+            _ if a[8].is_true() => convert_text(context, &json),
+            ("array" | "object", SqlType::Array(_) | SqlType::Row(_)) => {
                 context.meter().reserve(json.measure().0)?;
                 let json = Json(context.zone().resolve_json(json.json(), result)?);
                 context.meter().convert(0, |charge| json.populate(result, &Null, charge))

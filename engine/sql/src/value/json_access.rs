@@ -95,7 +95,9 @@ impl SqlValue {
             ("string", _) => self.convert_json(target, charge),
             (_, SqlType::Array(element)) => self.populate_array(element, charge),
             (_, SqlType::Row(row_type)) => self.populate_row(row_type, base, charge),
-            (_, SqlType::Text) => Self::parse_within(&self.to_string(), target, charge),
+            (_, SqlType::Text | SqlType::Varchar(_) | SqlType::Citext | SqlType::Bytea) => {
+                Self::parse_within(&self.to_string(), target, charge)
+            }
             _ => self.convert_json(target, charge),
         }
     }

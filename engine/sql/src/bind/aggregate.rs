@@ -164,6 +164,15 @@ impl QueryBinder<'_> {
                 *key = convert(key.clone(), &common)?;
             }
         }
+        // The direct arguments do not decide to which query an ordered-set aggregate belongs.
+        let first_slot = self.pending.first_slot;
+        let inputs = || aggregate.order.iter().chain(&aggregate.filter);
+        if call.has_within_group
+            && inputs().any(|it| it.reads(|slot| slot < first_slot))
+            && !inputs().any(|it| it.reads(|slot| slot >= first_slot))
+        {
+            refuse!("WITHIN GROUP over the columns of an outer query", "Compute it there.");
+        }
         if self.catalog.has_postgres_rules {
             check_postgres_rules(call, &aggregate)?;
         }

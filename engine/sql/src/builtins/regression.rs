@@ -65,7 +65,8 @@ fn compute_correlation(sums: &DeviationSums) -> Option<f64> {
 }
 
 fn compute_determination(sums: &DeviationSums) -> Option<f64> {
-    (sums.xx != 0.0).then(|| divide(sums.xy * sums.xy, sums.xx * sums.yy).unwrap_or(1.0))
+    (sums.xx != 0.0)
+        .then(|| if sums.yy == 0.0 { 1.0 } else { sums.xy * sums.xy / (sums.xx * sums.yy) })
 }
 
 pub(super) fn register(registry: &mut FunctionRegistry) {

@@ -20,6 +20,15 @@ pub(crate) type MatchGroups = Vec<Option<Range<usize>>>;
 
 /// The memory that is counted for each repetition of a group.
 const REPETITION_BYTES: usize = 48;
+/// The ends that a partial list has: one that can be empty, and one that is not.
+const FIRST_ENDS: usize = 2;
+
+/// A repetition, with the ends that are left to try for it.
+struct OpenRepetition {
+    start: usize,
+    ends: std::vec::IntoIter<usize>,
+    is_partial: bool,
+}
 
 impl RegexSearch<'_> {
     pub(crate) fn is_match(&mut self) -> SqlResult<bool> {
@@ -46,7 +55,11 @@ impl RegexSearch<'_> {
         } else {
             regex.plan.preference
         };
+        let origin = from;
         while let Some(span) = self.find_span(from, Some(preference))? {
+            if from > origin && span.start == self.text.len() && !self.retries_at_end(origin)? {
+                break;
+            }
             let groups = self.with_scratch_memory(|search| search.check_span(span.clone()))?;
             match self.text[span.start..].chars().next() {
                 Some(skipped) if groups.is_none() => from = span.start + skipped.len_utf8(),
@@ -54,6 +67,18 @@ impl RegexSearch<'_> {
             }
         }
         Ok(None)
+    }
+
+    /// Whether PostgreSQL tries an empty match at the end of the text after back references have
+    /// failed. It resumes one character after each candidate's end, but not at the end of the text.
+    fn retries_at_end(&mut self, mut from: usize) -> SqlResult<bool> {
+        while from < self.text.len()
+            && let Some(candidate) = self.find_span(from, None)?
+        {
+            let Some(next) = self.text[candidate.end..].chars().next() else { return Ok(true) };
+            from = candidate.end + next.len_utf8();
+        }
+        Ok(false)
     }
 
     /// Finds the groups of `span`. Back references can require another end, or rule out all.
@@ -132,8 +157,9 @@ impl RegexSearch<'_> {
             CaptureStep::Alternatives(branches) => search.assign_first(branches, range, trail),
             CaptureStep::Repeat(body, count) if range.is_empty() => {
                 let can_skip = count.min == 0;
-                if can_skip && body.preference == LengthPreference::Shortest {
-                    return Ok(true);
+                // As in PostgreSQL, no repetition follows one that reaches the end of the range.
+                if count.min > 1 || (can_skip && body.preference == LengthPreference::Shortest) {
+                    return Ok(can_skip);
                 }
                 Ok(search.assign_first(std::slice::from_ref(&**body), range, trail)? || can_skip)
             }
@@ -188,6 +214,23 @@ impl RegexSearch<'_> {
         Ok(false)
     }
 
+    /// A repetition that prefers the shortest match usually takes one of its first ends. Listing all
+    /// of them each time would take quadratic time.
+    fn start_repetition(
+        &mut self,
+        body: &CapturePlan,
+        range: Range<usize>,
+    ) -> SqlResult<OpenRepetition> {
+        let start = range.start;
+        let is_partial = body.preference == LengthPreference::Shortest;
+        let ends = if is_partial {
+            self.list_first_stops(body.states, Forward, range, FIRST_ENDS)?
+        } else {
+            self.list_ends(body, range)?
+        };
+        Ok(OpenRepetition { start, ends: ends.into_iter(), is_partial })
+    }
+
     /// Divides a range that is not empty into repetitions of `body`, depth first.
     fn assign_repeat(
         &mut self,
@@ -198,18 +241,22 @@ impl RegexSearch<'_> {
     ) -> SqlResult<bool> {
         let mark = trail.len();
         let mut tried = BTreeSet::new();
-        // The start of each repetition so far, and the ends that are left to try for it.
-        let mut stack = vec![(range.start, self.list_ends(body, range.clone())?.into_iter())];
-        while let Some((start, ends)) = stack.last_mut() {
-            let start = *start;
-            let Some(end) = ends.next() else {
-                stack.pop();
+        let mut stack = vec![self.start_repetition(body, range.clone())?];
+        while let Some(last) = stack.last_mut() {
+            let start = last.start;
+            let Some(end) = last.ends.next() else {
+                if std::mem::take(&mut last.is_partial) {
+                    last.ends = self.list_ends(body, start..range.end)?.into_iter();
+                } else {
+                    stack.pop();
+                }
                 continue;
             };
             let done = stack.len();
             let is_last = end == range.end && done >= count.min;
             // An empty repetition serves only to reach the minimum.
-            let is_useless = end == start && count.min.saturating_sub(done) < range.end - end;
+            let is_useless = end == range.end
+                || (end == start && count.min.saturating_sub(done) < range.end - end);
             let progress = (end, if count.max.is_some() { done } else { done.min(count.min) });
             if !is_last && (is_useless || count.max == Some(done) || tried.contains(&progress)) {
                 continue;
@@ -225,7 +272,7 @@ impl RegexSearch<'_> {
             }
             self.budget.memory().retain(REPETITION_BYTES)?;
             tried.insert(progress);
-            stack.push((end, self.list_ends(body, end..range.end)?.into_iter()));
+            stack.push(self.start_repetition(body, end..range.end)?);
         }
         Ok(false)
     }

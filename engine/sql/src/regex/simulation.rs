@@ -182,6 +182,17 @@ impl<'s> RegexSearch<'s> {
         direction: ScanDirection,
         range: Range<usize>,
     ) -> SqlResult<Vec<usize>> {
+        self.list_first_stops(states, direction, range, usize::MAX)
+    }
+
+    /// Like [`Self::list_stops`], for only the `count_max` shortest matches.
+    pub(super) fn list_first_stops(
+        &mut self,
+        states: StateSpan,
+        direction: ScanDirection,
+        range: Range<usize>,
+        count_max: usize,
+    ) -> SqlResult<Vec<usize>> {
         self.budget.spend_steps(SCAN_STEPS)?;
         let (from, limit) = match direction {
             ScanDirection::Forward => (range.start, range.end),
@@ -189,7 +200,7 @@ impl<'s> RegexSearch<'s> {
         };
         let mut scan = ScanState::new(states, direction, from);
         let mut stops = Vec::new();
-        loop {
+        while stops.len() < count_max {
             if self.run_round(&mut scan)?.is_some() {
                 self.budget.memory().retain(size_of::<usize>())?;
                 stops.push(scan.at);

@@ -35,8 +35,34 @@ pub(super) struct LiteralEntry {
     pub(super) positions: Vec<(i32, usize)>,
 }
 
+/// Consumes the weight after a position of a stored value. Index terms depend on what it leaves for
+/// the next lexeme, so it must not become as strict as [`read_input_weight`].
+fn read_stored_weight(rest: &mut &str) -> Option<usize> {
+    let weight = rest.chars().next().and_then(|it| "ABCD".find(it.to_ascii_uppercase()));
+    *rest = &rest[usize::from(weight.is_some())..];
+    Some(weight.unwrap_or(DEFAULT_WEIGHT))
+}
+
+/// Consumes the weight after a position as PostgreSQL does: `*` is A, and D can be overridden.
+pub(super) fn read_input_weight(rest: &mut &str) -> Option<usize> {
+    let end = rest.find(|it| it == ',' || is_space(it)).unwrap_or(rest.len());
+    let (labels, after) = rest.split_at(end);
+    *rest = after;
+    let mut weight = DEFAULT_WEIGHT;
+    for label in labels.chars().filter(|it| !it.is_ascii_digit()) {
+        if weight != DEFAULT_WEIGHT {
+            return None;
+        }
+        weight = if label == '*' { 0 } else { "ABCD".find(label.to_ascii_uppercase())? };
+    }
+    Some(weight)
+}
+
 /// Parses a literal such as `'cat':2A 'fat':1`. Returns `None` if it is malformed.
-pub(super) fn read_literal(literal: &str) -> Option<Vec<LiteralEntry>> {
+pub(super) fn read_literal(
+    literal: &str,
+    read_weight: fn(&mut &str) -> Option<usize>,
+) -> Option<Vec<LiteralEntry>> {
     let (mut entries, mut rest) = (Vec::new(), literal.trim_start_matches(is_space));
     while !rest.is_empty() {
         let (start, mut positions) = (literal.len() - rest.len(), Vec::new());
@@ -46,10 +72,9 @@ pub(super) fn read_literal(literal: &str) -> Option<Vec<LiteralEntry>> {
         while let Some(number) = rest.strip_prefix(if positions.is_empty() { ':' } else { ',' }) {
             rest = number.trim_start_matches(|it: char| it.is_ascii_digit());
             let position: i32 = number[..number.len() - rest.len()].parse().ok()?;
-            let weight = rest.chars().next().and_then(|it| "ABCD".find(it.to_ascii_uppercase()));
-            rest = &rest[usize::from(weight.is_some())..];
+            let weight = read_weight(&mut rest)?;
             let position = Some(position.min(POSITION_MAX)).filter(|it| *it > 0)?;
-            positions.push((position, weight.unwrap_or(DEFAULT_WEIGHT)));
+            positions.push((position, weight));
         }
         entries.push(LiteralEntry { lexeme, range, positions });
         rest = rest.trim_start_matches(is_space);
@@ -93,7 +118,9 @@ pub(in crate::text) fn each_lexeme(
         analyze_text(analysis.language(), value, &mut |range, lexeme, position| {
             visit(&lexeme, range, &[(position, DEFAULT_WEIGHT)]);
         });
-    } else if let Some(entries) = (!is_source_text(value)).then(|| read_literal(value)).flatten() {
+    } else if let Some(entries) =
+        (!is_source_text(value)).then(|| read_literal(value, read_stored_weight)).flatten()
+    {
         entries.into_iter().for_each(|it| visit(&it.lexeme, it.range, &it.positions));
     } else {
         each_source_lexeme(analysis.language(), value, visit);

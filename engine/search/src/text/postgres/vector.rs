@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::fmt::{self, Write};
 
-use super::lexemes::{DEFAULT_WEIGHT, POSITION_MAX, analyze_text, each_lexeme, read_literal};
+use super::lexemes::{
+    DEFAULT_WEIGHT, POSITION_MAX, analyze_text, each_lexeme, read_input_weight, read_literal,
+};
 use crate::text::{TextAnalysis, TextLanguage};
 
 /// The maximum number of positions per lexeme.
@@ -27,7 +29,7 @@ impl TextVector {
     /// Reads a literal. `None` if it is malformed.
     pub fn parse(literal: &str) -> Option<Self> {
         let mut vector = Self::default();
-        for entry in read_literal(literal)? {
+        for entry in read_literal(literal, read_input_weight)? {
             vector.0.entry(entry.lexeme).or_default().extend(entry.positions);
         }
         Some(vector.normalize())

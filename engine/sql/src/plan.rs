@@ -8,6 +8,7 @@
 use std::cmp::{Ordering, Reverse};
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 
 use crate::builtins::BuiltInFunction;
 use crate::limits::with_stack;
@@ -450,8 +451,10 @@ pub(crate) struct BoundCte {
     pub(crate) slots: Vec<usize>,
     pub(crate) buffer: usize,
     pub(crate) is_write: bool,
-    /// Set once the binder has met a reference to it.
-    pub(crate) has_reader: std::sync::OnceLock<()>,
+    /// How many references to it the binder has met.
+    pub(crate) reader_count: AtomicUsize,
+    /// Whether its rows go directly to its only reader, instead of into `buffer`.
+    pub(crate) is_streamed: AtomicBool,
 }
 
 /// Writes a table's fields into the slots from `base` on, and the row's key after them.

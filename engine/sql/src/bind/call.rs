@@ -527,7 +527,7 @@ impl QueryBinder<'_> {
                     });
                     return Ok((call?, false));
                 }
-                ("pg_typeof", 1) => return Ok((self.bind_type_of(&arguments[0]), false)),
+                ("pg_typeof", 1) => return Ok((self.bind_type_of(arguments.remove(0)), false)),
                 ("merge_action", 0) => return Ok((self.bind_merge_action_call()?, false)),
                 ("grouping", 1..) => return Ok((self.bind_grouping_call(arguments)?, false)),
                 _ => {}
@@ -717,10 +717,13 @@ impl QueryBinder<'_> {
             };
             // Identical calls share one slot. Copy each earlier call's slot before comparing, so
             // that the comparison ignores that field.
-            let is_repeated = calls.iter().any(|earlier| {
-                aggregate.slot = earlier.slot;
-                *earlier == aggregate
-            });
+            let is_volatile = super::walk::list_operands(std::slice::from_ref(&aggregate))
+                .any(BoundExpr::is_volatile);
+            let is_repeated = !is_volatile
+                && calls.iter().any(|earlier| {
+                    aggregate.slot = earlier.slot;
+                    *earlier == aggregate
+                });
             let output = BoundExpr::slot(
                 if is_repeated { aggregate.slot } else { slot },
                 aggregate.result.clone(),

@@ -177,6 +177,23 @@ pub(super) fn evaluate_once(
     Ok(BoundExpr::new(ExprKind::Let, vec![subject, body], result))
 }
 
+/// Removes the volatile outputs of a plain query under `EXISTS`, which PostgreSQL never evaluates.
+fn drop_volatile_outputs(plan: &mut PlanNode) {
+    match plan {
+        PlanNode::Limit { input, offset: None, .. } => drop_volatile_outputs(input),
+        PlanNode::Sort(sort) => drop_volatile_outputs(&mut sort.input),
+        PlanNode::Project(input, outputs, _) => {
+            let PlanNode::Filter(rows, _) = &**input else { return };
+            if !matches!(**rows, PlanNode::Aggregate { .. }) {
+                for output in outputs.iter_mut().filter(|output| output.is_volatile()) {
+                    *output = BoundExpr::constant(SqlValue::Null, output.result.clone());
+                }
+            }
+        }
+        _ => {}
+    }
+}
+
 fn combine(kind: ExprKind, operands: Vec<BoundExpr>) -> BoundExpr {
     BoundExpr::new(kind, operands, SqlType::Bool)
 }
@@ -506,7 +523,11 @@ impl QueryBinder<'_> {
         query: &QuerySyntax,
     ) -> SqlResult<BoundSubquery> {
         let volatile_before = self.volatile_calls;
-        let (bound, outer_slots) = self.track_outer(|this| this.bind_statement(query, false))?;
+        let (mut bound, outer_slots) =
+            self.track_outer(|this| this.bind_statement(query, false))?;
+        if kind == SubqueryKind::Exists && self.logical_rules.is_none() {
+            drop_volatile_outputs(&mut bound.plan);
+        }
         let is_volatile = self.volatile_calls > volatile_before && !outer_slots.is_empty();
         let row_type = describe_columns(&bound.columns)?;
         let mut columns: Vec<_> = bound.columns.into_iter().map(|(_, column)| column).collect();

@@ -280,7 +280,7 @@ impl QueryBinder<'_> {
             // A query that reads the CTE also depends on the outer columns that the CTE reads.
             self.read_slots.extend(&visible.outer_slots);
             if let Some(cte) = &cte {
-                cte.has_reader.get_or_init(|| ());
+                cte.reader_count.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
             }
             let base = self.allocate_slots(row_type.fields.len())?;
             return self.name_relation(

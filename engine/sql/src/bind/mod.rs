@@ -501,6 +501,7 @@ impl<'a> QueryBinder<'a> {
         }
         match self.program.find_variable(self.variable_scope, None, UNDECLARED_FIELDS) {
             Some(slot) => read_undeclared(self.bind_variable(slot), name),
+            None if name == "current_schema" => self.call_built_in(name, Vec::new()),
             None => bail!("42703", "column \"{name}\" does not exist"),
         }
     }

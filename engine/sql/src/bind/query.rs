@@ -5,6 +5,7 @@
 //! consecutive slots (see `plan`), of which the first is called `base`.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use super::expr::{assign, convert, unify_types};
 use super::from::rename_fields;
@@ -64,6 +65,22 @@ fn list_sort_slots(plan: &PlanNode) -> Vec<usize> {
     match plan {
         PlanNode::Sort(sort) => sort.keys.iter().map(|(at, _)| sort.slots.start + at).collect(),
         other => other.list_inputs().into_iter().flat_map(list_sort_slots).collect(),
+    }
+}
+
+/// If `plan`, the input of a limit, is the only reader of one of `ctes` and reads it once, lets
+/// that CTE compute only the rows that are read.
+fn stream_limited_cte(plan: &PlanNode, ctes: &[Arc<BoundCte>]) {
+    match plan {
+        PlanNode::Project(input, ..) | PlanNode::Filter(input, _) => {
+            stream_limited_cte(input, ctes)
+        }
+        PlanNode::Buffered { cte: Some(cte), .. }
+            if ctes.iter().any(|own| Arc::ptr_eq(own, cte)) =>
+        {
+            cte.is_streamed.store(!cte.is_write && cte.reader_count.load(Relaxed) == 1, Relaxed);
+        }
+        _ => {}
     }
 }
 
@@ -129,11 +146,7 @@ impl QueryBinder<'_> {
             }
             QueryBody::Values(rows) => self.bind_values(rows),
             QueryBody::Invalid(error) => Err(error.clone()),
-            // Parentheses around a whole statement do not make it a subquery.
-            QueryBody::Nested(inner) => {
-                let is_whole = query.ctes.is_empty() && query.limit.is_none() && !is_write(inner);
-                self.bind_statement(inner, can_write && is_whole)
-            }
+            QueryBody::Nested(inner) => self.bind_statement(inner, false),
             QueryBody::SetOperation { operator, is_all, sides } => {
                 self.bind_set_operation(*operator, *is_all, sides)
             }
@@ -163,6 +176,7 @@ impl QueryBinder<'_> {
             if query.has_ties && query.order.is_empty() {
                 bail!(sqlstate::SYNTAX_ERROR, "WITH TIES cannot be specified without ORDER BY");
             }
+            stream_limited_cte(&output.plan, &ctes);
             let ties = if query.has_ties { list_sort_slots(&output.plan) } else { Vec::new() };
             output.plan = PlanNode::Limit { input: Box::new(output.plan), limit, offset, ties };
         }
@@ -207,7 +221,8 @@ impl QueryBinder<'_> {
             slots,
             buffer,
             is_write,
-            has_reader: Default::default(),
+            reader_count: Default::default(),
+            is_streamed: Default::default(),
         });
         self.ctes.push(VisibleCte {
             name: alias.name.clone(),

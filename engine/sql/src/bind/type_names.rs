@@ -11,10 +11,15 @@ use crate::syntax::tree::{SyntaxExpr, TypeSyntax};
 use crate::{SqlType, SqlValue};
 
 impl QueryBinder<'_> {
-    pub(super) fn bind_type_of(&self, argument: &BoundExpr) -> BoundExpr {
+    pub(super) fn bind_type_of(&self, argument: BoundExpr) -> BoundExpr {
         let name =
             argument.domain.clone().unwrap_or_else(|| self.print_type(&argument.result).into());
-        BoundExpr::constant(SqlValue::Text(name), SqlType::Text)
+        let name = BoundExpr::constant(SqlValue::Text(name), SqlType::Text);
+        if argument.is_volatile() {
+            BoundExpr::new(ExprKind::Let, vec![argument, name], SqlType::Text)
+        } else {
+            name
+        }
     }
 
     /// The name of a user-defined type, with its schema unless that is on the search path.

@@ -114,16 +114,24 @@ impl SqlCatalog {
                 is_not_null: column.is_not_null || column.is_serial,
                 source: column.source.clone(),
             }]),
-            TableElement::Like(name) => {
+            TableElement::Like { model: name, has_defaults } => {
                 let view = self.find_view(name, path).map(|view| &view.table);
                 let model = match self.find_temporary(existing, name, path).or(view) {
                     Some(model) => model,
                     None => self.find_readable_table(name, path)?,
                 };
-                let columns = model.definition.columns.iter().cloned();
-                Ok(columns
-                    .map(|it| ColumnDefinition { source: ColumnSource::Plain, ..it })
-                    .collect())
+                let mut columns = model.definition.columns.clone();
+                let keys =
+                    model.definition.indexes.iter().filter(|it| it.kind == IndexKind::Primary);
+                for (at, column) in columns.iter_mut().enumerate() {
+                    // A key that the host assigns is declared nullable.
+                    column.is_not_null |=
+                        keys.clone().any(|key| key.fields.contains(&TableField::Column(at)));
+                    if !has_defaults || !matches!(column.source, ColumnSource::Default(_)) {
+                        column.source = ColumnSource::Plain;
+                    }
+                }
+                Ok(columns)
             }
         }
     }

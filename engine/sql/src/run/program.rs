@@ -232,6 +232,7 @@ impl SqlSession<'_> {
             StatementKind::Query { query, into, is_strict, discards_rows } => {
                 self.run_query_into(run, query, into, *is_strict, *discards_rows)?;
             }
+            StatementKind::Utility(query) => self.run_query(&run.context(), *query, 0).map(drop)?,
             StatementKind::Raise(raise) => self.run_raise(run, raise)?,
             StatementKind::Reraise => {
                 return Err(run.caught.clone().unwrap_or_else(|| {
@@ -326,6 +327,10 @@ impl SqlSession<'_> {
         let cursor =
             OpenCursor { row_type: result.row_type, rows: result.rows, position: 0, held_bytes };
         run.cursors.insert(variable, cursor);
+        if run.values[variable].is_null() && run.types[variable] == SqlType::Text {
+            let name = SqlValue::text(format!("<unnamed portal {}>", run.cursors.len()));
+            self.assign(run, &variable.into(), name, &SqlType::Text)?;
+        }
         Ok(())
     }
 

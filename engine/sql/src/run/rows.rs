@@ -7,6 +7,7 @@
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use super::{QueryFrame, RowList, RowSink};
 use crate::limits::{BYTES_PER_STEP, with_stack};
@@ -136,7 +137,7 @@ impl<'a> SqlSession<'a> {
                 // A write whose rows are read runs before any scan is open. As in PostgreSQL, the
                 // other writes follow the main statement, in reverse order.
                 let writes = ctes.iter().filter(|cte| cte.is_write);
-                for cte in writes.clone().filter(|cte| cte.has_reader.get().is_some()) {
+                for cte in writes.clone().filter(|cte| cte.reader_count.load(Relaxed) > 0) {
                     self.load_cte(frame, cte)?;
                 }
                 let wants_more = self.run_plan(frame, input, sink)?;
@@ -144,6 +145,13 @@ impl<'a> SqlSession<'a> {
                     self.load_cte(frame, cte)?;
                 }
                 Ok(wants_more)
+            }
+            PlanNode::Buffered { cte: Some(cte), base, .. } if cte.is_streamed.load(Relaxed) => {
+                frame.rows_wanted = None;
+                self.run_plan(frame, &cte.plan, &mut |session, frame| {
+                    let row = frame.save(cte.slots.iter().copied());
+                    session.emit_rows(frame, [row], *base.., sink)
+                })
             }
             PlanNode::Buffered { buffer, cte, base } => {
                 cte.as_ref().map(|cte| self.load_cte(frame, cte)).transpose()?;

@@ -1,7 +1,7 @@
 //! Prepares the command of a `pg_cron` job, which runs as one transaction and can also have
 //! maintenance statements and settings.
 
-use super::rewrite::write_tokens;
+use super::settings::SettingSyntax;
 use super::tokens::{TokenCursor, split_script, tokenize};
 use crate::SqlResult;
 use crate::names::quote_string;
@@ -11,8 +11,7 @@ use crate::names::quote_string;
 const NO_OP_VERBS: [&str; 8] =
     ["vacuum", "analyze", "analyse", "reindex", "cluster", "checkpoint", "lock", "notify"];
 /// The schemas that do not change what a name means on the default search path.
-const DEFAULT_SCHEMAS: [&str; 6] =
-    ["public", "extensions", "pg_catalog", "pg_temp", "$user", "default"];
+const DEFAULT_SCHEMAS: [&str; 5] = ["public", "extensions", "pg_catalog", "pg_temp", "$user"];
 
 /// Splits the command of a job into statements that [`crate::SqlStatement::parse`] reads.
 pub fn split_job_command(command: &str) -> SqlResult<Vec<String>> {
@@ -28,7 +27,7 @@ pub fn split_job_command(command: &str) -> SqlResult<Vec<String>> {
         } else if cursor.is_at("truncate") {
             let body = format!("begin execute {}; end", quote_string(source));
             statements.push(format!("do {}", quote_string(&body)));
-        } else if !cursor.is_at("set constraints") && cursor.eat("set") {
+        } else if SettingSyntax::is_next(&cursor) {
             statements.extend(convert_setting(cursor)?);
         } else if !is_first_begin && !is_last_commit && cursor.eat_any(&NO_OP_VERBS).is_none() {
             statements.push((*source).to_owned());
@@ -49,30 +48,16 @@ fn is_full_vacuum(mut cursor: TokenCursor<'_>) -> bool {
     cursor.eat("full") && cursor.eat_any(&["false", "off", "0"]).is_none()
 }
 
-/// Converts the rest of a `SET` statement into a call of `set_config`, if it has an effect.
+/// Converts a `SET` statement into a call of `set_config`, if it has an effect.
 fn convert_setting(mut cursor: TokenCursor<'_>) -> SqlResult<Option<String>> {
-    cursor.eat_any(&["local", "session"]);
-    let name = if cursor.eat("time zone") {
-        "timezone".to_owned()
-    } else {
-        cursor.read_list(".", TokenCursor::read_name)?.join(".")
-    };
-    cursor.eat_any(&["to", "="]);
-    let values = cursor.read_list(",", |cursor| {
-        let value = cursor.read_string().or_else(|_| cursor.read_name());
-        Ok(value.unwrap_or_else(|_| write_tokens(cursor.take_until(&[","]))))
-    })?;
-    if !cursor.is_done() {
-        refuse!(format!("this form of SET {name} in a job"), "Write SET name TO value.");
+    let setting = SettingSyntax::read(&mut cursor)?;
+    if setting.name != "search_path" {
+        return Ok(Some(format!("select {}", setting.write_call())));
     }
-    if name != "search_path" {
-        let value = quote_string(&values.join(", "));
-        return Ok(Some(format!(
-            "select pg_catalog.set_config({}, {value}, true)",
-            quote_string(&name)
-        )));
-    }
-    if !values.iter().all(|schema| schema.is_empty() || DEFAULT_SCHEMAS.contains(&schema.as_str()))
+    if !setting
+        .values
+        .iter()
+        .all(|schema| schema.is_empty() || DEFAULT_SCHEMAS.contains(&schema.as_str()))
     {
         refuse!("this search_path in a job", "Qualify the names, or call a function that sets it.");
     }

@@ -44,6 +44,14 @@ pub(super) fn refuse_clauses(clauses: &[(bool, &str)], alternative: &str) -> Sql
     }
 }
 
+/// The fields of a row constructor, with or without the word `ROW`.
+fn list_row_fields(row: &Expr) -> Option<Vec<&Expr>> {
+    match row {
+        Expr::Tuple(fields) => Some(fields.iter().collect()),
+        other => super::lower_grouping::match_call(other, "row"),
+    }
+}
+
 pub(super) fn make_literal(text: &str) -> SyntaxExpr {
     SyntaxExpr::constant(SqlValue::text(text), SqlType::Unknown)
 }
@@ -465,12 +473,14 @@ impl<'a> TreeLowering<'a> {
                     operands.into_iter().rev(),
                 )?
             }
-            Expr::BinaryOp { left, op: Binary::Overlaps, right } => match (&**left, &**right) {
-                (Expr::Tuple(a), Expr::Tuple(b)) if a.len() == 2 && b.len() == 2 => {
-                    self.lower_built_in("overlaps", a.iter().chain(b))?
+            Expr::BinaryOp { left, op: Binary::Overlaps, right } => {
+                match [left, right].map(|side| list_row_fields(side)) {
+                    [Some(a), Some(b)] if a.len() == 2 && b.len() == 2 => {
+                        self.lower_built_in("overlaps", a.into_iter().chain(b))?
+                    }
+                    _ => bail!("42601", "each side of OVERLAPS must have two values"),
                 }
-                _ => bail!("42601", "each side of OVERLAPS must have two values"),
-            },
+            }
             Expr::BinaryOp { left, op, right } => {
                 let symbol = self
                     .lower_symbol(op)

@@ -28,6 +28,31 @@ fn is_spread(expr: &ast::Expr) -> bool {
     matches!(expr, ast::Expr::QualifiedWildcard(..))
 }
 
+/// Moves the clauses around a query in parentheses into it, as PostgreSQL does, unless it has such
+/// clauses itself.
+fn remove_parentheses(mut outer: QuerySyntax) -> QuerySyntax {
+    let is_sliced = |query: &QuerySyntax| query.limit.is_some() || query.offset.is_some();
+    let QueryBody::Nested(inner) = &outer.body else { return outer };
+    let is_distinct = matches!(&inner.body, QueryBody::Select(it) if it.distinct.is_some());
+    let has_own_order = !inner.order.is_empty() || is_sliced(inner) || is_distinct;
+    if matches!(inner.body, QueryBody::Modify(_))
+        || (!outer.order.is_empty() && has_own_order)
+        || (is_sliced(&outer) && is_sliced(inner))
+        || (!outer.ctes.is_empty() && !inner.ctes.is_empty())
+    {
+        return outer;
+    }
+    let QueryBody::Nested(mut inner) = outer.body else { return outer };
+    inner.ctes.append(&mut outer.ctes);
+    inner.is_recursive |= outer.is_recursive;
+    inner.order.append(&mut outer.order);
+    inner.limit = inner.limit.take().or(outer.limit);
+    inner.offset = inner.offset.take().or(outer.offset);
+    inner.has_ties |= outer.has_ties;
+    inner.locks.append(&mut outer.locks);
+    *inner
+}
+
 fn cross_join(left: FromSyntax, right: FromSyntax) -> FromSyntax {
     FromSyntax::Join {
         sides: Box::new([left, right]),
@@ -150,7 +175,7 @@ impl TreeLowering<'_> {
         if matches!(lowered.body, QueryBody::Modify(_)) && (has_tail || !locks.is_empty()) {
             refuse!("ORDER BY or LIMIT in a write", "Select the keys in a subquery.");
         }
-        Ok(lowered)
+        Ok(remove_parentheses(lowered))
     }
 
     fn lower_body(&mut self, body: &ast::SetExpr) -> SqlResult<QuerySyntax> {

@@ -20,6 +20,7 @@ pub(crate) mod plpgsql;
 pub(crate) mod program;
 pub(crate) mod rewrite;
 mod rewrite_calls;
+mod settings;
 pub(crate) mod sql_json;
 pub(crate) mod table_commands;
 mod time_syntax;

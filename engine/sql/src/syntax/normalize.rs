@@ -139,6 +139,11 @@ impl ClauseNormalizer<'_> {
             // After `.` or `AS`, a keyword is an ordinary name.
             Token::Word(_)
                 if *self.previous() == Token::Period || is_token(self.previous(), "as") => {}
+            Token::Word(word) if self.is_plain_name(word.keyword) => {
+                self.cursor.advance();
+                self.emit([quote(&word.value.to_ascii_lowercase())]);
+            }
+            Token::CustomBinaryOperator(symbol) => self.split_signs(symbol)?,
             Token::Word(word) if word.quote_style.is_none() => {
                 self.refuse_unsupported(word.keyword)?;
                 self.rewrite_merge(word.keyword)?;
@@ -164,6 +169,57 @@ impl ClauseNormalizer<'_> {
         Ok(())
     }
 
+    /// Whether the next word is a name here, although `sqlparser` would read it as a keyword.
+    fn is_plain_name(&self, word: Keyword) -> bool {
+        use Keyword::*;
+        let next = self.look_ahead(1);
+        match word {
+            EXISTS | TRIM | UNNEST | OPERATOR => *next != Token::LParen && !self.is_json_column(),
+            PARTITION => !is_token(next, "by"),
+            LOCAL => is_token(self.previous(), "into"),
+            RECURSIVE => *next == Token::LParen || is_token(next, "as"),
+            INTERVAL => {
+                let mut ahead = self.cursor.clone();
+                ahead.advance();
+                let fields = ["(", "year", "month", "day", "hour", "minute", "second"];
+                *self.previous() != Token::DoubleColon
+                    && ahead.eat_string().is_none()
+                    && ahead.eat_any(&fields).is_none()
+            }
+            // Without an operand, these are column labels.
+            AND | OR | BETWEEN | COLLATE | LIKE | ILIKE | IN | IS | SIMILAR | IGNORE | RESPECT => {
+                matches!(next, Token::Comma | Token::EOF) || is_token(next, "from")
+            }
+            _ => false,
+        }
+    }
+
+    /// Whether the innermost parentheses are a `COLUMNS` clause of `JSON_TABLE`.
+    fn is_json_column(&self) -> bool {
+        is_token(self.before_group(), "columns")
+    }
+
+    /// The token before the innermost open parenthesis.
+    fn before_group(&self) -> &Token {
+        let position = self.open_groups.last().and_then(|open| open.checked_sub(1));
+        position.map_or(&Token::EOF, |position| &self.output[position].token)
+    }
+
+    /// Splits an operator such as `>=-`. Unless it has an unusual character, an operator of
+    /// PostgreSQL cannot end with a sign.
+    fn split_signs(&mut self, symbol: &str) -> SqlResult<()> {
+        let operator = symbol.trim_end_matches(['+', '-']);
+        if (1..=2).contains(&(symbol.len() - operator.len()))
+            && symbol.chars().all(|it| "+-*/<>=".contains(it))
+        {
+            self.cursor.advance();
+            self.emit(super::tokens::tokenize(operator)?.into_iter().map(|it| it.token));
+            let signs = symbol[operator.len()..].chars();
+            self.emit(signs.map(|sign| if sign == '+' { Token::Plus } else { Token::Minus }));
+        }
+        Ok(())
+    }
+
     fn refuse_unsupported(&self, word: Keyword) -> SqlResult<()> {
         let cursor = &self.cursor;
         let (what, alternative) = match word {
@@ -177,6 +233,17 @@ impl ClauseNormalizer<'_> {
             }
             Keyword::WHERE if cursor.is_at("where current of") => {
                 ("WHERE CURRENT OF", "Compare the primary key.")
+            }
+            Keyword::AS
+                if *self.look_ahead(1) == Token::LParen
+                    && *self.before_group() == quote(ROWS_FROM) =>
+            {
+                ("a column definition list inside ROWS FROM", "Join the functions WITH ORDINALITY.")
+            }
+            Keyword::NATIONAL
+                if cursor.is_at("national character") || cursor.is_at("national char") =>
+            {
+                ("NATIONAL", "Omit it.")
             }
             Keyword::COLLATION if cursor.is_at("collation for (") => ("COLLATION FOR", "Omit it."),
             Keyword::RETURNING if cursor.is_at("returning with (") => {
@@ -268,6 +335,15 @@ impl ClauseNormalizer<'_> {
             {
                 self.mark_query(self.closed_group)
             }
+            // After a function's name, the clause sorts the input of an aggregate.
+            Keyword::ORDER
+                if *self.previous() == Token::RParen
+                    && (!matches!(self.before_group(), Token::Word(_))
+                        || is_token(self.before_group(), "select")) =>
+            {
+                self.mark_query(self.closed_group)
+            }
+            Keyword::INSERT => self.mark_inserted_query(),
             Keyword::FOR => {
                 self.cursor.eat("for read only");
             }
@@ -316,9 +392,30 @@ impl ClauseNormalizer<'_> {
     /// `sqlparser` recognizes a subquery only by `SELECT` or `WITH`.
     fn mark_query(&mut self, start: usize) {
         if self.open_groups.last().is_some_and(|open| open + 1 == start) {
-            let name = [keyword("WITH"), quote(QUERY_MARKER), keyword("AS")];
-            let body = [Token::LParen, keyword("SELECT"), keyword("NULL"), Token::RParen];
-            self.insert(start, name.into_iter().chain(body));
+            self.insert_query_marker(start);
+        }
+    }
+
+    fn insert_query_marker(&mut self, position: usize) {
+        let name = [keyword("WITH"), quote(QUERY_MARKER), keyword("AS")];
+        let body = [Token::LParen, keyword("SELECT"), keyword("NULL"), Token::RParen];
+        self.insert(position, name.into_iter().chain(body));
+    }
+
+    /// Marks the query of `INSERT INTO name (query)`, which `sqlparser` would read as columns.
+    fn mark_inserted_query(&mut self) {
+        let mut ahead = self.cursor.clone();
+        if !ahead.eat("insert into") || ahead.read_qualified().is_err() {
+            return;
+        }
+        if ahead.eat("as") {
+            ahead.advance();
+        }
+        if ["( with", "( values (", "( ("].iter().any(|start| ahead.is_at(start)) {
+            let length = self.cursor.rest.len() - ahead.rest.len();
+            self.output.extend_from_slice(&self.cursor.rest[..length]);
+            self.cursor = ahead;
+            self.insert_query_marker(self.output.len());
         }
     }
 

@@ -451,7 +451,9 @@ impl<'a> ProgramParser<'a> {
             None if self.is_delegated && !starts_query(&self.cursor) => {
                 StatementKind::Definition(write_tokens(self.cursor.take_until(&[])))
             }
-            None if self.cursor.is_at("set local") => self.read_local_setting()?,
+            None if super::settings::SettingSyntax::is_next(&self.cursor) => {
+                self.read_local_setting()?
+            }
             None => self.read_sql()?,
         })
     }

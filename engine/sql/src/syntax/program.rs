@@ -229,6 +229,8 @@ pub(crate) enum StatementKind {
         is_strict: bool,
         discards_rows: bool,
     },
+    /// A statement such as `CALL` or `SET`, which runs as a query but does not change `FOUND`.
+    Utility(QueryId),
     Raise(Box<RaiseSyntax>),
     /// `RAISE` alone, in a handler.
     Reraise,

@@ -46,7 +46,7 @@ pub(crate) struct TemporaryTableSyntax {
 #[derive(Debug)]
 pub(crate) enum TableElement {
     Column(ColumnSyntax),
-    Like(QualifiedName),
+    Like { model: QualifiedName, has_defaults: bool },
 }
 
 #[derive(Debug)]
@@ -179,7 +179,9 @@ fn read_parenthesized(cursor: &mut TokenCursor<'_>) -> SqlResult<String> {
 impl TemporaryTableSyntax {
     fn read_element(&mut self, cursor: &mut TokenCursor<'_>) -> SqlResult<()> {
         if cursor.eat("like") {
-            self.elements.push(TableElement::Like(cursor.read_qualified()?));
+            let model = cursor.read_qualified()?;
+            let has_defaults = cursor.eat("including defaults");
+            self.elements.push(TableElement::Like { model, has_defaults });
         } else if !self.read_constraint(cursor, None)? {
             let column = self.read_column(cursor)?;
             self.elements.push(TableElement::Column(column));

@@ -17,7 +17,7 @@ use crate::value::structured::{PADDED_CHARS_MAX, StructuredType};
 use crate::{SourcePosition, SqlError, SqlResult, SqlType, sqlstate};
 
 /// Ordinary names in PostgreSQL, which `sqlparser` would read as the syntax of other dialects.
-const FOREIGN_KEYWORDS: [Keyword; 27] = {
+const FOREIGN_KEYWORDS: [Keyword; 42] = {
     use Keyword::*;
     [
         TOP,
@@ -47,6 +47,21 @@ const FOREIGN_KEYWORDS: [Keyword; 27] = {
         SORT,
         TRY_CAST,
         SAFE_CAST,
+        DIRECTORY,
+        REPLACE,
+        OPENJSON,
+        DIV,
+        GLOB,
+        MEMBER,
+        MATCH,
+        REGEXP,
+        RLIKE,
+        XOR,
+        DATETIME64,
+        ENUM,
+        ENUM8,
+        ENUM16,
+        FIXEDSTRING,
     ]
 };
 /// Stack for `sqlparser`, whose frames are large.
@@ -457,6 +472,7 @@ impl<'a> TokenCursor<'a> {
         let is_quoted = matches!(self.peek(), Token::Word(word) if word.quote_style.is_some());
         let mut parts = match self.eat_any(&["double precision", "character varying"]) {
             Some(name) => vec![name.to_owned()],
+            None if self.eat("char varying") => vec!["varchar".to_owned()],
             None => self.read_list(".", Self::read_name)?,
         };
         if self.eat("% type") {
@@ -521,6 +537,13 @@ impl<'a> TokenCursor<'a> {
             ) => SqlType::Structured(StructuredType::Char(Some(length))),
             (Some(SqlType::Structured(StructuredType::Bits(_))), &[length @ 1..=64]) => {
                 SqlType::Structured(StructuredType::Bits(length))
+            }
+            (Some(SqlType::Float8), &[bits @ 1..=53]) => {
+                if bits <= 24 {
+                    SqlType::Float4
+                } else {
+                    SqlType::Float8
+                }
             }
             (Some(SqlType::Vector(_)), &[dimensions]) => SqlType::Vector(Some(dimensions)),
             (Some(time @ (SqlType::Time | SqlType::Timestamp | SqlType::TimestampTz)), [6]) => time,

@@ -5,6 +5,7 @@ use super::{ADMINISTRATIVE_VERBS, ProgramParser};
 use crate::SqlResult;
 use crate::syntax::program::*;
 use crate::syntax::rewrite::write_tokens;
+use crate::syntax::settings::SettingSyntax;
 use crate::syntax::tokens::{TokenCursor, is_token, tokenize};
 
 /// The SQL of the statement at `start`, if it is a query or a write.
@@ -12,7 +13,10 @@ pub(super) fn describe_sql(
     kind: &StatementKind,
     mut start: TokenCursor<'_>,
 ) -> Option<StatementSql> {
-    if !matches!(kind, StatementKind::Query { query: RowCommand::Static(_), .. }) {
+    if !matches!(
+        kind,
+        StatementKind::Query { query: RowCommand::Static(_), .. } | StatementKind::Utility(_)
+    ) {
         return None;
     }
     let (prefix, activity) = if start.eat("perform") {
@@ -30,8 +34,9 @@ impl ProgramParser<'_> {
     /// Reads a SQL statement, and extracts its `INTO variables` clause, which can be anywhere in
     /// it.
     pub(super) fn read_sql(&mut self) -> SqlResult<StatementKind> {
-        let discards_rows =
-            ["call", "refresh", "set constraints"].iter().any(|it| self.cursor.is_at(it));
+        if ["call", "refresh", "set constraints"].iter().any(|it| self.cursor.is_at(it)) {
+            return self.read_query(&[]).map(StatementKind::Utility);
+        }
         let (mut tokens, mut into, mut is_strict) = (Vec::new(), Vec::new(), false);
         loop {
             tokens.extend_from_slice(self.cursor.take_until(&["into"]));
@@ -57,7 +62,7 @@ impl ProgramParser<'_> {
             query: RowCommand::Static(self.add_query(tokens)?),
             into,
             is_strict,
-            discards_rows,
+            discards_rows: false,
         })
     }
 
@@ -132,39 +137,29 @@ impl ProgramParser<'_> {
         is_no_op
     }
 
-    /// Reads `SET LOCAL` of an application's own setting as a call of `set_config`.
+    /// Reads `SET` of the time zone or of an application's own setting as a call of `set_config`.
     pub(super) fn read_local_setting(&mut self) -> SqlResult<StatementKind> {
-        self.cursor.expect("set local")?;
-        let name = self.cursor.read_list(".", TokenCursor::read_name)?.join(".");
+        let setting = SettingSyntax::read(&mut self.cursor)?;
+        let name = &setting.name;
         if name == "search_path" {
-            return self.read_local_search_path();
+            return self.set_search_path(setting.values);
         }
-        if !(name.contains('.') || name == "timezone")
-            || self.cursor.eat_any(&["=", "to"]).is_none()
-        {
-            refuse!(format!("SET LOCAL {name}"), "Set only names with a prefix, such as app.mode.");
+        if !name.contains('.') && name != "timezone" {
+            refuse!(format!("SET {name}"), "Set only names with a prefix, such as app.mode.");
         }
-        let value = self.cursor.read_string().or_else(|_| self.cursor.read_name());
-        let value = value.or_else(|_| self.cursor.read_number().map(|it| it.to_string()))?;
-        let [name, value] = [name, value].map(|text| text.replace('\'', "''"));
-        let call = tokenize(&format!("pg_catalog.set_config('{name}', '{value}', true) is null"))?;
-        // Run the call as the condition of an empty `IF`, because `PERFORM` would change `FOUND`.
-        let arms = vec![(self.add_expression(&call)?, Vec::new())];
-        Ok(StatementKind::Branch { selector: None, arms, otherwise: Some(Vec::new()) })
+        self.add_expression(&tokenize(&setting.write_call())?).map(StatementKind::Utility)
     }
 
-    /// Reads `SET LOCAL search_path`. A function resolves all its names with one path, so no query
+    /// Applies `SET search_path`. A function resolves all its names with one path, so no query
     /// can precede it, except the initializers of variables.
-    fn read_local_search_path(&mut self) -> SqlResult<StatementKind> {
+    fn set_search_path(&mut self, path: Vec<String>) -> SqlResult<StatementKind> {
         let initial = self.program.variables.iter().filter(|it| it.initial.is_some()).count();
         if !self.is_function || self.depth > 1 || self.program.queries.len() > initial {
             refuse!("SET LOCAL search_path here", "Put it first in a function, or in its options.");
         }
-        self.cursor.eat_any(&["=", "to"]).ok_or_else(|| self.cursor.reject("TO"))?;
-        if self.cursor.is_at("default") {
+        if path.is_empty() {
             refuse!("SET LOCAL search_path TO DEFAULT", "List the schemas.");
         }
-        let path = self.cursor.read_list(",", |it| it.read_string().or_else(|_| it.read_name()))?;
         self.program.search_path = Some(path);
         Ok(StatementKind::Block(Box::default()))
     }

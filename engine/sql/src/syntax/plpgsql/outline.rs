@@ -135,7 +135,7 @@ impl StatementOutline {
             {
                 OutlineKind::Definition
             }
-            StatementKind::Query { .. } => OutlineKind::Command,
+            StatementKind::Utility(_) | StatementKind::Query { .. } => OutlineKind::Command,
             StatementKind::Raise(raise) if raise.level.is_some() => OutlineKind::Notice,
             _ => OutlineKind::Other,
         }

@@ -1,0 +1,44 @@
+//! Parses `SET name TO value`, which functions and jobs run as a call of `set_config`.
+
+use super::rewrite::write_tokens;
+use super::tokens::TokenCursor;
+use crate::SqlResult;
+use crate::names::quote_string;
+
+/// A `SET` statement. No setting outlasts its request, so `LOCAL` makes no difference.
+pub(super) struct SettingSyntax {
+    pub(super) name: String,
+    /// Empty for `DEFAULT`.
+    pub(super) values: Vec<String>,
+}
+
+impl SettingSyntax {
+    pub(super) fn is_next(cursor: &TokenCursor<'_>) -> bool {
+        cursor.is_at("set") && !cursor.is_at("set constraints")
+    }
+
+    pub(super) fn read(cursor: &mut TokenCursor<'_>) -> SqlResult<Self> {
+        cursor.eat_any(&["set local", "set session", "set"]);
+        let mut name = "timezone".to_owned();
+        if !cursor.eat("time zone") {
+            name = cursor.read_list(".", TokenCursor::read_name)?.join(".");
+            cursor.eat_any(&["to", "="]);
+        }
+        let mut values = Vec::new();
+        if !cursor.eat("default") {
+            values = cursor.read_list(",", |cursor| {
+                let value = cursor.read_string().or_else(|_| cursor.read_name());
+                Ok(value.unwrap_or_else(|_| write_tokens(cursor.take_until(&[","]))))
+            })?;
+        }
+        if !cursor.is_done() && !cursor.is_at(";") {
+            refuse!(format!("this form of SET {name}"), "Write SET name TO value.");
+        }
+        Ok(Self { name, values })
+    }
+
+    pub(super) fn write_call(&self) -> String {
+        let value = quote_string(&self.values.join(", "));
+        format!("pg_catalog.set_config({}, {value}, true)", quote_string(&self.name))
+    }
+}

@@ -169,7 +169,7 @@ async fn write(
     action: Action,
 ) -> Result<Response, Problem> {
     let done = writer(state, caller, parts, body)?.bulk(name, which, action).await;
-    let access::BulkOutcome { matched, modified, revision, next_cursor } =
+    let access::BulkOutcome { matched, modified, revision, next_cursor, .. } =
         done.map_err(|problem| match problem.code() {
             Code::TooLarge => problem.advising(in_parts(which)),
             _ => problem,

@@ -9,6 +9,11 @@ fn functions_return_what_postgresql_returns() {
 }
 
 #[test]
+fn date_and_number_functions_return_what_postgresql_returns() {
+    check_recorded_results("select 1", include_str!("dates_and_numbers.txt"));
+}
+
+#[test]
 fn text_and_window_functions_return_what_postgresql_returns() {
     let setup = "alter database postgres set aerodb.postgres_rules = on";
     check_recorded_results(setup, include_str!("text_and_windows.txt"));

@@ -300,7 +300,11 @@ impl DateTimeInput {
                 .map_err(|it| if it == Syntax { error } else { it })
         });
         let input = read.map_err(|it| it.describe(text))?;
-        if input.has_time { Ok(input) } else { Err(Syntax.describe(text)) }
+        // The offset of a region such as `Europe/Paris` depends on the date.
+        let is_varying =
+            |zone: &WrittenZone| text.contains('/') && zone.find_fixed_offset().is_none();
+        let lacks_date = input.days.is_none() && input.zone.as_ref().is_some_and(is_varying);
+        if input.has_time && !lacks_date { Ok(input) } else { Err(Syntax.describe(text)) }
     }
 
     /// Parses a `timetz`. A zone such as `Europe/Paris` needs a date, on which its offset depends.

@@ -272,7 +272,16 @@ pub(crate) struct NetworkAddress {
 impl NetworkAddress {
     pub(crate) fn parse(text: &str) -> Option<Self> {
         let (address, prefix) = text.split_once('/').map_or((text, None), |it| (it.0, Some(it.1)));
-        let address: IpAddr = address.parse().ok()?;
+        // A network such as `10.1/16` can omit the bytes after its prefix.
+        let expand = || -> Option<IpAddr> {
+            let bytes = address.split('.').count();
+            let padding = ".0".repeat(4_usize.checked_sub(bytes)?);
+            if prefix?.parse::<usize>().ok()? / 8 > bytes {
+                return None;
+            }
+            format!("{address}{padding}").parse().ok()
+        };
+        let address = address.parse::<IpAddr>().ok().or_else(expand)?;
         let (bits, width) = match address {
             IpAddr::V4(v4) => (u128::from(v4.to_bits()) << 96, 32),
             IpAddr::V6(v6) => (v6.to_bits(), 128),

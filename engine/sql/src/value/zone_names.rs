@@ -37,7 +37,7 @@ pub(crate) fn build_offset([hours, minutes, seconds]: [i64; 3]) -> SqlResult<i64
 
 fn split_offset(text: &str) -> TimeInputResult<[i64; 3]> {
     let mut fields = [0; 3];
-    for (field, digits) in fields.iter_mut().zip(text.splitn(3, ':')) {
+    for (field, digits) in fields.iter_mut().zip(text.trim_end_matches(':').splitn(3, ':')) {
         *field = parse_field(digits)?;
     }
     Ok(fields)

@@ -148,3 +148,35 @@ fn many_references_to_one_collection_need_level_8() {
         assert!(shown.starts_with(if is_open { "changed" } else { "upgrade_unfin" }), "{shown}");
     }
 }
+
+#[test]
+fn infinity_is_stored_only_from_level_10() {
+    let mut leader = TestLeader::at_first_level();
+    leader.submit(&raise(proto::FEATURE_LEVEL_9));
+    let column = proto::SqlColumn {
+        name: "ends".into(),
+        sql_type: "timestamp".into(),
+        ..Default::default()
+    };
+    let table = Some(proto::SqlTableSchema { columns: vec![column], ..Default::default() });
+    let change = proto::catalog_change::Change::ChangeSql(proto::ChangeSql {
+        catalog_revision: leader.node.view().catalog_revision(),
+        definitions: None,
+        tables: vec![proto::ChangeSqlTable { collection: "c".into(), table, ..Default::default() }],
+    });
+    let changes = vec![proto::CatalogChange { change: Some(change) }];
+    let define = command(Op::ChangeCatalog(proto::ChangeCatalog { changes, documents: None }));
+    assert!(leader.submit(&define).changed);
+
+    let writes = [
+        put("c", "a", r#"{"ends":"infinity"}"#),
+        sql_host::script(&["insert into c (ends) values ('-infinity')"]),
+    ];
+    for write in &writes {
+        assert_eq!(sql_host::describe(&leader.submit(write)), "upgrade_unfinished");
+    }
+    leader.submit(&raise(proto::FEATURE_LEVEL_10));
+    for write in &writes {
+        assert!(leader.submit(write).changed);
+    }
+}

@@ -89,7 +89,8 @@ impl TemplateValues {
     }
 
     fn find_days(&self) -> SqlResult<i64> {
-        let year = self.find_year();
+        let julian = self.find(JulianDay).map(|day| day - JULIAN_DAY_OF_1970);
+        let year = julian.map_or_else(|| self.find_year(), |days| split_date(days).0);
         let january_4 = count_days(year, 1, 4);
         let first_monday = january_4 - find_weekday(january_4);
         let find_week_start = |key| self.find(key).map(|week| week * 7 - 6);
@@ -103,8 +104,8 @@ impl TemplateValues {
             first_monday + monday - 1 + weekday
         } else if let Some(day) = self.find(IsoDayOfYear) {
             first_monday + day - 1
-        } else if let Some(day) = self.find(JulianDay) {
-            day - JULIAN_DAY_OF_1970
+        } else if let Some(days) = julian {
+            days
         } else {
             let days = count_days(year, 1, day_of_year.unwrap_or(1));
             if split_date(days).0 != year {
@@ -283,7 +284,7 @@ impl TemplateReader<'_> {
             ZoneMinute => _ = self.values.offset_sign.get_or_insert(1),
             _ => {}
         }
-        if field.ordinal.is_some() && field.pattern.is_number() {
+        if field.ordinal.is_some() && field.pattern.is_number() && field.pattern != ZoneMinute {
             self.skip_character();
             self.skip_character();
         }

@@ -11,6 +11,7 @@ mod words;
 
 pub(super) use date_output::format_time_value;
 
+use self::number_patterns::NumberTemplate;
 use super::{CallContext, FunctionRegistry};
 use crate::SqlResult;
 use crate::SqlValue::{self, Date, Null, Numeric, TimestampTz};
@@ -37,10 +38,16 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     );
     r.add(
         "to_char",
-        "int4, text -> text; int8, text -> text; numeric, text -> text; float4, text -> text; \
-         float8, text -> text",
-        |c, a| number_output::format_number(&a[0], charge_template(c, a)?).map(SqlValue::text),
+        "int8, text -> text; numeric, text -> text; float4, text -> text; float8, text -> text",
+        |c, a| {
+            let template = NumberTemplate::parse(charge_template(c, a)?)?;
+            number_output::format_number(&a[0], &template).map(SqlValue::text)
+        },
     );
+    r.add("to_char", "int4, text -> text", |c, a| {
+        let template = NumberTemplate::parse(charge_template(c, a)?)?;
+        number_output::format_integer(a[0].int(), &template).map(SqlValue::text)
+    });
     r.add("to_date", "text, text -> date", |c, a| {
         date_input::read_by_template(a[0].str(), charge_template(c, a)?)?.to_date().map(Date)
     });

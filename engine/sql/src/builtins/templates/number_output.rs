@@ -31,9 +31,10 @@ fn write_rounded(value: &SqlValue, template: &NumberTemplate) -> SqlResult<Strin
         number = f64::from(number as f32);
         significant = f32::DIGITS as usize;
     }
-    let available = significant.saturating_sub(format!("{:.0}", number.abs()).len());
+    let whole = format!("{:.0}", number.abs()).replace("inf", "Infinity");
+    let available = significant.saturating_sub(whole.len());
     let scale = template.fraction_digits.min(available);
-    if number.is_infinite() && template.whole_digits < "Infinity".len() {
+    if number.is_infinite() && template.whole_digits < whole.len() {
         // Any number that does not fit gives the same result.
         return Ok(format!("{:.scale$}", 1e9_f64.copysign(number)));
     }
@@ -160,11 +161,13 @@ impl<'t> NumberLayout<'t> {
         let first = self.cells.iter().position(|cell| *cell != b' ');
         let last = self.cells.iter().rposition(|cell| *cell != b' ');
         let mut cells = self.cells.iter().copied().enumerate();
+        let skips_missing_digits = self.template.has(FillMode) && self.cells.contains(&b'.');
         let mut follows_digit = false;
         let mut output = String::new();
         for &(pattern, case) in &self.template.items {
             match pattern {
                 Digit if self.template.has(Roman) => {}
+                Digit if cells.len() == 0 && skips_missing_digits => {}
                 Digit | Zero | Point => {
                     // As in PostgreSQL, the output ends where the number has no more digits.
                     let Some((at, cell)) = cells.next() else { break };
@@ -184,10 +187,16 @@ impl<'t> NumberLayout<'t> {
     }
 }
 
-pub(super) fn format_number(value: &SqlValue, template: &str) -> SqlResult<String> {
-    let template = NumberTemplate::parse(template)?;
+pub(super) fn format_number(value: &SqlValue, template: &NumberTemplate) -> SqlResult<String> {
     if template.has(Exponent) {
-        return format_scientific(value, &template);
+        return format_scientific(value, template);
     }
-    Ok(NumberLayout::new(&write_rounded(value, &template)?, &template).write())
+    Ok(NumberLayout::new(&write_rounded(value, template)?, template).write())
+}
+
+/// Formats an `integer`, whose scientific notation rounds ties as that of a float does.
+pub(super) fn format_integer(number: i64, template: &NumberTemplate) -> SqlResult<String> {
+    let value =
+        if template.has(Exponent) { SqlValue::Float(number as f64) } else { SqlValue::Int(number) };
+    format_number(&value, template)
 }

@@ -76,8 +76,10 @@ impl SqlSession<'_> {
         array: SqlValue,
         slice: usize,
     ) -> SqlResult<Vec<SqlValue>> {
-        let levels = std::iter::successors(Some(&array), |outer| outer.items().first());
-        let dimensions = levels.take_while(|it| matches!(it, SqlValue::Array(_))).count();
+        let is_array = |value: &&SqlValue| matches!(value, SqlValue::Array(_));
+        let levels =
+            std::iter::successors(Some(&array), |outer| outer.items().first().filter(is_array));
+        let dimensions = levels.count();
         if slice > dimensions {
             bail!(
                 sqlstate::ARRAY_SUBSCRIPT_ERROR,

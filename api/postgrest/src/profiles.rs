@@ -114,7 +114,9 @@ fn find_renamed(catalog: &Catalog, name: &str) -> Option<String> {
     let is_collection = !name.starts_with('_') && catalog.get(name).is_some();
     let is_view = || crate::sql_queries::is_view(catalog, name) && !name.contains('.');
     if is_collection {
-        None
+        // A table of another schema can have taken that collection name first.
+        let is_other = catalog.get(name)?.sql_table.as_ref().is_some_and(|it| !it.name.is_empty());
+        if is_other { find_unique_name(catalog, EXPOSED_SCHEMA, name) } else { None }
     } else if is_view() {
         Some(name.to_owned())
     } else {

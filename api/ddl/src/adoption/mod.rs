@@ -45,9 +45,9 @@ use crate::commands::script::classify_script;
 use crate::derivation::foreign_keys::is_service_key;
 use crate::derivation::records::{describe_definitions, describe_table};
 use crate::derivation::validate::refuse_level_9_forms;
+use crate::model::is_key;
 use crate::model::plan::{CollectionPlan, ProjectPlan};
 use crate::model::source_schema::{ForeignKey, ROW_OPERATIONS};
-use crate::model::{is_key, name_collection};
 use crate::planning::lenient::{LenientReader, ObjectKind, StatementSubject};
 use crate::planning::load::{apply_files, load_native, order_statements};
 use crate::planning::stored_state::StoredState;
@@ -465,7 +465,7 @@ impl AdoptionPlanner<'_> {
         for (key, table) in &model.tables {
             let source = render_table(model, key, table);
             let record = SqlTableSchema { source, ..describe_table(model, key, table) };
-            contents.push((name_collection(key), render_table_file(&record)));
+            contents.push((model.name_collection(key), render_table_file(&record)));
         }
         let files: Vec<_> =
             contents.iter().map(|(name, content)| SqlFile { name, content }).collect();

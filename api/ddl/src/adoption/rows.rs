@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 
 use super::AdoptionPlanner;
 use super::tables::SourceTable;
+use crate::model::ValueSource;
 use crate::model::source_schema::ForeignKey;
-use crate::model::{ValueSource, name_collection};
 use crate::planning::DefinitionPlan;
 use crate::rendering::{quote_key, quote_name, quote_string};
 use crate::translation::references::is_sql_key;
@@ -73,7 +73,10 @@ impl AdoptionPlanner<'_> {
         for (key, table) in &self.lenient.reader.model.tables {
             for column in &table.columns {
                 if matches!(column.source, ValueSource::Generated(_)) {
-                    generated.entry(name_collection(key)).or_default().push(column.name.clone());
+                    generated
+                        .entry(table.name_collection(key))
+                        .or_default()
+                        .push(column.name.clone());
                 }
             }
         }

@@ -137,7 +137,7 @@ impl SourceDatabase {
             {
                 let mut table = declare_columns(&names);
                 table.origin = Some(part.origin);
-                table.collection = Some(model.choose_collection(key));
+                table.collection = model.choose_collection(key);
                 model.tables.insert(key.clone(), table);
             }
         }

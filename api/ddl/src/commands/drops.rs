@@ -9,7 +9,7 @@ use super::types::report_missing_type;
 use crate::derivation::foreign_keys::is_unique;
 use crate::model::column_edits::ColumnEdit;
 use crate::model::source_schema::ForeignKey;
-use crate::model::{describe_key, name_collection, report_missing_relation};
+use crate::model::{describe_key, report_missing_relation};
 use crate::syntax::cursor::{StatementCursor, advise};
 use crate::syntax::names::ObjectKey;
 use crate::syntax::signatures::find_signature;
@@ -202,8 +202,9 @@ impl DefinitionReader {
         if let Some(view) = self.model.find_query_view(key) {
             self.model.views.remove(&view);
         }
+        let collection = self.model.name_collection(key);
         self.model.tables.remove(key);
-        self.model.triggers.remove(&name_collection(key));
+        self.model.triggers.remove(&collection);
         self.drop_owned_sequences(key, None);
         Ok(())
     }

@@ -9,8 +9,8 @@ use super::tables::USE_COLLECTION_API;
 use crate::derivation::partitions::USE_PARENT;
 use crate::model::partitions::{BOUNDS_CHECK, PartitionBound, TablePartitioning};
 use crate::model::{
-    DefinitionModel, ModelCheck, ModelTable, describe_key, name_collection,
-    report_duplicate_relation, report_missing_relation,
+    DefinitionModel, ModelCheck, ModelTable, describe_key, report_duplicate_relation,
+    report_missing_relation,
 };
 use crate::rendering::quote_key;
 use crate::syntax::cursor::{StatementCursor, exceed, refuse};
@@ -225,7 +225,7 @@ impl DefinitionReader {
         if !part.checks.iter().all(is_shared)
             || !part.foreign_keys.is_empty()
             || unique.clone().any(|it| !it.is_unique || it.keys.iter().any(|key| key.is_expression))
-            || model.triggers.get(&name_collection(&key)).is_some_and(|all| !all.is_empty())
+            || model.triggers.get(&model.name_collection(&key)).is_some_and(|all| !all.is_empty())
         {
             return Err(refuse("a constraint or trigger of only one partition", USE_PARENT));
         }

@@ -1,13 +1,15 @@
 //! The setting `aerodb.postgres_rules`, and the storage parameter that exempts a table's history
 //! from it.
 
-use aerodb_sql::{SqlError, SqlResult};
+use aerodb_sql::{SqlError, SqlResult, sqlstate};
 
+use super::annotations::OptionChange;
 use super::database_settings::read_setting_name;
 use super::reader::DefinitionReader;
 use crate::derivation::auth_grants::remove_auth_grants;
+use crate::model::names::free_name;
 use crate::model::{ModelTable, describe_key};
-use crate::rendering::settings::CLIENT_HISTORY;
+use crate::rendering::settings::{CLIENT_HISTORY, COLLECTION};
 use crate::syntax::cursor::{StatementCursor, refuse};
 
 const POSTGRES_RULES: &str = "aerodb.postgres_rules";
@@ -80,23 +82,43 @@ impl DefinitionReader {
     }
 }
 
-/// Reads a list of storage parameters to set or reset. Returns the names of PostgreSQL's own, which
-/// only tune it.
+/// What a list of storage parameters leaves to its statement.
+#[derive(Default)]
+pub(super) struct StorageParameters {
+    pub collection: Option<String>,
+    /// The names of PostgreSQL's own parameters, which only tune it.
+    pub inert: Vec<String>,
+}
+
+/// Reads a list of storage parameters to set or reset.
 pub(super) fn read_storage_parameters(
     cursor: &mut StatementCursor<'_>,
     table: &mut ModelTable,
-    is_set: bool,
-) -> SqlResult<Vec<String>> {
-    let parameters = cursor.read_group(|cursor| {
-        let (name, has_value) = (read_setting_name(cursor)?, cursor.eat("="));
+    change: OptionChange,
+) -> SqlResult<StorageParameters> {
+    let invalid = |message| SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, message);
+    let mut parameters = StorageParameters::default();
+    cursor.read_group(|cursor| {
+        let name = read_setting_name(cursor)?;
+        let has_value = cursor.eat("=");
         if name == CLIENT_HISTORY {
-            table.has_client_history = is_set && (!has_value || read_boolean(cursor, &name)?);
+            table.has_client_history =
+                change == OptionChange::Set && (!has_value || read_boolean(cursor, &name)?);
+        } else if name == COLLECTION {
+            let collection = if has_value { cursor.read_string()? } else { String::new() };
+            if change == OptionChange::Set && free_name(&collection, |_| false) != collection {
+                return Err(invalid(format!("invalid collection name \"{collection}\"")));
+            }
+            parameters.collection = Some(collection);
         } else if name.starts_with("aerodb.") {
-            return Err(SqlError::new("22023", format!("unrecognized parameter \"{name}\"")));
-        } else if has_value {
-            cursor.take_until(&[","]);
+            return Err(invalid(format!("unrecognized parameter \"{name}\"")));
+        } else {
+            if has_value {
+                cursor.take_until(&[","]);
+            }
+            parameters.inert.push(name);
         }
-        Ok(name)
-    });
-    Ok(parameters?.into_iter().filter(|name| name != CLIENT_HISTORY).collect())
+        Ok(())
+    })?;
+    Ok(parameters)
 }

@@ -10,7 +10,7 @@ use super::reader::{DefinitionReader, read_owner};
 use super::type_changes::read_new_key;
 use crate::derivation::list_collections;
 use crate::derivation::records::describe_definitions;
-use crate::model::{CopyOnWrite, DefinitionModel, describe_key, name_collection};
+use crate::model::{CopyOnWrite, DefinitionModel, describe_key};
 use crate::syntax::cursor::{StatementCursor, advise, refuse};
 use crate::syntax::names::ObjectKey;
 use crate::syntax::signatures::{CREATE_VERBS, TEMPORARY_SCHEMA, read_signature, slice_between};
@@ -43,7 +43,7 @@ impl DefinitionReader {
         let (definitions, model) = (compiled.definitions(), &mut self.model);
         (model.functions, model.service_triggers) =
             (definitions.functions, definitions.service_triggers);
-        let names = model.tables.keys().map(name_collection);
+        let names = model.tables.iter().map(|(key, table)| table.name_collection(key));
         let names = names.chain(model.native_collections.keys().cloned());
         *model.triggers =
             names.map(|name| (name.clone(), compiled.trigger_sources(&name))).collect();

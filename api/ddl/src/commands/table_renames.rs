@@ -10,7 +10,7 @@ use super::reader::{DefinitionReader, read_owner};
 use super::tables::USE_COLLECTION_API;
 use crate::derivation::records::is_id_counter;
 use crate::model::{
-    ModelColumn, ModelTable, ObjectName, TableDeclaration, ValueSource, name_collection,
+    ModelColumn, ModelTable, ObjectName, TableDeclaration, ValueSource, imply_collection,
     report_duplicate_relation, report_missing_relation,
 };
 use crate::syntax::cursor::{StatementCursor, refuse};
@@ -29,6 +29,7 @@ impl DefinitionReader {
             return Err(report_duplicate_relation(&former));
         }
         self.check_table_name(&former)?;
+        self.check_collection_name(&imply_collection(&former))?;
         let table = self.edit_table(key, USE_COLLECTION_API)?;
         let to_plain = |it: &ModelColumn| ModelColumn { source: ValueSource::Plain, ..it.clone() };
         let rows = ModelTable::from(TableDeclaration {
@@ -46,7 +47,7 @@ impl DefinitionReader {
         });
         table.is_new = true;
         self.model.tables.insert(former, rows);
-        self.renamed_collections.push(name_collection(key));
+        self.renamed_collections.push(self.model.name_collection(key));
         self.is_stale = true;
         Ok(())
     }
@@ -67,6 +68,9 @@ impl DefinitionReader {
         self.model.follow_type(from, to);
         let Some(mut table) = self.model.tables.remove(from) else { return Ok(()) };
         self.check_table_name(to)?;
+        let old_collection = table.name_collection(from);
+        table.collection = self.model.choose_collection(to);
+        let new_collection = table.name_collection(to);
         if !std::mem::replace(&mut table.is_new, true) {
             table.stored_key = Some(from.clone());
         }
@@ -84,9 +88,9 @@ impl DefinitionReader {
         for key in owned.into_iter().filter(|key| key.0 != to.0) {
             self.rename_sequence(&key, (to.0.clone(), key.1.clone()))?;
         }
-        let triggers = self.model.triggers.remove(&name_collection(from)).unwrap_or_default();
-        self.model.triggers.insert(name_collection(to), triggers);
-        self.renamed_collections.push(name_collection(from));
+        let triggers = self.model.triggers.remove(&old_collection).unwrap_or_default();
+        self.model.triggers.insert(new_collection, triggers);
+        self.renamed_collections.push(old_collection);
         Ok(())
     }
 

@@ -13,8 +13,10 @@ use crate::model::column_edits::ColumnEdit;
 use crate::model::names::is_app_schema;
 use crate::model::{
     AnnotationKind, ColumnType, ElementType, ModelColumn, ModelTable, ObjectPart, TableDeclaration,
-    ValueSource, describe_key, name_collection, report_duplicate_relation, report_missing_relation,
+    ValueSource, describe_key, imply_collection, report_duplicate_relation,
+    report_missing_relation,
 };
+use crate::rendering::settings::COLLECTION;
 use crate::syntax::cursor::{StatementCursor, advise, exceed, refuse};
 use crate::syntax::names::ObjectKey;
 use crate::syntax::tokens::tokenize;
@@ -83,6 +85,7 @@ impl DefinitionReader {
         let defaults = defaults.filter(|(role, _)| key.0 != "public" || role != "service_role");
         let grants = defaults.filter(|(_, privilege)| *privilege != "execute").collect();
         let table = ModelTable::from(TableDeclaration {
+            collection: self.model.choose_collection(&key),
             grants,
             service_revocations: self.model.list_default_revocations(&key.0),
             has_row_security: self.model.api_settings.secures_new_tables,
@@ -138,43 +141,61 @@ impl DefinitionReader {
         }
         cursor.eat("using heap");
         cursor.eat("without oids");
+        let mut collection = None;
         if cursor.eat("with") {
-            self.apply_storage_parameters(cursor, &key, OptionChange::Set)?;
+            collection = self.apply_storage_parameters(cursor, &key, OptionChange::Set)?;
         }
         cursor.eat("tablespace pg_default");
-        Ok(())
+        // Files have no order that could decide which of two tables gets a name.
+        match collection.or_else(|| self.is_reading_files.then(|| imply_collection(&key))) {
+            Some(collection) => self.assign_collection(&key, collection),
+            None => Ok(()),
+        }
     }
 
+    /// Returns the collection that they name.
     fn apply_storage_parameters(
         &mut self,
         cursor: &mut StatementCursor<'_>,
         key: &ObjectKey,
         change: OptionChange,
-    ) -> SqlResult<()> {
+    ) -> SqlResult<Option<String>> {
         self.annotate_options(*cursor, key, ObjectPart::WHOLE, change)?;
         let table = self.edit_table(key, USE_COLLECTION_API)?;
-        for name in read_storage_parameters(cursor, table, change == OptionChange::Set)? {
+        let parameters = read_storage_parameters(cursor, table, change)?;
+        for name in parameters.inert {
             self.notify("notice", format!("the storage parameter {name} has no effect"));
         }
-        Ok(())
+        Ok(parameters.collection)
     }
 
     pub(super) fn check_table_name(&self, key: &ObjectKey) -> SqlResult<()> {
-        let (model, collection) = (&self.model, name_collection(key));
+        let model = &self.model;
         if model.tables.len() + model.native_collections.len() >= COLLECTIONS_MAX {
             return Err(exceed("collections_max", COLLECTIONS_MAX));
         }
         if model.has_type(key) {
             return Err(SqlError::new("42710", format!("type \"{}\" already exists", key.1)));
         }
-        if model.native_collections.contains_key(&collection)
-            || model.tables.keys().any(|other| name_collection(other) == collection)
-        {
-            let error = SqlError::new("42P07", format!("collection {collection} already exists"));
-            return Err(advise(
-                error,
-                "Rename the table: its collection would have the same name.",
-            ));
+        Ok(())
+    }
+
+    pub(super) fn check_collection_name(&self, collection: &str) -> SqlResult<()> {
+        if !self.model.has_collection(collection) {
+            return Ok(());
+        }
+        let error = SqlError::new(
+            sqlstate::DUPLICATE_TABLE,
+            format!("collection {collection} already exists"),
+        );
+        Err(advise(error, &format!("Create the table WITH ({COLLECTION} = 'another_name').")))
+    }
+
+    fn assign_collection(&mut self, key: &ObjectKey, collection: String) -> SqlResult<()> {
+        if self.model.name_collection(key) != collection {
+            self.check_collection_name(&collection)?;
+            self.edit_table(key, USE_COLLECTION_API)?.collection =
+                (collection != imply_collection(key)).then_some(collection);
         }
         Ok(())
     }
@@ -376,7 +397,10 @@ impl DefinitionReader {
             return Ok(());
         }
         if let Some(change) = OptionChange::read(cursor) {
-            return self.apply_storage_parameters(cursor, key, change);
+            if self.apply_storage_parameters(cursor, key, change)?.is_some() {
+                return Err(refuse(&format!("changing {COLLECTION}"), "Rename the table."));
+            }
+            return Ok(());
         }
         match cursor.eat_any(&["add", "drop constraint", "drop", "alter", "validate constraint"]) {
             Some("add") if TABLE_CONSTRAINTS.iter().any(|word| cursor.is_at(word)) => {

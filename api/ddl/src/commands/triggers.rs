@@ -4,7 +4,7 @@ use aerodb_sql::names::apply_edits;
 use aerodb_sql::{SqlError, SqlResult, SqlStatement};
 
 use super::reader::DefinitionReader;
-use crate::model::{ObjectName, PartKind, is_key, name_collection, report_missing_relation};
+use crate::model::{ObjectName, PartKind, is_key, report_missing_relation};
 use crate::rendering::quote_name;
 use crate::syntax::cursor::{StatementCursor, refuse};
 use crate::syntax::names::ObjectKey;
@@ -65,7 +65,8 @@ impl DefinitionReader {
         let sources = if is_key(key, "auth", "users") || is_key(key, "storage", "objects") {
             &mut self.model.service_triggers
         } else {
-            self.model.triggers.entry(name_collection(key)).or_default()
+            let collection = self.model.name_collection(key);
+            self.model.triggers.entry(collection).or_default()
         };
         let mut edited = Vec::new();
         for source in sources.iter() {

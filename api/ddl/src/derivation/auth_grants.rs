@@ -8,7 +8,7 @@ use aerodb_proto::SqlAuthGrant;
 
 use crate::model::source_schema::ROW_OPERATIONS;
 use crate::model::view_grants::change_grants;
-use crate::model::{DefinitionModel, ModelTable, name_collection};
+use crate::model::{DefinitionModel, ModelTable};
 
 /// The role is `NOINHERIT`, so memberships do not count.
 const GRANTEES: [&str; 2] = [AUTH_SERVICE_ROLE, "public"];
@@ -32,7 +32,7 @@ pub(super) fn describe_auth_grants(model: &DefinitionModel) -> Vec<SqlAuthGrant>
                 && (operation != "insert" || model.can_use_id_counter(key, &grantees))
             {
                 grants.push(SqlAuthGrant {
-                    collection: name_collection(key),
+                    collection: model.name_collection(key),
                     operation: operation.to_owned(),
                     admits_rows: evaluate_policies(table, operation).filter(|_| is_whole),
                 });

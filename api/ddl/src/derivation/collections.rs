@@ -9,7 +9,7 @@ use super::CatalogDerivation;
 use super::differences::TableDifferences;
 use super::names::hash_bytes;
 use super::records::{describe_native, describe_table};
-use crate::model::{DefinitionModel, ModelTable, name_collection};
+use crate::model::{DefinitionModel, ModelTable};
 use crate::syntax::names::ObjectKey;
 
 /// Views and the tables of services have higher IDs.
@@ -46,7 +46,7 @@ pub(crate) fn list_collections(
 
 fn describe_collection(model: &DefinitionModel, key: &ObjectKey, table: &ModelTable) -> Collection {
     Collection {
-        name: name_collection(key),
+        name: model.name_collection(key),
         integer_ids: model.find_integer_id(table).is_some(),
         id_name: match &table.primary_key[..] {
             [name] if name != "id" => name.clone(),

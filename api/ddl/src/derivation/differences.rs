@@ -6,7 +6,7 @@ use aerodb_proto::SqlFunctionSource;
 
 use super::CatalogDerivation;
 use super::names::{FILES_TABLE, NameHash};
-use crate::model::{DefinitionModel, ModelTable, name_collection};
+use crate::model::{DefinitionModel, ModelTable};
 use crate::syntax::names::ObjectKey;
 
 /// The tables that a change affects directly.
@@ -34,7 +34,9 @@ impl<'m> TableDifferences<'m> {
                 continue;
             }
             changed.insert(key);
-            if describe_primary_key(before, key) != describe_primary_key(after, key) {
+            if describe_primary_key(before, key) != describe_primary_key(after, key)
+                || before.name_collection(key) != after.name_collection(key)
+            {
                 changed_keys.insert(key);
             }
             for table in old.into_iter().chain(new) {
@@ -56,7 +58,7 @@ impl<'m> TableDifferences<'m> {
             }
             let mut used = table.columns.iter().filter_map(|column| column.source.sequence());
             if used.any(|sequence| sequences.contains(sequence))
-                || !triggered.is_empty() && triggered.contains(&name_collection(key))
+                || !triggered.is_empty() && triggered.contains(&table.name_collection(key))
             {
                 stale.insert(key);
             }

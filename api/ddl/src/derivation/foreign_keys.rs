@@ -8,7 +8,6 @@ use aerodb_sql::{SqlError, SqlResult};
 use crate::model::source_schema::{ForeignKey, IntegerForm};
 use crate::model::{
     ColumnType, DefinitionModel, ElementType, ModelTable, ValueSource, describe_key, is_key,
-    name_collection,
 };
 use crate::rendering::{quote_always, quote_key};
 use crate::syntax::cursor::{advise, refuse};
@@ -75,7 +74,7 @@ pub(super) fn describe_foreign_key(
     let (collection, referenced) = match find_service_target(key) {
         Some((collection, _)) => (collection.to_owned(), vec!["id".to_owned()]),
         None => (
-            name_collection(&key.table),
+            model.name_collection(&key.table),
             list_referenced(key, model.tables.get(&key.table)?).to_vec(),
         ),
     };
@@ -101,7 +100,7 @@ pub(super) fn list_referrers(model: &DefinitionModel, target: &ObjectKey) -> Vec
         keys.any(|key| describe_foreign_key(model, table, key).is_some())
     };
     let tables = model.tables.iter().filter(|(_, table)| is_recorded(table));
-    tables.map(|(key, _)| name_collection(key)).collect()
+    tables.map(|(key, _)| model.name_collection(key)).collect()
 }
 
 /// The condition for the rows of the table `alias` that violate a key to `target`.

@@ -9,7 +9,7 @@ use aerodb_sql::{RowCondition, SqlResult};
 
 use crate::model::names::EXTENSIONS_SCHEMA;
 use crate::model::source_schema::{PolicyStatement, ROW_OPERATIONS};
-use crate::model::{DefinitionModel, ModelTable, name_collection};
+use crate::model::{DefinitionModel, ModelTable};
 use crate::syntax::cursor::{exceed, refuse};
 
 /// The custom roles that can own functions. Each stores a copy of its policies.
@@ -100,7 +100,7 @@ impl DefinitionModel {
                     continue;
                 }
                 let mut grant = SqlOwnerGrant {
-                    collection: name_collection(key),
+                    collection: table.name_collection(key),
                     operation: operation.to_owned(),
                     columns,
                     ..SqlOwnerGrant::default()

@@ -10,7 +10,7 @@ use aerodb_proto::{
 use super::foreign_keys::{describe_foreign_key, has_reference, list_referrers};
 use crate::model::names::{free_name, name_field};
 use crate::model::source_schema::{ConstraintTiming, IntegerForm, ROW_OPERATIONS};
-use crate::model::{DefinitionModel, ModelColumn, ModelTable, ValueSource, name_collection};
+use crate::model::{DefinitionModel, ModelColumn, ModelTable, ValueSource};
 use crate::rendering::settings::list_timeouts;
 use crate::rendering::{quote_always, render_next_value, render_type};
 use crate::syntax::names::ObjectKey;
@@ -143,7 +143,7 @@ pub(crate) fn describe_table(
     key: &ObjectKey,
     table: &ModelTable,
 ) -> SqlTableSchema {
-    let is_implied = key.0 == "public" && name_collection(key) == key.1;
+    let is_implied = key.0 == "public" && model.name_collection(key) == key.1;
     let (schema, name) = if is_implied { Default::default() } else { key.clone() };
     let checks = table.checks.iter();
     let mut checks: Vec<_> = checks
@@ -183,7 +183,7 @@ pub(crate) fn describe_table(
         columns: table.columns.iter().map(|it| describe_column(model, table, it)).collect(),
         primary_key: table.primary_key.clone(),
         checks,
-        triggers: model.triggers.get(&name_collection(key)).cloned().unwrap_or_default(),
+        triggers: model.triggers.get(&model.name_collection(key)).cloned().unwrap_or_default(),
         source: String::new(),
         constraint_names: names.map(|(native, name)| (native, name.clone())).collect(),
         primary_key_name: table

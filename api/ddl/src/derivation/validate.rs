@@ -145,6 +145,8 @@ pub(crate) fn refuse_level_10_forms(model: &DefinitionModel) -> SqlResult<()> {
         "adding or dropping an integer foreign key on a table with rows (aerodb.stored_as)"
     } else if !super::service_policies::list_channel_denials(model).is_empty() {
         "REVOKE on realtime.messages"
+    } else if model.tables.values().any(|table| table.collection.is_some()) {
+        "a table whose collection name is taken (aerodb.collection)"
     } else if policies.any(|policy| policy.name.contains(char::is_control)) {
         "a line break or tab in the name of a policy"
     } else if model.tables.keys().chain(model.sequences.keys()).any(|it| it.0 == EXTENSIONS_SCHEMA)

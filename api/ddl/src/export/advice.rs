@@ -15,7 +15,7 @@ pub use views::ViewExposure;
 use super::join_materialized_views;
 use super::routines::describe_function;
 use crate::model::names::free_name;
-use crate::model::{DefinitionModel, describe_key, name_collection};
+use crate::model::{DefinitionModel, describe_key};
 use crate::planning::load::load_stored;
 use crate::planning::{StoredCatalog, run_guarded};
 use crate::rendering::{quote_key, quote_name};
@@ -131,7 +131,7 @@ impl<'s> SchemaAdvisor<'s> {
                 let needed_by = readers.get(key).map(|condition| condition.describe());
                 let enable = format!("alter table {object} enable row level security;");
                 let sql = needed_by.is_none().then_some(enable);
-                let collection = Some(name_collection(key));
+                let collection = Some(self.model.name_collection(key));
                 findings.push(SchemaFinding { object, collection, sql, needed_by });
             }
         }
@@ -204,7 +204,7 @@ impl<'s> SchemaAdvisor<'s> {
     ) -> Vec<SchemaFinding> {
         let mut fixes = Vec::new();
         for (key, table) in &self.model.tables {
-            let collection = name_collection(key);
+            let collection = self.model.name_collection(key);
             for index in table.indexes.iter().filter(|index| !index.restricts_rows()) {
                 let own = (collection.clone(), free_name(&index.name, |_| false));
                 // The names of its other native forms, such as a collated one, add a suffix.

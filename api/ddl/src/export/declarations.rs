@@ -7,7 +7,6 @@ use aerodb_sql::SqlResult;
 
 use super::load_model;
 use crate::derivation::codec::{decode_index, encode_table};
-use crate::model::name_collection;
 use crate::model::names::free_name;
 use crate::planning::StoredCatalog;
 use crate::rendering::{quote_key, render_index};
@@ -33,7 +32,7 @@ impl DeclaredTable {
             declaration: encode_table(&model, key, table),
             is_materialized_view: model.views.contains_key(key),
         });
-        Ok(tables.map(|table| (name_collection(&table.key), table)).collect())
+        Ok(tables.map(|table| (model.name_collection(&table.key), table)).collect())
     }
 
     /// The `CREATE INDEX` statement of one of its indexes.

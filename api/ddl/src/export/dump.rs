@@ -17,7 +17,7 @@ use crate::commands::dependencies::DefinitionKind;
 use crate::derivation::records::is_id_counter;
 use crate::model::publications::PUBLICATION;
 use crate::model::source_schema::PolicyStatement;
-use crate::model::{DefinitionModel, ValueSource, describe_key, name_collection};
+use crate::model::{DefinitionModel, ValueSource, describe_key};
 use crate::planning::StoredCatalog;
 use crate::rendering::{quote_key, quote_name, quote_string};
 use crate::syntax::names::ObjectKey;
@@ -146,7 +146,7 @@ pub fn plan_dump(
 fn add_data_sources(model: &DefinitionModel, plan: &mut DumpPlan) {
     let tables = model.tables.keys().filter(|key| !model.views.contains_key(*key));
     plan.tables.extend(tables.map(|key| DumpedTable {
-        collection: name_collection(key),
+        collection: model.name_collection(key),
         name: quote_key(key),
         is_schemaless: false,
     }));
@@ -155,7 +155,7 @@ fn add_data_sources(model: &DefinitionModel, plan: &mut DumpPlan) {
         plan.sequences.push(DumpedSequence {
             expression: quote_string(&quote_key(key)),
             stored_name: format!("{}.{}", key.0, key.1),
-            counter: owner.map(|(table, _)| name_collection(table)),
+            counter: owner.map(|(table, _)| model.name_collection(table)),
             increment: sequence.increment,
         });
     }
@@ -274,7 +274,7 @@ fn close_restricted(model: &DefinitionModel, restrictions: &[NativeRestriction])
     let mut statements = Vec::new();
     for (NativeRestriction { collection, name, operation }, number) in restrictions.iter().zip(1..)
     {
-        let table = model.tables.keys().find(|key| name_collection(key) == *collection);
+        let table = model.tables.keys().find(|key| model.name_collection(key) == *collection);
         let Some(key) = table.or((collection == "_objects").then_some(&files)) else { continue };
         let (name, operation) = (format!("closed {number}: {name}"), (*operation).to_owned());
         let policy = admit_nothing(PolicyStatement { name, operation, ..Default::default() });

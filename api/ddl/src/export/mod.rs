@@ -35,7 +35,7 @@ pub use relationships::{TableRelationship, list_relationships};
 pub use remainder::describe_remainder;
 
 use crate::commands::reader::DefinitionReader;
-use crate::model::{CopyOnWrite, DefinitionModel, name_collection};
+use crate::model::{CopyOnWrite, DefinitionModel};
 use crate::planning::load::load_stored;
 use crate::planning::{StoredCatalog, run_guarded};
 
@@ -62,7 +62,8 @@ fn join_materialized_views(model: &mut DefinitionModel) {
         let Some(view) = model.find_query_view(&key).and_then(|it| model.views.remove(&it)) else {
             continue;
         };
-        model.triggers.remove(&name_collection(&key));
+        let collection = model.name_collection(&key);
+        model.triggers.remove(&collection);
         model.views.insert(key, view);
     }
     model.schemas.remove(MATERIALIZED_SCHEMA);

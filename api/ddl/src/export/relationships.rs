@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use aerodb_sql::SqlResult;
 
 use super::load_model;
-use crate::model::{ModelTable, name_collection};
+use crate::model::ModelTable;
 use crate::planning::StoredCatalog;
 
 /// A foreign key between two tables of the app.
@@ -38,9 +38,9 @@ pub fn list_relationships(stored: &StoredCatalog) -> SqlResult<Vec<TableRelation
             };
             relationships.push(TableRelationship {
                 name: foreign_key.name.clone(),
-                collection: name_collection(key),
+                collection: model.name_collection(key),
                 columns: foreign_key.columns.clone(),
-                referenced_collection: name_collection(&foreign_key.table),
+                referenced_collection: model.name_collection(&foreign_key.table),
                 referenced_columns,
                 is_one_to_one: is_unique(table, &foreign_key.columns),
             });

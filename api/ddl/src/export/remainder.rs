@@ -79,6 +79,7 @@ fn remove_incidental_parts(model: &mut DefinitionModel) {
     }
     for table in model.tables.values_mut() {
         table.is_published = false;
+        table.collection = None;
         // It depends on whether the table had rows when a key changed.
         table.columns.iter_mut().for_each(|column| column.stored_form = None);
         table.indexes = table.indexes.iter().map(remove_form_marks).collect();

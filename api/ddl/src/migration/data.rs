@@ -9,7 +9,7 @@ use crate::commands::data_statements::check_statement;
 use crate::commands::script::ScriptStatement;
 use crate::derivation::CatalogDerivation;
 use crate::derivation::records::describe_table;
-use crate::model::{DefinitionModel, name_collection};
+use crate::model::DefinitionModel;
 use crate::planning::stored_state::StoredState;
 use crate::rendering::{quote_always, quote_key};
 use crate::syntax::cursor::{StatementCursor, refuse};
@@ -82,7 +82,7 @@ impl MigrationPlanner<'_, '_> {
         let verb = cursor.eat_any(&["insert into", "update", "delete from"]);
         let own =
             verb.and_then(|_| cursor.read_key().ok()).filter(|it| model.tables.contains_key(it));
-        let (own, inputs) = (own.as_ref().map(name_collection), &mut *self.inputs);
+        let (own, inputs) = (own.as_ref().map(|key| model.name_collection(key)), &mut *self.inputs);
         if verb != Some("insert into")
             && own.as_ref().is_some_and(|it| !inputs.populated.contains(it))
         {
@@ -93,7 +93,7 @@ impl MigrationPlanner<'_, '_> {
         let indirect: BTreeSet<_> =
             functions.flat_map(|it| &it.facts().writes).map(|it| &it.name).collect();
         for key in model.tables.keys() {
-            let collection = name_collection(key);
+            let collection = model.name_collection(key);
             let is_direct = facts.writes.iter().any(|it| it.can_mean(&key.0, &key.1));
             let is_own = own.as_ref() == Some(&collection);
             if is_own && verb == Some("insert into") && !facts.has(CodeFeature::InsertedQuery) {

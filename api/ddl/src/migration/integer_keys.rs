@@ -3,7 +3,6 @@
 use aerodb_sql::{SourcePosition, SqlResult};
 
 use super::{MigrationPlanner, PlacedStatement};
-use crate::model::name_collection;
 use crate::model::source_schema::IntegerForm;
 use crate::planning::DefinitionPlan;
 use crate::planning::stored_state::StoredState;
@@ -20,7 +19,7 @@ impl MigrationPlanner<'_, '_> {
         let stored = StoredState::load(self.catalog).map_err(|failure| failure.error)?;
         let mut statements = Vec::new();
         for key in stored.model.tables.keys() {
-            let collection = name_collection(key);
+            let collection = stored.model.name_collection(key);
             // Below the level, the change still succeeds if the table turns out to be empty.
             let relies_on_empty =
                 self.catalog.is_below_level_10 && self.inputs.uncertain.contains(&collection);

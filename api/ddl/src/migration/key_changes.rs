@@ -12,8 +12,8 @@ use super::{MigrationPlanner, PlacedStatement, RowSelection, StepAction, eat_tab
 use crate::commands::table_renames::{FORMER_TABLE, SET_ASIDE};
 use crate::derivation::foreign_keys::is_key_to_id;
 use crate::derivation::records::is_id_counter;
+use crate::model::DefinitionModel;
 use crate::model::column_edits::ColumnEdit;
-use crate::model::{DefinitionModel, name_collection};
 use crate::planning::column_edits::follow_column;
 use crate::planning::rewrites::changes_id_counter;
 use crate::rendering::{quote_always, quote_key, quote_string};
@@ -120,7 +120,7 @@ impl MigrationPlanner<'_, '_> {
         let rows = change.select_former_rows();
         let drop = format!("drop table {}", rows.table);
         self.push(position, StepAction::Write { rows, head, fires_triggers: false });
-        self.inputs.populated.insert(name_collection(&new.key));
+        self.inputs.populated.insert(new.table.name_collection(&new.key));
         let updates = change.list_sequence_updates();
         if !updates.is_empty() {
             self.push_internal(position, StepAction::Run(updates));

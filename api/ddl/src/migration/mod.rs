@@ -31,7 +31,6 @@ use crate::commands::script::{
 };
 use crate::commands::table_copies::expand_script;
 use crate::commands::tables::COLUMN_OPTIONS;
-use crate::model::name_collection;
 use crate::planning::stored_state::StoredState;
 use crate::planning::{
     DefinitionError, DefinitionPlan, StoredCatalog, plan_statements, run_guarded,
@@ -389,7 +388,10 @@ impl MigrationPlanner<'_, '_> {
         }
         cursor.take_until(&["on"]);
         cursor.eat_any(&["on only", "on"]);
-        cursor.read_key().is_ok_and(|key| self.inputs.populated.contains(&name_collection(&key)))
+        let Ok(key) = cursor.read_key() else { return false };
+        let mut populated =
+            self.catalog.collections.iter().filter(|it| self.inputs.populated.contains(&it.name));
+        populated.any(|it| it.find_table_key().as_ref() == Some(&key))
     }
 
     fn plan_definitions(&mut self, group: &[ScriptStatement<'_>]) -> SqlResult<()> {

@@ -13,7 +13,7 @@ use super::{
 use crate::derivation::foreign_keys::render_violation;
 use crate::derivation::records::describe_table;
 use crate::derivation::row_constraints::list_conflicts;
-use crate::model::{DefinitionModel, ModelTable, name_collection};
+use crate::model::{DefinitionModel, ModelTable};
 use crate::planning::column_edits::{follow_column, reads_column};
 use crate::planning::rewrites::{changes_id_counter, list_new_keys};
 use crate::planning::stored_state::StoredState;
@@ -42,7 +42,8 @@ pub(super) struct TableState {
 
 impl TableState {
     fn find(model: &DefinitionModel, collection: &str) -> Option<Self> {
-        let (key, table) = model.tables.iter().find(|(it, _)| name_collection(it) == collection)?;
+        let (key, table) =
+            model.tables.iter().find(|(it, _)| model.name_collection(it) == collection)?;
         let record = describe_table(model, key, table);
         let composites = table.columns.iter().filter(|it| model.is_composite(&it.column_type));
         let composites = composites.map(|it| it.name.clone()).collect();
@@ -374,7 +375,7 @@ fn list_move_actions(
         ColumnMove::Retype { column, .. } => (CONVERTED_COLUMN, new.find_column(column)?),
     };
     let temporary = TemporaryColumn {
-        collection: name_collection(&new.key),
+        collection: new.table.name_collection(&new.key),
         name: source.to_owned(),
         sql_type: target.sql_type.clone(),
         stores_integer_id: target.stores_integer_id,

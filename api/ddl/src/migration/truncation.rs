@@ -6,9 +6,7 @@ use super::rewrite::has_text_key;
 use super::{MigrationPlanner, RowSelection, StepAction};
 use crate::commands::script::ScriptStatement;
 use crate::derivation::records::{describe_table, is_id_counter};
-use crate::model::{
-    DefinitionModel, ValueSource, describe_key, name_collection, report_missing_relation,
-};
+use crate::model::{DefinitionModel, ValueSource, describe_key, report_missing_relation};
 use crate::rendering::{quote_always, quote_key, quote_string};
 use crate::syntax::cursor::{StatementCursor, refuse};
 use crate::syntax::names::ObjectKey;
@@ -109,7 +107,7 @@ impl MigrationPlanner<'_, '_> {
                 self.push_internal(statement.position, delete_together(&pending));
             }
             let key = pending.remove(next.unwrap_or(0));
-            let collection = name_collection(&key);
+            let collection = model.name_collection(&key);
             for source in model.triggers.get(&collection).into_iter().flatten() {
                 if TriggerEvents::read(source)?.has_truncate {
                     let what = format!("TRUNCATE of {} with a trigger", describe_key(&key));

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use aerodb_sql::SqlCatalog;
 use aerodb_sql::names::{CatalogObject, ObjectRename};
 
+use super::DefinitionModel;
 use super::extensions::DEFAULT_EXTENSIONS;
 use super::identities::{ObjectIdentity, ObjectName, ObjectPart, PartKind};
-use super::{DefinitionModel, name_collection};
 use crate::syntax::names::ObjectKey;
 
 impl DefinitionModel {
@@ -150,9 +150,9 @@ impl DefinitionModel {
     /// and the form of numbers. `origins` has the stored collections of renamed tables.
     pub(crate) fn inherit_stored(&mut self, stored: &Self, origins: &BTreeMap<String, String>) {
         let stored_keys: BTreeMap<_, _> =
-            stored.tables.keys().map(|key| (name_collection(key), key)).collect();
+            stored.tables.keys().map(|key| (stored.name_collection(key), key)).collect();
         for (key, table) in &mut self.tables {
-            let collection = name_collection(key);
+            let collection = table.name_collection(key);
             let origin = match origins.get(&collection) {
                 Some(origin) => origin,
                 None if origins.values().any(|taken| *taken == collection) => continue,

@@ -2,7 +2,7 @@
 
 use aerodb_sql::MATERIALIZED_SCHEMA;
 
-use super::{DefinitionModel, name_collection};
+use super::DefinitionModel;
 use crate::syntax::names::ObjectKey;
 use crate::syntax::triggers::find_argument;
 
@@ -14,7 +14,7 @@ impl DefinitionModel {
     /// have the current triggers.
     pub(crate) fn find_query_view(&self, key: &ObjectKey) -> Option<ObjectKey> {
         self.tables.get(key)?;
-        let mut triggers = self.triggers.get(&name_collection(key))?.iter();
+        let mut triggers = self.triggers.get(&self.name_collection(key))?.iter();
         let name = triggers.find_map(|source| find_argument(source, GUARD_FUNCTION))?;
         Some((MATERIALIZED_SCHEMA.to_owned(), name))
     }

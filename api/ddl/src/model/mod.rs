@@ -313,19 +313,19 @@ impl DefinitionModel {
 
     /// The collection of a table.
     pub(crate) fn name_collection(&self, key: &ObjectKey) -> String {
-        let chosen = self.tables.get(key).and_then(|table| table.collection.clone());
-        chosen.unwrap_or_else(|| name_collection(key))
+        self.tables.get(key).map_or_else(|| imply_collection(key), |it| it.name_collection(key))
     }
 
     /// Whether a table or a native collection has this collection name.
     pub(crate) fn has_collection(&self, name: &str) -> bool {
         self.native_collections.contains_key(name)
-            || self.tables.keys().any(|key| self.name_collection(key) == name)
+            || self.tables.iter().any(|(key, table)| table.name_collection(key) == name)
     }
 
-    /// A collection name for the new table `key`.
-    pub(crate) fn choose_collection(&self, key: &ObjectKey) -> String {
-        free_name(&name_collection(key), |name| self.has_collection(name))
+    /// A collection name for the new table `key`, if the one that its name implies is taken.
+    pub(crate) fn choose_collection(&self, key: &ObjectKey) -> Option<String> {
+        let implied = imply_collection(key);
+        Some(free_name(&implied, |name| self.has_collection(name))).filter(|it| *it != implied)
     }
 
     pub(crate) fn is_native(&self, key: &ObjectKey) -> bool {
@@ -430,6 +430,11 @@ impl ModelIndex {
 }
 
 impl TableDeclaration {
+    /// Its collection, given its own name.
+    pub(crate) fn name_collection(&self, key: &ObjectKey) -> String {
+        self.collection.clone().unwrap_or_else(|| imply_collection(key))
+    }
+
     pub(crate) fn find_column(&self, name: &str) -> Option<&ModelColumn> {
         self.columns.iter().find(|column| column.name == name)
     }
@@ -451,8 +456,8 @@ impl TableDeclaration {
     }
 }
 
-/// The collection of a table.
-pub(crate) fn name_collection((schema, name): &ObjectKey) -> String {
+/// The collection of a table, unless another one had that name first.
+pub(crate) fn imply_collection((schema, name): &ObjectKey) -> String {
     let name = if schema == "public" { name.clone() } else { format!("{schema}_{name}") };
     free_name(&name, |_| false)
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use aerodb_proto::SqlClientRules;
 
-use super::{DefinitionModel, name_collection};
+use super::DefinitionModel;
 use crate::syntax::names::ObjectKey;
 
 pub(crate) const PUBLICATION: &str = "supabase_realtime";
@@ -44,7 +44,7 @@ impl DefinitionModel {
                 names.filter(|it| is_whole || table.primary_key.contains(it)).cloned().collect()
             };
             SqlClientRules {
-                collection: name_collection(key),
+                collection: table.name_collection(key),
                 has_history: table.has_client_history,
                 published: self.publication.list_operations(),
                 update_columns: list_columns(table.has_full_identity),

@@ -27,7 +27,7 @@ use crate::derivation::validate::{
 use crate::model::plan::{NoteCause, NoteKind, NoteSubject, PlanNote};
 use crate::model::roles::is_server_role;
 use crate::model::source_schema::ConstraintTiming;
-use crate::model::{API_ROLES, ModelTable, StatementOrigin, describe_key, name_collection};
+use crate::model::{API_ROLES, ModelTable, StatementOrigin, describe_key};
 use crate::rendering::{quote_key, render_definitions, render_table};
 use crate::syntax::cursor::{advise, exceed, refuse};
 use crate::syntax::names::ObjectKey;
@@ -299,7 +299,7 @@ fn describe_wanted(
             bind_expressions(&derivation.compiled, key, table, &record)
                 .map_err(attribute(table.origin))?;
         }
-        records.insert(name_collection(key), (key.clone(), record));
+        records.insert(table.name_collection(key), (key.clone(), record));
     }
     let mut definitions =
         SqlDefinitions { source: render_definitions(model), ..describe_definitions(model) };
@@ -372,7 +372,7 @@ fn check_sources(old: &StoredState<'_>, wanted: &WantedState) -> Result<(), Defi
     sources.retain(|file| !is_stored(file.name, file.content));
     let model = read_sources(load_native(old.stored), &sources)?;
     let is_equal = |(key, record): &(ObjectKey, SqlTableSchema)| {
-        is_stored(&name_collection(key), &record.source)
+        is_stored(&model.name_collection(key), &record.source)
             || model
                 .tables
                 .get(key)
@@ -484,8 +484,8 @@ pub(super) fn list_table_notices(
             );
             notices.push(("warning", message));
         }
-        if key.0 == "public" && name_collection(key) != key.1 {
-            let collection = name_collection(key);
+        if key.0 == "public" && table.name_collection(key) != key.1 {
+            let collection = table.name_collection(key);
             notices.push(("notice", format!("/api serves table {name} as {collection}")));
         }
         let roles = roles.join(" and ");
@@ -493,7 +493,7 @@ pub(super) fn list_table_notices(
             let message = format!(
                 "table {name} is the collection {}, which the app's callers can reach only \
                  through functions, views and policies",
-                name_collection(key)
+                table.name_collection(key)
             );
             notices.push(("notice", message));
         } else if !table.has_row_security && !roles.is_empty() {

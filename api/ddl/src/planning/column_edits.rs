@@ -13,7 +13,7 @@ use crate::derivation::validate::evaluate_constant;
 use crate::model::api_bodies::read_json;
 use crate::model::column_edits::ColumnEdit;
 use crate::model::names::name_field;
-use crate::model::{DefinitionModel, ModelTable, name_collection};
+use crate::model::{DefinitionModel, ModelTable};
 use crate::rendering::quote_name;
 use crate::syntax::names::ObjectKey;
 
@@ -58,7 +58,7 @@ pub(super) fn follow_edits(
     record.primary_key.iter_mut().for_each(|name| follow(own, name));
     for foreign_key in &mut record.foreign_keys {
         let mut tables = model.tables.iter();
-        let target = tables.find(|(at, _)| name_collection(at) == foreign_key.collection);
+        let target = tables.find(|(at, _)| model.name_collection(at) == foreign_key.collection);
         foreign_key.columns.iter_mut().for_each(|name| follow(own, name));
         foreign_key.referenced.iter_mut().for_each(|name| follow(target.map(|it| it.1), name));
     }
@@ -184,7 +184,7 @@ impl EditedTable<'_> {
         {
             return None;
         }
-        let collection = name_collection(self.key);
+        let collection = self.table.name_collection(self.key);
         let mapped = self.compiled.tables().find(|table| table.collection == collection)?;
         let json = mapped.write_column(at, &value).ok()?.to_bytes();
         (json.len() <= DEFAULT_BYTES_MAX).then_some((InitialValue::Constant(expression), json))

@@ -11,9 +11,9 @@ use crate::commands::reader::DefinitionReader;
 use crate::commands::script::{ScriptStatement, classify_script};
 use crate::derivation::codec::{decode_identities, decode_shared, decode_table};
 use crate::derivation::records::holds_decimals;
-use crate::model::{DefinitionModel, name_collection};
+use crate::model::{DefinitionModel, imply_collection};
 use crate::rendering::settings::AUTO_ENABLE_RLS;
-use crate::rendering::{is_generated, render_table_head};
+use crate::rendering::{is_generated, render_collection_clause, render_table_head};
 use crate::syntax::cursor::{StatementCursor, refuse};
 use crate::syntax::names::ObjectKey;
 use crate::syntax::tokens::{SqlToken, TokenCursor, tokenize};
@@ -155,18 +155,30 @@ pub(super) fn find_table_key(collection: &str, record: &SqlTableSchema) -> Optio
     let schema = if record.schema.is_empty() { "public" } else { &record.schema };
     let name = if record.name.is_empty() { collection } else { &record.name };
     let key = (schema.to_owned(), name.to_owned());
-    let is_declared =
-        record.declaration.is_some() || record.source.contains(&render_table_head(&key));
-    (is_declared && name_collection(&key) == collection).then_some(key)
+    let is_implied = || imply_collection(&key) == collection;
+    let is_own = match &record.declaration {
+        Some(declaration) => {
+            declaration.collection.as_ref().map_or_else(is_implied, |it| it == collection)
+        }
+        None => {
+            record.source.contains(&render_table_head(&key))
+                && (is_implied() || record.source.contains(&render_collection_clause(collection)))
+        }
+    };
+    is_own.then_some(key)
 }
 
-fn is_sql_table(collection: &StoredCollection) -> bool {
-    collection.table.as_ref().is_some_and(|it| find_table_key(&collection.name, it).is_some())
+impl StoredCollection {
+    /// The table that SQL has created in it.
+    pub(crate) fn find_table_key(&self) -> Option<ObjectKey> {
+        find_table_key(&self.name, self.table.as_ref()?)
+    }
 }
 
 /// The model of a project that has only the native collections of `stored`.
 pub(crate) fn load_native(stored: &StoredCatalog) -> DefinitionModel {
-    let native = stored.collections.iter().filter(|collection| !is_sql_table(collection));
+    let native =
+        stored.collections.iter().filter(|collection| collection.find_table_key().is_none());
     let native_collections = native.map(|it| (it.name.clone(), it.has_integer_ids)).collect();
     DefinitionModel { native_collections, ..DefinitionModel::new() }
 }
@@ -256,7 +268,7 @@ fn import_sources(
     stored: &StoredCatalog,
     tables: &[&(ObjectKey, &SqlTableSchema)],
 ) -> Result<DefinitionModel, DefinitionError> {
-    let names: Vec<_> = tables.iter().map(|(key, _)| name_collection(key)).collect();
+    let names: Vec<_> = tables.iter().map(|(key, _)| imply_collection(key)).collect();
     let mut files = vec![SqlFile { name: "_sql", content: &stored.definitions.source }];
     files.extend(
         names.iter().zip(tables).map(|(name, (_, it))| SqlFile { name, content: &it.source }),

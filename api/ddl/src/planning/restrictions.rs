@@ -12,8 +12,8 @@ use aerodb_sql::SqlResult;
 
 use super::load::load_stored;
 use super::{DefinitionPlan, StoredCatalog, run_guarded};
+use crate::model::ModelTable;
 use crate::model::view_grants::list_view_grants;
-use crate::model::{ModelTable, name_collection};
 use crate::rendering::{quote_key, quote_name, render_policy};
 use crate::syntax::names::ObjectKey;
 use crate::syntax::signatures::find_signature;
@@ -27,6 +27,7 @@ type TablePrivilege = (String, &'static str, Option<String>);
 /// Who can access one table.
 #[derive(Clone, Debug)]
 struct TableOpening {
+    collection: String,
     privileges: BTreeSet<TablePrivilege>,
     has_row_security: bool,
     permissive: BTreeSet<String>,
@@ -53,7 +54,7 @@ pub struct EarlyRestrictions {
 }
 
 impl TableOpening {
-    fn describe(table: &ModelTable) -> Self {
+    fn describe(key: &ObjectKey, table: &ModelTable) -> Self {
         let whole = table.grants.iter().map(|(role, operation)| (role.clone(), *operation, None));
         let columns = table.column_grants.list_entries();
         let columns = columns
@@ -63,6 +64,7 @@ impl TableOpening {
             policies.map(|policy| render_policy(policy, "")).collect()
         };
         Self {
+            collection: table.name_collection(key),
             privileges: whole.chain(columns).filter(|it| it.0 != SERVICE_ROLE).collect(),
             has_row_security: table.has_row_security,
             permissive: list_policies(false),
@@ -97,7 +99,8 @@ impl AccessSnapshot {
         let changes = plan.into_iter().flat_map(|plan| &plan.collections);
         let replaced =
             changes.filter(|it| it.is_recreated || it.after.is_none() || it.renamed_from.is_some());
-        let tables = model.tables.iter().map(|(key, it)| (key.clone(), TableOpening::describe(it)));
+        let tables =
+            model.tables.iter().map(|(key, it)| (key.clone(), TableOpening::describe(key, it)));
         Ok(Self {
             tables: tables.collect(),
             views: model.views,
@@ -175,9 +178,9 @@ pub fn list_early_restrictions(snapshots: &[AccessSnapshot]) -> Vec<EarlyRestric
         let mut restrictions = EarlyRestrictions::default();
         for (key, table) in &current.tables {
             // A table that has the same name after a rename is another table.
-            let (collection, mut bounds) = (name_collection(key), Vec::new());
+            let mut bounds = Vec::new();
             for (bound, steps) in [(first, earlier), (last, later)] {
-                if steps.iter().all(|step| !step.replaced.contains(&collection)) {
+                if steps.iter().all(|step| !step.replaced.contains(&table.collection)) {
                     bounds.extend(bound.tables.get(key));
                 }
             }

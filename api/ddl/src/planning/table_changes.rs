@@ -10,7 +10,7 @@ use super::column_edits::{EditedTable, follow_edits};
 use super::rewrites::{ExistingRows, TableVersion, describe_rewrite};
 use super::stored_state::StoredState;
 use crate::commands::table_renames::FORMER_TABLE;
-use crate::model::{DefinitionModel, ModelTable, name_collection};
+use crate::model::{DefinitionModel, ModelTable};
 use crate::syntax::names::ObjectKey;
 
 /// For the collection of a wanted table, the stored collection that has its rows.
@@ -20,7 +20,7 @@ pub type CollectionOrigins = BTreeMap<String, String>;
 /// name of a table that is dropped, because a plan has one change for each name.
 pub(super) fn list_renamed(old: &StoredState<'_>, model: &DefinitionModel) -> CollectionOrigins {
     let renamed = model.tables.iter().filter_map(|(key, table)| {
-        Some((name_collection(key), name_collection(table.stored_key.as_ref()?)))
+        Some((model.name_collection(key), old.model.name_collection(table.stored_key.as_ref()?)))
     });
     let origins: CollectionOrigins = renamed.collect();
     let displaces =

@@ -156,7 +156,8 @@ pub(crate) fn render_table(model: &DefinitionModel, key: &ObjectKey, table: &Mod
     }
     let columns = table.columns.iter().map(|column| render_column(model, column));
     let elements: Vec<_> = columns.chain(render_constraints(table)).collect();
-    let clause = table.partitioning.as_ref().map(|it| it.render_clause()).unwrap_or_default();
+    let mut clause = table.partitioning.as_ref().map(|it| it.render_clause()).unwrap_or_default();
+    clause.extend(table.collection.as_deref().map(render_collection_clause));
     statements.push(format!("{}\n  {}\n){clause}", render_table_head(key), elements.join(",\n  ")));
     statements.extend(table.partitioning.iter().flat_map(|it| it.render_partitions(&name)));
     statements.extend(ownerships);
@@ -455,4 +456,9 @@ pub(crate) fn render_stored_form(table: &ObjectKey, column: &str, form: IntegerF
         IntegerForm::Id => "id",
     };
     format!("alter table {table} alter column {column} set (aerodb.stored_as = '{value}')")
+}
+
+/// The end of a `CREATE TABLE` statement that names its collection.
+pub(crate) fn render_collection_clause(collection: &str) -> String {
+    format!(" with ({} = {})", settings::COLLECTION, quote_string(collection))
 }

@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use super::{quote_name, quote_string};
 use crate::model::DefinitionModel;
 
+/// The storage parameter that names the collection of a table.
+pub(crate) const COLLECTION: &str = "aerodb.collection";
 pub(crate) const CLIENT_HISTORY: &str = "aerodb.client_history";
 /// The statement that turns PostgreSQL's rules on.
 pub const POSTGRES_RULES_ON: &str = "alter database postgres set aerodb.postgres_rules = on";

@@ -2,6 +2,7 @@
 
 mod alterations;
 mod channels;
+mod collection_names;
 mod dependencies;
 mod derivation;
 mod event_triggers;

@@ -8,7 +8,6 @@ use aerodb_sql::sqlstate::INVALID_OBJECT_DEFINITION;
 use super::usage::{FollowedCalls, PolicyCondition};
 use super::{CLIENT_ROLES, SchemaAdvisor, SchemaFinding};
 use crate::export::routines::describe_function;
-use crate::model::name_collection;
 use crate::rendering::quote_key;
 use crate::syntax::names::ObjectKey;
 
@@ -17,7 +16,7 @@ impl SchemaAdvisor<'_> {
     pub fn list_recursive_policies(&self) -> Vec<SchemaFinding> {
         let mut findings = Vec::new();
         for key in self.model.tables.keys() {
-            let collection = name_collection(key);
+            let collection = self.model.name_collection(key);
             // Requests already fail with this stored result if subqueries alone form the cycle.
             let is_refused = self.stored.definitions.closed_access.iter().any(|closed| {
                 closed.collection == collection && closed.sqlstate == INVALID_OBJECT_DEFINITION
@@ -71,7 +70,7 @@ impl SchemaAdvisor<'_> {
         for condition in &self.usage.conditions {
             if condition.facts.has_unordered_limit {
                 let is_table = self.model.tables.contains_key(&condition.table);
-                let collection = is_table.then(|| name_collection(&condition.table));
+                let collection = is_table.then(|| self.model.name_collection(&condition.table));
                 collections.insert(condition.describe(), collection);
             }
             let reached = self.usage.expand(&condition.facts, FollowedCalls::All);

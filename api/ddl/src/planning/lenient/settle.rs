@@ -14,7 +14,7 @@ use crate::derivation::records::describe_table;
 use crate::derivation::row_constraints::lacks_native_form;
 use crate::derivation::validate::{bind_expressions, check_storage};
 use crate::model::plan::NoteSubject;
-use crate::model::{CopyOnWrite, DefinitionModel, ModelTable, ValueSource, name_collection};
+use crate::model::{CopyOnWrite, DefinitionModel, ModelTable, ValueSource};
 use crate::planning::changes::{list_refusals, plan_changes};
 use crate::planning::index_forms::choose_forms;
 use crate::planning::stored_state::StoredState;
@@ -265,9 +265,10 @@ impl LenientReader {
     pub(crate) fn remove_table(&mut self, key: &ObjectKey) -> bool {
         self.reader.collect_routines();
         let model = &mut self.reader.model;
+        let collection = model.name_collection(key);
         let table = model.tables.remove(key);
         let has_integer_ids = table.is_some_and(|it| model.find_integer_id(&it).is_some());
-        model.triggers.remove(&name_collection(key));
+        model.triggers.remove(&collection);
         self.reader.drop_owned_sequences(key, None);
         self.reader.is_stale = true;
         has_integer_ids
@@ -276,8 +277,9 @@ impl LenientReader {
     /// Leaves out a table. If its rows are copied anyway, keys can still reference them.
     pub(crate) fn skip_table(&mut self, key: &ObjectKey, error: SqlError) {
         self.skip(StatementSubject::new(ObjectKind::Table, key, ""), "", error);
+        let collection = self.reader.model.name_collection(key);
         let has_integer_ids = self.remove_table(key);
-        if self.has_foreign_rows && key.0 == "public" && name_collection(key) == key.1 {
+        if self.has_foreign_rows && key.0 == "public" && collection == key.1 {
             self.reader.model.native_collections.insert(key.1.clone(), has_integer_ids);
         }
     }

@@ -11,7 +11,6 @@ use aerodb_sql::SqlResult;
 use serde_json::Value;
 
 use crate::model::api_bodies::{name_operation, read_json};
-use crate::model::name_collection;
 use crate::model::source_schema::PolicyStatement;
 use crate::planning::load::load_stored;
 use crate::planning::ownership::OBJECTS;
@@ -41,7 +40,7 @@ pub fn infer_policy_owners(
     live: &[Policy],
 ) -> SqlResult<InferredOwners> {
     let model = run_guarded(|| load_stored(stored)).map_err(|failure| failure.error)?;
-    let table = model.tables.iter().find(|(key, _)| name_collection(key) == collection);
+    let table = model.tables.iter().find(|(key, _)| model.name_collection(key) == collection);
     let declared = match table {
         Some((_, table)) => &table.policies,
         None if collection == OBJECTS => &model.file_policies,

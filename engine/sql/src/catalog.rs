@@ -23,6 +23,7 @@ pub use function::SqlFunction;
 
 pub(crate) use self::vector_trigger::VectorTrigger;
 use crate::builtins::RegexCache;
+use crate::names::{BoundNames, CatalogObject};
 use crate::plan::BoundQuery;
 use crate::syntax::definitions::TriggerSyntax;
 use crate::syntax::program::ProgramSyntax;
@@ -169,6 +170,28 @@ impl SqlCatalog {
     pub fn replace_table(&mut self, table: Arc<SqlTable>) -> SqlResult<Arc<SqlTable>> {
         self.types.remove(&(table.definition.schema.clone(), table.definition.name.clone()));
         self.share_table(table)
+    }
+
+    /// Whether `names`, which `other` has resolved, certainly mean the same here. That is not known
+    /// for a user-defined function, whose body can name anything.
+    pub(crate) fn resolves_like(&self, other: &Self, names: &BoundNames) -> bool {
+        let is_same = |object: &CatalogObject| {
+            let key = object.key();
+            !matches!(object, CatalogObject::Function { .. })
+                && self.tables.get(key).map(Arc::as_ptr) == other.tables.get(key).map(Arc::as_ptr)
+                && self.views.get(key).map(Arc::as_ptr) == other.views.get(key).map(Arc::as_ptr)
+                && self.domains.get(key).map(Arc::as_ptr) == other.domains.get(key).map(Arc::as_ptr)
+                && self.types.get(key) == other.types.get(key)
+                && self.sequences.contains(key) == other.sequences.contains(key)
+        };
+        let is_overloaded = |(schema, name): &ObjectKey| {
+            self.has_function(schema, name) || self.has_function("public", name)
+        };
+        self.has_postgres_rules == other.has_postgres_rules
+            && self.extensions == other.extensions
+            && !names.needs_system_catalog
+            && names.uses.iter().filter_map(|used| used.object.as_ref()).all(is_same)
+            && !names.other_calls.iter().any(is_overloaded)
     }
 
     /// Resolves a type as SQL writes it, such as `numeric(10,2)` or `public.mood[]`.

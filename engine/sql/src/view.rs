@@ -1,9 +1,10 @@
 //! Views: named queries that are bound wherever a statement names them.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use crate::bind::describe_view;
+use crate::names::BoundNames;
 use crate::session::contain_panics;
 use crate::syntax::definitions::TopLevelSyntax;
 use crate::syntax::program::ProgramSyntax;
@@ -51,6 +52,8 @@ pub struct SqlView {
     /// does not store it.
     pub table: Arc<SqlTable>,
     pub(crate) query: Arc<SqlStatement>,
+    /// What `query` names. It is resolved when a later catalog wants to share the view.
+    names: OnceLock<Option<BoundNames>>,
 }
 
 /// The syntax tree of the query that defines a view.
@@ -95,8 +98,33 @@ impl SqlCatalog {
         })?;
         table.row_type = row_type.clone();
         let table = Arc::new(table);
-        self.views.insert(key, Arc::new(SqlView { definition, row_type, origins, table, query }));
+        let view = SqlView { definition, row_type, origins, table, query, names: OnceLock::new() };
+        self.views.insert(key, Arc::new(view));
         Ok(())
+    }
+
+    /// Like [`Self::add_view`], but takes the view of `previous` if nothing that it names has
+    /// changed. `source` is the text of `query`.
+    pub fn share_view(
+        &mut self,
+        definition: ViewDefinition,
+        source: &str,
+        query: Arc<SqlStatement>,
+        previous: &Self,
+    ) -> SqlResult<()> {
+        let key = (definition.schema.clone(), definition.name.clone());
+        if let Some(view) = previous.views.get(&key)
+            && view.definition == definition
+            && Arc::ptr_eq(&view.query, &query)
+            && view.table.definition.id == FIRST_TABLE_ID + self.views.len() as u32
+            && let Some(names) = view.names.get_or_init(|| previous.bind_query_names(source).ok())
+            && self.resolves_like(previous, names)
+        {
+            self.add_type(&key.0, &key.1, SqlType::Row(view.row_type.clone()))?;
+            self.views.insert(key, view.clone());
+            return Ok(());
+        }
+        self.add_view(definition, query)
     }
 
     /// All views.

@@ -5,13 +5,12 @@
 //! *unsettled*: they hold a partly restored state, which readers must not see.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use aerodb_proto::{Collection, ColumnChange, RevisionRange, SqlDefinitions};
 use aerodb_sql::RowOperation;
 use prost::Message;
 
-use crate::catalog::column_changes;
 use crate::catalog::credential::USERS;
 use crate::catalog::policy::CollectionPolicies;
 use crate::catalog::schema::Schema;
@@ -19,6 +18,7 @@ use crate::catalog::schema::versions::SchemaVersions;
 use crate::catalog::sql::{
     BUCKETS_COLLECTION, CompiledSchema, OBJECTS_COLLECTION, SQL_COLLECTION, SchemaCache, SqlSchema,
 };
+use crate::catalog::{column_changes, index_replacements};
 use crate::document::date_time::InCollection;
 use crate::document::index::CompiledIndex;
 use crate::document::json::{self, MemberNames, Value};
@@ -43,7 +43,7 @@ pub(crate) fn is_system(name: &str) -> bool {
 pub struct Catalog {
     /// The revision of the last change.
     pub revision: u64,
-    collections: BTreeMap<String, Arc<Collection>>,
+    collections: BTreeMap<Arc<str>, Arc<CatalogEntry>>,
     /// The same collections, by ID.
     by_id: BTreeMap<u32, Arc<Collection>>,
     /// The indexes of each collection that has some, by the collection's id.
@@ -65,6 +65,17 @@ pub struct Catalog {
     sql: SchemaCache,
 }
 
+/// One version of a collection, which all catalogs share until it changes.
+#[derive(Debug)]
+struct CatalogEntry {
+    collection: Arc<Collection>,
+    /// The bytes that it was decoded from, if it was read from storage.
+    record: Option<Box<[u8]>>,
+    /// The parts from which its SQL table is compiled.
+    sql_inputs: OnceLock<Option<Arc<Collection>>>,
+    has_current_indexes: OnceLock<bool>,
+}
+
 /// The indexes of a collection.
 #[derive(Clone, Debug)]
 struct CollectionIndexes {
@@ -76,20 +87,36 @@ struct CollectionIndexes {
 impl Catalog {
     /// Reads the catalog that `snapshot` holds.
     pub(crate) fn load(snapshot: &dyn KvSnapshot, revision: u64) -> Result<Self, Error> {
-        let (from, to) = keys::collections();
-        let mut catalog = Self { revision, ..Self::default() };
-        let mut scan = snapshot.scan(META, &from, &to, false);
-        while let Some((_, value)) = scan.next()? {
-            let collection =
-                Collection::decode(value).map_err(|e| Error::malformed("a collection", e))?;
-            catalog.insert(collection)?;
-        }
-        Ok(catalog)
+        Self::default().reload(snapshot, revision)
     }
 
-    /// Makes this catalog reuse the SQL definitions that `previous` has already compiled.
-    pub(crate) fn following(self, previous: &Self) -> Self {
-        Self { sql: previous.sql.create_successor(), ..self }
+    /// Like [`Self::load`], but shares the collections that are the same as in this catalog.
+    pub(crate) fn reload(&self, snapshot: &dyn KvSnapshot, revision: u64) -> Result<Self, Error> {
+        let entries = self.collections.values();
+        let mut outdated: BTreeMap<_, _> = entries.map(|it| (it.collection.id, it)).collect();
+        let mut changed: Vec<Box<[u8]>> = Vec::new();
+        let (from, to) = keys::collections();
+        let mut scan = snapshot.scan(META, &from, &to, false);
+        while let Some((key, value)) = scan.next()? {
+            if let Some(id) = key.last_chunk().copied().map(u32::from_be_bytes)
+                && outdated.get(&id).is_some_and(|known| known.record.as_deref() == Some(value))
+            {
+                outdated.remove(&id);
+            } else {
+                changed.push(value.into());
+            }
+        }
+        let mut catalog = Self { revision, ..self.clone() };
+        // Collections can swap their names, so all removals come first.
+        for entry in outdated.values() {
+            catalog.remove(&entry.collection.name);
+        }
+        for record in changed {
+            let collection =
+                Collection::decode(&*record).map_err(|e| Error::malformed("a collection", e))?;
+            catalog.insert_decoded(collection, Some(record))?;
+        }
+        Ok(catalog)
     }
 
     /// The compiled SQL definitions. The first call after a change compiles them.
@@ -98,7 +125,18 @@ impl Catalog {
     }
 
     pub(crate) fn compile_sql(&self) -> &Arc<CompiledSchema> {
-        self.sql.load(self.iter().map(|collection| &**collection), || self.sql_definitions())
+        let inputs = self.collections.values().filter_map(|entry| {
+            entry.sql_inputs.get_or_init(|| self.sql.share_inputs(&entry.collection)).clone()
+        });
+        self.sql.load(inputs, || self.sql_definitions())
+    }
+
+    /// The collections in which an index may have to be replaced.
+    pub(crate) fn list_rebuild_candidates(&self) -> impl Iterator<Item = &Arc<Collection>> {
+        self.collections.values().filter_map(|entry| {
+            let check = || index_replacements::has_current_indexes(&entry.collection);
+            (!entry.has_current_indexes.get_or_init(check)).then_some(&entry.collection)
+        })
     }
 
     /// The stored SQL definitions that belong to no collection.
@@ -163,12 +201,12 @@ impl Catalog {
 
     /// The collection called `name`.
     pub fn get(&self, name: &str) -> Option<&Arc<Collection>> {
-        self.collections.get(name)
+        self.collections.get(name).map(|entry| &entry.collection)
     }
 
     /// All collections, by name; system collections (their names begin with `_`) too.
     pub fn iter(&self) -> impl Iterator<Item = &Arc<Collection>> {
-        self.collections.values()
+        self.collections.values().map(|entry| &entry.collection)
     }
 
     /// The number of collections.
@@ -195,7 +233,7 @@ impl Catalog {
                     && !collection.was_absent(revision)
             })
         };
-        self.collections.values().find(had_name)
+        self.iter().find(had_name)
     }
 
     /// Returns `revision` or, if it is unsettled, the last revision before that restore began.
@@ -318,6 +356,14 @@ impl Catalog {
     /// # Errors
     /// When an index of it is damaged.
     pub(crate) fn insert(&mut self, collection: Collection) -> Result<(), Error> {
+        self.insert_decoded(collection, None)
+    }
+
+    fn insert_decoded(
+        &mut self,
+        collection: Collection,
+        record: Option<Box<[u8]>>,
+    ) -> Result<(), Error> {
         // Reuse compiled indexes, because one command can change a collection many times.
         let known = self.indexes(collection.id);
         let compile = |definition: &aerodb_proto::Index| {
@@ -331,7 +377,7 @@ impl Catalog {
             let references = indexes.iter().filter(|index| index.reference().is_some());
             references.map(Arc::as_ptr).collect::<Vec<_>>()
         };
-        let former = self.collections.get(&collection.name);
+        let former = self.get(&collection.name);
         let has_same_references = former.is_some_and(|former| {
             (former.id, &former.past) == (collection.id, &collection.past)
                 && references(known) == references(&all)
@@ -349,7 +395,7 @@ impl Catalog {
             Some(schemas) => drop(self.schemas.insert(collection.id, schemas)),
             None => drop(self.schemas.remove(&collection.id)),
         }
-        let has_same_policies = self.collections.get(&collection.name).is_some_and(|former| {
+        let has_same_policies = self.get(&collection.name).is_some_and(|former| {
             (former.id, &former.policies, &former.date_times)
                 == (collection.id, &collection.policies, &collection.date_times)
                 && list_sql_columns(former) == list_sql_columns(&collection)
@@ -397,12 +443,18 @@ impl Catalog {
             self.update_referrers(collection.id, is_dropped);
         }
         let collection = Arc::new(collection);
+        let entry = Arc::new(CatalogEntry {
+            collection: collection.clone(),
+            record,
+            sql_inputs: OnceLock::new(),
+            has_current_indexes: OnceLock::new(),
+        });
         // If another collection had this name, remove it from `by_id`, unless it is already listed
         // there under a new name.
-        if let Some(former) = self.collections.insert(collection.name.clone(), collection.clone())
-            && self.by_id.get(&former.id).is_some_and(|it| it.name == former.name)
+        if let Some(former) = self.collections.insert(collection.name.as_str().into(), entry)
+            && self.by_id.get(&former.collection.id).is_some_and(|it| it.name == collection.name)
         {
-            self.by_id.remove(&former.id);
+            self.by_id.remove(&former.collection.id);
         }
         self.by_id.insert(collection.id, collection);
         self.sql = self.sql.create_successor();
@@ -410,7 +462,8 @@ impl Catalog {
     }
 
     pub(crate) fn remove(&mut self, name: &str) {
-        if let Some(collection) = self.collections.remove(name) {
+        if let Some(entry) = self.collections.remove(name) {
+            let collection = &entry.collection;
             self.by_id.remove(&collection.id);
             self.indexes.remove(&collection.id);
             self.schemas.remove(&collection.id);

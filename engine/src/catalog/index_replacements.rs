@@ -29,13 +29,10 @@ pub(crate) fn settle(
     if feature_level < proto::FEATURE_LEVEL_7 {
         return Ok(Vec::new());
     }
-    let declared_fields = list_date_time_fields(collection);
-    // `replaces` is the ID of the index that a replacement will succeed, and 0 in other indexes.
-    let has_pending_rebuilds =
-        collection.indexes.iter().any(|index| index.replaces != 0 || needs_rebuild(index));
-    if declared_fields == collection.date_time_fields() && !has_pending_rebuilds {
+    if has_current_indexes(collection) {
         return Ok(Vec::new());
     }
+    let declared_fields = list_date_time_fields(collection);
     let mut removed = drop_obsolete(collection, &declared_fields)?;
     removed.extend(rebuild_references(collection, revision));
     // Start a replacement for each outdated index that has none yet.
@@ -82,6 +79,13 @@ pub(crate) fn settle(
         collection.date_times = Some(Box::new(DateTimeFields { paths: declared_fields, revision }));
     }
     Ok(removed)
+}
+
+/// Whether no index is outdated or being replaced.
+pub(crate) fn has_current_indexes(collection: &Collection) -> bool {
+    // `replaces` is the ID of the index that a replacement will succeed, and 0 in other indexes.
+    collection.indexes.iter().all(|index| index.replaces == 0 && !needs_rebuild(index))
+        && list_date_time_fields(collection) == collection.date_time_fields()
 }
 
 /// The fields that the active schema declares as `date-time`, except references, which always hold

@@ -185,8 +185,9 @@ impl Engine {
         let catalog = match plan.meta.catalog_revision == current.meta.catalog_revision {
             true => current.catalog.clone(),
             false => {
-                let loaded = Catalog::load(&*current.store.snapshot(), plan.meta.catalog_revision)?;
-                let catalog = loaded.following(&current.catalog);
+                let catalog = current
+                    .catalog
+                    .reload(&*current.store.snapshot(), plan.meta.catalog_revision)?;
                 current.derived_cache.retain_indexes(&catalog);
                 Arc::new(catalog)
             }

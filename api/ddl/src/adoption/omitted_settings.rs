@@ -40,7 +40,7 @@ pub(super) fn close_unknown_access(source: &mut SourceDatabase, kind: SourceKind
 }
 
 /// The facts of the app's functions, of its other definitions, and of the code that a source runs.
-fn collect_app_code(source: &mut SourceDatabase) -> CodeFacts {
+fn collect_app_code(source: &SourceDatabase) -> CodeFacts {
     let mut code = CodeFacts::default();
     for definition in
         source.lenient.reader.model.list_definitions(|kind, _| kind != DefinitionKind::Function)

@@ -24,7 +24,7 @@ impl SourceCatalog {
     /// The tables of services keep their built-in columns.
     pub(super) fn build(source: &SourceDatabase) -> Self {
         let model = &source.lenient.reader.model;
-        let services = SqlSchema::compile([], &SqlDefinitions::default(), None);
+        let services = SqlSchema::compile(&[], &SqlDefinitions::default(), None);
         let mut catalog = services.catalog().clone();
         for ((schema, name), labels) in &model.enums {
             let _ = catalog.add_enum(schema, name, labels.clone());

@@ -67,7 +67,7 @@ impl DefinitionReader {
         let compiled = match self.compiled.take() {
             Some(compiled) if !is_stale => compiled,
             previous => SqlSchema::compile(
-                list_collections(&self.model, earlier).iter().map(Arc::as_ref),
+                &list_collections(&self.model, earlier),
                 &describe_definitions(&self.model),
                 previous.as_deref().or(earlier.map(|earlier| &*earlier.compiled)),
             )

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use aerodb_proto::Collection;
 
 use super::CatalogDerivation;
-use super::differences::TableDifferences;
+use super::differences::{TableDifferences, join_maps};
 use super::names::hash_bytes;
 use super::records::{describe_native, describe_table};
 use crate::model::{DefinitionModel, ModelTable};
@@ -20,33 +20,42 @@ pub(crate) fn list_collections(
     model: &DefinitionModel,
     earlier: Option<&CatalogDerivation>,
 ) -> Vec<Arc<Collection>> {
-    let differences = earlier.and_then(|earlier| TableDifferences::find(&earlier.model, model));
-    let find_current = |key: &ObjectKey| {
-        if differences.as_ref()?.stale.contains(key) {
-            return None;
-        }
-        Some(earlier?.tables.get(key)?.collection.clone())
-    };
     let mut collections = Vec::new();
-    for (key, table) in &model.tables {
-        let describe = || Arc::new(describe_collection(model, key, table));
-        collections.push(find_current(key).unwrap_or_else(describe));
+    if let Some(earlier) = earlier
+        && let Some(differences) = TableDifferences::find(&earlier.model, model)
+    {
+        for (key, table, known) in join_maps(&model.tables, &earlier.tables) {
+            collections.push(match known {
+                Some(known) if !differences.stale.contains(key) => known.collection.clone(),
+                _ => describe_collection(model, key, table),
+            });
+        }
+    } else {
+        collections
+            .extend(model.tables.iter().map(|(key, it)| describe_collection(model, key, it)));
     }
     for (name, has_integer_ids) in &model.native_collections {
         collections.push(Arc::new(Collection {
+            id: choose_id(name),
             name: name.clone(),
             integer_ids: *has_integer_ids,
             sql_table: describe_native(model, name).map(Box::new),
             ..Collection::default()
         }));
     }
-    assign_ids(&mut collections);
+    separate_ids(&mut collections);
     collections
 }
 
-fn describe_collection(model: &DefinitionModel, key: &ObjectKey, table: &ModelTable) -> Collection {
-    Collection {
-        name: model.name_collection(key),
+pub(super) fn describe_collection(
+    model: &DefinitionModel,
+    key: &ObjectKey,
+    table: &ModelTable,
+) -> Arc<Collection> {
+    let name = table.name_collection(key);
+    Arc::new(Collection {
+        id: choose_id(&name),
+        name,
         integer_ids: model.find_integer_id(table).is_some(),
         id_name: match &table.primary_key[..] {
             [name] if name != "id" => name.clone(),
@@ -54,19 +63,19 @@ fn describe_collection(model: &DefinitionModel, key: &ObjectKey, table: &ModelTa
         },
         sql_table: Some(Box::new(describe_table(model, key, table))),
         ..Collection::default()
-    }
+    })
 }
 
 /// A table is compiled again when its ID changes, so the ID does not depend on its position.
-fn assign_ids(collections: &mut [Arc<Collection>]) {
+fn choose_id(collection: &str) -> u32 {
+    1 + hash_bytes(collection.bytes()) % ID_RANGE
+}
+
+fn separate_ids(collections: &mut [Arc<Collection>]) {
     let mut taken = BTreeSet::new();
     for collection in collections {
-        let mut id = 1 + hash_bytes(collection.name.bytes()) % ID_RANGE;
-        while !taken.insert(id) {
-            id += 1;
-        }
-        if collection.id != id {
-            Arc::make_mut(collection).id = id;
+        while !taken.insert(collection.id) {
+            Arc::make_mut(collection).id += 1;
         }
     }
 }

@@ -132,7 +132,7 @@ fn remove_history(table: &ModelTable) -> ModelTable {
 }
 
 /// The keys that only one map has, or whose values differ.
-fn list_different_keys<'m, K: Ord, V: PartialEq>(
+pub(crate) fn list_different_keys<'m, K: Ord, V: PartialEq>(
     before: &'m BTreeMap<K, V>,
     after: &'m BTreeMap<K, V>,
 ) -> BTreeSet<&'m K> {
@@ -167,6 +167,18 @@ pub(super) fn list_keys_unless<'m, K: Ord, V>(
     }
     different.extend(others.map(|(added, _)| added));
     different
+}
+
+/// The entries of `left`, each with its value in `right`. This is faster than a lookup for each.
+pub(super) fn join_maps<'m, K: Ord, L, R>(
+    left: &'m BTreeMap<K, L>,
+    right: &'m BTreeMap<K, R>,
+) -> impl Iterator<Item = (&'m K, &'m L, Option<&'m R>)> {
+    let mut others = right.iter().peekable();
+    left.iter().map(move |(key, value)| {
+        while others.next_if(|(other, _)| *other < key).is_some() {}
+        (key, value, others.next_if(|(other, _)| *other == key).map(|(_, other)| other))
+    })
 }
 
 /// Whether the two models agree in everything on which a table depends without naming it.

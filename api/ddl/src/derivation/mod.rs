@@ -30,6 +30,7 @@ use aerodb_engine::sql::SqlSchema;
 use aerodb_proto::{Collection, SqlClosedAccess};
 
 pub(crate) use collections::list_collections;
+pub(crate) use differences::list_different_keys;
 pub(crate) use native_table::TableTranslation;
 
 use crate::model::plan::{NoteKind, PlanNote};
@@ -37,7 +38,7 @@ use crate::model::{CopyOnWrite, DefinitionModel, format_origin};
 use crate::syntax::names::ObjectKey;
 use crate::translation::policies::{DatabaseFacts, FilterUse, describe_user_role};
 use crate::translation::references::{REFERRERS_MAX, list_distinct_keys, report_too_many};
-use differences::{TableDifferences, list_triggers};
+use differences::{TableDifferences, join_maps, list_triggers};
 use names::{NameGraph, NameHash};
 use native_table::{find_layout, translate_files, translate_table};
 
@@ -95,7 +96,7 @@ impl CatalogDerivation {
         if let Some(earlier) = earlier {
             derivation.share_unaffected(earlier);
         }
-        derivation.derive_missing(earlier, excess);
+        derivation.derive_missing(excess);
         derivation
     }
 
@@ -137,22 +138,17 @@ impl CatalogDerivation {
         }
         let mut changed = differences::list_changed_code(earlier, self);
         changed.extend(differences.changed.iter().map(|(_, name)| NameHash::of(name)));
-        for (key, table) in &earlier.tables {
-            if !differences.stale.contains(key) && table.inputs.is_disjoint(&changed) {
-                self.tables.insert(key.clone(), table.clone());
-            }
-        }
+        self.tables.clone_from(&earlier.tables);
+        self.tables.retain(|key, table| {
+            !differences.stale.contains(key) && !changed.iter().any(|it| table.inputs.contains(it))
+        });
         if earlier.file_inputs.is_disjoint(&changed) {
             self.file_inputs.clone_from(&earlier.file_inputs);
             self.files = earlier.files.clone();
         }
     }
 
-    fn derive_missing(
-        &mut self,
-        earlier: Option<&Self>,
-        mut excess: BTreeMap<ObjectKey, Vec<PlanNote>>,
-    ) {
+    fn derive_missing(&mut self, mut excess: BTreeMap<ObjectKey, Vec<PlanNote>>) {
         let model = &self.model;
         let graph = NameGraph::new(model, &self.compiled);
         let facts = DatabaseFacts {
@@ -166,10 +162,10 @@ impl CatalogDerivation {
             steps_left: Cell::new(POLICY_STEPS_MAX),
             cache: Default::default(),
         };
-        for (key, collection) in model.tables.keys().zip(list_collections(model, earlier)) {
-            if self.tables.contains_key(key) {
-                continue;
-            }
+        let missing = join_maps(&model.tables, &self.tables).filter(|(_, _, it)| it.is_none());
+        let missing: Vec<_> = missing.map(|(key, _, _)| key.clone()).collect();
+        for key in &missing {
+            let collection = collections::describe_collection(model, key, &model.tables[key]);
             let Some(layout) = facts.find_table(key) else { continue };
             let mut translation = translate_table(&facts, &layout);
             translation.notes.extend(excess.remove(key).unwrap_or_default());

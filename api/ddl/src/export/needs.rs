@@ -69,7 +69,7 @@ pub(super) fn bind_definitions(
     catalog: &SqlCatalog,
     is_wanted: impl Fn(DefinitionKind) -> bool,
 ) -> SqlResult<Vec<(Definition, SqlResult<BoundNames>)>> {
-    let definitions = model.clone().list_definitions(|kind, _| is_wanted(kind));
+    let definitions = model.list_definitions(|kind, _| is_wanted(kind));
     let bind = |definition: Definition| {
         let names = definition.bind(model, catalog);
         (definition, names)

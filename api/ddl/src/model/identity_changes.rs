@@ -1,7 +1,6 @@
 //! Makes IDs and comments follow their objects through renames, drops and project files.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use aerodb_sql::SqlCatalog;
 use aerodb_sql::names::{CatalogObject, ObjectRename};
@@ -102,9 +101,13 @@ impl DefinitionModel {
     /// Keeps a later object from inheriting the comments and column numbers of a dropped one with
     /// the same name. Functions and triggers are checked only with a `catalog`.
     pub(crate) fn forget_dropped(&mut self, catalog: Option<&SqlCatalog>) {
-        let mut objects = std::mem::take(&mut self.identities.objects);
-        objects.retain(|object, _| self.has_object(object, catalog));
-        for (object, identity) in &mut objects {
+        // Most statements drop nothing, and must not copy the shared identities.
+        let identities = self.identities.clone();
+        for (object, identity) in &identities.objects {
+            if !self.has_object(object, catalog) {
+                self.identities.objects.remove(object);
+                continue;
+            }
             let is_type = matches!(object, ObjectName::Type(_));
             let is_checked = |part: &ObjectPart| match part.kind {
                 PartKind::Whole => false,
@@ -118,11 +121,12 @@ impl DefinitionModel {
                 .filter(|(_, known)| !known.comment.is_empty() || !known.annotations.is_empty());
             if is_type || described.any(|(part, _)| is_checked(part)) {
                 let existing = self.list_parts(object, catalog);
-                let parts = &mut Arc::make_mut(identity).parts;
-                parts.retain(|part, _| !is_checked(part) || existing.contains(part));
+                let is_kept = |part: &ObjectPart| !is_checked(part) || existing.contains(part);
+                if !identity.parts.keys().all(is_kept) {
+                    self.identities.edit(object).parts.retain(|part, _| is_kept(part));
+                }
             }
         }
-        self.identities.objects = objects;
     }
 
     /// Without a `catalog`, every function counts as existing.

@@ -289,10 +289,14 @@ fn describe_wanted(
     let model = &reader.model;
     let derivation =
         Arc::new(CatalogDerivation::new(model.clone(), compiled, Some(&old.derivation)));
-    let current =
-        if reader.revalidates_all { BTreeSet::new() } else { list_current(old, &derivation) };
+    // Older nodes write records that lack newer fields.
+    let keys: BTreeSet<_> = if reader.revalidates_all || old.stored.is_below_level_10 {
+        model.tables.keys().collect()
+    } else {
+        derivation.list_unshared(old).map(|(key, _)| key).chain(&old.outdated).collect()
+    };
     let mut records = BTreeMap::new();
-    for (key, table) in model.tables.iter().filter(|(key, _)| !current.contains(key)) {
+    for (key, table) in keys.into_iter().filter_map(|key| model.tables.get_key_value(key)) {
         let source = render_table(model, key, table);
         let record = SqlTableSchema { source, ..describe_table(model, key, table) };
         if is_affected(reader.revalidates_all, table) {
@@ -315,48 +319,16 @@ fn describe_wanted(
     Ok(wanted)
 }
 
-/// The tables whose stored records need not be built and compared.
-fn list_current<'o>(
-    old: &'o StoredState<'_>,
-    wanted: &CatalogDerivation,
-) -> BTreeSet<&'o ObjectKey> {
-    let mut current = BTreeSet::new();
-    // Older nodes write records that lack newer fields.
-    if old.stored.is_below_level_10 {
-        return current;
-    }
-    let collections = old.stored.collections.iter();
-    let records: BTreeMap<_, _> =
-        collections.filter_map(|it| Some((&it.name, it.table.as_ref()?))).collect();
-    for (key, table) in old.tables.iter().filter(|(key, _)| old.shares_table(wanted, key)) {
-        // A migration adds a temporary column to a record, and a restore brings back an older one.
-        if let Some(stored) = records.get(&table.collection.name)
-            && let Some(derived) = &table.collection.sql_table
-            && stored.columns == derived.columns
-            && stored.checks == derived.checks
-            && stored.foreign_keys == derived.foreign_keys
-            && stored.referenced_by == derived.referenced_by
-            && stored.service_denials == derived.service_denials
-        {
-            current.insert(key);
-        }
-    }
-    current
-}
-
 /// Limits the size of all sources. Below feature level 10, later statements start from `source`, so
 /// one that does not read back must never be stored.
 fn check_sources(old: &StoredState<'_>, wanted: &WantedState) -> Result<(), DefinitionError> {
     let tables = wanted.records.iter().map(|(name, (_, it))| SqlFile { name, content: &it.source });
     let shared = SqlFile { name: "_sql", content: &wanted.definitions.source };
     let mut sources: Vec<_> = tables.chain([shared]).collect();
-    let remaining: BTreeSet<_> =
-        wanted.derivation.tables.values().map(|it| &it.collection.name).collect();
-    let unchanged = old
-        .stored
-        .collections
-        .iter()
-        .filter(|it| remaining.contains(&it.name) && !wanted.records.contains_key(&it.name));
+    let replaced = old.list_unshared(&wanted.derivation).map(|(_, it)| &it.collection.name);
+    let others: BTreeSet<_> =
+        replaced.chain(wanted.records.keys()).chain(old.model.native_collections.keys()).collect();
+    let unchanged = old.stored.collections.iter().filter(|it| !others.contains(&it.name));
     let unchanged_bytes: usize =
         unchanged.filter_map(|it| it.table.as_ref()).map(|record| record.source.len()).sum();
     if unchanged_bytes + sources.iter().map(|file| file.content.len()).sum::<usize>()

@@ -1,15 +1,14 @@
 //! Loads stored definitions, and reads scripts whose order means nothing: project files, and the
 //! `source` of records from below feature level 10.
 
-use std::collections::BTreeMap;
-
 use aerodb_proto::SqlTableSchema;
 
+use super::stored_state::CatalogDifference;
 use super::{DefinitionError, SqlFile, StoredCatalog, StoredCollection};
 use crate::commands::database_settings::read_setting_name;
 use crate::commands::reader::DefinitionReader;
 use crate::commands::script::{ScriptStatement, classify_script};
-use crate::derivation::codec::{decode_identities, decode_shared, decode_table};
+use crate::derivation::codec::{decode_identities, decode_object, decode_shared, decode_table};
 use crate::derivation::records::holds_decimals;
 use crate::model::{DefinitionModel, imply_collection};
 use crate::rendering::settings::AUTO_ENABLE_RLS;
@@ -185,51 +184,12 @@ pub(crate) fn load_native(stored: &StoredCatalog) -> DefinitionModel {
 
 /// Decodes the typed records, and imports the definitions that have none.
 pub(crate) fn load_stored(stored: &StoredCatalog) -> Result<DefinitionModel, DefinitionError> {
-    load_similar(stored, None)
-}
-
-/// A catalog, and the model that was loaded from it.
-#[derive(Clone, Copy)]
-pub(crate) struct LoadedCatalog<'c> {
-    pub(crate) stored: &'c StoredCatalog,
-    pub(crate) model: &'c DefinitionModel,
-}
-
-/// Like [`load_stored`], but shares the tables whose records `earlier` has too.
-pub(super) fn load_similar(
-    stored: &StoredCatalog,
-    earlier: Option<LoadedCatalog<'_>>,
-) -> Result<DefinitionModel, DefinitionError> {
-    let known = earlier.into_iter().flat_map(|earlier| &earlier.stored.collections);
-    let known: BTreeMap<_, _> = known.map(|collection| (&collection.name, collection)).collect();
     let definitions = &stored.definitions;
-    let mut model = match &definitions.declaration {
-        Some(declaration) => decode_shared(definitions, declaration)?,
-        None => DefinitionModel::new(),
-    };
-    let mut tables = Vec::new();
-    let mut decoded_in = Vec::new();
-    for collection in &stored.collections {
-        let StoredCollection { name, table, has_integer_ids } = &**collection;
-        let found = table.as_ref().and_then(|it| Some((find_table_key(name, it)?, it)));
-        if found.is_none() {
-            model.native_collections.insert(name.clone(), *has_integer_ids);
-        }
-        if let Some(record) = table
-            && (found.is_some() || record.columns.is_empty())
-        {
-            let triggers = record.triggers.iter().filter(|source| !is_generated(source));
-            model.triggers.insert(name.clone(), triggers.cloned().collect());
-        }
-        if let Some(found) = found {
-            tables.push(found);
-            let is_unchanged = known.get(name) == Some(&collection);
-            decoded_in.push(if is_unchanged { earlier.map(|it| it.model) } else { None });
-        }
-    }
+    let mut model = start_model(stored)?;
+    let collections = stored.collections.iter();
+    let tables: Vec<_> = collections.filter_map(|it| add_collection(&mut model, it)).collect();
     let untyped: Vec<_> = tables.iter().filter(|(_, it)| it.declaration.is_none()).collect();
-    if !untyped.is_empty() || (definitions.declaration.is_none() && !definitions.source.is_empty())
-    {
+    if !untyped.is_empty() || has_untyped_definitions(stored) {
         let imported = import_sources(stored, &untyped)?;
         if definitions.declaration.is_none() {
             model = DefinitionModel { triggers: model.triggers, ..imported };
@@ -238,17 +198,108 @@ pub(super) fn load_similar(
             model.sequences.extend(imported.sequences);
         }
     }
+    complete_model(model, stored, tables)
+}
+
+/// Has the result of [`load_stored`], but decodes only the tables of `difference`.
+pub(super) fn load_similar(
+    stored: &StoredCatalog,
+    difference: &CatalogDifference<'_>,
+) -> Result<DefinitionModel, DefinitionError> {
+    let CatalogDifference { earlier, removed, added } = difference;
+    let known = &earlier.derivation.model;
+    if !has_independent_records(&earlier.stored, known) {
+        return load_stored(stored);
+    }
+    let mut model = DefinitionModel {
+        tables: known.tables.clone(),
+        native_collections: known.native_collections.clone(),
+        triggers: known.triggers.clone(),
+        identities: known.identities.clone(),
+        ..start_model(stored)?
+    };
+    let mut identities: Vec<_> = earlier.stored.definitions.identities.iter().collect();
+    for collection in removed {
+        model.native_collections.remove(&collection.name);
+        model.triggers.remove(&collection.name);
+        if let Some(key) = collection.find_table_key() {
+            model.tables.remove(&key);
+            identities.extend(collection.table.iter().flat_map(|record| &record.identities));
+        }
+    }
+    for identity in identities {
+        model.identities.objects.remove(&decode_object(identity)?);
+    }
+    for (key, sequence) in &known.sequences {
+        if sequence.owner.as_ref().is_some_and(|(table, _)| model.tables.contains_key(table)) {
+            model.sequences.insert(key.clone(), sequence.clone());
+        }
+    }
+    let tables = added.iter().filter_map(|it| add_collection(&mut model, it)).collect();
+    let model = complete_model(model, stored, tables)?;
+    if has_independent_records(stored, &model) { Ok(model) } else { load_stored(stored) }
+}
+
+/// Whether all records are typed, and no two of them define the same object of `model`. A restored
+/// collection can violate either condition.
+fn has_independent_records(stored: &StoredCatalog, model: &DefinitionModel) -> bool {
+    let tables =
+        stored.collections.iter().filter(|it| !model.native_collections.contains_key(&it.name));
+    let mut objects = stored.definitions.identities.len();
+    for record in tables.filter_map(|collection| collection.table.as_ref()) {
+        if record.declaration.is_none() {
+            return false;
+        }
+        objects += record.identities.len();
+    }
+    objects == model.identities.objects.len() && !has_untyped_definitions(stored)
+}
+
+fn has_untyped_definitions(stored: &StoredCatalog) -> bool {
+    stored.definitions.declaration.is_none() && !stored.definitions.source.is_empty()
+}
+
+fn start_model(stored: &StoredCatalog) -> Result<DefinitionModel, DefinitionError> {
+    match &stored.definitions.declaration {
+        Some(declaration) => Ok(decode_shared(&stored.definitions, declaration)?),
+        None => Ok(DefinitionModel::new()),
+    }
+}
+
+/// Adds a collection with its triggers. Returns its table, which remains to be decoded.
+fn add_collection<'c>(
+    model: &mut DefinitionModel,
+    collection: &'c StoredCollection,
+) -> Option<(ObjectKey, &'c SqlTableSchema)> {
+    let key = collection.find_table_key();
+    if key.is_none() {
+        model.native_collections.insert(collection.name.clone(), collection.has_integer_ids);
+    }
+    let record = collection.table.as_ref()?;
+    if key.is_some() || record.columns.is_empty() {
+        let triggers = record.triggers.iter().filter(|source| !is_generated(source));
+        model.triggers.insert(collection.name.clone(), triggers.cloned().collect());
+    }
+    Some((key?, record))
+}
+
+/// Adds the routines, the shared identities and the typed records of `tables`.
+fn complete_model(
+    mut model: DefinitionModel,
+    stored: &StoredCatalog,
+    tables: Vec<(ObjectKey, &SqlTableSchema)>,
+) -> Result<DefinitionModel, DefinitionError> {
+    let definitions = &stored.definitions;
     add_routines(&mut model, stored);
     if definitions.declaration.is_none() && !model.postgres_rules {
         model.lenient_helpers = model.functions.iter().map(|it| it.source.clone()).collect();
     }
-    decode_identities(&mut model.identities, &definitions.identities, None)?;
-    for ((key, record), earlier) in tables.into_iter().zip(decoded_in) {
+    decode_identities(&mut model.identities, &definitions.identities)?;
+    for (key, record) in tables {
         if let Some(declaration) = &record.declaration {
-            decode_table(&mut model, key, declaration, earlier)?;
+            decode_table(&mut model, key, declaration)?;
         }
-        let identities = earlier.map(|earlier| &*earlier.identities);
-        decode_identities(&mut model.identities, &record.identities, identities)?;
+        decode_identities(&mut model.identities, &record.identities)?;
     }
     Ok(model)
 }

@@ -27,7 +27,7 @@ pub(super) fn list_rebound(derivation: &CatalogDerivation) -> BTreeMap<String, B
     if namesakes.is_empty() {
         return found;
     }
-    for definition in derivation.model.clone().list_definitions(|_, _| true) {
+    for definition in derivation.model.list_definitions(|_, _| true) {
         let table = derivation.tables.get(&definition.parent);
         let collection = table.map_or(OBJECTS, |table| &table.collection.name);
         for call in definition.collect_facts().calls.intersection(&namesakes) {

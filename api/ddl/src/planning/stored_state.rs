@@ -1,25 +1,61 @@
 //! Loads the stored definitions with their derivation.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::Deref;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use aerodb_proto::SqlTableSchema;
+use aerodb_proto::{Collection, SqlTableSchema};
 
-use super::load::{LoadedCatalog, load_similar};
-use super::{DefinitionError, StoredCatalog};
+use super::load::{load_similar, load_stored};
+use super::{DefinitionError, StoredCatalog, StoredCollection};
 use crate::commands::reader::DefinitionReader;
-use crate::derivation::CatalogDerivation;
+use crate::derivation::{CatalogDerivation, list_different_keys};
+use crate::model::CopyOnWrite;
+use crate::syntax::names::ObjectKey;
 
 /// The planner's latest derivations, from which the next one starts. Clones share them. They save
 /// work, and never change a result.
 #[derive(Clone, Default)]
 pub struct PlannerCache(Arc<Mutex<CachedDerivations>>);
 
-#[derive(Clone, Default)]
+/// A catalog, and what was loaded from it.
+pub(super) struct LoadedCatalog {
+    /// Its own cache is empty, so that there is no cycle.
+    pub(super) stored: StoredCatalog,
+    pub(super) derivation: Arc<CatalogDerivation>,
+    outdated: BTreeSet<ObjectKey>,
+}
+
+/// How the collections of a catalog differ from `earlier`. A changed one is removed and added.
+pub(super) struct CatalogDifference<'c> {
+    pub(super) earlier: &'c LoadedCatalog,
+    pub(super) removed: Vec<&'c StoredCollection>,
+    pub(super) added: Vec<&'c StoredCollection>,
+}
+
+impl<'c> CatalogDifference<'c> {
+    fn find(earlier: &'c LoadedCatalog, stored: &'c StoredCatalog) -> Self {
+        let index = |catalog: &'c StoredCatalog| -> BTreeMap<_, _> {
+            catalog.collections.iter().map(|collection| (&collection.name, collection)).collect()
+        };
+        let before = index(&earlier.stored);
+        let after = index(stored);
+        let mut difference = Self { earlier, removed: Vec::new(), added: Vec::new() };
+        for name in list_different_keys(&before, &after) {
+            difference.removed.extend(before.get(name).map(|&collection| &**collection));
+            difference.added.extend(after.get(name).map(|&collection| &**collection));
+        }
+        difference
+    }
+}
+
+#[derive(Default)]
 struct CachedDerivations {
-    /// The catalog that was loaded last. Its own cache is empty, so that there is no cycle.
-    loaded: Option<(Arc<StoredCatalog>, Arc<CatalogDerivation>)>,
+    /// The engine's collections that were converted last, with their results.
+    converted: Vec<(Arc<Collection>, CopyOnWrite<StoredCollection>)>,
+    /// The catalog that was loaded last.
+    loaded: Option<Arc<LoadedCatalog>>,
     /// The result of the last load or plan.
     latest: Option<Arc<CatalogDerivation>>,
 }
@@ -27,6 +63,28 @@ struct CachedDerivations {
 impl PlannerCache {
     fn lock(&self) -> MutexGuard<'_, CachedDerivations> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Converts the engine's `collections`, which are sorted by name. Unchanged ones are shared.
+    pub fn convert_collections(
+        &self,
+        collections: Vec<Arc<Collection>>,
+    ) -> Vec<CopyOnWrite<StoredCollection>> {
+        let mut cached = self.lock();
+        let mut known = std::mem::take(&mut cached.converted).into_iter().peekable();
+        for collection in collections {
+            while known.next_if(|(source, _)| source.name < collection.name).is_some() {}
+            let converted = match known.next_if(|(source, _)| Arc::ptr_eq(source, &collection)) {
+                Some((_, converted)) => converted,
+                None => CopyOnWrite::from(StoredCollection {
+                    name: collection.name.clone(),
+                    table: collection.sql_table.as_deref().cloned(),
+                    has_integer_ids: collection.integer_ids,
+                }),
+            };
+            cached.converted.push((collection, converted));
+        }
+        cached.converted.iter().map(|(_, converted)| converted.clone()).collect()
     }
 
     /// Keeps the result of a plan, which is likely to be stored next.
@@ -45,31 +103,43 @@ impl fmt::Debug for PlannerCache {
 pub(crate) struct StoredState<'s> {
     pub(crate) stored: &'s StoredCatalog,
     pub(crate) derivation: Arc<CatalogDerivation>,
+    /// The tables whose records the next plan writes again.
+    pub(super) outdated: BTreeSet<ObjectKey>,
 }
 
 impl<'s> StoredState<'s> {
     pub(crate) fn load(stored: &'s StoredCatalog) -> Result<Self, DefinitionError> {
-        let CachedDerivations { loaded, latest } = stored.cache.lock().clone();
-        if let Some((known, derivation)) = &loaded
-            && is_same_catalog(known, stored)
-        {
-            return Ok(Self { stored, derivation: derivation.clone() });
-        }
-        let earlier =
-            loaded.as_ref().map(|(stored, it)| LoadedCatalog { stored, model: &it.model });
-        let mut reader = DefinitionReader::new(load_similar(stored, earlier)?);
-        reader.earlier = latest;
-        let derivation = Arc::new(reader.into_derivation()?);
-        let known = Arc::new(StoredCatalog { cache: PlannerCache::default(), ..stored.clone() });
-        *stored.cache.lock() = CachedDerivations {
-            loaded: Some((known, derivation.clone())),
-            latest: Some(derivation.clone()),
+        let share = |loaded: &LoadedCatalog| Self {
+            stored,
+            derivation: loaded.derivation.clone(),
+            outdated: loaded.outdated.clone(),
         };
-        Ok(Self { stored, derivation })
+        let earlier = stored.cache.lock().loaded.clone();
+        if let Some(earlier) = &earlier
+            && earlier.stored.has_same_definitions(stored)
+        {
+            return Ok(share(earlier));
+        }
+        let difference = earlier.as_ref().map(|earlier| CatalogDifference::find(earlier, stored));
+        let mut reader = DefinitionReader::new(match &difference {
+            Some(difference) => load_similar(stored, difference)?,
+            None => load_stored(stored)?,
+        });
+        reader.earlier.clone_from(&stored.cache.lock().latest);
+        let derivation = Arc::new(reader.into_derivation()?);
+        let loaded = Arc::new(LoadedCatalog {
+            stored: StoredCatalog { cache: PlannerCache::default(), ..stored.clone() },
+            outdated: list_outdated(stored, &derivation, difference.as_ref()),
+            derivation: derivation.clone(),
+        });
+        let mut cached = stored.cache.lock();
+        cached.latest = Some(derivation);
+        cached.loaded = Some(loaded.clone());
+        Ok(share(&loaded))
     }
 
     pub(crate) fn find_record(&self, collection: &str) -> Option<&'s SqlTableSchema> {
-        self.stored.collections.iter().find(|it| it.name == collection)?.table.as_ref()
+        self.stored.find_record(collection)
     }
 
     /// A reader that changes a copy of these definitions.
@@ -96,9 +166,45 @@ impl DefinitionReader {
     }
 }
 
-fn is_same_catalog(left: &StoredCatalog, right: &StoredCatalog) -> bool {
-    left.is_below_level_9 == right.is_below_level_9
-        && left.is_below_level_10 == right.is_below_level_10
-        && left.collections == right.collections
-        && left.definitions == right.definitions
+impl StoredCatalog {
+    fn find_record(&self, collection: &str) -> Option<&SqlTableSchema> {
+        self.collections.iter().find(|it| it.name == collection)?.table.as_ref()
+    }
+
+    /// Whether a plan for one of the two catalogs is valid for the other.
+    pub fn has_same_definitions(&self, other: &Self) -> bool {
+        self.is_below_level_9 == other.is_below_level_9
+            && self.is_below_level_10 == other.is_below_level_10
+            && self.collections == other.collections
+            && self.definitions == other.definitions
+    }
+}
+
+/// The tables whose stored records are not what their definitions yield. A migration adds a
+/// temporary column to a record, and a restore brings back an older one.
+fn list_outdated(
+    stored: &StoredCatalog,
+    derivation: &CatalogDerivation,
+    earlier: Option<&CatalogDifference<'_>>,
+) -> BTreeSet<ObjectKey> {
+    let mut keys = BTreeSet::new();
+    if let Some(CatalogDifference { earlier, added, .. }) = earlier {
+        keys.clone_from(&earlier.outdated);
+        keys.extend(added.iter().filter_map(|collection| collection.find_table_key()));
+        keys.extend(derivation.list_unshared(&earlier.derivation).map(|(key, _)| key.clone()));
+    } else {
+        keys.extend(derivation.tables.keys().cloned());
+    }
+    let is_current = |derived: &Collection| {
+        let both = stored.find_record(&derived.name).zip(derived.sql_table.as_ref());
+        both.is_some_and(|(stored, derived)| {
+            stored.columns == derived.columns
+                && stored.checks == derived.checks
+                && stored.foreign_keys == derived.foreign_keys
+                && stored.referenced_by == derived.referenced_by
+                && stored.service_denials == derived.service_denials
+        })
+    };
+    keys.retain(|key| derivation.tables.get(key).is_some_and(|it| !is_current(&it.collection)));
+    keys
 }

@@ -83,6 +83,7 @@ fn assert_fully_derived(stored: &StoredCatalog, history: &str) {
     let plan = run_guarded(|| {
         let incremental = StoredState::load(stored)?;
         let complete = StoredState::load(&uncached)?;
+        assert_eq!(incremental.model, complete.model, "{history}");
         assert_eq!(describe_derivation(&incremental), describe_derivation(&complete));
         let mut reader = complete.start_reader();
         reader.revalidates_all = true;
@@ -138,4 +139,29 @@ fn a_change_derives_only_its_table_and_the_tables_that_depend_on_it() {
     assert!(after.shares_table(&before, &key("unrelated")));
     let id = after.tables[&key("unrelated")].collection.id;
     assert!(Arc::ptr_eq(before.compiled.table(id).unwrap(), after.compiled.table(id).unwrap()));
+}
+
+#[test]
+fn a_new_column_leaves_the_other_tables_and_views_of_a_large_catalog_shared() {
+    let create = |number| {
+        format!(
+            "create table t{number} (id uuid primary key, who uuid references auth.users);
+             alter table t{number} enable row level security;
+             create policy own on t{number} to authenticated using (who = auth.uid());"
+        )
+    };
+    let mut stored = StoredCatalog::default();
+    apply(&mut stored, &(0..400).map(create).collect::<String>());
+    apply(&mut stored, "create view v0 as select * from t0; create view v1 as select * from t1");
+    let before = StoredState::load(&stored).unwrap().derivation;
+    for number in 0..50 {
+        let plan = try_plan(&stored, &format!("alter table t0 add c{number} int")).unwrap();
+        stored = apply_plan(&stored, &plan);
+    }
+    let after = StoredState::load(&stored).unwrap().derivation;
+
+    assert_eq!(after.list_unshared(&before).count(), 1);
+    let views = before.compiled.catalog().views().zip(after.compiled.catalog().views());
+    let shared: Vec<_> = views.map(|(old, new)| Arc::ptr_eq(&old.table, &new.table)).collect();
+    assert_eq!(shared, [false, true]);
 }

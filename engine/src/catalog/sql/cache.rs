@@ -15,7 +15,7 @@ use crate::catalog::is_system;
 
 /// A schema and what it was compiled from.
 pub(crate) struct CompiledSchema {
-    collections: Vec<Collection>,
+    collections: Vec<Arc<Collection>>,
     definitions: SqlDefinitions,
     pub(crate) schema: Arc<SqlSchema>,
     system: OnceLock<SqlResult<Arc<dyn SystemCatalog>>>,
@@ -26,7 +26,12 @@ impl CompiledSchema {
     pub(crate) fn open_system_catalog(&self) -> SqlResult<Arc<dyn SystemCatalog>> {
         let describe = || {
             describe_catalog(&CatalogSources {
-                collections: self.collections.iter().filter(|it| !is_system(&it.name)).collect(),
+                collections: self
+                    .collections
+                    .iter()
+                    .map(Arc::as_ref)
+                    .filter(|it| !is_system(&it.name))
+                    .collect(),
                 definitions: &self.definitions,
                 schema: &self.schema,
             })
@@ -49,19 +54,29 @@ impl SchemaCache {
         Self { current: OnceLock::new(), latest: self.latest.clone() }
     }
 
+    /// The parts of `collection` that compilation reads. The leader's pending catalog and the
+    /// applied one each have a copy of a collection, but get the same value from here.
+    pub(crate) fn share_inputs(&self, collection: &Collection) -> Option<Arc<Collection>> {
+        let inputs = extract_inputs(collection)?;
+        let latest = self.latest.lock();
+        let known = latest.iter().flat_map(|it| &it.collections).find(|it| it.id == inputs.id);
+        Some(known.filter(|known| ***known == inputs).cloned().unwrap_or_else(|| Arc::new(inputs)))
+    }
+
     /// The schema of `collections` and `definitions`, which must be the same for every call.
     pub(crate) fn load<'c>(
         &self,
-        collections: impl Iterator<Item = &'c Collection>,
+        collections: impl Iterator<Item = Arc<Collection>>,
         definitions: impl FnOnce() -> Option<&'c SqlDefinitions>,
     ) -> &Arc<CompiledSchema> {
         self.current.get_or_init(|| {
-            let collections: Vec<_> = collections.filter_map(extract_inputs).collect();
+            let collections: Vec<_> = collections.collect();
             let empty = SqlDefinitions::default();
             let definitions = definitions().unwrap_or(&empty);
             let mut latest = self.latest.lock();
             if let Some(latest) = &*latest
-                && latest.collections == collections
+                && latest.collections.len() == collections.len()
+                && latest.collections.iter().zip(&collections).all(|(a, b)| is_same_input(a, b))
                 && latest.definitions == *definitions
             {
                 return latest.clone();
@@ -116,4 +131,9 @@ fn extract_inputs(collection: &Collection) -> Option<Collection> {
         sql_table: collection.sql_table.clone(),
         ..Collection::default()
     })
+}
+
+/// Most inputs are shared, and need no comparison of their content.
+pub(super) fn is_same_input(left: &Arc<Collection>, right: &Arc<Collection>) -> bool {
+    Arc::ptr_eq(left, right) || left == right
 }

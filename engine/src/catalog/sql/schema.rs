@@ -17,6 +17,7 @@ use aerodb_sql::{
     SqlStatement, SqlTable, SqlType, ViewDefinition,
 };
 
+use super::cache::is_same_input;
 use super::service_views::{SERVICE_VIEWS, describe_view};
 use super::tables::{MappedTable, TableDraft, TableKind};
 use crate::catalog::is_system;
@@ -85,29 +86,32 @@ pub struct SqlSchema {
 impl SqlSchema {
     /// Compiles `definitions` and the tables of `collections`. Statements and tables that
     /// `previous` has too are not parsed again.
-    pub fn compile<'c>(
-        collections: impl IntoIterator<Item = &'c Collection>,
+    pub fn compile(
+        collections: &[Arc<Collection>],
         definitions: &SqlDefinitions,
         previous: Option<&Self>,
     ) -> Self {
-        let mut collections: Vec<&Collection> = collections.into_iter().collect();
+        let mut collections: Vec<_> = collections.iter().collect();
         // If names collide, a table that SQL defined keeps its name, and then the older one.
-        collections.sort_by_key(|collection| (collection.sql_table.is_none(), collection.id));
+        collections
+            .sort_by_cached_key(|collection| (collection.sql_table.is_none(), collection.id));
         let mut schema = Self::default();
         schema.add_settings_and_basic_objects(definitions);
         // Composite types that do not resolve yet are retried after the tables have been added.
         let unresolved_composites =
             super::named_types::add_early_composites(&mut schema.catalog, definitions);
         schema.problems.extend(super::named_types::add_domains(&mut schema.catalog, definitions));
+        let referrers = list_service_referrers(&collections);
+        let (services, collections): (Vec<_>, Vec<_>) =
+            collections.into_iter().partition(|it| is_system(&it.name));
         for (position, (kind, _, _, name)) in SERVICE_VIEWS.into_iter().enumerate() {
-            let collection = collections.iter().copied().find(|it| it.name == name);
+            let collection = services.iter().copied().find(|it| it.name == name).map(Arc::as_ref);
             let mut view = describe_view(position, collection);
-            view.layout.referenced_by = list_referrers(&collections, name);
+            view.layout.referenced_by = referrers.get(name).cloned().unwrap_or_default();
             // This cannot fail: only an enum could have taken the name, and enums with the name of
             // a service view were refused above.
             let _ = schema.add_table(view, (name, kind), None, previous);
         }
-        collections.retain(|collection| !is_system(&collection.name));
         for collection in &collections {
             schema.add_collection(collection, previous);
         }
@@ -235,10 +239,10 @@ impl SqlSchema {
     }
 
     /// Registers the table of `previous`, if neither the collection nor its types have changed.
-    fn share_collection(&mut self, collection: &Collection, previous: &Self) -> Option<()> {
+    fn share_collection(&mut self, collection: &Arc<Collection>, previous: &Self) -> Option<()> {
         let input = previous.table_inputs.get(&collection.id)?;
         let mapped = previous.table(collection.id)?;
-        if **input != *collection || previous.api_settings != self.api_settings {
+        if !is_same_input(input, collection) || previous.api_settings != self.api_settings {
             return None;
         }
         let declared = collection.sql_table.iter().flat_map(|table| &table.columns);
@@ -254,11 +258,11 @@ impl SqlSchema {
             self.catalog.add_sequence(schema, name);
         }
         self.tables.insert(collection.id, mapped.clone());
-        self.table_inputs.insert(collection.id, input.clone());
+        self.table_inputs.insert(collection.id, collection.clone());
         Some(())
     }
 
-    fn add_collection(&mut self, collection: &Collection, previous: Option<&Self>) {
+    fn add_collection(&mut self, collection: &Arc<Collection>, previous: Option<&Self>) {
         if previous.and_then(|previous| self.share_collection(collection, previous)).is_some() {
             return;
         }
@@ -266,7 +270,7 @@ impl SqlSchema {
         let added = TableDraft::describe(collection, &self.catalog)
             .and_then(|draft| self.add_table(draft, target, None, previous));
         let Err(error) = added else {
-            self.table_inputs.insert(collection.id, Arc::new(collection.clone()));
+            self.table_inputs.insert(collection.id, collection.clone());
             return;
         };
         // Register a placeholder table, which refuses reads and writes with this error.
@@ -335,7 +339,12 @@ impl SqlSchema {
             has_check_option: view.has_check_option,
         };
         let query = self.parse(&view.query, previous)?;
-        self.catalog.add_view(definition, query)
+        match previous {
+            Some(previous) => {
+                self.catalog.share_view(definition, &view.query, query, &previous.catalog)
+            }
+            None => self.catalog.add_view(definition, query),
+        }
     }
 
     /// Adds a new view.
@@ -658,16 +667,19 @@ impl SqlSchema {
     }
 }
 
-/// The tables that have a foreign key to the system collection `target`.
-fn list_referrers(collections: &[&Collection], target: &str) -> Vec<String> {
-    let referrers = collections.iter().filter(|collection| {
-        collection
-            .sql_table
-            .iter()
-            .flat_map(|it| &it.foreign_keys)
-            .any(|key| key.collection == target)
-    });
-    referrers.map(|collection| collection.name.clone()).collect()
+/// The tables that have a foreign key to each system collection.
+fn list_service_referrers<'c>(
+    collections: &[&'c Arc<Collection>],
+) -> BTreeMap<&'c str, Vec<String>> {
+    let mut referrers = BTreeMap::<_, Vec<_>>::new();
+    for &collection in collections {
+        let keys = collection.sql_table.iter().flat_map(|table| &table.foreign_keys);
+        for key in keys.filter(|key| is_system(&key.collection)) {
+            referrers.entry(key.collection.as_str()).or_default().push(collection.name.clone());
+        }
+    }
+    referrers.values_mut().for_each(Vec::dedup);
+    referrers
 }
 
 /// Whether the name of a column's type can resolve differently in another catalog.

@@ -140,7 +140,7 @@ impl StateView {
             .unwrap_or_default();
         let catalog = match meta.catalog_revision == cached.revision {
             true => cached.clone(),
-            false => Arc::new(Catalog::load(&*snapshot, meta.catalog_revision)?.following(cached)),
+            false => Arc::new(cached.reload(&*snapshot, meta.catalog_revision)?),
         };
         let (cached, uses, helpers) =
             (current.document_cache.clone(), current.uses.clone(), current.helpers.clone());

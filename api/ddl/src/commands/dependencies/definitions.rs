@@ -4,7 +4,7 @@ use aerodb_sql::CodeFacts;
 use aerodb_sql::names::{CatalogObject, ObjectRename};
 
 use crate::model::source_schema::PolicyStatement;
-use crate::model::{DefinitionModel, ValueSource, describe_key, is_key};
+use crate::model::{DefinitionModel, ModelCheck, ValueSource, describe_key, is_key};
 use crate::syntax::names::ObjectKey;
 use crate::syntax::signatures::find_signature;
 use crate::syntax::triggers::read_plain_trigger;
@@ -96,69 +96,102 @@ impl Definition {
 
 impl DefinitionModel {
     /// Calls `visit` with the kind, parent, name and source of each definition.
-    pub(super) fn visit_definitions(
-        &mut self,
-        visit: &mut dyn FnMut(DefinitionKind, &ObjectKey, &str, &mut String),
-    ) {
+    fn visit_definitions(&self, visit: &mut dyn FnMut(DefinitionKind, &ObjectKey, &str, &str)) {
         let objects = ("storage".to_owned(), "objects".to_owned());
-        let tables = self.tables.iter_mut().map(|(key, table)| (key, &mut table.policies));
-        let services = self.service_policies.iter_mut();
-        for (key, policies) in tables.chain(services).chain([(&objects, &mut self.file_policies)]) {
+        let tables = self.tables.iter().map(|(key, table)| (key, &table.policies));
+        let services = self.service_policies.iter();
+        for (key, policies) in tables.chain(services).chain([(&objects, &self.file_policies)]) {
             for policy in policies {
-                for source in policy.using.iter_mut().chain(&mut policy.check) {
+                for source in policy.using.iter().chain(&policy.check) {
                     visit(DefinitionKind::Policy, key, &policy.name, source);
                 }
             }
         }
-        for (key, table) in &mut self.tables {
-            for column in &mut table.columns {
-                let (kind, source) = match &mut column.source {
+        for (key, table) in &self.tables {
+            for column in &table.columns {
+                let (kind, source) = match &column.source {
                     ValueSource::Default(source) => (DefinitionKind::Default, source),
                     ValueSource::Generated(source) => (DefinitionKind::Generated, source),
                     _ => continue,
                 };
                 visit(kind, key, &column.name, source);
             }
-            for check in &mut table.checks {
-                visit(DefinitionKind::Check, key, &check.name, &mut check.expression);
+            for check in &table.checks {
+                visit(DefinitionKind::Check, key, &check.name, &check.expression);
             }
-            for index in &mut table.indexes {
-                let expressions = index.keys.iter_mut().filter(|part| part.is_expression);
-                for source in expressions.map(|part| &mut part.source).chain(&mut index.condition) {
+            for index in &table.indexes {
+                let expressions = index.keys.iter().filter(|part| part.is_expression);
+                for source in expressions.map(|part| &part.source).chain(&index.condition) {
                     visit(DefinitionKind::Index, key, &index.name, source);
                 }
             }
-            if let Some(partitioning) = &mut table.partitioning {
-                visit(DefinitionKind::PartitionKey, key, "", &mut partitioning.key);
+            if let Some(partitioning) = &table.partitioning {
+                visit(DefinitionKind::PartitionKey, key, "", &partitioning.key);
             }
         }
-        for (key, domain) in &mut self.domains {
-            if let Some(source) = &mut domain.default {
+        for (key, domain) in &self.domains {
+            if let Some(source) = &domain.default {
                 visit(DefinitionKind::DomainDefault, key, "", source);
             }
-            for check in &mut domain.checks {
-                visit(DefinitionKind::DomainCheck, key, &check.name, &mut check.expression);
+            for check in &domain.checks {
+                visit(DefinitionKind::DomainCheck, key, &check.name, &check.expression);
             }
         }
-        for (key, view) in &mut self.views {
-            visit(DefinitionKind::View, key, "", &mut view.query);
+        for (key, view) in &self.views {
+            visit(DefinitionKind::View, key, "", &view.query);
         }
         let no_parent = ObjectKey::default();
-        for function in &mut self.functions {
-            visit(DefinitionKind::Function, &no_parent, "", &mut function.source);
+        for function in &self.functions {
+            visit(DefinitionKind::Function, &no_parent, "", &function.source);
         }
-        for source in self.triggers.values_mut().flatten().chain(&mut self.service_triggers) {
+        for source in self.triggers.values().flatten().chain(&self.service_triggers) {
             visit(DefinitionKind::Trigger, &no_parent, "", source);
         }
     }
 
+    /// The sources with the kind, parent and name of `definition`. `None` if its parent is gone.
+    pub(super) fn edit_sources(&mut self, definition: &Definition) -> Option<Vec<&mut String>> {
+        let Definition { kind, parent, name, .. } = definition;
+        Some(match kind {
+            DefinitionKind::Policy => {
+                let policy = self.find_policies(parent)?.iter_mut().find(|it| it.name == *name)?;
+                policy.using.iter_mut().chain(&mut policy.check).collect()
+            }
+            DefinitionKind::Default | DefinitionKind::Generated => {
+                match &mut self.tables.get_mut(parent)?.require_column(name).ok()?.source {
+                    ValueSource::Default(source) | ValueSource::Generated(source) => vec![source],
+                    _ => Vec::new(),
+                }
+            }
+            DefinitionKind::Check => edit_checks(&mut self.tables.get_mut(parent)?.checks, name),
+            DefinitionKind::Index => {
+                let indexes = &mut self.tables.get_mut(parent)?.indexes;
+                let index = indexes.iter_mut().find(|it| it.name == *name)?;
+                let expressions = index.keys.iter_mut().filter(|part| part.is_expression);
+                expressions.map(|part| &mut part.source).chain(&mut index.condition).collect()
+            }
+            DefinitionKind::PartitionKey => {
+                vec![&mut self.tables.get_mut(parent)?.partitioning.as_mut()?.key]
+            }
+            DefinitionKind::DomainDefault => vec![self.domains.get_mut(parent)?.default.as_mut()?],
+            DefinitionKind::DomainCheck => {
+                edit_checks(&mut self.domains.get_mut(parent)?.checks, name)
+            }
+            DefinitionKind::View => vec![&mut self.views.get_mut(parent)?.query],
+            DefinitionKind::Function => {
+                self.functions.iter_mut().map(|it| &mut it.source).collect()
+            }
+            DefinitionKind::Trigger => {
+                self.triggers.values_mut().flatten().chain(&mut self.service_triggers).collect()
+            }
+        })
+    }
+
     /// The definitions whose kind and source pass `is_wanted`.
     pub(crate) fn list_definitions(
-        &mut self,
+        &self,
         mut is_wanted: impl FnMut(DefinitionKind, &str) -> bool,
     ) -> Vec<Definition> {
-        // A visit copies every table. The originals stay shared, and so are cheap to compare.
-        let tables = self.tables.clone();
         let mut found = Vec::new();
         self.visit_definitions(&mut |kind, parent, name, source| {
             if is_wanted(kind, source) {
@@ -166,11 +199,10 @@ impl DefinitionModel {
                     kind,
                     parent: parent.clone(),
                     name: name.to_owned(),
-                    source: source.clone(),
+                    source: source.to_owned(),
                 });
             }
         });
-        self.tables = tables;
         found
     }
 
@@ -214,4 +246,8 @@ impl DefinitionModel {
         }
         Some(())
     }
+}
+
+fn edit_checks<'c>(checks: &'c mut [ModelCheck], name: &str) -> Vec<&'c mut String> {
+    checks.iter_mut().filter(|it| it.name == name).map(|it| &mut it.expression).collect()
 }

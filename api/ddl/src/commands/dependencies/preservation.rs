@@ -5,7 +5,7 @@
 //! is pinned: `org_id` becomes `"invoices".org_id`, and `f(id)` becomes `f((id)::bigint)`. If no
 //! rewrite restores the meaning, the change is refused.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
 use aerodb_sql::names::{BoundNames, CatalogObject, ObjectRename};
 use aerodb_sql::{ErrorKind, SqlResult};
@@ -161,20 +161,21 @@ impl DefinitionReader {
             Rewrite::Plain => entry.plain.clone(),
             Rewrite::Pinned => entry.pinned.clone(),
         };
-        let mut by_source = BTreeMap::<&str, Vec<usize>>::new();
-        for (index, entry) in entries.iter().enumerate() {
-            by_source.entry(&entry.definition.source).or_default().push(index);
-        }
         let mut is_stored = vec![false; entries.len()];
-        self.model.visit_definitions(&mut |kind, parent, name, source| {
-            for &index in by_source.get(source.as_str()).into_iter().flatten() {
-                let known = &entries[index].definition;
-                if known.kind == kind && known.parent == *parent && known.name == name {
-                    *source = choose(&entries[index]);
-                    is_stored[index] = true;
+        // One rewrite can equal the former source of another, so each source is replaced only once.
+        let mut replaced = BTreeSet::new();
+        for (entry, is_stored) in entries.iter().zip(&mut is_stored) {
+            let known = &entry.definition;
+            let sources = self.model.edit_sources(known).unwrap_or_default();
+            for (position, source) in sources.into_iter().enumerate() {
+                if *source == known.source
+                    && replaced.insert((known.kind, &known.parent, &known.name, position))
+                {
+                    *source = choose(entry);
+                    *is_stored = true;
                 }
             }
-        });
+        }
         // `ColumnEdit::Rename` already describes the edits for a table's own column.
         let renamed_table = rename.and_then(|rename| match &rename.from {
             CatalogObject::Column { relation, .. } => Some(relation),

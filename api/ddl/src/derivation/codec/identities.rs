@@ -66,26 +66,9 @@ pub(crate) fn encode_identity(
 pub(crate) fn decode_identities(
     identities: &mut CatalogIdentities,
     records: &[SqlObjectIdentity],
-    already_decoded: Option<&CatalogIdentities>,
 ) -> SqlResult<()> {
-    for SqlObjectIdentity { kind, name, inputs, parts, last_column_number } in records {
-        let key = decode_name(name.as_ref())?;
-        let object = match SqlObjectKind::try_from(*kind).map_err(|_| report_invalid("kind"))? {
-            SqlObjectKind::Schema => ObjectName::Schema(key.1),
-            SqlObjectKind::Role => ObjectName::Role(key.1),
-            SqlObjectKind::Extension => ObjectName::Extension(key.1),
-            SqlObjectKind::ForeignServer => ObjectName::ForeignServer(key.1),
-            SqlObjectKind::ForeignWrapper => ObjectName::ForeignWrapper(key.1),
-            SqlObjectKind::Relation => ObjectName::Relation(key),
-            SqlObjectKind::Type => ObjectName::Type(key),
-            SqlObjectKind::Function => {
-                ObjectName::Function { key, inputs: inputs.iter().map(decode_input).collect() }
-            }
-        };
-        if let Some(identity) = already_decoded.and_then(|known| known.objects.get(&object)) {
-            identities.objects.insert(object, identity.clone());
-            continue;
-        }
+    for record in records {
+        let SqlObjectIdentity { parts, last_column_number, .. } = record;
         let mut decoded = BTreeMap::new();
         for SqlPartIdentity { kind, name, id, comment, annotations, comment_target: _ } in parts {
             let kind = PartKind::try_from(*kind).map_err(|_| report_invalid("kind"))?;
@@ -102,9 +85,27 @@ pub(crate) fn decode_identities(
             );
         }
         let identity = ObjectIdentity { parts: decoded, last_column_number: *last_column_number };
-        identities.objects.insert(object, Arc::new(identity));
+        identities.objects.insert(decode_object(record)?, Arc::new(identity));
     }
     Ok(())
+}
+
+pub(crate) fn decode_object(record: &SqlObjectIdentity) -> SqlResult<ObjectName> {
+    let SqlObjectIdentity { kind, name, inputs, parts: _, last_column_number: _ } = record;
+    let key = decode_name(name.as_ref())?;
+    let object = match SqlObjectKind::try_from(*kind).map_err(|_| report_invalid("kind"))? {
+        SqlObjectKind::Schema => ObjectName::Schema(key.1),
+        SqlObjectKind::Role => ObjectName::Role(key.1),
+        SqlObjectKind::Extension => ObjectName::Extension(key.1),
+        SqlObjectKind::ForeignServer => ObjectName::ForeignServer(key.1),
+        SqlObjectKind::ForeignWrapper => ObjectName::ForeignWrapper(key.1),
+        SqlObjectKind::Relation => ObjectName::Relation(key),
+        SqlObjectKind::Type => ObjectName::Type(key),
+        SqlObjectKind::Function => {
+            ObjectName::Function { key, inputs: inputs.iter().map(decode_input).collect() }
+        }
+    };
+    Ok(object)
 }
 
 fn encode_input(InputType { element: (schema, name), is_array }: InputType) -> SqlTypeName {

@@ -9,7 +9,7 @@ mod shared;
 mod tables;
 mod translations;
 
-pub(crate) use identities::{decode_identities, encode_identity};
+pub(crate) use identities::{decode_identities, decode_object, encode_identity};
 pub(crate) use shared::{decode_shared, encode_shared};
 pub(crate) use tables::{decode_index, decode_table, encode_table};
 pub(crate) use translations::TRANSLATOR_VERSION;

@@ -86,7 +86,6 @@ pub(crate) fn decode_table(
     model: &mut DefinitionModel,
     key: ObjectKey,
     record: &SqlTableDeclaration,
-    already_decoded: Option<&DefinitionModel>,
 ) -> SqlResult<()> {
     let SqlTableDeclaration {
         collection,
@@ -108,10 +107,6 @@ pub(crate) fn decode_table(
         sequences,
     } = record;
     model.sequences.extend(decode_sequences(sequences, Some(&key))?);
-    if let Some(table) = already_decoded.and_then(|known| known.tables.get(&key)) {
-        model.tables.insert(key, table.clone());
-        return Ok(());
-    }
     let mut granted_columns = BTreeMap::new();
     for SqlColumnGrant { role, privilege, columns } in column_grants {
         let holder = (role.clone(), decode_privilege(privilege)?);

@@ -74,6 +74,8 @@ pub(super) struct CheckedScript {
     closing: BTreeMap<usize, Vec<String>>,
     /// The statements that start a transaction by undoing the previous one's `closing`.
     reopening: BTreeMap<usize, Vec<String>>,
+    /// The plan of a script that is one transaction, and the catalog for which it is valid.
+    checked_plan: Option<(StoredCatalog, DefinitionPlan)>,
 }
 
 impl ScriptTransaction {
@@ -121,7 +123,7 @@ impl CheckedScript {
         let transactions = group_statements(&statements, view.feature_level())
             .map_err(|failure| failure.into_problem(&statements))?;
         let (closing, reopening) = (BTreeMap::new(), BTreeMap::new());
-        let mut script = Self { statements, transactions, closing, reopening };
+        let mut script = Self { statements, transactions, closing, reopening, checked_plan: None };
         let notices = script
             .parse_data_statements(is_read_only, view)
             .and_then(|()| script.plan_all_definitions(state, caller, view))
@@ -143,6 +145,11 @@ impl CheckedScript {
         stored: &StoredCatalog,
         range: Range<usize>,
     ) -> Result<DefinitionPlan, Problem> {
+        if let Some((checked, plan)) = &self.checked_plan
+            && checked.has_same_definitions(stored)
+        {
+            return Ok(plan.clone());
+        }
         let (first, mut statements) = (self.statements[range.start].as_borrowed(), Vec::new());
         for text in self.reopening.get(&range.start).into_iter().flatten() {
             statements.push(ScriptStatement { text, ..first.clone() });
@@ -268,7 +275,11 @@ impl CheckedScript {
                         ScriptFailure::of_definitions(problem, transaction, &self.statements)
                             .with_nothing_committed()
                     })?;
-                *catalog = stored::apply_plan(catalog, &plan);
+                if self.transactions.len() == 1 {
+                    self.checked_plan = Some((std::mem::take(catalog), plan.clone()));
+                } else {
+                    *catalog = stored::apply_plan(catalog, &plan);
+                }
                 plan
             };
             if has_gaps {

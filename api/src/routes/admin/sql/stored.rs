@@ -1,7 +1,7 @@
 //! The SQL definitions that the catalog stores, as the planner takes them and as project files.
 
 use std::collections::BTreeMap;
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock};
 
 pub(in crate::routes::admin) use aerodb_ddl::apply_plan;
 use aerodb_ddl::{
@@ -41,17 +41,9 @@ pub(in crate::routes::admin) fn check_plan_level(
 
 /// The definitions and user collections in `view`.
 pub(in crate::routes) fn read_catalog(view: &StateView) -> StoredCatalog {
-    let collections = view.collections().into_iter().map(|collection| {
-        StoredCollection {
-            name: collection.name.clone(),
-            table: collection.sql_table.as_deref().cloned(),
-            has_integer_ids: collection.integer_ids,
-        }
-        .into()
-    });
     StoredCatalog {
         definitions: view.sql_definitions(),
-        collections: collections.collect(),
+        collections: PLANNER_CACHE.convert_collections(view.collections()),
         is_below_level_9: view.feature_level() < proto::FEATURE_LEVEL_9,
         is_below_level_10: view.feature_level() < proto::FEATURE_LEVEL_10,
         now_micros: view.time_ms().cast_signed() * 1_000,
@@ -81,7 +73,8 @@ pub(in crate::routes::admin) fn compile_catalog(
         integer_ids: found.has_integer_ids,
         ..Default::default()
     };
-    let collections: Vec<_> = stored.collections.iter().zip(1..).map(describe).collect();
+    let collections: Vec<_> =
+        stored.collections.iter().zip(1..).map(describe).map(Arc::new).collect();
     SqlSchema::compile(&collections, &stored.definitions, Some(view.sql_schema()))
 }
 

@@ -1,6 +1,7 @@
 //! Undoes a transaction of definitions whose constraint fails on existing rows. Constraints are
 //! validated in the background, after the transaction has committed.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use aerodb_ddl::{CollectionOrigins, DefinitionPlan, SqlFile, StoredCatalog, plan_earlier_files};
@@ -14,7 +15,7 @@ use aerodb_api_core::caller::Caller;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::Problem;
 
-/// The definitions before and after a transaction.
+/// The definitions that a transaction changes, before and after it.
 pub(super) struct DefinitionUndo {
     before: SqlScripts,
     after: SqlScripts,
@@ -87,11 +88,19 @@ impl DefinitionUndo {
     }
 
     pub(super) fn new(catalog: &StoredCatalog, plan: &DefinitionPlan, revision: u64) -> Self {
-        let after = stored::render_scripts(&stored::apply_plan(catalog, plan));
+        let names: BTreeSet<_> =
+            plan.collections.iter().flat_map(|it| [it.name.as_str(), it.stored_name()]).collect();
+        let collections = catalog.collections.iter().filter(|it| names.contains(it.name.as_str()));
+        let mut changed =
+            StoredCatalog { collections: collections.cloned().collect(), ..Default::default() };
+        if plan.definitions.is_some() {
+            changed.definitions.clone_from(&catalog.definitions);
+        }
+        let after = stored::render_scripts(&stored::apply_plan(&changed, plan));
         let kept = plan.collections.iter().filter(|it| it.before.is_some() && it.after.is_some());
         let kept = kept.filter(|it| !it.is_recreated);
         let origins = kept.map(|it| (it.stored_name().to_owned(), it.name.clone())).collect();
-        Self { before: stored::render_scripts(catalog), after, revision, origins }
+        Self { before: stored::render_scripts(&changed), after, revision, origins }
     }
 
     /// Restores the earlier definitions, unless another request has changed the same ones since.

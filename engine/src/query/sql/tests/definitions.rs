@@ -143,10 +143,10 @@ fn restored_copy_has_no_triggers_and_no_write_policies() {
 
 #[test]
 fn grants_survive_storing_and_compiling() {
-    let mut schema = SqlSchema::compile([], &SqlDefinitions::default(), None);
+    let mut schema = SqlSchema::compile(&[], &SqlDefinitions::default(), None);
     schema.define(ONE).unwrap();
     schema.define("revoke execute on function one from public, anon").unwrap();
     let stored = schema.definitions();
     assert_eq!(stored.functions[0].grantees, ["authenticated", "service_role"]);
-    assert_eq!(SqlSchema::compile([], &stored, Some(&schema)).definitions(), stored);
+    assert_eq!(SqlSchema::compile(&[], &stored, Some(&schema)).definitions(), stored);
 }

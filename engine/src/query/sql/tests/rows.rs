@@ -11,7 +11,7 @@ use crate::catalog::sql::{MappedTable, SqlSchema, TableKind};
 fn map(table: Option<SqlTableSchema>) -> Arc<MappedTable> {
     let sql_table = table.map(Box::new);
     let collection = Collection { id: 9, name: "t".to_owned(), sql_table, ..Collection::default() };
-    let schema = SqlSchema::compile([&collection], &SqlDefinitions::default(), None);
+    let schema = SqlSchema::compile(&[collection.into()], &SqlDefinitions::default(), None);
     assert!(schema.problems().is_empty(), "{:?}", schema.problems());
     schema.table(9).unwrap().clone()
 }
@@ -88,7 +88,7 @@ fn update_keeps_order_absent_fields_and_unknown_members() {
 
 #[test]
 fn an_update_cannot_set_a_token_or_make_an_operator() {
-    let schema = SqlSchema::compile([], &SqlDefinitions::default(), None);
+    let schema = SqlSchema::compile(&[], &SqlDefinitions::default(), None);
     let users = schema.tables().find(|table| table.kind == TableKind::AuthUsers).unwrap();
     let change = |role: &str, column: &str, value: SqlValue| {
         let old =

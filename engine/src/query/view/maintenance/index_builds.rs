@@ -94,7 +94,7 @@ impl StateView {
         // Collections that are dropped or being restored are handled once they are available again.
         let is_available =
             |found: &&Arc<Collection>| found.dropped().is_none() && found.restore().is_none();
-        for collection in self.catalog.iter().filter(is_available) {
+        for collection in self.catalog.list_rebuild_candidates().filter(is_available) {
             // `settle` starts any needed replacements. Run it on a copy to see if there are any.
             let mut settled = Collection::clone(collection);
             index_replacements::settle(&mut settled, self.feature_level(), self.revision())?;

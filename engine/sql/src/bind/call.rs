@@ -233,6 +233,15 @@ fn choose_candidate(
         }
         CallTarget::BuiltIn(_) => 1,
     });
+    // In `time + '1 hour'`, the untyped operand has a type that the other one converts to.
+    if is_operator
+        && types.contains(&&SqlType::Unknown)
+        && let Some(known) = &known
+    {
+        keep_best(&mut candidates, |it| {
+            count(it, &|_, target| known.casts_to(target, CastContext::Implicit))
+        });
+    }
     let described = types.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
     let what = if is_operator { "operator" } else { "function" };
     match (candidates.pop(), candidates.is_empty()) {

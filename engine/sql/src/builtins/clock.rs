@@ -106,16 +106,15 @@ pub(super) fn register(r: &mut FunctionRegistry) {
         let template = "Dy Mon DD HH24:MI:SS.US YYYY TZ";
         super::templates::format_time_value(&now, template, c.zone()).map(SqlValue::text)
     });
-    // Many apps define these functions themselves, because they are new in PostgreSQL.
     let generate = FunctionBody::Scalar(generate_ordered_uuid);
     r.register("uuidv7", "-> uuid; shift: interval -> uuid", generate, |it| {
         it.is_volatile = true;
-        it.is_extension = true;
+        it.is_recent = true;
     });
-    r.add_extension("uuid_extract_version", "uuid -> int2", |_, a| {
+    r.add_recent("uuid_extract_version", "uuid -> int2", |_, a| {
         Ok(read_standard_uuid(&a[0]).map_or(Null, |it| Int(it.get_version_num() as i64)))
     });
-    r.add_extension("uuid_extract_timestamp", "uuid -> timestamptz", |_, a| {
+    r.add_recent("uuid_extract_timestamp", "uuid -> timestamptz", |_, a| {
         Ok(read_standard_uuid(&a[0]).and_then(extract_uuid_time).map_or(Null, TimestampTz))
     });
 }

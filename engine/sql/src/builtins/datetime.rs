@@ -168,10 +168,10 @@ fn register_shifts(r: &mut FunctionRegistry) {
     );
     const IN_ZONE: &str =
         "timestamptz, interval -> timestamptz; timestamptz, interval, text -> timestamptz";
-    r.add_extension("date_add", IN_ZONE, |c, a| {
+    r.add_recent("date_add", IN_ZONE, |c, a| {
         read_zone(c, a.get(2))?.add_interval(a[0].int(), a[1].interval()).map(TimestampTz)
     });
-    r.add_extension("date_subtract", IN_ZONE, |c, a| {
+    r.add_recent("date_subtract", IN_ZONE, |c, a| {
         read_zone(c, a.get(2))?.add_interval(a[0].int(), a[1].interval().negate()?).map(TimestampTz)
     });
     r.add("+", "date, int4 -> date", |_, a| add_days(&a[0], a[1].int()));

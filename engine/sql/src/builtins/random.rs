@@ -98,19 +98,18 @@ pub(super) fn register(r: &mut FunctionRegistry) {
         c.session.seeded_generator = Some(SeededGenerator::new(seed.cast_unsigned()));
         Ok(Null)
     });
-    // Many apps define these functions themselves, because they are new in PostgreSQL.
-    let mut add_replaceable = |name, signatures, body: ScalarBody| {
+    let mut add_recent = |name, signatures, body: ScalarBody| {
         r.register(name, signatures, FunctionBody::Scalar(body), |it| {
             it.is_volatile = true;
-            it.is_extension = true;
+            it.is_recent = true;
         })
     };
-    add_replaceable(
+    add_recent(
         "random",
         "min: int4, max: int4 -> int4; min: int8, max: int8 -> int8; \
          min: numeric, max: numeric -> numeric",
         draw_between,
     );
-    add_replaceable("random_normal", "mean: float8 = 0, stddev: float8 = 1 -> float8", draw_normal);
-    add_replaceable("uuidv4", "-> uuid", draw_uuid);
+    add_recent("random_normal", "mean: float8 = 0, stddev: float8 = 1 -> float8", draw_normal);
+    add_recent("uuidv4", "-> uuid", draw_uuid);
 }

@@ -65,7 +65,7 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     r.add("pg_size_pretty", "int8 -> text", |_, a| format_size(&a[0].int().into()));
     r.add("pg_size_pretty", "numeric -> text", |_, a| format_size(a[0].decimal()));
     r.add("pg_size_bytes", "text -> int8", |_, a| parse_size(a[0].str()));
-    r.add_extension("pg_input_is_valid", "text, text -> bool", |c, a| {
+    r.add_recent("pg_input_is_valid", "text, text -> bool", |c, a| {
         Ok(Bool(find_input_error(c, a)?.is_none()))
     });
     r.add("txid_current pg_current_xact_id", "-> int8", |c, _| {

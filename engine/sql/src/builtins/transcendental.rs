@@ -140,8 +140,8 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     r.add("asinh", FLOAT, |_, a| apply(a, libm::asinh));
     r.add("acosh", FLOAT, |_, a| apply(a, |it| if it < 1.0 { f64::NAN } else { libm::acosh(it) }));
     r.add("atanh", FLOAT, |_, a| apply(a, libm::atanh));
-    r.add("erf", FLOAT, |_, a| apply(a, libm::erf));
-    r.add("erfc", FLOAT, |_, a| apply(a, libm::erfc));
-    r.add("gamma", FLOAT, |_, a| apply_nonzero(a, libm::tgamma));
-    r.add("lgamma", FLOAT, |_, a| apply_bounded(a, libm::lgamma));
+    r.add_recent("erf", FLOAT, |_, a| apply(a, libm::erf));
+    r.add_recent("erfc", FLOAT, |_, a| apply(a, libm::erfc));
+    r.add_recent("gamma", FLOAT, |_, a| apply_nonzero(a, libm::tgamma));
+    r.add_recent("lgamma", FLOAT, |_, a| apply_bounded(a, libm::lgamma));
 }

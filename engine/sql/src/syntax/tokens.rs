@@ -545,6 +545,8 @@ impl<'a> TokenCursor<'a> {
                     SqlType::Float8
                 }
             }
+            (Some(SqlType::Float8), [1..=24]) => SqlType::Float4,
+            (Some(SqlType::Float8), [25..=53]) => SqlType::Float8,
             (Some(SqlType::Vector(_)), &[dimensions]) => SqlType::Vector(Some(dimensions)),
             (Some(time @ (SqlType::Time | SqlType::Timestamp | SqlType::TimestampTz)), [6]) => time,
             (Some(time @ (SqlType::Timestamp | SqlType::TimestampTz)), &[digits @ 0..=5]) => {

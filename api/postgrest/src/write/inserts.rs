@@ -240,8 +240,12 @@ fn with_text_id(row: Value, is_sql_table: bool) -> Result<Value, RestFailure> {
     if let Some(at) = members.iter().position(|(name, _)| name == "id") {
         match &members[at].1 {
             Value::Null => drop(members.remove(at)),
-            Value::Bool(_) if !is_sql_table => {}
-            Value::Bool(_) | Value::Int(_) | Value::UInt(_) | Value::Decimal(_) => {
+            Value::Bool(_) | Value::Float(_) if !is_sql_table => {}
+            Value::Bool(_)
+            | Value::Int(_)
+            | Value::UInt(_)
+            | Value::Float(_)
+            | Value::Decimal(_) => {
                 members[at].1 =
                     Value::String(String::from_utf8(members[at].1.to_bytes()).unwrap_or_default());
             }

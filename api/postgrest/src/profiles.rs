@@ -164,7 +164,8 @@ fn check_service_privilege(catalog: &Catalog, name: &str, parts: &Parts) -> Resu
         && (table.schema.is_empty() || table.schema == get_schema(parts))
         && table.service_denials.iter().any(|denied| denied == operation)
     {
-        let message = format!("permission denied for table {}", table.name);
+        let name = if table.name.is_empty() { name } else { &table.name };
+        let message = format!("permission denied for table {name}");
         let hint =
             format!("grant {operation} on the table, and usage on its schema, to service_role");
         return Err(RestError::new(403, "42501", message).hint(hint));

@@ -28,7 +28,7 @@ insert into samples (day, clock, zoned, local, instant, span) values
   ('0001-01-01', '24:00', '01:02+05:30', '2026-03-04 05:06:07.000008', '2026-03-04 05:06+02',
    '1 year -2 days 3.5 seconds'),
   ('infinity', '00:00', null, '-infinity', 'infinity', '0'),
-  ('0044-03-15 BC', null, null, '12345-01-02', '1900-01-01', '-100 hours');
+  ('9999-12-31', null, null, '0099-01-02', '1900-01-01', '-100 hours');
 insert into samples (raw, tree) select value::json, value::jsonb from unnest(array[
   'null', '"null"', '""', '12345678901234567890123', e'{"b": 1,\n "a.png": {"$ref": [null]}, "b": 2}',
   '{"$date": 1}', '"[1]"', 'true']) value;

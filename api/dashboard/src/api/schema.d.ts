@@ -6095,6 +6095,8 @@ export interface components {
             events?: components["schemas"]["DocumentEvent"][];
             /** @description Only documents that match this filter before or after the change. */
             filter?: Record<string, never> | null;
+            /** @description The form of `record` and `old_record` for a SQL table. Defaults to `document`. */
+            form?: components["schemas"]["RecordForm"];
             /** @enum {string} */
             kind: "database";
         } | {
@@ -7273,6 +7275,11 @@ export interface components {
          */
         ReadinessKind: "postgres_rules" | "tls" | "email" | "urls" | "missing_secrets" | "failing_cron_job" | "failing_sql_requests" | "backups" | "development_build";
         /**
+         * @description How an event presents a row of a SQL table.
+         * @enum {string}
+         */
+        RecordForm: "document" | "row";
+        /**
          * @description How much a record matters.
          * @enum {string}
          */
@@ -7927,6 +7934,10 @@ export interface components {
             schemas: components["schemas"]["SqlMigrationFile"][];
         } | {
             /** @enum {string} */
+            action: "inspect";
+            blocks: string[];
+        } | {
+            /** @enum {string} */
             action: "mark";
             files: components["schemas"]["SqlMigrationFile"][];
         } | {
@@ -7966,6 +7977,8 @@ export interface components {
             atomicity: components["schemas"]["MigrationAtomicity"][];
             /** @description For `advance`, the buckets that a `ready` migration still needs. */
             buckets: Record<string, never>[];
+            /** @description For `inspect`, the statements that would fail, or that PostgreSQL would refuse. */
+            code?: Record<string, never> | null;
             current?: null | components["schemas"]["MigrationProgress"];
             /**
              * @description For `check`, the statements that can destroy existing data: dropped tables and columns, and
@@ -19676,6 +19689,8 @@ export interface operations {
                 as_of?: number | string | null;
                 /** @description The query timeout in milliseconds. The node's limit is both the default and the maximum */
                 timeout_ms?: number;
+                /** @description For a SQL table, `row` returns rows as `to_jsonb` and `COPY` do, and `text` returns their values as strings. A JSON page then also has `columns`. The default is `document` */
+                form?: string;
                 /** @description The read consistency: `linearizable` (default), `session` or `stale` */
                 consistency?: string;
                 /** @description For `stale` reads, the maximum age of the data in milliseconds */
@@ -19772,6 +19787,8 @@ export interface operations {
                 upsert?: boolean;
                 /** @description If `true`, preview the import of a file without writing anything. The collection does not have to exist */
                 dry_run?: boolean;
+                /** @description For a SQL table, `row` takes rows as `to_jsonb` returns them, and `text` takes their values as strings in the format of `COPY`. A dry run then previews rows. The default is `document` */
+                form?: string;
                 /** @description The CSV separator: `comma`, `semicolon`, `tab` or `pipe`. Detected by default */
                 separator?: string;
                 /** @description The number of CSV lines to skip before the header row. Detected by default */
@@ -20265,6 +20282,8 @@ export interface operations {
     queryDocuments: {
         parameters: {
             query?: {
+                /** @description For a SQL table, `row` returns rows as `to_jsonb` and `COPY` do, and `text` returns their values as strings. A JSON page then also has `columns`. The default is `document` */
+                form?: string;
                 /** @description The read consistency: `linearizable` (default), `session` or `stale` */
                 consistency?: string;
                 /** @description For `stale` reads, the maximum age of the data in milliseconds */
@@ -26903,6 +26922,7 @@ export interface operations {
         requestBody: {
             content: {
                 "application/json": components["schemas"]["Document"];
+                "text/csv": string;
             };
         };
         responses: {

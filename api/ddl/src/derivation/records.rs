@@ -368,7 +368,12 @@ fn list_domain_checks(model: &DefinitionModel, column: &ModelColumn) -> Vec<SqlC
 /// A domain's check as a check of one column.
 fn substitute_value(expression: &str, column: &str) -> String {
     let (mut substituted, mut copied) = (String::new(), 0);
-    for token in tokenize(expression).iter().filter(|token| token.is("value")) {
+    let tokens = tokenize(expression);
+    for (at, token) in tokens.iter().enumerate().filter(|(_, token)| token.is("value")) {
+        // A field or a type can have the same name.
+        if at > 0 && (tokens[at - 1].is(".") || tokens[at - 1].is("::")) {
+            continue;
+        }
         substituted.push_str(&expression[copied..token.offset]);
         substituted.push_str(&quote_always(column));
         copied = token.end;

@@ -1,21 +1,18 @@
 //! Translates `hnsw`, `ivfflat` and `gin` indexes into vector and text indexes.
 
-use std::ops::ControlFlow;
-
 use aerodb_engine::prepare::define_text_index;
 use aerodb_engine::search::text::{TextAnalysis, TextLanguage};
 use aerodb_proto::{Index, TextField, VectorIndex};
-use sqlparser::ast::{Expr, visit_expressions};
+use sqlparser::ast::Expr;
 
 use super::native_table::TableTranslation;
 use crate::model::plan::NoteSubject;
 use crate::model::{
     DefinitionModel, ElementType, ModelColumn, ModelIndex, ModelTable, ValueSource,
 };
+use crate::syntax::tokens::{TokenKind, tokenize};
 use crate::translation::indexes::add_index;
-use crate::translation::sql::{
-    arguments, bare, name_of, parse_expression, parts_of, text_of, uncast,
-};
+use crate::translation::sql::{arguments, bare, name_of, parse_expression, parts_of};
 
 /// The dimensions of a vector index.
 const DIMENSIONS_MAX: u32 = 4_096;
@@ -59,16 +56,16 @@ fn describe_index(
             let expression = parse_expression(&key.source).ok()?;
             let column = table.find_column(&find_searched_column(&expression)?)?;
             let is_plain = column.name != "id" && table.primary_key != [column.name.as_str()];
-            is_plain.then_some(describe_text(column, find_language(Some(&expression))?))
+            is_plain.then_some(describe_text(column, find_language(&key.source)?))
         }
         "gin" | "gist" => {
             let column = table.find_column(&key.source)?;
             let expression = match &column.source {
-                ValueSource::Generated(source) => parse_expression(source).ok(),
-                _ => None,
+                ValueSource::Generated(source) => source.as_str(),
+                _ => "",
             };
             (find_type(column)? == "tsvector")
-                .then_some(describe_text(column, find_language(expression.as_ref())?))
+                .then_some(describe_text(column, find_language(expression)?))
         }
         "hnsw" | "ivfflat" if !key.is_expression => {
             let column = table.find_column(&key.source)?;
@@ -114,12 +111,12 @@ fn find_searched_column(expression: &Expr) -> Option<String> {
 }
 
 /// The first language that a call of `to_tsvector` names. `None` if text indexes do not have it.
-fn find_language(expression: Option<&Expr>) -> Option<TextLanguage> {
-    let read_name = |call: &Expr| match uncast(read_conversion(call)?.first()?) {
-        Expr::Value(literal) => text_of(&literal.value).map(str::to_owned),
-        _ => None,
-    };
-    let visit = |call: &Expr| read_name(call).map_or(ControlFlow::Continue(()), ControlFlow::Break);
-    let written = expression.and_then(|it| visit_expressions(it, visit).break_value());
-    TextLanguage::from_name(written.as_deref().unwrap_or(DEFAULT_LANGUAGE))
+/// Released versions built their indexes by this rule, so it must not change.
+fn find_language(source: &str) -> Option<TextLanguage> {
+    let tokens = tokenize(source);
+    let written = tokens.windows(3).find_map(|call| {
+        let is_call = call[0].name() == Some("to_tsvector") && call[2].kind == TokenKind::Literal;
+        is_call.then_some(call[2].text.as_str())
+    });
+    TextLanguage::from_name(written.unwrap_or(DEFAULT_LANGUAGE))
 }

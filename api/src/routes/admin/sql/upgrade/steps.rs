@@ -19,6 +19,8 @@ use aerodb_api_http::error::Problem;
 
 /// The size of the tables' SQL from which a command takes no further table.
 const BATCH_SOURCE_BYTES_MAX: usize = 64 << 10;
+/// What is reported if a table keeps its earlier JSON Schema, indexes and references.
+const REFUSED_REBUILD: &str = "a refused change of the schema or indexes";
 
 /// One atomic change.
 #[derive(Default)]
@@ -116,10 +118,12 @@ fn plan_step(
     findings.extend(list_findings(SqlUpgradeOutcome::Kept, &new.untranslated));
     let mut fallbacks = Vec::from_iter((!changes.is_empty()).then(|| keep(&changed)));
     let only_policies = NativeTable { policies: merged.policies.clone(), ..in_force.clone() };
-    let mut command = build(&only_policies, findings.clone(), changes.clone());
-    if only_policies != merged
-        && let Ok(rebuilds) = list_rebuilds(state, &live, &in_force, &merged)
-    {
+    if only_policies == merged {
+        return Ok(UpgradeStep { command: build(&merged, findings, changes), fallbacks });
+    }
+    let refused = list_findings(SqlUpgradeOutcome::Rebuilt, &[REFUSED_REBUILD.to_owned()]);
+    let mut command = build(&only_policies, [findings.clone(), refused].concat(), changes.clone());
+    if let Ok(rebuilds) = list_rebuilds(state, &live, &in_force, &merged) {
         let mut rebuilt: Vec<_> = rebuilds.iter().filter_map(describe_rebuild).collect();
         rebuilt.sort();
         rebuilt.dedup();

@@ -54,8 +54,8 @@ fn count_parts(value: &SyntaxExpr) -> usize {
 }
 
 impl TreeLowering<'_> {
-    /// Lowers `root` with its `chain` if that ends in a slice. Adjacent subscripts address different
-    /// dimensions, and all of them are then slices.
+    /// Lowers `root` with its `chain` if that ends in a slice. Adjacent subscripts address
+    /// different dimensions, and all of them are then slices.
     pub(super) fn lower_slice(
         &mut self,
         root: &Expr,
@@ -127,8 +127,8 @@ impl TreeLowering<'_> {
         Ok(())
     }
 
-    /// The columns of an `INSERT`. If `targets` has parts, the rows of `source` are rewritten to have
-    /// one value for each column.
+    /// The columns of an `INSERT`. If `targets` has parts, the rows of `source` are rewritten to
+    /// have one value for each column.
     pub(super) fn lower_insert_targets(
         &mut self,
         targets: &[ast::ObjectName],

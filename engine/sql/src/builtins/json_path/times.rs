@@ -1,5 +1,5 @@
-//! The dates and times of JSON paths. Unlike SQL values, they keep the offset that they were written
-//! with, and their templates must match exactly.
+//! The dates and times of JSON paths. Unlike SQL values, they keep the offset that they were
+//! written with, and their templates must match exactly.
 
 use std::cmp::Ordering;
 use std::fmt;

@@ -18,7 +18,7 @@ use aerodb_proto::SqlKeyAction;
 use aerodb_sql::{CascadeAction, RowOperation, SqlMeter};
 
 use super::changes::{ChangeOrigin, DocumentChange, DocumentVersion};
-use super::foreign_keys::{ActionState, ForeignKey, KeyDirection, KeyTask};
+use super::foreign_keys::{ActionState, ForeignKey, KeyDirection, KeyTask, find_table};
 use super::host::{HostError, OverlayHost};
 use crate::catalog::Catalog;
 
@@ -75,6 +75,8 @@ pub(super) struct ConstraintQueue {
     changes: Vec<Arc<DocumentChange>>,
     /// How many of `changes` belong to earlier operations of a native transaction.
     finished: usize,
+    /// The position of the last of those, once they are visited again.
+    reopened_position: usize,
     /// How many of `changes` have had their unique keys checked before the statement ended.
     checked_early: usize,
     level: Range<usize>,
@@ -88,7 +90,7 @@ pub(super) struct ConstraintQueue {
 
 /// Whether `change` can concern a foreign key in this direction.
 fn may_affect_keys(catalog: &Catalog, change: &DocumentChange, direction: KeyDirection) -> bool {
-    let table = catalog.sql().table(change.collection);
+    let table = find_table(catalog, change.collection);
     match direction {
         KeyDirection::Outgoing => {
             change.new.is_some()
@@ -133,6 +135,7 @@ impl ConstraintQueue {
 
     /// Prepares for the end of a native request, at which its earlier operations are visited again.
     pub(super) fn reopen_operations(&mut self) {
+        self.reopened_position = self.changes[..self.finished].last().map_or(0, |it| it.position);
         let has_earlier = std::mem::take(&mut self.finished) > 0;
         self.scope =
             if has_earlier { ConstraintScope::Transaction } else { ConstraintScope::Statement };
@@ -167,6 +170,10 @@ impl ConstraintQueue {
         Some(change.clone())
     }
 
+    fn is_reopened(&self, change: &DocumentChange) -> bool {
+        self.scope == ConstraintScope::Transaction && change.position <= self.reopened_position
+    }
+
     fn waits_for_transaction(&self, change: &DocumentChange) -> bool {
         self.scope == ConstraintScope::Operation && !change.is_action
     }
@@ -183,6 +190,10 @@ impl ConstraintQueue {
         let is_native_rule = key.index.is_some()
             && (is_outgoing || (change.new.is_none() && action != SqlKeyAction::SetDefault));
         if is_native_rule && self.waits_for_transaction(change) {
+            return None;
+        }
+        let has_waited = is_native_rule && !change.is_action;
+        if self.is_reopened(change) && !has_waited {
             return None;
         }
         // `references` checks the documents that a request writes to a schemaless collection.
@@ -251,7 +262,10 @@ impl OverlayHost<'_, '_> {
         if queue.unvisited.start > queue.checked_early && !queue.waits_for_transaction(change) {
             self.check_unique_keys(change, meter)?;
         }
-        if change.operation() == RowOperation::Update && self.statement.constraints.level.len() > 1
+        let queue = &self.statement.constraints;
+        if change.operation() == RowOperation::Update
+            && queue.level.len() > 1
+            && !queue.is_reopened(change)
         {
             let actions = self.list_key_tasks(change, meter, |_, key, direction| {
                 direction == KeyDirection::Incoming && key.on_update != SqlKeyAction::Restrict

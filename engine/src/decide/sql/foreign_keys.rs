@@ -14,7 +14,7 @@ use aerodb_proto::{Refusal, SqlKeyAction};
 use aerodb_sql::{RowOperation, SqlError, SqlMeter, sqlstate};
 
 pub(super) use actions::ActionState;
-pub(super) use definitions::{ForeignKey, KeyDirection};
+pub(super) use definitions::{ForeignKey, KeyDirection, find_table};
 use sides::KeyValue;
 
 use super::changes::{ChangeOrigin, DocumentChange};

@@ -10,7 +10,8 @@ use aerodb_proto::{OnDelete, Reference, SqlForeignKey, SqlKeyAction};
 use aerodb_sql::{SqlError, SqlMeter, SqlResult, SqlType, TableField, sqlstate};
 
 use super::sides::KeySide;
-use crate::catalog::sql::{MappedTable, SqlSchema, TableKind};
+use crate::catalog::Catalog;
+use crate::catalog::sql::{MappedTable, SqlSchema, TableKind, VAULT_SECRETS};
 use crate::decide::sql::changes::DocumentChange;
 use crate::decide::sql::host::OverlayHost;
 use crate::document::index::CompiledIndex;
@@ -85,6 +86,17 @@ fn find_columns(table: &MappedTable, names: &[String]) -> SqlResult<Vec<usize>> 
     names.iter().map(find).collect()
 }
 
+/// The table that shows the documents of `collection`. Vault's has an ID of its own.
+pub(in crate::decide::sql) fn find_table(
+    catalog: &Catalog,
+    collection: u32,
+) -> Option<&Arc<MappedTable>> {
+    if catalog.by_id(collection)?.name == VAULT_SECRETS.name {
+        return catalog.sql().tables().find(|it| it.kind == TableKind::VaultSecrets);
+    }
+    catalog.sql().table(collection)
+}
+
 impl<'h> OverlayHost<'h, '_> {
     fn find_mapped(&self, collection: &str) -> Option<&'h Arc<MappedTable>> {
         let schema: &'h SqlSchema = self.schema;
@@ -107,7 +119,7 @@ impl<'h> OverlayHost<'h, '_> {
         meter: &mut SqlMeter,
     ) -> SqlResult<Vec<Arc<ForeignKey>>> {
         let catalog = self.writer.overlay.catalog();
-        let table = self.schema.table(collection);
+        let table = find_table(catalog, collection);
         let is_outgoing = direction == KeyDirection::Outgoing;
         let mut referrers = BTreeSet::new();
         if is_outgoing {

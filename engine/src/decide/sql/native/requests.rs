@@ -151,6 +151,11 @@ impl OverlayWriter<'_> {
         row: RowWrite,
         conflict: Option<RowConflict>,
     ) -> Result<WrittenDocument, DecideError> {
+        // A write by filter reads its rows in batches, before the triggers of the earlier ones run.
+        if request.existing.is_some() && self.overlay.is_staged(request.target.id, &request.sent.id)
+        {
+            self.check_not_rewritten(&request.target, &request.sent.id, request.existing.as_ref())?;
+        }
         self.overlay.sql.budget.rows += 1;
         self.open_statement().host.requested = Some(Box::new(request));
         let result =

@@ -211,7 +211,7 @@ impl OverlayWriter<'_> {
     }
 
     /// Fails unless the document `id` is still `existing`, which a BEFORE trigger may have changed.
-    fn check_not_rewritten(
+    pub(super) fn check_not_rewritten(
         &self,
         target: &TargetCollection,
         id: &str,

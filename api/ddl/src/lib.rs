@@ -37,6 +37,7 @@ pub use commands::script::{
     ScriptStatement, StatementKind, classify_script, split_mixed_statement,
 };
 pub use derivation::codec::{decode_translation, encode_translation};
+pub use export::partial_restore::{list_spelled_names, select_definitions};
 pub use export::{
     DeclaredTable, DumpPlan, DumpedSequence, DumpedTable, NativePredicate, NativeRestriction,
     SchemaAdvisor, SchemaDiff, SchemaFinding, TableRelationship, ViewExposure, describe_remainder,

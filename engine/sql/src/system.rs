@@ -129,7 +129,8 @@ impl SystemContext<'_, '_> {
         self.session.host.measure_table(id)
     }
 
-    /// Charges for building something that the catalog then caches. A call pays once for each `key`.
+    /// Charges for building something that the catalog then caches. A call pays once for each
+    /// `key`.
     pub fn charge_build(&mut self, key: (u32, u32), steps: usize) -> SqlResult<()> {
         let meter = &mut self.session.meter;
         if meter.catalog_builds.insert(key) { meter.spend(steps) } else { Ok(()) }

@@ -193,8 +193,8 @@ impl DefinitionReader {
         Ok(())
     }
 
-    /// Records the sort order of a label that is about to be inserted at `position`. As in PostgreSQL,
-    /// the other labels keep theirs while a `real` fits between its neighbors.
+    /// Records the sort order of a label that is about to be inserted at `position`. As in
+    /// PostgreSQL, the other labels keep theirs while a `real` fits between its neighbors.
     pub(super) fn order_new_label(&mut self, key: &ObjectKey, position: usize) {
         let mut orders = self.model.list_label_orders(key);
         let order = match (orders[..position].last().copied(), orders.get(position).copied()) {

@@ -70,7 +70,8 @@ impl DefinitionReader {
         calls.any(|call| call.to_string() == REFUSE_FUNCTION)
     }
 
-    /// Records the name of a server or a wrapper. Earlier versions did not, so an unknown one is no error.
+    /// Records the name of a server or a wrapper. Earlier versions did not, so an unknown one is no
+    /// error.
     fn record_server(
         &mut self,
         cursor: &mut StatementCursor<'_>,

@@ -102,8 +102,8 @@ impl DefinitionReader {
         self.origin.is_none()
     }
 
-    /// Whether the statement is written for this change. Stored definitions and project files can have
-    /// what an earlier version accepted, although PostgreSQL rejects it.
+    /// Whether the statement is written for this change. Stored definitions and project files can
+    /// have what an earlier version accepted, although PostgreSQL rejects it.
     pub(super) fn is_strict(&self) -> bool {
         !self.is_loading() && !self.is_reading_files
     }

@@ -92,7 +92,8 @@ impl DefinitionReader {
         Ok(())
     }
 
-    /// Reads `[(names)] AS query`, if that follows the name of a new table, and returns the columns.
+    /// Reads `[(names)] AS query`, if that follows the name of a new table, and returns the
+    /// columns.
     pub(super) fn read_copied_columns(
         &mut self,
         cursor: &mut StatementCursor<'_>,

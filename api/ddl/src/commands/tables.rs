@@ -612,7 +612,8 @@ fn read_default(cursor: &mut StatementCursor<'_>) -> SqlResult<ValueSource> {
     Ok(ValueSource::Default(expression))
 }
 
-/// Reads a default up to the next option. `NULL` is no option where the expression needs an operand.
+/// Reads a default up to the next option. `NULL` is no option where the expression needs an
+/// operand.
 pub(super) fn read_default_expression(cursor: &mut StatementCursor<'_>) -> SqlResult<String> {
     let mut end = *cursor;
     let first_error = match cursor.read_expression(&COLUMN_OPTIONS) {

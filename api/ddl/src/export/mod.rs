@@ -15,6 +15,7 @@ mod extensions;
 mod needs;
 mod objects;
 mod order;
+pub(crate) mod partial_restore;
 mod platform;
 mod privileges;
 mod queues;

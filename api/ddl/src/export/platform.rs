@@ -6,7 +6,9 @@ use std::collections::BTreeSet;
 use super::join_statements;
 use super::objects::SchemaObject;
 use crate::model::DefinitionModel;
-use crate::rendering::settings::{render_api_settings, render_timeouts};
+use crate::rendering::settings::{
+    ROLE_SETTINGS, list_api_settings, render_api_setting, render_timeouts,
+};
 use crate::rendering::{quote_key, quote_name, quote_string};
 
 /// Creates what a Supabase project has, unless the database has it.
@@ -53,8 +55,9 @@ pub(super) fn render_roles(model: &DefinitionModel, names: &BTreeSet<String>) ->
 
 /// PostgREST's settings and the timeouts of roles.
 pub(super) fn render_settings(model: &DefinitionModel) -> Vec<String> {
-    let settings = render_api_settings(model).into_iter();
-    let settings = settings.filter(|statement| statement.starts_with("alter role"));
+    let settings =
+        list_api_settings(model).into_iter().filter(|(name, _)| ROLE_SETTINGS.contains(name));
+    let settings = settings.map(|(name, value)| render_api_setting(name, &value));
     settings.chain(render_timeouts(model)).map(|it| render_attempt(&it, &it)).collect()
 }
 

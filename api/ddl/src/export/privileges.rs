@@ -12,7 +12,7 @@ use crate::model::view_grants::list_view_grants;
 use crate::model::{API_ROLES, DefinitionModel};
 use crate::rendering::{list_names, quote_key, quote_name, render_default_revocations};
 use crate::syntax::names::ObjectKey;
-use crate::syntax::tokens::{TokenCursor, tokenize};
+use crate::syntax::trigger_events::TriggerEvents;
 use crate::syntax::triggers::read_plain_trigger;
 
 const SERVICE_ROLE: &str = "service_role";
@@ -91,7 +91,7 @@ fn grant_to_service(privileges: &[&'static str]) -> GrantSet {
 fn is_replaced(model: &DefinitionModel, view: &ObjectKey, operation: &str) -> bool {
     model.service_triggers.iter().any(|source| {
         read_plain_trigger(source).is_ok_and(|trigger| trigger.table == *view)
-            && TokenCursor(&tokenize(source)).take_until(&["on"]).contains(operation)
+            && TriggerEvents::read(source).is_ok_and(|it| it.has_event(operation))
     })
 }
 

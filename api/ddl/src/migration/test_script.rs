@@ -14,7 +14,7 @@ use crate::syntax::tokens::{SqlToken, TokenCursor, TokenKind, tokenize};
 /// The words after which a name with a parenthesis is not a call.
 const DECLARING_WORDS: [&str; 7] =
     ["into", "table", "references", "function", "on", "with", "view"];
-/// The names in statements that only install the test tools on PostgreSQL.
+/// The extensions and schemas that only install the test tools on PostgreSQL.
 const INSTALLERS: [&str; 5] = ["pgtap", "pgtle", "pg_tle", "dbdev", "supabase-dbdev"];
 /// The assertions whose second argument can be an array of the expected values.
 const SET_ASSERTIONS: [&str; 4] = ["results_eq", "results_ne", "set_eq", "bag_eq"];
@@ -155,13 +155,27 @@ fn split_table_copy(action: TestAction) -> Vec<TestAction> {
     ]
 }
 
+/// The extension that a statement creates, alters or drops.
+fn read_extension(mut cursor: StatementCursor<'_>) -> Option<String> {
+    cursor.eat_any(&["create extension", "alter extension", "drop extension"])?;
+    cursor.eat_any(&["if not exists", "if exists"]);
+    cursor.read_name().ok()
+}
+
+fn calls_installer(statement: &str) -> bool {
+    let calls = aerodb_sql::CodeFacts::of_script(statement).calls;
+    calls
+        .iter()
+        .filter_map(|call| call.schema.as_deref())
+        .any(|schema| INSTALLERS.contains(&schema))
+}
+
 fn read_action(
     statement: &ScriptStatement<'_>,
     library: &TestLibrary,
 ) -> SqlResult<Option<TestAction>> {
     let (text, tokens) = (statement.text, tokenize(statement.text));
     let mut cursor = StatementCursor::new(text, &tokens);
-    let names = || tokens.iter().filter_map(SqlToken::name);
     if tokens.iter().any(|token| token.is("\\")) {
         return Err(refuse("a psql command in a test", "Use only SQL statements."));
     }
@@ -174,10 +188,14 @@ fn read_action(
     if cursor.is_at("release") {
         return Ok(None);
     }
-    if statement.command.ends_with("EXTENSION") && names().any(|it| it.ends_with("test_helpers")) {
+    let extension = read_extension(cursor).unwrap_or_default();
+    if extension.ends_with("test_helpers") {
         return Ok(cursor.is_at("create").then_some(TestAction::InstallHelpers));
     }
-    if names().any(|name| INSTALLERS.contains(&name)) || cursor.is_at("deallocate") {
+    if INSTALLERS.contains(&extension.as_str())
+        || calls_installer(text)
+        || cursor.is_at("deallocate")
+    {
         return Ok(None);
     }
     if let Some(call) = read_setting(&mut { cursor }) {

@@ -31,6 +31,19 @@ fn delete_together(tables: &[ObjectKey]) -> StepAction {
     StepAction::Load(vec![format!("with {} select 1", deletions.join(", "))])
 }
 
+fn read_truncated(
+    model: &DefinitionModel,
+    cursor: &mut StatementCursor<'_>,
+) -> SqlResult<ObjectKey> {
+    let is_only = cursor.is_at("only");
+    let key = cursor.read_table()?;
+    if is_only && model.tables.get(&key).is_some_and(|table| table.partitioning.is_some()) {
+        let message = "cannot truncate only a partitioned table; remove ONLY";
+        return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, message));
+    }
+    Ok(key)
+}
+
 /// The name of the sequence that `restart` is about.
 fn find_restarted<'m>(
     model: &'m DefinitionModel,
@@ -83,7 +96,7 @@ impl MigrationPlanner<'_, '_> {
         let tokens = tokenize(statement.text);
         let mut cursor = StatementCursor::new(statement.text, &tokens);
         cursor.eat_any(&["truncate table", "truncate"]);
-        let mut pending = cursor.read_list(StatementCursor::read_table)?;
+        let mut pending = cursor.read_list(|cursor| read_truncated(model, cursor))?;
         cursor.eat("continue identity");
         let (restarts, cascades) = (cursor.eat("restart identity"), cursor.read_cascade());
         cursor.expect_end()?;
@@ -109,7 +122,7 @@ impl MigrationPlanner<'_, '_> {
             let key = pending.remove(next.unwrap_or(0));
             let collection = model.name_collection(&key);
             for source in model.triggers.get(&collection).into_iter().flatten() {
-                if TriggerEvents::read(source)?.has_truncate {
+                if TriggerEvents::read(source)?.has_event("truncate") {
                     let what = format!("TRUNCATE of {} with a trigger", describe_key(&key));
                     return Err(refuse(&what, ALTERNATIVE));
                 }

@@ -153,8 +153,8 @@ impl DefinitionModel {
         }
     }
 
-    /// Whether a relation has columns and constraints that are not defined for itself: it is a partition
-    /// or one of Supabase's tables.
+    /// Whether a relation has columns and constraints that are not defined for itself: it is a
+    /// partition or one of Supabase's tables.
     pub(crate) fn has_implied_parts(&self, key: &ObjectKey) -> bool {
         self.is_service_relation(key) || self.tables.values().any(|table| table.has_partition(key))
     }

@@ -38,6 +38,11 @@ pub(crate) fn render_api_setting(name: &str, value: &str) -> String {
 
 /// The statements for the settings that do not have their defaults.
 pub(crate) fn render_api_settings(model: &DefinitionModel) -> Vec<String> {
+    list_api_settings(model).iter().map(|(name, value)| render_api_setting(name, value)).collect()
+}
+
+/// The names and values of those settings.
+pub(crate) fn list_api_settings(model: &DefinitionModel) -> Vec<(&'static str, String)> {
     let settings = &model.api_settings;
     let schemas = settings.list_schemas(&model.exposed_schemas);
     let values = [
@@ -47,5 +52,5 @@ pub(crate) fn render_api_settings(model: &DefinitionModel) -> Vec<String> {
         (FILE_SIZE_LIMIT, settings.file_bytes_max.map(|it| it.to_string())),
         (AUTO_ENABLE_RLS, settings.secures_new_tables.then(|| "on".to_owned())),
     ];
-    values.into_iter().filter_map(|(name, value)| Some(render_api_setting(name, &value?))).collect()
+    values.into_iter().filter_map(|(name, value)| Some((name, value?))).collect()
 }

@@ -138,7 +138,7 @@ impl<'t> StatementCursor<'t> {
         Ok(if self.eat(".") { (first, self.read_name()?) } else { ("public".to_owned(), first) })
     }
 
-    /// Reads the name of a table, with `ONLY` or `*`. No table inherits, so both mean the same.
+    /// Reads the name of a table, and skips `ONLY` or `*`.
     pub(crate) fn read_table(&mut self) -> SqlResult<ObjectKey> {
         let is_enclosed = self.eat_any(&["only (", "only"]) == Some("only (");
         let key = self.read_key()?;

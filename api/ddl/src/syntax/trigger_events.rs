@@ -8,10 +8,15 @@ use super::tokens::tokenize;
 /// The properties of a trigger that the interpreter's catalog does not keep.
 pub(crate) struct TriggerEvents {
     pub(crate) is_instead: bool,
-    pub(crate) has_truncate: bool,
+    /// Such as `insert`.
+    events: Vec<String>,
 }
 
 impl TriggerEvents {
+    pub(crate) fn has_event(&self, event: &str) -> bool {
+        self.events.iter().any(|it| it == event)
+    }
+
     pub(crate) fn read(source: &str) -> SqlResult<Self> {
         let tokens = tokenize(source);
         let mut cursor = StatementCursor::new(source, &tokens);
@@ -19,14 +24,14 @@ impl TriggerEvents {
         cursor.expect("trigger")?;
         cursor.read_name()?;
         let is_instead = cursor.eat_any(&["before", "after", "instead of"]) == Some("instead of");
-        let mut has_truncate = false;
+        let mut events = Vec::new();
         loop {
-            has_truncate |= cursor.read_name()? == "truncate";
+            events.push(cursor.read_name()?);
             if cursor.eat("of") {
                 cursor.read_list(StatementCursor::read_name)?;
             }
             if !cursor.eat("or") {
-                return Ok(Self { is_instead, has_truncate });
+                return Ok(Self { is_instead, events });
             }
         }
     }

@@ -1,8 +1,10 @@
 //! `POST /admin/sql/restore`: adds the SQL definitions of tables in a backup to the cluster.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use aerodb_ddl::{DefinitionPlan, SqlFile, StoredCatalog, plan_files};
+use aerodb_ddl::{
+    DefinitionPlan, SqlFile, StoredCatalog, list_spelled_names, plan_files, select_definitions,
+};
 use aerodb_engine::StateView;
 use aerodb_engine::sql::RowLayout;
 use aerodb_engine::sql::interpreter::split_script;
@@ -16,7 +18,6 @@ use utoipa::ToSchema;
 
 use super::changes;
 use super::errors::convert_error;
-use super::redaction::contains_word;
 use super::stored::{self, DEFINITIONS_FILE, SqlScripts};
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::request::body::JsonBody;
@@ -28,9 +29,6 @@ use aerodb_api_http::response::{ReadRevision, serialized};
 
 /// The size of a request.
 const BODY_BYTES_MAX: usize = 4 << 20;
-/// The keywords that precede the name of what a statement defines or grants access to.
-const OBJECT_TYPES: [&str; 7] =
-    ["function", "type", "domain", "sequence", "schema", "view", "table"];
 
 /// SQL definitions from a backup.
 #[derive(Clone, Serialize, Deserialize, ToSchema)]
@@ -87,10 +85,8 @@ impl SqlBackupScripts {
     /// Whether the tables use the function, type or sequence `name`, directly or indirectly.
     pub fn uses(&self, name: &str) -> bool {
         let mut statements = self.list_table_statements();
-        statements.extend(self.select_definitions(&BTreeSet::new()));
-        statements
-            .into_iter()
-            .any(|it| find_comment_target(it).is_none() && contains_word(it, name))
+        statements.extend(self.list_missing_definitions(""));
+        statements.into_iter().any(|it| list_spelled_names(it).contains(name))
     }
 
     fn list_table_statements(&self) -> Vec<&str> {
@@ -100,30 +96,9 @@ impl SqlBackupScripts {
             .collect()
     }
 
-    /// The statements about the objects that the tables use, except for those that are `present`.
-    fn select_definitions(&self, present: &BTreeSet<String>) -> Vec<&str> {
-        let statements = list_subjects(&self.definitions);
-        let mut needed = BTreeSet::new();
-        let mut unread = self.list_table_statements();
-        while let Some(text) = unread.pop() {
-            if find_comment_target(text).is_some() {
-                continue;
-            }
-            let words: BTreeSet<String> = split_words(text).collect();
-            for (subject, _) in &statements {
-                if words.contains(subject) && !present.contains(subject) && needed.insert(subject) {
-                    let about = statements.iter().filter(|(other, _)| other == subject);
-                    unread.extend(about.map(|(_, statement)| *statement));
-                }
-            }
-        }
-        let selected = statements.iter().filter(|(subject, _)| needed.contains(subject));
-        selected.map(|(_, statement)| *statement).collect()
-    }
-
     /// The statements about the objects that the tables use and the script `current` lacks.
     pub(super) fn list_missing_definitions(&self, current: &str) -> Vec<&str> {
-        self.select_definitions(&list_subjects(current).into_iter().map(|(name, _)| name).collect())
+        select_definitions(&self.definitions, self.list_table_statements(), current)
     }
 
     fn plan(&self, catalog: &StoredCatalog) -> Result<DefinitionPlan, Problem> {
@@ -166,38 +141,6 @@ pub(super) fn check_layouts(
         }
     }
     Ok(())
-}
-
-/// The statements of `script` that are about a function, type, sequence or schema, with its name.
-fn list_subjects(script: &str) -> Vec<(String, &str)> {
-    let find_subject = |statement: &str| {
-        let lower =
-            find_comment_target(statement).unwrap_or(statement).to_lowercase().replace('"', "");
-        if let Some(column) = lower.strip_prefix("column ") {
-            return column.rsplit('.').nth(1).map(str::to_owned);
-        }
-        let is_separator = |c: char| c.is_whitespace() || c == '(';
-        let words: Vec<&str> = lower.split(is_separator).filter(|word| !word.is_empty()).collect();
-        if matches!(words[..], [_, "trigger" | "policy" | "default", ..] | [_, _, _, "trigger", ..])
-        {
-            return None;
-        }
-        let rest = words.iter().skip_while(|word| !OBJECT_TYPES.contains(word)).skip(1);
-        let name = rest.copied().find(|word| !["if", "not", "exists"].contains(word))?;
-        // The privileges on `public` concern the whole cluster.
-        name.rsplit('.').next().filter(|name| *name != "public").map(str::to_owned)
-    };
-    let statements = split_script(script).unwrap_or_default().into_iter();
-    statements.filter_map(|statement| Some((find_subject(statement)?, statement))).collect()
-}
-
-/// The object of a rendered `COMMENT ON` statement. The words of the comment name nothing.
-fn find_comment_target(statement: &str) -> Option<&str> {
-    Some(statement.trim_start().strip_prefix("comment on ")?.split_once(" is '")?.0)
-}
-
-fn split_words(text: &str) -> impl Iterator<Item = String> {
-    text.split(|c: char| !c.is_alphanumeric() && c != '_').map(str::to_lowercase)
 }
 
 /// Restores the SQL definitions of tables from a backup.

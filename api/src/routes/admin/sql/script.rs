@@ -393,7 +393,8 @@ fn group_statements(
             }
         } else if is_planned && has_data {
             let message = "TRUNCATE, RESTART, and a transaction with both definitions and data \
-                           statements, need feature level 10: upgrade all nodes, or use a migration";
+                           statements, need feature level 10: upgrade all nodes, or use a \
+                           migration";
             let problem = sql_problem(sqlstate::FEATURE_NOT_SUPPORTED, message);
             return Err(ScriptFailure::before_start(problem, start));
         }

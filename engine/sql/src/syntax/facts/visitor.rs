@@ -1,5 +1,5 @@
-//! Collects the facts of one query. It visits the tree of `sqlparser`, which also exists for a query
-//! that the interpreter refuses, such as one in a branch that is never taken.
+//! Collects the facts of one query. It visits the tree of `sqlparser`, which also exists for a
+//! query that the interpreter refuses, such as one in a branch that is never taken.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;

@@ -200,7 +200,10 @@ impl ProgramParser<'_> {
 
     /// Completes the current statement. The cursor is at its semicolon.
     pub(super) fn record_end(&mut self, kind: &StatementKind) {
-        let reads_diagnostic = |name: &str| matches!(kind, StatementKind::Diagnostics(items) if items.iter().any(|it| it.1 == name));
+        let reads_diagnostic = |name: &str| match kind {
+            StatementKind::Diagnostics(items) => items.iter().any(|item| item.1 == name),
+            _ => false,
+        };
         match kind {
             StatementKind::Definition(source) => self.record_command(source),
             StatementKind::Refused(verb) if !matches!(*verb, "truncate" | "reindex") => {

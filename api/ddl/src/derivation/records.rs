@@ -371,7 +371,7 @@ fn substitute_value(expression: &str, column: &str) -> String {
     let tokens = tokenize(expression);
     for (at, token) in tokens.iter().enumerate().filter(|(_, token)| token.is("value")) {
         // A field or a type can have the same name.
-        if at > 0 && (tokens[at - 1].is(".") || tokens[at - 1].is("::")) {
+        if matches!(&tokens[..at], [.., a, b] if b.is(".") || a.is(":") && b.is(":")) {
             continue;
         }
         substituted.push_str(&expression[copied..token.offset]);

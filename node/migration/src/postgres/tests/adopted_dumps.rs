@@ -61,7 +61,7 @@ fn a_dump_is_installed_with_exactly_its_privileges() {
     let script = adoption.script + "create table later (id text primary key)";
     let plan = plan_statements(&StoredCatalog::default(), &classify_script(&script).unwrap());
     let later = plan.unwrap().collections.into_iter().find(|it| it.name == "later").unwrap();
-    assert_eq!(later.after.unwrap().policies[0]["name"], "granted select to anon");
+    assert_eq!(later.after.unwrap().policies[0].name, "granted select to anon");
 }
 
 #[test]

@@ -28,6 +28,8 @@ pub(super) struct GroupingCall {
 pub(super) struct BoundGrouping {
     /// The distinct keys.
     pub(super) keys: Vec<BoundExpr>,
+    /// The position of each key in the select list. Equal outputs are separate keys.
+    pub(super) outputs: Vec<Option<usize>>,
     /// For each grouping set, whether it has each key.
     pub(super) sets: Vec<Vec<bool>>,
 }
@@ -72,16 +74,17 @@ impl BoundGrouping {
         varying.list_slots().into_iter().filter(|slot| find_key(*slot).is_none()).collect()
     }
 
-    /// Makes `expr` read the keys from `slots`. A constant is a key only as a whole output.
+    /// Makes `expr` read the keys from `slots`. A constant is a key only as its own output.
     pub(super) fn replace_keys(&self, expr: &mut BoundExpr, slots: &[usize]) {
+        if matches!(expr.kind, ExprKind::Constant(_) | ExprKind::Variable(_)) {
+            return;
+        }
         if let Some(key) = self.keys.iter().position(|key| *key == *expr) {
             *expr = BoundExpr::slot(slots[key], expr.result.clone());
             return;
         }
         for operand in &mut expr.operands {
-            if !matches!(operand.kind, ExprKind::Constant(_) | ExprKind::Variable(_)) {
-                with_stack(|| self.replace_keys(operand, slots));
-            }
+            with_stack(|| self.replace_keys(operand, slots));
         }
     }
 
@@ -107,15 +110,17 @@ impl QueryBinder<'_> {
         syntax: &GroupingSyntax,
         outputs: &[(String, BoundExpr)],
     ) -> SqlResult<BoundGrouping> {
-        let mut keys = Vec::new();
+        let mut keys: Vec<BoundExpr> = Vec::new();
+        let mut key_outputs: Vec<Option<usize>> = Vec::new();
         let mut positions = Vec::new();
         for key in &syntax.keys {
-            let key = self.bind_group_key(key, outputs)?;
-            self.count_nodes(keys.len() / 64)?;
-            let known = keys.iter().position(|known| *known == key);
+            let (key, output) = self.bind_group_key(key, outputs)?;
+            self.count_nodes((keys.len() + outputs.len()) / 64)?;
+            let known = (0..keys.len()).find(|at| key_outputs[*at] == output && keys[*at] == key);
             positions.push(known.unwrap_or(keys.len()));
             if known.is_none() {
                 keys.push(key);
+                key_outputs.push(output);
             }
         }
         self.count_nodes(syntax.sets.len().saturating_sub(1) * (1 + keys.len()))?;
@@ -131,14 +136,15 @@ impl QueryBinder<'_> {
         if sets.is_empty() {
             sets.push(Vec::new());
         }
-        Ok(BoundGrouping { keys, sets })
+        Ok(BoundGrouping { keys, outputs: key_outputs, sets })
     }
 
+    /// Binds a key, and finds its position in the select list.
     fn bind_group_key(
         &mut self,
         key: &SyntaxExpr,
         outputs: &[(String, BoundExpr)],
-    ) -> SqlResult<BoundExpr> {
+    ) -> SqlResult<(BoundExpr, Option<usize>)> {
         // Unlike in `ORDER BY`, a column of the input wins over one of the output.
         let mut inputs = self.scopes.last().into_iter().flat_map(|scope| &scope.columns);
         let is_input = matches!(key, SyntaxExpr::Name(path, _) if inputs.any(|it| it.0 == path[0]));
@@ -148,9 +154,13 @@ impl QueryBinder<'_> {
                 if let SyntaxExpr::Name(_, position) = key {
                     self.add_pin(*position, NamePin::Replace((at + 1).to_string()));
                 }
-                self.record_use(outputs[at].1.clone())
+                Ok((self.record_use(outputs[at].1.clone())?, Some(at)))
             }
-            None => self.bind_expr(key),
+            None => {
+                let key = self.bind_expr(key)?;
+                let output = outputs.iter().position(|(_, output)| *output == key);
+                Ok((key, output))
+            }
         }
     }
 
@@ -181,8 +191,11 @@ impl QueryBinder<'_> {
         let calls = std::mem::take(&mut self.pending.groupings);
         self.count_nodes(calls.len() * grouping.sets.len())?;
         let base = self.allocate_slots(grouping.keys.len())?;
+        let mut taken = BTreeSet::new();
         let choose_slot = |(key, spare): (&BoundExpr, usize)| {
-            key.as_slot().filter(|slot| *slot >= self.pending.first_slot).unwrap_or(spare)
+            key.as_slot()
+                .filter(|slot| *slot >= self.pending.first_slot && taken.insert(*slot))
+                .unwrap_or(spare)
         };
         let key_slots: Arc<[usize]> = grouping.keys.iter().zip(base..).map(choose_slot).collect();
         let mut sets = Vec::new();

@@ -214,6 +214,12 @@ impl QueryBinder<'_> {
         available.extend(calls.iter().map(|call| call.slot));
         if let Some(set) = sets.first() {
             tail.list_exprs().for_each(|expr| grouping.replace_keys(expr, &set.key_slots));
+            for (position, slot) in grouping.outputs.iter().zip(set.key_slots.iter()) {
+                if let Some(position) = position {
+                    let (_, output) = &mut tail.outputs[*position];
+                    *output = BoundExpr::slot(*slot, output.result.clone());
+                }
+            }
             available.extend(set.key_slots.iter());
             available.extend(set.masks.iter().map(|(slot, _)| slot));
         }

@@ -538,13 +538,6 @@ impl<'a> TokenCursor<'a> {
             (Some(SqlType::Structured(StructuredType::Bits(_))), &[length @ 1..=64]) => {
                 SqlType::Structured(StructuredType::Bits(length))
             }
-            (Some(SqlType::Float8), &[bits @ 1..=53]) => {
-                if bits <= 24 {
-                    SqlType::Float4
-                } else {
-                    SqlType::Float8
-                }
-            }
             (Some(SqlType::Float8), [1..=24]) => SqlType::Float4,
             (Some(SqlType::Float8), [25..=53]) => SqlType::Float8,
             (Some(SqlType::Vector(_)), &[dimensions]) => SqlType::Vector(Some(dimensions)),

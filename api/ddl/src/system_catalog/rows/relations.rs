@@ -16,13 +16,21 @@ fn has_triggers(catalog: &CatalogSnapshot, relation: &RelationEntry) -> bool {
         || !catalog.list_triggers(relation).is_empty()
 }
 
-/// Whether a table or a view accepts writes.
+/// Whether a table or a view accepts writes without a trigger.
 pub(super) fn is_updatable(catalog: &CatalogSnapshot, relation: &RelationEntry) -> bool {
     if relation.kind != RelationKind::View || relation.is_system {
         return relation.kind.is_table();
     }
-    let deletion = SqlStatement::parse(&format!("delete from {}", quote_key(&relation.key)));
-    deletion.is_ok_and(|it| catalog.compiled.list_statement_errors(&it).is_empty())
+    let view = catalog.compiled.view(relation.schema(), relation.name());
+    if view.is_some_and(|view| view.origins.iter().all(Option::is_none)) {
+        return false;
+    }
+    // No trigger replaces a write that has no action.
+    let name = quote_key(&relation.key);
+    let write =
+        format!("merge into {name} t using (select) s on false when matched then do nothing");
+    SqlStatement::parse(&write)
+        .is_ok_and(|it| catalog.compiled.list_statement_errors(&it).is_empty())
 }
 
 fn print_bound(catalog: &CatalogSnapshot, relation: &RelationEntry) -> Option<PrintedText> {

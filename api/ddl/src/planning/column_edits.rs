@@ -111,6 +111,7 @@ pub(crate) struct EditedTable<'t> {
     pub(crate) wanted: &'t SqlTableSchema,
     pub(crate) compiled: &'t SqlSchema,
     pub(crate) now_micros: i64,
+    pub(crate) is_below_level_10: bool,
 }
 
 impl EditedTable<'_> {
@@ -177,8 +178,8 @@ impl EditedTable<'_> {
         // A reference determines how its values are stored.
         let mut keys = self.table.foreign_keys.iter();
         if is_truncated
-// Only a write checks that all nodes can read an infinity.
-|| value.has_infinity()
+// Older nodes cannot read an infinity.
+|| (self.is_below_level_10 && value.has_infinity())
             || column.sql_type != *sql_type
             || keys.any(|key| key.columns.iter().any(|it| it == name))
         {

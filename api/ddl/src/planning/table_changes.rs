@@ -150,7 +150,15 @@ impl<'c> TableComparison<'c> {
         let (compiled, now_micros) = (self.compiled, self.old.stored.now_micros);
         let (mut followed, mut initial) = (None, None);
         if self.maps_columns() {
-            let edited = EditedTable { key, table, stored, wanted: record, compiled, now_micros };
+            let edited = EditedTable {
+                key,
+                table,
+                stored,
+                wanted: record,
+                compiled,
+                now_micros,
+                is_below_level_10: self.old.stored.is_below_level_10,
+            };
             let (columns, values) = edited.plan_columns();
             (change.columns, initial) = (columns, Some(values));
             let mut stored = stored.clone();

@@ -133,7 +133,9 @@ impl SqlState {
     /// to commit it.
     pub(super) fn adopt(&mut self, run: Self) {
         let (random, shares) = (self.random.take(), std::mem::take(&mut self.shares));
-        *self = Self { random, shares, catalog_effects: Vec::new(), trace: None, ..run };
+        let clock_micros = self.clock_micros.max(run.clock_micros);
+        *self =
+            Self { random, shares, clock_micros, catalog_effects: Vec::new(), trace: None, ..run };
     }
 
     pub(super) fn take_written_collections(&mut self) -> BTreeSet<u32> {

@@ -67,7 +67,7 @@ pub(super) struct NumberTemplate {
     pub(super) first_zero: Option<usize>,
     /// The digits from the point to the last `0`.
     pub(super) fraction_digits_min: usize,
-    /// Whether `S` precedes a digit of the whole part.
+    /// Whether `S` precedes a digit of the whole part, or follows a shifted one.
     pub(super) has_leading_sign: bool,
 }
 
@@ -112,6 +112,8 @@ impl NumberTemplate {
             self.whole_digits += 1;
             self.shifted_digits += usize::from(pattern == Digit && self.has(Shift));
             self.has_leading_sign = self.has(AnchoredSign);
+        } else if pattern == AnchoredSign {
+            self.has_leading_sign = self.shifted_digits > 0;
         }
         if !self.has(pattern) {
             self.used.push(pattern);

@@ -194,6 +194,9 @@ impl<'a> TreeLowering<'a> {
     }
 
     pub(super) fn lower_expr(&mut self, expr: &Expr) -> SqlResult<SyntaxExpr> {
+        if super::time_syntax::needs_level_10(expr) {
+            self.require_level_10();
+        }
         self.descend(|this| this.lower_node(expr))
     }
 

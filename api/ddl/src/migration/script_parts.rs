@@ -279,6 +279,12 @@ impl ScriptSplitter {
             StatementKind::Begin => self.summary.has_transaction = true,
             // `COMMIT` ends the local settings before it.
             kind if kind == StatementKind::Commit || starts_with_any(statement.text, &SETTERS) => {
+                if is_computed_setting(statement.text) {
+                    return Err(refuse(
+                        "set_config with a computed value in a large file",
+                        "Use a literal, because every part of the file repeats the call.",
+                    ));
+                }
                 self.settings.retain(|known| *known != source);
                 self.settings.push(source);
                 if self.settings.iter().map(String::len).sum::<usize>() > SETTINGS_BYTES_MAX {
@@ -300,6 +306,16 @@ impl ScriptSplitter {
 fn exceed(what: &str, bytes_max: usize) -> SqlError {
     let message = format!("{what} can have at most {bytes_max} bytes");
     SqlError::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, message)
+}
+
+/// Whether a statement that changes a setting can have another effect when it is repeated.
+fn is_computed_setting(text: &str) -> bool {
+    const CONSTANT_WORDS: [&str; 7] =
+        ["select", "pg_catalog", "set_config", "true", "false", "null", "text"];
+    starts_with_any(text, &["select"])
+        && tokenize(text)
+            .iter()
+            .any(|token| token.name().is_some_and(|name| !CONSTANT_WORDS.contains(&name)))
 }
 
 fn starts_with_any(text: &str, phrases: &[&'static str]) -> bool {
@@ -346,6 +362,12 @@ mod tests {
         for part in parts {
             assert!(part.sql.contains("copy t from stdin;\nit's") && part.sql.contains("x\n\\.\n"));
         }
+    }
+
+    #[test]
+    fn only_constant_settings_are_repeated() {
+        assert!(split("SELECT pg_catalog.set_config('search_path', '', false);").is_ok());
+        assert!(split("select set_config('seed.id', random()::text, false);").is_err());
     }
 
     #[test]

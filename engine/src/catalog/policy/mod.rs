@@ -87,6 +87,13 @@ pub(crate) const NO_DOCUMENTS: &[u8] = br#"{"id":{"$in":[]}}"#;
 /// The system collections on which an operator can set policies, which their services evaluate.
 pub const SYSTEM_COLLECTIONS: [&str; 2] = ["_objects", "_messages"];
 
+/// Whether `name` is [`READABLE_POLICY`], alone or with a number.
+fn is_readable_policy(name: &str) -> bool {
+    let is_number = |text: &str| text.parse::<u32>().is_ok();
+    name.strip_prefix(READABLE_POLICY)
+        .is_some_and(|rest| rest.is_empty() || rest.strip_prefix(' ').is_some_and(is_number))
+}
+
 /// Caches the compiled predicates of one collection, keyed by their SQL. Each entry is valid only
 /// for the `SqlSchema` that it was compiled against.
 type ConditionCache = Mutex<BTreeMap<String, (Weak<SqlSchema>, Arc<RowCondition>)>>;
@@ -151,7 +158,7 @@ pub(crate) enum AccessPath {
     Direct,
     /// The policy is skipped. Used for SQL on a table outside `public`, or if `public` is hidden.
     Internal,
-    /// [`READABLE_POLICY`] is skipped too. Used for the new rows of an `UPDATE` that reads no column.
+    /// [`READABLE_POLICY`] is skipped too. Used for an `UPDATE` that reads no column.
     BlindUpdate,
 }
 
@@ -457,7 +464,7 @@ impl CollectionPolicies {
             }
             if path == AccessPath::BlindUpdate
                 && policy.definition.restrictive
-                && policy.definition.name.starts_with(READABLE_POLICY)
+                && is_readable_policy(&policy.definition.name)
             {
                 continue;
             }

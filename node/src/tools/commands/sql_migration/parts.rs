@@ -42,6 +42,9 @@ impl MigrationSession<'_> {
     ) -> anyhow::Result<()> {
         let count = script.summary.part_count;
         self.output.note(format!("{} is committed in {count} parts", file.label()));
+        if script.summary.has_transaction {
+            self.output.note("WARNING:  the file has BEGIN, but is too large to be atomic");
+        }
         let Some(PartFailure { error, line, unfinished }) = self.apply_parts(file, script).await?
         else {
             return Ok(());
@@ -66,6 +69,11 @@ impl MigrationSession<'_> {
         let mut status = self.read().await?;
         let mut parts = script.read_parts()?;
         let mut checksum = file.name.clone();
+        // The last part that an earlier run applied, until this run has reached it.
+        let mut resume_after = status.list_records().iter().rev().find_map(|[version, name, _]| {
+            let is_own_part = version.starts_with(PART_PREFIX) && *name == file.name;
+            (is_own_part && status.is_applied(version)).then(|| (*version).to_owned())
+        });
         while let Some(part) = parts.read_next()? {
             if status.is_applied(&file.version) {
                 // A concurrent run has finished the file.
@@ -74,7 +82,16 @@ impl MigrationSession<'_> {
             checksum = compute_checksum(&(checksum + &part.sql));
             let version = format!("{PART_PREFIX}{}", &checksum[..PART_DIGITS]);
             if status.is_applied(&version) {
+                resume_after.take_if(|last| *last == version);
                 continue;
+            }
+            if resume_after.take().is_some() {
+                self.output.note(format!(
+                    "WARNING:  {} differs from what an unfinished run applied, so it runs from \
+                     about line {} and can repeat rows",
+                    file.label(),
+                    part.line_offset.max(0) + 1
+                ));
             }
             let name = file.name.clone();
             let migration = MigrationFile { version, name, sql: part.sql, ..Default::default() };

@@ -16,6 +16,11 @@ const SCHEMA: &str = "
     create table jobs (id int primary key);
     create table teams (id text primary key, name text unique);
     create table members (id text primary key, team text references teams on delete cascade);
+    create table kits (id text primary key, team text references teams (name) on update cascade);
+    create table kit_updates (at timestamptz);
+    create function log_update() returns trigger language plpgsql
+      as 'begin insert into kit_updates values (now()); return null; end';
+    create trigger log_update after update on kits execute function log_update();
     create table projects (id bigint generated always as identity primary key);
     create view new_projects with (security_invoker = on) as select id from projects;
     create function add_project() returns trigger language plpgsql security definer
@@ -93,6 +98,13 @@ async fn enforce_keys_after_the_last_operation(service: &TestClient) -> Result<(
         { "op": "insert", "collection": "teams", "document": { "id": "c" } },
     ]);
     service.post("/transactions", &json!({ "operations": operations })).await?.ok()?;
+    let renames = json!([
+        { "op": "patch", "collection": "teams", "id": "b", "patch": { "name": "C" } },
+        { "op": "insert", "collection": "teams", "document": { "id": "d" } },
+    ]);
+    service.post("/transactions", &json!({ "operations": renames })).await?.ok()?;
+    // Each transaction has renamed one team.
+    expect_rows(service, "select count(*) from kit_updates", json!([[2]])).await?;
     let dangling = json!([
         { "op": "delete", "collection": "teams", "id": "a" },
         { "op": "insert", "collection": "members", "document": { "id": "z", "team": "a" } },

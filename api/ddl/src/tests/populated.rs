@@ -61,7 +61,10 @@ fn integer_columns_keep_their_stored_form_when_keys_change() {
     let files = ["authors", "books"]
         .map(|name| SqlFile { name, content: &find_record(&stored, name).source });
     let restored = plan_files(&StoredCatalog::default(), &files).unwrap();
-    assert_eq!(find_change(&restored, "books").table.as_ref(), Some(books));
+    // Sources do not state the order in which keys were created.
+    let mut expected = books.clone();
+    expected.declaration.as_mut().unwrap().foreign_keys[0].creation_order = 0;
+    assert_eq!(find_change(&restored, "books").table, Some(expected));
 
     let reset = "alter table books alter reviewer reset (aerodb.stored_as)";
     assert_eq!(

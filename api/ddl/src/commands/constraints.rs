@@ -335,6 +335,9 @@ impl DefinitionReader {
                 }
                 on_delete = action;
             } else {
+                if cursor.is_at("(") {
+                    return Err(refuse("a list of columns in ON UPDATE", "Remove it."));
+                }
                 on_update = action;
             }
         }

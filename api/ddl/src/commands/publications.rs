@@ -106,7 +106,6 @@ impl DefinitionReader {
         cursor: &mut StatementCursor<'_>,
         is_added: bool,
     ) -> SqlResult<()> {
-        cursor.eat("only");
         let key = cursor.read_table()?;
         if !self.has_table(&key) {
             return Err(report_missing_relation(&key));

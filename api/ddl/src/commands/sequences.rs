@@ -71,6 +71,10 @@ impl DefinitionReader {
         if self.model.has_relation(&key) {
             return self.fail_unless(is_optional, report_duplicate_relation(&key));
         }
+        if self.is_strict() && !stated.has_maximum && sequence.start < stated.minimum.unwrap_or(1) {
+            let message = format!("START {} is less than MINVALUE; lower that", sequence.start);
+            return Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, message));
+        }
         stated.integer_type.get_or_insert("bigint");
         let key = self.add_sequence(key, sequence)?;
         self.annotate_sequence(&key, &stated);
@@ -266,7 +270,8 @@ impl DefinitionReader {
             } else if cursor.eat("cache") {
                 stated.cache = Some(cursor.read_integer()?);
             } else if cursor.eat("as") {
-                // The maximum of the former type gives way to that of the new one.
+                // The bounds of the former type give way to those of the new one.
+                let former_maximum = bounds.maximum;
                 if is_type_maximum(bounds.maximum) {
                     bounds.maximum = i64::MAX;
                 }
@@ -275,6 +280,10 @@ impl DefinitionReader {
                     "integer" | "int" | "int4" => (i32::MAX.into(), Some("integer")),
                     _ => (i64::MAX, Some("bigint")),
                 };
+                let is_type_minimum = bounds.minimum.checked_add(former_maximum) == Some(-1);
+                if is_type_minimum && is_type_maximum(former_maximum) {
+                    minimum.get_or_insert(-type_maximum - 1);
+                }
             } else if cursor.eat("owned by") {
                 sequence.owner = self.read_owning_column(cursor)?;
                 stated.has_owner = true;

@@ -219,6 +219,9 @@ pub(crate) fn render_steps(sequence: &ModelSequence) -> String {
         let cycle = if it.cycles { " cycle" } else { "" };
         format!(" minvalue {} maxvalue {}{cycle}", it.minimum, it.maximum)
     });
+    // PostgreSQL rejects a start below the default minimum.
+    let bounds =
+        bounds.or_else(|| (sequence.start < 1).then(|| format!(" minvalue {}", sequence.start)));
     options.map(|(option, value)| format!(" {option} {value}")).chain(bounds).collect()
 }
 

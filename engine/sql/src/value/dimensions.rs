@@ -41,10 +41,11 @@ pub(crate) fn count_elements(bounds: &[RangeInclusive<i64>]) -> SqlResult<usize>
         let length = usize::try_from(range.end() - range.start() + 1).unwrap_or(usize::MAX);
         count = count.saturating_mul(length);
         if count > ELEMENTS_MAX {
-            bail!(
+            let error = error!(
                 sqlstate::PROGRAM_LIMIT_EXCEEDED,
                 "an array can have at most {ELEMENTS_MAX} elements"
             );
+            return Err(error.with_kind(crate::ErrorKind::Limit));
         }
     }
     Ok(count)

@@ -243,6 +243,7 @@ fn describe_wanted(
         reader.notify("warning", message.to_owned());
     }
     if old.stored.is_below_level_10 {
+        reader.collect_routines();
         refuse_level_10_forms(&reader.model)?;
         if reader.model.identities.objects.values().any(|it| it.list_comments().next().is_some()) {
             let message =

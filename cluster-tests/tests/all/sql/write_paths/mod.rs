@@ -47,6 +47,19 @@ fn render_state_query() -> String {
     format!("select concat_ws(';', {}, {log})", tables.collect::<Vec<_>>().join(", "))
 }
 
+/// A function that runs one of `writes`, because users cannot send SQL.
+fn render_write_function(writes: &[GeneratedWrite]) -> String {
+    let steps = writes.iter().enumerate();
+    let cases: Vec<_> =
+        steps.map(|(step, it)| format!("when {step} then {};", it.to_sql())).collect();
+    WritePath::Sql.localize(&format!(
+        "create function run_write(step int) returns void language plpgsql
+           as $$ begin case step {} end case; end $$;
+         grant execute on function run_write to authenticated, service_role",
+        cases.join("\n")
+    ))
+}
+
 /// The SQLSTATE of a failure. The document API has its own codes for some.
 fn read_sqlstate(response: &TestAnswer) -> Option<&str> {
     if response.status.is_success() {
@@ -137,22 +150,21 @@ impl WriteComparison {
             let indexes =
                 format!("create index on t{number} (a, id); create index on t{number} (b, id)");
             self.postgres.batch_execute(&indexes).await?;
-            self.compare(&generator.generate_rows(number)).await?;
         }
-        for _ in 0..WRITE_COUNT {
-            self.compare(&generator.generate_write()).await?;
+        let mut writes: Vec<_> = (1..=TABLE_COUNT).map(|it| generator.generate_rows(it)).collect();
+        writes.extend((0..WRITE_COUNT).map(|_| generator.generate_write()));
+        self.service.query_rows(&render_write_function(&writes)).await?;
+        for (step, write) in writes.iter().enumerate() {
+            self.compare(step, write).await?;
         }
         Ok(())
     }
 
-    async fn compare(&mut self, write: &GeneratedWrite) -> Result<()> {
+    async fn compare(&mut self, step: usize, write: &GeneratedWrite) -> Result<()> {
         let mut sql = write.to_sql();
         let mut client = &self.service;
         if write.is_by_user {
-            let claims = json!({ "sub": self.user.id });
-            sql = format!(
-                "set local request.jwt.claims = '{claims}'; set local role authenticated; {sql}"
-            );
+            sql = format!("set local role authenticated; {sql}");
             client = &self.user.client;
         }
         self.history.push(sql.clone());
@@ -167,7 +179,7 @@ impl WriteComparison {
             let table = path.localize(&write.table);
             let response = match path {
                 WritePath::Sql => {
-                    self.service.run_sql(&format!("begin; {}; commit", path.localize(&sql))).await?
+                    client.post("/rest/v1/rpc/run_write", &json!({ "step": step })).await?
                 }
                 WritePath::Rest => send_rest(client, &table, &write.kind).await?,
                 WritePath::Native => send_native(client, &table, &write.kind).await?,

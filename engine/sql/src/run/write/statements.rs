@@ -23,6 +23,9 @@ type WriteTarget<'t> = (&'t Arc<SqlTable>, RowOperation);
 
 /// An AFTER row trigger that waits to fire.
 struct RowEvent {
+    /// The position after the row's write.
+    written: usize,
+    /// The same, or one less if the trigger precedes the row's keys.
     position: usize,
     change: RowChange,
     trigger: usize,
@@ -62,7 +65,7 @@ impl StatementEvents {
     fn find_due_target(&self) -> Option<usize> {
         let waiting = self.targets.iter().enumerate().filter(|(_, it)| !it.after.is_empty());
         let (at, target) = waiting.min_by_key(|(_, it)| it.position)?;
-        self.rows.front().is_none_or(|row| target.position < row.position).then_some(at)
+        self.rows.front().is_none_or(|row| target.position < row.written).then_some(at)
     }
 }
 
@@ -134,8 +137,14 @@ impl SqlSession<'_> {
             {
                 self.meter.retain(size_of::<RowEvent>())?;
                 let precedes_keys = trigger.name() < KEY_TRIGGER_PREFIX;
-                let position = self.host.mark_writes().saturating_sub(usize::from(precedes_keys));
-                events.rows.push_back(RowEvent { position, change: change.clone(), trigger: at });
+                let written = self.host.mark_writes();
+                let position = written.saturating_sub(usize::from(precedes_keys));
+                events.rows.push_back(RowEvent {
+                    written,
+                    position,
+                    change: change.clone(),
+                    trigger: at,
+                });
             }
         }
         if let Some(at) = events.find_target((write.table, write.operation()))

@@ -45,6 +45,7 @@ const FUNCTIONS: &str = "
       return new;
     end $$;";
 
+/// The policies admit a null `n`: if a row violates both, AeroDB can report `NOT NULL` first.
 const TABLE: &str = "
     create table TABLE (
       id int primary key, code int unique, a int default 1, b int default 2,
@@ -52,8 +53,9 @@ const TABLE: &str = "
     grant all on TABLE to authenticated;
     alter table TABLE enable row level security;
     create policy reads on TABLE for select using (true);
-    create policy inserts on TABLE for insert with check (n not in (6, 10));
-    create policy updates on TABLE for update using (n <> 5) with check (n not in (6, 10));
+    create policy inserts on TABLE for insert with check (n is null or n not in (6, 10));
+    create policy updates on TABLE for update using (n <> 5)
+      with check (n is null or n not in (6, 10));
     create policy deletes on TABLE for delete using (n <> 1);";
 
 const TRIGGERS: &[&str] = &[
@@ -63,7 +65,9 @@ const TRIGGERS: &[&str] = &[
     "trigger \"Early\" after WRITES on TABLE for each row execute function @record()",
     "trigger before_all before WRITES on TABLE execute function @record()",
     "trigger after_all after WRITES on TABLE execute function @record()",
-    "trigger doubled after update of twice on TABLE for each row execute function @record()",
+    // Without the condition, PostgreSQL 15 fires this for every upsert.
+    "trigger doubled after update of twice on TABLE for each row when (old.n <> new.n)
+     execute function @record()",
     "trigger moved after update on TABLE for each row when (old.a is distinct from new.a)
      execute function @record()",
     "trigger counted after delete on TABLE referencing old table as gone

@@ -168,6 +168,14 @@ impl<'h> OverlayHost<'h, '_> {
         }
         let task = running.task;
         if running.has_written {
+            // The default can be the removed value. PostgreSQL never defers this check.
+            if task.action() == SqlKeyAction::SetDefault
+                && task.key.creation_order > 0
+                && self.has_row(&task.key.referencing, &task.value, meter)?
+                && !self.has_row(&task.key.referenced, &task.value, meter)?
+            {
+                return Err(self.report_violation(&task)?.into());
+            }
             self.statement.constraints.actions.completed.push(task);
             return Ok(None);
         }

@@ -71,7 +71,8 @@ pub fn diff_catalogs(from: &StoredCatalog, to: &StoredCatalog) -> SqlResult<Sche
     let new_objects = list_objects(new, compiled.catalog())?;
     statements.extend(pair.list_statements(&old_objects, &new_objects));
     statements.extend(diff_comments(old, new, compiled.catalog(), &pair.replaced)?);
-    if statements.iter().any(|statement| statement.starts_with("create or replace")) {
+    let mut functions = new_objects.iter().filter(|object| object.kind == ObjectKind::Function);
+    if functions.any(|function| statements.contains(&function.create[0])) {
         statements.insert(0, "set check_function_bodies = off".to_owned());
     }
     Ok(SchemaDiff { script: join_statements(&statements), warnings: pair.warnings })

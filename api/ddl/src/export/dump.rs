@@ -81,6 +81,7 @@ pub fn plan_dump(
     let mut plan = DumpPlan::default();
     add_data_sources(&model, &mut plan);
     let compiled = compile_schema(stored)?;
+    let extensions = super::extensions::render_extensions(&model);
     let mut before = Vec::new();
     let mut after = detach_calling_defaults(&mut model, compiled.catalog())?;
     for (name, has_integer_ids) in &model.native_collections {
@@ -132,8 +133,7 @@ pub fn plan_dump(
     let (before, after) = (join_statements(&before), join_statements(&after));
     let mut setup =
         super::platform::render_roles(&model, &super::privileges::list_named_roles(&model));
-    let script = format!("{before}{after}");
-    setup.extend(super::extensions::render_extensions(&model.extensions, &script));
+    setup.extend(extensions);
     setup.extend(super::stand_ins::render_stand_ins(&used_schemas));
     let guard = if has_guards { super::platform::GUARD_FUNCTIONS } else { "" };
     plan.before_rows =

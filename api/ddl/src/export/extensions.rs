@@ -1,11 +1,13 @@
 //! The extensions that a dump creates. Here their functions and types exist without
-//! `CREATE EXTENSION` and in any schema, so both are inferred from the names in the SQL.
+//! `CREATE EXTENSION` and in any schema, so both are inferred from the definitions that use them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use aerodb_sql::{CodeFacts, QualifiedName};
+
 use super::platform::render_attempt;
-use crate::rendering::quote_name;
-use crate::syntax::tokens::{SqlToken, TokenKind, tokenize};
+use crate::model::DefinitionModel;
+use crate::rendering::{quote_name, render_type};
 
 /// Extensions, with the names that only they define. A name that ends in `_` is a prefix.
 const EXTENSIONS: [(&str, &str); 12] = [
@@ -27,37 +29,49 @@ const PREINSTALLED: [&str; 2] = ["pgcrypto", "uuid-ossp"];
 /// These have their own schemas, and their objects are always named with them.
 const SCHEMA_OWNERS: [&str; 2] = ["pg_cron", "pg_net"];
 
-fn find_extension(token: &SqlToken) -> Option<&'static str> {
-    let name = token.name()?;
+fn find_extension(name: &str) -> Option<&'static str> {
     let is_name = |known: &str| name == known || known.ends_with('_') && name.starts_with(known);
     EXTENSIONS.iter().find(|(_, names)| names.split(' ').any(is_name)).map(|(it, _)| *it)
 }
 
-/// Notes each extension that `tokens` use, with the schema if they name it.
-fn add_uses(tokens: &[SqlToken], schemas: &mut BTreeMap<String, Option<String>>) {
-    for (at, token) in tokens.iter().enumerate() {
-        let Some(extension) = find_extension(token) else { continue };
-        if SCHEMA_OWNERS.contains(&extension) && !tokens.get(at + 1).is_some_and(|it| it.is(".")) {
-            continue;
-        }
-        let known = schemas.entry(extension.to_owned()).or_default();
-        if let [.., schema, dot] = &tokens[..at]
-            && dot.is(".")
-            && matches!(schema.name(), Some("public" | "extensions"))
-        {
-            known.get_or_insert_with(|| schema.text.clone());
-        }
+/// The functions, types and operator classes that the definitions name.
+fn list_used_names(model: &DefinitionModel) -> BTreeSet<QualifiedName> {
+    let mut facts = CodeFacts::default();
+    for definition in model.list_definitions(|_, _| true) {
+        facts.merge(&definition.collect_facts());
     }
+    let columns = model.tables.values().flat_map(|it| &it.columns).map(|it| &it.column_type);
+    let fields = model.composite_types.values().flatten().map(|field| &field.1);
+    let bases = model.domains.values().map(|domain| &domain.base);
+    let types: BTreeSet<String> = columns.chain(fields).chain(bases).map(render_type).collect();
+    for written in types {
+        facts.merge(&CodeFacts::of_expression(&format!("null::{written}")));
+    }
+    // Only a relation's schema can be that of an extension, as in `cron.job`.
+    let relations = facts.relations().map(|it| QualifiedName { name: String::new(), ..it.clone() });
+    let mut names: BTreeSet<QualifiedName> = relations.collect();
+    names.extend(facts.calls.into_iter().chain(facts.types));
+    for index in model.tables.values().flat_map(|table| &table.indexes) {
+        let classes = index.keys.iter().map(|key| key.operator_class.as_str());
+        let used = classes.chain((!index.operators.is_empty()).then_some("exclude"));
+        names.extend(used.map(|name| QualifiedName { schema: None, name: name.to_owned() }));
+    }
+    names
 }
 
-/// The statements that create the `declared` extensions and those that `script` uses.
-pub(super) fn render_extensions(declared: &BTreeSet<String>, script: &str) -> Vec<String> {
-    let names = declared.iter().cloned().chain(PREINSTALLED.map(str::to_owned));
-    let mut schemas: BTreeMap<_, _> = names.map(|name| (name, None)).collect();
-    let tokens = tokenize(script);
-    add_uses(&tokens, &mut schemas);
-    for body in tokens.iter().filter(|token| token.kind == TokenKind::Literal) {
-        add_uses(&tokenize(&body.text), &mut schemas);
+/// The statements that create the extensions which `model` declares or uses.
+pub(super) fn render_extensions(model: &DefinitionModel) -> Vec<String> {
+    let names = model.extensions.iter().cloned().chain(PREINSTALLED.map(str::to_owned));
+    let mut schemas: BTreeMap<String, Option<String>> = names.map(|name| (name, None)).collect();
+    for QualifiedName { schema, name } in list_used_names(model) {
+        let by_schema =
+            schema.as_deref().and_then(find_extension).filter(|it| SCHEMA_OWNERS.contains(it));
+        let by_name = find_extension(&name).filter(|it| !SCHEMA_OWNERS.contains(it));
+        let Some(extension) = by_schema.or(by_name) else { continue };
+        let known = schemas.entry(extension.to_owned()).or_default();
+        if known.is_none() && matches!(schema.as_deref(), Some("public" | "extensions")) {
+            *known = schema;
+        }
     }
     let render = |(name, schema): (String, Option<String>)| {
         let is_movable = EXTENSIONS.iter().any(|it| it.0 == name);

@@ -111,3 +111,14 @@ fn a_dump_orders_overloads_by_their_calls() {
     let script = plan_dump(&stored, &[]).unwrap().before_rows;
     assert!(script.find("(b text)").unwrap() < script.find("(a int)").unwrap(), "{script}");
 }
+
+#[test]
+fn a_dump_creates_the_extensions_whose_objects_are_used() {
+    let mut stored = StoredCatalog::default();
+    let script = "create table words (id int primary key, word citext, unaccent text);
+        create function near(extensions.vector) returns text language sql as $$select 'cron.job'$$";
+    apply(&mut stored, script);
+    let script = plan_dump(&stored, &[]).unwrap().before_rows;
+    assert!(script.contains("citext schema public") && script.contains("vector schema extensions"));
+    assert!(!script.contains("extension unaccent") && !script.contains("extension pg_cron"));
+}

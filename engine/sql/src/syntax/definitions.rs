@@ -113,6 +113,8 @@ pub(crate) type FunctionSelector = (QualifiedName, Option<Vec<TypeSyntax>>);
 pub(crate) struct ParameterSyntax {
     pub(crate) name: String,
     pub(crate) declared: TypeSyntax,
+    /// The name of the type as it is written, with the schema of an extension.
+    pub(crate) type_name: Option<QualifiedName>,
     pub(crate) is_input: bool,
     pub(crate) is_output: bool,
     pub(crate) is_variadic: bool,
@@ -357,6 +359,7 @@ fn read_parameter(cursor: &mut TokenCursor<'_>) -> SqlResult<ParameterSyntax> {
     let name = if is_unnamed { String::new() } else { cursor.read_name()? };
     mode = mode.or_else(|| cursor.eat_any(&MODES));
     let is_text = cursor.clone().read_name().is_ok_and(|name| name == "text");
+    let type_name = cursor.clone().read_qualified().ok();
     let (is_variadic, declared) = (mode == Some("variadic"), cursor.read_type()?);
     if is_variadic && !matches!(declared, TypeSyntax::Array(_)) {
         bail!("42P13", "VARIADIC parameter must be an array");
@@ -366,7 +369,16 @@ fn read_parameter(cursor: &mut TokenCursor<'_>) -> SqlResult<ParameterSyntax> {
         .map(|_| parse_standalone(cursor.take_until(&[",", ")"]), &[]));
     let (is_input, is_output) = (mode != Some("out"), mode.is_some_and(|it| it.ends_with("out")));
     let default = default.transpose()?;
-    Ok(ParameterSyntax { name, declared, is_input, is_output, is_variadic, is_text, default })
+    Ok(ParameterSyntax {
+        name,
+        declared,
+        type_name,
+        is_input,
+        is_output,
+        is_variadic,
+        is_text,
+        default,
+    })
 }
 
 /// Tokenizes a body that is given as a string literal. Positions refer to the whole statement.
@@ -412,6 +424,7 @@ fn read_function(
     let (mut options, mut returns, mut language, mut body) =
         (FunctionOptions::default(), None, None, None);
     let mut is_event_trigger = false;
+    let mut facts = CodeFacts::default();
     let mut is_atomic = false;
     let mut lines_before = 0;
     let mut body_source = None;
@@ -428,6 +441,7 @@ fn read_function(
             options.returns_set = true;
         } else if cursor.eat("returns") {
             (options.returns_set, options.is_trigger) = (cursor.eat("setof"), false);
+            facts.types.extend(cursor.clone().read_qualified().ok());
             returns = Some(match cursor.read_type()? {
                 TypeSyntax::Named(named, _)
                     if matches!(&*named.name, "trigger" | "event_trigger") =>
@@ -538,7 +552,7 @@ fn read_function(
         parameters,
         returns,
         options,
-        facts: CodeFacts::default(),
+        facts,
         program,
     };
     Ok(function.with_facts())

@@ -50,6 +50,8 @@ pub struct CodeFacts {
     pub writes: BTreeSet<QualifiedName>,
     /// The called functions.
     pub calls: BTreeSet<QualifiedName>,
+    /// The types of its parameters, result and variables, and the non-standard types of its casts.
+    pub types: BTreeSet<QualifiedName>,
     /// The columns that an `UPDATE` assigns.
     pub assigned_columns: BTreeSet<String>,
     /// All identifiers of its queries, which include the columns and variables that they read.
@@ -81,6 +83,7 @@ impl CodeFacts {
         self.reads.extend(other.reads.iter().cloned());
         self.writes.extend(other.writes.iter().cloned());
         self.calls.extend(other.calls.iter().cloned());
+        self.types.extend(other.types.iter().cloned());
         self.assigned_columns.extend(other.assigned_columns.iter().cloned());
         self.identifiers.extend(other.identifiers.iter().cloned());
         self.read_settings.extend(other.read_settings.iter().cloned());

@@ -264,6 +264,7 @@ impl<'a> ProgramParser<'a> {
         let declared = Some(if self.cursor.eat("refcursor") {
             TypeSyntax::BuiltIn(SqlType::Text)
         } else {
+            self.record_type();
             self.cursor.read_type()?
         });
         if self.cursor.is_at("collate") {

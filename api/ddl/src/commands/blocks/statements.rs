@@ -1,11 +1,14 @@
 //! Writes the statements that a block leaves to the leader, with the values of its variables.
 
+use std::collections::BTreeSet;
+
 use aerodb_sql::{
-    ScanCondition, ScanOperator, ScanRequest, ScanTest, SqlType, SqlValue, TableField,
+    ScanCondition, ScanOperator, ScanRequest, ScanTest, SqlType, SqlValue, StatementOutline,
+    TableField,
 };
 
 use crate::rendering::quote_always;
-use crate::syntax::tokens::{SqlToken, TokenCursor, tokenize};
+use crate::syntax::tokens::{TokenCursor, tokenize};
 
 /// The variables of a block, innermost first, or the unnamed parameters of `EXECUTE`.
 pub(super) type BlockVariables<'v> = [(&'v str, &'v SqlValue, &'v SqlType)];
@@ -73,20 +76,40 @@ pub(super) fn quote_block(body: &str) -> String {
     format!("do {tag} {body}\n{tag}")
 }
 
+/// The variables that `body` reads or assigns, or all of them if that is unknown.
+fn list_used_variables<'v>(body: &str, variables: &BlockVariables<'v>) -> BTreeSet<&'v str> {
+    let parse = |names: &BTreeSet<&str>| {
+        let declarations: Vec<_> = names.iter().map(|it| quote_always(it) + " record;").collect();
+        StatementOutline::parse_block(&format!(
+            "declare {} begin {body}\nend",
+            declarations.concat()
+        ))
+    };
+    let all: BTreeSet<&'v str> =
+        variables.iter().map(|it| it.0).filter(|it| !it.is_empty()).collect();
+    let Ok(block) = parse(&all) else { return all };
+    let mut used = BTreeSet::new();
+    let mut pending: Vec<&StatementOutline> = block.lists.iter().flatten().collect();
+    while let Some(statement) = pending.pop() {
+        let names = statement.facts.identifiers.iter().chain(&statement.targets);
+        used.extend(names.filter_map(|name| all.get(name.as_str()).copied()));
+        pending.extend(statement.lists.iter().flatten());
+    }
+    // The outline does not list cursors, but a statement that lacks its cursor does not parse.
+    if parse(&used).is_ok() { used } else { all }
+}
+
 /// Top-level statements that have the effect of `statements`, which end with semicolons.
 pub(super) fn render_statements(
     statements: &[String],
     variables: &BlockVariables<'_>,
 ) -> Vec<String> {
     let body = statements.join("\n");
-    let tokens = tokenize(&body);
-    let mut names: Vec<_> = tokens.iter().filter_map(SqlToken::name).collect();
+    let mut names = list_used_variables(&body, variables);
     let (mut declarations, mut assignments) = (String::new(), String::new());
     for (name, value, value_type) in variables {
         // An inner variable hides outer ones of the same name.
-        let count = names.len();
-        names.retain(|it| it != name);
-        if names.len() == count {
+        if !names.remove(*name) {
             continue;
         }
         let quoted = quote_always(name);

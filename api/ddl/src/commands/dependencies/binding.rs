@@ -122,7 +122,10 @@ fn can_imply_columns(source: &str) -> bool {
     };
     let has_star = source.contains('*')
         && tokenize(source).windows(2).any(|pair| pair[1].is("*") && starts_item(&pair[0]));
-    has_star || can_name(source, "natural")
+    // `TABLE name` is short for a query with `*`.
+    let has_table_query = can_name(source, "table")
+        && tokenize(source).windows(2).any(|pair| pair[0].is("table") && pair[1].name().is_some());
+    has_star || has_table_query || can_name(source, "natural")
 }
 
 impl DefinitionReader {

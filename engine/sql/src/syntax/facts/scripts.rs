@@ -157,7 +157,8 @@ impl SqlStatement {
 impl FunctionSyntax {
     /// Completes the facts that the parser has collected for the body and the defaults.
     pub(in crate::syntax) fn with_facts(mut self) -> Self {
-        self.facts = *self.program.summary.facts.take().unwrap_or_default();
+        self.facts.merge(&self.program.summary.facts.take().unwrap_or_default());
+        self.facts.types.extend(self.parameters.iter().filter_map(|it| it.type_name.clone()));
         for default in self.parameters.iter_mut().filter_map(|it| it.default.as_mut()) {
             self.facts.merge(&default.summary.facts.take().unwrap_or_default());
         }

@@ -6,9 +6,9 @@ use std::ops::ControlFlow;
 use std::ptr;
 
 use sqlparser::ast::{
-    AssignmentTarget, BinaryOperator, Expr, FromTable, FunctionArg, FunctionArguments, Ident,
-    MergeAction, ObjectName, Query, SelectItem, SetExpr, Statement, TableFactor, TableObject,
-    Update, Visit, Visitor,
+    ArrayElemTypeDef, AssignmentTarget, BinaryOperator, DataType, Expr, FromTable, FunctionArg,
+    FunctionArguments, Ident, MergeAction, ObjectName, Query, SelectItem, SetExpr, Statement,
+    TableFactor, TableObject, Update, Visit, Visitor,
 };
 
 use super::templates::{COMPUTED_NAME, build_first_argument, build_template};
@@ -46,6 +46,13 @@ fn find_single_value(statement: &Statement) -> Option<&Expr> {
     let SetExpr::Select(select) = &*query.body else { return None };
     let [SelectItem::UnnamedExpr(value)] = &select.projection[..] else { return None };
     Some(value)
+}
+
+fn find_type_name(mut data_type: &DataType) -> Option<QualifiedName> {
+    while let DataType::Array(ArrayElemTypeDef::SquareBracket(element, _)) = data_type {
+        data_type = element;
+    }
+    if let DataType::Custom(name, _) = data_type { Some(convert_name(name)) } else { None }
 }
 
 fn fold_case(ident: &Ident) -> String {
@@ -165,6 +172,9 @@ impl Visitor for FactCollector<'_> {
     fn pre_visit_expr(&mut self, expr: &Expr) -> ControlFlow<()> {
         if !self.fragments.remove(&ptr::from_ref(expr)) {
             self.facts.templates.extend(build_template(expr));
+        }
+        if let Expr::Cast { data_type, .. } = expr {
+            self.facts.types.extend(find_type_name(data_type));
         }
         match expr {
             Expr::Nested(inner)

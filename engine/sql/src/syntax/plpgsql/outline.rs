@@ -152,6 +152,16 @@ impl ProgramParser<'_> {
         }
     }
 
+    /// Records the type of a variable, which is next. With `%TYPE`, it can name another variable.
+    pub(super) fn record_type(&mut self) {
+        let Ok(name) = self.cursor.clone().read_qualified() else { return };
+        if let Some(recorder) = &mut self.outline {
+            recorder.current.facts.identifiers.insert(name.schema.unwrap_or(name.name));
+        } else if let Some(facts) = &mut self.program.summary.facts {
+            facts.types.insert(name);
+        }
+    }
+
     pub(super) fn record_list(&mut self) {
         if let Some(recorder) = &mut self.outline {
             recorder.current.lists.push(Vec::new());

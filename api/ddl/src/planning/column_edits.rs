@@ -187,7 +187,8 @@ impl EditedTable<'_> {
         }
         let collection = self.table.name_collection(self.key);
         let mapped = self.compiled.tables().find(|table| table.collection == collection)?;
-        let json = mapped.write_column(at, &value).ok()?.to_bytes();
+        let keeps_json_verbatim = !self.is_below_level_10;
+        let json = mapped.write_planned_column(at, &value, keeps_json_verbatim).ok()?.to_bytes();
         (json.len() <= DEFAULT_BYTES_MAX).then_some((InitialValue::Constant(expression), json))
     }
 }

@@ -229,11 +229,25 @@ impl MappedTable {
     /// # Errors
     /// When the value cannot be stored.
     pub fn write_column(&self, at: usize, value: &SqlValue) -> SqlResult<Value> {
+        self.write_planned_column(at, value, self.layout.keeps_json_verbatim)
+    }
+
+    /// Like [`Self::write_column`], for a table whose record does not show the feature level yet.
+    /// `keeps_json_verbatim` needs level 10.
+    ///
+    /// # Errors
+    /// When the value cannot be stored.
+    pub fn write_planned_column(
+        &self,
+        at: usize,
+        value: &SqlValue,
+        keeps_json_verbatim: bool,
+    ) -> SqlResult<Value> {
         let column_type = &self.table.definition.columns[at].column_type;
         let storage = &self.layout.columns[at];
         let fidelity = ColumnFidelity {
             is_exact: storage.is_exact,
-            is_verbatim: self.layout.keeps_json_verbatim && storage.form == StoredForm::Plain,
+            is_verbatim: keeps_json_verbatim && storage.form == StoredForm::Plain,
         };
         store_value(value, column_type, storage.form, fidelity)
     }

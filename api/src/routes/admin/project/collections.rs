@@ -215,8 +215,7 @@ impl CollectionDefinition {
     pub(in crate::routes::admin) fn file(&self) -> Result<Value, Problem> {
         let settings = &self.settings;
         let bound = |max: u64| Some(max).filter(|max| *max != 0);
-        let mut references: Vec<_> = settings.references.iter().collect();
-        references.sort_by(|a, b| a.field.cmp(&b.field));
+        let references = self.sort_references();
         let reference = |reference: &&proto::NewReference| {
             let on_delete = OnDelete::from(reference.on_delete());
             let (field, collection) = (&reference.field, &reference.collection);
@@ -253,6 +252,12 @@ impl CollectionDefinition {
         Ok(file)
     }
 
+    fn sort_references(&self) -> Vec<&proto::NewReference> {
+        let mut references: Vec<_> = self.settings.references.iter().collect();
+        references.sort_by(|a, b| a.field.cmp(&b.field));
+        references
+    }
+
     /// The changes that make it.
     pub(in crate::routes::admin) fn creation(&self) -> Vec<Change> {
         let name = &self.settings.name;
@@ -265,18 +270,23 @@ impl CollectionDefinition {
         &self,
         former: &Self,
     ) -> Result<Vec<Change>, Problem> {
-        let (from, to) = (former.file()?, self.file()?);
-        let differs = |member: &str| from.get(member) != to.get(member);
-        for member in ["ids", "id_name"] {
-            if differs(member) {
+        let old = &former.settings;
+        let new = &self.settings;
+        for (member, differs) in
+            [("ids", old.integer_ids != new.integer_ids), ("id_name", old.id_name != new.id_name)]
+        {
+            if differs {
                 let message =
                     "cannot be changed; create a new collection and copy the documents to it";
                 return Err(Problem::parameter(&format!("/{member}"), message));
             }
         }
-        let (old, new) = (&former.settings, &self.settings);
         let changed = |old: u64, new: u64| (old != new).then_some(new);
         let schema = new.schema.as_ref();
+        let is_new_schema = |schema: &&proto::Schema| {
+            old.schema.as_ref().is_none_or(|old| !is_same_json(&old.json, &schema.json))
+        };
+        let old_validation = old.schema.as_ref().map(proto::Schema::validation);
         let settings = proto::ChangeSettings {
             collection: new.name.clone(),
             history_retention_seconds: changed(
@@ -285,21 +295,22 @@ impl CollectionDefinition {
             ),
             history_revisions_max: changed(old.history_revisions_max, new.history_revisions_max),
             history_bytes_max: changed(old.history_bytes_max, new.history_bytes_max),
-            schema: schema.filter(|_| differs("schema")).map(|schema| schema.json.clone()),
+            schema: schema.filter(is_new_schema).map(|schema| schema.json.clone()),
             // Without it a new schema is as strict as the one in force, which may be an older one.
             validation: schema
-                .filter(|_| differs("schema") || differs("validation"))
+                .filter(|it| is_new_schema(it) || Some(it.validation()) != old_validation)
                 .map(|schema| schema.validation),
             drop_schema: schema.is_none() && old.schema.is_some(),
-            references: differs("references")
+            references: (former.sort_references() != self.sort_references())
                 .then(|| proto::NewReferences { references: new.references.clone() }),
-            full_scans_forbidden: differs("full_scans").then_some(new.full_scans_forbidden),
-            defaults: differs("defaults").then(|| new.defaults.clone()),
+            full_scans_forbidden: (old.full_scans_forbidden != new.full_scans_forbidden)
+                .then_some(new.full_scans_forbidden),
+            defaults: (!is_same_json(&old.defaults, &new.defaults)).then(|| new.defaults.clone()),
             lacking_indexes: Vec::new(),
             trained_index: None,
             columns: None,
             quota_bytes: changed(old.quota_bytes, new.quota_bytes),
-            audit: differs("audit").then_some(new.audit),
+            audit: (old.audit() != new.audit()).then_some(new.audit),
         };
         let has_new_settings = settings
             != proto::ChangeSettings { collection: new.name.clone(), ..Default::default() };
@@ -348,9 +359,26 @@ fn create_index(collection: &str, index: &proto::Index) -> Change {
     })
 }
 
-/// Whether two indexes are defined alike.
+/// Whether two indexes are defined alike. Text analyses are compared by their names.
 fn is_same(one: &proto::Index, other: &proto::Index) -> bool {
-    matches!((index_file(one), index_file(other)), (Ok(one), Ok(other)) if one == other)
+    let define = |index: &proto::Index| {
+        let mut index = remove_state(index.clone());
+        index.filter.clear();
+        if let Some(text) = &mut index.text {
+            text.language = aerodb_engine::index::name_analysis(text);
+            text.analysis_version = 0;
+        }
+        index
+    };
+    one.name == other.name
+        && define(one) == define(other)
+        && is_same_json(&one.filter, &other.filter)
+}
+
+/// Compares two filters, JSON Schemas or defaults. The order of members is no difference.
+fn is_same_json(one: &[u8], other: &[u8]) -> bool {
+    let parse = serde_json::from_slice::<Value>;
+    one == other || matches!((parse(one), parse(other)), (Ok(one), Ok(other)) if one == other)
 }
 
 fn index_file(index: &proto::Index) -> Result<Value, Problem> {

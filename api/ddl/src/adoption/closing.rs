@@ -466,11 +466,6 @@ pub(super) fn close_skipped(lenient: &mut LenientReader) -> Vec<AccessClosure> {
             .any(|mut rest| !rest.eat_any(&["function", "on", "procedure"]));
         let is_dynamic = part.subject.kind == ObjectKind::Code && executes && computes;
         for tokens in tokens.split(|token| token.is(";")).map(TokenCursor) {
-            // The words of a message restrict nothing.
-            if tokens.contains("raise") && !tokens.contains("create") && !tokens.contains("execute")
-            {
-                continue;
-            }
             let mut named = NamedObjects::read(tokens, is_dynamic);
             // A loop can select Supabase's tables in one statement, and change them in another.
             let services = ["realtime", "storage"].into_iter();

@@ -229,8 +229,6 @@ impl<'s> GuardSearch<'s> {
                 true
             }
             AssignedValue::Null => is_time,
-            // Only its name tells a creation time from a deadline that callers must not move.
-            AssignedValue::Previous => is_time && column.contains("created"),
             AssignedValue::Other => false,
         }
     }

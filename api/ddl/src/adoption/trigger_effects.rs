@@ -40,9 +40,7 @@ pub(super) struct ColumnOverride {
 pub(super) enum AssignedValue {
     Null,
     CurrentTime,
-    /// The column's value in `OLD`.
-    Previous,
-    /// That value plus one.
+    /// The column's value in `OLD`, plus one.
     Incremented,
     /// It depends only on `NEW`.
     Derived,
@@ -222,7 +220,7 @@ fn classify_value(value: &Expr, column: &str) -> Option<AssignedValue> {
     } else if is_null(value) {
         Some(AssignedValue::Null)
     } else if is_previous(value) {
-        Some(AssignedValue::Previous)
+        Some(AssignedValue::Other)
     } else {
         is_current_time(value).then_some(AssignedValue::CurrentTime)
     }

@@ -414,7 +414,7 @@ alter table docs disable trigger t;
 create function f() returns trigger language plpgsql as $$ begin
   new.updated_at = timezone('utc'::text, now());
   new.slug := lower(new.title);
-  if tg_op = 'UPDATE' then new.created_at = old.created_at; new.version = old.version + 1; end if;
+  if tg_op = 'UPDATE' then new.version = old.version + 1; end if;
   raise notice 'changed';
   return new;
 end $$;
@@ -458,6 +458,14 @@ alter table docs add constraint own check (owner = auth.uid()) not valid;
 -- users:
 -- note: skipped may restrict access
 do $$ begin if exists (select 1 from docs) then drop policy open on docs; end if; end $$;
+
+-- case: policy dropped by a block whose condition has a keyword in a string
+-- anon:
+-- users:
+-- note: skipped may restrict access
+do $$ begin
+  if exists (select 1 from docs where title = 'raise') then drop policy open on docs; end if;
+end $$;
 
 -- case: policies dropped in a loop that cannot run
 -- anon:

@@ -58,7 +58,7 @@ pub use model::names::{free_name, is_app_schema};
 pub use model::plan::{
     BucketPlan, CollectionPlan, NoteCause, NoteKind, NoteSubject, PlanNote, ProjectPlan,
 };
-pub use model::source_schema::ROW_OPERATIONS;
+pub use model::table_parts::ROW_OPERATIONS;
 pub use model::{CopyOnWrite, ModelColumn, TableDeclaration};
 pub use planning::catalog_provider::install_system_catalog;
 pub use planning::exposure::CatalogExposure;

@@ -9,7 +9,7 @@ use super::routines::SourceRoutine;
 use super::skipped::find_check_condition;
 use crate::model::is_key;
 use crate::model::names::is_app_schema;
-use crate::model::source_schema::{PolicyStatement, ROW_OPERATIONS};
+use crate::model::table_parts::{PolicyStatement, ROW_OPERATIONS};
 use crate::model::view_grants::{change_grants, list_view_grants};
 use crate::planning::lenient::{
     LenientReader, ObjectKind, SkippedPart, StatementAction, StatementSubject,

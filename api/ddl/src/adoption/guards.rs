@@ -18,7 +18,7 @@ use crate::model::columns::ColumnKind;
 use crate::model::is_key;
 use crate::model::names::is_app_schema;
 use crate::model::plan::NoteSubject;
-use crate::model::source_schema::ROW_OPERATIONS;
+use crate::model::table_parts::ROW_OPERATIONS;
 use crate::syntax::names::ObjectKey;
 use crate::translation::policies::AccessRestriction;
 

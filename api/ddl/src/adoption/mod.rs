@@ -47,7 +47,7 @@ use crate::derivation::records::{describe_definitions, describe_table};
 use crate::derivation::validate::refuse_level_9_forms;
 use crate::model::is_key;
 use crate::model::plan::{CollectionPlan, ProjectPlan};
-use crate::model::source_schema::{ForeignKey, ROW_OPERATIONS};
+use crate::model::table_parts::{ForeignKey, ROW_OPERATIONS};
 use crate::planning::lenient::{LenientReader, ObjectKind, StatementSubject};
 use crate::planning::load::{apply_files, load_native, order_statements};
 use crate::planning::stored_state::StoredState;

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use super::AdoptionPlanner;
 use super::tables::SourceTable;
 use crate::model::ValueSource;
-use crate::model::source_schema::ForeignKey;
+use crate::model::table_parts::ForeignKey;
 use crate::planning::DefinitionPlan;
 use crate::rendering::{quote_key, quote_name, quote_string};
 use crate::translation::references::is_sql_key;

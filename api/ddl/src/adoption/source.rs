@@ -17,7 +17,7 @@ use crate::commands::reader::DefinitionReader;
 use crate::model::extensions::QUEUE_EXTENSION;
 use crate::model::names::is_app_schema;
 use crate::model::plan::PlanNote;
-use crate::model::source_schema::ROW_OPERATIONS;
+use crate::model::table_parts::ROW_OPERATIONS;
 use crate::model::{DefinitionModel, is_key};
 use crate::planning::lenient::{
     LenientReader, ObjectKind, StatementAction, StatementSubject, list_column_names,

@@ -11,7 +11,7 @@ use super::skipped::list_created;
 use super::source::{CLIENT_ROLES, SourceDatabase};
 use crate::model::plan::{NoteKind, NoteSubject, PlanNote};
 use crate::model::roles::is_server_role;
-use crate::model::source_schema::ROW_OPERATIONS;
+use crate::model::table_parts::ROW_OPERATIONS;
 use crate::model::{
     ColumnType, DefinitionModel, ElementType, ModelColumn, ModelTable, TableDeclaration, is_key,
 };

@@ -3,7 +3,7 @@
 use super::routines::SourceRoutine;
 use super::skipped::{is_skipped, list_created};
 use super::source::SourceDatabase;
-use crate::model::source_schema::ROW_OPERATIONS;
+use crate::model::table_parts::ROW_OPERATIONS;
 use crate::planning::lenient::{LenientReader, ObjectKind, SkippedPart, StatementSubject};
 use crate::syntax::names::ObjectKey;
 use crate::syntax::tokens::{TokenCursor, WrittenName, tokenize};

@@ -7,7 +7,7 @@ use super::annotations::OptionChange;
 use super::reader::DefinitionReader;
 use super::tables::{USE_COLLECTION_API, is_linguistic, read_row_expression};
 use crate::model::names::is_id_name;
-use crate::model::source_schema::{ConstraintTiming, ForeignKey};
+use crate::model::table_parts::{ConstraintTiming, ForeignKey};
 use crate::model::{
     AnnotationKind, IndexKey, ModelCheck, ModelIndex, ObjectPart, PartKind, choose_name,
     describe_key, report_duplicate_relation, report_missing_relation,

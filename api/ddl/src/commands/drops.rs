@@ -8,7 +8,7 @@ use super::tables::USE_COLLECTION_API;
 use super::types::report_missing_type;
 use crate::derivation::foreign_keys::is_unique;
 use crate::model::column_edits::ColumnEdit;
-use crate::model::source_schema::ForeignKey;
+use crate::model::table_parts::ForeignKey;
 use crate::model::{describe_key, report_missing_relation};
 use crate::syntax::cursor::{StatementCursor, advise};
 use crate::syntax::names::ObjectKey;

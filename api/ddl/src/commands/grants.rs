@@ -10,7 +10,7 @@ use crate::model::names::{EXTENSIONS_SCHEMA, is_app_schema};
 use crate::model::roles::is_internal_role;
 use crate::model::sequence_grants::SEQUENCE_PRIVILEGES;
 use crate::model::service_revocations::change_revocations;
-use crate::model::source_schema::{COLUMN_OPERATIONS, ROW_OPERATIONS};
+use crate::model::table_parts::{COLUMN_OPERATIONS, ROW_OPERATIONS};
 use crate::model::{API_ROLES, CHANNEL_OPERATIONS, ModelTable, is_key, report_missing_relation};
 use crate::syntax::cursor::{StatementCursor, exceed, refuse};
 use crate::syntax::names::ObjectKey;

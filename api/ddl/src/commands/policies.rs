@@ -6,7 +6,7 @@ use super::grants::read_roles;
 use super::reader::DefinitionReader;
 use crate::model::extensions::QUEUE_EXTENSION;
 use crate::model::names::is_app_schema;
-use crate::model::source_schema::PolicyStatement;
+use crate::model::table_parts::PolicyStatement;
 use crate::model::{ObjectName, PartKind, describe_key, format_origin, is_key};
 use crate::syntax::cursor::{StatementCursor, exceed};
 use crate::syntax::names::ObjectKey;

@@ -9,7 +9,7 @@ use aerodb_sql::{SqlError, SqlResult, sqlstate};
 
 use super::reader::DefinitionReader;
 use super::tables::USE_COLLECTION_API;
-use crate::model::source_schema::IntegerForm;
+use crate::model::table_parts::IntegerForm;
 use crate::syntax::cursor::StatementCursor;
 use crate::syntax::names::ObjectKey;
 

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use aerodb_engine::sql::AUTH_SERVICE_ROLE;
 use aerodb_proto::SqlAuthGrant;
 
-use crate::model::source_schema::ROW_OPERATIONS;
+use crate::model::table_parts::ROW_OPERATIONS;
 use crate::model::view_grants::change_grants;
 use crate::model::{DefinitionModel, ModelTable};
 

@@ -5,7 +5,7 @@
 use aerodb_proto::{SqlForeignKey, SqlKeyAction};
 use aerodb_sql::{SqlError, SqlResult};
 
-use crate::model::source_schema::{ForeignKey, IntegerForm};
+use crate::model::table_parts::{ForeignKey, IntegerForm};
 use crate::model::{
     ColumnType, DefinitionModel, ElementType, ModelTable, ValueSource, describe_key, is_key,
 };

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use aerodb_engine::sql::SqlSchema;
 
 use crate::model::DefinitionModel;
-use crate::model::source_schema::PolicyStatement;
+use crate::model::table_parts::PolicyStatement;
 
 /// The name of `storage.objects` without its schema.
 pub(super) const FILES_TABLE: &str = "objects";

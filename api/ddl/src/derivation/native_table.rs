@@ -13,7 +13,7 @@ use super::role_access::{add_grants, exclude_custom_roles};
 use super::row_constraints::{adapt_constraints, lacks_native_form};
 use super::search_indexes::add_search_indexes;
 use crate::model::plan::PlanNote;
-use crate::model::source_schema::{ForeignKey, ROW_OPERATIONS};
+use crate::model::table_parts::{ForeignKey, ROW_OPERATIONS};
 use crate::model::{DefinitionModel, ModelColumn, ModelTable, TableDeclaration, is_key};
 use crate::syntax::names::ObjectKey;
 use crate::translation::indexes::{IndexRequest, translate_indexes};

@@ -8,7 +8,7 @@ use aerodb_proto::{SqlOwnerGrant, SqlOwnerRole};
 use aerodb_sql::{RowCondition, SqlResult};
 
 use crate::model::names::EXTENSIONS_SCHEMA;
-use crate::model::source_schema::{PolicyStatement, ROW_OPERATIONS};
+use crate::model::table_parts::{PolicyStatement, ROW_OPERATIONS};
 use crate::model::{DefinitionModel, ModelTable};
 use crate::syntax::cursor::{exceed, refuse};
 

@@ -9,7 +9,7 @@ use aerodb_proto::{
 
 use super::foreign_keys::{describe_foreign_key, has_reference, list_referrers};
 use crate::model::names::{free_name, name_field};
-use crate::model::source_schema::{ConstraintTiming, IntegerForm, ROW_OPERATIONS};
+use crate::model::table_parts::{ConstraintTiming, IntegerForm, ROW_OPERATIONS};
 use crate::model::{DefinitionModel, ModelColumn, ModelTable, ValueSource};
 use crate::rendering::settings::list_timeouts;
 use crate::rendering::{quote_always, render_next_value, render_type};

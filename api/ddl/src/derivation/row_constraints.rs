@@ -10,7 +10,7 @@ use aerodb_sql::names::{apply_edits, list_row_references};
 use super::native_table::TableTranslation;
 use crate::model::names::{free_name, name_field};
 use crate::model::plan::{NoteKind, NoteSubject, PlanNote};
-use crate::model::source_schema::ConstraintTiming;
+use crate::model::table_parts::ConstraintTiming;
 use crate::model::{DefinitionModel, ModelIndex, ModelTable};
 use crate::rendering::{FUNCTION_SCHEMA, quote_always, quote_key, quote_string, render_type};
 use crate::syntax::names::ObjectKey;

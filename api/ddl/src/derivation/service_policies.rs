@@ -7,7 +7,7 @@ use aerodb_sql::SqlStatement;
 use aerodb_sql::names::apply_edits;
 
 use super::validate::run_probe;
-use crate::model::source_schema::PolicyStatement;
+use crate::model::table_parts::PolicyStatement;
 use crate::model::{CHANNEL_OPERATIONS, DefinitionModel};
 use crate::syntax::tokens::{TokenCursor, tokenize};
 

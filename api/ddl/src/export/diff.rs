@@ -11,7 +11,7 @@ use super::objects::{ObjectKind, SchemaObject, list_objects};
 use super::routines::list_fixed_parts;
 use super::{compile_schema, join_statements, load_model};
 use crate::commands::script::classify_script;
-use crate::model::source_schema::ForeignKey;
+use crate::model::table_parts::ForeignKey;
 use crate::model::{DefinitionModel, describe_key};
 use crate::planning::{StoredCatalog, apply_plan, plan_statements};
 use crate::rendering::{quote_key, quote_name, quote_string};

@@ -16,7 +16,7 @@ use super::{compile_schema, join_statements, load_model};
 use crate::commands::dependencies::DefinitionKind;
 use crate::derivation::records::is_id_counter;
 use crate::model::publications::PUBLICATION;
-use crate::model::source_schema::PolicyStatement;
+use crate::model::table_parts::PolicyStatement;
 use crate::model::{DefinitionModel, ValueSource, describe_key};
 use crate::planning::StoredCatalog;
 use crate::rendering::{quote_key, quote_name, quote_string};

@@ -7,7 +7,7 @@ use aerodb_sql::{SqlCatalog, SqlResult};
 
 use super::needs::{ObjectNeeds, add_needs};
 use crate::model::publications::PUBLICATION;
-use crate::model::source_schema::PolicyStatement;
+use crate::model::table_parts::PolicyStatement;
 use crate::model::{
     ColumnType, DefinitionModel, ModelIndex, ModelTable, ValueSource, describe_key,
 };

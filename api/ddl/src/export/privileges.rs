@@ -7,7 +7,7 @@ use super::needs::ObjectNeeds;
 use super::objects::{ObjectKind, SchemaObject, list_policies, name_global};
 use crate::derivation::service_policies::list_channel_denials;
 use crate::model::sequence_grants::{SEQUENCE_PRIVILEGES, list_default_grants};
-use crate::model::source_schema::ROW_OPERATIONS;
+use crate::model::table_parts::ROW_OPERATIONS;
 use crate::model::view_grants::list_view_grants;
 use crate::model::{API_ROLES, DefinitionModel};
 use crate::rendering::{list_names, quote_key, quote_name, render_default_revocations};

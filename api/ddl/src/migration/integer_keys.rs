@@ -3,7 +3,7 @@
 use aerodb_sql::{SourcePosition, SqlResult};
 
 use super::{MigrationPlanner, PlacedStatement};
-use crate::model::source_schema::IntegerForm;
+use crate::model::table_parts::IntegerForm;
 use crate::planning::DefinitionPlan;
 use crate::planning::stored_state::StoredState;
 use crate::rendering::render_stored_form;

@@ -20,7 +20,7 @@ pub(crate) mod publications;
 pub(crate) mod roles;
 pub(crate) mod sequence_grants;
 pub(crate) mod service_revocations;
-pub(crate) mod source_schema;
+pub(crate) mod table_parts;
 pub(crate) mod view_grants;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -38,7 +38,7 @@ pub(crate) use identities::{
 
 use crate::syntax::names::{NAME_BYTES_MAX, ObjectKey};
 use names::{EXTENSIONS_SCHEMA, free_name, is_app_schema};
-use source_schema::{ConstraintTiming, ForeignKey, IntegerForm, PolicyStatement, ROW_OPERATIONS};
+use table_parts::{ConstraintTiming, ForeignKey, IntegerForm, PolicyStatement, ROW_OPERATIONS};
 
 /// The roles that default privileges can name.
 pub(crate) const API_ROLES: [&str; 4] = ["public", "anon", "authenticated", "service_role"];

@@ -4,7 +4,7 @@
 use aerodb_sql::SqlCatalog;
 
 use super::identities::{AnnotationKind, CatalogIdentities, ObjectName, ObjectPart, PartKind};
-use super::source_schema::PolicyStatement;
+use super::table_parts::PolicyStatement;
 use super::{DefinitionModel, is_key};
 use crate::syntax::names::ObjectKey;
 

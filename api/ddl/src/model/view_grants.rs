@@ -24,7 +24,7 @@ pub(crate) fn change_grants(
 pub(crate) fn list_view_grants(view: &SqlViewSource) -> Vec<(String, &'static str)> {
     let mut grants: Vec<_> = view.grantees.iter().map(|role| (role.clone(), "select")).collect();
     for (written, role) in view.write_grants.iter().filter_map(|entry| entry.split_once(' ')) {
-        let operation = super::source_schema::ROW_OPERATIONS.into_iter().find(|it| *it == written);
+        let operation = super::table_parts::ROW_OPERATIONS.into_iter().find(|it| *it == written);
         grants.extend(operation.map(|it| (role.to_owned(), it)));
     }
     grants

@@ -26,7 +26,7 @@ use crate::derivation::validate::{
 };
 use crate::model::plan::{NoteCause, NoteKind, NoteSubject, PlanNote};
 use crate::model::roles::is_server_role;
-use crate::model::source_schema::ConstraintTiming;
+use crate::model::table_parts::ConstraintTiming;
 use crate::model::{API_ROLES, ModelTable, StatementOrigin, describe_key};
 use crate::rendering::{quote_key, render_definitions, render_table};
 use crate::syntax::cursor::{advise, exceed, refuse};

@@ -18,7 +18,7 @@ use crate::derivation::CatalogDerivation;
 use crate::derivation::codec::{decode_translation, encode_translation};
 use crate::derivation::typed_records::{RecordEncoder, has_shared_objects};
 use crate::model::plan::{NoteKind, NoteSubject, PlanNote};
-use crate::model::source_schema::PolicyStatement;
+use crate::model::table_parts::PolicyStatement;
 use crate::model::{DefinitionModel, ModelTable};
 use crate::syntax::names::ObjectKey;
 use crate::translation::policies::name_policy;

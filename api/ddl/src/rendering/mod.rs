@@ -14,7 +14,7 @@ pub(crate) use aerodb_sql::names::{quote_always, quote_key, quote_name, quote_st
 pub(crate) use comments::{RoutineHead, render_comment, render_comment_target};
 
 use crate::model::publications::PUBLICATION;
-use crate::model::source_schema::{ForeignKey, IntegerForm, PolicyStatement, ROW_OPERATIONS};
+use crate::model::table_parts::{ForeignKey, IntegerForm, PolicyStatement, ROW_OPERATIONS};
 use crate::model::view_grants::list_view_grants;
 use crate::model::{
     API_ROLES, ColumnType, DefinitionModel, ElementType, FORM_CLASSES, IndexKey, ModelCheck,

@@ -9,7 +9,7 @@ use super::policies::TableAccess;
 use crate::model::columns::ColumnKind;
 use crate::model::names::{is_id_name, name_field};
 use crate::model::plan::PlanNote;
-use crate::model::source_schema::IntegerForm;
+use crate::model::table_parts::IntegerForm;
 use crate::model::{DefinitionModel, ModelTable, TableDeclaration, format_origin};
 use crate::syntax::names::ObjectKey;
 

@@ -8,7 +8,7 @@ use aerodb_proto::{NativeTable, NewReference, OnDelete};
 use super::layout::TableLayout;
 use crate::model::columns::ColumnKind;
 use crate::model::plan::{NoteKind, NoteSubject, PlanNote};
-use crate::model::source_schema::ForeignKey;
+use crate::model::table_parts::ForeignKey;
 use crate::model::{DefinitionModel, ModelTable, is_key};
 use crate::syntax::names::ObjectKey;
 

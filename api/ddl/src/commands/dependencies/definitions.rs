@@ -3,7 +3,7 @@
 use aerodb_sql::CodeFacts;
 use aerodb_sql::names::{CatalogObject, ObjectRename};
 
-use crate::model::source_schema::PolicyStatement;
+use crate::model::table_parts::PolicyStatement;
 use crate::model::{DefinitionModel, ModelCheck, ValueSource, describe_key, is_key};
 use crate::syntax::names::ObjectKey;
 use crate::syntax::signatures::find_signature;

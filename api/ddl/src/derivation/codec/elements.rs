@@ -8,7 +8,7 @@ use aerodb_proto::{
 };
 use aerodb_sql::{SqlError, SqlResult};
 
-use crate::model::source_schema::PolicyStatement;
+use crate::model::table_parts::PolicyStatement;
 use crate::model::{ColumnType, ElementType, ModelCheck, ModelSequence};
 use crate::syntax::names::ObjectKey;
 

@@ -15,7 +15,7 @@ use super::elements::{
     encode_type,
 };
 use crate::model::publications::RealtimePublication;
-use crate::model::source_schema::PolicyStatement;
+use crate::model::table_parts::PolicyStatement;
 use crate::model::{CatalogIdentities, ColumnType, DefaultPrivilege, DefinitionModel, ModelDomain};
 use crate::syntax::names::ObjectKey;
 

@@ -17,7 +17,7 @@ use super::elements::{
 };
 use crate::model::column_grants::ColumnGrants;
 use crate::model::partitions::{PartitionBound, TablePartitioning};
-use crate::model::source_schema::{ConstraintTiming, ForeignKey, IntegerForm};
+use crate::model::table_parts::{ConstraintTiming, ForeignKey, IntegerForm};
 use crate::model::{
     DefinitionModel, IndexKey, ModelColumn, ModelIndex, ModelTable, TableDeclaration, ValueSource,
 };

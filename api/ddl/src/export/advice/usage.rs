@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use aerodb_sql::{PlanFacts, SqlCatalog, SqlFunction, SqlTable};
 
 use crate::derivation::service_policies::render_channel_query;
-use crate::model::source_schema::PolicyStatement;
+use crate::model::table_parts::PolicyStatement;
 use crate::model::{DefinitionModel, describe_key, is_key};
 use crate::rendering::quote_key;
 use crate::syntax::names::ObjectKey;

@@ -22,7 +22,7 @@ use crate::commands::type_changes::read_new_key;
 use crate::model::is_key;
 use crate::model::names::is_app_schema;
 use crate::model::roles::is_built_in;
-use crate::model::source_schema::{PolicyStatement, ROW_OPERATIONS};
+use crate::model::table_parts::{PolicyStatement, ROW_OPERATIONS};
 use crate::rendering::{quote_key, render_policy};
 use crate::syntax::cursor::{START, StatementCursor, refuse};
 use crate::syntax::names::ObjectKey;

@@ -18,7 +18,7 @@ use super::{StoredCatalog, run_guarded};
 use crate::derivation::TableTranslation;
 use crate::derivation::codec::{TRANSLATOR_VERSION, decode_translation};
 use crate::derivation::typed_records::{RecordEncoder, has_shared_objects};
-use crate::model::source_schema::PolicyStatement;
+use crate::model::table_parts::PolicyStatement;
 
 /// The outdated records, with their declarations and identities. They still have their former
 /// translations, because the new ones depend on the policies that are in force.

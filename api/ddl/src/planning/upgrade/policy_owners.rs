@@ -11,7 +11,7 @@ use aerodb_sql::SqlResult;
 use serde_json::Value;
 
 use crate::model::api_bodies::{name_operation, read_json};
-use crate::model::source_schema::PolicyStatement;
+use crate::model::table_parts::PolicyStatement;
 use crate::planning::load::load_stored;
 use crate::planning::ownership::OBJECTS;
 use crate::planning::{StoredCatalog, run_guarded};

@@ -7,7 +7,7 @@ use aerodb_sql::names::list_row_references;
 use super::namespaces::SearchPath;
 use super::relations::RelationEntry;
 use crate::model::partitions::BOUNDS_CHECK;
-use crate::model::source_schema::{ConstraintTiming, ForeignKey};
+use crate::model::table_parts::{ConstraintTiming, ForeignKey};
 use crate::model::{AnnotationKind, ModelCheck, ModelIndex, ObjectName, ObjectPart, PartKind};
 use crate::syntax::names::ObjectKey;
 use crate::system_catalog::declarations::Oid;

@@ -7,7 +7,7 @@ use super::relations::{RelationEntry, RelationKind};
 use super::routines::RoutineEntry;
 use crate::model::is_key;
 use crate::model::sequence_grants::list_default_grants;
-use crate::model::source_schema::ROW_OPERATIONS;
+use crate::model::table_parts::ROW_OPERATIONS;
 use crate::model::view_grants::list_view_grants;
 use crate::system_catalog::quoting::quote_name;
 use crate::system_catalog::row_set::RowSubject;

@@ -1,7 +1,7 @@
 //! The rows that describe roles, policies and the privileges on tables.
 
 use crate::model::PartKind;
-use crate::model::source_schema::PolicyStatement;
+use crate::model::table_parts::PolicyStatement;
 use crate::system_catalog::objects::{Grant, OWNER, RelationEntry, is_superuser};
 use crate::system_catalog::row_set::{RowSet, RowSubject};
 use crate::system_catalog::snapshot::CatalogSnapshot;

@@ -1,6 +1,6 @@
 //! The rows that describe constraints.
 
-use crate::model::source_schema::ConstraintTiming;
+use crate::model::table_parts::ConstraintTiming;
 use crate::model::{AnnotationKind, ObjectPart, PartKind};
 use crate::syntax::names::ObjectKey;
 use crate::system_catalog::objects::{ConstraintEntry, ConstraintKind, RelationEntry};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::model::source_schema::ConstraintTiming;
+use crate::model::table_parts::ConstraintTiming;
 use crate::model::{AnnotationKind, ObjectPart, PartKind};
 use crate::system_catalog::declarations::Oid;
 use crate::system_catalog::objects::{OperatorClass, RelationEntry};

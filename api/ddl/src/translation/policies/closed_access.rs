@@ -9,7 +9,7 @@ use super::formula::Formula;
 use super::grants::{CALLERS, TableAccess};
 use super::{PolicyRule, add_policy};
 use crate::model::api_bodies::name_operation;
-use crate::model::source_schema::ROW_OPERATIONS;
+use crate::model::table_parts::ROW_OPERATIONS;
 use crate::translation::layout::TableLayout;
 
 /// The SQLSTATE of a missing privilege.

@@ -7,7 +7,7 @@ use super::formula::Formula;
 use super::grants::{CALLERS, TableAccess};
 use super::restrictions::is_key_hidden;
 use super::{PolicyRule, add_policy, is_policy_role};
-use crate::model::source_schema::COLUMN_OPERATIONS;
+use crate::model::table_parts::COLUMN_OPERATIONS;
 use crate::translation::layout::TableLayout;
 
 /// Adds field policies to `bodies` for each operation that some role has on some columns only.

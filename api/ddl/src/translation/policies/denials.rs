@@ -13,7 +13,7 @@ use super::recursion::{find_recursion, list_conditions, list_sides};
 use super::restrictions::AccessRestriction;
 use super::translator::DEPTH_MAX;
 use crate::model::plan::NoteSubject;
-use crate::model::source_schema::{PolicyStatement, ROW_OPERATIONS};
+use crate::model::table_parts::{PolicyStatement, ROW_OPERATIONS};
 use crate::translation::layout::TableLayout;
 
 /// Operations that PostgreSQL fails for a role because of a table's policies.

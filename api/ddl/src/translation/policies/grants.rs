@@ -9,7 +9,7 @@ use super::formula::Formula;
 use super::restrictions::AccessRestriction;
 use super::{PolicyRule, add_policy};
 use crate::model::plan::{NoteCause, NoteKind, NoteSubject, PlanNote};
-use crate::model::source_schema::ROW_OPERATIONS;
+use crate::model::table_parts::ROW_OPERATIONS;
 use crate::model::{DefinitionModel, TableDeclaration};
 use crate::translation::layout::TableLayout;
 

@@ -44,7 +44,7 @@ pub(crate) use restrictions::{AccessRestriction, restrict_access};
 pub(crate) use translator::FilterUse;
 
 use crate::model::plan::{NoteCause, NoteKind, NoteSubject, PlanNote};
-use crate::model::source_schema::{PolicyStatement, ROW_OPERATIONS};
+use crate::model::table_parts::{PolicyStatement, ROW_OPERATIONS};
 use crate::translation::layout::TableLayout;
 use facts::{CallerClass, Refusal};
 use formula::{Formula, about_roles};

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use super::facts::DatabaseFacts;
 use super::visibility::is_for;
-use crate::model::source_schema::PolicyStatement;
+use crate::model::table_parts::PolicyStatement;
 use crate::syntax::names::ObjectKey;
 use crate::translation::layout::TableLayout;
 

@@ -6,7 +6,7 @@ use super::describe_callers;
 use super::facts::DatabaseFacts;
 use super::grants::{CALLERS, TableAccess};
 use crate::model::plan::{NoteCause, NoteKind, NoteSubject, PlanNote};
-use crate::model::source_schema::ROW_OPERATIONS;
+use crate::model::table_parts::ROW_OPERATIONS;
 use crate::translation::layout::TableLayout;
 
 /// Something that restricts access to a table and is not migrated. Its operations stay closed.

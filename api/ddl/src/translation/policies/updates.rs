@@ -12,7 +12,7 @@ use super::grants::TableAccess;
 use super::predicates::PolicyTranslation;
 use super::visibility::is_for;
 use super::{PolicyRule, SERVICE_ROLES};
-use crate::model::source_schema::PolicyStatement;
+use crate::model::table_parts::PolicyStatement;
 use crate::translation::layout::TableLayout;
 
 /// Translates a condition of a policy, if it can.

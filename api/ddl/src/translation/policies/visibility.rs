@@ -5,7 +5,7 @@ use serde_json::Value;
 use super::facts::FilterObstacle;
 use super::formula::{Formula, LISTS_DEEP_MAX, membership};
 use super::translator::{DEPTH_MAX, FilterTranslator};
-use crate::model::source_schema::PolicyStatement;
+use crate::model::table_parts::PolicyStatement;
 use crate::translation::layout::TableLayout;
 
 const UNKNOWN_ROWS: FilterObstacle = FilterObstacle::new(

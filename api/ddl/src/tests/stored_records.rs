@@ -173,6 +173,7 @@ fn newer_syntax_needs_feature_level_10() {
     apply(&mut stored, "create table t (id int primary key)");
     for script in [
         "create view v as select id from t group by rollup (id)",
+        "create view v as select count(*) over (order by id range 1 preceding) from t",
         "create view v as select now()::time(0)",
         "create function f() returns void language sql as
          'merge into t using t s on true when matched then delete'",

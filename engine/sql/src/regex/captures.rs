@@ -214,8 +214,8 @@ impl RegexSearch<'_> {
         Ok(false)
     }
 
-    /// A repetition that prefers the shortest match usually takes one of its first ends. Listing all
-    /// of them each time would take quadratic time.
+    /// A repetition that prefers the shortest match usually takes one of its first ends. Listing
+    /// all of them each time would take quadratic time.
     fn start_repetition(
         &mut self,
         body: &CapturePlan,

@@ -1,5 +1,5 @@
-//! Prints a pattern in the syntax of the `regex` crate, for filters on documents. A filter only asks
-//! whether there is a match, so the rules for choosing one make no difference.
+//! Prints a pattern in the syntax of the `regex` crate, for filters on documents. A filter only
+//! asks whether there is a match, so the rules for choosing one make no difference.
 
 use super::classes::CharacterSet;
 use super::parser::parse_regex;

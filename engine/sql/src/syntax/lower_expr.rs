@@ -521,11 +521,13 @@ impl<'a> TreeLowering<'a> {
                 self.lower_quantified(left, self.lower_symbol(compare_op)?, true, right)?
             }
             Expr::IsNormalized { expr, form, negated } => {
+                self.require_level_10();
                 let form = form.as_ref().map_or("NFC".to_owned(), ToString::to_string);
                 let operands = vec![self.lower_expr(expr)?, make_literal(&form)];
                 self.negate_if(*negated, self.make_operator("is normalized", operands))
             }
             Expr::UnaryOp { op: Unary::PGPrefixFactorial, expr } => {
+                self.require_level_10();
                 self.lower_operator("!!", [&**expr])?
             }
             Expr::UnaryOp { op: Unary::Not, expr } => self.lower_operator("not", [&**expr])?,

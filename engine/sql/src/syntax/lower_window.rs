@@ -4,10 +4,10 @@ use sqlparser::ast::{self, Expr};
 
 use super::lower_expr::TreeLowering;
 use super::rewrite_calls::{CURRENT_ROW, EXCLUSIONS, UNBOUNDED_OFFSET};
-use super::tree::{CallSyntax, WindowSyntax};
-use super::window_frame::{FrameBound, FrameUnit, WindowFrame};
-use crate::SqlResult;
+use super::tree::{CallSyntax, SyntaxExpr, WindowSyntax};
+use super::window_frame::{FrameBound, FrameExclusion, FrameUnit, WindowFrame};
 use crate::sqlstate::{SYNTAX_ERROR, UNDEFINED_OBJECT, WINDOWING_ERROR, WRONG_OBJECT_TYPE};
+use crate::{SqlResult, SqlType, SqlValue};
 
 fn is_marker(expr: &Expr, name: &str) -> bool {
     matches!(expr, Expr::Identifier(ident) if ident.value == name)
@@ -29,7 +29,7 @@ impl TreeLowering<'_> {
         match keys {
             // The sorted value becomes the first argument of an ordinary aggregate.
             [key] if call.is_ordered_set() => call.arguments.insert(0, self.lower_expr(&key.expr)?),
-            _ if call.is_hypothetical_set() => {}
+            _ if call.is_hypothetical_set() => self.require_level_10(),
             _ => bail!(WRONG_OBJECT_TYPE, "{} cannot have this WITHIN GROUP clause", call.name),
         }
         call.order = self.lower_all(keys, Self::lower_order)?;
@@ -74,6 +74,15 @@ impl TreeLowering<'_> {
             }
             window.frame = Some(frame);
             window.offsets = self.lower_all(offsets, Self::lower_expr)?;
+            let is_row_count = |offset: &SyntaxExpr| {
+                unit == FrameUnit::Rows
+                    && matches!(offset, SyntaxExpr::Constant(SqlValue::Int(0..), SqlType::Int4, _))
+            };
+            if frame.exclusion != FrameExclusion::NoOthers
+                || !window.offsets.iter().all(is_row_count)
+            {
+                self.require_level_10();
+            }
         }
         Ok(window)
     }

@@ -156,34 +156,37 @@ returns setof bigint language sql as $$
   select * from pgmq.send_batch(queue_name, msgs, headers, now() + delay * interval '1 second')
 $$;
 
--- It returns fewer than `qty` messages once they exceed 6 MiB. A read that exceeded the limit of a
--- result would change nothing, and so fail again on every attempt.
+-- It returns the messages that fit into 128 KiB, and at least one. A read that exceeded a limit of
+-- its call would change nothing, and so fail again on every attempt. The tightest limit is that on
+-- steps, for arrays of numbers.
 create function pgmq.read(queue_name text, vt integer, qty integer, conditional jsonb default '{}')
 returns setof pgmq.message_record language plpgsql as $$
 declare
   queued text := pgmq.format_table_name(queue_name, 'q');
   waiting bigint[];
-  taken integer := 0;
-  bytes bigint := 0;
-  item pgmq.message_record;
+  taken integer := 1;
 begin
   execute format(
-    'select array(select msg_id from pgmq.%I where vt <= now() and ($1 or message @> $2)
-                  order by msg_id limit $3)', queued)
-    into waiting using coalesce(conditional = '{}'::jsonb, true), conditional, qty;
-  while taken < cardinality(waiting) and bytes <= 6291456 loop
-    for item in execute format(
-      'with hidden as (
-         update pgmq.%I set vt = $1, read_ct = read_ct + 1 where msg_id = any($2)
-         returning msg_id, read_ct, enqueued_at, vt, message, headers)
-       select * from hidden order by msg_id', queued)
-      using now() + vt * interval '1 second', waiting[taken + 1 : taken + 8]
-    loop
-      bytes := bytes + 200 + octet_length(concat(item.message, item.headers));
-      return next item;
-    end loop;
-    taken := taken + 8;
-  end loop;
+    'select array(select msg_id from pgmq.%I where vt <= now() %s order by msg_id limit $2)',
+    queued, case when conditional <> '{}' then 'and message @> $1' end)
+    into waiting using conditional, qty;
+  if cardinality(waiting) > 1 then
+    execute format(
+      'with recursive sizes (messages, bytes) as (
+         select 0, 0
+         union all
+         select messages + 1, bytes + (select octet_length(concat(message, headers))
+                                       from pgmq.%I where msg_id = $1[messages + 1])
+         from sizes where bytes <= $2)
+       select greatest(max(messages), 1) from sizes where bytes <= $2', queued)
+      into taken using waiting, 131072;
+  end if;
+  return query execute format(
+    'with hidden as (
+       update pgmq.%I set vt = $1, read_ct = read_ct + 1 where msg_id = any($2)
+       returning msg_id, read_ct, enqueued_at, vt, message, headers)
+     select * from hidden order by msg_id', queued)
+    using now() + vt * interval '1 second', waiting[1 : taken];
 end $$;
 
 create function pgmq.pop(queue_name text) returns setof pgmq.message_record language plpgsql as $$

@@ -96,10 +96,11 @@ async fn check_large_messages(client: &TestClient) -> Result<()> {
         select pgmq.create('mail');
         create function take() returns setof pgmq.message_record language sql security definer
           as $$ select * from pgmq.read('mail', 600, 100, null) $$;
-        select pgmq.send('mail', to_jsonb(repeat('x', 1000000))) from generate_series(1, 9)";
+        select pgmq.send('mail', to_jsonb(repeat('x', bytes)))
+        from unnest(array[1000000, 10, 10, 300000]) bytes";
     client.query_rows(script).await?;
     // A retry gets the messages that its first attempt has hidden.
-    for (key, count) in [("first", 8), ("first", 8), ("second", 1)] {
+    for (key, count) in [("first", 1), ("first", 1), ("second", 2), ("third", 1)] {
         let request = client.request(Method::POST, "/rest/v1/rpc/take").json(&json!({}));
         let messages = request.header("idempotency-key", key).send().await?.ok()?.body;
         ensure!(messages.as_array().map(Vec::len) == Some(count), "{key} read");

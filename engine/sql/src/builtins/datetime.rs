@@ -60,7 +60,7 @@ fn measure_between(
     start: i64,
     subtract: fn(i64, i64) -> SqlResult<TimeInterval>,
 ) -> SqlResult<SqlValue> {
-    match add_infinities(find_infinity(end), -find_infinity(start))? {
+    match add_infinities(find_infinity(end), -find_infinity(start), "interval")? {
         0 => subtract(end, start).map(Interval),
         sign => Ok(Interval(TimeInterval::from_infinity(sign))),
     }
@@ -130,8 +130,21 @@ pub(super) fn read_zone(
             sqlstate::INVALID_PARAMETER_VALUE,
             "interval time zone \"{other}\" must be below 168 hours, without months or days"
         ),
-        Some(name) => WrittenZone::find(name.str()),
+        Some(name) => find_named_zone(context, name.str(), WrittenZone::find),
     }
+}
+
+/// Looks `name` up with `find`, unless it is a current abbreviation of the session's zone.
+pub(super) fn find_named_zone(
+    context: &CallContext<'_, '_>,
+    name: &str,
+    find: fn(&str) -> SqlResult<WrittenZone>,
+) -> SqlResult<WrittenZone> {
+    let zone = find(name)?;
+    if context.zone().is_utc() {
+        return Ok(zone);
+    }
+    Ok(zone.adapt_to_session(name, context.zone(), context.session.host.now_micros()))
 }
 
 /// `timezone([zone,] value)`, which implements `AT TIME ZONE` and `AT LOCAL`.

@@ -1,7 +1,7 @@
 //! The fields of dates, times and intervals: extracting, truncating and rounding them, and building
 //! values from them.
 
-use super::datetime::read_zone;
+use super::datetime::{find_named_zone, read_zone};
 use super::{CallContext, FunctionRegistry};
 use crate::SqlValue::{self, *};
 use crate::value::calendar::{
@@ -259,7 +259,10 @@ fn register_constructors(r: &mut FunctionRegistry) {
         "make_timestamptz",
         "year: int4, month: int4, mday: int4, hour: int4, min: int4, sec: float8, \
          timezone: text -> timestamptz",
-        |_, a| WrittenZone::find_iso(a[6].str())?.to_utc(make_timestamp(a)?).map(TimestampTz),
+        |c, a| {
+            let zone = find_named_zone(c, a[6].str(), WrittenZone::find_iso)?;
+            zone.to_utc(make_timestamp(a)?).map(TimestampTz)
+        },
     );
     r.add(
         "make_interval",

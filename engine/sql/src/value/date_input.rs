@@ -10,7 +10,7 @@ use super::time_tokens::{
     TimeInputResult, TimeToken, join_clock, parse_clock, parse_field, split_fraction, split_tokens,
 };
 use super::zone_names::{WrittenZone, parse_iso_offset};
-use crate::{SqlResult, SqlValue};
+use crate::{SessionZone, SqlResult, SqlValue};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum DateWord {
@@ -68,6 +68,8 @@ struct DateTimeFields {
     micros: Option<i128>,
     meridiem: Option<i64>,
     zone: Option<WrittenZone>,
+    /// The word that names the zone, unless that is UTC.
+    abbreviation: Option<String>,
     daylight_saving: Option<()>,
     /// The prefix that applies to the next token.
     prefix: Option<DateWord>,
@@ -197,7 +199,12 @@ impl DateTimeFields {
                 set_once(&mut self.micros, 0)?;
                 set_once(&mut self.zone, WrittenZone::Fixed(0))
             }
-            None => set_once(&mut self.zone, WrittenZone::find(word).map_err(|_| Syntax)?),
+            None => {
+                if !matches!(word, "z" | "utc") {
+                    self.abbreviation = Some(word.to_owned());
+                }
+                set_once(&mut self.zone, WrittenZone::find(word).map_err(|_| Syntax)?)
+            }
         }
     }
 
@@ -262,7 +269,8 @@ impl DateTimeFields {
             (Some(WrittenZone::Fixed(east)), Some(())) => Some(WrittenZone::Fixed(east + HOUR)),
             _ => return Err(Syntax),
         };
-        Ok(DateTimeInput { days, micros, has_time: self.micros.is_some(), zone })
+        let abbreviation = if self.daylight_saving.is_none() { self.abbreviation } else { None };
+        Ok(DateTimeInput { days, micros, has_time: self.micros.is_some(), zone, abbreviation })
     }
 }
 
@@ -272,6 +280,8 @@ pub(crate) struct DateTimeInput {
     pub(crate) micros: i64,
     has_time: bool,
     zone: Option<WrittenZone>,
+    /// The word that names the zone, unless that is UTC.
+    abbreviation: Option<String>,
 }
 
 impl DateTimeInput {
@@ -287,7 +297,13 @@ impl DateTimeInput {
                 return if input.days.is_some() { Ok(input) } else { Err(Syntax.describe(text)) };
             }
         };
-        Ok(Self { days: Some(days), micros: 0, has_time: false, zone: Some(WrittenZone::Fixed(0)) })
+        Ok(Self {
+            days: Some(days),
+            micros: 0,
+            has_time: false,
+            abbreviation: None,
+            zone: Some(WrittenZone::Fixed(0)),
+        })
     }
 
     /// Parses input that must have a time.
@@ -322,6 +338,18 @@ impl DateTimeInput {
     /// Whether the input has neither a zone nor an offset.
     pub(crate) fn is_local(&self) -> bool {
         self.zone.is_none()
+    }
+
+    /// Whether [`Self::to_instant`] can depend on the session's zone.
+    pub(crate) fn depends_on_session(&self) -> bool {
+        self.is_local() || self.abbreviation.is_some()
+    }
+
+    pub(crate) fn to_instant(&self, session: &SessionZone) -> SqlResult<i64> {
+        let local = self.to_local()?;
+        let Some(zone) = self.zone.clone() else { return session.to_utc(local) };
+        let name = self.abbreviation.as_deref().unwrap_or_default();
+        zone.adapt_to_session(name, session, local).to_utc(local)
     }
 
     pub(crate) fn to_date(&self) -> i64 {

@@ -55,7 +55,7 @@ impl TimeInterval {
 
     /// `self + other * times`.
     pub(crate) fn add(self, other: Self, times: i64) -> SqlResult<Self> {
-        match add_infinities(self.find_infinity(), other.find_infinity() * times)? {
+        match add_infinities(self.find_infinity(), other.find_infinity() * times, "interval")? {
             0 => Self::new(
                 i64::from(self.months) + i64::from(other.months) * times,
                 i64::from(self.days) + i64::from(other.days) * times,

@@ -29,9 +29,12 @@ pub(crate) fn find_infinity(value: i64) -> i64 {
     value / INFINITY
 }
 
-/// The sign of an infinite sum, or 0, from those of its terms.
-pub(crate) fn add_infinities(a: i64, b: i64) -> SqlResult<i64> {
-    if a * b < 0 { Err(out_of_range()) } else { Ok((a + b).signum()) }
+/// The sign of an infinite sum, or 0, from those of its terms. `kind` names its type.
+pub(crate) fn add_infinities(a: i64, b: i64, kind: &str) -> SqlResult<i64> {
+    if a * b < 0 {
+        bail!(sqlstate::DATETIME_FIELD_OVERFLOW, "{kind} out of range");
+    }
+    Ok((a + b).signum())
 }
 
 /// Converts a date or timestamp, unless it is infinite.
@@ -87,7 +90,7 @@ pub(crate) fn round_timestamp(value: SqlValue, digits: u32) -> SqlResult<SqlValu
 }
 
 pub(crate) fn add_interval(timestamp: i64, interval: TimeInterval) -> SqlResult<i64> {
-    let infinity = add_infinities(find_infinity(timestamp), interval.find_infinity())?;
+    let infinity = add_infinities(find_infinity(timestamp), interval.find_infinity(), "timestamp")?;
     if infinity != 0 {
         return Ok(infinity * INFINITY);
     }

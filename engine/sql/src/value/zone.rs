@@ -58,7 +58,9 @@ impl SqlType {
 /// Whether the value of a literal of type `target` can depend on the session's time zone.
 pub(crate) fn is_local_literal(text: &str, target: &SqlType) -> bool {
     match target.base() {
-        SqlType::TimestampTz => DateTimeInput::parse_date(text).is_ok_and(|it| it.is_local()),
+        SqlType::TimestampTz => {
+            DateTimeInput::parse_date(text).is_ok_and(|it| it.depends_on_session())
+        }
         SqlType::Structured(StructuredType::TimeTz) => {
             DateTimeInput::parse_time(text).is_ok_and(|it| it.is_local())
         }
@@ -179,8 +181,7 @@ impl SessionZone {
         }
         Ok(Cow::Owned(match target.base() {
             SqlType::TimestampTz => {
-                let local = SqlValue::parse(text, &SqlType::Timestamp)?.int();
-                format_timestamp(self.to_utc(local)?, 'T', "Z")
+                format_timestamp(DateTimeInput::parse_date(text)?.to_instant(self)?, 'T', "Z")
             }
             SqlType::Structured(StructuredType::TimeTz) => refuse!(
                 format!("a timetz without an offset in the time zone {}", self.name()),

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
-use super::time::{HOUR, MINUTE, SECOND, add_interval, check_timestamp, map_finite};
+use super::time::{DAY, HOUR, MINUTE, SECOND, add_interval, check_timestamp, map_finite};
 use super::time_tokens::{TIME_INPUT_BYTES_MAX, TimeInputError, TimeInputResult, parse_field};
 use crate::{SessionZone, SqlResult, TimeInterval, sqlstate};
 
@@ -111,6 +111,19 @@ impl WrittenZone {
                 "invalid numeric time zone \"{name}\": expected -15:59 to +15:59, with a sign"
             )),
         }
+    }
+
+    /// Gives the abbreviation `name` the meaning that it has in the session's zone around `micros`,
+    /// if any. `IST` is Israel's by default, but India's in `Asia/Kolkata`.
+    pub(crate) fn adapt_to_session(self, name: &str, session: &SessionZone, micros: i64) -> Self {
+        if !matches!(self, Self::Fixed(_)) || !name.starts_with(char::is_alphabetic) {
+            return self;
+        }
+        let seasons = [0_i64, -120, 120].map(|days| micros.saturating_add(days * DAY));
+        let used = seasons
+            .into_iter()
+            .find(|at| session.find_abbreviation(*at).eq_ignore_ascii_case(name));
+        used.map_or(self, |at| Self::Fixed(session.find_offset(at)))
     }
 
     /// The offset of a time without a date, unless it depends on the date.

@@ -33,6 +33,7 @@ pub(super) struct TemplateValues {
     fraction_digits: Option<u32>,
     offset_sign: Option<i64>,
     zone: Option<WrittenZone>,
+    abbreviation: String,
 }
 
 fn reject(reason: &str) -> SqlError {
@@ -151,7 +152,9 @@ impl TemplateValues {
                 let [hours, minutes] = [ZoneHour, ZoneMinute].map(|it| self.find(it).unwrap_or(0));
                 WrittenZone::Fixed(sign * build_offset([hours, minutes, 0])?).to_utc(local)?
             }
-            (None, Some(zone)) => zone.to_utc(local)?,
+            (None, Some(zone)) => {
+                zone.clone().adapt_to_session(&self.abbreviation, session, local).to_utc(local)?
+            }
             (None, None) => session.to_utc(local)?,
         };
         let digits = self.fraction_digits.unwrap_or(6);
@@ -237,6 +240,7 @@ impl TemplateReader<'_> {
             for length in (1..=ABBREVIATION_BYTES_MAX).rev() {
                 if let Some(zone) = self.rest.get(..length).and_then(WrittenZone::find_abbreviation)
                 {
+                    self.values.abbreviation = self.rest[..length].to_string();
                     self.rest = &self.rest[length..];
                     self.values.zone = Some(zone);
                     return Ok(());

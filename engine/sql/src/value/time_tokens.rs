@@ -157,7 +157,7 @@ pub(super) fn split_fraction(text: &str) -> TimeInputResult<(&str, f64)> {
     }
 }
 
-/// The microseconds of `[hours, minutes, seconds]` and a fraction of a second. Empty parts are zero.
+/// Converts `[hours, minutes, seconds]` and a fraction to microseconds. Empty parts are zero.
 pub(super) fn join_clock(parts: [&str; 3], fraction: f64) -> TimeInputResult<i128> {
     let [hours, minutes, seconds] =
         parts.map(|part| if part.is_empty() { Ok(0) } else { parse_digits::<i64>(part) });

@@ -81,7 +81,7 @@ struct SpellingEvidence {
     null_words: Vec<Option<String>>,
 }
 
-/// Examines a file, whose text from an offset on `open` returns. `id_field` is the header of the key.
+/// Examines a file, whose text from an offset on `open` returns. `id_field` is the key's header.
 /// Returns `None` if the target is no SQL table, or the file has documents instead of rows.
 ///
 /// # Errors

@@ -290,7 +290,7 @@ impl Decider {
 }
 
 impl Overlay {
-    /// The maximum size of a command's SQL results. Only large writes can exceed the ordinary limit.
+    /// The maximum size of a command's SQL results. Only large writes exceed the ordinary limit.
     /// They commit one at a time, which bounds the results in the unapplied log.
     pub(super) fn result_bytes_max(&self) -> usize {
         self.detached.as_ref().map_or(WRITE_RESULT_BYTES_MAX, |state| state.result_bytes_max)

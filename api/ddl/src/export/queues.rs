@@ -8,7 +8,7 @@ use crate::model::extensions::QUEUE_EXTENSION;
 /// The subqueries of `read` and `pop` in `queues.sql`, each with its locking form. PostgreSQL can
 /// run the subquery of an `IN` repeatedly, which would take more messages than its limit.
 const LOCKING_FORMS: [(&str, &str); 3] = [
-    ("order by msg_id limit $3)", "order by msg_id limit $3 for update skip locked)"),
+    ("%s order by msg_id limit $2)", "%s order by msg_id limit $2 for update skip locked)"),
     // The form of `read` in earlier versions.
     (
         "in (select msg_id from pgmq.%1$I

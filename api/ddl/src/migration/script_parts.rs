@@ -1,8 +1,8 @@
 //! Divides a script of any size into parts that each run as a migration, in bounded memory.
 //!
 //! A part ends between statements, or between the rows of a long `INSERT` or `COPY`. It starts with
-//! the session settings of earlier parts. Each piece of an `INSERT` needs the clauses after its last
-//! row, so a script is read twice: for its [`ScriptSummary`], and then for its parts.
+//! the session settings of earlier parts. Each piece of an `INSERT` needs the clauses after its
+//! last row, so a script is read twice: for its [`ScriptSummary`], and then for its parts.
 
 use aerodb_sql::{SourcePosition, SqlError, SqlResult, sqlstate};
 

@@ -1,4 +1,4 @@
-//! The privileges that were revoked from `service_role`. It needs no grant on views and in `public`,
+//! The privileges revoked from `service_role`. It needs no grant on views and in `public`,
 //! so the model records what it lacks instead of what it holds.
 
 use super::DefinitionModel;

@@ -345,7 +345,9 @@ impl SqlSession<'_> {
                 if returned.is_null() {
                     return Ok(false);
                 }
-                write.new = write.new.as_ref().map(|_| returned.items().to_vec());
+                if write.new.is_some() {
+                    write.new = Some(generated::clear_generated(write.table, &returned));
+                }
             }
         }
         Ok(true)

@@ -18,6 +18,15 @@ fn list_generated(table: &SqlTable) -> impl Iterator<Item = (usize, &ProgramSynt
     generated.filter_map(|(at, _)| Some((at, table.sources[at].as_ref()?)))
 }
 
+/// The row that a BEFORE trigger has returned, without what it has assigned to generated columns.
+pub(super) fn clear_generated(table: &SqlTable, returned: &SqlValue) -> Vec<SqlValue> {
+    let mut row = returned.items().to_vec();
+    for (at, _) in list_generated(table) {
+        row[at] = SqlValue::Null;
+    }
+    row
+}
+
 fn can_change_updated_row(trigger: &SqlTrigger) -> bool {
     let syntax = &trigger.syntax;
     syntax.is_before && syntax.firing.is_per_row && trigger.fires_on(RowOperation::Update)

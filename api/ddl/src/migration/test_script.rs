@@ -162,6 +162,11 @@ fn read_extension(mut cursor: StatementCursor<'_>) -> Option<String> {
     cursor.read_name().ok()
 }
 
+fn sets_search_path(mut cursor: StatementCursor<'_>) -> bool {
+    cursor.eat_any(&["set local", "set session", "set"]).is_some()
+        && cursor.read_name().is_ok_and(|name| name == "search_path")
+}
+
 fn calls_installer(statement: &str) -> bool {
     let calls = aerodb_sql::CodeFacts::of_script(statement).calls;
     calls
@@ -213,7 +218,7 @@ fn read_action(
         StatementKind::Commit => TestAction::Commit,
         StatementKind::Rollback => TestAction::Rollback,
         // The settings of `psql` sessions only affect its output and its search for pgTAP.
-        _ if cursor.is_at("set") && names().any(|it| it == "search_path") => return Ok(None),
+        _ if sets_search_path(cursor) => return Ok(None),
         StatementKind::Definition => TestAction::Define(sql),
         StatementKind::Data => match find_block_body(&sql) {
             Some(range) => {

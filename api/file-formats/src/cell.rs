@@ -6,8 +6,9 @@
 //! | missing | nothing |
 //! | number, `true`, `false`, `null` | the same as in JSON, without quotes |
 //! | array, object | JSON, in quotes |
-//! | text | as it is; in quotes where CSV needs them, and where it would be one of the above without |
-//! | text that is JSON of an array or object itself | that text as a string of JSON, in quotes: `"""[1]"""` |
+//! | text | as it is; in quotes where CSV needs them, and where it would be one of the above
+//! without | | text that is JSON of an array or object itself | that text as a string of JSON, in
+//! quotes: `"""[1]"""` |
 //!
 //! So quotes tell a text from what it looks like, and programs that know nothing of this rule read
 //! the rows as well.

@@ -9,8 +9,8 @@ use crate::catalog::sql::MappedTable;
 use crate::query::sql;
 
 impl OverlayHost<'_, '_> {
-    /// The ID of a row with the `numeric` key of `values`, other than the row `own_id`. It is `None`
-    /// for a table with any other key.
+    /// The ID of a row with the `numeric` key of `values`, other than the row `own_id`. It is
+    /// `None` for a table with any other key.
     pub(super) fn find_equal_decimal_key(
         &self,
         table: &MappedTable,

@@ -8,7 +8,7 @@ use aerodb_proto::Collection;
 use super::CatalogDerivation;
 use super::differences::{TableDifferences, join_maps};
 use super::names::hash_bytes;
-use super::records::{describe_native, describe_table};
+use super::records::{describe_definitions, describe_native, describe_table};
 use crate::model::{DefinitionModel, ModelTable};
 use crate::syntax::names::ObjectKey;
 
@@ -45,6 +45,21 @@ pub(crate) fn list_collections(
     }
     separate_ids(&mut collections);
     collections
+}
+
+impl CatalogDerivation {
+    /// Whether its compiled form is also that of `model`, as after a plan has been stored.
+    pub(crate) fn has_compiled(&self, model: &DefinitionModel) -> bool {
+        let Some(differences) = TableDifferences::find(&self.model, model) else { return false };
+        let is_same = |key: &ObjectKey| {
+            let wanted = model.tables.get(key).map(|table| describe_collection(model, key, table));
+            wanted.as_ref() == self.tables.get(key).map(|known| &known.collection)
+        };
+        let mut native = model.native_collections.keys();
+        differences.stale.into_iter().all(is_same)
+            && native.all(|name| describe_native(model, name) == describe_native(&self.model, name))
+            && describe_definitions(model) == describe_definitions(&self.model)
+    }
 }
 
 pub(super) fn describe_collection(

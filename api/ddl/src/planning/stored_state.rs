@@ -161,7 +161,10 @@ impl Deref for StoredState<'_> {
 
 impl DefinitionReader {
     fn into_derivation(mut self) -> Result<CatalogDerivation, DefinitionError> {
-        let compiled = self.compile()?.clone();
+        let compiled = match self.earlier.clone() {
+            Some(earlier) if earlier.has_compiled(&self.model) => earlier.compiled.clone(),
+            _ => self.compile()?.clone(),
+        };
         Ok(CatalogDerivation::new(self.model, compiled, self.earlier.as_deref()))
     }
 }

@@ -20,7 +20,8 @@ pub type CollectionOrigins = BTreeMap<String, String>;
 /// name of a table that is dropped, because a plan has one change for each name.
 pub(super) fn list_renamed(old: &StoredState<'_>, model: &DefinitionModel) -> CollectionOrigins {
     let renamed = model.tables.iter().filter_map(|(key, table)| {
-        Some((model.name_collection(key), old.model.name_collection(table.stored_key.as_ref()?)))
+        let stored_key = table.stored_key.as_ref()?;
+        Some((table.name_collection(key), old.model.name_collection(stored_key)))
     });
     let origins: CollectionOrigins = renamed.collect();
     let displaces =

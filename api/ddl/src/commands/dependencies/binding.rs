@@ -92,7 +92,7 @@ impl Definition {
 fn can_name(source: &str, name: &str) -> bool {
     // Quotes and backslashes are written with escapes.
     let plain = name.split(['"', '\'', '\\']).max_by_key(|part| part.len()).unwrap_or_default();
-    if !source.to_ascii_lowercase().contains(&plain.to_ascii_lowercase()) {
+    if !contains_ignoring_case(source.as_bytes(), plain.as_bytes()) {
         return false;
     }
     let tokens = tokenize(source);
@@ -106,6 +106,13 @@ fn can_name(source: &str, name: &str) -> bool {
         TokenKind::Literal => contains_word(&token.text.to_lowercase(), &lowercase),
         TokenKind::Symbol => false,
     })
+}
+
+fn contains_ignoring_case(text: &[u8], part: &[u8]) -> bool {
+    let Some(first) = part.first() else { return true };
+    let mut starts =
+        memchr::memchr2_iter(first.to_ascii_lowercase(), first.to_ascii_uppercase(), text);
+    starts.any(|at| text.get(at..at + part.len()).is_some_and(|it| it.eq_ignore_ascii_case(part)))
 }
 
 fn contains_word(text: &str, word: &str) -> bool {
@@ -123,9 +130,11 @@ fn can_imply_columns(source: &str) -> bool {
     let has_star = source.contains('*')
         && tokenize(source).windows(2).any(|pair| pair[1].is("*") && starts_item(&pair[0]));
     // `TABLE name` is short for a query with `*`.
-    let has_table_query = can_name(source, "table")
+    let has_table_query = contains_ignoring_case(source.as_bytes(), b"table")
         && tokenize(source).windows(2).any(|pair| pair[0].is("table") && pair[1].name().is_some());
-    has_star || has_table_query || can_name(source, "natural")
+    has_star
+        || has_table_query
+        || (contains_ignoring_case(source.as_bytes(), b"natural") && can_name(source, "natural"))
 }
 
 impl DefinitionReader {

@@ -109,7 +109,11 @@ impl StartedBuilds {
 /// that would have undone it stopped during the validation.
 pub(super) fn list_unenforced(view: &StateView) -> Vec<proto::SqlNotice> {
     let tables = view.collections().into_iter().filter(|it| it.sql_table.is_some());
-    let failures = tables.filter_map(|collection| is_building(&collection).err());
+    let suspects = tables.filter(|table| {
+        table.next_schema.is_some()
+            || table.indexes.iter().any(|it| it.state() == IndexState::Failed)
+    });
+    let failures = suspects.filter_map(|collection| is_building(&collection).err());
     let warn = |problem: Problem| proto::SqlNotice {
         level: "warning".to_owned(),
         message: format!(

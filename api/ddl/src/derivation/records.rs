@@ -370,8 +370,12 @@ fn substitute_value(expression: &str, column: &str) -> String {
     let (mut substituted, mut copied) = (String::new(), 0);
     let tokens = tokenize(expression);
     for (at, token) in tokens.iter().enumerate().filter(|(_, token)| token.is("value")) {
-        // A field or a type can have the same name.
-        if matches!(&tokens[..at], [.., a, b] if b.is(".") || a.is(":") && b.is(":")) {
+        // A field, type, function or parameter can have the same name.
+        if matches!(&tokens[..at], [.., a, b] if b.is(".") || b.is("as") || a.is(":") && b.is(":"))
+            || tokens
+                .get(at + 1)
+                .is_some_and(|next| next.is("(") || expression[next.offset..].starts_with("=>"))
+        {
             continue;
         }
         substituted.push_str(&expression[copied..token.offset]);

@@ -222,14 +222,23 @@ fn read_action(
         StatementKind::Definition => TestAction::Define(sql),
         StatementKind::Data => match find_block_body(&sql) {
             Some(range) => {
-                let body = tokenize(&sql[range.clone()]);
-                let words = ["select", "insert", "update", "delete", "execute", "assert", "if"];
-                let has_queries = body.iter().any(|token| words.iter().any(|word| token.is(word)));
-                TestAction::RunBlock { body: sql[range].to_owned(), has_queries }
+                let body = &sql[range];
+                let outline = aerodb_sql::StatementOutline::parse_block(body).ok();
+                let has_queries = outline.is_none_or(|block| has_queries(&block, body));
+                TestAction::RunBlock { body: body.to_owned(), has_queries }
             }
             None => TestAction::Run(sql),
         },
     }))
+}
+
+/// Whether a statement of the block `body` does more than call functions with `PERFORM`.
+fn has_queries(statement: &aerodb_sql::StatementOutline, body: &str) -> bool {
+    let tokens = tokenize(body.get(statement.bytes.clone()).unwrap_or_default());
+    statement.is_conditional
+        || statement.facts.relations().next().is_some()
+        || TokenCursor(&tokens).eat_any(&["select", "with", "call", "execute", "assert"])
+        || statement.lists.iter().flatten().any(|inner| has_queries(inner, body))
 }
 
 /// Reads a `SET` or `RESET` of the role or of a custom setting, and returns the call for it.

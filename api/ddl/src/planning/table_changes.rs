@@ -92,7 +92,8 @@ impl<'c> TableComparison<'c> {
         };
         if let Some(successor) = self.find_new_name(name).filter(|_| origin.is_none()) {
             // A table whose rows are set aside keeps what the native API has added to it.
-            if successor.ends_with(FORMER_TABLE) {
+            let former = (key.0.clone(), FORMER_TABLE.to_owned());
+            if *successor == self.model.name_collection(&former) {
                 (change.before, change.is_recreated) = (self.describe_stored(name), true);
             }
             return Some(change);

@@ -445,9 +445,10 @@ pub(crate) const FUNCTION_SCHEMA: &str = "pg_constraints";
 
 /// Whether the source of a function or a trigger is a generated one.
 pub(crate) fn is_generated(source: &str) -> bool {
+    let find_function = || aerodb_sql::SqlStatement::parse(source).ok()?.trigger_function();
     source.starts_with(&format!("create function {FUNCTION_SCHEMA}."))
         || source.starts_with("create trigger \"!")
-            && source.contains(&format!(" execute function {FUNCTION_SCHEMA}."))
+            && find_function().is_some_and(|function| function.schema == FUNCTION_SCHEMA)
 }
 
 /// The statement that sets the option.

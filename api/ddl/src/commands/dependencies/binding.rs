@@ -98,12 +98,15 @@ fn can_name(source: &str, name: &str) -> bool {
     let tokens = tokenize(source);
     let lowercase = plain.to_lowercase();
     tokens.iter().enumerate().any(|(index, token)| match token.kind {
-        TokenKind::Quoted => token.text == name,
+        TokenKind::Quoted => token.text == name || has_code_escape(&token.text),
         // The tokenizer keeps `a%b` together, for the placeholders of `format`.
         TokenKind::Word => token.text.split('%').any(|word| word == lowercase),
         // A string after `AS` is the body of a function, which has no dependencies.
         TokenKind::Literal if index > 0 && tokens[index - 1].is("as") => false,
-        TokenKind::Literal => contains_word(&token.text.to_lowercase(), &lowercase),
+        TokenKind::Literal => {
+            contains_word(&token.text.to_lowercase(), &lowercase)
+                || has_code_escape(&source[token.offset..token.end])
+        }
         TokenKind::Symbol => false,
     })
 }
@@ -113,6 +116,13 @@ fn contains_ignoring_case(text: &[u8], part: &[u8]) -> bool {
     let mut starts =
         memchr::memchr2_iter(first.to_ascii_lowercase(), first.to_ascii_uppercase(), text);
     starts.any(|at| text.get(at..at + part.len()).is_some_and(|it| it.eq_ignore_ascii_case(part)))
+}
+
+/// Whether `source` may spell a character by its code, as in `E'\x61'`.
+fn has_code_escape(source: &str) -> bool {
+    let starts_code =
+        |first: char| first.is_ascii_digit() || matches!(first, 'x' | 'u' | 'U' | '+');
+    source.split('\\').skip(1).any(|rest| rest.starts_with(starts_code))
 }
 
 fn contains_word(text: &str, word: &str) -> bool {

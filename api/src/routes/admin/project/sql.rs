@@ -219,8 +219,16 @@ impl SqlPlanner<'_> {
             let danger = "turns aerodb.postgres_rules off".to_owned();
             dangers.entry(DEFINITIONS_FILE).or_default().push(danger);
         }
-        // The sequences of columns are not in `source`, and go with their tables.
-        for it in current.sequences.iter().filter(|it| contains_word(&current.source, &it.name)) {
+        // The sequences of columns go with their tables.
+        let is_standalone = |sequence: &&aerodb_proto::SqlSequence| match &current.declaration {
+            Some(declaration) => {
+                let mut names = declaration.sequences.iter().filter_map(|it| it.name.as_ref());
+                names.any(|it| it.schema == sequence.schema && it.name == sequence.name)
+            }
+            // Before feature level 10, only the source lists them.
+            None => contains_word(&current.source, &sequence.name),
+        };
+        for it in current.sequences.iter().filter(is_standalone) {
             let name = format!("{}.{}", it.schema, it.name);
             if new.sequence(&name).is_some() {
                 continue;

@@ -92,7 +92,7 @@ impl Definition {
 fn can_name(source: &str, name: &str) -> bool {
     // Quotes and backslashes are written with escapes.
     let plain = name.split(['"', '\'', '\\']).max_by_key(|part| part.len()).unwrap_or_default();
-    if !contains_ignoring_case(source.as_bytes(), plain.as_bytes()) {
+    if !contains_ignoring_case(source.as_bytes(), plain.as_bytes()) && !has_code_escape(source) {
         return false;
     }
     let tokens = tokenize(source);

@@ -104,18 +104,16 @@ impl<'t> StatementCursor<'t> {
     /// Reads a name that can contain line breaks and tabs, such as that of a policy.
     pub(crate) fn read_label(&mut self) -> SqlResult<String> {
         let is_unprintable = |it: char| it.is_control() && !it.is_ascii_whitespace();
-        if self.is_at("u &")
-            || self
-                .tokens
-                .0
-                .first()
-                .and_then(SqlToken::name)
-                .is_some_and(|name| name.contains(is_unprintable))
+        if self.is_at("u &") {
+            return Err(
+                self.locate(refuse("a name with escapes", "Write the characters themselves."))
+            );
+        }
+        if let Some(name) = self.tokens.0.first().and_then(SqlToken::name)
+            && name.contains(is_unprintable)
         {
-            return Err(self.locate(refuse(
-                "a name with escapes or control characters",
-                "Use printable characters.",
-            )));
+            let what = format!("a control character in the name \"{}\"", truncate_name(name, 0));
+            return Err(self.locate(refuse(what.as_str(), "Use printable characters.")));
         }
         let is_valid = |token: &&SqlToken| match token.kind {
             TokenKind::Word => token.text.starts_with(|it: char| it.is_alphabetic() || it == '_'),

@@ -49,7 +49,8 @@ impl DefinitionReader {
             Some(_) => self.add_foreign_key(cursor, key, (name, column))?,
             None => return Err(cursor.refuse_next("Remove this clause.")),
         }
-        let (timing, table) = (read_timing(cursor)?, self.edit_table(key, USE_COLLECTION_API)?);
+        let timing = read_timing(cursor)?;
+        let table = self.edit_table(key, USE_COLLECTION_API)?;
         let table = &mut **table;
         match (kind, table.indexes.last_mut(), table.foreign_keys.last_mut()) {
             (Some("unique" | "exclude"), Some(index), _) => index.timing = timing,

@@ -82,7 +82,8 @@ impl MigrationPlanner<'_, '_> {
         let verb = cursor.eat_any(&["insert into", "update", "delete from"]);
         let own =
             verb.and_then(|_| cursor.read_key().ok()).filter(|it| model.tables.contains_key(it));
-        let (own, inputs) = (own.as_ref().map(|key| model.name_collection(key)), &mut *self.inputs);
+        let own = own.as_ref().map(|key| model.name_collection(key));
+        let inputs = &mut *self.inputs;
         if verb != Some("insert into")
             && own.as_ref().is_some_and(|it| !inputs.populated.contains(it))
         {

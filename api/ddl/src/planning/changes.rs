@@ -423,7 +423,8 @@ fn review_notes(
         return Err(attribute(note.place.parse().ok())(error));
     }
     for (table, note, _) in list_changed_notes(old, new).into_iter().filter(|it| !it.2) {
-        let (subject, text) = (describe_subject(&table, note), &note.text);
+        let subject = describe_subject(&table, note);
+        let text = &note.text;
         if note.kind == NoteKind::Missing {
             reader.notify("warning", format!("{subject} is not built: {text}; {}", note.advice));
         } else {

@@ -39,6 +39,7 @@ impl QueryBinder<'_> {
         let indexes = table.definition.indexes.iter().enumerate();
         let indexes = indexes.filter(|(_, it)| it.kind != IndexKind::Plain && is_meant(&it.name));
         let searches = table.key_searches.iter().enumerate().filter(|(_, it)| is_meant(&it.name));
+        // PostgreSQL refuses this too, because several rows can conflict with the new one.
         if conflict.update.is_some() && searches.clone().any(|(_, it)| it.is_exclusion) {
             bail!(
                 sqlstate::WRONG_OBJECT_TYPE,

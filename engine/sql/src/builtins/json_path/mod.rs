@@ -419,7 +419,8 @@ impl PathRun<'_, '_, '_> {
             PathPredicate::IsUnknown(inner) => Some(self.test(inner, scope)?.is_none()),
             // Three-valued logic: true decides an OR, and false decides an AND.
             PathPredicate::Combine(is_or, sides) => {
-                let (left, decisive) = (with_stack(|| self.test(&sides[0], scope))?, Some(*is_or));
+                let left = with_stack(|| self.test(&sides[0], scope))?;
+                let decisive = Some(*is_or);
                 if left == decisive {
                     return Ok(left);
                 }

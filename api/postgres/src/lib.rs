@@ -1,0 +1,1 @@
+//! Serves connections that use PostgreSQL's wire protocol.

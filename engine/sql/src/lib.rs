@@ -63,6 +63,7 @@ pub use regex::translate_regex;
 pub use run::condition::RowCondition;
 pub use run::dynamic::BlockQuery;
 pub use run::scalar::ScalarExpression;
+pub use run::stream::ResultSink;
 pub use run::write::typed_rows::{OpenStatement, RowConflict, RowWrite};
 pub use session::{QueryResult, SqlSession, contain_panics, is_panic_contained};
 pub use session_state::SessionState;

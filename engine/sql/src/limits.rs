@@ -1,7 +1,10 @@
 //! Limits, and the meter that enforces them. Work is counted, never timed, so a call meets the
-//! same limit on every machine.
+//! same limit on every machine. The exception is a [timed](SqlLimits::timed) read, which runs until
+//! its host interrupts it.
 
-use crate::{MemoryLease, QueryProfile, ScanPath, SessionZone, SqlError, SqlResult, SqlValue};
+use crate::{
+    MemoryLease, QueryProfile, ScanPath, SessionZone, SqlError, SqlResult, SqlValue, sqlstate,
+};
 
 /// The size of one script.
 pub(crate) const SCRIPT_BYTES_MAX: usize = 4 << 20;
@@ -64,6 +67,8 @@ pub(crate) const PAGE_ROWS_MAX: usize = 256;
 pub(crate) const INTERRUPT_INTERVAL_STEPS: u64 = 50_000;
 /// Bytes that count as one step when they are read or written.
 pub(crate) const BYTES_PER_STEP: usize = 16;
+/// The most steps that a sort costs for each byte of its rows. A sort cannot be interrupted.
+const SORT_STEPS_PER_BYTE_MAX: u64 = 2;
 /// Values above this size count as memory until their statement ends.
 const TRANSIENT_BYTES_MAX: usize = 4_096;
 /// Free stack below which a new segment is allocated. It covers the recursion over values and
@@ -108,6 +113,9 @@ pub struct SqlLimits {
     pub memory_bytes_max: usize,
     /// Nested function and trigger calls.
     pub call_depth_max: usize,
+    /// Whether the host enforces a deadline. `steps_max` then limits only the work between two
+    /// checks of that deadline, so that no single operation can run far beyond it.
+    pub is_timed: bool,
 }
 
 impl SqlLimits {
@@ -119,6 +127,7 @@ impl SqlLimits {
         written_rows_max: 2_000,
         memory_bytes_max: 16 << 20,
         call_depth_max: 64,
+        is_timed: false,
     };
     /// For calls that can write, and run on a snapshot while other writes continue.
     pub const DETACHED: Self =
@@ -133,7 +142,20 @@ impl SqlLimits {
         written_rows_max: 0,
         memory_bytes_max: 64 << 20,
         call_depth_max: 64,
+        is_timed: false,
     };
+
+    /// For reads that are limited only by memory and by [`crate::SqlHost::check_interrupt`].
+    pub fn timed(memory_bytes_max: usize) -> Self {
+        let sort_steps = (memory_bytes_max as u64).saturating_mul(SORT_STEPS_PER_BYTE_MAX);
+        Self {
+            steps_max: sort_steps.max(Self::READING.steps_max),
+            read_rows_max: u64::MAX,
+            memory_bytes_max,
+            is_timed: true,
+            ..Self::READING
+        }
+    }
 }
 
 /// Counts the work of one call against its limits.
@@ -143,6 +165,8 @@ pub struct SqlMeter {
     /// The session's time zone. It is here because every conversion receives the meter.
     pub(crate) zone: SessionZone,
     steps: u64,
+    /// The step count beyond which the call fails.
+    last_step: u64,
     read_rows: u64,
     written_rows: u64,
     /// Memory that is released when the running statement ends.
@@ -165,6 +189,7 @@ impl SqlMeter {
             limits,
             zone: SessionZone::default(),
             steps: 0,
+            last_step: limits.steps_max,
             read_rows: 0,
             written_rows: 0,
             statement_bytes: 0,
@@ -199,19 +224,27 @@ impl SqlMeter {
 
     /// The steps that are left.
     pub fn remaining_steps(&self) -> u64 {
-        self.limits.steps_max.saturating_sub(self.steps)
+        self.last_step.saturating_sub(self.steps)
+    }
+
+    /// Gives a timed call its whole step limit again, when its deadline is checked.
+    pub(crate) fn renew_steps(&mut self) {
+        if self.limits.is_timed {
+            self.last_step = self.steps.saturating_add(self.limits.steps_max);
+        }
     }
 
     /// Raises the step limit by up to `steps`, but not above `ceiling`. Returns the increase.
     pub fn raise_step_limit(&mut self, steps: u64, ceiling: u64) -> u64 {
         let increase = steps.min(ceiling.saturating_sub(self.limits.steps_max));
         self.limits.steps_max += increase;
+        self.last_step += increase;
         increase
     }
 
     /// Raises the limits on the rows that are read and written.
     pub fn raise_row_limits(&mut self, read_rows: u64, written_rows: u64) {
-        self.limits.read_rows_max += read_rows;
+        self.limits.read_rows_max = self.limits.read_rows_max.saturating_add(read_rows);
         self.limits.written_rows_max += written_rows;
     }
 
@@ -219,10 +252,15 @@ impl SqlMeter {
     #[inline]
     pub fn spend(&mut self, steps: usize) -> SqlResult<()> {
         self.steps = self.steps.saturating_add(steps as u64);
-        if self.steps > self.limits.steps_max {
-            return Err(SqlError::limit("54000", "steps_max", self.limits.steps_max));
+        if self.steps > self.last_step {
+            return Err(self.build_step_error());
         }
         Ok(())
+    }
+
+    #[cold]
+    fn build_step_error(&self) -> SqlError {
+        SqlError::limit(sqlstate::PROGRAM_LIMIT_EXCEEDED, "steps_max", self.limits.steps_max)
     }
 
     /// Records how the running scan finds its rows.
@@ -270,9 +308,19 @@ impl SqlMeter {
     pub fn check_memory(&self, bytes: usize) -> SqlResult<()> {
         let held = self.statement_bytes + self.function_bytes + self.session_bytes;
         if held.saturating_add(bytes) > self.limits.memory_bytes_max {
-            return Err(SqlError::limit("53200", "memory_bytes_max", self.limits.memory_bytes_max));
+            return Err(self.build_memory_error());
         }
         self.lease.cover(held + bytes)
+    }
+
+    #[cold]
+    fn build_memory_error(&self) -> SqlError {
+        let bytes_max = self.limits.memory_bytes_max;
+        let mut error = SqlError::limit(sqlstate::OUT_OF_MEMORY, "memory_bytes_max", bytes_max);
+        if self.limits.is_timed {
+            error.hint = Some("Select fewer rows, or raise the limit query_bytes_max.".to_owned());
+        }
+        error
     }
 
     /// Runs a conversion, and charges `max(steps_min, bytes built / BYTES_PER_STEP)` steps.

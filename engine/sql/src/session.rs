@@ -179,6 +179,16 @@ impl<'a> SqlSession<'a> {
         statement: &SqlStatement,
         parameters: &[(SqlValue, SqlType)],
     ) -> SqlResult<QueryResult> {
+        self.execute_into(statement, parameters, None)
+    }
+
+    /// Like [`Self::execute`]. With a `sink`, rows are streamed to it instead of being returned.
+    pub fn execute_into(
+        &mut self,
+        statement: &SqlStatement,
+        parameters: &[(SqlValue, SqlType)],
+        sink: Option<&mut dyn crate::ResultSink>,
+    ) -> SqlResult<QueryResult> {
         self.is_in_script = true;
         self.enter(|session| match &statement.0 {
             TopLevelSyntax::Query(program) => {
@@ -193,7 +203,7 @@ impl<'a> SqlSession<'a> {
                     types: &types,
                     is_stable: false,
                 };
-                Ok(session.run_query(&context, 0, usize::MAX)?.0)
+                session.run_query_into(&context, sink)
             }
             TopLevelSyntax::Do(program) => {
                 session.run_anonymous(program)?;
@@ -294,6 +304,7 @@ impl<'a> SqlSession<'a> {
             return Ok(());
         }
         self.next_interrupt_check = self.meter.steps().saturating_add(INTERRUPT_INTERVAL_STEPS);
+        self.meter.renew_steps();
         self.host.check_interrupt()
     }
 

@@ -22,6 +22,7 @@ mod scan;
 mod search;
 mod semi_join;
 mod sort;
+pub(crate) mod stream;
 mod table_commands;
 mod vector_trigger;
 mod view;

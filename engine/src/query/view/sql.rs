@@ -89,6 +89,18 @@ impl StateView {
         })
     }
 
+    /// The limits of a read by `who`. Service keys, read-only keys and admins are limited only by
+    /// memory and by the deadline of their request.
+    pub fn choose_read_limits(&self, who: &Principal) -> SqlLimits {
+        let limits = if who.operator().is_some() || who.is_read_only_key() {
+            SqlLimits::timed(self.limits.query_bytes_max)
+        } else {
+            SqlLimits::READING
+        };
+        // Allow one row, so that a write fails as read-only (`25006`) instead of exceeding a limit.
+        SqlLimits { written_rows_max: 1, ..limits }
+    }
+
     /// Runs a call or statements. A write fails with `25006`.
     ///
     /// # Errors
@@ -137,8 +149,7 @@ impl StateView {
             failure: None,
             report: inspection.explain.map(ScanReport::new),
         };
-        // Allow one row, so that a write fails as read-only (`25006`) instead of exceeding a limit.
-        let limits = SqlLimits { written_rows_max: 1, ..SqlLimits::READING };
+        let limits = self.choose_read_limits(context.who);
         let observer = self.uses.sql_observer().filter(|_| inspection.explain.is_none());
         let mut trace = observer.map(SqlTrace::begin);
         let mut output = sql::run_traced(&mut trace, || {
@@ -146,7 +157,9 @@ impl StateView {
         });
         if let Some((observer, mut trace)) = observer.zip(trace) {
             trace.returned = output.result.iter().flatten().map(|it| it.row_count).sum();
-            trace.compare_limit("steps_max", output.steps, limits.steps_max);
+            if !limits.is_timed {
+                trace.compare_limit("steps_max", output.steps, limits.steps_max);
+            }
             trace.compare_session_limits(&limits);
             observer.record_sql(&self.catalog, SqlOrigin::Request(run), &trace);
         }

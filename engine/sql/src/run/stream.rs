@@ -1,0 +1,48 @@
+//! Sends the rows of a statement to a [`ResultSink`] as they are computed, so that a result of any
+//! size needs only the memory of one row.
+
+use std::sync::Arc;
+
+use super::QueryContext;
+use crate::{QueryResult, RowType, SqlMeter, SqlResult, SqlSession, SqlValue};
+
+/// Receives the result of a statement. Its methods may block, and their errors fail the statement.
+/// A statement can still fail after it has sent rows.
+pub trait ResultSink {
+    /// Receives the columns before the first row. It is not called for a statement without a
+    /// result, such as a write without `RETURNING`.
+    fn begin_result(&mut self, row_type: &Arc<RowType>) -> SqlResult<()>;
+
+    /// Receives a row, and returns whether it wants more. A write always runs to its end.
+    fn push_row(&mut self, row: &[SqlValue], meter: &mut SqlMeter) -> SqlResult<bool>;
+}
+
+impl SqlSession<'_> {
+    /// Runs a top-level query. Its rows go to `sink` if there is one, and otherwise into the result.
+    pub(crate) fn run_query_into(
+        &mut self,
+        context: &QueryContext<'_>,
+        sink: Option<&mut dyn ResultSink>,
+    ) -> SqlResult<QueryResult> {
+        let Some(sink) = sink else { return Ok(self.run_query(context, 0, usize::MAX)?.0) };
+        self.with_query(context, 0, |session, query, frame| {
+            if query.returns_rows {
+                sink.begin_result(&query.row_type)?;
+            }
+            let mut wants_more = query.returns_rows;
+            let mut row = Vec::with_capacity(query.outputs.len());
+            let mut row_count = 0;
+            session.run_plan(frame, &query.plan, &mut |session, frame| {
+                session.eval_into(frame, &query.outputs, &mut row)?;
+                row_count += 1;
+                if wants_more {
+                    session.meter.reserve(SqlValue::count_bytes(&row))?;
+                    wants_more = sink.push_row(&row, &mut session.meter)?;
+                }
+                row.clear();
+                Ok(wants_more || query.is_write || !query.returns_rows)
+            })?;
+            Ok(QueryResult { row_type: query.row_type.clone(), rows: Vec::new(), row_count })
+        })
+    }
+}

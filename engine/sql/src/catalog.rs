@@ -29,7 +29,9 @@ use crate::syntax::definitions::TriggerSyntax;
 use crate::syntax::program::ProgramSyntax;
 use crate::syntax::tokens::{TokenCursor, tokenize};
 use crate::syntax::tree::{QualifiedName, TypeSyntax};
-use crate::{EnumType, RowType, SqlResult, SqlTable, SqlType, SqlView, TableDefinition};
+use crate::{
+    DeclaredType, EnumType, RowType, SqlResult, SqlTable, SqlType, SqlView, TableDefinition,
+};
 
 /// The maximum number of cached plans for one query, whose `record` variables can change type.
 const PLAN_VARIANTS_MAX: usize = 4;
@@ -51,6 +53,8 @@ pub struct SqlCatalog {
     types: BTreeMap<ObjectKey, SqlType>,
     /// The domains that have constraints, each as a one-column table with those constraints.
     pub(crate) domains: BTreeMap<ObjectKey, Arc<SqlTable>>,
+    /// All domains, with or without constraints.
+    pub(crate) declared_domains: BTreeMap<ObjectKey, DeclaredType>,
     sequences: BTreeSet<ObjectKey>,
     functions: BTreeMap<ObjectKey, Vec<Arc<SqlFunction>>>,
     /// By table ID. Each list is sorted by name, which is the firing order.
@@ -148,6 +152,13 @@ pub(crate) fn expand_search_path<'a>(
     schemas.into_iter().map(|schema| (schema, name.name.clone()))
 }
 
+fn parse_type_syntax(source: &str) -> SqlResult<TypeSyntax> {
+    let tokens = tokenize(source)?;
+    let mut cursor = TokenCursor::new(&tokens);
+    let syntax = cursor.read_type()?;
+    cursor.expect_end().map(|()| syntax)
+}
+
 impl SqlCatalog {
     fn clear_plans(&mut self) {
         self.programs = Arc::default();
@@ -196,11 +207,12 @@ impl SqlCatalog {
 
     /// Resolves a type as SQL writes it, such as `numeric(10,2)` or `public.mood[]`.
     pub fn parse_type(&self, source: &str) -> SqlResult<SqlType> {
-        let tokens = tokenize(source)?;
-        let mut cursor = TokenCursor::new(&tokens);
-        let syntax = cursor.read_type()?;
-        cursor.expect_end()?;
-        self.resolve_type(&syntax, None)
+        self.resolve_type(&parse_type_syntax(source)?, None)
+    }
+
+    /// Completes the result of [`Self::parse_type`].
+    pub fn parse_declared_type(&self, source: &str) -> SqlResult<DeclaredType> {
+        Ok(self.resolve_declared(&parse_type_syntax(source)?, None))
     }
 
     /// Sets who can execute the functions that are created from now on.

@@ -43,8 +43,8 @@ pub(crate) struct BoundExpr {
     pub(crate) result: SqlType,
     /// Receives the type to which a string literal is converted, while names are recorded.
     pub(crate) inferred_type: Option<Arc<std::sync::OnceLock<SqlType>>>,
-    /// The name of its domain, of which `result` is the base type. Only `pg_typeof` reads it.
-    pub(crate) domain: Option<Arc<str>>,
+    /// Completes `result`. An implicit cast that only changes `result` leaves it as it is.
+    pub(crate) declared: crate::DeclaredType,
 }
 
 /// Equality ignores `result`, because a cast that leaves the value unchanged only changes that
@@ -186,7 +186,12 @@ impl ValueComparison {
 
 impl BoundExpr {
     pub(crate) fn new(kind: ExprKind, operands: Vec<Self>, result: SqlType) -> Self {
-        Self { kind, operands, result, inferred_type: None, domain: None }
+        let declared = crate::DeclaredType::default().fit(&result);
+        Self { kind, operands, result, inferred_type: None, declared }
+    }
+
+    pub(crate) fn declared_as(self, declared: crate::DeclaredType) -> Self {
+        Self { declared: declared.fit(&self.result), ..self }
     }
 
     pub(crate) fn constant(value: SqlValue, result: SqlType) -> Self {

@@ -6,7 +6,9 @@ use crate::expression_keys::{ExpressionKey, KeySearch};
 use crate::syntax::definitions::parse_standalone;
 use crate::syntax::program::ProgramSyntax;
 use crate::syntax::tokens::tokenize;
-use crate::{RowType, ScanFunction, SqlResult, SqlType, TableField, UNDECLARED_FIELDS};
+use crate::{
+    DeclaredType, RowType, ScanFunction, SqlResult, SqlType, TableField, UNDECLARED_FIELDS,
+};
 
 /// The system column with a row's key. Unlike `ctid`, it needs privileges only on the primary key.
 pub const DOCUMENT_ID_COLUMN: &str = "aerodb document id";
@@ -22,6 +24,8 @@ pub struct TableDefinition {
     pub name: String,
     /// The typed columns.
     pub columns: Vec<ColumnDefinition>,
+    /// The declared types of the leading columns. `domain_columns` adds to them.
+    pub declared_types: Vec<DeclaredType>,
     /// Whether documents can have other fields, which are dynamically typed.
     pub is_schemaless: bool,
     /// The name and the SQL expression of each check constraint.
@@ -37,6 +41,16 @@ pub struct TableDefinition {
 }
 
 impl TableDefinition {
+    fn list_declared_types(&self) -> Vec<DeclaredType> {
+        let mut declared = self.declared_types.clone();
+        declared.resize(self.columns.len(), DeclaredType::default());
+        for column in &self.domain_columns {
+            declared[column.position].domain = Some(Arc::new(column.domain.clone()));
+            declared[column.position].is_domain_array = column.is_array;
+        }
+        declared
+    }
+
     /// Whether an index enforces the constraint `name`.
     pub fn has_unique_index(&self, name: &str) -> bool {
         self.indexes.iter().any(|index| index.name == name && index.kind != IndexKind::Plain)
@@ -131,7 +145,10 @@ impl SqlTable {
     pub(crate) fn new(definition: TableDefinition) -> SqlResult<Self> {
         let columns = definition.columns.iter().map(|it| (it.name.clone(), it.column_type.clone()));
         let rest = definition.is_schemaless.then(|| (UNDECLARED_FIELDS.to_owned(), SqlType::Jsonb));
-        let row_type = RowType::new(columns.chain(rest).collect())?;
+        let row_type = RowType::with_declared(
+            columns.chain(rest).collect(),
+            &definition.list_declared_types(),
+        )?;
         let names: Vec<_> = row_type.fields.iter().map(|(name, _)| name.as_str()).collect();
         let parse = |source: &str, names: &[&str]| {
             let mut program = parse_standalone(&tokenize(source)?, names)?;

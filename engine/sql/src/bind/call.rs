@@ -9,6 +9,7 @@ use std::sync::Arc;
 use super::QueryBinder;
 use super::expr::{build_row, compare, convert, evaluate_once, read_field, unify};
 use super::recorder::RecordedSource;
+use super::type_names::{find_polymorphic_result, unify_declared};
 use crate::builtins::{self, BuiltInFunction, FunctionBody, TypePattern};
 use crate::names::{NameForm, NamePin, NameTarget};
 use crate::plan::*;
@@ -302,6 +303,10 @@ impl CallCandidate {
 
     /// Casts `arguments` and builds the call. The boolean says whether the function returns a set.
     fn apply(self, arguments: Vec<BoundExpr>) -> SqlResult<(BoundExpr, bool)> {
+        let declared = match &self.target {
+            CallTarget::BuiltIn(function) => find_polymorphic_result(function, &arguments),
+            CallTarget::Defined(_) => crate::DeclaredType::default(),
+        };
         let arguments = arguments
             .into_iter()
             .zip(&self.parameters)
@@ -342,7 +347,7 @@ impl CallCandidate {
                 (ExprKind::BuiltIn(function), function.returns_set)
             }
         };
-        Ok((BoundExpr::new(kind, arguments, self.result), returns_set))
+        Ok((BoundExpr::new(kind, arguments, self.result).declared_as(declared), returns_set))
     }
 }
 
@@ -509,12 +514,20 @@ impl QueryBinder<'_> {
                 }
             }
         }
+        if name == "pg_typeof"
+            && arguments.len() == 1
+            && matches!(schema.as_deref(), None | Some("pg_catalog"))
+        {
+            return Ok((self.bind_type_of(arguments.remove(0)), false));
+        }
         if schema.is_none() && call.argument_names.is_empty() {
             match (name.as_str(), arguments.len()) {
                 ("row", _) => return Ok((build_row(arguments)?, false)),
                 ("coalesce", 1..) => {
+                    let declared = unify_declared(&arguments);
                     let (operands, result) = unify(arguments, "COALESCE")?;
-                    return Ok((BoundExpr::new(ExprKind::Coalesce, operands, result), false));
+                    let call = BoundExpr::new(ExprKind::Coalesce, operands, result);
+                    return Ok((call.declared_as(declared), false));
                 }
                 ("greatest" | "least", 1..) => arguments = unify(arguments, name)?.0,
                 ("nullif", 2) => {
@@ -536,7 +549,6 @@ impl QueryBinder<'_> {
                     });
                     return Ok((call?, false));
                 }
-                ("pg_typeof", 1) => return Ok((self.bind_type_of(arguments.remove(0)), false)),
                 ("merge_action", 0) => return Ok((self.bind_merge_action_call()?, false)),
                 ("grouping", 1..) => return Ok((self.bind_grouping_call(arguments)?, false)),
                 _ => {}
@@ -573,7 +585,8 @@ impl QueryBinder<'_> {
                     && !source.is_row()
                     && source.casts_to(&target, CastContext::Explicit) =>
             {
-                return Ok((convert(arguments.remove(0), &target)?, false));
+                let cast = convert(arguments.remove(0), &target)?;
+                return Ok((cast.declared_as(crate::DeclaredType::default()), false));
             }
             Err(_) if name == "pg_sleep" => refuse!("the function pg_sleep", "Wait in the client."),
             Err(_) if builtins::text_search::is_unsupported_function(name) => {
@@ -606,7 +619,8 @@ impl QueryBinder<'_> {
             CallTarget::BuiltIn(function) => function.is_volatile,
             CallTarget::Defined(function) => !function.syntax.options.is_stable,
         });
-        candidate.apply(arguments)
+        let (bound, returns_set) = candidate.apply(arguments)?;
+        Ok((self.declare_result(name, bound), returns_set))
     }
 
     /// The built-in and user-defined overloads that `call` can mean.
@@ -710,6 +724,7 @@ impl QueryBinder<'_> {
         } else {
             self.resolve_call(call)?
         };
+        let declared = bound.declared.clone();
         if let ExprKind::BuiltIn(function) = bound.kind
             && function.combines_rows()
         {
@@ -738,7 +753,7 @@ impl QueryBinder<'_> {
                 aggregate.result.clone(),
             );
             calls.extend((!is_repeated).then_some(AggregateCall { slot, ..aggregate }));
-            return Ok(output);
+            return Ok(output.declared_as(declared));
         }
         if call.is_star
             || call.is_distinct
@@ -759,11 +774,11 @@ impl QueryBinder<'_> {
         if !bound.is_volatile()
             && let Some(same) = sets.iter().find(|set| set.call == bound)
         {
-            return Ok(BoundExpr::slot(same.slots.start, bound.result));
+            return Ok(BoundExpr::slot(same.slots.start, bound.result).declared_as(declared));
         }
         let output = BoundExpr::slot(slot, bound.result.clone());
         sets.push(SetCall { call: bound, returns_set, slots: slot..slot + 1, is_spread: false });
-        Ok(output)
+        Ok(output.declared_as(declared))
     }
 
     fn count_window_calls(&self) -> usize {

@@ -39,6 +39,7 @@ fn name_built_in(built_in: &SqlType) -> String {
 fn name_type(syntax: &TypeSyntax) -> Option<String> {
     match syntax {
         TypeSyntax::BuiltIn(built_in) => Some(name_built_in(built_in)),
+        TypeSyntax::String(string_type) => Some(string_type.catalog_name().to_owned()),
         TypeSyntax::Named(name, _) => Some(name.name.clone()),
         TypeSyntax::Array(element) => name_type(element),
         TypeSyntax::TypeOf(..) => None,

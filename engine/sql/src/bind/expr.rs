@@ -1,6 +1,7 @@
 //! Binds expressions: resolves the type of each [`SyntaxExpr`], inserts implicit casts, and returns
 //! a [`BoundExpr`]. Overloaded functions and operators are resolved in `call`.
 
+use super::type_names::unify_declared;
 use super::{QueryBinder, describe_columns, read_member};
 use crate::catalog::expand_search_path;
 use crate::limits::with_stack;
@@ -27,8 +28,10 @@ pub(super) fn read_field(row: BoundExpr, name: &str) -> SqlResult<BoundExpr> {
             "column notation .{name} applied to type {other}, which is not a composite type"
         ),
     };
-    let read =
-        |at: usize| BoundExpr::new(ExprKind::Field(at), vec![row], row_type.fields[at].1.clone());
+    let read = |at: usize| {
+        BoundExpr::new(ExprKind::Field(at), vec![row], row_type.fields[at].1.clone())
+            .declared_as(row_type.declared[at].clone())
+    };
     match (row_type.find(name), row_type.find(UNDECLARED_FIELDS)) {
         (Some(at), _) => Ok(read(at)),
         (None, Some(rest)) => super::read_undeclared(read(rest), name),
@@ -92,6 +95,13 @@ pub(super) fn unify_types<'t>(
     types: impl IntoIterator<Item = &'t SqlType>,
     place: &str,
 ) -> SqlResult<SqlType> {
+    let types: Vec<_> = types.into_iter().collect();
+    // A length or precision is kept if all types have it.
+    if let Some(&first) = types.first()
+        && types.iter().all(|it| *it == first)
+    {
+        return Ok(first.or_text());
+    }
     SqlType::unify(types).ok_or_else(|| error!("42804", "{place} types cannot be matched"))
 }
 
@@ -103,8 +113,9 @@ pub(super) fn unify(exprs: Vec<BoundExpr>, place: &str) -> SqlResult<(Vec<BoundE
 
 pub(super) fn build_row(fields: Vec<BoundExpr>) -> SqlResult<BoundExpr> {
     let names = (1..).map(|number| format!("f{number}"));
-    let row_type =
-        RowType::new(names.zip(fields.iter().map(|field| field.result.clone())).collect())?;
+    let declared: Vec<_> = fields.iter().map(|field| field.declared.clone()).collect();
+    let types = fields.iter().map(|field| field.result.clone());
+    let row_type = RowType::with_declared(names.zip(types).collect(), &declared)?;
     Ok(BoundExpr::new(ExprKind::Row(row_type.clone()), fields, SqlType::Row(row_type)))
 }
 
@@ -174,7 +185,8 @@ pub(super) fn evaluate_once(
     }
     let body = build(BoundExpr::new(ExprKind::Subject, Vec::new(), subject.result.clone()))?;
     let result = body.result.clone();
-    Ok(BoundExpr::new(ExprKind::Let, vec![subject, body], result))
+    let declared = body.declared.clone();
+    Ok(BoundExpr::new(ExprKind::Let, vec![subject, body], result).declared_as(declared))
 }
 
 /// Removes the volatile outputs of a plain query under `EXISTS`, which PostgreSQL never evaluates.
@@ -242,9 +254,8 @@ fn bind_in_list(mut operands: Vec<BoundExpr>, items_min: usize) -> SqlResult<Bou
 impl QueryBinder<'_> {
     pub(super) fn bind_expr(&mut self, expr: &SyntaxExpr) -> SqlResult<BoundExpr> {
         self.count_nodes(1)?;
-        let mut bound = with_stack(|| self.bind_node(expr))?;
-        bound.domain = self.find_domain_name(expr, &bound);
-        Ok(bound)
+        let bound = with_stack(|| self.bind_node(expr))?;
+        self.complete_type(expr, bound)
     }
 
     /// Binds one value of `SET (a, b) = row`. The first evaluates the row, and keeps it in a slot.
@@ -413,10 +424,12 @@ impl QueryBinder<'_> {
                 bail!("42P18", "cannot determine type of empty array")
             }
             SyntaxExpr::Array(items) => {
-                let (items, element) = unify(self.bind_all(items)?, "ARRAY")?;
+                let items = self.bind_all(items)?;
+                let declared = unify_declared(&items).to_array();
+                let (items, element) = unify(items, "ARRAY")?;
                 // The number of dimensions is not part of the type.
                 let result = element.element().unwrap_or(&element).to_array();
-                Ok(BoundExpr::new(ExprKind::Array, items, result))
+                Ok(BoundExpr::new(ExprKind::Array, items, result).declared_as(declared))
             }
             SyntaxExpr::Row(fields) => build_row(self.bind_row_fields(fields)?),
             SyntaxExpr::Field(row, name, position) => {
@@ -448,7 +461,11 @@ impl QueryBinder<'_> {
                         output.element().unwrap_or(output).to_array()
                     }
                 };
-                self.finish_subquery(subquery, result)
+                let declared = match kind {
+                    SubqueryKind::Array => subquery.output.declared.to_array(),
+                    _ => subquery.output.declared.clone(),
+                };
+                Ok(self.finish_subquery(subquery, result)?.declared_as(declared))
             }
         }
     }
@@ -478,6 +495,9 @@ impl QueryBinder<'_> {
         if !operand.result.casts_to(target, CastContext::Explicit) {
             bail!("42846", "cannot cast type {} to {target}", operand.result);
         }
+        if operand.declared == crate::StringType::Char.into() && *target == SqlType::Int4 {
+            return self.call_built_in("ascii", vec![operand]);
+        }
         // A redundant cast of a JWT claim decides whether a stored policy is a filter.
         if self.logical_rules.is_some() && operand.result == *target && *target == SqlType::Jsonb {
             let kind = ExprKind::Cast(SqlType::Jsonb, SqlType::Jsonb);
@@ -502,6 +522,8 @@ impl QueryBinder<'_> {
         otherwise: &SyntaxExpr,
     ) -> SqlResult<BoundExpr> {
         let results = self.bind_all(arms.iter().map(|arm| &arm.1).chain([otherwise]))?;
+        // PostgreSQL considers the type of `ELSE` first.
+        let declared = unify_declared(results.last().into_iter().chain(&results));
         let (results, result) = unify(results, "CASE")?;
         let mut operands = Vec::new();
         for (index, value) in results.into_iter().enumerate() {
@@ -514,7 +536,7 @@ impl QueryBinder<'_> {
             }
             operands.push(value);
         }
-        Ok(BoundExpr::new(ExprKind::Case, operands, result))
+        Ok(BoundExpr::new(ExprKind::Case, operands, result).declared_as(declared))
     }
 
     fn bind_subquery(

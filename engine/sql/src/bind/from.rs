@@ -50,7 +50,7 @@ pub(super) fn rename_fields(
         }
         field.0.clone_from(name);
     }
-    RowType::new(fields)
+    RowType::with_declared(fields, &row_type.declared)
 }
 
 /// An unfiltered scan of `table` into the slots from `base` on. `purpose` is the write for which
@@ -124,7 +124,6 @@ impl QueryBinder<'_> {
             is_scalar: false,
         };
         self.note_item(&relation, &table.row_type);
-        self.track_column_domains(&relation);
         Ok(relation)
     }
 
@@ -370,6 +369,7 @@ impl QueryBinder<'_> {
             .map(|alias| &alias.name)
             .or(syntax.first().map(|call| &call.name.name))
             .map_or("", String::as_str);
+        let mut declared_types = Vec::new();
         for call in syntax {
             let (mut bound, returns_set) =
                 self.resolve_call(call).map_err(|error| error.at(call.position))?;
@@ -395,6 +395,9 @@ impl QueryBinder<'_> {
                 for (_, declared) in names.iter().flat_map(|alias| &alias.columns) {
                     declared.iter().for_each(|declared| self.note_type(declared));
                 }
+                let written = names.iter().flat_map(|alias| &alias.columns).flat_map(|it| &it.1);
+                let written: Vec<_> =
+                    written.map(|it| self.catalog.resolve_declared(it, self.path)).collect();
                 let declared = names.take().into_iter().flat_map(|alias| &alias.columns);
                 let declared = declared.filter_map(|(name, it)| {
                     Some(
@@ -410,16 +413,20 @@ impl QueryBinder<'_> {
                         "a column definition list is required for functions returning \"record\""
                     );
                 }
-                bound.result = SqlType::Row(RowType::new(declared)?);
+                bound.result = SqlType::Row(RowType::with_declared(declared, &written)?);
             }
             let start = fields.len();
             // A row result is spread into one column per field.
             let is_spread = bound.result.is_row();
             match &bound.result {
                 SqlType::Row(row_type) if is_spread => {
-                    fields.extend(row_type.fields.iter().cloned())
+                    fields.extend(row_type.fields.iter().cloned());
+                    declared_types.extend_from_slice(&row_type.declared);
                 }
-                scalar => fields.push((column, scalar.clone())),
+                scalar => {
+                    fields.push((column, scalar.clone()));
+                    declared_types.push(bound.declared.clone());
+                }
             }
             calls.push(SetCall { is_spread, call: bound, returns_set, slots: start..fields.len() });
         }
@@ -437,8 +444,8 @@ impl QueryBinder<'_> {
         };
         fields.extend(has_ordinality.then(|| ("ordinality".to_owned(), SqlType::Int8)));
         let plan = PlanNode::Expand { input: Box::new(PlanNode::Unit), calls, ordinal_slot };
-        let (plan, mut scope) =
-            self.name_relation(plan, RowType::new(fields)?, base, name, names)?;
+        let columns = RowType::with_declared(fields, &declared_types)?;
+        let (plan, mut scope) = self.name_relation(plan, columns, base, name, names)?;
         self.note_item_type(&row_type);
         scope.relations[0].is_scalar = is_scalar;
         Ok((plan, scope))
@@ -486,13 +493,12 @@ impl QueryBinder<'_> {
                 unify(vec![take(&mut left.1)?, take(&mut right.1)?], "JOIN/USING")?;
             pair.iter().for_each(|side| self.note_implied(side));
             conditions.push(compare("=", pair[0].clone(), pair[1].clone())?);
-            merged.push((
-                name.clone(),
-                match kind {
-                    JoinKind::Full => BoundExpr::new(ExprKind::Coalesce, pair, result),
-                    _ => pair.swap_remove(usize::from(kind == JoinKind::Right)),
-                },
-            ));
+            let declared = super::type_names::unify_declared(&pair);
+            let column = match kind {
+                JoinKind::Full => BoundExpr::new(ExprKind::Coalesce, pair, result),
+                _ => pair.swap_remove(usize::from(kind == JoinKind::Right)),
+            };
+            merged.push((name.clone(), column.declared_as(declared)));
         }
         let (mut plan, mut scope) = join(kind, left, right, is_lateral)?;
         scope.columns.splice(0..0, merged);

@@ -46,7 +46,6 @@ mod view;
 mod walk;
 mod write_targets;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 pub use definitions::ExpressionContext;
@@ -151,8 +150,6 @@ struct QueryBinder<'a> {
     locks_next_query: bool,
     /// The slot that holds the row of the latest `SET (a, b) = row`.
     assigned_row: Option<BoundExpr>,
-    /// The name of the domain of each slot that is known to have one.
-    slot_domains: BTreeMap<usize, Arc<str>>,
     slot_count: usize,
     buffer_count: usize,
     node_count: usize,
@@ -212,9 +209,9 @@ fn bind_and_optimize(binder: &mut QueryBinder<'_>, syntax: &QuerySyntax) -> SqlR
 }
 
 fn describe_columns(columns: &[(String, BoundExpr)]) -> SqlResult<Arc<RowType>> {
-    RowType::new(
-        columns.iter().map(|(name, column)| (name.clone(), column.result.or_text())).collect(),
-    )
+    let declared: Vec<_> = columns.iter().map(|(_, column)| column.declared.clone()).collect();
+    let fields = columns.iter().map(|(name, column)| (name.clone(), column.result.or_text()));
+    RowType::with_declared(fields.collect(), &declared)
 }
 
 fn read_member(object: BoundExpr, name: &str) -> BoundExpr {
@@ -246,9 +243,11 @@ fn find_column<'c>(
 
 impl BoundRelation {
     fn list_columns(&self) -> Vec<(String, BoundExpr)> {
-        let fields = self.row_type.fields.iter().zip(self.base..);
+        let fields = self.row_type.fields.iter().zip(&self.row_type.declared).zip(self.base..);
         fields
-            .map(|((name, result), slot)| (name.clone(), BoundExpr::slot(slot, result.clone())))
+            .map(|(((name, result), declared), slot)| {
+                (name.clone(), BoundExpr::slot(slot, result.clone()).declared_as(declared.clone()))
+            })
             .collect()
     }
 
@@ -318,7 +317,6 @@ impl<'a> QueryBinder<'a> {
             locks: Vec::new(),
             locks_next_query: false,
             assigned_row: None,
-            slot_domains: BTreeMap::new(),
             slot_count: 0,
             buffer_count: 0,
             node_count: 0,
@@ -405,6 +403,7 @@ impl<'a> QueryBinder<'a> {
             self.assumptions.push((variable_index, result.clone()));
         }
         BoundExpr::new(ExprKind::Variable(variable_index), Vec::new(), result)
+            .declared_as(self.find_variable_type(variable_index))
     }
 
     /// Resolves `path` to a column or a whole row of the enclosing `FROM` clauses, innermost first.

@@ -10,11 +10,12 @@ use std::sync::atomic::Ordering::Relaxed;
 use super::expr::{assign, convert, unify_types};
 use super::from::rename_fields;
 use super::optimize::optimize;
+use super::type_names::unify_declared;
 use super::{PendingCalls, QueryBinder, QueryOutput, VisibleCte, describe_columns};
 use crate::limits::with_stack;
 use crate::plan::*;
 use crate::syntax::tree::*;
-use crate::{SqlResult, SqlType, SqlValue, sqlstate};
+use crate::{DeclaredType, SqlResult, SqlType, SqlValue, sqlstate};
 
 pub(super) type NamedExprs = Vec<(String, BoundExpr)>;
 
@@ -98,6 +99,12 @@ pub(super) fn name_slots(
         .zip(base..)
         .map(|((name, result), slot)| (name, BoundExpr::slot(slot, result)))
         .collect()
+}
+
+pub(super) fn declare_columns(columns: &mut [(String, BoundExpr)], declared: Vec<DeclaredType>) {
+    for ((_, column), declared) in columns.iter_mut().zip(declared) {
+        column.declared = declared.fit(&column.result);
+    }
 }
 
 /// Converts the columns of `output` to those in `columns`, which start at `base`.
@@ -246,8 +253,9 @@ impl QueryBinder<'_> {
         let row_type = rename_fields(describe_columns(&first.columns)?, Some(alias))?;
         let (base, buffer) =
             (self.allocate_slots(row_type.fields.len() + 1)?, self.allocate_buffer());
-        let columns =
+        let mut columns =
             name_slots(row_type.fields.iter().map(|(name, it)| (name.clone(), it.base())), base);
+        declare_columns(&mut columns, row_type.declared.clone());
         // Treat each use of the CTE as a read of the outer slot `base`. Subqueries on the work
         // buffer then count as correlated, and are not cached across iterations.
         self.ctes.push(VisibleCte {
@@ -307,11 +315,13 @@ impl QueryBinder<'_> {
         right: QueryOutput,
     ) -> SqlResult<QueryOutput> {
         let pairs = left.columns.iter().zip(&right.columns);
+        let declared = pairs.clone().map(|(a, b)| unify_declared([&a.1, &b.1])).collect();
         let types = pairs.map(|(a, b)| {
             Ok((a.0.clone(), unify_types([&a.1.result, &b.1.result], "set operation")?))
         });
         let base = self.allocate_slots(left.columns.len())?;
-        let columns = name_slots(types.collect::<SqlResult<Vec<_>>>()?, base);
+        let mut columns = name_slots(types.collect::<SqlResult<Vec<_>>>()?, base);
+        declare_columns(&mut columns, declared);
         let sides =
             Box::new([project_into(left, &columns, base)?, project_into(right, &columns, base)?]);
         Ok(QueryOutput {
@@ -335,6 +345,8 @@ impl QueryBinder<'_> {
         let types = (0..width)
             .map(|at| unify_types(rows.iter().map(|row| &row[at].result), "VALUES"))
             .collect::<SqlResult<Vec<_>>>()?;
+        let declared =
+            (0..width).map(|at| unify_declared(rows.iter().map(|row| &row[at]))).collect();
         let convert_row = |row: Vec<BoundExpr>| {
             row.into_iter().zip(&types).map(|(value, target)| convert(value, target)).collect()
         };
@@ -342,7 +354,9 @@ impl QueryBinder<'_> {
             rows.into_iter().map(convert_row).collect::<SqlResult<_>>()?,
             self.allocate_slots(width)?,
         );
-        let columns = name_slots((1..).map(|number| format!("column{number}")).zip(types), base);
+        let mut columns =
+            name_slots((1..).map(|number| format!("column{number}")).zip(types), base);
+        declare_columns(&mut columns, declared);
         Ok(QueryOutput { plan: PlanNode::Values(rows, base), columns })
     }
 }

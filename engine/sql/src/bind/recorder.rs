@@ -297,7 +297,7 @@ impl QueryBinder<'_> {
             TypeSyntax::BuiltIn(it) if it.is_object_name() && *it != SqlType::RELATION => {
                 self.note_system_catalog();
             }
-            TypeSyntax::BuiltIn(_) => {}
+            TypeSyntax::BuiltIn(_) | TypeSyntax::String(_) => {}
         }
     }
 

@@ -9,7 +9,7 @@
 use std::collections::BTreeSet;
 
 use super::grouping::{BoundGrouping, check_grouping};
-use super::query::{NamedExprs, find_output, name_slots, sort_rows};
+use super::query::{NamedExprs, declare_columns, find_output, name_slots, sort_rows};
 use super::{NameScope, QueryBinder, QueryOutput};
 use crate::plan::*;
 use crate::syntax::tree::*;
@@ -121,6 +121,7 @@ impl QueryBinder<'_> {
         (self.pending.windows, self.pending.sets) = (Some(Vec::new()), Some(Vec::new()));
         let mut outputs = self.bind_items(&select.items)?;
         let visible = outputs.len();
+        let declared: Vec<_> = outputs.iter().map(|(_, output)| output.declared.clone()).collect();
         let sort_keys = order.iter().map(|(key, direction)| {
             Ok((self.bind_sort_key(key, &mut outputs, visible)?, *direction))
         });
@@ -156,6 +157,8 @@ impl QueryBinder<'_> {
         let sorted =
             sort_rows(output.plan, base..base + width, std::mem::take(&mut tail.sort_keys));
         output.plan = tail.remove_duplicates(sorted, base);
+        // Grouping and sorting can have replaced the outputs by slots.
+        declare_columns(&mut output.columns, declared);
         Ok(output)
     }
 
@@ -323,9 +326,7 @@ impl QueryBinder<'_> {
             if let SelectItem::Star(row, position) = item {
                 self.pin_star(row.as_ref(), &columns, *position)?;
             }
-            for (name, mut column) in columns {
-                column.domain =
-                    column.as_slot().and_then(|slot| self.slot_domains.get(&slot).cloned());
+            for (name, column) in columns {
                 self.note_implied(&column);
                 outputs.push((name, self.record_use(column)?));
             }
@@ -352,7 +353,8 @@ impl QueryBinder<'_> {
                     ExprKind::Field(at),
                     vec![self.record_use(row.clone())?],
                     result.clone(),
-                ),
+                )
+                .declared_as(row_type.declared[at].clone()),
             ))
         };
         row_type.fields.iter().enumerate().map(read).collect()
@@ -373,7 +375,7 @@ impl QueryBinder<'_> {
         );
         for ((_, column), (_, output)) in columns.iter_mut().zip(&outputs) {
             column.inferred_type.clone_from(&output.inferred_type);
-            self.slot_domains.extend(column.as_slot().zip(output.domain.clone()));
+            column.declared.clone_from(&output.declared);
         }
         let plan = PlanNode::Project(
             Box::new(input),

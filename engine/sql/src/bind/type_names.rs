@@ -1,20 +1,77 @@
-//! Binds `pg_typeof`. A value of a domain has the domain's base type, so the binder tracks domains
-//! separately, and only in code that calls this function.
+//! Derives the [`DeclaredType`] of expressions, and binds `pg_typeof`.
 
-use std::sync::Arc;
-
-use super::{BoundRelation, QueryBinder};
+use super::QueryBinder;
+use crate::builtins::{AggregateKind, BuiltInFunction, FunctionBody, TypePattern};
 use crate::catalog::ObjectKey;
 use crate::names::{quote_key, quote_name};
 use crate::plan::{BoundExpr, ExprKind};
 use crate::syntax::tree::{SyntaxExpr, TypeSyntax};
-use crate::{SqlType, SqlValue};
+use crate::{DeclaredType, SqlResult, SqlType, SqlValue, StringType};
+
+/// The length of the type `name`.
+const NAME_BYTES_MAX: usize = 63;
+/// The built-in functions that return `name`, or an array of it.
+const NAME_FUNCTIONS: [&str; 11] = [
+    "current_catalog",
+    "current_database",
+    "current_schema",
+    "current_schemas",
+    "current_user",
+    "getdatabaseencoding",
+    "pg_client_encoding",
+    "pg_encoding_to_char",
+    "pg_get_userbyid",
+    "session_user",
+    "user",
+];
+
+/// A domain is kept if all inputs have it, and the first typed input decides the string type.
+fn unify_inputs(inputs: &[(&SqlType, DeclaredType)]) -> DeclaredType {
+    let Some((_, first)) = inputs.iter().find(|(resolved, _)| !resolved.is_untyped()) else {
+        return DeclaredType::default();
+    };
+    if inputs.iter().all(|(_, declared)| declared == first) {
+        first.clone()
+    } else {
+        first.without_domain()
+    }
+}
+
+/// The declared type of a choice among `exprs`, which are not converted yet.
+pub(super) fn unify_declared<'e>(exprs: impl IntoIterator<Item = &'e BoundExpr>) -> DeclaredType {
+    let inputs: Vec<_> = exprs.into_iter().map(|it| (&it.result, it.declared.clone())).collect();
+    unify_inputs(&inputs)
+}
+
+/// What the result of `function` inherits from its polymorphic arguments.
+pub(super) fn find_polymorphic_result(
+    function: &BuiltInFunction,
+    arguments: &[BoundExpr],
+) -> DeclaredType {
+    // PostgreSQL has separate overloads of `min` and `max` for each base type.
+    if matches!(function.result, TypePattern::Exact(_))
+        || matches!(function.body, FunctionBody::Aggregate(AggregateKind::Extreme(_)))
+    {
+        return DeclaredType::default();
+    }
+    let mut elements = Vec::new();
+    for (at, argument) in arguments.iter().enumerate() {
+        let parameter = function.parameters.get(at).or(function.parameters.last());
+        let declared = match parameter.map(|it| &it.pattern) {
+            Some(TypePattern::Element) => argument.declared.clone(),
+            Some(TypePattern::Array) => argument.declared.to_element(),
+            _ => continue,
+        };
+        elements.push((&argument.result, declared));
+    }
+    let element = unify_inputs(&elements);
+    if matches!(function.result, TypePattern::Array) { element.to_array() } else { element }
+}
 
 impl QueryBinder<'_> {
     pub(super) fn bind_type_of(&self, argument: BoundExpr) -> BoundExpr {
-        let name =
-            argument.domain.clone().unwrap_or_else(|| self.print_type(&argument.result).into());
-        let name = BoundExpr::constant(SqlValue::Text(name), SqlType::Text);
+        let name = self.print_declared(&argument.result, &argument.declared);
+        let name = BoundExpr::constant(SqlValue::text(name), SqlType::Text);
         if argument.is_volatile() {
             BoundExpr::new(ExprKind::Let, vec![argument, name], SqlType::Text)
         } else {
@@ -36,62 +93,70 @@ impl QueryBinder<'_> {
         }
     }
 
-    fn print_declared(&self, declared: &TypeSyntax) -> Option<Arc<str>> {
-        match declared {
-            TypeSyntax::Array(element) => {
-                Some(format!("{}[]", self.print_declared(element)?).into())
-            }
-            TypeSyntax::Named(name, _) => {
-                Some(self.print_type_key(self.catalog.identify_type(name, self.path)?.key()).into())
-            }
-            _ => None,
-        }
-    }
-
-    /// The domain of `expr`, which was bound as `bound`.
-    pub(super) fn find_domain_name(
-        &self,
-        expr: &SyntaxExpr,
-        bound: &BoundExpr,
-    ) -> Option<Arc<str>> {
-        if !self.program.summary.inspects_types {
-            return None;
-        }
-        let operands = &bound.operands;
-        let results: Vec<_> = match (expr, &bound.kind) {
-            (SyntaxExpr::Cast(_, target), _) => return self.print_declared(target),
-            (SyntaxExpr::Operator(symbol, ..), _) if symbol == "[]" => {
-                return Some(operands.first()?.domain.as_ref()?.strip_suffix("[]")?.into());
-            }
-            (_, ExprKind::Slot(slot)) => return self.slot_domains.get(slot).cloned(),
-            (_, ExprKind::Variable(index)) => {
-                let variable = self.program.variables.get(*index)?;
-                let declared =
-                    variable.declared.as_ref().or(self.program.parameter_types.get(*index));
-                return self.print_declared(declared?);
-            }
-            (_, ExprKind::Call(function, _)) => {
-                return self.print_declared(function.0.syntax.returns.as_ref()?);
-            }
-            (_, ExprKind::Coalesce | ExprKind::Array) => operands.iter().collect(),
-            (_, ExprKind::Case) => operands.chunks(2).filter_map(<[_]>::last).collect(),
-            _ => return None,
+    fn print_declared(&self, resolved: &SqlType, declared: &DeclaredType) -> String {
+        let (name, is_array) = match (&declared.domain, declared.string_type) {
+            (Some(domain), _) => (self.print_type_key(domain), declared.is_domain_array),
+            (None, Some(string)) => (string.sql_name().to_owned(), resolved.element().is_some()),
+            (None, None) => return self.print_type(resolved),
         };
-        let domain = results.first()?.domain.clone()?;
-        if results.iter().any(|result| result.domain.as_ref() != Some(&domain)) {
-            return None;
-        }
-        Some(if bound.kind == ExprKind::Array { format!("{domain}[]").into() } else { domain })
+        if is_array { name + "[]" } else { name }
     }
 
-    pub(super) fn track_column_domains(&mut self, relation: &BoundRelation) {
-        if !self.program.summary.inspects_types {
-            return;
+    pub(super) fn find_variable_type(&self, index: usize) -> DeclaredType {
+        let own = self.program.variables.get(index).and_then(|it| it.declared.as_ref());
+        let written = own.or(self.program.parameter_types.get(index));
+        written.map(|it| self.catalog.resolve_declared(it, self.path)).unwrap_or_default()
+    }
+
+    /// Gives a call of the function `name` the declared type of its result.
+    pub(super) fn declare_result(&self, name: &str, call: BoundExpr) -> BoundExpr {
+        let declared = match &call.kind {
+            ExprKind::BuiltIn(_) if NAME_FUNCTIONS.contains(&name) => StringType::Name.into(),
+            ExprKind::Call(function, _) => {
+                let syntax = &function.0.syntax;
+                let written = match function.0.outputs[..] {
+                    [only] => Some(&syntax.parameters[only].declared),
+                    _ => syntax.returns.as_ref(),
+                };
+                written.map(|it| self.catalog.resolve_declared(it, None)).unwrap_or_default()
+            }
+            _ => return call,
+        };
+        call.declared_as(declared)
+    }
+
+    /// If `expr` is a cast, gives `bound` its target as the declared type.
+    pub(super) fn complete_type(
+        &mut self,
+        expr: &SyntaxExpr,
+        mut bound: BoundExpr,
+    ) -> SqlResult<BoundExpr> {
+        let SyntaxExpr::Cast(_, target) = expr else { return Ok(bound) };
+        if let TypeSyntax::String(string_type) = target
+            && bound.declared.string_type != Some(*string_type)
+        {
+            bound = self.truncate_string(bound, *string_type)?;
         }
-        for column in relation.table.iter().flat_map(|table| &table.definition.domain_columns) {
-            let brackets = if column.is_array { "[]" } else { "" };
-            let name = self.print_type_key(&column.domain) + brackets;
-            self.slot_domains.insert(relation.base + column.position, name.into());
+        Ok(bound.declared_as(self.catalog.resolve_declared(target, self.path)))
+    }
+
+    /// Finishes a cast to `target`, whose operand is already converted to `text`.
+    fn truncate_string(&mut self, text: BoundExpr, target: StringType) -> SqlResult<BoundExpr> {
+        let bytes_max = match target {
+            StringType::Varchar => return Ok(text),
+            StringType::Name => NAME_BYTES_MAX,
+            StringType::Char => 1,
+        };
+        match &text.kind {
+            ExprKind::Constant(SqlValue::Null) => Ok(text),
+            ExprKind::Constant(SqlValue::Text(short)) if short.len() <= bytes_max => Ok(text),
+            ExprKind::Cast(SqlType::Int4, _) if target == StringType::Char => {
+                self.call_built_in("chr", text.operands)
+            }
+            _ => {
+                let length = BoundExpr::constant(SqlValue::Int(bytes_max as i64), SqlType::Int4);
+                self.call_built_in("aerodb_guards.truncate", vec![text, length])
+            }
         }
     }
 }

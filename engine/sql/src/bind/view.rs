@@ -46,14 +46,15 @@ pub(crate) fn describe_view(
 }
 
 fn name_columns(output: &QueryOutput, definition: &ViewDefinition) -> SqlResult<Arc<RowType>> {
-    let mut fields = describe_columns(&output.columns)?.fields.clone();
+    let selected = describe_columns(&output.columns)?;
+    let mut fields = selected.fields.clone();
     if definition.columns.len() > fields.len() {
         bail!("42601", "view \"{}\" has more column names than columns", definition.name);
     }
     for (field, name) in fields.iter_mut().zip(&definition.columns) {
         field.0.clone_from(name);
     }
-    RowType::new(fields)
+    RowType::with_declared(fields, &selected.declared)
 }
 
 /// Records which slots (positions of row values) hold unchanged columns of tables. The columns of a

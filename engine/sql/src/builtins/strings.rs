@@ -348,6 +348,11 @@ fn require_utf8(encoding: &SqlValue) -> SqlResult<()> {
 /// Registers each function with its space-separated SQL names, its `;`-separated signatures and its
 /// body. In a body, `c` is the call context and `a` holds the arguments in signature order.
 pub(super) fn register(r: &mut FunctionRegistry) {
+    // A cast to `name` or `"char"` calls this with the type's length in bytes.
+    r.add("aerodb_guards.truncate", "text, int4 -> text", |_, a| {
+        let end = a[0].str().floor_char_boundary(a[1].int().max(0) as usize);
+        Ok(SqlValue::text(&a[0].str()[..end]))
+    });
     const TRIMMED: &str = "text, characters: text = ' ' -> text";
     const PADDED: &str = "text, int4, fill: text = ' ' -> text";
     r.add("||", "text, text -> text", |_, a| text([a[0].str(), a[1].str()].concat()));

@@ -150,14 +150,19 @@ impl SqlCatalog {
                 "input parameters after one with a default value must also have defaults"
             );
         }
+        let declared_outputs: Vec<_> = outputs
+            .iter()
+            .map(|&slot| self.resolve_declared(&parameters[slot].declared, None))
+            .collect();
         let result = match (&syntax.returns, &outputs[..]) {
             (Some(declared), _) => resolve(declared)?,
             (None, &[only]) => parameter_types[only].clone(),
-            (None, _) => SqlType::Row(RowType::new(
+            (None, _) => SqlType::Row(RowType::with_declared(
                 outputs
                     .iter()
                     .map(|&slot| (parameters[slot].name.clone(), parameter_types[slot].clone()))
                     .collect(),
+                &declared_outputs,
             )?),
         };
         let input_types: Vec<_> =

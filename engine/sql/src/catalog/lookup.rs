@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::{ObjectKey, SearchPath, SqlCatalog, SqlFunction, expand_search_path};
 use crate::syntax::tree::{QualifiedName, TypeSyntax};
-use crate::{ColumnSource, SqlResult, SqlTable, SqlType, SqlView, builtins, system};
+use crate::{ColumnSource, DeclaredType, SqlResult, SqlTable, SqlType, SqlView, builtins, system};
 
 impl SqlCatalog {
     /// A table that can be written to.
@@ -108,6 +108,36 @@ impl SqlCatalog {
         visible
     }
 
+    /// What `syntax` declares besides the type to which it resolves.
+    pub(crate) fn resolve_declared(
+        &self,
+        syntax: &TypeSyntax,
+        path: SearchPath<'_>,
+    ) -> DeclaredType {
+        match syntax {
+            TypeSyntax::BuiltIn(built_in) => DeclaredType::default().fit(built_in),
+            TypeSyntax::String(string_type) => (*string_type).into(),
+            TypeSyntax::Array(element) => self.resolve_declared(element, path).to_array(),
+            TypeSyntax::Named(name, _) => self
+                .identify_type(name, path)
+                .and_then(|named| self.declared_domains.get(named.key()).cloned())
+                .unwrap_or_default(),
+            TypeSyntax::TypeOf(parts, _) => {
+                self.find_declared_column(parts, path).unwrap_or_default()
+            }
+        }
+    }
+
+    fn find_declared_column(&self, parts: &[String], path: SearchPath<'_>) -> Option<DeclaredType> {
+        let (column, relation) = parts.split_last()?;
+        let relation = QualifiedName::from_parts(relation.to_vec()).ok()?;
+        let row_type = match self.find_view(&relation, path) {
+            Some(view) => &view.row_type,
+            None => &self.find_readable_table(&relation, path).ok()?.row_type,
+        };
+        Some(row_type.declared[row_type.find(column)?].clone())
+    }
+
     pub(crate) fn resolve_type(
         &self,
         syntax: &TypeSyntax,
@@ -118,6 +148,7 @@ impl SqlCatalog {
                 Ok(SqlType::Text)
             }
             TypeSyntax::BuiltIn(built_in) => Ok(built_in.clone()),
+            TypeSyntax::String(_) => Ok(SqlType::Text),
             TypeSyntax::Array(element) => match self.resolve_type(element, path)? {
                 array @ SqlType::Array(_) => Ok(array),
                 element => Ok(element.to_array()),

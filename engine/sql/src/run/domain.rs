@@ -18,10 +18,15 @@ impl SqlCatalog {
     pub fn add_domain(
         &mut self,
         (schema, name): (&str, &str),
-        base: SqlType,
+        base: &str,
         is_not_null: bool,
         checks: Vec<(String, String)>,
     ) -> SqlResult<()> {
+        let key = (schema.to_owned(), name.to_owned());
+        let mut declared = self.parse_declared_type(base)?.without_domain();
+        declared.domain = Some(Arc::new(key.clone()));
+        let base = self.parse_type(base)?;
+        self.declared_domains.insert(key.clone(), declared);
         if !is_not_null && checks.is_empty() {
             return self.add_type(schema, name, base);
         }
@@ -38,7 +43,7 @@ impl SqlCatalog {
             ..Default::default()
         };
         let domain = crate::contain_panics(|| SqlTable::new(definition))?;
-        self.domains.insert((schema.to_owned(), name.to_owned()), Arc::new(domain));
+        self.domains.insert(key, Arc::new(domain));
         Ok(())
     }
 

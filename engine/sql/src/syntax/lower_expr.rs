@@ -227,7 +227,6 @@ impl<'a> TreeLowering<'a> {
         arguments: Vec<SyntaxExpr>,
     ) -> CallSyntax {
         self.summary.calls.insert(name.clone());
-        self.summary.inspects_types |= name.name == "pg_typeof";
         CallSyntax {
             name,
             arguments,

@@ -14,7 +14,7 @@ use crate::limits::{
     SOURCE_BYTES_MAX, SYNTAX_DEPTH_MAX, too_complex,
 };
 use crate::value::structured::{PADDED_CHARS_MAX, StructuredType};
-use crate::{SourcePosition, SqlError, SqlResult, SqlType, sqlstate};
+use crate::{SourcePosition, SqlError, SqlResult, SqlType, StringType, sqlstate};
 
 /// Ordinary names in PostgreSQL, which `sqlparser` would read as the syntax of other dialects.
 const FOREIGN_KEYWORDS: [Keyword; 42] = {
@@ -511,6 +511,20 @@ impl<'a> TokenCursor<'a> {
         // The extension types `vector` and `citext` can be in any schema.
         let is_system = matches!(name.name.as_str(), "vector" | "citext")
             || matches!(name.schema.as_deref(), None | Some("pg_catalog"));
+        let string_type = match name.name.strip_prefix('_').unwrap_or(&name.name) {
+            "varchar" | "character varying" => Some(StringType::Varchar),
+            "name" => Some(StringType::Name),
+            "char" if is_quoted || name.schema.is_some() => Some(StringType::Char),
+            _ => None,
+        };
+        if is_system
+            && modifiers.is_empty()
+            && let Some(string_type) = string_type
+        {
+            let element = TypeSyntax::String(string_type);
+            let is_array = name.name.starts_with('_');
+            return Ok(if is_array { TypeSyntax::Array(Box::new(element)) } else { element });
+        }
         // The name of an array type is that of its elements after an underscore.
         if is_system && let Some(element) = name.name.strip_prefix('_').and_then(SqlType::from_name)
         {
@@ -518,8 +532,6 @@ impl<'a> TokenCursor<'a> {
         }
         let built_in = match name.name.as_str() {
             "regconfig" | "regdictionary" => Some(SqlType::Text),
-            // Dumps write the labels of `setweight` with this type.
-            "char" if is_quoted => Some(SqlType::Text),
             other => SqlType::from_name(other),
         };
         let built_in = built_in.filter(|_| is_system);

@@ -25,6 +25,8 @@ impl fmt::Display for QualifiedName {
 #[derive(Clone, Debug)]
 pub(crate) enum TypeSyntax {
     BuiltIn(SqlType),
+    /// A type that resolves to `text`.
+    String(crate::StringType),
     Named(QualifiedName, SourcePosition),
     Array(Box<TypeSyntax>),
     /// `name%TYPE`, of a variable or column.
@@ -48,8 +50,6 @@ pub(crate) struct SyntaxSummary {
     pub(crate) is_dynamic: bool,
     /// Whether it has the name `old` or `new`.
     pub(crate) names_row_versions: bool,
-    /// Whether it calls `pg_typeof`.
-    pub(crate) inspects_types: bool,
     /// The first words of statements such as `CREATE` and `GRANT`, which a function can contain but
     /// not run.
     pub(crate) refused_verbs: BTreeSet<&'static str>,

@@ -141,7 +141,9 @@ impl TableReader {
             return Ok(());
         }
         let (name, at) = (cursor.read_name()?, self.definition.columns.len());
-        let column_type = database.catalog.resolve_type(&cursor.read_type()?, None)?;
+        let written = cursor.read_type()?;
+        let column_type = database.catalog.resolve_type(&written, None)?;
+        self.definition.declared_types.push(database.catalog.resolve_declared(&written, None));
         self.definition.columns.push(ColumnDefinition {
             name,
             column_type,

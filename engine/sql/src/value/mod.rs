@@ -8,6 +8,7 @@ pub(crate) mod collation;
 mod date_input;
 pub(crate) mod decimal;
 pub(crate) mod decimal_powers;
+pub(crate) mod declared;
 pub(crate) mod dimensions;
 pub(crate) mod interval;
 pub(crate) mod interval_input;

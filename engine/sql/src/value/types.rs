@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use crate::limits::{COLUMNS_MAX, ROW_TYPE_WEIGHT_MAX, too_complex};
-use crate::{ObjectClass, SqlResult, SqlValue, StructuredType};
+use crate::{DeclaredType, ObjectClass, SqlResult, SqlValue, StructuredType};
 
 /// The name of the `jsonb` column that holds the undeclared fields of a schemaless collection.
 pub const UNDECLARED_FIELDS: &str = "*";
@@ -89,9 +89,11 @@ pub struct EnumType {
 }
 
 /// The fields of a table's rows, a composite type or a query's result.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, Eq)]
 pub struct RowType {
     pub(crate) fields: Vec<(String, SqlType)>,
+    /// One for each field.
+    pub(crate) declared: Vec<DeclaredType>,
     /// The total length of the field names.
     pub(crate) name_bytes: usize,
     /// The number of fields, with those of nested rows counted twice. Limiting it bounds both the
@@ -99,9 +101,24 @@ pub struct RowType {
     weight: usize,
 }
 
+/// Equality ignores the declared types, which do not affect values.
+impl PartialEq for RowType {
+    fn eq(&self, other: &Self) -> bool {
+        self.fields == other.fields
+    }
+}
+
 impl RowType {
     /// A row type with these names and types. Fails if it is too wide or too deeply nested.
     pub fn new(fields: Vec<(String, SqlType)>) -> SqlResult<Arc<Self>> {
+        Self::with_declared(fields, &[])
+    }
+
+    /// Like [`Self::new`], with the declared types of the leading fields.
+    pub fn with_declared(
+        fields: Vec<(String, SqlType)>,
+        declared: &[DeclaredType],
+    ) -> SqlResult<Arc<Self>> {
         if fields.len() > COLUMNS_MAX {
             return Err(too_complex("columns_max", COLUMNS_MAX));
         }
@@ -114,7 +131,14 @@ impl RowType {
             return Err(too_complex("row_type_weight_max", ROW_TYPE_WEIGHT_MAX));
         }
         let name_bytes = fields.iter().map(|(name, _)| name.len()).sum();
-        Ok(Arc::new(Self { fields, name_bytes, weight }))
+        let padded = declared.iter().cloned().chain(std::iter::repeat(DeclaredType::default()));
+        let declared = padded.zip(&fields).map(|(it, (_, resolved))| it.fit(resolved)).collect();
+        Ok(Arc::new(Self { fields, declared, name_bytes, weight }))
+    }
+
+    /// The declared type of each field.
+    pub fn declared_types(&self) -> &[DeclaredType] {
+        &self.declared
     }
 
     /// The name and type of each field.

@@ -42,11 +42,10 @@ pub(crate) fn add_late_composites(
 }
 
 fn add_domain(catalog: &mut SqlCatalog, domain: &SqlDomain) -> SqlResult<()> {
-    let base = catalog.parse_type(&domain.base_type)?;
     let checks = domain.checks.iter().map(|it| (it.name.clone(), it.expression.clone())).collect();
     catalog.add_domain(
         (domain.schema.as_str(), domain.name.as_str()),
-        base,
+        &domain.base_type,
         domain.not_null,
         checks,
     )
@@ -56,5 +55,7 @@ fn add_composite(catalog: &mut SqlCatalog, composite: &SqlCompositeType) -> SqlR
     let resolve =
         |field: &SqlColumn| catalog.parse_type(&field.sql_type).map(|it| (field.name.clone(), it));
     let fields = composite.fields.iter().map(resolve).collect::<SqlResult<_>>()?;
-    catalog.add_type(&composite.schema, &composite.name, SqlType::Row(RowType::new(fields)?))
+    let declared = composite.fields.iter().map(|it| catalog.parse_declared_type(&it.sql_type));
+    let row_type = RowType::with_declared(fields, &declared.collect::<SqlResult<Vec<_>>>()?)?;
+    catalog.add_type(&composite.schema, &composite.name, SqlType::Row(row_type))
 }

@@ -378,6 +378,7 @@ impl TableDraft {
         draft.layout.keeps_json_verbatim = table.declaration.is_some();
         for column in &table.columns {
             let column_type = catalog.parse_type(&column.sql_type)?;
+            draft.definition.declared_types.push(catalog.parse_declared_type(&column.sql_type)?);
             let is_id = matches!(&table.primary_key[..], [only] if *only == column.name);
             let field = match column.field.as_str() {
                 _ if is_id => ID_FIELD,

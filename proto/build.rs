@@ -10,6 +10,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "peer.proto",
         "sql.proto",
         "sql_catalog.proto",
+        "transactions.proto",
     ]
     .map(|f| format!("proto/aerodb/v1/{f}"));
     for file in &files {

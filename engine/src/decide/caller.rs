@@ -148,6 +148,7 @@ fn is_allowed(principal: &Principal, caller: &proto::Caller, command: &Command) 
         | Op::ChangePolicies(_)
         | Op::CreateSnapshot(_)
         | Op::BeginRestore(_)
+        | Op::CommitTransaction(_)
         | Op::RestoreDocuments(_) => principal.is_developer(),
         Op::Insert(insert) => may(&insert.collection, &[AccessOperation::Insert]),
         Op::Upsert(insert) => may(&insert.collection, upsert),

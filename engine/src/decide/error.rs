@@ -1,9 +1,11 @@
 //! The error type of decide, and the refusals that several operations share.
 
 use aerodb_proto::Refusal;
+use aerodb_sql::{SqlError, sqlstate};
 
 use super::refusal;
 use crate::base::work::WorkExceeded;
+use crate::catalog::sql::to_refusal;
 use crate::storage::error::Error;
 
 /// Why an operation did not complete.
@@ -90,4 +92,10 @@ pub(super) fn already_exists(collection: &str, id: &str) -> Refusal {
 pub(super) fn document_not_found(collection: &str, id: &str) -> Refusal {
     let detail = format!("document {id:?} does not exist in collection {collection:?}");
     Refusal { document_id: id.to_owned(), ..refusal("not_found", detail) }
+}
+
+/// The refusal of a commit whose transaction this leader does not have.
+pub(super) fn refuse_lost_transaction() -> Refusal {
+    let message = "the transaction is no longer open on the leader and was rolled back: retry it";
+    to_refusal(&SqlError::new(sqlstate::SERIALIZATION_FAILURE, message))
 }

@@ -437,6 +437,7 @@ impl Decider {
             Op::EraseDroppedValues(step) => vacuum::erase_dropped_values(overlay, step, stamp)?,
             Op::RunSql(run) => sql::run(&mut writer, run, command)?,
             Op::ApplyMigration(apply) => migration::apply(&mut writer, apply, command)?,
+            Op::CommitTransaction(_) => return Err(error::refuse_lost_transaction().into()),
             Op::SqlTransaction(_) => {
                 overlay.require_level(proto::FEATURE_LEVEL_10, "A transaction with definitions")?;
                 // This code defers the command to the worker.

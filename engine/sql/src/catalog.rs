@@ -61,6 +61,7 @@ pub struct SqlCatalog {
     triggers: BTreeMap<u32, Vec<SqlTrigger>>,
     /// The plan cache.
     programs: Arc<RwLock<BTreeMap<ProgramKey, Arc<ProgramCache>>>>,
+    pub(crate) statements: Arc<crate::prepared::StatementCache>,
     pub(crate) regexes: Arc<RegexCache>,
     /// Replaces [`DEFAULT_GRANTEES`].
     default_grantees: Option<Vec<String>>,
@@ -162,6 +163,7 @@ fn parse_type_syntax(source: &str) -> SqlResult<TypeSyntax> {
 impl SqlCatalog {
     fn clear_plans(&mut self) {
         self.programs = Arc::default();
+        self.statements = Arc::default();
     }
 
     /// Adds a table. To change one, build a new catalog: functions keep the row types they saw.

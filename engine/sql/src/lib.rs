@@ -28,6 +28,7 @@ pub mod logical;
 mod memory_pool;
 pub mod names;
 mod plan;
+mod prepared;
 mod profile;
 pub mod redaction;
 mod regex;
@@ -58,6 +59,7 @@ pub use host::{ChannelMessage, CronChange, CronJobKey, FieldUse, NewJob, SecretC
 pub use host::{CompiledJsonSchema, ScanCursor, ScanFunction, ScanPath, ScanTest};
 pub use limits::{ConversionCharge, SqlLimits, SqlMeter, limit_conversion};
 pub use memory_pool::{MemoryLease, with_memory_pool};
+pub use prepared::PreparedStatement;
 pub use profile::{OperatorWork, ProfileEntry, QueryProfile};
 pub use regex::translate_regex;
 pub use run::condition::RowCondition;

@@ -41,7 +41,7 @@ pub(crate) struct BoundExpr {
     pub(crate) kind: ExprKind,
     pub(crate) operands: Vec<BoundExpr>,
     pub(crate) result: SqlType,
-    /// Receives the type to which a string literal is converted, while names are recorded.
+    /// Receives the type to which a string literal or an untyped parameter is converted.
     pub(crate) inferred_type: Option<Arc<std::sync::OnceLock<SqlType>>>,
     /// Completes `result`. An implicit cast that only changes `result` leaves it as it is.
     pub(crate) declared: crate::DeclaredType,

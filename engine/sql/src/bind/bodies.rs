@@ -190,9 +190,7 @@ impl<'a> BodyWalker<'a> {
                     }
                     return Some(row_type);
                 }
-                Err(error) => {
-                    (error, !binder.assumptions.iter().any(|it| takes_assigned_type(&it.1)))
-                }
+                Err(error) => (error, !binder.assumptions.values().any(takes_assigned_type)),
             }
         };
         // Report the error only if the query read no variable whose type is still unknown.

@@ -41,9 +41,7 @@ pub(super) fn read_field(row: BoundExpr, name: &str) -> SqlResult<BoundExpr> {
 
 /// Converts `expr` to `target`. The caller has checked that this is allowed.
 pub(super) fn convert(mut expr: BoundExpr, target: &SqlType) -> SqlResult<BoundExpr> {
-    if let Some(inferred_type) = expr.inferred_type.take() {
-        inferred_type.get_or_init(|| target.clone());
-    }
+    super::parameters::note_conversion(&mut expr, target);
     let source = expr.result.clone();
     let is_widening = source.is_integer()
         && target.is_integer()
@@ -357,7 +355,7 @@ impl QueryBinder<'_> {
             SyntaxExpr::Parameter(number) => match self.program.positional.get(number - 1) {
                 Some(&slot) if self.variable_types[slot] != SqlType::Void => {
                     self.note_target(NameTarget::Variable(slot));
-                    Ok(self.bind_variable(slot))
+                    Ok(self.bind_parameter(slot))
                 }
                 _ => bail!("42P02", "there is no parameter ${number}"),
             },

@@ -29,6 +29,7 @@ mod modify;
 mod narrow;
 mod optimize;
 mod order;
+mod parameters;
 mod parts;
 mod pinning;
 pub(crate) mod polymorphic;
@@ -50,6 +51,7 @@ use std::sync::Arc;
 
 pub use definitions::ExpressionContext;
 pub use inspection::{CallerFilter, PlanFacts, ScanFacts};
+pub(crate) use parameters::infer_parameter_types;
 pub(crate) use view::describe_view;
 
 use crate::catalog::SearchPath;
@@ -122,7 +124,9 @@ struct QueryBinder<'a> {
     variable_types: &'a [SqlType],
     temporary_tables: &'a [Arc<SqlTable>],
     /// The variables that were read, with their types. The plan is valid only for those types.
-    assumptions: Vec<(usize, SqlType)>,
+    assumptions: BTreeMap<usize, SqlType>,
+    /// While types are inferred, the first conversion of each untyped parameter that is used.
+    inferred_parameters: Vec<Option<Arc<std::sync::OnceLock<SqlType>>>>,
     /// The enclosing `FROM` clauses, innermost last.
     scopes: Vec<NameScope>,
     ctes: Vec<VisibleCte>,
@@ -202,7 +206,7 @@ fn bind_and_optimize(binder: &mut QueryBinder<'_>, syntax: &QuerySyntax) -> SqlR
         writes_while_reading: binder.writing_calls > 0,
         slot_count: binder.slot_count,
         buffer_count: binder.buffer_count,
-        assumptions: std::mem::take(&mut binder.assumptions),
+        assumptions: std::mem::take(&mut binder.assumptions).into_iter().collect(),
         views: std::mem::take(&mut binder.views),
         field_uses: std::mem::take(&mut binder.field_uses.uses),
     })
@@ -301,7 +305,8 @@ impl<'a> QueryBinder<'a> {
             variable_scope: None,
             variable_types,
             temporary_tables: &[],
-            assumptions: Vec::new(),
+            assumptions: BTreeMap::new(),
+            inferred_parameters: Vec::new(),
             scopes: Vec::new(),
             ctes: Vec::new(),
             pending: PendingCalls::default(),
@@ -399,9 +404,7 @@ impl<'a> QueryBinder<'a> {
 
     fn bind_variable(&mut self, variable_index: usize) -> BoundExpr {
         let result = self.variable_types[variable_index].clone();
-        if !self.assumptions.iter().any(|(assumed, _)| *assumed == variable_index) {
-            self.assumptions.push((variable_index, result.clone()));
-        }
+        self.assumptions.insert(variable_index, result.clone());
         BoundExpr::new(ExprKind::Variable(variable_index), Vec::new(), result)
             .declared_as(self.find_variable_type(variable_index))
     }

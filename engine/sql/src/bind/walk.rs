@@ -79,6 +79,41 @@ impl PlanNode {
     }
 }
 
+impl BoundQuery {
+    /// The approximate size of the plan in memory.
+    pub(crate) fn estimate_bytes(&self) -> usize {
+        let mut plans = vec![&self.plan];
+        let mut exprs: Vec<_> = self.outputs.iter().collect();
+        let mut subqueries = BTreeSet::new();
+        let mut bytes = size_of::<Self>() + self.slot_count * size_of::<(String, crate::SqlType)>();
+        while let Some(plan) = plans.pop() {
+            bytes += size_of::<JoinPlan>();
+            if let PlanNode::Join(join) = plan {
+                bytes += join.slots.iter().map(|it| size_of_val(&it[..])).sum::<usize>();
+            }
+            plans.extend(plan.list_inputs());
+            exprs.extend(plan.list_exprs());
+            while let Some(expr) = exprs.pop() {
+                // Scans have copies of the conditions above them.
+                bytes += 2 * size_of::<BoundExpr>();
+                exprs.extend(&expr.operands);
+                match &expr.kind {
+                    ExprKind::Constant(value) => bytes += value.measure().0,
+                    ExprKind::Subquery(it) | ExprKind::Exists(it)
+                        if subqueries.insert(it.0.buffer) =>
+                    {
+                        exprs.push(&it.0.output);
+                        plans.push(&it.0.plan);
+                        plans.extend(it.0.probe.as_ref().map(|probe| &probe.plan));
+                    }
+                    _ => {}
+                }
+            }
+        }
+        bytes
+    }
+}
+
 /// Whether `plans` and `exprs` are small enough to copy, and all nodes of the plans pass `test`.
 pub(super) fn can_copy<'p>(
     mut plans: Vec<&'p PlanNode>,

@@ -12,7 +12,7 @@ use super::tree::{QualifiedName, TypeSyntax};
 use crate::{RowOperation, SessionZone, SourcePosition, SqlResult, SqlType};
 
 /// Parameters that a top-level statement can refer to.
-const STATEMENT_PARAMETERS_MAX: usize = 100;
+const STATEMENT_PARAMETERS_MAX: usize = 65_535;
 
 /// The name prefixes of the settings that only tune PostgreSQL.
 const TUNING_SETTINGS: [&str; 29] = [
@@ -304,11 +304,9 @@ fn read_statement(cursor: &mut TokenCursor<'_>, source: &str) -> SqlResult<TopLe
         Some(verb) => read_grant(cursor, verb == "grant")?,
         None => {
             let tokens = cursor.take_until(&[]);
-            let is_parameter = |token: &TokenWithSpan| matches!(token.token, Token::Placeholder(_));
-            // `$1`, `$2`, etc. are declared as unnamed variables.
-            let count = if tokens.iter().any(is_parameter) { STATEMENT_PARAMETERS_MAX } else { 0 };
-            let program = ProgramParser::new(tokens, "", &vec![""; count], ReturnRules::default())?
-                .parse_sql(true)?;
+            let mut program =
+                ProgramParser::new(tokens, "", &[], ReturnRules::default())?.parse_sql(true)?;
+            declare_parameters(&mut program, tokens);
             if !matches!(
                 program.body.first().map(|it| &it.kind),
                 Some(StatementKind::ReturnQuery(_))
@@ -318,6 +316,18 @@ fn read_statement(cursor: &mut TokenCursor<'_>, source: &str) -> SqlResult<TopLe
             TopLevelSyntax::Query(program)
         }
     })
+}
+
+/// Declares `$1` up to the highest parameter in `tokens`, as leading variables outside any scope.
+fn declare_parameters(program: &mut ProgramSyntax, tokens: &[TokenWithSpan]) {
+    let numbers = tokens.iter().filter_map(|token| match &token.token {
+        Token::Placeholder(name) => name.strip_prefix('$')?.parse::<usize>().ok(),
+        _ => None,
+    });
+    let count = numbers.filter(|number| *number <= STATEMENT_PARAMETERS_MAX).max().unwrap_or(0);
+    program.variables.splice(0..0, std::iter::repeat_with(Default::default).take(count));
+    program.positional = (0..count).collect();
+    program.found += count;
 }
 
 fn read_grant(cursor: &mut TokenCursor<'_>, is_granted: bool) -> SqlResult<TopLevelSyntax> {

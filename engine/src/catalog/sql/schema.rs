@@ -661,7 +661,7 @@ impl SqlSchema {
         // generated read calls a computed column that writes, it fails with `25006` (read-only
         // transaction).
         for source in run.statements.iter().filter(|_| !run.is_generated) {
-            can_write |= self.catalog.can_statement_write(&SqlStatement::parse(source)?);
+            can_write |= self.catalog.can_source_write(source)?;
         }
         Ok(can_write)
     }

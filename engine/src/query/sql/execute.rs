@@ -10,11 +10,11 @@
 use std::sync::Arc;
 
 use aerodb_proto::{
-    Refusal, RunSql, SqlCall, SqlNotice, SqlResultColumn, SqlResultSet, SqlResults,
+    Refusal, RunSql, SqlCall, SqlNotice, SqlParameter, SqlResultColumn, SqlResultSet, SqlResults,
 };
 use aerodb_sql::{
-    ErrorKind, SessionState, SessionZone, SqlError, SqlFunction, SqlHost, SqlLimits, SqlResult,
-    SqlSession, SqlStatement, SqlType, SqlValue,
+    ErrorKind, QueryResult, SessionState, SessionZone, SqlError, SqlFunction, SqlHost, SqlLimits,
+    SqlResult, SqlSession, SqlType, SqlValue,
 };
 use prost::Message;
 
@@ -112,6 +112,7 @@ pub(crate) fn execute_with_state(
     host.open_savepoint();
     let mut execution = RequestExecution {
         schema,
+        parameters: &run.parameters,
         session: SqlSession::new(schema.catalog(), &mut *host, limits),
         writer: ResultWriter::new(result_bytes_max),
         steps_max: limits.steps_max,
@@ -202,6 +203,7 @@ pub(crate) fn check_row_counts(
 
 struct RequestExecution<'a> {
     schema: &'a SqlSchema,
+    parameters: &'a [SqlParameter],
     session: SqlSession<'a>,
     writer: ResultWriter,
     steps_max: u64,
@@ -270,6 +272,33 @@ impl RequestExecution<'_> {
         Ok((rows, array_type))
     }
 
+    /// Runs one statement, whose parameters are `leading` and then those of the request. Parsing is
+    /// charged even if the statement is cached, so that all nodes count the same steps.
+    fn run_source(
+        &mut self,
+        source: &str,
+        leading: &[(SqlValue, SqlType)],
+    ) -> SqlResult<QueryResult> {
+        self.parsed_bytes += source.len() as u64;
+        let catalog = self.schema.catalog();
+        let (mut values, mut types): (Vec<_>, Vec<_>) = leading.iter().cloned().unzip();
+        for parameter in self.parameters {
+            types.push(match parameter.sql_type.as_str() {
+                "" => SqlType::Unknown,
+                name => catalog.parse_type(name)?,
+            });
+        }
+        let prepared = catalog.prepare(source, &types, None)?;
+        for parameter in self.parameters {
+            let value = match &parameter.text {
+                Some(text) => self.session.parse_parameter(&prepared, values.len(), text)?,
+                None => SqlValue::Null,
+            };
+            values.push(value);
+        }
+        self.session.execute_prepared(&prepared, &values)
+    }
+
     /// Runs generated queries. Each result is a JSON array with one object per row.
     fn run_generated(
         &mut self,
@@ -278,8 +307,7 @@ impl RequestExecution<'_> {
     ) -> SqlResult<Vec<SqlResultSet>> {
         let mut results = Vec::with_capacity(queries.len());
         for query in queries {
-            self.parsed_bytes += query.len() as u64;
-            let result = self.session.execute(&SqlStatement::parse(query)?, parameters)?;
+            let result = self.run_source(query, parameters)?;
             let rows = result.rows.into_iter().map(|row| SqlValue::row(&result.row_type, row));
             self.writer.write_value(&self.session.localize(&SqlValue::array(rows.collect()))?)?;
             let json = self.writer.take_json()?.into();
@@ -297,9 +325,8 @@ impl RequestExecution<'_> {
         let mut results = Vec::with_capacity(sources.len());
         for (position, source) in (0..).zip(sources) {
             self.statement = Some(position);
-            self.parsed_bytes += source.len() as u64;
             self.session.set_has_next_statement(results.len() + 1 < sources.len());
-            let mut result = self.session.execute(&SqlStatement::parse(source)?, &[])?;
+            let mut result = self.run_source(source, &[])?;
             for value in result.rows.iter_mut().flatten() {
                 *value = self.session.localize(value)?;
             }

@@ -1,0 +1,63 @@
+//! Infers the types of untyped parameters, as PostgreSQL does: a parameter behaves like a string
+//! literal until its first conversion, and has that type from then on.
+
+use std::sync::Arc;
+
+use super::QueryBinder;
+use crate::catalog::SearchPath;
+use crate::plan::{BoundExpr, ExprKind};
+use crate::syntax::program::ProgramSyntax;
+use crate::{SqlCatalog, SqlResult, SqlType};
+
+/// Replaces each [`SqlType::Unknown`] in `types` that the statement uses. The default is `text`.
+pub(crate) fn infer_parameter_types(
+    catalog: &SqlCatalog,
+    path: SearchPath<'_>,
+    program: &ProgramSyntax,
+    types: &mut [SqlType],
+) -> SqlResult<()> {
+    if !types.contains(&SqlType::Unknown) {
+        return Ok(());
+    }
+    let declared_types = types.to_vec();
+    let mut binder = QueryBinder::new(catalog, path, program, &declared_types);
+    binder.inferred_parameters = vec![None; types.len()];
+    let outcome = binder.bind_statement(&program.queries[0].0, true);
+    for (parameter_type, inferred) in types.iter_mut().zip(&binder.inferred_parameters) {
+        match inferred.as_ref().map(|cell| cell.get()) {
+            Some(Some(target)) => *parameter_type = target.base().or_text(),
+            Some(None) if outcome.is_ok() => *parameter_type = SqlType::Text,
+            _ => {}
+        }
+    }
+    outcome.map(drop)
+}
+
+/// Records that `expr`, or each field of a row constructor, is converted to `target`.
+pub(super) fn note_conversion(expr: &mut BoundExpr, target: &SqlType) {
+    if let Some(inferred_type) = expr.inferred_type.take() {
+        inferred_type.get_or_init(|| target.clone());
+    }
+    if let (ExprKind::Row(_), SqlType::Row(row_type)) = (&expr.kind, target) {
+        for (field, (_, field_type)) in expr.operands.iter_mut().zip(&row_type.fields) {
+            note_conversion(field, field_type);
+        }
+    }
+}
+
+impl QueryBinder<'_> {
+    /// Binds the parameter that is the variable at `index`.
+    pub(super) fn bind_parameter(&mut self, index: usize) -> BoundExpr {
+        let mut parameter = self.bind_variable(index);
+        if parameter.result == SqlType::Unknown
+            && let Some(inferred) = self.inferred_parameters.get_mut(index)
+        {
+            let cell = inferred.get_or_insert_with(Arc::default);
+            match cell.get() {
+                Some(target) => parameter.result = target.base().or_text(),
+                None => parameter.inferred_type = Some(cell.clone()),
+            }
+        }
+        parameter
+    }
+}

@@ -1,0 +1,204 @@
+//! Prepared statements: parsed and bound once, and shared by all callers of a catalog.
+//!
+//! A plan depends only on the catalog, the source, the parameter types and the search path. Each
+//! run checks the caller's privileges. Preparing is never metered here, so a run costs the same
+//! steps whether or not its statement was cached.
+
+mod cache;
+
+use std::sync::Arc;
+
+pub(crate) use self::cache::StatementCache;
+use crate::bind::{bind_query, infer_parameter_types};
+use crate::catalog::ProgramCache;
+use crate::run::QueryContext;
+use crate::syntax::definitions::TopLevelSyntax;
+use crate::syntax::program::{ProgramSyntax, VariableSyntax};
+use crate::{
+    QueryResult, RowType, SqlCatalog, SqlResult, SqlSession, SqlStatement, SqlType, SqlValue,
+    contain_panics, sqlstate,
+};
+
+/// The estimated size of a syntax tree, for each byte of its source.
+const SYNTAX_BYTES_PER_SOURCE_BYTE: usize = 64;
+
+/// A statement with its plan. It is valid only for the catalog that prepared it.
+#[derive(Debug)]
+pub struct PreparedStatement {
+    statement: SqlStatement,
+    search_path: Option<Vec<String>>,
+    /// The types of the parameters, and the plan. Without a plan, each run binds the statement.
+    program_cache: ProgramCache,
+    /// The columns of the result, or why the statement does not bind.
+    columns: SqlResult<Option<Arc<RowType>>>,
+    can_write: bool,
+    /// The estimated size in memory.
+    bytes: usize,
+}
+
+impl PreparedStatement {
+    /// The parsed statement.
+    pub fn statement(&self) -> &SqlStatement {
+        &self.statement
+    }
+
+    /// Whether it can write, directly or through a function.
+    pub fn can_write(&self) -> bool {
+        self.can_write
+    }
+
+    /// The declared or inferred types of `$1`, `$2` and so on. An untyped parameter that the
+    /// statement does not use stays [`SqlType::Unknown`].
+    pub fn parameter_types(&self) -> &[SqlType] {
+        &self.program_cache.variable_types
+    }
+
+    /// The columns of the result, or `None` if the statement returns no rows.
+    ///
+    /// # Errors
+    /// If the statement does not bind, or the type of a parameter cannot be determined.
+    pub fn describe(&self) -> SqlResult<Option<Arc<RowType>>> {
+        let columns = self.columns.clone()?;
+        if let Some(index) = self.parameter_types().iter().position(|it| *it == SqlType::Unknown) {
+            let number = index + 1;
+            bail!(
+                sqlstate::INDETERMINATE_DATATYPE,
+                "could not determine data type of parameter ${number}"
+            );
+        }
+        Ok(columns)
+    }
+
+    /// Infers the parameter types and binds the plan. A failure is only recorded, because the
+    /// statement may name a temporary table of the session that runs it.
+    fn bind(&mut self, catalog: &SqlCatalog) {
+        let TopLevelSyntax::Query(program) = &self.statement.0 else { return };
+        let path = self.search_path.as_deref();
+        let types = &mut self.program_cache.variable_types;
+        types.resize(types.len().max(program.positional.len()), SqlType::Unknown);
+        self.bytes += types.len() * (size_of::<VariableSyntax>() + 2 * size_of::<SqlType>());
+        let bound = infer_parameter_types(catalog, path, program, types)
+            .and_then(|()| bind_query(catalog, path, program, 0, types, &[]).0);
+        match bound {
+            Ok(query) => {
+                self.columns = Ok(query.returns_rows.then(|| query.row_type.clone()));
+                self.bytes += query.estimate_bytes();
+                self.program_cache.plans.push(Default::default());
+                self.program_cache.plans[0][0] = Box::new(query).into();
+            }
+            Err(error) => self.columns = Err(error),
+        }
+    }
+
+    /// The context in which `program`, the statement's own, runs with `values`.
+    pub(crate) fn build_context<'p>(
+        &'p self,
+        program: &'p ProgramSyntax,
+        values: &'p [SqlValue],
+    ) -> SqlResult<QueryContext<'p>> {
+        let number = program.positional.len();
+        if values.len() < number {
+            bail!(sqlstate::UNDEFINED_PARAMETER, "there is no parameter ${number}");
+        }
+        Ok(QueryContext {
+            program,
+            cache: &self.program_cache,
+            path: self.search_path.as_deref(),
+            values,
+            types: self.parameter_types(),
+            is_stable: false,
+        })
+    }
+}
+
+impl SqlCatalog {
+    /// Parses and binds `source`, or finds it in the cache. The type of a parameter is inferred if
+    /// `declared_types` omits it or has [`SqlType::Unknown`]. The default search path is `public`.
+    ///
+    /// # Errors
+    /// If `source` does not parse. Other errors are raised when it is described or executed.
+    pub fn prepare(
+        &self,
+        source: &str,
+        declared_types: &[SqlType],
+        search_path: Option<&[String]>,
+    ) -> SqlResult<Arc<PreparedStatement>> {
+        if let Some(prepared) = self.statements.find(source, declared_types, search_path) {
+            return Ok(prepared);
+        }
+        let statement = SqlStatement::parse(source)?;
+        contain_panics(|| {
+            let schemas = search_path.unwrap_or_default();
+            let path_bytes: usize = schemas.iter().map(|it| size_of::<String>() + it.len()).sum();
+            let variable_types = declared_types.to_vec();
+            let mut prepared = PreparedStatement {
+                can_write: self.can_statement_write(&statement),
+                statement,
+                search_path: search_path.map(<[String]>::to_vec),
+                program_cache: ProgramCache { variable_types, plans: Vec::new() },
+                columns: Ok(None),
+                bytes: size_of::<PreparedStatement>()
+                    + source.len() * SYNTAX_BYTES_PER_SOURCE_BYTE
+                    + path_bytes,
+            };
+            prepared.bind(self);
+            let prepared = Arc::new(prepared);
+            if !prepared.program_cache.plans.is_empty() {
+                self.statements.insert(source, declared_types, &prepared);
+            }
+            Ok(prepared)
+        })
+    }
+
+    /// Whether the statement `source` can write. It is parsed only if it is not cached.
+    pub fn can_source_write(&self, source: &str) -> SqlResult<bool> {
+        match self.statements.find_any(source) {
+            Some(prepared) => Ok(prepared.can_write),
+            None => Ok(self.can_statement_write(&SqlStatement::parse(source)?)),
+        }
+    }
+
+    /// The estimated size of the cached statements.
+    pub fn count_prepared_bytes(&self) -> usize {
+        self.statements.bytes()
+    }
+}
+
+impl SqlSession<'_> {
+    /// Converts the text format of the parameter at `index`, as if it were a string literal: in
+    /// the session's time zone, and with names looked up on the statement's search path.
+    pub fn parse_parameter(
+        &mut self,
+        prepared: &PreparedStatement,
+        index: usize,
+        text: &str,
+    ) -> SqlResult<SqlValue> {
+        let value = SqlValue::text(text);
+        let target = match prepared.parameter_types().get(index) {
+            None | Some(SqlType::Unknown | SqlType::Text) => return Ok(value),
+            Some(target) => target,
+        };
+        let path = prepared.search_path.as_deref();
+        let was_in_script = std::mem::replace(&mut self.is_in_script, true);
+        let parsed = contain_panics(|| self.cast_value(value, &SqlType::Unknown, target, path));
+        self.is_in_script = was_in_script;
+        self.meter.charge_value(parsed?)
+    }
+
+    /// Runs a statement that this session's catalog has prepared. `values` must have the
+    /// [`PreparedStatement::parameter_types`].
+    pub fn execute_prepared(
+        &mut self,
+        prepared: &PreparedStatement,
+        values: &[SqlValue],
+    ) -> SqlResult<QueryResult> {
+        let TopLevelSyntax::Query(program) = &prepared.statement.0 else {
+            return self.execute(&prepared.statement, &[]);
+        };
+        self.is_in_script = true;
+        self.enter(|session| {
+            let context = prepared.build_context(program, values)?;
+            Ok(session.run_query(&context, 0, usize::MAX)?.0)
+        })
+    }
+}

@@ -1,0 +1,118 @@
+//! The cache of prepared statements. It is bounded in bytes, and evicts with the second-chance
+//! (CLOCK) algorithm, so that a hit needs only a read lock.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, PoisonError, RwLock};
+
+use super::PreparedStatement;
+use crate::SqlType;
+use crate::catalog::SearchPath;
+
+/// The estimated size of all statements that a catalog keeps.
+const CACHE_BYTES_MAX: usize = 32 << 20;
+/// Larger statements are prepared for each run.
+const STATEMENT_BYTES_MAX: usize = 2 << 20;
+/// The combinations of parameter types and search path that are kept for one source.
+const VARIANTS_MAX: usize = 64;
+
+/// Prepared statements by source, declared parameter types and search path.
+#[derive(Debug, Default)]
+pub(crate) struct StatementCache(RwLock<CacheContents>);
+
+#[derive(Debug, Default)]
+struct CacheContents {
+    variants: BTreeMap<Arc<str>, Vec<Arc<CacheEntry>>>,
+    /// All entries. The first is the next candidate for eviction.
+    queue: VecDeque<Arc<CacheEntry>>,
+    bytes: usize,
+}
+
+#[derive(Debug)]
+struct CacheEntry {
+    source: Arc<str>,
+    declared_types: Vec<SqlType>,
+    prepared: Arc<PreparedStatement>,
+    /// Whether it has been found since it last joined the queue.
+    is_referenced: AtomicBool,
+}
+
+impl CacheEntry {
+    fn matches(&self, declared_types: &[SqlType], path: SearchPath<'_>) -> bool {
+        self.declared_types == declared_types && self.prepared.search_path.as_deref() == path
+    }
+}
+
+impl CacheContents {
+    fn evict_to_limit(&mut self) {
+        while self.bytes > CACHE_BYTES_MAX
+            && let Some(entry) = self.queue.pop_front()
+        {
+            if entry.is_referenced.swap(false, Ordering::Relaxed) {
+                self.queue.push_back(entry);
+                continue;
+            }
+            self.bytes -= entry.prepared.bytes;
+            if let Some(variants) = self.variants.get_mut(&entry.source) {
+                variants.retain(|other| !Arc::ptr_eq(other, &entry));
+                if variants.is_empty() {
+                    self.variants.remove(&entry.source);
+                }
+            }
+        }
+    }
+}
+
+impl StatementCache {
+    pub(super) fn find(
+        &self,
+        source: &str,
+        declared_types: &[SqlType],
+        path: SearchPath<'_>,
+    ) -> Option<Arc<PreparedStatement>> {
+        let contents = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let entry =
+            contents.variants.get(source)?.iter().find(|it| it.matches(declared_types, path))?;
+        entry.is_referenced.store(true, Ordering::Relaxed);
+        Some(entry.prepared.clone())
+    }
+
+    /// Finds `source` with any parameter types and search path.
+    pub(super) fn find_any(&self, source: &str) -> Option<Arc<PreparedStatement>> {
+        let contents = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        Some(contents.variants.get(source)?.first()?.prepared.clone())
+    }
+
+    pub(super) fn insert(
+        &self,
+        source: &str,
+        declared_types: &[SqlType],
+        prepared: &Arc<PreparedStatement>,
+    ) {
+        if prepared.bytes > STATEMENT_BYTES_MAX {
+            return;
+        }
+        let entry = Arc::new(CacheEntry {
+            source: source.into(),
+            declared_types: declared_types.to_vec(),
+            prepared: prepared.clone(),
+            is_referenced: AtomicBool::new(false),
+        });
+        let path = prepared.search_path.as_deref();
+        let mut contents = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let variants = contents.variants.entry(entry.source.clone()).or_default();
+        if variants.len() == VARIANTS_MAX
+            || variants.iter().any(|it| it.matches(declared_types, path))
+        {
+            return;
+        }
+        variants.push(entry.clone());
+        contents.queue.push_back(entry);
+        contents.bytes += prepared.bytes;
+        contents.evict_to_limit();
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.0.read().unwrap_or_else(PoisonError::into_inner).bytes
+    }
+}

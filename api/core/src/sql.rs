@@ -190,6 +190,11 @@ async fn submit_to_leader(
     caller: &Caller,
     request: SqlRequest,
 ) -> Result<SqlOutcome, Problem> {
+    // An older leader would ignore the parameters.
+    if !request.sql.parameters.is_empty() {
+        levels::check(state.feature_level(), proto::FEATURE_LEVEL_10, "A write with parameters")
+            .map_err(|detail| Problem::new(Code::UpgradeUnfinished, detail))?;
+    }
     state.acquire_write()?;
     let SqlRequest { sql, idempotency, skips_triggers, audit, .. } = request;
     let op = Some(proto::command::Op::RunSql(sql));

@@ -192,13 +192,23 @@ impl SqlSession<'_> {
         prepared: &PreparedStatement,
         values: &[SqlValue],
     ) -> SqlResult<QueryResult> {
+        self.execute_prepared_into(prepared, values, None)
+    }
+
+    /// Like [`Self::execute_prepared`]. With a `sink`, the rows go there instead of into the result.
+    pub fn execute_prepared_into(
+        &mut self,
+        prepared: &PreparedStatement,
+        values: &[SqlValue],
+        sink: Option<&mut dyn crate::ResultSink>,
+    ) -> SqlResult<QueryResult> {
         let TopLevelSyntax::Query(program) = &prepared.statement.0 else {
             return self.execute(&prepared.statement, &[]);
         };
         self.is_in_script = true;
         self.enter(|session| {
             let context = prepared.build_context(program, values)?;
-            Ok(session.run_query(&context, 0, usize::MAX)?.0)
+            session.run_query_into(&context, sink)
         })
     }
 }

@@ -9,6 +9,7 @@ mod arguments;
 mod condition;
 mod literal;
 mod order;
+mod parameters;
 mod parsed_schema;
 mod scan;
 mod select;
@@ -21,6 +22,7 @@ pub use arguments::{MissingArgument, QueryArguments, bind_text, parameters};
 pub use condition::RowCondition;
 pub use literal::TableSchema;
 pub use order::{EmbeddedOrder, EmbeddedOrderColumn, embedded_order, order, order_on_columns};
+pub use parameters::QueryParameters;
 pub use select::{
     AggregateCast, AggregateFunction, EmbeddedResource, SelectItem, SelectedAggregate,
     SelectedColumn, ValueConversion, has_aggregates, items, with_own_count,

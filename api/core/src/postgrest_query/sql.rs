@@ -1,5 +1,5 @@
-//! Translates columns, conditions and sort orders into SQL. Every name and value from a request is
-//! quoted.
+//! Translates columns, conditions and sort orders into SQL. Every name from a request is quoted,
+//! and every value is quoted or becomes a parameter.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use aerodb_engine::sql::{ColumnComparison, quote_string};
 
 use super::condition::typed::format_array;
 use super::condition::{ColumnCondition, ColumnOperator};
-use super::{QuerySyntaxError, RowCondition, path, scan};
+use super::{QueryParameters, QuerySyntaxError, RowCondition, path, scan};
 
 /// `name` as an SQL identifier.
 pub fn quote_name(name: &str) -> String {
@@ -112,14 +112,15 @@ impl SqlRelation<'_> {
         &self,
         condition: &RowCondition,
         embedded: &BTreeMap<&str, String>,
+        parameters: &mut QueryParameters,
     ) -> Result<String, QuerySyntaxError> {
         if let Some((name, is_null)) = condition.null_test()
             && let Some(exists) = embedded.get(name)
         {
             return Ok(if is_null { format!("(not {exists})") } else { exists.clone() });
         }
-        let join = |items: &[RowCondition], separator: &str| {
-            let items = items.iter().map(|item| self.render_condition(item, embedded));
+        let mut join = |items: &[RowCondition], separator: &str| {
+            let items = items.iter().map(|item| self.render_condition(item, embedded, parameters));
             items.collect::<Result<Vec<_>, _>>().map(|items| items.join(separator))
         };
         let sql = match condition {
@@ -127,15 +128,21 @@ impl SqlRelation<'_> {
             RowCondition::Any(items) if items.is_empty() => "false".to_owned(),
             RowCondition::All(items) => join(items, " and ")?,
             RowCondition::Any(items) => join(items, " or ")?,
-            RowCondition::Not(inner) => format!("not {}", self.render_condition(inner, embedded)?),
-            RowCondition::Compare(compared) => self.render_comparison(compared)?,
+            RowCondition::Not(inner) => {
+                format!("not {}", self.render_condition(inner, embedded, parameters)?)
+            }
+            RowCondition::Compare(compared) => self.render_comparison(compared, parameters)?,
             RowCondition::Unknown => "null::boolean".to_owned(),
             RowCondition::Selected(_) => return Err(refuse("a document filter")),
         };
         Ok(format!("({sql})"))
     }
 
-    fn render_comparison(&self, compared: &ColumnCondition) -> Result<String, QuerySyntaxError> {
+    fn render_comparison(
+        &self,
+        compared: &ColumnCondition,
+        parameters: &mut QueryParameters,
+    ) -> Result<String, QuerySyntaxError> {
         let declared =
             self.row_type.find(compared.column()).map(|at| &self.row_type.fields()[at].1);
         let computed = self.find_computed(compared.column()).map(|it| it.result_type());
@@ -146,12 +153,13 @@ impl SqlRelation<'_> {
         let now_ms =
             self.now_ms.saturating_add_signed(if is_instant { 0 } else { self.zone_offset_ms });
         let Some(comparison) = compared.to_comparison(column_type, Some(now_ms))? else {
-            return self.render_search(compared, column_type);
+            return self.render_search(compared, column_type, parameters);
         };
         if *column_type == SqlType::Dynamic {
-            return self.render_dynamic_comparison(compared, comparison);
+            return self.render_dynamic_comparison(compared, comparison, parameters);
         }
-        let sql = comparison.render(&self.render_column(compared.column(), false), column_type);
+        let column = self.render_column(compared.column(), false);
+        let sql = comparison.render_with(&column, column_type, |value| parameters.add(value));
         sql.map_err(|error| QuerySyntaxError::from_sql(&compared.path, &error))
     }
 
@@ -160,14 +168,16 @@ impl SqlRelation<'_> {
         &self,
         ColumnCondition { path, operand, .. }: &ColumnCondition,
         ColumnComparison { operator, literal, steps, .. }: ColumnComparison,
+        parameters: &mut QueryParameters,
     ) -> Result<String, QuerySyntaxError> {
         let is_nested = !steps.is_empty();
-        let (column, value) = (self.render_column(path, is_nested), quote_string(&literal));
+        let column = self.render_column(path, is_nested);
+        let value = parameters.add(&literal);
         let json = format!("to_jsonb({})", self.render_column(path, false));
         Ok(match (&*operator, &*literal) {
-            ("=", _) if !is_nested => render_dynamic_list(&column, &[operand]),
+            ("=", _) if !is_nested => render_dynamic_list(&column, &[operand], parameters),
             ("is distinct from", _) if !is_nested => {
-                format!("({}) is not true", render_dynamic_list(&column, &[operand]))
+                format!("({}) is not true", render_dynamic_list(&column, &[operand], parameters))
             }
             ("<" | "<=" | ">" | ">=", _) if is_number(operand) => {
                 format!("jsonb_typeof({json}) = 'number' and {json} {operator} {value}")
@@ -176,7 +186,7 @@ impl SqlRelation<'_> {
             ("in", _) => {
                 let items = scan::elements(scan::within(operand, '(', ')')?);
                 let items: Vec<_> = items.into_iter().map(scan::unquoted).collect();
-                render_dynamic_list(&column, &items)
+                render_dynamic_list(&column, &items, parameters)
             }
             ("is", "null" | "unknown") => format!("{column} is null"),
             ("is", "not null") => format!("{column} is not null"),
@@ -195,6 +205,7 @@ impl SqlRelation<'_> {
         &self,
         compared: &ColumnCondition,
         column_type: &SqlType,
+        parameters: &mut QueryParameters,
     ) -> Result<String, QuerySyntaxError> {
         let (syntax, language) = match compared.operator {
             ColumnOperator::Text { is_forgiving: true, .. } => return Err(refuse("fuzzy search")),
@@ -213,17 +224,22 @@ impl SqlRelation<'_> {
             // `@@` alone would convert the column with the default configuration.
             format!("to_tsvector({configuration}, {column}{cast})")
         };
-        let (function, query) = (syntax.sql_function(), quote_string(&compared.operand));
+        let function = syntax.sql_function();
+        let query = parameters.add(&compared.operand);
         Ok(format!("{vector} @@ {function}({configuration}, {query})"))
     }
 }
 
 /// A field of a schemaless collection matches a value both as a string and as the number or boolean
 /// that it parses as.
-fn render_dynamic_list(column: &str, values: &[impl AsRef<str>]) -> String {
+fn render_dynamic_list(
+    column: &str,
+    values: &[impl AsRef<str>],
+    parameters: &mut QueryParameters,
+) -> String {
     let mut items = Vec::new();
     for value in values.iter().map(|value| value.as_ref()) {
-        items.push(quote_string(value));
+        items.push(parameters.add(value));
         if is_number(value) || matches!(value, "true" | "false") {
             items.push(value.to_owned());
         }
@@ -266,8 +282,15 @@ mod tests {
             ("a\"b", "eq.5", r#"("v"."a""b" in ('5', 5))"#),
         ] {
             let condition = RowCondition::parameter(name, value).unwrap();
-            assert_eq!(relation.render_condition(&condition, &BTreeMap::new()).unwrap(), expected);
+            let literals = &mut QueryParameters::default();
+            let sql = relation.render_condition(&condition, &BTreeMap::new(), literals);
+            assert_eq!(sql.unwrap(), expected);
         }
+        let condition = RowCondition::parameter("name", "eq.o'clock").unwrap();
+        let mut parameters = QueryParameters::starting_at(2);
+        let sql = relation.render_condition(&condition, &BTreeMap::new(), &mut parameters);
+        assert_eq!(sql.unwrap(), r#"("v"."name" = $2)"#);
+        assert_eq!(parameters.into_values()[0].text.as_deref(), Some("o'clock"));
     }
 
     #[test]

@@ -46,13 +46,13 @@ pub(super) fn hash_origin(origin: SqlOrigin<'_>) -> u64 {
     hasher.finish()
 }
 
-/// Hashes generated SQL without its strings and numbers. It has no comments or escape strings.
+/// Hashes generated SQL without its values. It has no comments or escape strings.
 fn hash_generated(sql: &str) -> u64 {
     let mix = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(FNV_PRIME);
     let (mut hash, mut bytes) = (0, sql.bytes());
     while let Some(byte) = bytes.next() {
         match byte {
-            b'0'..=b'9' => {}
+            b'0'..=b'9' | b'$' => {}
             b'\'' => while bytes.next().is_some_and(|it| it != b'\'') {},
             b'"' => hash = bytes.by_ref().take_while(|it| *it != b'"').fold(hash, mix),
             _ => hash = mix(hash, byte),

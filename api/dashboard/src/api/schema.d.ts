@@ -8045,6 +8045,8 @@ export interface components {
             as_user?: string | null;
             /** @description If true, parse the script and plan its definitions without running anything. */
             dry_run?: boolean;
+            /** @description The values of `$1`, `$2` and so on, for a script that is one query or write. */
+            params?: unknown[];
             /**
              * @description If true, reject a script that contains a definition or can write. Always true for a
              *     read-only API key.

@@ -159,7 +159,9 @@ impl SqlCall<'_> {
             preferences.refuse_time_zone()?;
             CallSite::OldLeader
         };
-        let query = ResultQuery::plan(catalog, self.caller, function, asked, preferences, site)?;
+        let level = self.state.feature_level();
+        let query =
+            ResultQuery::plan(catalog, self.caller, function, asked, preferences, site, level)?;
         Ok(PlannedCall { arguments, site, query })
     }
 }

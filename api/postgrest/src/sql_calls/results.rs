@@ -22,7 +22,7 @@ use crate::rows::NULL_TEXT;
 use crate::settings::cap_rows;
 use crate::sql_queries::{QueryBuilder, check_readable, read_page};
 use aerodb_api_core::caller::Caller;
-use aerodb_api_core::postgrest_query::{SelectItem, has_aggregates};
+use aerodb_api_core::postgrest_query::{QueryParameters, SelectItem, has_aggregates};
 use aerodb_api_core::sql::{SqlMode, SqlOutcome, SqlRequest, run_sql};
 use aerodb_api_core::state::{ApiState, Freshness, FreshnessMode};
 use aerodb_api_http::error::Problem;
@@ -58,6 +58,7 @@ enum ResultSelection {
     Json(Box<FunctionRowQuery>),
     Sql {
         statements: Vec<String>,
+        parameters: Vec<proto::SqlParameter>,
         /// The collections that they embed.
         tables: Vec<String>,
         /// They run on this node after the call has committed.
@@ -73,6 +74,7 @@ impl ResultQuery {
         mut asked: UrlQuery,
         preferences: RequestPreferences,
         site: CallSite,
+        feature_level: u32,
     ) -> Result<Self, RestFailure> {
         let (result_type, returns_set) = (function.rpc_result_type(), function.returns_set());
         if !returns_set || site == CallSite::OldLeader {
@@ -87,7 +89,11 @@ impl ResultQuery {
             && asked.rows.order.is_none();
         let selection = match &result_type {
             SqlType::Row(row_type) if !is_range || needs_count => {
-                let builder = QueryBuilder::new(catalog, &asked, caller);
+                let mut builder = QueryBuilder::new(catalog, &asked, caller);
+                // A definition can change before the call runs, and send it to the leader.
+                if feature_level >= proto::FEATURE_LEVEL_10 {
+                    builder.parameters = QueryParameters::starting_at(2);
+                }
                 let is_counted = preferences.count != CountMode::None;
                 let (statements, tables) =
                     builder.build_for_call(function.name().1, row_type, is_counted)?;
@@ -102,7 +108,8 @@ impl ResultQuery {
                 let filters_json = conditions.any(|it| it.find_column(&is_json).is_some());
                 let is_deferred = site == CallSite::OldLeader
                     || (site == CallSite::Leader && embeds && !needs_count && !filters_json);
-                ResultSelection::Sql { statements, tables, is_deferred }
+                let parameters = builder.parameters.into_values();
+                ResultSelection::Sql { statements, parameters, tables, is_deferred }
             }
             _ => {
                 if result_type != SqlType::Record {
@@ -132,13 +139,25 @@ impl ResultQuery {
             affected_rows_max: self.preferences.affected_max,
             ..call.clone()
         };
-        if let ResultSelection::Sql { statements, tables, is_deferred } = &self.selection {
+        if let ResultSelection::Sql { statements, parameters, tables, is_deferred } =
+            &self.selection
+        {
             check_readable(state, caller, tables).await?;
             if *is_deferred {
                 let rows = Bytes::from_static(b"[]");
-                select_returned(state, caller, call, statements.clone(), rows, 0).await?;
+                select_returned(
+                    state,
+                    caller,
+                    call,
+                    statements.clone(),
+                    parameters.clone(),
+                    rows,
+                    0,
+                )
+                .await?;
             } else {
                 (sql.statements, sql.is_generated) = (statements.clone(), true);
+                sql.parameters.clone_from(parameters);
             }
         }
         Ok(sql)
@@ -164,8 +183,9 @@ impl ResultQuery {
         let (text, shown, count) = match selection {
             // The outcome decides, because that of a retry can come from an older version.
             _ if !selected.is_empty() => read_page(selected)?,
-            ResultSelection::Sql { statements, .. } => read_page(
-                select_returned(state, caller, call, statements, rows, at.revision).await?,
+            ResultSelection::Sql { statements, parameters, .. } => read_page(
+                select_returned(state, caller, call, statements, parameters, rows, at.revision)
+                    .await?,
             )?,
             ResultSelection::Json(selection) => {
                 let page = if rows.len() <= INLINE_BYTES_MAX && selection.is_unfiltered() {
@@ -200,10 +220,17 @@ async fn select_returned(
     caller: &Caller,
     call: &proto::RunSql,
     statements: Vec<String>,
+    parameters: Vec<proto::SqlParameter>,
     rows: Bytes,
     min_revision: u64,
 ) -> Result<Vec<proto::SqlResultSet>, Problem> {
-    let sql = proto::RunSql { statements, is_generated: true, returned_rows: rows, ..call.clone() };
+    let sql = proto::RunSql {
+        statements,
+        parameters,
+        is_generated: true,
+        returned_rows: rows,
+        ..call.clone()
+    };
     let freshness = Freshness { mode: FreshnessMode::Session { min_revision }, as_of: None };
     let request = SqlRequest { mode: SqlMode::ReadOnly, freshness, ..SqlRequest::new(sql) };
     let outcome = Box::pin(run_sql(state, caller, request)).await?;

@@ -30,6 +30,7 @@ use crate::request::{UrlQuery, find_time_zone};
 use crate::sql_calls::describe_request;
 use aerodb_api_core::access::DocumentReader;
 use aerodb_api_core::caller::Caller;
+use aerodb_api_core::postgrest_query::QueryParameters;
 use aerodb_api_core::sql::{SqlMode, SqlOutcome, SqlRequest, run_sql};
 use aerodb_api_core::state::{ApiState, Freshness, FreshnessMode};
 use aerodb_api_http::error::Problem;
@@ -67,23 +68,30 @@ impl RowReader<'_> {
         let current = Freshness { as_of: None, ..freshness };
         let (view, _) = state.read(caller, current.consistency()).await?;
         freshness.mode = FreshnessMode::Session { min_revision: view.revision() };
-        let (statements, tables) = {
+        let (statements, parameters, tables) = {
             let catalog = state.catalog();
             let mut builder = QueryBuilder::new(&catalog, &asked, caller);
+            builder.parameters = QueryParameters::starting_at(1);
             let statements = builder.build(name, preferences.count != CountMode::None)?;
             for collection in builder.list_collections() {
                 caller.meter().count_read(Some(collection.as_str()))?;
             }
             let mut tables = builder.embedded_tables;
             tables.extend(catalog.get(name).map(|_| name.to_owned()));
-            (statements, tables)
+            (statements, builder.parameters.into_values(), tables)
         };
         check_readable(state, caller, &tables).await?;
         let path = format!("/{}", split_name(&state.catalog(), name).1);
         let time_zone = find_time_zone(&parts.headers);
         let settings = describe_request(&state.catalog(), caller, parts, &path, time_zone);
         let settings = settings.into_iter().collect();
-        let sql = proto::RunSql { statements, settings, is_generated: true, ..Default::default() };
+        let sql = proto::RunSql {
+            statements,
+            parameters,
+            settings,
+            is_generated: true,
+            ..Default::default()
+        };
         let request = SqlRequest { mode: SqlMode::ReadOnly, freshness, ..SqlRequest::new(sql) };
         let SqlOutcome { results, at, .. } = run_sql(state, caller, request).await?;
 

@@ -14,8 +14,8 @@ use crate::request::{ROWS_MAX, RowSelection, UrlQuery, not_embedded};
 use crate::settings::cap_rows;
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::postgrest_query::{
-    AggregateFunction, EmbeddedResource, RowCondition, SelectItem, SelectedAggregate, SqlRelation,
-    has_aggregates, quote_name, split_order,
+    AggregateFunction, EmbeddedResource, QueryParameters, RowCondition, SelectItem,
+    SelectedAggregate, SqlRelation, has_aggregates, quote_name, split_order,
 };
 
 /// The embedded resources of one request.
@@ -47,6 +47,8 @@ pub(crate) struct QueryBuilder<'a> {
     pub(super) embedded_tables: Vec<String>,
     /// The top-level rows are those of a write, which has applied their filters and range.
     has_written_rows: bool,
+    /// The values of filters and ranges. They are literals unless the caller replaces this.
+    pub(crate) parameters: QueryParameters,
 }
 
 /// What remains of [`COPIED_SQL_BYTES_MAX`].
@@ -191,6 +193,7 @@ impl<'a> QueryBuilder<'a> {
             collections: BTreeSet::new(),
             embedded_tables: Vec::new(),
             has_written_rows: false,
+            parameters: QueryParameters::default(),
         }
     }
 
@@ -216,7 +219,7 @@ impl<'a> QueryBuilder<'a> {
     /// Like [`Self::build`] for the rows of the function `name`, which are in `$1`. Also returns
     /// the collections that the request embeds.
     pub(crate) fn build_for_call(
-        mut self,
+        &mut self,
         name: &str,
         row_type: &Arc<RowType>,
         is_counted: bool,
@@ -224,7 +227,7 @@ impl<'a> QueryBuilder<'a> {
         let (source, asked) = (RowSource::of_result(self.catalog, name, row_type), self.asked);
         let mut clauses = self.build_select(&source, name, &asked.items, "")?;
         clauses.from = format!("pg_catalog.unnest($1) {}", quote_name(name));
-        Ok((clauses.render_statements(is_counted), self.embedded_tables))
+        Ok((clauses.render_statements(is_counted), std::mem::take(&mut self.embedded_tables)))
     }
 
     /// The query for the rows of the table `name` that are in [`WRITTEN_ROWS_SETTING`], and the
@@ -363,7 +366,8 @@ impl<'a> QueryBuilder<'a> {
         }
         for condition in rows.conditions.iter().chain(&rows.on_embedded) {
             self.copies.spend_for_condition(condition, &presence)?;
-            clauses.conditions.push(relation.render_condition(condition, &presence)?);
+            let sql = relation.render_condition(condition, &presence, &mut self.parameters)?;
+            clauses.conditions.push(sql);
         }
         if let Some(order) = &rows.order {
             add_order(&mut clauses, relation, order, &embedded, &mut self.copies)?;
@@ -373,7 +377,13 @@ impl<'a> QueryBuilder<'a> {
         if !(self.has_written_rows && place.is_empty()) {
             limit = cap_rows(self.catalog, limit);
         }
-        clauses.range = format!(" limit {limit} offset {}", rows.offset);
+        clauses.range = if rows.limit.is_none() && rows.offset == 0 {
+            format!(" limit {limit} offset 0")
+        } else {
+            let limit = self.parameters.add(&limit.to_string());
+            let offset = self.parameters.add(&rows.offset.to_string());
+            format!(" limit {limit} offset {offset}")
+        };
         Ok(clauses)
     }
 

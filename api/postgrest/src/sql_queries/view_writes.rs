@@ -23,7 +23,7 @@ use crate::row_formats::respond_with_rows;
 use crate::settings::check_aggregates;
 use crate::sql_calls::describe_request;
 use aerodb_api_core::caller::Caller;
-use aerodb_api_core::postgrest_query::{SelectItem, quote_name, split_order};
+use aerodb_api_core::postgrest_query::{QueryParameters, SelectItem, quote_name, split_order};
 use aerodb_api_core::request::body::read_body;
 use aerodb_api_core::sql::{SqlMode, SqlOutcome, SqlRequest, run_sql};
 use aerodb_api_core::state::ApiState;
@@ -151,6 +151,7 @@ impl ViewWrite {
         catalog: &Catalog,
         caller: &Caller,
         name: &str,
+        parameters: &mut QueryParameters,
     ) -> Result<(String, Vec<String>), RestError> {
         let source = find_source(catalog, name, !caller.is_bound_by_policies())?;
         let columns = &self.given.columns;
@@ -168,7 +169,9 @@ impl ViewWrite {
             return Err(RestError::new(400, "21000", message));
         }
         let mut builder = QueryBuilder::new(catalog, &self.asked, caller);
+        builder.parameters = std::mem::take(parameters);
         let (filter, selection) = builder.build_for_view_write(&source, WRITTEN)?;
+        *parameters = builder.parameters;
         let (view, alias) = (&source.sql_name, quote_name(name));
         let rows = format!(
             "jsonb_populate_recordset(null::{view}, \
@@ -269,7 +272,12 @@ pub(crate) async fn write_view(
         }
         caller.meter().count_sql_write(name, &operations, write.given.count)?;
     }
-    let (statement, tables) = write.render(&state.catalog(), caller, name)?;
+    let mut parameters = if state.feature_level() >= proto::FEATURE_LEVEL_10 {
+        QueryParameters::starting_at(1)
+    } else {
+        QueryParameters::default()
+    };
+    let (statement, tables) = write.render(&state.catalog(), caller, name, &mut parameters)?;
     check_readable(state, caller, &tables).await?;
     let path = format!("/{}", split_name(&state.catalog(), name).1);
     let time_zone = find_time_zone(&parts.headers);
@@ -277,6 +285,7 @@ pub(crate) async fn write_view(
     settings.push((WRITTEN_ROWS_SETTING.to_owned(), std::mem::take(&mut write.given.json)));
     let sql = proto::RunSql {
         statements: vec![statement],
+        parameters: parameters.into_values(),
         settings: settings.into_iter().collect(),
         is_generated: true,
         expects_one_row: write.is_single(),

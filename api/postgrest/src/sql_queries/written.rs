@@ -15,13 +15,14 @@ use crate::profiles::split_name;
 use crate::request::UrlQuery;
 use crate::sql_calls::describe_request;
 use aerodb_api_core::caller::Caller;
-use aerodb_api_core::postgrest_query::SelectItem;
+use aerodb_api_core::postgrest_query::{QueryParameters, SelectItem};
 use aerodb_api_core::sql::{SqlMode, SqlRequest, run_sql};
 use aerodb_api_core::state::{ApiState, Freshness, FreshnessMode};
 
 /// The query that turns the written rows of a SQL table into the response.
 pub(crate) struct WrittenRowsQuery {
     statement: String,
+    parameters: Vec<proto::SqlParameter>,
     settings: Vec<(String, String)>,
     /// The collections that it reads by name.
     tables: Vec<String>,
@@ -47,10 +48,11 @@ impl WrittenRowsQuery {
             return Ok(None);
         }
         let mut builder = QueryBuilder::new(catalog, asked, caller);
+        builder.parameters = QueryParameters::starting_at(1);
         let (statement, tables) = builder.build_for_written(collection)?;
         let path = format!("/{}", split_name(catalog, collection).1);
         let settings = describe_request(catalog, caller, parts, &path, asked.time_zone.as_deref());
-        Ok(Some(Self { statement, settings, tables }))
+        Ok(Some(Self { statement, parameters: builder.parameters.into_values(), settings, tables }))
     }
 
     /// Refuses, before anything is written, what would fail whatever the rows are.
@@ -72,6 +74,7 @@ impl WrittenRowsQuery {
         let sql = proto::RunSql {
             statements: vec![self.statement.clone()],
             settings: self.settings.iter().cloned().chain([rows]).collect(),
+            parameters: self.parameters.clone(),
             is_generated: true,
             ..Default::default()
         };

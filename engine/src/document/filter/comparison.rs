@@ -94,6 +94,19 @@ impl ColumnComparison {
     /// # Errors
     /// If the operator is unknown, or can never be evaluated.
     pub fn render(&self, column: &str, column_type: &SqlType) -> SqlResult<String> {
+        self.render_with(column, column_type, quote_string)
+    }
+
+    /// Like [`Self::render`], with the SQL for the compared value from `render_value`.
+    ///
+    /// # Errors
+    /// If the operator is unknown, or can never be evaluated.
+    pub fn render_with(
+        &self,
+        column: &str,
+        column_type: &SqlType,
+        render_value: impl FnOnce(&str) -> String,
+    ) -> SqlResult<String> {
         let (subject, literal) = (self.render_subject(column, column_type), &*self.literal);
         let ends_in_escape = (literal.len() - literal.trim_end_matches('\\').len()) % 2 == 1;
         match &*self.operator {
@@ -104,10 +117,14 @@ impl ColumnComparison {
                 let message = format!("could not find array type for data type {column_type}");
                 Err(SqlError::new("42704", message))
             }
-            "in" => Ok(format!("{subject} = any({})", quote_string(literal))),
+            "in" => Ok(format!("{subject} = any({})", render_value(literal))),
             "is" if IS_KEYWORDS.contains(&literal) => Ok(format!("{subject} is {literal}")),
+            // Its negation can use an index only if the plan shows that the value is not null.
+            "is distinct from" => {
+                Ok(format!("{subject} is distinct from {}", quote_string(literal)))
+            }
             operator if BINARY_OPERATORS.contains(&operator) => {
-                Ok(format!("{subject} {operator} {}", quote_string(literal)))
+                Ok(format!("{subject} {operator} {}", render_value(literal)))
             }
             _ => self
                 .render_search(&subject)

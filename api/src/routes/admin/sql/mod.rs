@@ -17,6 +17,7 @@ mod inspection;
 pub(super) mod listing;
 pub(super) mod migrations;
 pub(super) mod ownership;
+mod parameters;
 pub(super) mod restore;
 mod script;
 pub(super) mod secrets;
@@ -68,6 +69,10 @@ const RESULT_BYTES_MAX: usize = 32 << 20;
 pub(crate) struct SqlScript {
     /// One or more statements, separated by semicolons.
     sql: String,
+    /// The values of `$1`, `$2` and so on, for a script that is one query or write.
+    #[serde(default)]
+    #[schema(value_type = Vec<Value>)]
+    params: Vec<Box<RawValue>>,
     /// If true, parse the script and plan its definitions without running anything.
     #[serde(default)]
     dry_run: bool,
@@ -162,8 +167,8 @@ pub(super) async fn run(
     let (parts, body) = request.into_parts();
     require_json(&parts.headers)?;
     let body = body::read_body(&state, &parts.headers, body, BODY_BYTES_MAX).await?;
-    let SqlScript { mut sql, dry_run, read_only, as_user } = serde_json::from_slice(&body.bytes)
-        .map_err(|error| {
+    let SqlScript { mut sql, params, dry_run, read_only, as_user } =
+        serde_json::from_slice(&body.bytes).map_err(|error| {
             Problem::new(Code::InvalidParameter, format!("invalid SQL request: {error}"))
         })?;
     let read_only = read_only || caller.is_read_only_key();
@@ -199,6 +204,7 @@ pub(super) async fn run(
              and make definitions repeatable with IF NOT EXISTS or OR REPLACE",
         ));
     }
+    let parameters = parameters::convert_parameters(&params, &script)?;
     let script = Arc::new(script);
     let mut sets = vec![proto::SqlResultSet::default(); script.statements.len()];
     if dry_run {
@@ -208,8 +214,15 @@ pub(super) async fn run(
         if let Some(assumed) = &inspection.assumed {
             inspection::audit_assumed_run(&state, &caller, assumed, &script).await?;
         }
-        let runner =
-            ScriptRunner { state: &state, caller: &caller, script: &script, mode, key, inspection };
+        let runner = ScriptRunner {
+            state: &state,
+            caller: &caller,
+            script: &script,
+            parameters,
+            mode,
+            key,
+            inspection,
+        };
         for transaction in &script.transactions {
             let ran = runner.run_transaction(transaction, &mut sets, &mut response).await;
             ran.map_err(|failure| failure.into_problem(&script.statements))?;
@@ -240,6 +253,7 @@ struct ScriptRunner<'a> {
     state: &'a ApiState,
     caller: &'a Caller,
     script: &'a Arc<CheckedScript>,
+    parameters: Vec<proto::SqlParameter>,
     mode: SqlMode,
     key: Option<proto::IdempotencyKey>,
     inspection: SqlInspection,
@@ -268,6 +282,7 @@ impl ScriptRunner<'_> {
         let statements = &self.script.statements[range.clone()];
         let sql = proto::RunSql {
             statements: statements.iter().map(|statement| statement.text.clone()).collect(),
+            parameters: self.parameters.clone(),
             ..Default::default()
         };
         let request = SqlRequest {

@@ -10,7 +10,7 @@ use aerodb_ddl::{
     split_mixed_statement,
 };
 use aerodb_engine::StateView;
-use aerodb_engine::sql::interpreter::{SourcePosition, SqlError, SqlStatement, sqlstate};
+use aerodb_engine::sql::interpreter::{SourcePosition, SqlError, sqlstate};
 use aerodb_proto as proto;
 use serde_json::{Value, json};
 
@@ -200,11 +200,12 @@ impl CheckedScript {
                 }
                 StatementKind::Data if statement.is_planned() => true,
                 StatementKind::Data => {
-                    let parsed = SqlStatement::parse(&statement.text).map_err(|error| {
-                        let located = statement.as_borrowed().locate_error(error);
-                        ScriptFailure::before_start(convert_error(&located), index)
-                    })?;
-                    is_read_only && view.sql_schema().catalog().can_statement_write(&parsed)
+                    view.sql_schema().catalog().can_source_write(&statement.text).map_err(
+                        |error| {
+                            let located = statement.as_borrowed().locate_error(error);
+                            ScriptFailure::before_start(convert_error(&located), index)
+                        },
+                    )?
                 }
                 kind => kind == StatementKind::Definition,
             };

@@ -43,6 +43,7 @@ mod temporary_tables;
 pub mod testing;
 mod value;
 mod view;
+pub mod wire;
 
 pub use bind::{CallerFilter, ExpressionContext, PlanFacts, ScanFacts};
 pub use builtins::STORAGE_OPERATION_SETTING;

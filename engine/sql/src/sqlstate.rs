@@ -3,6 +3,8 @@
 #![allow(missing_docs, reason = "the names are PostgreSQL's condition names")]
 
 pub const WARNING: &str = "01000";
+pub const CONNECTION_FAILURE: &str = "08006";
+pub const PROTOCOL_VIOLATION: &str = "08P01";
 pub const FEATURE_NOT_SUPPORTED: &str = "0A000";
 pub const INVALID_GRANTOR: &str = "0L000";
 pub const INVALID_GRANT_OPERATION: &str = "0LP01";
@@ -86,6 +88,7 @@ pub const HELD_CURSOR_REQUIRES_SAME_ISOLATION_LEVEL: &str = "25008";
 pub const NO_ACTIVE_SQL_TRANSACTION: &str = "25P01";
 pub const IN_FAILED_SQL_TRANSACTION: &str = "25P02";
 pub const IDLE_IN_TRANSACTION_SESSION_TIMEOUT: &str = "25P03";
+pub const INVALID_SQL_STATEMENT_NAME: &str = "26000";
 pub const TRIGGERED_DATA_CHANGE_VIOLATION: &str = "27000";
 pub const INVALID_AUTHORIZATION_SPECIFICATION: &str = "28000";
 pub const INVALID_PASSWORD: &str = "28P01";
@@ -160,6 +163,9 @@ pub const CANT_CHANGE_RUNTIME_PARAM: &str = "55P02";
 pub const LOCK_NOT_AVAILABLE: &str = "55P03";
 pub const UNSAFE_NEW_ENUM_VALUE_USAGE: &str = "55P04";
 pub const QUERY_CANCELED: &str = "57014";
+pub const ADMIN_SHUTDOWN: &str = "57P01";
+pub const CANNOT_CONNECT_NOW: &str = "57P03";
+pub const IDLE_SESSION_TIMEOUT: &str = "57P05";
 pub const SYSTEM_ERROR: &str = "58000";
 pub const IO_ERROR: &str = "58030";
 pub const UNDEFINED_FILE: &str = "58P01";

@@ -10,9 +10,10 @@ use std::sync::{Arc, OnceLock};
 use crate::builtins::{BuiltInFunction, FunctionRegistry};
 use crate::catalog::{SearchPath, expand_search_path};
 use crate::syntax::tree::QualifiedName;
+use crate::wire::WireType;
 use crate::{
-    ScanPage, ScanRequest, SqlMeter, SqlResult, SqlSession, SqlTable, SqlType, SqlValue,
-    StructuredType,
+    DeclaredType, ScanPage, ScanRequest, SqlMeter, SqlResult, SqlSession, SqlTable, SqlType,
+    SqlValue, StructuredType,
 };
 
 /// The schemas of the system relations.
@@ -57,6 +58,16 @@ pub trait SystemCatalog: Send + Sync {
 
     /// How many rows a scan would examine.
     fn estimate_rows(&self, request: &ScanRequest<'_>) -> SqlResult<usize>;
+
+    /// How clients know a type. A domain is described as its base type.
+    fn identify_type(&self, _resolved: &SqlType, _declared: &DeclaredType) -> WireType {
+        WireType::UNKNOWN
+    }
+
+    /// The type that a client names by its OID.
+    fn find_type(&self, oid: u32) -> SqlResult<SqlType> {
+        bail!(crate::sqlstate::UNDEFINED_OBJECT, "type with OID {oid} does not exist")
+    }
 
     /// Calls a [`SystemFunction`]. A cast to a type such as `regclass` calls the function with the
     /// name of that type, and passes `text` or an `oid`. A set is returned as an array.

@@ -20,6 +20,7 @@ mod source_access;
 #[cfg(test)]
 mod tests;
 mod texts;
+mod wire_types;
 
 use aerodb_sql::{CodeFacts, QualifiedName};
 

@@ -5,7 +5,8 @@ use std::sync::{Arc, Mutex, OnceLock};
 
 use aerodb_engine::sql::{SqlSchema, TableKind};
 use aerodb_sql::system::{SystemCatalog, SystemContext};
-use aerodb_sql::{ScanPage, ScanRequest, SqlCatalog, SqlResult, SqlType, SqlValue};
+use aerodb_sql::wire::WireType;
+use aerodb_sql::{DeclaredType, ScanPage, ScanRequest, SqlCatalog, SqlResult, SqlType, SqlValue};
 
 use super::approximate_text::ScannedTexts;
 use super::declarations::Oid;
@@ -89,6 +90,14 @@ impl SystemCatalog for CatalogSnapshot {
 
     fn estimate_rows(&self, request: &ScanRequest<'_>) -> SqlResult<usize> {
         Ok(super::scan::estimate_rows(self, request))
+    }
+
+    fn identify_type(&self, resolved: &SqlType, declared: &DeclaredType) -> WireType {
+        self.find_wire_type(resolved, declared)
+    }
+
+    fn find_type(&self, oid: Oid) -> SqlResult<SqlType> {
+        self.find_compiled_type(oid)
     }
 
     fn call(

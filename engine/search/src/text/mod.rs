@@ -26,8 +26,8 @@ mod version;
 pub use analysis::{TextAnalysis, Word, WordKind};
 pub use language::TextLanguage;
 pub use postgres::{
-    Connective, HeadlineOptions, RankOptions, TextQuery, TextVector, WEIGHT_MARKS, WorkCharge,
-    check_stemmer, is_source_text,
+    Connective, HeadlineOptions, QueryItem, RankOptions, TextQuery, TextVector, WEIGHT_MARKS,
+    WorkCharge, check_stemmer, is_source_text,
 };
 pub use postings::{BlockSummary, PostingCursor, PostingList};
 pub use relevance::{RelevanceScale, WeightSet, WordScores, WordWeight};

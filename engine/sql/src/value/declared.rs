@@ -44,6 +44,8 @@ pub struct DeclaredType {
     pub domain: Option<Arc<(String, String)>>,
     /// Whether the type is an array of `domain`, and not the domain itself.
     pub is_domain_array: bool,
+    /// Whether the array type is `int2vector` or `oidvector`.
+    pub is_catalog_vector: bool,
 }
 
 impl From<StringType> for DeclaredType {

@@ -66,6 +66,10 @@ impl SqlValue {
         }
     }
 
+    pub(crate) fn is_catalog_vector(&self) -> bool {
+        matches!(self, Self::Array(list) if list.0.form == ArrayForm::Vector)
+    }
+
     /// An `int2vector` or an `oidvector`. Its SQL type is that of an array.
     pub fn catalog_vector(items: Vec<Self>) -> Self {
         Self::build_array(items, ArrayForm::Vector)

@@ -25,7 +25,7 @@ impl RangeBound {
 /// The lower and the upper bound, or `None` if the range is empty.
 pub(crate) struct ValueRange(pub(crate) Option<(RangeBound, RangeBound)>);
 
-fn find_element_type(kind: StructuredType) -> SqlType {
+pub(crate) fn find_element_type(kind: StructuredType) -> SqlType {
     match kind {
         StructuredType::Int4Range => SqlType::Int4,
         StructuredType::Int8Range => SqlType::Int8,

@@ -25,7 +25,7 @@ pub(super) use lexemes::each_lexeme;
 pub use lexemes::{WEIGHT_MARKS, is_source_text};
 pub use query::{Connective, check_stemmer};
 pub(super) use query::{DEPTH_MAX, DISTANCE_MAX, QUERY_NODES_MAX, QueryNode};
-pub use query_value::TextQuery;
+pub use query_value::{QueryItem, TextQuery};
 pub use ranking::RankOptions;
 pub use vector::TextVector;
 

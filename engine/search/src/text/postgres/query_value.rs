@@ -15,6 +15,24 @@ use crate::text::{SEARCH_BYTES_MAX, SearchError, SearchSyntax, TextAnalysis, Tex
 #[derive(Clone, Debug, Default)]
 pub struct TextQuery(pub(in crate::text) Option<Arc<QueryNode>>);
 
+/// An operand or operator of a [`TextQuery`].
+#[derive(Clone, Copy, Debug)]
+pub enum QueryItem<'a> {
+    /// An operand.
+    Lexeme {
+        /// The lexeme.
+        text: &'a str,
+        /// Whether it matches as a prefix.
+        is_prefix: bool,
+        /// A bit mask of the accepted weights, in which bit 0 is A.
+        weights: u8,
+    },
+    /// A negation.
+    Not,
+    /// A binary operator.
+    Pair(Connective),
+}
+
 impl TextQuery {
     /// Enforces the limits of the parser, so that the text of every query can be read back.
     pub(super) fn from_root(root: Option<QueryNode>) -> Result<Self, SearchError> {
@@ -100,6 +118,18 @@ impl TextQuery {
             }
         }
         nodes
+    }
+
+    /// Lists the operands and operators in the order of PostgreSQL's binary format.
+    pub fn list_items(&self) -> Vec<QueryItem<'_>> {
+        let items = self.list_nodes().into_iter().map(|node| match node {
+            QueryNode::Lexeme(QueryLexeme { text, is_prefix, weights }) => {
+                QueryItem::Lexeme { text, is_prefix: *is_prefix, weights: *weights }
+            }
+            QueryNode::Not(_) => QueryItem::Not,
+            QueryNode::Pair(connective, _) => QueryItem::Pair(*connective),
+        });
+        items.collect()
     }
 
     pub(in crate::text) fn list_lexemes(&self) -> Vec<&QueryLexeme> {

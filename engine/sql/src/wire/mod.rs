@@ -1,0 +1,164 @@
+//! Values as bytes: PostgreSQL's text and binary formats for clients, and a self-describing format
+//! for messages between nodes.
+
+mod binary_input;
+mod binary_output;
+mod numeric;
+mod packed;
+mod reader;
+#[cfg(test)]
+mod tests;
+mod text_search;
+
+use std::io::Write;
+
+pub use packed::{pack_rows, pack_types, pack_values, unpack_rows, unpack_types, unpack_values};
+pub use reader::{ByteReader, decode_utf8};
+
+use crate::value::cast::charge_formatting;
+use crate::value::relative_times::replace_relative_words;
+use crate::{
+    ConversionCharge, DeclaredType, SessionZone, SqlLimits, SqlMeter, SqlResult, SqlType, SqlValue,
+    contain_panics,
+};
+
+/// The days from 1970 to 2000, where the binary formats of dates and timestamps start.
+const EPOCH_DAYS: i64 = 10_957;
+/// The first byte of a binary `jsonb` or `jsonpath`.
+const JSON_VERSION: u8 = 1;
+/// `int2vector` and `oidvector`.
+const CATALOG_VECTOR_OIDS: [u32; 2] = [22, 30];
+const IPV4_FAMILY: u8 = 2;
+const IPV6_FAMILY: u8 = 3;
+const RANGE_IS_EMPTY: u8 = 1;
+const RANGE_INCLUDES_LOWER: u8 = 2;
+const RANGE_INCLUDES_UPPER: u8 = 4;
+const RANGE_LACKS_LOWER: u8 = 8;
+const RANGE_LACKS_UPPER: u8 = 16;
+
+/// A format of PostgreSQL's protocol, with its code.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WireFormat {
+    /// The form of a literal.
+    Text = 0,
+    /// A form in network byte order.
+    Binary = 1,
+}
+
+/// A type as `pg_type` and the protocol describe it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct WireType {
+    /// Its OID.
+    pub oid: u32,
+    /// The OID of its elements, or 0.
+    pub element_oid: u32,
+    /// Its encoded length or precision, or -1.
+    pub modifier: i32,
+    /// The size of its values in bytes, which is negative if it varies.
+    pub length: i16,
+}
+
+impl WireType {
+    /// The type `unknown`.
+    pub const UNKNOWN: Self = Self { oid: 705, element_oid: 0, modifier: -1, length: -2 };
+}
+
+/// Converts the values of one column or parameter to and from a client's format.
+#[derive(Clone, Copy)]
+pub struct ValueCodec<'a> {
+    /// The type of the values.
+    pub value_type: &'a SqlType,
+    /// The type that the client expects.
+    pub wire_type: WireType,
+    /// The format.
+    pub format: WireFormat,
+    /// The session's time zone.
+    pub zone: &'a SessionZone,
+    /// Describes the fields of a row, whose binary format includes their OIDs.
+    pub identify: &'a dyn Fn(&SqlType, &DeclaredType) -> WireType,
+}
+
+impl ValueCodec<'_> {
+    /// Appends the length of `value`, which is -1 for a null, and then its bytes.
+    pub fn encode_field(&self, value: &SqlValue, output: &mut Vec<u8>) -> SqlResult<()> {
+        let start = output.len();
+        output.extend((-1_i32).to_be_bytes());
+        if !value.is_null() || *self.value_type == SqlType::Void {
+            self.encode(value, output)?;
+            let length = (output.len() - start - size_of::<i32>()) as i32;
+            output[start..start + size_of::<i32>()].copy_from_slice(&length.to_be_bytes());
+        }
+        Ok(())
+    }
+
+    /// Appends the bytes of `value`.
+    pub fn encode(&self, value: &SqlValue, output: &mut Vec<u8>) -> SqlResult<()> {
+        if self.format == WireFormat::Binary {
+            return self.write_binary(value, output);
+        }
+        match value {
+            SqlValue::Text(text) => output.extend_from_slice(text.as_bytes()),
+            SqlValue::Array(items) if value.is_catalog_vector() => {
+                if CATALOG_VECTOR_OIDS.contains(&self.wire_type.oid) {
+                    append_text(value, output);
+                } else {
+                    append_text(&value.with_items(items.to_vec()), output);
+                }
+            }
+            SqlValue::TimestampTz(_) if self.zone.is_utc() => append_text(value, output),
+            SqlValue::TimestampTz(_)
+            | SqlValue::Structured(_)
+            | SqlValue::Array(_)
+            | SqlValue::Row(..) => {
+                let mut meter = SqlMeter::new(SqlLimits::READING);
+                meter.zone = self.zone.clone();
+                charge_formatting(value, &mut meter)?;
+                append_text(&value.localize(false, &mut meter)?, output);
+            }
+            _ => append_text(value, output),
+        }
+        Ok(())
+    }
+
+    /// Reads a value that is not null. `now_micros` gives words such as `today` their meaning.
+    ///
+    /// A value of a type such as `regclass` is returned as `text`, for the statement to look up.
+    pub fn decode(
+        &self,
+        bytes: &[u8],
+        now_micros: i64,
+        charge: ConversionCharge<'_>,
+    ) -> SqlResult<SqlValue> {
+        contain_panics(|| {
+            if self.format == WireFormat::Binary {
+                return binary_input::decode_binary(bytes, self.value_type, charge);
+            }
+            let target = self.value_type.to_input_type();
+            let mut text = decode_utf8(bytes)?;
+            let absolute;
+            if target.is_relative_literal(text) {
+                absolute =
+                    replace_relative_words(text, now_micros, self.zone.find_offset(now_micros));
+                text = &absolute;
+            }
+            SqlValue::parse_within(&self.zone.resolve_literal(text, &target)?, &target, charge)
+        })
+    }
+}
+
+impl SqlType {
+    /// The type of what [`ValueCodec::decode`] returns for this type.
+    #[must_use]
+    pub fn to_input_type(&self) -> Self {
+        match self {
+            Self::Dynamic => Self::Jsonb,
+            _ if self.is_object_name() => Self::Text,
+            _ if self.has_object_names() => Self::Text.to_array(),
+            _ => self.clone(),
+        }
+    }
+}
+
+fn append_text(value: &SqlValue, output: &mut Vec<u8>) {
+    write!(output, "{value}").expect("writing to memory cannot fail");
+}

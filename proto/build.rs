@@ -32,6 +32,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     config = config.boxed("aerodb.v1.Command.cron_run").boxed("aerodb.v1.ChangeSettings.columns");
     config = config.boxed("aerodb.v1.Refusal.reason");
     for record in [
+        "RunSql.connection",
+        "SqlResultSet.connection",
         "SqlTableSchema.declaration",
         "SqlTableSchema.translation",
         "SqlDefinitions.declaration",

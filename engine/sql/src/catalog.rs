@@ -61,6 +61,8 @@ pub struct SqlCatalog {
     triggers: BTreeMap<u32, Vec<SqlTrigger>>,
     /// The plan cache.
     programs: Arc<RwLock<BTreeMap<ProgramKey, Arc<ProgramCache>>>>,
+    /// The search paths of connections. `programs` identifies a path by its address.
+    pub(crate) connection_paths: Arc<RwLock<BTreeSet<Arc<[String]>>>>,
     pub(crate) statements: Arc<crate::prepared::StatementCache>,
     pub(crate) regexes: Arc<RegexCache>,
     /// Replaces [`DEFAULT_GRANTEES`].
@@ -75,6 +77,8 @@ pub struct SqlCatalog {
     pub(crate) database_settings: BTreeSet<String>,
     /// The setting `aerodb.postgres_rules`.
     pub(crate) has_postgres_rules: bool,
+    /// Whether a connection has ever run `LISTEN`. Until then, notifications are discarded.
+    pub has_listeners: bool,
     /// The extensions that the app has created. Known only under PostgreSQL's rules.
     extensions: Vec<String>,
     /// Maps each role to the roles whose grants apply to it.

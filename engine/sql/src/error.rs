@@ -27,8 +27,8 @@ pub struct ErrorReport {
     pub hint: Option<String>,
     /// The name of the violated constraint. The host sets it for unique and foreign keys.
     pub constraint: Option<String>,
-    /// The options `column`, `table`, `schema` and `datatype` of `RAISE`, with their values.
-    pub(crate) object_names: Vec<(&'static str, String)>,
+    /// The `column`, `table`, `schema` and `datatype` that the error is about, with their names.
+    pub object_names: Vec<(&'static str, String)>,
     /// The calls that were running, if one of them can read `PG_EXCEPTION_CONTEXT`.
     pub(crate) context: Option<String>,
     /// Where in the source the error is.
@@ -110,6 +110,13 @@ impl SqlError {
     #[must_use]
     pub fn with_constraint(mut self, name: &str) -> Self {
         self.constraint = Some(name.to_owned());
+        self
+    }
+
+    /// Names the table whose constraint is violated.
+    #[must_use]
+    pub fn with_table(mut self, schema: &str, name: &str) -> Self {
+        self.object_names.extend([("schema", schema.to_owned()), ("table", name.to_owned())]);
         self
     }
 

@@ -521,7 +521,7 @@ pub trait SqlHost {
     /// Switches to the caller with these JWT claims. `None` restores the original caller.
     fn assume_caller(&mut self, claims: Option<&str>) -> SqlResult<()> {
         if claims.is_some() {
-            refuse!("setting the role in a script that only reads", "Run the script with as_user.");
+            refuse!("setting the role in this context", "Set it in a statement of its own.");
         }
         Ok(())
     }
@@ -713,6 +713,11 @@ pub trait SqlHost {
 
     /// Deletes a delayed job that has not started, and returns whether there was one.
     fn cancel_job(&mut self, _target: &str, _key: &str, _meter: &mut SqlMeter) -> SqlResult<bool> {
+        Err(read_only())
+    }
+
+    /// Stores a notification, which listeners receive after the commit.
+    fn send_notification(&mut self, _channel: &str, _payload: &str) -> SqlResult<()> {
         Err(read_only())
     }
 

@@ -20,6 +20,7 @@ mod error;
 mod bind;
 mod builtins;
 mod catalog;
+mod connection;
 mod expression_keys;
 pub mod fuzzing;
 mod host;
@@ -50,6 +51,7 @@ pub use builtins::STORAGE_OPERATION_SETTING;
 pub use builtins::{BuiltInSignature, list_built_in_signatures};
 pub use builtins::{HIDDEN_PASSWORD_HASH, is_identity_setting};
 pub use catalog::{ConditionInputs, SqlCatalog, SqlFunction, SqlTrigger};
+pub use connection::{ConnectionContext, ConnectionSettings, ConnectionState, SettingLifetime};
 pub use error::{ErrorCause, ErrorKind, ErrorReport, SourcePosition, SqlError, SqlResult};
 pub use expression_keys::ExpressionKey;
 pub use host::{
@@ -75,6 +77,9 @@ pub use syntax::dialect::MeteredDialect;
 pub use syntax::facts::{CodeFacts, CodeFeature};
 pub use syntax::jobs::split_job_command;
 pub use syntax::plpgsql::outline::{BodySignature, OutlineKind, StatementOutline};
+pub use syntax::session_commands::{
+    DiscardTarget, SessionCommand, SettingChange, TransactionCommand, parse_session_script,
+};
 pub use syntax::tokens::{check_nesting, split_script};
 pub use syntax::tree::{QualifiedName, SortDirection};
 pub use table::{

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use crate::limits::{INTERRUPT_INTERVAL_STEPS, with_stack};
 use crate::run::QueryContext;
 use crate::run::write::RowChange;
-use crate::syntax::definitions::{FunctionSyntax, TopLevelSyntax};
+use crate::syntax::definitions::TopLevelSyntax;
 use crate::{
     ErrorKind, JsonText, JsonValue, RowType, SessionZone, SqlCatalog, SqlFunction, SqlHost,
     SqlLimits, SqlMeter, SqlResult, SqlStatement, SqlType, SqlValue,
@@ -65,8 +65,10 @@ pub struct SqlSession<'a> {
     /// Counts the vector searches that stopped at their candidate limit, so that a sort can tell
     /// whether a wider search would find more rows.
     pub(crate) truncated_searches: u64,
-    /// The running function whose `search_path` applies to the functions that set none.
-    pub(crate) path_owner: Option<Arc<FunctionSyntax>>,
+    /// The source of the `search_path` for the functions that set none.
+    pub(crate) path_owner: Option<crate::run::PathOwner>,
+    /// Set if the statement comes from a PostgreSQL connection.
+    pub(crate) connection: Option<crate::ConnectionContext>,
     /// The triggers to fire when the call ends: a row change, and an index into its table's
     /// triggers.
     pub(crate) deferred_triggers: Vec<(RowChange, usize)>,
@@ -131,6 +133,7 @@ impl<'a> SqlSession<'a> {
             regexes: BTreeMap::new(),
             truncated_searches: 0,
             path_owner: None,
+            connection: None,
             deferred_triggers: Vec::new(),
             has_next_statement: false,
             open_savepoints: 0,

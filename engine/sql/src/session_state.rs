@@ -4,18 +4,26 @@
 use std::sync::Arc;
 
 use crate::builtins::{SeededGenerator, SequenceValues, SessionSettings};
+use crate::run::write::RowChange;
 use crate::{SessionZone, SqlResult, SqlSession, is_identity_setting};
 
 /// The settings, the time zone, the effect of `setseed` and the values of `currval`.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Default)]
 pub struct SessionState {
     settings: SessionSettings,
     zone: SessionZone,
     seeded_generator: Option<SeededGenerator>,
     sequence_values: SequenceValues,
+    /// The triggers that the statements of a connection have deferred until the commit.
+    deferred_triggers: Vec<Arc<[(RowChange, usize)]>>,
 }
 
 impl SessionState {
+    /// Whether [`SqlSession::fire_postponed_triggers`] has anything to do.
+    pub fn has_deferred_triggers(&self) -> bool {
+        !self.deferred_triggers.is_empty()
+    }
+
     /// A copy with the role and the claims of the original caller.
     #[must_use]
     pub fn without_identity(&self) -> Self {
@@ -33,7 +41,24 @@ impl SqlSession<'_> {
             zone: self.meter.zone.clone(),
             seeded_generator: self.seeded_generator,
             sequence_values: self.sequence_values.clone(),
+            deferred_triggers: Vec::new(),
         }
+    }
+
+    /// Moves the deferred triggers of the last statement into `state`.
+    pub fn postpone_triggers(&mut self, state: &mut SessionState) {
+        if !self.deferred_triggers.is_empty() {
+            state.deferred_triggers.push(std::mem::take(&mut self.deferred_triggers).into());
+        }
+    }
+
+    /// Fires the deferred triggers in `state`. The definitions of their tables must be unchanged.
+    pub fn fire_postponed_triggers(&mut self, state: &mut SessionState) -> SqlResult<()> {
+        self.deferred_triggers = state.deferred_triggers.concat();
+        self.is_in_script = true;
+        self.enter(Self::fire_deferred)?;
+        state.deferred_triggers.clear();
+        Ok(())
     }
 
     /// Continues an earlier session, with the role that it has set.

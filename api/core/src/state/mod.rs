@@ -386,7 +386,7 @@ impl ApiState {
     }
 
     /// Like [`Self::blocking_of`], with the timeout `time`, which excludes time spent queued.
-    pub(crate) async fn blocking_for<T: Send + 'static>(
+    pub async fn blocking_for<T: Send + 'static>(
         &self,
         caller: Option<&Caller>,
         time: Duration,

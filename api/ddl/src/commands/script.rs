@@ -133,9 +133,8 @@ pub(crate) fn classify_statement(text: &str) -> (StatementKind, String) {
             let is_restart = SequenceRestart::read(StatementCursor::new(text, &tokens)).is_some();
             return (if is_restart { Data } else { Definition }, format!("{verb} {object}"));
         }
-        "grant" | "revoke" | "comment" | "set" | "reset" | "notify" | "analyze" => {
-            (Definition, verb)
-        }
+        "notify" if cursor.eat("pgrst") => (Definition, verb),
+        "grant" | "revoke" | "comment" | "set" | "reset" | "analyze" => (Definition, verb),
         "vacuum" | "reindex" | "lock" => (Definition, verb),
         "do" if find_definition_block(text).is_some() => (Definition, verb),
         "select" if clears_search_path(TokenCursor(&tokens)) => (Definition, verb),

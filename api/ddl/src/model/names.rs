@@ -4,7 +4,7 @@
 const NAME_BYTES_MAX: usize = 64;
 
 /// Schemas that belong to Supabase, PostgreSQL or their extensions.
-const FOREIGN_SCHEMAS: [&str; 29] = [
+const FOREIGN_SCHEMAS: [&str; 28] = [
     "auth",
     "storage",
     "realtime",
@@ -31,7 +31,6 @@ const FOREIGN_SCHEMAS: [&str; 29] = [
     "topology",
     "partman",
     "hdb_catalog",
-    "drizzle",
     "_prisma",
     "dbdev",
 ];

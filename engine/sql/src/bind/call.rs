@@ -588,7 +588,6 @@ impl QueryBinder<'_> {
                 let cast = convert(arguments.remove(0), &target)?;
                 return Ok((cast.declared_as(crate::DeclaredType::default()), false));
             }
-            Err(_) if name == "pg_sleep" => refuse!("the function pg_sleep", "Wait in the client."),
             Err(_) if builtins::text_search::is_unsupported_function(name) => {
                 refuse!(format!("this call of {name}"), "Use to_tsvector, unnest and replace.")
             }

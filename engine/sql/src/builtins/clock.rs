@@ -15,7 +15,11 @@ impl SqlSession<'_> {
     fn read_advancing_clock(&mut self) -> SqlResult<i64> {
         // This charge makes each reading later than the previous one.
         self.meter.spend(STEPS_PER_MICROSECOND as usize)?;
-        Ok(self.host.advance_clock((self.meter.steps() / STEPS_PER_MICROSECOND).cast_signed()))
+        let connection = self.connection.unwrap_or_default();
+        let worked_micros = (self.meter.steps() / STEPS_PER_MICROSECOND).cast_signed();
+        let clock = self.host.advance_clock(connection.elapsed_micros + worked_micros);
+        // The host must not remember a time that is still in the future.
+        Ok(clock + connection.sleep_micros)
     }
 
     /// Replaces words such as `today` in a string that is about to be cast to `target`.
@@ -81,8 +85,12 @@ fn extract_uuid_time(id: uuid::Uuid) -> Option<i64> {
 }
 
 pub(super) fn register(r: &mut FunctionRegistry) {
-    r.add("now transaction_timestamp statement_timestamp", "-> timestamptz", |c, _| {
+    r.add("now transaction_timestamp", "-> timestamptz", |c, _| {
         Ok(TimestampTz(c.session.host.now_micros()))
+    });
+    r.add("statement_timestamp", "-> timestamptz", |c, _| {
+        let elapsed_micros = c.session.connection.map_or(0, |it| it.elapsed_micros);
+        Ok(TimestampTz(c.session.host.now_micros() + elapsed_micros))
     });
     r.add("current_timestamp", "-> timestamptz; int4 -> timestamptz", |c, a| {
         round_seconds(TimestampTz(c.session.host.now_micros()), a.first())

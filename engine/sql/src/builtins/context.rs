@@ -12,8 +12,6 @@ use crate::{HttpRequest, SqlResult, SqlType};
 
 /// The maximum length for `gen_random_bytes`, as in pgcrypto.
 const RANDOM_BYTES_MAX: i64 = 1_024;
-/// A payload of `pg_notify` must be shorter than this, as in PostgreSQL.
-const NOTIFICATION_BYTES_MAX: usize = 8_000;
 
 fn read_claim(context: &mut CallContext<'_, '_>, name: &str) -> SqlResult<SqlValue> {
     let claims = context.session.read_claims()?;
@@ -91,29 +89,12 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     r.add("auth.email", "-> text", |c, _| read_claim(c, "email"));
     r.add("auth.jwt", "-> jsonb", |c, _| Ok(c.session.read_claims()?.map_or(Null, Json)));
     r.add("current_user user", "-> text", |c, _| Ok(SqlValue::text(c.session.current_role())));
-    r.add("session_user", "-> text", |c, _| {
-        let caller = c.session.host.caller();
-        Ok(SqlValue::text(if caller.is_owner {
-            "postgres"
-        } else if caller.role == "supabase_auth_admin" {
-            &caller.role
-        } else {
-            "authenticator"
-        }))
-    });
+    r.add("session_user", "-> text", |c, _| Ok(SqlValue::text(c.session.name_session_user())));
     r.add("current_database current_catalog", "-> text", |_, _| Ok(SqlValue::text("postgres")));
     r.add("current_schema", "-> text", |c, _| {
         let Some(path) = c.path else { return Ok(SqlValue::text("public")) };
         let first = path.iter().find(|schema| !matches!(schema.as_str(), "" | "$user"));
         Ok(first.map_or(Null, |schema| SqlValue::text(&**schema)))
-    });
-    // No client can LISTEN, so a notification has no recipients.
-    r.add_non_strict("pg_notify", "text, text -> void", |_, a| match (&a[0], &a[1]) {
-        (Text(_), Text(payload)) if payload.len() >= NOTIFICATION_BYTES_MAX => {
-            bail!("22023", "payload string too long")
-        }
-        (Text(channel), _) if !channel.is_empty() => Ok(Null),
-        _ => bail!("22023", "channel name cannot be empty"),
     });
     // A cast to a constrained domain calls this with `(value, schema, domain name)`.
     r.add_non_strict("aerodb_guards.check_domain", "T, text, text -> T", |c, a| {

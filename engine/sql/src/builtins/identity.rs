@@ -4,9 +4,18 @@
 use std::sync::Arc;
 
 use super::{FunctionBody, FunctionRegistry, SessionSettings};
-use crate::{JsonValue, SqlResult, SqlSession, SqlValue};
+use crate::{JsonValue, SqlCatalog, SqlResult, SqlSession, SqlValue, sqlstate};
 
-const ROLE: &str = "role";
+pub(crate) const ROLE: &str = "role";
+/// The role that a connection has while [`ROLE`] is `none`.
+pub(crate) const SESSION_ROLE: &str = "session_authorization";
+const OWNER_ROLE: &str = "postgres";
+/// The settings for single claims, which Supabase's `auth.uid()` and its relatives read first.
+const SINGLE_CLAIMS: [(&str, &str); 3] = [
+    ("request.jwt.claim.sub", "sub"),
+    ("request.jwt.claim.role", "role"),
+    ("request.jwt.claim.email", "email"),
+];
 const CLAIMS: &str = "request.jwt.claims";
 /// Pairs of `(setting name, internal key)`. The current value is stored under the name, and the
 /// session-level value under the internal key. The end of a transaction restores the latter.
@@ -17,7 +26,57 @@ pub fn is_identity_setting(name: &str) -> bool {
     IDENTITY_SETTINGS.iter().any(|it| it.0 == name)
 }
 
+/// The settings from which the caller is derived.
+pub(super) fn list_caller_settings() -> impl Iterator<Item = &'static str> {
+    [ROLE, SESSION_ROLE, CLAIMS].into_iter().chain(SINGLE_CLAIMS.map(|(setting, _)| setting))
+}
+
+/// The role that replaces that of the original caller.
+pub(crate) fn find_assumed_role(settings: &SessionSettings) -> Option<&Arc<str>> {
+    let mut roles = [ROLE, SESSION_ROLE].into_iter().filter_map(|name| settings.get(name));
+    roles.find(|role| !["", "none", OWNER_ROLE].contains(&&***role))
+}
+
+impl SqlCatalog {
+    /// Fails unless clients can have `role`. Policies are translated only for such roles.
+    pub(crate) fn check_assumable(&self, role: &str) -> SqlResult<()> {
+        if ["anon", "authenticated", "service_role"].contains(&role)
+            || self.role_grantees.contains_key(role)
+        {
+            return Ok(());
+        }
+        let mut error = error!(sqlstate::INVALID_PARAMETER_VALUE, "role \"{role}\" does not exist");
+        let hint = "A custom role must be granted to authenticator, under aerodb.postgres_rules.";
+        error.hint = Some(hint.to_owned());
+        Err(error)
+    }
+}
+
 impl SqlSession<'_> {
+    /// The value of `current_user` outside definer functions. A script runs as the owner, even with
+    /// the service key.
+    pub(crate) fn name_caller(&self) -> &str {
+        let caller = self.host.caller();
+        let is_own_script = self.can_change_identity && caller.is_owner;
+        if is_own_script && find_assumed_role(&self.settings).is_none() {
+            return OWNER_ROLE;
+        }
+        &caller.role
+    }
+
+    /// The value of `session_user`.
+    pub(super) fn name_session_user(&self) -> &str {
+        let caller = self.host.caller();
+        let has_set_role = self.can_change_identity && find_assumed_role(&self.settings).is_some();
+        if caller.is_owner || has_set_role {
+            self.settings.get(SESSION_ROLE).map_or(OWNER_ROLE, |role| &**role)
+        } else if self.connection.is_some() || caller.role == "supabase_auth_admin" {
+            &caller.role
+        } else {
+            "authenticator"
+        }
+    }
+
     /// Lets the statements of this session change their role and claims.
     pub fn allow_identity_changes(&mut self) {
         self.can_change_identity = true;
@@ -25,11 +84,48 @@ impl SqlSession<'_> {
 
     /// The claims that `auth.jwt()` returns.
     pub(super) fn read_claims(&mut self) -> SqlResult<Option<JsonValue>> {
-        match self.settings.get(CLAIMS) {
-            None => Ok(self.host.caller().claims.clone()),
-            Some(text) if text.is_empty() => Ok(None),
-            Some(text) => self.meter.convert(0, |it| JsonValue::parse_within(text, it)).map(Some),
+        let claims = match self.settings.get(CLAIMS) {
+            None if self.connection.is_none() => return Ok(self.host.caller().claims.clone()),
+            Some(text) if !text.is_empty() => {
+                Some(self.meter.convert(0, |it| JsonValue::parse_within(text, it))?)
+            }
+            _ => None,
+        };
+        let singles = SINGLE_CLAIMS.iter().filter_map(|(setting, claim)| {
+            let value = self.settings.get(*setting).filter(|value| !value.is_empty())?;
+            Some(((*claim).into(), JsonValue::String(value.clone())))
+        });
+        let mut members: Vec<_> = singles.collect();
+        if members.is_empty() {
+            return Ok(claims);
         }
+        if let Some(JsonValue::Object(others)) = claims {
+            members.splice(0..0, others.iter().cloned());
+        }
+        Ok(Some(JsonValue::object(members)))
+    }
+
+    /// Fails if the running code must not change the identity setting `name`.
+    pub(super) fn authorize_identity_change(&self, name: &str) -> SqlResult<()> {
+        if !self.can_change_identity || self.trigger_depth > 0 {
+            bail!(
+                sqlstate::INSUFFICIENT_PRIVILEGE,
+                "permission denied to set parameter \"{name}\""
+            );
+        }
+        if [ROLE, SESSION_ROLE].contains(&name) && self.is_in_definer() {
+            bail!(
+                sqlstate::INSUFFICIENT_PRIVILEGE,
+                "cannot set parameter \"{name}\" within security-definer function"
+            );
+        }
+        if self.host.function_owner().is_some() {
+            refuse!(
+                "changing the claims in a function of a custom role",
+                "Set them before the call."
+            );
+        }
+        Ok(())
     }
 
     /// Sets the role or the claims. If `is_local`, the value lasts only until the transaction ends.
@@ -39,15 +135,7 @@ impl SqlSession<'_> {
         value: &Arc<str>,
         is_local: bool,
     ) -> SqlResult<()> {
-        if name == ROLE && self.is_in_definer() {
-            bail!("42501", "cannot set parameter \"role\" within security-definer function");
-        }
-        if self.host.function_owner().is_some() {
-            refuse!(
-                "changing the claims in a function of a custom role",
-                "Set them before the call."
-            );
-        }
+        self.authorize_identity_change(name)?;
         self.meter.spend(self.settings.len())?;
         self.meter.hold_for_session(value.len())?;
         let mut settings = (*self.settings).clone();
@@ -60,21 +148,16 @@ impl SqlSession<'_> {
     /// Replaces all settings. If the role or claims changed, switches the host to the new caller.
     pub(crate) fn replace_settings(&mut self, settings: SessionSettings) -> SqlResult<()> {
         let before = std::mem::replace(&mut self.settings, settings);
-        if IDENTITY_SETTINGS.iter().all(|it| before.get(it.0) == self.settings.get(it.0)) {
+        if list_caller_settings().all(|name| before.get(name) == self.settings.get(name)) {
             return Ok(());
         }
-        // These three values reset the role to that of the original caller.
-        let role = self.settings.get(ROLE).filter(|it| !["", "none", "postgres"].contains(&&***it));
-        let Some(role) = role.cloned() else { return self.host.assume_caller(None) };
-        if !["anon", "authenticated", "service_role"].contains(&&*role)
-            && !self.catalog.role_grantees.contains_key(&*role)
-        {
-            bail!("22023", "role \"{role}\" does not exist");
-        }
+        let Some(role) = find_assumed_role(&self.settings).cloned() else {
+            return self.host.assume_caller(None);
+        };
+        self.catalog.check_assumable(&role)?;
+        let has_own_claims = self.connection.is_some() || self.settings.contains_key(CLAIMS);
         let mut members = match self.read_claims()? {
-            Some(JsonValue::Object(members)) if self.settings.contains_key(CLAIMS) => {
-                members.to_vec()
-            }
+            Some(JsonValue::Object(members)) if has_own_claims => members.to_vec(),
             _ => Vec::new(),
         };
         members.push((ROLE.into(), JsonValue::String(role)));

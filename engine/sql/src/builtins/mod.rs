@@ -19,6 +19,7 @@ mod array_shapes;
 mod arrays;
 mod binary_strings;
 mod clock;
+mod connections;
 mod context;
 mod cron;
 mod crypto;
@@ -27,7 +28,7 @@ mod discrete_math;
 mod fuzzy;
 mod hashids;
 pub(crate) mod http;
-mod identity;
+pub(crate) mod identity;
 mod jobs;
 mod json;
 mod json_build;
@@ -77,6 +78,7 @@ pub(crate) use sequences::SequenceValues;
 pub use settings::STORAGE_OPERATION_SETTING;
 pub(crate) use settings::SessionSettings;
 pub use signatures::{BuiltInSignature, list_built_in_signatures};
+pub(crate) use strings::quote_identifier;
 
 use crate::catalog::SearchPath;
 use crate::plan::ValueComparison;
@@ -429,6 +431,7 @@ static REGISTRY: LazyLock<FunctionRegistry> = LazyLock::new(|| {
         arrays::register,
         clock::register,
         binary_strings::register,
+        connections::register,
         context::register,
         cron::register,
         crypto::register,

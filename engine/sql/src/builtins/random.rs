@@ -9,7 +9,7 @@ use crate::{ExactDecimal, SqlResult, sqlstate};
 
 /// The generator xoroshiro128**, seeded by SplitMix64, which gives PostgreSQL's sequence.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct SeededGenerator([u64; 2]);
+pub(crate) struct SeededGenerator(pub(crate) [u64; 2]);
 
 impl SeededGenerator {
     fn new(seed: u64) -> Self {

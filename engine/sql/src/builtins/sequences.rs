@@ -10,9 +10,9 @@ use crate::{SqlResult, SqlSession, SqlTable, sqlstate};
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SequenceValues {
     /// The last value of each sequence, by `schema.name`.
-    values: BTreeMap<String, i64>,
+    pub(crate) values: BTreeMap<String, i64>,
     /// The sequence that was advanced last.
-    latest: Option<String>,
+    pub(crate) latest: Option<String>,
 }
 
 impl SequenceValues {

@@ -71,8 +71,11 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     r.add("txid_current pg_current_xact_id", "-> int8", |c, _| {
         Ok(Int(c.session.host.identify_transaction()?))
     });
-    // Each transaction has a session of its own. The result has the range of Linux's process IDs.
+    // Each request has a session of its own. The result has the range of Linux's process IDs.
     r.add("pg_backend_pid", "-> int4", |c, _| {
+        if let Some(connection) = c.session.connection {
+            return Ok(Int(connection.process_id.into()));
+        }
         Ok(Int(c.session.host.identify_transaction()?.rem_euclid(1 << 22) + 1))
     });
     // The versions are those of PostgreSQL 15. The identifier is the same in every cluster.

@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use super::{CallContext, FunctionBody, FunctionRegistry};
 use crate::SqlValue::{self, *};
-use crate::{JsonValue, SessionZone, SqlResult, is_tuning_setting};
+use crate::{
+    ConnectionSettings, JsonValue, SessionZone, SettingLifetime, SqlResult, is_tuning_setting,
+};
 
 /// The maximum number of parameters that one session can set.
 const SETTINGS_MAX: usize = 64;
@@ -28,6 +30,31 @@ impl crate::SqlSession<'_> {
         };
         RESPONSE_SETTINGS.into_iter().filter_map(read).collect()
     }
+
+    /// `set_config` on a PostgreSQL connection, where it is equivalent to `SET`.
+    fn change_connection_setting(
+        &mut self,
+        name: &str,
+        value: Option<&str>,
+        lifetime: SettingLifetime,
+    ) -> SqlResult<SqlValue> {
+        if ConnectionSettings::is_transaction_mode(name) {
+            refuse!(format!("set_config of {name}"), "Use SET TRANSACTION.");
+        }
+        if super::identity::list_caller_settings().any(|setting| setting == name) {
+            self.authorize_identity_change(name)?;
+        } else if name.contains('.') {
+            self.host.authorize_setting(name)?;
+        }
+        self.meter.spend(4 * self.settings.len() + value.map_or(0, str::len))?;
+        let mut settings = ConnectionSettings(self.settings.clone());
+        settings.set(name, value, lifetime)?;
+        if name == "timezone" {
+            self.meter.zone = settings.zone();
+        }
+        let shown = SqlValue::text(settings.get(name).unwrap_or_default());
+        self.replace_settings(settings.0).map(|()| shown)
+    }
 }
 
 /// `current_setting(name, missing_ok)`.
@@ -44,7 +71,11 @@ fn read_setting(context: &mut CallContext<'_, '_>, arguments: &[SqlValue]) -> Sq
             "Its value is not stored. Keep it in a table, or call set_config first."
         );
     }
+    let is_connected = context.session.connection.is_some();
     let value = match name.as_str() {
+        other if is_connected && !["aerodb.postgres_rules", "timezone"].contains(&other) => {
+            ConnectionSettings(context.session.settings.clone()).show(other)
+        }
         "request.jwt.claims" => host.caller().claims.as_ref().map(JsonValue::to_string),
         "role" => Some(host.caller().role.clone()),
         "aerodb.postgres_rules" => {
@@ -67,6 +98,12 @@ fn change_setting(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResul
     let Text(name) = &a[0] else { bail!("22004", "SET requires parameter name") };
     let name = name.to_ascii_lowercase();
     let value: Arc<str> = if let Text(value) = &a[1] { value.clone() } else { "".into() };
+    if context.session.connection.is_some() {
+        let value = (!a[1].is_null()).then_some(&*value);
+        let lifetime =
+            if a[2].is_true() { SettingLifetime::Transaction } else { SettingLifetime::Session };
+        return context.session.change_connection_setting(&name, value, lifetime);
+    }
     if name == "timezone" {
         context.meter().zone = SessionZone::find(&value)?;
         return Ok(SqlValue::text(context.zone().name()));

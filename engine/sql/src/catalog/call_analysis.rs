@@ -37,7 +37,8 @@ impl SqlCatalog {
         let path = function.syntax.options.search_path.as_deref();
         let calls = summarize(&function.syntax).flat_map(|summary| &summary.calls);
         let missing = calls.filter(|name| {
-            !builtins::is_function(name)
+            // Only a PostgreSQL connection can sleep.
+            (!builtins::is_function(name) || name.name == "pg_sleep")
                 && self.find_functions(name, path).is_empty()
                 && !self.is_field(name)
         });
@@ -63,6 +64,9 @@ impl SqlCatalog {
         let mut seen = BTreeSet::new();
         while let Some(summary) = pending.pop() {
             if summary.has_writes || summary.calls.iter().any(builtins::is_writing) {
+                return true;
+            }
+            if self.has_listeners && summary.calls.iter().any(|call| call.name == "pg_notify") {
                 return true;
             }
             for call in summary.calls.iter().filter(|call| seen.insert(&call.name)) {

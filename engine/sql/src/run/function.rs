@@ -10,9 +10,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::call_stack::CallFrame;
+use super::path_owner::PathOwner;
 use super::program::{ControlFlow, ProgramRun};
 use super::write::RowChange;
-use crate::syntax::definitions::FunctionSyntax;
 use crate::syntax::program::ProgramSyntax;
 use crate::syntax::tree::TypeSyntax;
 use crate::{
@@ -46,7 +46,7 @@ impl SqlSession<'_> {
         if self.is_definer {
             return "postgres";
         }
-        self.host.function_owner().unwrap_or(self.host.caller().role.as_str())
+        self.host.function_owner().unwrap_or_else(|| self.name_caller())
     }
 
     /// Whether the current role has a privilege that is granted to `grantees`.
@@ -105,9 +105,9 @@ impl SqlSession<'_> {
         }
     }
 
-    /// Returns the function whose `SET search_path` applies while `function` runs: `function`
-    /// itself, or the nearest caller that sets a path. `None` means the default path.
-    fn find_path_owner(&self, function: &SqlFunction) -> Option<Arc<FunctionSyntax>> {
+    /// Returns whose `SET search_path` applies while `function` runs: its own, or that of the
+    /// nearest caller or the connection. `None` means the default path.
+    fn find_path_owner(&self, function: &SqlFunction) -> Option<PathOwner> {
         let syntax = &function.syntax;
         let Some(path) = &syntax.options.search_path else {
             return self.path_owner.clone().filter(|_| !syntax.program.is_resolved_early);
@@ -117,7 +117,7 @@ impl SqlSession<'_> {
         let is_default = path.iter().filter(|schema| !is_system_schema(schema)).eq(["public"]);
         let mut after_public = path.iter().skip_while(|schema| *schema != "public");
         let hides_built_ins = after_public.any(|schema| schema == "pg_catalog");
-        (!is_default || hides_built_ins).then(|| syntax.clone())
+        (!is_default || hides_built_ins).then(|| PathOwner::Function(syntax.clone()))
     }
 
     /// Fails unless the current role may call `function`.
@@ -145,10 +145,8 @@ impl SqlSession<'_> {
     ) -> SqlResult<SqlValue> {
         self.authorize_call(function)?;
         let syntax = &function.syntax;
-        let path_function = self.find_path_owner(function);
-        let path = path_function
-            .as_ref()
-            .and_then(|path_function| path_function.options.search_path.as_deref());
+        let path_owner = self.find_path_owner(function);
+        let path = path_owner.as_ref().and_then(PathOwner::path);
         let cache = if function.is_polymorphic {
             // The argument types of a polymorphic function vary, so its plans are not cached, and
             // each call pays for binding them.
@@ -157,7 +155,8 @@ impl SqlSession<'_> {
             self.meter.spend(4 * (cache.plans.len() + cache.variable_types.len()))?;
             Arc::new(crate::catalog::ProgramCache { plans: Vec::new(), ..cache })
         } else {
-            self.catalog.load_program(&syntax.program, None, &function.parameter_types, path)?
+            let types = &function.parameter_types;
+            self.catalog.load_function(&syntax.program, None, types, path_owner.as_ref())?
         };
         let mut run = ProgramRun::new(&syntax.program, &cache, Some(function), &function.result);
         run.path = path;
@@ -198,11 +197,14 @@ impl SqlSession<'_> {
         transitions: SqlValue,
     ) -> SqlResult<SqlValue> {
         let (syntax, table) = (&function.syntax, &change.table.definition);
-        let path_function = self.find_path_owner(function);
-        let path = path_function
-            .as_ref()
-            .and_then(|path_function| path_function.options.search_path.as_deref());
-        let cache = self.catalog.load_program(&syntax.program, Some(table.id), &[], path)?;
+        let path_owner = self.find_path_owner(function);
+        let path = path_owner.as_ref().and_then(PathOwner::path);
+        let cache = self.catalog.load_function(
+            &syntax.program,
+            Some(table.id),
+            &[],
+            path_owner.as_ref(),
+        )?;
         let row_type = SqlType::Row(change.table.row_type.clone());
         let is_per_row = trigger.syntax.firing.is_per_row;
         let result =
@@ -253,8 +255,11 @@ impl SqlSession<'_> {
     }
 
     pub(crate) fn run_anonymous(&mut self, program: &ProgramSyntax) -> SqlResult<()> {
-        let cache = self.catalog.prepare_program(program, &[], None)?;
+        let path_owner = self.path_owner.clone();
+        let path = path_owner.as_ref().and_then(PathOwner::path);
+        let cache = self.catalog.prepare_program(program, &[], path)?;
         let mut run = ProgramRun::new(program, &cache, None, &SqlType::Void);
+        run.path = path;
         self.call_stack.push(CallFrame::new(program, None));
         let result = self.run_statements(&mut run, &program.body);
         self.call_stack.pop();
@@ -313,8 +318,8 @@ impl SqlSession<'_> {
         // PostgreSQL checks that privilege only when it resolves a name.
         let is_stored = function.syntax.program.is_resolved_early;
         let was_stored = std::mem::replace(&mut self.is_in_stored_expression, is_stored);
-        let path_function = self.find_path_owner(function);
-        let outer_path_function = std::mem::replace(&mut self.path_owner, path_function);
+        let path_owner = self.find_path_owner(function);
+        let outer_path_owner = std::mem::replace(&mut self.path_owner, path_owner);
         let was_volatile = (!options.is_stable).then(|| self.host.set_volatile(true));
         self.call_stack
             .push(CallFrame::new(&function.syntax.program, Some(function.syntax.clone())));
@@ -325,7 +330,7 @@ impl SqlSession<'_> {
         if let Some(was_volatile) = was_volatile {
             self.host.set_volatile(was_volatile);
         }
-        self.path_owner = outer_path_function;
+        self.path_owner = outer_path_owner;
         self.is_in_stored_expression = was_stored;
         self.set_definer(was_definer);
         self.meter.function_bytes = outer_bytes;

@@ -15,6 +15,7 @@ mod eval;
 mod function;
 mod join;
 pub(crate) mod materialized;
+mod path_owner;
 mod program;
 mod rows;
 pub(crate) mod scalar;
@@ -36,6 +37,7 @@ use std::sync::Arc;
 
 pub(crate) use rows::compare_rows;
 
+pub(crate) use self::path_owner::PathOwner;
 use crate::bind::bind_query;
 use crate::catalog::{ProgramCache, SearchPath};
 use crate::plan::{BoundExpr, BoundQuery, PlanNode};

@@ -359,11 +359,13 @@ impl SqlSession<'_> {
         if let Some((column, _)) =
             columns.iter().zip(row).find(|(column, value)| column.is_not_null && value.is_null())
         {
-            bail!(
+            let mut error = error!(
                 "23502",
                 "null value in column \"{}\" of relation \"{name}\" violates not-null constraint",
                 column.name
             );
+            error.object_names.push(("column", column.name.clone()));
+            return Err(error.with_table(&table.definition.schema, name));
         }
         for (constraint, check) in &table.checks {
             if self.evaluate_standalone(check, row, &table.field_types, &SqlType::Bool)?
@@ -373,7 +375,9 @@ impl SqlSession<'_> {
                     "23514",
                     "new row for relation \"{name}\" violates check constraint \"{constraint}\""
                 );
-                return Err(error.with_constraint(constraint));
+                return Err(error
+                    .with_constraint(constraint)
+                    .with_table(&table.definition.schema, name));
             }
         }
         Ok(())

@@ -7,9 +7,9 @@ use crate::SqlResult;
 use crate::names::quote_string;
 
 /// The statements that have nothing to do, because storage is compacted in the background, plans
-/// use no statistics, writes are serial, and no client can listen.
-const NO_OP_VERBS: [&str; 8] =
-    ["vacuum", "analyze", "analyse", "reindex", "cluster", "checkpoint", "lock", "notify"];
+/// use no statistics, and writes are serial.
+const NO_OP_VERBS: [&str; 7] =
+    ["vacuum", "analyze", "analyse", "reindex", "cluster", "checkpoint", "lock"];
 /// The schemas that do not change what a name means on the default search path.
 const DEFAULT_SCHEMAS: [&str; 5] = ["public", "extensions", "pg_catalog", "pg_temp", "$user"];
 

@@ -20,6 +20,7 @@ pub(crate) mod plpgsql;
 pub(crate) mod program;
 pub(crate) mod rewrite;
 mod rewrite_calls;
+pub(crate) mod session_commands;
 mod settings;
 pub(crate) mod sql_json;
 pub(crate) mod table_commands;

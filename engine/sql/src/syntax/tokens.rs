@@ -121,6 +121,14 @@ pub fn check_nesting(source: &str) -> SqlResult<()> {
 
 /// Splits a script into its statements, without the semicolons.
 pub fn split_script(source: &str) -> SqlResult<Vec<&str>> {
+    map_statements(source, |text, _| text)
+}
+
+/// Calls `convert` with the text and the tokens of each statement of a script.
+pub(super) fn map_statements<'s, T>(
+    source: &'s str,
+    mut convert: impl FnMut(&'s str, &[TokenWithSpan]) -> T,
+) -> SqlResult<Vec<T>> {
     let (mut characters, mut at) = (source.chars(), Location::new(1, 1));
     let mut find_offset = |target: Location| {
         while at < target
@@ -154,10 +162,11 @@ pub fn split_script(source: &str) -> SqlResult<Vec<&str>> {
         previous.clone_from(token);
         depth == 0 && *token == Token::SemiColon
     });
-    let bounds = statements.filter_map(|tokens| tokens.first().zip(tokens.last()));
-    Ok(bounds
-        .map(|(first, last)| &source[find_offset(first.span.start)..find_offset(last.span.end)])
-        .collect())
+    let converted = statements.filter_map(|tokens| {
+        let range = find_offset(tokens.first()?.span.start)..find_offset(tokens.last()?.span.end);
+        Some(convert(&source[range], tokens))
+    });
+    Ok(converted.collect())
 }
 
 /// Whether `token` is the unquoted word or the symbol `text`.
@@ -221,6 +230,7 @@ pub(crate) fn starts_query(cursor: &TokenCursor<'_>) -> bool {
         "table",
         "call",
         "refresh",
+        "notify",
         "set constraints",
         "(",
     ]
@@ -241,6 +251,8 @@ pub(crate) fn parse_query(
     }
     if cursor.is_at("refresh") {
         tokens = super::rewrite::rewrite_refresh(cursor)?;
+    } else if cursor.is_at("notify") {
+        tokens = super::session_commands::rewrite_notify(cursor)?;
     } else if cursor.is_at("set constraints") {
         tokens = super::rewrite::rewrite_set_constraints(cursor)?;
     }

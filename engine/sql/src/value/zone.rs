@@ -82,7 +82,7 @@ impl SessionZone {
     }
 
     /// A zone with daylight saving time, such as `EST5EDT,M3.2.0,M11.1.0`.
-    pub(super) fn from_posix(specification: &str) -> Option<Self> {
+    pub(crate) fn from_posix(specification: &str) -> Option<Self> {
         TimeZone::posix(specification).ok().map(|zone| Self(Some(zone)))
     }
 

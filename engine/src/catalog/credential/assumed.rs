@@ -1,7 +1,7 @@
 //! Impersonation for database tests and operators' SQL scripts. The claims are not verified,
 //! because the real caller can already write any row.
 
-use super::third_party::build_claims_user;
+use super::third_party::{ClaimSource, build_claims_user};
 use super::{ADMIN, CredentialError, Principal};
 use crate::catalog::policy::ANON;
 use crate::document::json::{self, Value};
@@ -14,6 +14,11 @@ pub(crate) fn assume_claims(claims: &str) -> Result<Principal, CredentialError> 
         None | Some(ADMIN) => Err(CredentialError::Role),
         Some(ANON) => Ok(Principal::Anonymous),
         Some("service_role") => Ok(Principal::Service),
-        Some(role) => Ok(build_claims_user(text("sub").unwrap_or_default(), role, &claims)),
+        Some(role) => Ok(build_claims_user(
+            text("sub").unwrap_or_default(),
+            role,
+            &claims,
+            ClaimSource::Owner,
+        )),
     }
 }

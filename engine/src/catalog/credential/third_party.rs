@@ -60,18 +60,34 @@ pub(super) fn identify_third_party<E: From<Error>>(
             Some(_) => return Ok(Err(CredentialError::Role)),
         }
     }
-    Ok(Ok(build_claims_user(subject, role.unwrap_or(AUTHENTICATED), &claims)))
+    let role = role.unwrap_or(AUTHENTICATED);
+    Ok(Ok(build_claims_user(subject, role, &claims, ClaimSource::Issuer)))
+}
+
+/// Who vouches for a caller's claims.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum ClaimSource {
+    /// A third-party issuer. Its email addresses count only with `email_verified`.
+    Issuer,
+    /// An owner's SQL. Its email addresses count unless `email_verified` denies them, as it does
+    /// if a server passes on the claims of such an issuer.
+    Owner,
 }
 
 /// A user who has only claims, and neither an account nor a session.
-pub(super) fn build_claims_user(subject: &str, role: &str, claims: &Value) -> Principal {
+pub(super) fn build_claims_user(
+    subject: &str,
+    role: &str,
+    claims: &Value,
+    source: ClaimSource,
+) -> Principal {
     Principal::User(SessionUser {
         id: subject.to_owned(),
         session_id: String::new(),
         role: role.to_owned(),
         operator: None,
         factor: SecondFactor::Absent,
-        user: build_user(claims),
+        user: build_user(claims, source),
         session: build_session(claims),
         function_owner: None,
     })
@@ -100,7 +116,7 @@ fn normalize_uuid(subject: &str) -> Option<String> {
 }
 
 /// The claims in the form of a user's document, from which policies read them.
-fn build_user(claims: &Value) -> Bytes {
+fn build_user(claims: &Value, source: ClaimSource) -> Bytes {
     let is_true = |name: &str| {
         claims.get(name).is_some_and(|it| *it == Value::Bool(true) || it.as_str() == Some("true"))
     };
@@ -108,7 +124,12 @@ fn build_user(claims: &Value) -> Bytes {
     let is_anonymous = is_true("is_anonymous") || method == Some("anonymous");
     let mut user = copy_claims(claims, &["email", "app_metadata", "user_metadata"]);
     user.push(("is_anonymous".to_owned(), Value::from(is_anonymous)));
-    if is_true("email_verified") {
+    let is_vouched_for = |flag: &str| source == ClaimSource::Owner && claims.get(flag).is_none();
+    if is_vouched_for("phone_verified") {
+        user.extend(copy_claims(claims, &["phone"]));
+        user.push(("phone_confirmed_ms".to_owned(), Value::from(1_u64)));
+    }
+    if is_true("email_verified") || is_vouched_for("email_verified") {
         // The token has no confirmation time, so a placeholder marks the email address as
         // confirmed.
         user.push(("email_confirmed_ms".to_owned(), Value::from(1_u64)));

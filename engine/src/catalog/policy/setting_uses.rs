@@ -4,11 +4,14 @@
 //! Policies run in their own sessions and their results are cached, so they never see the values of
 //! `set_config`. Ignoring such a value could admit rows that PostgreSQL hides. A request and all
 //! its policies run on one thread without yielding, so the names are collected in a thread-local.
+//!
+//! Each statement of a PostgreSQL connection is a request with its own caches. Its policies see the
+//! values that earlier statements have set.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 
-use aerodb_sql::{ErrorKind, SqlError, SqlResult};
+use aerodb_sql::{ConnectionSettings, ErrorKind, SqlError, SqlResult};
 
 /// The maximum number of names recorded of each kind. A full set is assumed to contain every name.
 const NAMES_MAX: usize = 256;
@@ -17,6 +20,7 @@ const NAME_CHARS_MAX: usize = 128;
 
 #[derive(Default)]
 struct SettingUses {
+    inherited: Option<ConnectionSettings>,
     changed: BTreeSet<String>,
     read_by_policies: BTreeSet<String>,
 }
@@ -33,6 +37,12 @@ pub(crate) struct SettingScope {
 impl SettingScope {
     pub(crate) fn begin() -> Self {
         Self { outer: USES.replace(Some(SettingUses::default())) }
+    }
+
+    /// Begins the scope of a connection's statement.
+    pub(crate) fn inherit(settings: ConnectionSettings) -> Self {
+        let uses = SettingUses { inherited: Some(settings), ..SettingUses::default() };
+        Self { outer: USES.replace(Some(uses)) }
     }
 
     /// Begins a scope, unless one is active.
@@ -81,4 +91,9 @@ pub(crate) fn record_policy_read(name: &str) -> SqlResult<()> {
         let Some(uses) = uses else { return Ok(()) };
         record_use(name, &mut uses.read_by_policies, &uses.changed)
     })
+}
+
+/// The value that a connection's parameter had at the start of the running statement.
+pub(crate) fn read_inherited(name: &str) -> Option<String> {
+    USES.with_borrow(|uses| uses.as_ref()?.inherited.as_ref()?.get(name).map(str::to_owned))
 }

@@ -101,7 +101,9 @@ impl fmt::Debug for SchemaCache {
 /// to policies, settings or index build progress thus keeps the compiled schema and its plans.
 fn extract_inputs(collection: &Collection) -> Option<Collection> {
     let name = collection.name.as_str();
-    if is_system(name) && ![USERS.name, OBJECTS_COLLECTION, BUCKETS_COLLECTION].contains(&name) {
+    let inputs =
+        [USERS.name, OBJECTS_COLLECTION, BUCKETS_COLLECTION, super::SQL_NOTIFICATIONS.name];
+    if is_system(name) && !inputs.contains(&name) {
         return None;
     }
     let indexes = collection.indexes.iter().filter(|index| index.state() != IndexState::Failed);

@@ -34,6 +34,7 @@ pub fn to_failure(error: &SqlError) -> SqlFailure {
     let shorten = |text: &str| truncate_text(text, FAILURE_TEXT_BYTES_MAX);
     let optional = |text: &Option<String>| text.as_deref().map(shorten).unwrap_or_default();
     let position = error.position.unwrap_or_default();
+    let names = error.object_names.iter().map(|(kind, name)| ((*kind).to_owned(), shorten(name)));
     SqlFailure {
         sqlstate: shorten(&error.code),
         message: shorten(&error.message),
@@ -45,6 +46,7 @@ pub fn to_failure(error: &SqlError) -> SqlFailure {
         is_constraint_declared: error.constraint.is_some() && error.cause != ErrorCause::Raised,
         audited_collections: Vec::new(),
         may_quote_secret: false,
+        object_names: names.collect(),
         message_template: shorten(&error.message_template),
     }
 }
@@ -70,6 +72,9 @@ pub fn from_refusal(refusal: &Refusal) -> SqlError {
         error.detail = optional(&failure.detail);
         error.hint = optional(&failure.hint);
         error.constraint = optional(&failure.constraint);
+        for kind in ["schema", "table", "column", "datatype"] {
+            error.object_names.extend(failure.object_names.get(kind).map(|it| (kind, it.clone())));
+        }
         if error.constraint.is_some() && !failure.is_constraint_declared {
             error.cause = ErrorCause::Raised;
         }

@@ -19,6 +19,7 @@ pub(crate) mod typed_column;
 pub(crate) mod user_rows;
 pub(crate) mod vault;
 
+use crate::document::input::SystemCollection;
 pub(crate) use cache::{CompiledSchema, SchemaCache};
 pub use column_differences::{ColumnDifference, ColumnDifferenceKind, compare_columns};
 pub use cron_jobs::{CRON_JOBS, CRON_JOBS_MAX, CRON_RUNS, CronJob, JobSchedule};
@@ -48,6 +49,14 @@ pub const CHANNEL_POLICY_FUNCTION: (&str, &str) = ("pg_constraints", "allows_cha
 /// Likewise for `storage.buckets`. It takes an array of buckets as JSON, and returns the IDs of
 /// those that the select policies admit.
 pub const BUCKET_POLICY_FUNCTION: (&str, &str) = ("pg_constraints", "filter_buckets");
+
+/// The notifications of `NOTIFY`, which listeners read from its change feed. The first `LISTEN`
+/// creates it.
+pub const SQL_NOTIFICATIONS: SystemCollection = SystemCollection {
+    name: "_sql_notifications",
+    indexes: &[r#"{"name":"expiry","fields":["sent_at"],"ttl_seconds":10}"#],
+    history_seconds: 120,
+};
 
 /// The system collection that `storage.objects` shows.
 pub const OBJECTS_COLLECTION: &str = "_objects";

@@ -104,6 +104,8 @@ impl SqlSchema {
         let referrers = list_service_referrers(&collections);
         let (services, collections): (Vec<_>, Vec<_>) =
             collections.into_iter().partition(|it| is_system(&it.name));
+        schema.catalog.has_listeners =
+            services.iter().any(|it| it.name == super::SQL_NOTIFICATIONS.name);
         for (position, (kind, _, _, name)) in SERVICE_VIEWS.into_iter().enumerate() {
             let collection = services.iter().copied().find(|it| it.name == name).map(Arc::as_ref);
             let mut view = describe_view(position, collection);

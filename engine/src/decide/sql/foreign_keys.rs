@@ -187,6 +187,6 @@ impl OverlayHost<'_, '_> {
         }
         let mut error = SqlError::new(sqlstate::FOREIGN_KEY_VIOLATION, message);
         error.detail = Some(detail);
-        Ok(error.with_constraint(&key.name))
+        Ok(self.attach_table(error.with_constraint(&key.name), key.referencing.collection()))
     }
 }

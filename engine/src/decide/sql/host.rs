@@ -293,7 +293,10 @@ pub(super) fn stage_system_document(
 
 impl SqlHost for OverlayHost<'_, '_> {
     fn now_micros(&self) -> i64 {
-        (self.writer.stamp.time_ms as i64).saturating_mul(1_000)
+        match self.request.and_then(|request| request.connection.as_deref()) {
+            Some(call) if call.transaction_start_micros > 0 => call.transaction_start_micros,
+            _ => (self.writer.stamp.time_ms as i64).saturating_mul(1_000),
+        }
     }
 
     fn advance_clock(&mut self, elapsed_micros: i64) -> i64 {
@@ -647,6 +650,10 @@ impl SqlHost for OverlayHost<'_, '_> {
 
     fn cancel_job(&mut self, target: &str, key: &str, meter: &mut SqlMeter) -> SqlResult<bool> {
         self.attempt(|host| host.stage_job_cancellation((target, key), meter))
+    }
+
+    fn send_notification(&mut self, channel: &str, payload: &str) -> SqlResult<()> {
+        self.attempt(|host| host.stage_notification(channel, payload))
     }
 
     fn enqueue_broadcast(&mut self, message: &aerodb_sql::ChannelMessage<'_>) -> SqlResult<()> {

@@ -23,6 +23,7 @@ mod foreign_keys;
 mod host;
 mod index_lookups;
 pub(super) mod native;
+mod notifications;
 mod nul_characters;
 mod outbox;
 mod rows;
@@ -312,6 +313,9 @@ pub(super) fn run(
     command: &Command,
 ) -> Result<OperationDecision, DecideError> {
     writer.overlay.require_level(proto::FEATURE_LEVEL_8, "SQL")?;
+    if request.connection.is_some() {
+        writer.overlay.require_level(proto::FEATURE_LEVEL_10, "A PostgreSQL connection")?;
+    }
     if !request.parameters.is_empty() {
         writer.overlay.require_level(proto::FEATURE_LEVEL_10, "A write with parameters")?;
     }

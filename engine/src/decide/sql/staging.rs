@@ -10,7 +10,6 @@ use aerodb_sql::{
 use super::changes::DocumentVersion;
 use super::host::{HostError, OverlayHost};
 use super::rows::check_operation;
-use super::unique_keys::violate_unique;
 use crate::catalog::sql::{MappedTable, TableKind};
 use crate::decide::detached::BATCH_ADVICE;
 use crate::decide::error::{DecideError, already_exists};
@@ -230,7 +229,7 @@ impl OverlayHost<'_, '_> {
         if !is_free || self.find_equal_decimal_key(table, &row.values, own_id, meter)?.is_some() {
             return Err(match request {
                 Some(_) => already_exists(&target.name, id).into(),
-                None => violate_unique(table.primary_key_name()).into(),
+                None => self.violate_primary_key(table, &row.values).into(),
             });
         }
         if let Some(old) = &row.old {

@@ -17,12 +17,35 @@ use crate::document::json::Value;
 use crate::storage::error::Error;
 use crate::storage::state::record::DocumentRecord;
 
-pub(super) fn violate_unique(constraint: &str) -> SqlError {
+fn violate_unique(constraint: &str) -> SqlError {
     let message = format!("duplicate key value violates unique constraint \"{constraint}\"");
     SqlError::new(sqlstate::UNIQUE_VIOLATION, message).with_constraint(constraint)
 }
 
 impl OverlayHost<'_, '_> {
+    /// Adds the fields that name the table of a violated constraint.
+    pub(super) fn attach_table(&self, error: SqlError, collection: u32) -> SqlError {
+        let Some(mapped) = self.schema.table(collection) else { return error };
+        error.with_table(&mapped.table.definition.schema, &mapped.table.definition.name)
+    }
+
+    /// The error for a duplicate primary key. Drivers read its columns from the detail.
+    pub(super) fn violate_primary_key(&self, table: &MappedTable, values: &[SqlValue]) -> SqlError {
+        let mut error = violate_unique(table.primary_key_name());
+        let is_connection = self.request.is_some_and(|request| request.connection.is_some());
+        let collection = self.writer.overlay.catalog().by_id(table.id());
+        if let Some(stored) = collection.and_then(|it| it.sql_table.as_deref())
+            && is_connection
+            && self.is_privileged()
+        {
+            let key = stored.primary_key.iter().filter_map(|name| table.table.row_type.find(name));
+            let shown: Vec<_> = key.filter_map(|at| Some(values.get(at)?.to_string())).collect();
+            let names = stored.primary_key.join(", ");
+            error.detail = Some(format!("Key ({names})=({}) already exists.", shown.join(", ")));
+        }
+        self.attach_table(error, table.id())
+    }
+
     /// The SQL name of an index or reference.
     pub(super) fn name_constraint<'n>(
         &'n self,
@@ -154,7 +177,7 @@ impl OverlayHost<'_, '_> {
             if self.is_privileged() {
                 error.detail = Some(format!("{} already exists.", describe_key(index, &now)?));
             }
-            return Err(error.into());
+            return Err(self.attach_table(error, collection).into());
         }
         Ok(())
     }

@@ -283,6 +283,9 @@ impl SqlHost for LookupHost<'_> {
         if let Err(error) = crate::catalog::policy::setting_uses::record_policy_read(name) {
             self.failure.get_or_init(|| fail_policy(&error));
         }
+        if let Some(value) = crate::catalog::policy::setting_uses::read_inherited(name) {
+            return Some(value);
+        }
         settings.filter(|_| REQUEST_SETTINGS.contains(&name))?.get(name).cloned()
     }
 }

@@ -18,6 +18,7 @@ use aerodb_sql::{
 };
 use prost::Message;
 
+use super::connection::{ConnectionStatement, StatementMode};
 use super::render::ResultWriter;
 use crate::catalog::credential::Principal;
 use crate::catalog::sql::errors::{to_refusal, truncate_text};
@@ -109,6 +110,11 @@ pub(crate) fn execute_with_state(
     result_bytes_max: usize,
     state: Option<&mut SessionState>,
 ) -> SqlOutput {
+    if let Some(call) = &run.connection {
+        let mode = state.map_or(StatementMode::Autocommit, StatementMode::Step);
+        let statement = ConnectionStatement { schema, run, call, who, result_bytes_max };
+        return statement.execute(host, limits, mode);
+    }
     host.open_savepoint();
     let mut execution = RequestExecution {
         schema,

@@ -49,6 +49,13 @@ pub enum ExplainMode {
     Analyze,
 }
 
+impl ExplainMode {
+    /// The names and types of the report's columns.
+    pub fn list_columns(self) -> &'static [(&'static str, &'static str)] {
+        if self == Self::Analyze { &COLUMNS } else { &COLUMNS[..PLAN_COLUMNS] }
+    }
+}
+
 /// A row of the report.
 struct ReportRow {
     table: Option<String>,
@@ -123,7 +130,7 @@ impl ScanReport {
     }
 
     fn render_rows(self, rows_returned: u64, steps: u64) -> SqlResult<SqlResultSet> {
-        let width = if self.mode == ExplainMode::Analyze { COLUMNS.len() } else { PLAN_COLUMNS };
+        let width = self.mode.list_columns().len();
         let (mut rows, mut total) = (Vec::new(), OperatorWork::default());
         for scan in &self.profile.scans {
             total += scan.work;

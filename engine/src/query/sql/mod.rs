@@ -4,6 +4,7 @@
 //! The host that writes is in `decide/sql`, and the one that only reads is in `view/sql.rs`.
 
 mod access;
+mod connection;
 mod execute;
 mod explain;
 mod field_privileges;
@@ -25,6 +26,10 @@ pub use access::{
 };
 pub(crate) use access::{check_available, decide_access};
 pub use aerodb_sql as interpreter;
+pub(crate) use connection::{ConnectionStatement, StatementMode};
+pub use connection::{
+    encode_connection_state, pack_columns, unpack_columns, update_connection_state,
+};
 pub use execute::{NoticeLog, READ_RESULT_BYTES_MAX, SqlOutput, WRITE_RESULT_BYTES_MAX, execute};
 pub(crate) use execute::{PARSE_STEPS_PER_BYTE, check_row_counts, execute_with_state};
 pub use explain::{ExplainMode, SqlInspection};
@@ -44,4 +49,4 @@ pub(crate) use trace::{run_traced, trace_page, trace_session};
 
 pub use crate::catalog::schema::sql_functions::compile_json_schema;
 pub use crate::catalog::sql::*;
-pub use crate::query::view::{SqlReadContext, SqlReadOutcome};
+pub use crate::query::view::{ConnectionRead, SqlReadContext, SqlReadOutcome};

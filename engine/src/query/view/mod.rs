@@ -55,7 +55,7 @@ pub use shape::QueryShape;
 pub use snapshots::{
     DifferenceKind, DifferencePage, DocumentDifference, PastCollection, RestoreWork,
 };
-pub use sql::{SqlReadContext, SqlReadOutcome};
+pub use sql::{ConnectionRead, SqlReadContext, SqlReadOutcome};
 use statistics::StatisticsCache;
 
 pub use crate::document::query_error::QueryError;

@@ -18,6 +18,7 @@ use super::{ListQuery, QueryError, StateView};
 use crate::base::packed_keys::PackedKeys;
 use crate::base::vault_key::VaultKey;
 use crate::catalog::Catalog;
+use crate::catalog::credential::assumed::assume_claims;
 use crate::catalog::credential::{AccessOperation, Principal};
 use crate::catalog::policy::{AccessPath, DocumentAccess, PolicySide};
 use crate::catalog::sql::{MappedTable, SQL_COLLECTION, SqlSchema};
@@ -39,6 +40,18 @@ pub struct SqlReadContext<'a> {
     /// Whether the deadline has passed or the client has gone.
     pub is_cancelled: &'a (dyn Fn() -> bool + Sync),
 }
+
+/// What a read of a PostgreSQL connection needs besides its request.
+pub struct ConnectionRead<'a> {
+    /// Receives the rows.
+    pub sink: &'a mut dyn aerodb_sql::ResultSink,
+    /// Adds the relations about connections to the system catalog.
+    pub wrap_catalog: CatalogWrapper<'a>,
+    /// Receives the audited collections, even if the read is cancelled after it has sent rows.
+    pub audited: Vec<Arc<Collection>>,
+}
+
+type CatalogWrapper<'a> = &'a dyn Fn(Arc<dyn SystemCatalog>) -> Arc<dyn SystemCatalog>;
 
 /// The result of SQL that ran on a view.
 #[derive(Debug)]
@@ -125,6 +138,28 @@ impl StateView {
         context: &SqlReadContext<'_>,
         inspection: &SqlInspection,
     ) -> Result<SqlReadOutcome, QueryError> {
+        self.stream_sql(run, context, inspection, None)
+    }
+
+    /// The content of `pg_catalog` for the definitions of this view.
+    ///
+    /// # Errors
+    /// If it cannot be built.
+    pub fn open_system_catalog(&self) -> SqlResult<Arc<dyn SystemCatalog>> {
+        self.catalog.compile_sql().open_system_catalog()
+    }
+
+    /// Like [`Self::inspect_sql`], but the statement of a `connection` streams its rows.
+    ///
+    /// # Errors
+    /// As for [`Self::run_sql`].
+    pub fn stream_sql(
+        &self,
+        run: &RunSql,
+        context: &SqlReadContext<'_>,
+        inspection: &SqlInspection,
+        mut connection: Option<&mut ConnectionRead<'_>>,
+    ) -> Result<SqlReadOutcome, QueryError> {
         let _settings = crate::catalog::policy::SettingScope::begin();
         let requester = context.who;
         let who = inspection.assumed.as_ref().filter(|_| requester.is_developer());
@@ -143,6 +178,9 @@ impl StateView {
             random: SqlRandom::new(context.seed),
             is_definer: false,
             owner: None,
+            assumed: None,
+            wrap_catalog: connection.as_ref().map(|read| read.wrap_catalog),
+            wrapped_catalog: None,
             policies: BTreeMap::new(),
             audited: BTreeMap::new(),
             notices: NoticeLog::default(),
@@ -153,8 +191,17 @@ impl StateView {
         let observer = self.uses.sql_observer().filter(|_| inspection.explain.is_none());
         let mut trace = observer.map(SqlTrace::begin);
         let mut output = sql::run_traced(&mut trace, || {
-            sql::execute(schema, &mut host, run, requester, limits, READ_RESULT_BYTES_MAX)
+            let result_bytes_max = READ_RESULT_BYTES_MAX;
+            let (Some(read), Some(call)) = (&mut connection, &run.connection) else {
+                return sql::execute(schema, &mut host, run, requester, limits, result_bytes_max);
+            };
+            let statement =
+                sql::ConnectionStatement { schema, run, call, who: requester, result_bytes_max };
+            statement.execute(&mut host, limits, sql::StatementMode::Read(&mut *read.sink))
         });
+        if let Some(read) = connection {
+            read.audited.extend(host.audited.values().cloned());
+        }
         if let Some((observer, mut trace)) = observer.zip(trace) {
             trace.returned = output.result.iter().flatten().map(|it| it.row_count).sum();
             if !limits.is_timed {
@@ -248,6 +295,11 @@ struct ReadingHost<'a> {
     is_definer: bool,
     /// Replaces the caller while a function of a custom role is running.
     owner: Option<Principal>,
+    /// Replaces the caller after `SET ROLE`.
+    assumed: Option<Principal>,
+    wrap_catalog: Option<CatalogWrapper<'a>>,
+    /// The result of `wrap_catalog`, which all scans of the statement share.
+    wrapped_catalog: Option<Arc<dyn SystemCatalog>>,
     /// What the policies allow, by collection, operation and the role of `owner`.
     policies: BTreeMap<(u32, &'static str, Option<String>), Rc<DocumentAccess>>,
     audited: BTreeMap<u32, Arc<Collection>>,
@@ -261,7 +313,7 @@ struct ReadingHost<'a> {
 impl ReadingHost<'_> {
     /// Whose privileges and policies apply.
     fn principal(&self) -> &Principal {
-        self.owner.as_ref().unwrap_or(self.context.who)
+        self.owner.as_ref().or(self.assumed.as_ref()).unwrap_or(self.context.who)
     }
 
     /// Saves `cause` to be returned after the run, and builds the error that stops the interpreter.
@@ -379,7 +431,7 @@ impl SqlHost for ReadingHost<'_> {
     }
 
     fn is_service_request(&self) -> bool {
-        let is_script = self.run.call.is_none() && !self.run.is_generated;
+        let is_script = self.run.call.is_none() && !self.run.is_generated && self.assumed.is_none();
         !is_script && !self.is_definer && matches!(self.principal(), Principal::Service)
     }
 
@@ -406,7 +458,21 @@ impl SqlHost for ReadingHost<'_> {
     }
 
     fn open_system_catalog(&mut self) -> SqlResult<Arc<dyn SystemCatalog>> {
-        self.view.catalog.compile_sql().open_system_catalog()
+        let catalog = self.view.open_system_catalog()?;
+        let Some(wrap) = self.wrap_catalog else { return Ok(catalog) };
+        Ok(self.wrapped_catalog.get_or_insert_with(|| wrap(catalog)).clone())
+    }
+
+    fn assume_caller(&mut self, claims: Option<&str>) -> SqlResult<()> {
+        let code = aerodb_sql::sqlstate::INSUFFICIENT_PRIVILEGE;
+        let deny = || SqlError::new(code, "permission denied to set role");
+        if claims.is_some() && !self.context.who.is_developer() {
+            return Err(deny());
+        }
+        self.assumed = claims.map(assume_claims).transpose().map_err(|_| deny())?;
+        self.caller = sql::describe_caller(self.assumed.as_ref().unwrap_or(self.context.who));
+        self.policies.clear();
+        Ok(())
     }
 
     fn measure_table(&self, id: u32) -> SqlResult<u64> {

@@ -34,7 +34,7 @@ impl ProgramParser<'_> {
     /// Reads a SQL statement, and extracts its `INTO variables` clause, which can be anywhere in
     /// it.
     pub(super) fn read_sql(&mut self) -> SqlResult<StatementKind> {
-        if ["call", "refresh", "set constraints"].iter().any(|it| self.cursor.is_at(it)) {
+        if ["call", "refresh", "notify", "set constraints"].iter().any(|it| self.cursor.is_at(it)) {
             return self.read_query(&[]).map(StatementKind::Utility);
         }
         let (mut tokens, mut into, mut is_strict) = (Vec::new(), Vec::new(), false);
@@ -120,12 +120,13 @@ impl ProgramParser<'_> {
         Ok(StatementKind::Query { query, into, is_strict, discards_rows })
     }
 
-    /// Skips `LOCK`, `ANALYZE`, `NOTIFY` or the `SET` of a tuning setting, and returns whether it
-    /// did. They have no effect: writes are serial, plans use no statistics, and no client can
-    /// listen for notifications.
+    /// Skips `LOCK`, `ANALYZE`, `NOTIFY pgrst` or the `SET` of a tuning setting, and returns
+    /// whether it did. They have no effect: writes are serial, plans use no statistics, and there
+    /// is no schema cache to reload.
     pub(super) fn skip_no_op_statement(&mut self) -> bool {
         let mut ahead = self.cursor.clone();
-        let is_no_op = match ahead.eat_any(&["lock", "notify", "analyze", "set local", "set"]) {
+        let is_no_op = match ahead.eat_any(&["lock", "notify pgrst", "analyze", "set local", "set"])
+        {
             Some("set local" | "set") => ahead
                 .read_list(".", TokenCursor::read_name)
                 .is_ok_and(|name| crate::is_tuning_setting(&name.join("."))),

@@ -1,0 +1,82 @@
+//! What the statements of a PostgreSQL connection have beyond those of a request. Each runs in a
+//! new [`SqlSession`], possibly on another node, so the connection passes its state in and out.
+
+mod parameters;
+mod settings;
+
+use std::collections::BTreeMap;
+
+use crate::builtins::{SeededGenerator, SequenceValues};
+use crate::run::PathOwner;
+use crate::{SqlResult, SqlSession, SqlType, SqlValue, contain_panics};
+pub use settings::{ConnectionSettings, SettingLifetime};
+
+/// The state that outlasts a statement.
+#[derive(Clone, Debug, Default)]
+pub struct ConnectionState {
+    /// The configuration parameters, including the role.
+    pub settings: ConnectionSettings,
+    /// The values of `currval`, by `schema.name`.
+    pub sequence_values: BTreeMap<String, i64>,
+    /// The sequence of `lastval`.
+    pub latest_sequence: Option<String>,
+    /// The state of `random()` after `setseed`.
+    pub random_state: Option<[u64; 2]>,
+}
+
+/// The connection of the running statement.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct ConnectionContext {
+    /// The value of `pg_backend_pid()`.
+    pub process_id: i32,
+    /// The time between the start of the transaction and that of the statement.
+    pub elapsed_micros: i64,
+    /// The total of the statement's `pg_sleep` calls, for which the connection waits afterwards.
+    pub sleep_micros: i64,
+}
+
+impl SqlSession<'_> {
+    /// Makes the next statement run with the settings and the role of a connection.
+    pub fn resume_connection(
+        &mut self,
+        state: ConnectionState,
+        context: ConnectionContext,
+    ) -> SqlResult<()> {
+        self.connection = Some(context);
+        self.meter.zone = state.settings.zone();
+        self.path_owner = state.settings.search_path().map(|path| self.catalog.intern_path(path));
+        self.seeded_generator = state.random_state.map(SeededGenerator);
+        self.sequence_values =
+            SequenceValues { values: state.sequence_values, latest: state.latest_sequence };
+        self.replace_settings(state.settings.0)
+    }
+
+    /// Looks up the names in parameters of types such as `regclass`, which arrive as strings.
+    pub fn resolve_parameters(
+        &mut self,
+        values: &mut [SqlValue],
+        types: &[SqlType],
+    ) -> SqlResult<()> {
+        let path_owner = self.path_owner.clone();
+        let path = path_owner.as_ref().and_then(PathOwner::path);
+        for (value, target) in values.iter_mut().zip(types) {
+            if target.has_object_names() {
+                let name = std::mem::take(value);
+                *value = contain_panics(|| self.cast_value(name, &SqlType::Unknown, target, path))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The state after a statement.
+    pub fn suspend_connection(&mut self) -> (ConnectionState, ConnectionContext) {
+        let sequences = std::mem::take(&mut self.sequence_values);
+        let state = ConnectionState {
+            settings: ConnectionSettings(self.settings.clone()),
+            sequence_values: sequences.values,
+            latest_sequence: sequences.latest,
+            random_state: self.seeded_generator.map(|generator| generator.0),
+        };
+        (state, self.connection.unwrap_or_default())
+    }
+}

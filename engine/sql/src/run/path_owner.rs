@@ -1,0 +1,59 @@
+//! The search path that a function inherits, and the function's plans for that path.
+
+use std::sync::{Arc, PoisonError};
+
+use crate::catalog::ProgramCache;
+use crate::syntax::definitions::FunctionSyntax;
+use crate::syntax::program::ProgramSyntax;
+use crate::{SqlCatalog, SqlResult, SqlType};
+
+/// The search paths of connections for which a catalog caches the plans of functions.
+const CACHED_PATHS_MAX: usize = 64;
+
+/// What has set the search path.
+#[derive(Clone)]
+pub(crate) enum PathOwner {
+    Function(Arc<FunctionSyntax>),
+    /// A connection, whose path lives as long as the catalog.
+    Connection(Arc<[String]>),
+    /// A connection with a path beyond [`CACHED_PATHS_MAX`].
+    Uncached(Arc<[String]>),
+}
+
+impl PathOwner {
+    pub(crate) fn path(&self) -> Option<&[String]> {
+        match self {
+            Self::Function(function) => function.options.search_path.as_deref(),
+            Self::Connection(path) | Self::Uncached(path) => Some(path),
+        }
+    }
+}
+
+impl SqlCatalog {
+    pub(crate) fn intern_path(&self, path: Vec<String>) -> PathOwner {
+        let mut known = self.connection_paths.write().unwrap_or_else(PoisonError::into_inner);
+        if let Some(shared) = known.get(path.as_slice()) {
+            return PathOwner::Connection(shared.clone());
+        }
+        let path = Arc::<[String]>::from(path);
+        if known.len() >= CACHED_PATHS_MAX {
+            return PathOwner::Uncached(path);
+        }
+        known.insert(path.clone());
+        PathOwner::Connection(path)
+    }
+
+    pub(super) fn load_function(
+        &self,
+        program: &ProgramSyntax,
+        table: Option<u32>,
+        parameters: &[SqlType],
+        owner: Option<&PathOwner>,
+    ) -> SqlResult<Arc<ProgramCache>> {
+        let path = owner.and_then(PathOwner::path);
+        if let Some(PathOwner::Uncached(_)) = owner {
+            return self.prepare_program(program, parameters, path).map(Arc::new);
+        }
+        self.load_program(program, table, parameters, path)
+    }
+}

@@ -1,0 +1,233 @@
+//! Runs one statement of a PostgreSQL connection on any host. Its parameters and rows are typed,
+//! and the connection's state travels with the request and the result.
+
+use std::sync::Arc;
+
+use aerodb_proto::{
+    RunSql, SqlConnectionCall, SqlConnectionResult, SqlConnectionSettings, SqlConnectionState,
+    SqlResultSet,
+};
+use aerodb_sql::wire::{pack_rows, pack_types, unpack_types, unpack_values};
+use aerodb_sql::{
+    ConnectionContext, ConnectionSettings, ConnectionState, ErrorKind, ResultSink, RowType,
+    SessionState, SqlError, SqlHost, SqlLimits, SqlResult, SqlSession, SqlType, sqlstate,
+};
+
+use super::execute::{PARSE_STEPS_PER_BYTE, SqlOutput};
+use crate::catalog::credential::Principal;
+use crate::catalog::policy::SettingScope;
+use crate::catalog::sql::SqlSchema;
+use crate::catalog::sql::errors::with_hint;
+
+/// Where a statement runs.
+pub(crate) enum StatementMode<'a> {
+    /// On a snapshot, with a sink for its rows.
+    Read(&'a mut dyn ResultSink),
+    /// On the leader, as a command of its own.
+    Autocommit,
+    /// On the leader, in a transaction with this state.
+    Step(&'a mut SessionState),
+}
+
+/// A statement of a connection, with what it needs besides a host.
+pub(crate) struct ConnectionStatement<'a> {
+    pub(crate) schema: &'a SqlSchema,
+    pub(crate) run: &'a RunSql,
+    pub(crate) call: &'a SqlConnectionCall,
+    pub(crate) who: &'a Principal,
+    pub(crate) result_bytes_max: usize,
+}
+
+/// The form of `state` that a request carries.
+pub fn encode_connection_state(state: &ConnectionState) -> SqlConnectionState {
+    SqlConnectionState {
+        settings: Some(SqlConnectionSettings { values: state.settings.to_map() }),
+        sequence_values: state.sequence_values.clone(),
+        latest_sequence: state.latest_sequence.clone(),
+        random_state: state.random_state.map(Vec::from).unwrap_or_default(),
+    }
+}
+
+/// Applies the state of a request, or the changes in a result.
+pub fn update_connection_state(state: &mut ConnectionState, changes: &SqlConnectionState) {
+    if let Some(settings) = &changes.settings {
+        state.settings = ConnectionSettings::from_map(&settings.values);
+    }
+    state.sequence_values.extend(changes.sequence_values.clone());
+    state.latest_sequence.clone_from(&changes.latest_sequence);
+    state.random_state = changes.random_state.as_slice().try_into().ok();
+}
+
+/// The form of a statement's columns in a request or a result.
+pub fn pack_columns(columns: &Arc<RowType>) -> bytes::Bytes {
+    let mut packed = Vec::new();
+    pack_types(&[SqlType::Row(columns.clone())], &mut packed);
+    packed.into()
+}
+
+/// The inverse of [`pack_columns`]. `None` for a statement without rows.
+///
+/// # Errors
+/// If `packed` is malformed.
+pub fn unpack_columns(packed: &[u8]) -> SqlResult<Option<Arc<RowType>>> {
+    if packed.is_empty() {
+        return Ok(None);
+    }
+    match unpack_types(packed)?.pop() {
+        Some(SqlType::Row(columns)) => Ok(Some(columns)),
+        _ => Err(SqlError::new(sqlstate::INTERNAL_ERROR, "a result has no row type")),
+    }
+}
+
+/// Whether a client can decode `current` as `expected`. An enum can have gained labels.
+fn is_same_wire_type(expected: &SqlType, current: &SqlType) -> bool {
+    match (expected, current) {
+        (SqlType::Enum(left), SqlType::Enum(right)) => {
+            left.schema == right.schema && left.name == right.name
+        }
+        (SqlType::Array(left), SqlType::Array(right)) => is_same_wire_type(left, right),
+        (SqlType::Row(left), SqlType::Row(right)) => {
+            let mut pairs = left.fields().iter().zip(right.fields());
+            left.fields().len() == right.fields().len()
+                && pairs.all(|(a, b)| a.0 == b.0 && is_same_wire_type(&a.1, &b.1))
+        }
+        _ => expected == current,
+    }
+}
+
+/// Makes the connection run an autocommit statement again, as a transaction.
+fn require_transaction() -> SqlError {
+    SqlError::new(sqlstate::NO_ACTIVE_SQL_TRANSACTION, "the statement needs a transaction")
+}
+
+impl ConnectionStatement<'_> {
+    /// Runs the statement. If it fails, the host undoes its writes.
+    pub(crate) fn execute(
+        &self,
+        host: &mut dyn SqlHost,
+        limits: SqlLimits,
+        mode: StatementMode<'_>,
+    ) -> SqlOutput {
+        host.open_savepoint();
+        let mut session = SqlSession::new(self.schema.catalog(), &mut *host, limits);
+        let result = self.run_in_session(&mut session, mode);
+        // In invalid SQL, a value can look like an identifier, which statistics would not redact.
+        if result.as_ref().is_err_and(|it| !matches!(it.kind, ErrorKind::Limit | ErrorKind::Host)) {
+            super::trace::discard_trace();
+        }
+        let source_bytes = self.run.statements.first().map_or(0, String::len) as u64;
+        let steps = session.meter().steps() + source_bytes * PARSE_STEPS_PER_BYTE;
+        super::trace_session(session.meter());
+        host.close_savepoint(result.is_ok());
+        SqlOutput { result: result.map(|set| vec![set]), steps, failed_statement: None }
+    }
+
+    fn run_in_session(
+        &self,
+        session: &mut SqlSession<'_>,
+        mut mode: StatementMode<'_>,
+    ) -> SqlResult<SqlResultSet> {
+        let settings = self.resume(session)?;
+        let _scope = SettingScope::inherit(settings.clone());
+        let mut result = SqlConnectionResult::default();
+        let mut row_count = 0;
+        if let Some(source) = self.run.statements.first() {
+            session.set_has_next_statement(matches!(mode, StatementMode::Step(_)));
+            row_count = self.run_source(session, source, &settings, &mut mode, &mut result)?;
+        } else if let StatementMode::Step(transaction) = &mut mode {
+            session.fire_postponed_triggers(transaction)?;
+        }
+        let (state, context) = session.suspend_connection();
+        let is_too_large = result.rows.len() > self.result_bytes_max;
+        match mode {
+            StatementMode::Autocommit if is_too_large || context.sleep_micros > 0 => {
+                return Err(require_transaction());
+            }
+            StatementMode::Step(_) if is_too_large => return Err(self.refuse_large_result()),
+            StatementMode::Step(transaction) => {
+                session.postpone_triggers(transaction);
+                result.has_deferred_triggers = transaction.has_deferred_triggers();
+            }
+            StatementMode::Autocommit | StatementMode::Read(_) => {}
+        }
+        result.sleep_micros = context.sleep_micros.unsigned_abs();
+        result.state = Some(self.list_changes(&state));
+        Ok(SqlResultSet { row_count, connection: Some(Box::new(result)), ..Default::default() })
+    }
+
+    /// Gives `session` the state of the connection, and returns its settings.
+    fn resume(&self, session: &mut SqlSession<'_>) -> SqlResult<ConnectionSettings> {
+        if self.who.is_developer() {
+            session.allow_identity_changes();
+        } else if !self.who.is_read_only_key() {
+            let message = "only service keys and read-only keys can run SQL on a connection";
+            return Err(SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, message));
+        }
+        let mut state = ConnectionState::default();
+        if let Some(sent) = &self.call.state {
+            update_connection_state(&mut state, sent);
+        }
+        let settings = state.settings.clone();
+        let context = ConnectionContext {
+            process_id: self.call.process_id,
+            elapsed_micros: self.call.statement_start_micros - self.call.transaction_start_micros,
+            sleep_micros: 0,
+        };
+        session.resume_connection(state, context).map(|()| settings)
+    }
+
+    /// Returns the number of rows. Without a sink, they go into `result`.
+    fn run_source(
+        &self,
+        session: &mut SqlSession<'_>,
+        source: &str,
+        settings: &ConnectionSettings,
+        mode: &mut StatementMode<'_>,
+        result: &mut SqlConnectionResult,
+    ) -> SqlResult<u64> {
+        let types = unpack_types(&self.call.parameter_types)?;
+        let mut values = unpack_values(&self.call.parameters)?;
+        let path = settings.search_path();
+        let prepared = self.schema.catalog().prepare(source, &types, path.as_deref())?;
+        let columns = prepared.describe()?;
+        if let Some(expected) = unpack_columns(&self.call.row_type)?.map(SqlType::Row)
+            && !columns.clone().is_some_and(|it| is_same_wire_type(&expected, &SqlType::Row(it)))
+        {
+            let message = "cached plan must not change result type";
+            return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, message));
+        }
+        session.resolve_parameters(&mut values, &types)?;
+        if let StatementMode::Read(sink) = mode {
+            let streamed = session.execute_prepared_into(&prepared, &values, Some(&mut **sink))?;
+            return Ok(streamed.row_count);
+        }
+        let returned = session.execute_prepared(&prepared, &values)?;
+        if let Some(columns) = &columns {
+            let mut rows = Vec::new();
+            pack_rows(&returned.rows, &mut rows);
+            result.rows = rows.into();
+            result.row_type = pack_columns(columns);
+        }
+        Ok(returned.row_count)
+    }
+
+    /// Omits what is unchanged, because the result of an autocommit write is stored in the log.
+    fn list_changes(&self, state: &ConnectionState) -> SqlConnectionState {
+        let mut changes = encode_connection_state(state);
+        if let Some(sent) = &self.call.state {
+            if changes.settings == sent.settings {
+                changes.settings = None;
+            }
+            let known = &sent.sequence_values;
+            changes.sequence_values.retain(|name, value| known.get(name) != Some(&*value));
+        }
+        changes
+    }
+
+    fn refuse_large_result(&self) -> SqlError {
+        let limit = self.result_bytes_max;
+        let message = format!("a result in a transaction exceeds result_bytes_max ({limit})");
+        let hint = "Read it before the transaction writes, or in a READ ONLY transaction.";
+        with_hint(SqlError::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, message), hint)
+    }
+}

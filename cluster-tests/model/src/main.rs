@@ -1,14 +1,17 @@
 //! `decide-model`: visits every state of the model, or shows what goes wrong without a rule.
 
+use std::fmt::Debug;
 use std::io::{self, Write};
 use std::process::ExitCode;
 
 use anyhow::{Context, ensure};
 use clap::{Parser, Subcommand, ValueEnum};
 use decide_model::detached::{DetachedModel, OmittedDetachedRule};
+use decide_model::locks::{LockModel, OmittedLockRule};
 use decide_model::print::PrintedTrace;
 use decide_model::rules::OmittedRule;
 use decide_model::{DecideModel, config, run};
+use stateright::Model;
 
 #[derive(Parser)]
 #[command(about = "The rules of deciding ahead of the log, checked exhaustively")]
@@ -39,6 +42,12 @@ enum ModelCheckerCommand {
         #[arg(long, value_name = "RULE")]
         without: Option<OmittedDetachedRule>,
     },
+    /// Visits every state of the model of connections and their locks.
+    Locks {
+        /// Omits this rule, and prints a shortest counterexample.
+        #[arg(long, value_name = "RULE")]
+        without: Option<OmittedLockRule>,
+    },
     /// Lists the bounds and the rules.
     List,
 }
@@ -66,7 +75,14 @@ fn main() -> anyhow::Result<ExitCode> {
             }
             passed
         }
-        ModelCheckerCommand::Detached { without } => check_detached(&mut out, without)?,
+        ModelCheckerCommand::Detached { without } => {
+            let report = run::check(&DetachedModel { omitted: without }, true);
+            print_report(&mut out, &report, without.map(OmittedDetachedRule::property))?
+        }
+        ModelCheckerCommand::Locks { without } => {
+            let report = run::check(&LockModel { omitted: without }, true);
+            print_report(&mut out, &report, without.map(OmittedLockRule::property))?
+        }
         ModelCheckerCommand::List => list(&mut out)?,
     };
     Ok(if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
@@ -102,12 +118,12 @@ fn leave_out(out: &mut impl Write, rule: OmittedRule, whole: bool) -> anyhow::Re
     Ok(found.map(|(property, _)| *property) == rule.wrong().map(|wrong| wrong.property()))
 }
 
-/// False unless exactly the property that needs the `omitted` rule is violated.
-fn check_detached(
+/// False unless exactly the `expected` property is violated.
+fn print_report<M: Model<Action: Copy + Debug>>(
     out: &mut impl Write,
-    omitted: Option<OmittedDetachedRule>,
+    report: &run::ModelCheckReport<M>,
+    expected: Option<&str>,
 ) -> anyhow::Result<bool> {
-    let report = run::check(&DetachedModel { omitted }, true);
     writeln!(out, "{report}")?;
     for (property, steps) in &report.broken {
         writeln!(out, "  BROKEN: {property}")?;
@@ -115,8 +131,8 @@ fn check_detached(
             writeln!(out, "    {action:?}")?;
         }
     }
-    if let Some(rule) = omitted {
-        return Ok(report.broken.iter().map(|(property, _)| *property).eq([rule.property()]));
+    if let Some(expected) = expected {
+        return Ok(report.broken.iter().map(|(property, _)| *property).eq([expected]));
     }
     for property in &report.missing {
         writeln!(out, "  NEVER: {property}")?;

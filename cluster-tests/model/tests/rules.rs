@@ -4,6 +4,7 @@
 
 use clap::ValueEnum;
 use decide_model::detached::{DetachedModel, OmittedDetachedRule};
+use decide_model::locks::{LockModel, OmittedLockRule};
 use decide_model::print::PrintedTrace;
 use decide_model::rules::OmittedRule;
 use decide_model::{DecideModel, config, run};
@@ -42,6 +43,23 @@ fn detached_runs_hold() {
 fn detached_runs_need_each_rule() {
     for &rule in OmittedDetachedRule::value_variants() {
         let report = run::check(&DetachedModel { omitted: Some(rule) }, true);
+        let violated: Vec<&str> = report.broken.iter().map(|(property, _)| *property).collect();
+        assert_eq!(violated, [rule.property()], "{rule:?}: {report}");
+    }
+}
+
+#[test]
+fn locks_hold() {
+    let report = run::check(&LockModel { omitted: None }, true);
+    assert!(report.broken.is_empty(), "{:#?}", report.broken);
+    assert_eq!(report.missing, [] as [&str; 0], "what must happen in some run");
+    eprintln!("{report}");
+}
+
+#[test]
+fn locks_need_each_rule() {
+    for &rule in OmittedLockRule::value_variants() {
+        let report = run::check(&LockModel { omitted: Some(rule) }, true);
         let violated: Vec<&str> = report.broken.iter().map(|(property, _)| *property).collect();
         assert_eq!(violated, [rule.property()], "{rule:?}: {report}");
     }

@@ -2,6 +2,7 @@
 //! messages, membership and maintenance. `network/server.rs` checks each request first.
 
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use aerodb_proto as proto;
 use futures::StreamExt;
@@ -131,6 +132,7 @@ impl PeerHandler for Handler {
                         term,
                         command,
                         acknowledged,
+                        timeout_ms,
                     } = forwarded;
                     let attempt_id = AttemptId { session, number, attempt };
                     let (bytes, arrived, reply) = (
@@ -150,6 +152,7 @@ impl PeerHandler for Handler {
                                 bytes,
                                 arrived,
                                 taken: arrived,
+                                deadline: arrived + Duration::from_millis(timeout_ms),
                                 acknowledged,
                                 reply,
                             };
@@ -223,7 +226,7 @@ impl PeerHandler for Handler {
         request: proto::PromoteRequest,
     ) -> BoxFuture<'_, Result<proto::PromoteResponse, Status>> {
         Box::pin(async move {
-            let timeout = std::time::Duration::from_millis(request.timeout_ms.clamp(1, 60_000));
+            let timeout = Duration::from_millis(request.timeout_ms.clamp(1, 60_000));
             let node = self.node()?;
             let mut response = proto::PromoteResponse { group: GROUP, ..Default::default() };
             // A dry run returns all checks in `failed`, including those that pass.

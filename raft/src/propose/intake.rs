@@ -222,6 +222,7 @@ mod tests {
                 bytes,
                 arrived,
                 taken: arrived,
+                deadline: arrived,
                 acknowledged,
                 reply,
             },

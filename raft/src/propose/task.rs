@@ -30,6 +30,9 @@ pub(crate) struct PendingCommand {
     pub(crate) arrived: Instant,
     /// When it left the queue.
     pub(crate) taken: Instant,
+    /// When its request times out.
+    #[expect(dead_code)]
+    pub(crate) deadline: Instant,
     /// The session's sequence numbers whose responses have arrived.
     pub(crate) acknowledged: Vec<NumberRange>,
     pub(crate) reply: ReplySender,

@@ -285,6 +285,7 @@ impl SubmitterState {
                 bytes,
                 arrived,
                 taken: arrived,
+                deadline,
                 acknowledged,
                 reply,
             });
@@ -292,8 +293,16 @@ impl SubmitterState {
         } else {
             let AttemptId { session, number, attempt } = attempt_id;
             let (term, command) = (to.term, command.encode_to_vec().into());
-            let command =
-                ForwardedCommand { session, number, attempt, term, command, acknowledged };
+            let timeout_ms = deadline.saturating_duration_since(Instant::now()).as_millis() as u64;
+            let command = ForwardedCommand {
+                session,
+                number,
+                attempt,
+                term,
+                command,
+                acknowledged,
+                timeout_ms,
+            };
             match self.send(leader, attempt_id, command) {
                 SendOutcome::Waiting(response) => response,
                 // The stream can fill up, as after an election. The caller retries shortly.

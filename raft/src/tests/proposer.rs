@@ -62,6 +62,7 @@ async fn proposer_abandons_entries_in_flight_when_replication_stops() {
         command: Arc::new(command),
         arrived: Instant::now(),
         taken: Instant::now(),
+        deadline: Instant::now(),
         acknowledged: Vec::new(),
         reply,
     });

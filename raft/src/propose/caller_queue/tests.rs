@@ -12,6 +12,7 @@ fn task(number: u64, attempt: u32) -> PendingCommand {
         bytes: 1,
         arrived: now,
         taken: now,
+        deadline: now,
         acknowledged: Vec::new(),
         reply: ReplySender::local().0,
     }

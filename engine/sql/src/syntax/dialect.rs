@@ -24,11 +24,17 @@ pub struct MeteredDialect {
     pub(super) attempts_left: Cell<usize>,
     /// The `ISNULL` and `AT LOCAL` operators so far.
     postfix_operators: Cell<usize>,
+    /// Whether the tokenizer decodes `U&` strings itself.
+    decodes_unicode: bool,
 }
 
 impl Default for MeteredDialect {
     fn default() -> Self {
-        Self { attempts_left: Cell::new(usize::MAX), postfix_operators: Cell::new(0) }
+        Self {
+            attempts_left: Cell::new(usize::MAX),
+            postfix_operators: Cell::new(0),
+            decodes_unicode: true,
+        }
     }
 }
 
@@ -40,7 +46,34 @@ pub(super) fn is_unicode_name([prefix, ampersand, name]: [&TokenWithSpan; 3]) ->
         && (prefix.span.end, ampersand.span.end) == (ampersand.span.start, name.span.start)
 }
 
+/// Consumes `OPERATOR(pg_catalog.-)` up to its closing parenthesis, if it names a prefix operator.
+fn read_qualified_prefix(parser: &mut Parser) -> Option<UnaryOperator> {
+    let peek = |at: usize| &parser.peek_nth_token_ref(at).token;
+    if !is_token(peek(0), "operator") || *peek(1) != Token::LParen {
+        return None;
+    }
+    let at = if is_token(peek(2), "pg_catalog") && *peek(3) == Token::Period { 4 } else { 2 };
+    let operator = match peek(at) {
+        _ if *peek(at + 1) != Token::RParen => return None,
+        Token::Minus => UnaryOperator::Minus,
+        Token::Plus => UnaryOperator::Plus,
+        Token::AtSign => UnaryOperator::PGAbs,
+        Token::PGSquareRoot => UnaryOperator::PGSquareRoot,
+        Token::PGCubeRoot => UnaryOperator::PGCubeRoot,
+        Token::Tilde => UnaryOperator::BitwiseNot,
+        Token::DoubleExclamationMark => UnaryOperator::PGPrefixFactorial,
+        _ => return None,
+    };
+    (0..=at).for_each(|_| parser.advance_token());
+    Some(operator)
+}
+
 impl MeteredDialect {
+    /// The dialect that leaves `U&` strings to `unicode_strings`.
+    pub(super) fn for_tokenizer() -> Self {
+        Self { decodes_unicode: false, ..Self::default() }
+    }
+
     /// Parses the operands that start with a quantifier or with `[A]SYMMETRIC`, and the empty
     /// grouping set.
     fn parse_special_operand(&self, parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
@@ -94,6 +127,7 @@ impl Dialect for MeteredDialect {
         if let Some(call) = super::sql_json::parse_sql_json(parser) {
             return Some(call);
         }
+        let qualified = read_qualified_prefix(parser);
         let (op, precedence) = match &parser.peek_token_ref().token {
             // Parse `NOT EXISTS (...) op x` as `NOT (EXISTS (...) op x)`. `sqlparser` would apply
             // `NOT` first.
@@ -108,7 +142,7 @@ impl Dialect for MeteredDialect {
             Token::PGSquareRoot => (UnaryOperator::PGSquareRoot, Precedence::PgOther),
             Token::PGCubeRoot => (UnaryOperator::PGCubeRoot, Precedence::PgOther),
             Token::Tilde => (UnaryOperator::BitwiseNot, Precedence::PgOther),
-            _ => return None,
+            _ => (qualified?, Precedence::PgOther),
         };
         parser.advance_token();
         let operand = parser.parse_subexpr(self.prec_value(precedence));
@@ -165,6 +199,10 @@ impl Dialect for MeteredDialect {
         }
     }
 
+    fn supports_unicode_string_literal(&self) -> bool {
+        self.decodes_unicode
+    }
+
     /// A keyword is a column label without `AS`, unless it can end a select list.
     fn is_column_alias(&self, keyword: &Keyword, _: &mut Parser) -> bool {
         use Keyword::*;
@@ -195,7 +233,6 @@ impl Dialect for MeteredDialect {
         is_interval_qualifier(keyword: Keyword) -> bool;
         is_custom_type_typed_string(keyword: Keyword, is_qualified: bool) -> bool;
         supports_cte_materialization() -> bool;
-        supports_unicode_string_literal() -> bool;
         supports_filter_during_aggregation() -> bool;
         supports_group_by_expr() -> bool;
         supports_drop_group() -> bool;

@@ -339,9 +339,7 @@ impl<'a> TreeLowering<'a> {
         };
         Ok(match value {
             Number(digits, false) => lower_number(digits)?,
-            SingleQuotedString(text) | EscapedStringLiteral(text) | UnicodeStringLiteral(text) => {
-                make_string(text)
-            }
+            SingleQuotedString(text) | EscapedStringLiteral(text) => make_string(text),
             DollarQuotedString(quoted) => make_string(&quoted.value),
             Boolean(value) => SyntaxExpr::constant(SqlValue::Bool(*value), SqlType::Bool),
             Null => SyntaxExpr::constant(SqlValue::Null, SqlType::Unknown),

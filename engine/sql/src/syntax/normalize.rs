@@ -252,9 +252,6 @@ impl ClauseNormalizer<'_> {
             Keyword::IS if cursor.is_at("is document") || cursor.is_at("is not document") => {
                 ("XML", "Use jsonb.")
             }
-            Keyword::UESCAPE if matches!(self.previous(), Token::UnicodeStringLiteral(_)) => {
-                ("UESCAPE", "Use the default escape character.")
-            }
             _ if *self.look_ahead(1) == Token::LParen
                 && XML_FUNCTIONS.iter().any(|name| is_token(cursor.peek(), name)) =>
             {

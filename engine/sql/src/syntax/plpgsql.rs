@@ -434,7 +434,11 @@ impl<'a> ProgramParser<'a> {
                 self.read_expression_after(&[","], &[])?,
             ),
             Some("perform") => {
-                let query = RowCommand::Static(self.read_expression(&[])?);
+                let query = RowCommand::Static(if self.cursor.is_at(";") {
+                    self.add_query(super::tokens::tokenize("select null")?)?
+                } else {
+                    self.read_expression(&[])?
+                });
                 StatementKind::Query {
                     query,
                     into: Vec::new(),

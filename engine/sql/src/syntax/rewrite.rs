@@ -27,9 +27,9 @@ pub(super) fn write_tokens(tokens: &[TokenWithSpan]) -> String {
         }
         end = Some(span.end);
         source += &match token {
-            Token::SingleQuotedString(text)
-            | Token::EscapedStringLiteral(text)
-            | Token::UnicodeStringLiteral(text) => format!("'{}'", text.replace('\'', "''")),
+            Token::SingleQuotedString(text) | Token::EscapedStringLiteral(text) => {
+                format!("'{}'", text.replace('\'', "''"))
+            }
             Token::Word(word) if word.quote_style.is_some() => {
                 format!("\"{}\"", word.value.replace('"', "\"\""))
             }

@@ -1,7 +1,6 @@
 //! Tokenizes SQL, splits scripts into statements, and calls `sqlparser` within limits on size,
 //! depth and backtracking. Also has [`TokenCursor`], on which this crate's own parsers are built.
 
-use sqlparser::dialect::PostgreSqlDialect;
 use sqlparser::keywords::Keyword;
 use sqlparser::parser::{Parser, ParserError};
 use sqlparser::tokenizer::{Location, Span, Token, TokenWithSpan, Tokenizer};
@@ -84,7 +83,8 @@ pub(crate) fn tokenize_at(source: &str, origin: SourcePosition) -> SqlResult<Vec
         let indent = if at.line == 1 { origin.column - 1 } else { 0 };
         Location::new(at.line + origin.line - 1, at.column + indent)
     };
-    let tokens = Tokenizer::new(&PostgreSqlDialect {}, source).tokenize_with_location();
+    let dialect = MeteredDialect::for_tokenizer();
+    let tokens = Tokenizer::new(&dialect, source).tokenize_with_location();
     let mut tokens = tokens.map_err(|error| {
         let at = shift(error.location);
         error!("42601", "syntax error: {}", error.message).at(locate(Span::new(at, at)))
@@ -104,7 +104,7 @@ pub(crate) fn tokenize_at(source: &str, origin: SourcePosition) -> SqlResult<Vec
     for token in &mut tokens {
         token.span = Span::new(shift(token.span.start), shift(token.span.end));
     }
-    Ok(tokens)
+    super::unicode_strings::decode_unicode_strings(tokens)
 }
 
 pub(crate) fn tokenize(source: &str) -> SqlResult<Vec<TokenWithSpan>> {
@@ -190,21 +190,42 @@ fn check_chain_length(tokens: &[TokenWithSpan]) -> SqlResult<()> {
         deepest_child: usize,
         /// The longest chain at this level so far, including those in nested brackets.
         longest: usize,
+        /// `since_comma` at the last `CASE`, unless an `END` has followed.
+        case_start: Option<usize>,
+        /// The longest arm of a `CASE` that `since_comma` no longer counts.
+        longest_arm: usize,
     }
     let mut levels = vec![BracketLevel::default()];
+    let mut follows_literal = false;
     for TokenWithSpan { token, span } in tokens {
         let is_closing = matches!(token, Token::RParen | Token::RBracket) && levels.len() > 1;
         let child = levels.pop_if(|_| is_closing).map_or(0, |it| it.longest + it.set_operations);
         let Some(level) = levels.last_mut() else { break };
         if *token == Token::Comma {
-            (level.since_comma, level.deepest_child) = (0, 0);
+            level.since_comma = 0;
+            level.deepest_child = 0;
+            level.longest_arm = 0;
         }
+        if is_token(token, "case") {
+            level.case_start = Some(level.since_comma);
+        } else if *token == Token::Comma || is_token(token, "end") {
+            level.case_start = None;
+        } else if follows_literal
+            && is_token(token, "when")
+            && let Some(start) = level.case_start
+        {
+            // The arms are siblings. Only after a literal is this word certain to end an arm.
+            level.longest_arm = level.longest_arm.max(level.since_comma - start);
+            level.since_comma = start;
+        }
+        follows_literal = matches!(token, Token::Number(..) | Token::SingleQuotedString(_));
         let is_set_operator = matches!(token, Token::Word(_))
             && ["union", "intersect", "except", "minus"].iter().any(|word| is_token(token, word));
         level.set_operations += usize::from(is_set_operator);
         level.since_comma += 1;
         level.deepest_child = level.deepest_child.max(child);
-        level.longest = level.longest.max(level.since_comma + level.deepest_child);
+        level.longest =
+            level.longest.max(level.since_comma + level.deepest_child + level.longest_arm);
         if level.longest + level.set_operations > CHAIN_TOKENS_MAX {
             return Err(too_complex("chain_tokens_max", CHAIN_TOKENS_MAX).at(locate(*span)));
         }
@@ -258,6 +279,7 @@ pub(crate) fn parse_query(
     }
     check_chain_length(&tokens)?;
     tokens = super::normalize::normalize_clauses(&tokens)?;
+    tokens = super::rewrite_from::rewrite_from_items(&tokens);
     tokens = super::rewrite_calls::rewrite_calls(&tokens);
     tokens = super::rewrite::rewrite_query(&tokens);
     tokens = super::enclose::enclose_expressions(tokens);

@@ -38,7 +38,7 @@ enum NumberPrecision {
     Rounded,
     /// The exact value, but trailing zeros can be lost: `1.50` becomes `1.5`.
     Exact,
-    /// The exact value. A `numeric` without a declared scale also keeps its trailing zeros.
+    /// The exact value. `jsonb`, and `numeric` without a declared scale, also keep trailing zeros.
     Scaled,
 }
 
@@ -108,6 +108,9 @@ fn write_json(json: &JsonValue, precision: NumberPrecision) -> SqlResult<Value> 
         JsonValue::Null => Value::Null,
         JsonValue::Bool(value) => Value::Bool(*value),
         JsonValue::String(text) => Value::from(&**text),
+        JsonValue::Number(number) if precision == NumberPrecision::Scaled && number.scale() > 0 => {
+            write_digits(number)?
+        }
         JsonValue::Number(number) => match write_number(number)? {
             Value::Decimal(decimal) if precision == NumberPrecision::Rounded => {
                 Value::Float(decimal.to_float())

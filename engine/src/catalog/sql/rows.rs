@@ -293,6 +293,7 @@ impl MappedTable {
             (SqlValue::Numeric(old), SqlValue::Numeric(new)) => {
                 old == new && old.scale() == new.scale()
             }
+            (SqlValue::Json(old), SqlValue::Json(new)) => old == new && has_same_scales(old, new),
             _ => old == *value,
         };
         allows_reuse && self.read_column(at, stored).is_ok_and(is_same)
@@ -395,6 +396,17 @@ impl MappedTable {
         }
         *json = JsonValue::object(as_stored);
         Ok(())
+    }
+}
+
+/// Whether the numbers of two equal values also have the same trailing zeros.
+fn has_same_scales(old: &JsonValue, new: &JsonValue) -> bool {
+    match (old, new) {
+        (JsonValue::Number(old), JsonValue::Number(new)) => old.scale() == new.scale(),
+        (JsonValue::Array(old), JsonValue::Array(new)) => {
+            old.iter().zip(new.iter()).all(|(old, new)| has_same_scales(old, new))
+        }
+        _ => old.members().iter().zip(new.members()).all(|(a, b)| has_same_scales(&a.1, &b.1)),
     }
 }
 

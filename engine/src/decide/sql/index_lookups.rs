@@ -67,13 +67,28 @@ impl OverlayHost<'_, '_> {
         limit: usize,
         meter: &mut SqlMeter,
     ) -> Result<Vec<String>, HostError> {
+        check_not_restoring(self.writer.overlay, collection)?;
+        self.list_indexed_ids(
+            (collection, index),
+            &index.referrers_key(collection, target),
+            limit,
+            meter,
+        )
+    }
+
+    /// Up to `limit` documents whose entry in `index` is `key` followed by their ID.
+    pub(super) fn list_indexed_ids(
+        &self,
+        (collection, index): (u32, &Arc<CompiledIndex>),
+        key: &[u8],
+        limit: usize,
+        meter: &mut SqlMeter,
+    ) -> Result<Vec<String>, HostError> {
         let overlay = &*self.writer.overlay;
-        check_not_restoring(overlay, collection)?;
-        let key = index.referrers_key(collection, target);
-        let mut ids = self.list_unapplied_ids((collection, index), &key, limit)?;
+        let mut ids = self.list_unapplied_ids((collection, index), key, limit)?;
         meter.spend(LOOKUP_STEPS + ids.len() * ENTRY_STEPS)?;
         let (_, snapshot) = self.source().applied();
-        let mut others = overlay.referrers(&*snapshot, &key);
+        let mut others = overlay.referrers(&*snapshot, key);
         while ids.len() < limit
             && let Some(id) = others.next()?
         {

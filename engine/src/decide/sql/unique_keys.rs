@@ -13,8 +13,9 @@ use crate::catalog::sql::MappedTable;
 use crate::decide::index_entries::refuse_duplicate;
 use crate::decide::stored::parse_members;
 use crate::document::index::CompiledIndex;
-use crate::document::json::Value;
+use crate::document::json::{JsonType, Value};
 use crate::storage::error::Error;
+use crate::storage::state::keys;
 use crate::storage::state::record::DocumentRecord;
 
 fn violate_unique(constraint: &str) -> SqlError {
@@ -22,7 +23,50 @@ fn violate_unique(constraint: &str) -> SqlError {
     SqlError::new(sqlstate::UNIQUE_VIOLATION, message).with_constraint(constraint)
 }
 
+/// Whether `members` have JSON `null`, and no SQL `NULL` in the key of `index`.
+fn has_json_null_key(index: &CompiledIndex, members: &Value) -> bool {
+    let is_json_null =
+        |value: &Value| matches!(value, Value::Verbatim(_)) && value.kind() == JsonType::Null;
+    let members = members.as_object().unwrap_or_default();
+    if !members.iter().any(|(_, value)| is_json_null(value)) {
+        return false;
+    }
+    let mut replaced = members.to_vec();
+    for (_, value) in replaced.iter_mut().filter(|(_, value)| is_json_null(value)) {
+        *value = Value::Bool(false);
+    }
+    let entries = index.entries(&Value::Object(replaced)).unwrap_or_default();
+    entries.keys().any(|values| index.claims(values))
+}
+
 impl OverlayHost<'_, '_> {
+    /// The document other than `except` that conflicts with the entry `values` of `members`.
+    fn find_equal_key(
+        &self,
+        (collection, index): (u32, &Arc<CompiledIndex>),
+        values: &[u8],
+        members: &Value,
+        except: &str,
+        meter: &mut SqlMeter,
+    ) -> Result<Option<String>, HostError> {
+        if index.claims(values) {
+            return self.find_conflicting_id((collection, index), values, except, meter);
+        }
+        if !has_json_null_key(index, members) {
+            return Ok(None);
+        }
+        // An index does not tell JSON `null` from `NULL`, so the documents must be read.
+        let key = keys::index_entry(collection, index.definition.id, values, &[]);
+        for id in self.list_indexed_ids((collection, index), &key, usize::MAX, meter)? {
+            let Some(other) = self.writer.overlay.document(collection, &id)? else { continue };
+            meter.spend(LOOKUP_STEPS + other.body.len() / READ_BYTES_PER_STEP)?;
+            if id != except && has_json_null_key(index, &parse_members(&other, &index.members)?) {
+                return Ok(Some(id));
+            }
+        }
+        Ok(None)
+    }
+
     /// Adds the fields that name the table of a violated constraint.
     pub(super) fn attach_table(&self, error: SqlError, collection: u32) -> SqlError {
         let Some(mapped) = self.schema.table(collection) else { return error };
@@ -84,9 +128,9 @@ impl OverlayHost<'_, '_> {
             };
             // Values that do not fit the index are refused when they are written.
             let entries = index.entries(&fields).unwrap_or_default();
-            for values in entries.keys().filter(|values| index.claims(values)) {
+            for values in entries.keys() {
                 conflicting_id =
-                    self.find_conflicting_id((table.id(), index), values, "", meter)?;
+                    self.find_equal_key((table.id(), index), values, &fields, "", meter)?;
                 if conflicting_id.is_some() {
                     break;
                 }
@@ -159,8 +203,10 @@ impl OverlayHost<'_, '_> {
             }
         };
         let before = before.and_then(|before| index.entries(&before).ok()).unwrap_or_default();
-        for values in entries.keys().filter(|it| !before.contains_key(*it) && index.claims(it)) {
-            let Some(other) = self.find_conflicting_id((collection, index), values, id, meter)?
+        // An entry stays the same if `NULL` becomes JSON `null`.
+        for values in entries.keys().filter(|it| !before.contains_key(*it) || !index.claims(it)) {
+            let Some(other) =
+                self.find_equal_key((collection, index), values, &members, id, meter)?
             else {
                 continue;
             };

@@ -3,6 +3,7 @@
 use aerodb_engine::StateView;
 use aerodb_engine::credential::AccessOperation;
 use aerodb_engine::field_access::FieldAccess;
+use aerodb_engine::sql::interpreter::sqlstate::INVALID_OBJECT_DEFINITION;
 use aerodb_engine::sql::{check_service_revocation, to_failure};
 use aerodb_raft::ReadConsistency;
 
@@ -67,8 +68,14 @@ pub async fn authorize_table_write(
         check_service_privilege(state, caller, table, *operation)?;
     }
     let check = |view: &StateView| -> Result<(), Problem> {
-        let (who, mut needed) = (caller.who(view)?, std::iter::once(&action).chain(others));
-        Ok(needed.try_for_each(|operation| view.check_privilege(table, &who, *operation))?)
+        let who = caller.who(view)?;
+        let needed = std::iter::once(&action).chain(others);
+        let failures = needed.filter_map(|it| view.check_privilege(table, &who, *it).err());
+        // PostgreSQL finds recursive policies before it checks privileges.
+        let is_recursion = |problem: &Problem| {
+            problem.sql().is_some_and(|it| it.sqlstate == INVALID_OBJECT_DEFINITION)
+        };
+        failures.map(Problem::from).min_by_key(|it| !is_recursion(it)).map_or(Ok(()), Err)
     };
     let refusal = match check_open(state, caller, table, &[action]).await {
         Err(problem) if !matches!(problem.code(), Code::Forbidden | Code::Unauthorized) => {

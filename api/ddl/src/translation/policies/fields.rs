@@ -21,6 +21,8 @@ pub(super) struct StoredField {
     pub(super) path: String,
     pub(super) kind: ColumnKind,
     pub(super) is_not_null: bool,
+    /// Whether it can be in a new row, to which policies apply before `NOT NULL` does.
+    can_be_new: bool,
     content: FieldContent,
 }
 
@@ -41,6 +43,10 @@ enum FieldContent {
 }
 
 impl StoredField {
+    pub(super) fn needs_null_test(&self) -> bool {
+        !self.is_not_null || self.can_be_new
+    }
+
     pub(super) fn is_plain_text(&self) -> bool {
         matches!(
             self.content,
@@ -71,7 +77,14 @@ fn find_file_field(row: usize, column: &str) -> Option<StoredField> {
         _ => return None,
     };
     let is_not_null = path != "owner";
-    Some(StoredField { row, path: path.to_owned(), kind: ColumnKind::Text, is_not_null, content })
+    Some(StoredField {
+        row,
+        path: path.to_owned(),
+        kind: ColumnKind::Text,
+        is_not_null,
+        can_be_new: false,
+        content,
+    })
 }
 
 impl FilterTranslator<'_> {
@@ -101,11 +114,13 @@ impl FilterTranslator<'_> {
             _ if field.labels.is_some() => FieldContent::PlainText,
             _ => FieldContent::Other,
         };
+        let can_be_new = row.number == 0 && self.is_exact() && self.facts.model.postgres_rules;
         Some(StoredField {
             row: row.number,
             path: field.name.clone(),
             kind: field.kind.clone(),
             is_not_null: column.is_not_null,
+            can_be_new,
             content,
         })
     }

@@ -132,7 +132,7 @@ impl FilterTranslator<'_> {
     ) -> Result<Formula, FilterObstacle> {
         let test = if wanted { json!({ "$eq": null }) } else { json!({ "$ne": null }) };
         match (self.as_tested(value), value) {
-            (Some(field), _) if field.is_not_null => Ok(Formula::constant(!wanted)),
+            (Some(field), _) if !field.needs_null_test() => Ok(Formula::constant(!wanted)),
             // A filter also tests the elements of an array.
             (Some(field), _)
                 if self.is_exact() && (field.is_array() || field.kind == ColumnKind::Json) =>
@@ -171,7 +171,7 @@ impl FilterTranslator<'_> {
             && items.iter().all(|item| matches!(item, Constant(_)))
         {
             let mut list = self.encode_all(field, items)?;
-            if !wanted && !field.is_not_null {
+            if !wanted && field.needs_null_test() {
                 list.push(Value::Null);
             }
             let test = if wanted { json!({ "$in": list }) } else { json!({ "$nin": list }) };
@@ -282,7 +282,7 @@ fn compare_field(
         LogicalComparison::Different if value.is_boolean() => {
             json!({ "$eq": value == json!(false) })
         }
-        LogicalComparison::Different if field.is_not_null => json!({ "$ne": value }),
+        LogicalComparison::Different if !field.needs_null_test() => json!({ "$ne": value }),
         LogicalComparison::Different => json!({ "$nin": [value, null] }),
         _ if !is_ordered => return None,
         LogicalComparison::Less => json!({ "$lt": value }),

@@ -468,6 +468,7 @@ pub(super) fn accept_setting(cursor: &mut StatementCursor<'_>) -> SqlResult<()> 
         "standard_conforming_strings" => &["on"],
         "timezone" => &["utc", "default"],
         "role" => &["postgres", "none"],
+        "authorization" => &["default"],
         "session_replication_role" => &["origin", "default"],
         _ => &[],
     };

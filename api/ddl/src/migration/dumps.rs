@@ -14,6 +14,7 @@ use crate::rendering::{quote_always, quote_key, render_foreign_key};
 use crate::syntax::copy_rows::split_copy_row;
 use crate::syntax::cursor::{StatementCursor, refuse};
 use crate::syntax::lexer::SqlLexer;
+use crate::syntax::names::ObjectKey;
 use crate::syntax::targets::{RowTarget, copy_target};
 use crate::syntax::tokens::tokenize;
 
@@ -165,6 +166,56 @@ impl ReplicaSections {
             |it: &SourcePosition| (it.line, it.column) < (position.line, position.column);
         let count = self.switches.partition_point(|it| is_earlier(&it.0));
         self.switches[..count].last().is_some_and(|it| it.1)
+    }
+}
+
+/// The table of `ALTER TABLE name action`.
+fn read_altered_table(statement: &ScriptStatement<'_>, action: &str) -> Option<ObjectKey> {
+    let tokens = (statement.command == "ALTER TABLE").then(|| tokenize(statement.text))?;
+    let mut cursor = StatementCursor::new(statement.text, &tokens);
+    let table = super::read_table_head(&mut cursor)?;
+    (cursor.eat(action) && cursor.is_done()).then_some(table)
+}
+
+/// Whether `statement` only adds a list of rows to `table`.
+fn is_load_of(statement: &ScriptStatement<'_>, table: &ObjectKey) -> bool {
+    let tokens = tokenize(statement.text);
+    let mut cursor = StatementCursor::new(statement.text, &tokens);
+    if !cursor.eat("insert into")
+        || !cursor.read_key().is_ok_and(|key| key == *table)
+        || (cursor.is_at("(") && cursor.take_group().is_err())
+    {
+        return false;
+    }
+    cursor.eat("overriding system value");
+    let has_rows = cursor.eat("values") && cursor.read_list(|it| it.take_group().map(drop)).is_ok();
+    cursor.eat("on conflict do nothing");
+    has_rows && cursor.is_done()
+}
+
+/// `pg_dump --disable-triggers` suspends the triggers and foreign keys of each table while it loads
+/// that table. Replaces these statements by `session_replication_role`, which has the same effect.
+pub(super) fn replace_trigger_switches(statements: &mut [ScriptStatement<'_>]) {
+    if statements.iter().any(|it| read_switch(it).is_some_and(|(is_replica, _)| is_replica)) {
+        return;
+    }
+    for start in 0..statements.len() {
+        let Some(table) = read_altered_table(&statements[start], "disable trigger all") else {
+            continue;
+        };
+        let loads = statements[start + 1..].iter().take_while(|it| is_load_of(it, &table));
+        let end = start + 1 + loads.count();
+        let enabled =
+            statements.get(end).and_then(|it| read_altered_table(it, "enable trigger all"));
+        if enabled == Some(table) {
+            for (at, text) in [
+                (start, "set session_replication_role = replica"),
+                (end, "set session_replication_role = origin"),
+            ] {
+                statements[at].text = text;
+                "SET".clone_into(&mut statements[at].command);
+            }
+        }
     }
 }
 

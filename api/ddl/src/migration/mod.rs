@@ -203,6 +203,8 @@ impl MigrationPlanner<'_, '_> {
         statements.iter().try_for_each(ScriptStatement::check_transaction_options)?;
         if self.inputs.is_transaction {
             transaction::check_reset_all(&statements)?;
+        } else {
+            dumps::replace_trigger_switches(&mut statements);
         }
         self.replica_sections = ReplicaSections::extract(&mut statements);
         if !self.inputs.is_transaction {

@@ -17,7 +17,7 @@ fn read_setting_name(statement: &ScriptStatement<'_>) -> Option<String> {
     let is_setting = matches!(statement.command.as_str(), "SET" | "RESET");
     let tokens = is_setting.then(|| tokenize(statement.text))?;
     let mut cursor = StatementCursor::new(statement.text, &tokens);
-    if cursor.eat("reset session authorization") {
+    if cursor.eat_any(&["reset session authorization", "set session authorization"]).is_some() {
         return Some("role".to_owned());
     }
     cursor.eat_any(&["set local", "set session", "set", "reset"])?;

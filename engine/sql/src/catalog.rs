@@ -137,6 +137,11 @@ impl SqlTrigger {
         &self.syntax.source
     }
 
+    /// Whether it is a constraint trigger that `SET CONSTRAINTS` affects.
+    pub fn is_deferrable(&self) -> bool {
+        self.syntax.firing.is_deferrable
+    }
+
     /// Whether this kind of write can fire it.
     pub fn fires_on(&self, operation: crate::RowOperation) -> bool {
         self.syntax.operations.contains(&operation)

@@ -8,7 +8,7 @@ use crate::syntax::program::ProgramSyntax;
 use crate::syntax::tokens::tokenize;
 use crate::{SqlResult, TableDefinition};
 
-/// A constraint that has an expression among its keys, or no index.
+/// A constraint that has an expression among its keys, a condition, or no index.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ExpressionKey {
     /// The name of the constraint, and of its index if it has one.

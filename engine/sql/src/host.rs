@@ -387,6 +387,16 @@ pub trait SqlHost {
         self.now_micros() + elapsed_micros
     }
 
+    /// A monotonic clock, by which `clock_timestamp()` advances. Without one, it follows the work.
+    fn read_clock(&self) -> Option<std::time::Instant> {
+        None
+    }
+
+    /// Whether `SET CONSTRAINTS` has deferred the constraint `name`, if it has named it.
+    fn find_constraint_mode(&self, _name: &str) -> Option<bool> {
+        None
+    }
+
     /// Whether a cast can read the clock for a word such as `today`.
     fn allows_relative_times(&self) -> bool {
         true

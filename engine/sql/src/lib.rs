@@ -84,7 +84,7 @@ pub use syntax::tokens::{check_nesting, split_script};
 pub use syntax::tree::{QualifiedName, SortDirection};
 pub use table::{
     ColumnDefinition, ColumnSource, DOCUMENT_ID_COLUMN, DomainColumn, IndexDefinition, IndexKind,
-    SqlTable, TableDefinition,
+    SqlTable, TableDefinition, TablePartition,
 };
 pub use value::collation::{build_sort_key, collate_text};
 pub use value::decimal::ExactDecimal;

@@ -276,6 +276,8 @@ pub(crate) struct BoundQuery {
     pub(crate) field_uses: Vec<crate::FieldUse>,
     /// The views that it reads. Plans are shared, so privileges are checked at each run.
     pub(crate) views: Vec<ViewUse>,
+    /// The functions that the caller must be able to execute, whether or not they run.
+    pub(crate) required_calls: Vec<Arc<SqlFunction>>,
 }
 
 /// A read or write of a view, for the privilege check.

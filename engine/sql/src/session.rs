@@ -72,6 +72,12 @@ pub struct SqlSession<'a> {
     /// The triggers to fire when the call ends: a row change, and an index into its table's
     /// triggers.
     pub(crate) deferred_triggers: Vec<(RowChange, usize)>,
+    /// That list before each `SET CONSTRAINTS ... IMMEDIATE` of the last call, for rollbacks.
+    pub(crate) replaced_triggers: Vec<Vec<(RowChange, usize)>>,
+    /// The host's clock when the session began.
+    pub(crate) started: Option<std::time::Instant>,
+    /// The running time at the last reading of the clock.
+    pub(crate) running_micros: i64,
     /// Whether another statement of the same transaction follows, so that those triggers wait.
     has_next_statement: bool,
     open_savepoints: usize,
@@ -112,6 +118,8 @@ impl<'a> SqlSession<'a> {
     /// Creates a session that runs with the caller's rights.
     pub fn new(catalog: &'a SqlCatalog, host: &'a mut dyn SqlHost, limits: SqlLimits) -> Self {
         Self {
+            started: host.read_clock(),
+            running_micros: 0,
             catalog,
             host,
             meter: SqlMeter::new(limits),
@@ -135,6 +143,7 @@ impl<'a> SqlSession<'a> {
             path_owner: None,
             connection: None,
             deferred_triggers: Vec::new(),
+            replaced_triggers: Vec::new(),
             has_next_statement: false,
             open_savepoints: 0,
             next_interrupt_check: INTERRUPT_INTERVAL_STEPS,
@@ -270,6 +279,7 @@ impl<'a> SqlSession<'a> {
     /// Runs one top-level call in a savepoint and fires its deferred triggers. Converts a panic to
     /// an error, and resets the per-call state afterwards.
     pub(crate) fn enter<T>(&mut self, run: impl FnOnce(&mut Self) -> SqlResult<T>) -> SqlResult<T> {
+        self.replaced_triggers.clear();
         let mut result = contain_panics(|| {
             self.with_savepoint(|session| {
                 let value = run(session)?;
@@ -320,10 +330,14 @@ impl<'a> SqlSession<'a> {
         self.open_savepoints += 1;
         let (settings, zone) = (self.settings.clone(), self.meter.zone.clone());
         let deferred = self.deferred_triggers.len();
+        let replaced = self.replaced_triggers.len();
         let temporary_time = self.temporary.now();
         let mut result = run(self);
         if result.is_err() {
             self.temporary.roll_back(temporary_time);
+            if let Some(earlier) = self.replaced_triggers.drain(replaced..).next() {
+                self.deferred_triggers = earlier;
+            }
             self.deferred_triggers.truncate(deferred);
             self.meter.zone = zone;
             result = self.replace_settings(settings).and(result);

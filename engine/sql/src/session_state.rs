@@ -45,11 +45,19 @@ impl SqlSession<'_> {
         }
     }
 
-    /// Moves the deferred triggers of the last statement into `state`.
-    pub fn postpone_triggers(&mut self, state: &mut SessionState) {
+    /// Moves the deferred triggers of the last statement into `state`. If it has made constraints
+    /// immediate, first fires those of earlier statements.
+    pub fn postpone_triggers(&mut self, state: &mut SessionState) -> SqlResult<()> {
+        if !self.replaced_triggers.is_empty() && state.has_deferred_triggers() {
+            self.deferred_triggers.splice(0..0, state.deferred_triggers.concat());
+            self.is_in_script = true;
+            self.enter(Self::fire_immediate_triggers)?;
+            state.deferred_triggers.clear();
+        }
         if !self.deferred_triggers.is_empty() {
             state.deferred_triggers.push(std::mem::take(&mut self.deferred_triggers).into());
         }
+        Ok(())
     }
 
     /// Fires the deferred triggers in `state`. The definitions of their tables must be unchanged.

@@ -1,6 +1,6 @@
 //! Tables as the interpreter sees them, with their checks, defaults and generated columns.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use crate::expression_keys::{ExpressionKey, KeySearch};
 use crate::syntax::definitions::parse_standalone;
@@ -38,9 +38,29 @@ pub struct TableDefinition {
     pub expression_keys: Vec<ExpressionKey>,
     /// Whether its rows belong to partitions.
     pub is_partitioned: bool,
+    /// Its list or range partitions.
+    pub partitions: Vec<TablePartition>,
+}
+
+/// A partition, whose name row triggers see.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TablePartition {
+    /// The schema.
+    pub schema: String,
+    /// The name.
+    pub name: String,
+    /// The SQL condition for its rows; `None` for the default partition.
+    pub condition: Option<String>,
 }
 
 impl TableDefinition {
+    fn parse_expression(&self, source: &str, columns: &[&str]) -> SqlResult<ProgramSyntax> {
+        let mut program = parse_standalone(&tokenize(source)?, columns)?;
+        // Columns are the expression's variables. The label lets it write `table.column`.
+        program.variables.iter_mut().for_each(|it| it.label = Some(self.name.clone()));
+        Ok(program)
+    }
+
     fn list_declared_types(&self) -> Vec<DeclaredType> {
         let mut declared = self.declared_types.clone();
         declared.resize(self.columns.len(), DeclaredType::default());
@@ -135,6 +155,8 @@ pub struct SqlTable {
     pub(crate) checks: Vec<(String, ProgramSyntax)>,
     /// One for each of the `expression_keys` without an index.
     pub(crate) key_searches: Vec<KeySearch>,
+    /// The condition of each partition, which is parsed when a trigger first needs it.
+    partition_conditions: Vec<OnceLock<SqlResult<ProgramSyntax>>>,
     /// Whether its rows come from the system catalog instead of the host.
     pub(crate) is_system: bool,
     /// Whether its rows are kept by the session instead of the host.
@@ -150,12 +172,7 @@ impl SqlTable {
             &definition.list_declared_types(),
         )?;
         let names: Vec<_> = row_type.fields.iter().map(|(name, _)| name.as_str()).collect();
-        let parse = |source: &str, names: &[&str]| {
-            let mut program = parse_standalone(&tokenize(source)?, names)?;
-            // Columns are the expression's variables. The label lets it write `table.column`.
-            program.variables.iter_mut().for_each(|it| it.label = Some(definition.name.clone()));
-            SqlResult::Ok(program)
-        };
+        let parse = |source: &str, names: &[&str]| definition.parse_expression(source, names);
         let sources = definition.columns.iter().map(|column| match &column.source {
             ColumnSource::Plain => Ok(None),
             ColumnSource::Identity(source) if source.is_empty() => Ok(None),
@@ -180,6 +197,7 @@ impl SqlTable {
             .collect::<SqlResult<_>>()?;
         let column_fields = (0..definition.columns.len()).map(TableField::Column).collect();
         Ok(Self {
+            partition_conditions: definition.partitions.iter().map(|_| OnceLock::new()).collect(),
             definition,
             row_type,
             field_types,
@@ -202,6 +220,16 @@ impl SqlTable {
         let checks = table.checks.iter_mut().map(|(_, check)| check);
         table.sources.iter_mut().flatten().chain(checks).for_each(|it| it.is_transient = true);
         Ok(table)
+    }
+
+    /// The condition of the partition at position `at`, unless it is the default one.
+    pub(crate) fn load_partition_condition(&self, at: usize) -> SqlResult<Option<&ProgramSyntax>> {
+        let Some(source) = &self.definition.partitions[at].condition else { return Ok(None) };
+        let parsed = self.partition_conditions[at].get_or_init(|| {
+            let names: Vec<_> = self.row_type.fields.iter().map(|(name, _)| &**name).collect();
+            self.definition.parse_expression(source, &names)
+        });
+        parsed.as_ref().map(Some).map_err(Clone::clone)
     }
 
     /// The column or undeclared field `name`.

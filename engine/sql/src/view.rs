@@ -36,6 +36,8 @@ pub struct ViewDefinition {
     pub writers: [BTreeSet<String>; 3],
     /// `WITH CHECK OPTION`: rows that are written through the view must be visible in it.
     pub has_check_option: bool,
+    /// `LOCAL`: the check option does not cover the conditions of the views that it reads.
+    pub is_check_local: bool,
 }
 
 /// A view in a catalog.

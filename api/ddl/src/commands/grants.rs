@@ -362,8 +362,7 @@ impl DefinitionReader {
     }
 
     /// Removes Supabase's own schemas or their tables from `objects`. Except on
-    /// `realtime.messages`, their privileges are fixed: callers have all of them on files, subject
-    /// to policies, and none on other tables.
+    /// `realtime.messages` and `storage.objects`, callers have no privileges there.
     fn skip_service_objects(
         &mut self,
         objects: &mut Vec<ObjectKey>,
@@ -386,17 +385,15 @@ impl DefinitionReader {
             }
             let is_files = is_key(key, "storage", "objects") || are_schemas && key.1 == "storage";
             if is_files && kind.contains("table") {
-                let mut grants = change.list_table_grants();
-                grants.retain(|(role, _)| !API_ROLES.contains(&role.as_str()));
-                change.apply(&mut self.model.file_grants, grants);
-            }
-            if is_files && !change.is_granted {
+                self.change_file_privileges(change);
+            } else if is_files && !change.is_granted {
                 let has_access = |role: &String| matches!(role.as_str(), "anon" | "authenticated");
-                if change.roles.iter().any(has_access)
-                    && (change.includes("usage") || !change.list_table_grants().is_empty())
+                if kind == "schema"
+                    && change.includes("usage")
+                    && change.roles.iter().any(has_access)
                 {
-                    let what = "revoking access to storage.objects from anon or authenticated";
-                    return Err(refuse(what, "Create a restrictive policy on storage.objects."));
+                    let what = "revoking the schema storage from anon or authenticated";
+                    return Err(refuse(what, "Revoke the privileges on storage.objects."));
                 }
                 let message = "no privileges on storage were revoked; control access with policies";
                 self.notify("warning", message.to_owned());
@@ -409,6 +406,26 @@ impl DefinitionReader {
             }
         }
         self.spend(objects.len() / 8)
+    }
+
+    /// Applies a statement about `storage.objects`, on which the API's roles start with everything.
+    fn change_file_privileges(&mut self, change: &PrivilegeChange) {
+        let mut grants = change.list_table_grants();
+        let mut is_ignored = !change.columns.is_empty();
+        for grant in grants.extract_if(.., |(role, _)| API_ROLES.contains(&role.as_str())) {
+            if grant.0 == "public" {
+                is_ignored |= !change.is_granted || !self.model.file_revocations.is_empty();
+            } else if change.is_granted {
+                self.model.file_revocations.remove(&grant);
+            } else {
+                self.model.file_revocations.insert(grant);
+            }
+        }
+        change.apply(&mut self.model.file_grants, grants);
+        if is_ignored {
+            let message = "on storage.objects, privileges of public and on columns have no effect";
+            self.notify("warning", message.to_owned());
+        }
     }
 
     /// Applies a statement about `realtime.messages` or its schema.

@@ -1,30 +1,11 @@
 //! The condition that some partition of a table accepts a row.
 
-use aerodb_sql::{CodeFacts, SqlError, SqlResult};
+use aerodb_sql::{SqlError, SqlResult};
 
 use super::foreign_tables::render_refusal;
 use crate::model::partitions::PartitionBound;
-use crate::syntax::cursor::{StatementCursor, refuse};
-use crate::syntax::tokens::{TokenCursor, tokenize};
-
-/// Splits a list at its outer commas.
-fn split_list(list: &str) -> SqlResult<Vec<String>> {
-    let tokens = tokenize(list);
-    StatementCursor::new(list, &tokens).read_list(|it| Ok(it.take_until(&[","]).to_owned()))
-}
-
-/// PostgreSQL evaluates a bound once, but the check would evaluate it for each row.
-fn read_values(cursor: &mut StatementCursor<'_>) -> SqlResult<Vec<String>> {
-    const RELATIVE_DATES: [&str; 4] = ["now", "today", "tomorrow", "yesterday"];
-    let list = cursor.take_group()?;
-    let tokens = tokenize(list);
-    if !CodeFacts::of_expression(list).calls.is_empty()
-        || TokenCursor(&tokens).literals().any(|value| RELATIVE_DATES.contains(&value))
-    {
-        return Err(refuse("a computed range bound", "Use a literal."));
-    }
-    split_list(list)
-}
+use crate::rendering::partitions::split_list;
+use crate::syntax::cursor::StatementCursor;
 
 impl PartitionBound {
     /// Reads `DEFAULT` or a `FOR VALUES` clause.
@@ -37,9 +18,9 @@ impl PartitionBound {
             (Some("default"), "list" | "range") => Ok(Self::Default),
             (Some("for values in"), "list") => split_list(cursor.take_group()?).map(Self::List),
             (Some("for values from"), "range") => {
-                let from = read_values(cursor)?;
+                let from = split_list(cursor.take_group()?)?;
                 cursor.expect("to")?;
-                Ok(Self::Range { from, to: read_values(cursor)? })
+                Ok(Self::Range { from, to: split_list(cursor.take_group()?)? })
             }
             (Some("for values with"), "hash") => {
                 let options = cursor.read_group(|it| Ok((it.read_name()?, it.read_integer()?)))?;
@@ -53,13 +34,14 @@ impl PartitionBound {
         }
     }
 
-    /// Whether the two are known to overlap. Values are compared only by their source.
+    /// Whether two default or hash partitions overlap. Other bounds are compared once their key has
+    /// a type.
     pub(super) fn overlaps(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Hash { modulus: a, remainder: x }, Self::Hash { modulus: b, remainder: y }) => {
                 a.max(b) % a.min(b) != 0 || (x - y) % a.min(b) == 0
             }
-            _ => self == other,
+            _ => matches!((self, other), (Self::Default, Self::Default)),
         }
     }
 
@@ -77,39 +59,17 @@ impl PartitionBound {
     }
 }
 
-/// The condition that `keys` sort before one end of a range.
-fn render_below(keys: &[String], end: &[String]) -> String {
-    keys.iter().zip(end).rev().fold("false".to_owned(), |rest, (key, value)| {
-        match value.to_ascii_lowercase().as_str() {
-            "minvalue" => "false".to_owned(),
-            "maxvalue" => "true".to_owned(),
-            _ if rest == "false" => format!("(({key}) < ({value}))"),
-            _ => format!("(({key}) < ({value}) or ({key}) = ({value}) and {rest})"),
-        }
-    })
-}
-
 /// The condition on the partition key `key`, or `None` if `bounds` accept every row.
 pub(super) fn render_condition<'b>(
     key: &str,
     bounds: impl Iterator<Item = &'b PartitionBound>,
 ) -> Option<String> {
-    let keys = split_list(key).unwrap_or_default();
     let (mut tests, mut moduli) = (Vec::new(), Vec::new());
     for bound in bounds {
         match bound {
             PartitionBound::Default => return None,
             PartitionBound::Hash { modulus, .. } => moduli.push(*modulus),
-            PartitionBound::List(values) => {
-                tests.push(format!("({key}) in ({})", values.join(", ")));
-                if values.iter().any(|it| it.eq_ignore_ascii_case("null")) {
-                    tests.push(format!("({key}) is null"));
-                }
-            }
-            PartitionBound::Range { from, to } => {
-                let [from, to] = [from, to].map(|end| render_below(&keys, end));
-                tests.push(format!("{to} and not {from} and ({key}) is not null"));
-            }
+            _ => tests.extend(bound.render_tests(key)),
         }
     }
     if let Some(&largest) = moduli.iter().max() {

@@ -6,7 +6,7 @@ use aerodb_sql::{SqlError, SqlResult};
 use super::partition_bounds::render_condition;
 use super::reader::{DefinitionReader, read_owner};
 use super::tables::USE_COLLECTION_API;
-use crate::derivation::partitions::USE_PARENT;
+use crate::derivation::partitions::{USE_PARENT, report_overlap};
 use crate::model::partitions::{BOUNDS_CHECK, PartitionBound, TablePartitioning};
 use crate::model::{
     DefinitionModel, ModelCheck, ModelTable, describe_key, report_duplicate_relation,
@@ -147,15 +147,16 @@ impl DefinitionReader {
         parent: &ObjectKey,
         key: ObjectKey,
     ) -> SqlResult<()> {
+        let is_new = !self.is_loading();
         let partitioning = self.edit_partitioning(parent)?;
         let bound = PartitionBound::read(cursor, partitioning.method)?;
         if partitioning.bounds.values().any(|known| known.overlaps(&bound)) {
-            let message = format!("partition \"{}\" would overlap another partition", key.1);
-            return Err(SqlError::new("42P17", message));
+            return Err(report_overlap(&key));
         }
         if partitioning.bounds.len() >= PARTITIONS_MAX {
             return Err(exceed("partitions_max", PARTITIONS_MAX));
         }
+        partitioning.added.extend(is_new.then(|| key.clone()));
         partitioning.bounds.insert(key, bound);
         let steps = partitioning.bounds.len() / 16;
         self.edit_table(parent, USE_COLLECTION_API)?.update_bounds_check();

@@ -36,6 +36,13 @@ impl DefinitionReader {
         if name == "authenticator" && self.read_api_setting(cursor, &ROLE_SETTINGS)? {
             return Ok(());
         }
+        // Only a login applies this setting, and custom roles cannot log in.
+        if !is_built_in(&name) && cursor.eat("set default_transaction_read_only") {
+            cursor.take_until(&[]);
+            let message = format!("default_transaction_read_only has no effect on {name}");
+            self.notify("warning", message);
+            return Ok(());
+        }
         if cursor.is_at("set") || cursor.is_at("reset") {
             self.read_timeout(*cursor, &name)?;
             return read_stored_setting(cursor);

@@ -247,7 +247,7 @@ impl DefinitionReader {
             };
             let start = std::mem::replace(cursor, unnamed);
             let source = match option {
-                "default" => read_default(cursor)?,
+                "default" => self.read_column_default(cursor, key, &name)?,
                 "generated" => self.read_generated(cursor, key, &name)?,
                 _ => {
                     self.edit_column(key, &name)?.is_not_null |= option == "not null";
@@ -293,6 +293,23 @@ impl DefinitionReader {
 
     fn edit_column(&mut self, key: &ObjectKey, name: &str) -> SqlResult<&mut ModelColumn> {
         self.edit_table(key, USE_COLLECTION_API)?.require_column(name)
+    }
+
+    /// Reads a default. `NULL` is one only if it can override the default of a domain.
+    fn read_column_default(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        key: &ObjectKey,
+        name: &str,
+    ) -> SqlResult<ValueSource> {
+        let column_type = self.edit_column(key, name)?.column_type.clone();
+        Ok(match read_default(cursor)? {
+            // Earlier versions keep the default only with the parentheses.
+            ValueSource::Plain if self.model.find_domain(&column_type).is_some() => {
+                ValueSource::Default("(null)".to_owned())
+            }
+            source => source,
+        })
     }
 
     /// Reads what follows `GENERATED`.
@@ -495,7 +512,10 @@ impl DefinitionReader {
             Some("set default" | "drop default") if is_computed => {
                 return fail("42601", "is an identity or generated column");
             }
-            Some("set default") => column.source = read_default(cursor)?,
+            Some("set default") => {
+                let source = self.read_column_default(cursor, key, &name)?;
+                self.edit_column(key, &name)?.source = source;
+            }
             Some("drop default") => column.source = ValueSource::Plain,
             Some("add generated") if column.source != ValueSource::Plain => {
                 return fail("55000", "already has a default value");

@@ -10,8 +10,7 @@ use super::script::shift_error;
 use super::type_changes::read_new_key;
 use crate::model::view_grants::change_grants;
 use crate::model::{
-    AnnotationKind, ObjectName, ObjectPart, describe_key, report_duplicate_relation,
-    report_missing_relation,
+    AnnotationKind, ObjectPart, describe_key, report_duplicate_relation, report_missing_relation,
 };
 use crate::rendering::{quote_key, quote_name};
 use crate::syntax::cursor::{START, StatementCursor, advance_position, advise, exceed, refuse};
@@ -20,7 +19,6 @@ use crate::syntax::options::parse_switch;
 
 /// The views of a cluster.
 const VIEWS_MAX: usize = 1_000;
-/// They mean the same, because a view that reads another view cannot be written.
 const CHECK_OPTIONS: [&str; 3] =
     ["with check option", "with local check option", "with cascaded check option"];
 
@@ -37,7 +35,8 @@ fn read_options(
         match (name.as_str(), parse_switch(&value)) {
             ("security_invoker", Some(is_on)) => view.is_invoker = is_set && is_on,
             ("check_option", _) if !is_set || matches!(&*value, "local" | "cascaded") => {
-                view.has_check_option = is_set
+                view.has_check_option = is_set;
+                view.is_check_local = value == "local";
             }
             // Every definer view is a barrier.
             ("security_barrier", Some(_)) => {}
@@ -77,16 +76,7 @@ impl DefinitionReader {
         cursor.expect("as")?;
         let position = advance_position(START, &cursor.text[..cursor.offset()]);
         let written = cursor.take_until(&CHECK_OPTIONS);
-        if cursor.is_at("with local check option") {
-            let object = ObjectName::Relation(key.clone());
-            let known = self.model.identities.find_annotation(
-                &object,
-                &ObjectPart::WHOLE,
-                AnnotationKind::Options,
-            );
-            let options = [known.unwrap_or_default(), &["check_option=local".to_owned()]].concat();
-            self.annotate(&key, ObjectPart::WHOLE, AnnotationKind::Options, options);
-        }
+        view.is_check_local |= cursor.is_at("with local check option");
         view.has_check_option |= cursor.eat_any(&CHECK_OPTIONS).is_some();
         cursor.expect_end()?;
 

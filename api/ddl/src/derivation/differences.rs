@@ -200,6 +200,7 @@ fn has_same_environment(before: &DefinitionModel, after: &DefinitionModel) -> bo
         revoked_roles,
         file_grants,
         channel_grants,
+        file_revocations,
         publication,
         schema_usage,
         default_privileges,
@@ -247,6 +248,7 @@ fn has_same_environment(before: &DefinitionModel, after: &DefinitionModel) -> bo
         && *sequence_defaults == after.sequence_defaults
         && *revoked_roles == after.revoked_roles
         && *file_grants == after.file_grants
+        && *file_revocations == after.file_revocations
         && *channel_grants == after.channel_grants
         && *publication == after.publication
         && *schema_usage == after.schema_usage

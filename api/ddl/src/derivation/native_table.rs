@@ -101,6 +101,7 @@ fn declare_implicit(model: &DefinitionModel, key: &ObjectKey) -> Option<ModelTab
             table.grants.extend(ROW_OPERATIONS.map(|operation| (role.to_owned(), operation)));
         }
         table.grants.extend(model.file_grants.iter().cloned());
+        table.grants.retain(|grant| !model.file_revocations.contains(grant));
     } else if model.is_native(key) {
         let id_type = if has_integer_ids(model, key) { "bigint" } else { "text" };
         table.columns =

@@ -112,8 +112,9 @@ impl DefinitionModel {
             }
         }
         let reads_files = grantees.iter().any(|&grantee| {
-            matches!(grantee, "anon" | "authenticated")
-                || self.file_grants.contains(&(grantee.to_owned(), "select"))
+            let grant = (grantee.to_owned(), "select");
+            (matches!(grantee, "anon" | "authenticated") && !self.file_revocations.contains(&grant))
+                || self.file_grants.contains(&grant)
         });
         if reads_files {
             let mut grant = SqlOwnerGrant {

@@ -1,12 +1,19 @@
-//! Checks that the constraints of a partitioned table hold for one collection.
+//! Checks the bounds of a partitioned table, and that its constraints hold for one collection.
 
-use aerodb_sql::SqlResult;
+use aerodb_engine::sql::SqlSchema;
+use aerodb_sql::{RowType, SqlError, SqlResult, SqlType, SqlValue, build_sort_key, sqlstate};
 
 use super::foreign_keys::is_unique;
+use super::validate::{evaluate_constant, run_probe};
 use crate::model::ModelTable;
+use crate::model::partitions::PartitionBound;
+use crate::rendering::quote_key;
 use crate::syntax::cursor::refuse;
+use crate::syntax::names::ObjectKey;
 
 pub(crate) const USE_PARENT: &str = "Use the partitioned table instead.";
+/// A time that differs from the epoch in every field, to detect bounds that read the clock.
+const LATER_MICROS: i64 = 1_000_000_000_123_456;
 
 impl ModelTable {
     /// Whether no row can exist, because the current statements created it.
@@ -26,4 +33,104 @@ impl ModelTable {
         }
         Ok(())
     }
+}
+
+/// One column of a bound, in the order of the partition key.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+enum BoundValue {
+    Minimum,
+    /// The sort key of a string, and the value.
+    Value(Vec<u8>, SqlValue),
+    Maximum,
+}
+
+type KeyRange = std::ops::Range<Vec<BoundValue>>;
+
+pub(crate) fn report_overlap(partition: &ObjectKey) -> SqlError {
+    let message = format!("partition \"{}\" would overlap another partition", partition.1);
+    SqlError::new(sqlstate::INVALID_OBJECT_DEFINITION, message)
+}
+
+/// PostgreSQL evaluates a bound once. Here it is evaluated for each row, so it must be constant.
+fn evaluate_bound(compiled: &SqlSchema, source: &str, key: &SqlType) -> SqlResult<BoundValue> {
+    if source.eq_ignore_ascii_case("minvalue") {
+        return Ok(BoundValue::Minimum);
+    }
+    if source.eq_ignore_ascii_case("maxvalue") {
+        return Ok(BoundValue::Maximum);
+    }
+    let query = format!("select ({source})::text");
+    let text = evaluate_constant(compiled, &query, 0);
+    if text.is_none() || text != evaluate_constant(compiled, &query, LATER_MICROS) {
+        return Err(refuse("a partition bound that is not constant", "Use a literal."));
+    }
+    let value = match text {
+        Some(SqlValue::Text(text)) => SqlValue::parse(&text, key)?,
+        _ => SqlValue::Null,
+    };
+    let sort_key = match &value {
+        SqlValue::Text(text) => build_sort_key(text),
+        _ => Vec::new(),
+    };
+    Ok(BoundValue::Value(sort_key, value))
+}
+
+/// The keys that a list or range partition accepts.
+fn list_ranges(
+    compiled: &SqlSchema,
+    bound: &PartitionBound,
+    key: &RowType,
+) -> SqlResult<Vec<KeyRange>> {
+    let evaluate = |sources: &[String]| -> SqlResult<Vec<BoundValue>> {
+        let columns = sources.iter().zip(key.fields());
+        columns.map(|(source, (_, column))| evaluate_bound(compiled, source, column)).collect()
+    };
+    let mut ranges = Vec::new();
+    if let PartitionBound::Range { from, to } = bound {
+        ranges.push(evaluate(from)?..evaluate(to)?);
+    } else if let PartitionBound::List(values) = bound {
+        for value in values.chunks(1) {
+            let start = evaluate(value)?;
+            let end = [&start[..], &[BoundValue::Maximum]].concat();
+            ranges.push(start..end);
+        }
+    }
+    Ok(ranges)
+}
+
+/// Fails if the bound of a new partition is invalid or empty, or overlaps another one.
+pub(super) fn check_new_bounds(
+    compiled: &SqlSchema,
+    key: &ObjectKey,
+    table: &ModelTable,
+) -> SqlResult<()> {
+    let Some(partitioning) = table.partitioning.as_ref().filter(|it| !it.added.is_empty()) else {
+        return Ok(());
+    };
+    let query = format!("select {} from {}", partitioning.key, quote_key(key));
+    let key_type = run_probe(compiled, &query)?.row_type;
+    let mut ranges = Vec::new();
+    for (name, bound) in &partitioning.bounds {
+        let is_new = partitioning.added.contains(name);
+        // Earlier versions have stored bounds without these checks.
+        let own = match list_ranges(compiled, bound, &key_type) {
+            Err(_) if !is_new => continue,
+            result => result?,
+        };
+        if is_new && own.iter().any(|range| range.start >= range.end) {
+            let message = format!("empty range bound specified for partition \"{}\"", name.1);
+            return Err(SqlError::new(sqlstate::INVALID_OBJECT_DEFINITION, message));
+        }
+        ranges.extend(own.into_iter().map(|range| (range, name)));
+    }
+    ranges.sort_by(|(a, _), (b, _)| a.start.cmp(&b.start));
+    for ((earlier, first), (later, second)) in ranges.iter().zip(ranges.iter().skip(1)) {
+        if first != second
+            && later.start < earlier.end
+            && let Some(added) = partitioning.added.iter().rfind(|it| it == first || it == second)
+        {
+            return Err(report_overlap(added));
+        }
+    }
+    Ok(())
 }

@@ -145,6 +145,8 @@ pub(crate) fn refuse_level_10_forms(model: &DefinitionModel) -> SqlResult<()> {
         "adding or dropping an integer foreign key on a table with rows (aerodb.stored_as)"
     } else if !super::service_policies::list_channel_denials(model).is_empty() {
         "REVOKE on realtime.messages"
+    } else if !model.file_revocations.is_empty() {
+        "REVOKE on storage.objects"
     } else if model.tables.values().any(|table| table.collection.is_some()) {
         "a table whose collection name is taken (aerodb.collection)"
     } else if policies.any(|policy| policy.name.contains(char::is_control)) {
@@ -234,6 +236,7 @@ pub(crate) fn bind_expressions(
         }
     }
     if table.origin.is_some() {
+        super::partitions::check_new_bounds(compiled, key, table)?;
         refuse_whole_rows(key, table)?;
     }
     Ok(())

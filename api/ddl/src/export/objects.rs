@@ -309,7 +309,7 @@ fn describe_view(model: &DefinitionModel, key: &ObjectKey, view: &SqlViewSource)
     // Every definer view is a barrier here: no condition of a caller runs on its hidden rows.
     let option = if view.is_invoker { "security_invoker" } else { "security_barrier" };
     head.extend((!is_materialized).then(|| format!(" with ({option} = on)")));
-    let check = if view.has_check_option { "\nwith check option" } else { "" };
+    let check = crate::rendering::render_check_option(view);
     let create = format!("{head} as\n{}{check}", view.query);
     SchemaObject::new((ObjectKind::View, key, ""), create, format!("drop {kind} {name}"))
 }

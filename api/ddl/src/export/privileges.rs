@@ -137,6 +137,13 @@ pub(super) fn add_privileges(model: &DefinitionModel, objects: &mut Vec<SchemaOb
         ));
     }
     let files = ("storage".to_owned(), "objects".to_owned());
+    for (role, operation) in &model.file_revocations {
+        objects.push(SchemaObject::new(
+            (ObjectKind::Privileges, &files, &format!("{operation} {role}")),
+            format!("revoke {operation} on storage.objects from {role}"),
+            format!("grant {operation} on storage.objects to {role}"),
+        ));
+    }
     for (role, operation) in &model.file_grants {
         let name = quote_name(role);
         objects.push(SchemaObject::new(

@@ -80,6 +80,8 @@ pub(crate) struct DefinitionModel {
     pub(crate) revoked_roles: BTreeSet<String>,
     /// Pairs of a custom role and an operation on `storage.objects`.
     pub(crate) file_grants: BTreeSet<(String, &'static str)>,
+    /// The operations on `storage.objects` that were revoked from `anon` and `authenticated`.
+    pub(crate) file_revocations: BTreeSet<(String, &'static str)>,
     /// Pairs of a role and an operation on `realtime.messages`.
     pub(crate) channel_grants: BTreeSet<(String, &'static str)>,
     pub(crate) publication: publications::RealtimePublication,

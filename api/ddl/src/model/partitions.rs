@@ -19,6 +19,8 @@ pub(crate) struct TablePartitioning {
     pub(crate) unique_keys: Vec<Vec<String>>,
     /// The current statements drop a partition.
     pub(crate) has_dropped: bool,
+    /// The partitions that the current statements add.
+    pub(crate) added: Vec<ObjectKey>,
 }
 
 impl ModelTable {

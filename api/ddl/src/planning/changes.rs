@@ -237,6 +237,11 @@ fn describe_wanted(
                        again after the upgrade";
         reader.notify("warning", message.to_owned());
     }
+    if has_older_nodes && reader.model.views.values().any(|view| view.is_check_local) {
+        reader.model.views.values_mut().for_each(|view| view.is_check_local = false);
+        let message = "a LOCAL check option is CASCADED below feature level 10";
+        reader.notify("warning", message.to_owned());
+    }
     if has_older_nodes && remove_type_bounds(&mut reader.model) {
         let message = "a sequence maximum of 32767 or 2147483647 is not enforced below feature \
                        level 10; declare it again after the upgrade";

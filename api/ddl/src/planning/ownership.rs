@@ -230,6 +230,7 @@ fn has_same_access(old: &DefinitionModel, new: &DefinitionModel) -> bool {
         && old.assumable_roles == new.assumable_roles
         && old.revoked_roles == new.revoked_roles
         && old.file_grants == new.file_grants
+        && old.file_revocations == new.file_revocations
         && old.schema_usage.is_subset(&new.schema_usage)
         && has_same_policies(&old.file_policies, &new.file_policies)
         && old.functions.iter().all(|function| new.functions.contains(function))

@@ -145,6 +145,7 @@ impl EarlyRestrictions {
                     it.query == view.query
                         && (view.is_invoker || !it.is_invoker)
                         && (view.has_check_option || !it.has_check_option)
+                        && (!view.is_check_local || it.is_check_local || !it.has_check_option)
                         && list_view_grants(it).contains(grant)
                 });
                 if !is_allowed {

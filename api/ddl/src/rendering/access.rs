@@ -52,6 +52,9 @@ pub(super) fn render_role_access(model: &DefinitionModel) -> Vec<String> {
     for role in &model.revoked_roles {
         statements.push(format!("revoke {} from authenticator", quote_name(role)));
     }
+    for (role, operation) in &model.file_revocations {
+        statements.push(format!("revoke {operation} on storage.objects from {role}"));
+    }
     for (role, operation) in &model.file_grants {
         statements.push(format!("grant {operation} on storage.objects to {}", quote_name(role)));
     }

@@ -2,7 +2,7 @@
 
 mod access;
 mod comments;
-mod partitions;
+pub(crate) mod partitions;
 pub(crate) mod settings;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -115,7 +115,7 @@ fn render_view(view: &SqlViewSource, default_revocations: &[String]) -> String {
         head += &format!(" ({})", list_names(&view.columns));
     }
     head.extend(view.is_invoker.then_some(" with (security_invoker = on)"));
-    let check = if view.has_check_option { "\nwith check option" } else { "" };
+    let check = render_check_option(view);
     let mut statements = vec![
         format!("{head} as\n{}{check}", view.query),
         format!("revoke all on table {name} from public, anon, authenticated"),
@@ -399,6 +399,16 @@ pub(crate) fn render_default_revocations(model: &DefinitionModel) -> Option<Stri
     let revoked = model.default_service_revocations.join(", ");
     let head = "alter default privileges in schema public";
     (!revoked.is_empty()).then(|| format!("{head} revoke {revoked} on tables from service_role"))
+}
+
+pub(crate) fn render_check_option(view: &aerodb_proto::SqlViewSource) -> &'static str {
+    if !view.has_check_option {
+        ""
+    } else if view.is_check_local {
+        "\nwith local check option"
+    } else {
+        "\nwith check option"
+    }
 }
 
 /// `FROM CURRENT` is the form of the statement that has no value.

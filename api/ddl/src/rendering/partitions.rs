@@ -1,8 +1,51 @@
 //! Renders the partitions of a table.
 
+use aerodb_sql::SqlResult;
+
 use super::quote_key;
 use crate::model::partitions::{PartitionBound, TablePartitioning};
+use crate::syntax::cursor::StatementCursor;
 use crate::syntax::names::ObjectKey;
+use crate::syntax::tokens::tokenize;
+
+/// Splits a list at its outer commas.
+pub(crate) fn split_list(list: &str) -> SqlResult<Vec<String>> {
+    let tokens = tokenize(list);
+    StatementCursor::new(list, &tokens).read_list(|it| Ok(it.take_until(&[","]).to_owned()))
+}
+
+/// The condition that `keys` sort before one end of a range.
+fn render_below(keys: &[String], end: &[String]) -> String {
+    keys.iter().zip(end).rev().fold("false".to_owned(), |rest, (key, value)| {
+        match value.to_ascii_lowercase().as_str() {
+            "minvalue" => "false".to_owned(),
+            "maxvalue" => "true".to_owned(),
+            _ if rest == "false" => format!("(({key}) < ({value}))"),
+            _ => format!("(({key}) < ({value}) or ({key}) = ({value}) and {rest})"),
+        }
+    })
+}
+
+impl PartitionBound {
+    /// The conditions of which a row of a list or range partition meets one.
+    pub(crate) fn render_tests(&self, key: &str) -> Vec<String> {
+        match self {
+            Self::Default | Self::Hash { .. } => Vec::new(),
+            Self::List(values) => {
+                let mut tests = vec![format!("({key}) in ({})", values.join(", "))];
+                if values.iter().any(|it| it.eq_ignore_ascii_case("null")) {
+                    tests.push(format!("({key}) is null"));
+                }
+                tests
+            }
+            Self::Range { from, to } => {
+                let keys = split_list(key).unwrap_or_default();
+                let [from, to] = [from, to].map(|end| render_below(&keys, end));
+                vec![format!("{to} and not {from} and ({key}) is not null")]
+            }
+        }
+    }
+}
 
 impl TablePartitioning {
     /// The clause that follows the table's columns.

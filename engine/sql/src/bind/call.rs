@@ -619,6 +619,7 @@ impl QueryBinder<'_> {
             CallTarget::Defined(function) => !function.syntax.options.is_stable,
         });
         let (bound, returns_set) = candidate.apply(arguments)?;
+        let bound = super::type_names::check_populated_domain(name, bound);
         Ok((self.declare_result(name, bound), returns_set))
     }
 

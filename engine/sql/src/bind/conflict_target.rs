@@ -1,5 +1,6 @@
 //! Finds the unique and exclusion constraints that the target of `ON CONFLICT` means.
 
+use super::implication::{ProofOutcome, prove_implication};
 use super::{NameScope, QueryBinder};
 use crate::names::quote_always;
 use crate::plan::BoundExpr;
@@ -16,6 +17,8 @@ pub(super) struct ConflictTarget {
     pub(super) indexes: Vec<usize>,
     /// Positions in its list of key searches.
     pub(super) searches: Vec<usize>,
+    /// What both rows of a conflict in a partial constraint must meet.
+    pub(super) predicate: Vec<BoundExpr>,
 }
 
 fn has_same_items<T: PartialEq>(left: &[T], right: &[T]) -> bool {
@@ -30,10 +33,14 @@ impl QueryBinder<'_> {
         conflict: &ConflictSyntax,
         scope: &NameScope,
     ) -> SqlResult<ConflictTarget> {
-        let names = match &conflict.constraint {
+        let mut names = match &conflict.constraint {
             Some(name) => Some(vec![name.as_str()]),
             None if conflict.columns.is_empty() => None,
             None => Some(self.infer_constraints(table, conflict, scope)?),
+        };
+        let predicate = match &mut names {
+            Some(names) => self.choose_partial_keys(table, conflict, scope, names)?,
+            None => Vec::new(),
         };
         let is_meant = |name: &str| names.as_ref().is_none_or(|names| names.contains(&name));
         let indexes = table.definition.indexes.iter().enumerate();
@@ -49,6 +56,7 @@ impl QueryBinder<'_> {
         let target = ConflictTarget {
             indexes: indexes.map(|(at, _)| at).collect(),
             searches: searches.map(|(at, _)| at).collect(),
+            predicate,
         };
         if names.is_some() && target.indexes.is_empty() && target.searches.is_empty() {
             let code = if conflict.constraint.is_some() {
@@ -59,6 +67,47 @@ impl QueryBinder<'_> {
             bail!(code, "there is no unique constraint matching the ON CONFLICT specification");
         }
         Ok(target)
+    }
+
+    /// Removes the constraints from `names` whose condition the target's `WHERE` does not imply. If
+    /// that is undecided, returns the clause, which is then tested on the conflicting rows.
+    fn choose_partial_keys(
+        &mut self,
+        table: &SqlTable,
+        conflict: &ConflictSyntax,
+        scope: &NameScope,
+        names: &mut Vec<&str>,
+    ) -> SqlResult<Vec<BoundExpr>> {
+        names.sort_unstable();
+        names.dedup();
+        // Released versions accepted any clause for the only constraint on the columns.
+        if names.len() == 1 && !self.catalog.has_postgres_rules {
+            return Ok(Vec::new());
+        }
+        self.scopes.push(scope.clone());
+        let clause = self.bind_condition(conflict.predicate.as_ref(), "argument of WHERE")?;
+        self.scopes.pop();
+        let Some(given) = clause.first() else { return Ok(clause) };
+        let definition = &table.definition;
+        let mut outcomes = Vec::new();
+        for &name in names.iter() {
+            let key = definition.expression_keys.iter().find(|key| key.name == name);
+            let sources = key.map(|key| key.predicate.as_slice()).unwrap_or_default();
+            let is_partial = definition.indexes.iter().any(|it| it.name == name && it.is_partial);
+            outcomes.push(match self.bind_keys(sources, scope).as_deref() {
+                Ok([wanted]) => prove_implication(given, wanted),
+                // Below feature level 10, the condition of an index is not recorded.
+                _ if is_partial || !sources.is_empty() => ProofOutcome::Unknown,
+                _ => ProofOutcome::Proven,
+            });
+        }
+        let mut weakest = ProofOutcome::Unknown;
+        if outcomes.contains(&ProofOutcome::Proven) && !definition.expression_keys.is_empty() {
+            weakest = ProofOutcome::Proven;
+        }
+        let mut outcomes = outcomes.into_iter();
+        names.retain(|_| outcomes.next() >= Some(weakest));
+        Ok(if weakest == ProofOutcome::Unknown && names.len() > 1 { clause } else { Vec::new() })
     }
 
     /// The names of the unique constraints whose keys are those of the target list.

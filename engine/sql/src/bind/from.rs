@@ -9,7 +9,7 @@
 
 use std::sync::Arc;
 
-use super::expr::{compare, read_field, unify};
+use super::expr::{assign, compare, read_field, unify};
 use super::recorder::RecordedSource;
 use super::system_columns::SystemColumn;
 use super::{BoundRelation, NameScope, QueryBinder, describe_columns, find_column};
@@ -391,7 +391,11 @@ impl QueryBinder<'_> {
             };
             // A `record` result takes its columns from the alias, as in `f() AS t(a int)`. That
             // consumes the alias's column list, so it does not rename columns afterwards.
-            if bound.result == SqlType::Record {
+            let unnests_records = call.name.name == "unnest"
+                && matches!((&bound.kind, &bound.result), (ExprKind::BuiltIn(_), SqlType::Row(_)))
+                && self.catalog.find_type_key(&bound.result).is_none()
+                && names.is_some_and(|alias| alias.columns.iter().any(|it| it.1.is_some()));
+            if bound.result == SqlType::Record || unnests_records {
                 for (_, declared) in names.iter().flat_map(|alias| &alias.columns) {
                     declared.iter().for_each(|declared| self.note_type(declared));
                 }
@@ -414,6 +418,14 @@ impl QueryBinder<'_> {
                     );
                 }
                 bound.result = SqlType::Row(RowType::with_declared(declared, &written)?);
+                if unnests_records {
+                    let rows = bound.operands.remove(0);
+                    bound.operands.push(assign(
+                        rows,
+                        &bound.result.to_array(),
+                        "the argument of unnest",
+                    )?);
+                }
             }
             let start = fields.len();
             // A row result is spread into one column per field.

@@ -19,6 +19,7 @@ mod expr;
 mod field_uses;
 mod from;
 mod grouping;
+mod implication;
 mod inspection;
 mod joins;
 mod json_table;
@@ -35,6 +36,7 @@ mod pinning;
 pub(crate) mod polymorphic;
 mod query;
 mod recorder;
+mod required_calls;
 mod search;
 mod select;
 mod semi_join;
@@ -193,7 +195,13 @@ fn bind_and_optimize(binder: &mut QueryBinder<'_>, syntax: &QuerySyntax) -> SqlR
         }
         plan => (plan, columns.into_iter().map(|(_, column)| column).collect()),
     };
+    let checks_calls = binder.catalog.has_postgres_rules && !binder.program.is_resolved_early;
     Ok(BoundQuery {
+        required_calls: if checks_calls {
+            required_calls::list_required_calls(&plan, &outputs)
+        } else {
+            Vec::new()
+        },
         used_slots: walk::find_used_slots(&plan, &outputs, binder.slot_count),
         plan,
         outputs,

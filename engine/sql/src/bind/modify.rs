@@ -352,26 +352,17 @@ impl QueryBinder<'_> {
         target: &NameScope,
     ) -> SqlResult<ConflictPlan> {
         let table = &plan.table;
-        let ConflictTarget { indexes, searches } =
+        let ConflictTarget { indexes, searches, predicate } =
             self.bind_conflict_target(table, conflict, target)?;
         let (excluded, mut scope) = (self.allocate_table(table, "excluded")?, target.clone());
         let mut bound = ConflictPlan {
             indexes,
             searches,
-            predicate: Vec::new(),
+            predicate,
             excluded_base: excluded.base,
             assignments: None,
             conditions: Vec::new(),
         };
-        // The predicates of partial indexes are unknown here. If several match, the executor tests
-        // the clause's `WHERE` on the conflicting rows instead.
-        let partial = bound.indexes.iter().filter(|at| table.definition.indexes[**at].is_partial);
-        if partial.count() + bound.searches.len() > 1 {
-            self.scopes.push(target.clone());
-            bound.predicate =
-                self.bind_condition(conflict.predicate.as_ref(), "argument of WHERE")?;
-            self.scopes.pop();
-        }
         if let Some(update) = &conflict.update {
             scope.columns.extend(excluded.list_columns());
             scope.relations.push(excluded);

@@ -68,6 +68,24 @@ pub(super) fn find_polymorphic_result(
     if matches!(function.result, TypePattern::Array) { element.to_array() } else { element }
 }
 
+/// If `call` builds rows of a domain from JSON, adds the check of that domain.
+pub(super) fn check_populated_domain(name: &str, call: BoundExpr) -> BoundExpr {
+    let (ExprKind::BuiltIn(_), Some(domain)) = (&call.kind, call.declared.domain.clone()) else {
+        return call;
+    };
+    let check = match name {
+        "json_populate_record" | "jsonb_populate_record" => "aerodb_guards.check_domain",
+        // The value of a set is an array of its rows.
+        "json_populate_recordset" | "jsonb_populate_recordset" => "aerodb_guards.check_elements",
+        _ => return call,
+    };
+    let kind = ExprKind::BuiltIn(&crate::builtins::find_overloads(check)[0]);
+    let text = |it: &str| BoundExpr::constant(SqlValue::text(it), SqlType::Text);
+    let result = call.result.clone();
+    let declared = call.declared.clone();
+    BoundExpr::new(kind, vec![call, text(&domain.0), text(&domain.1)], result).declared_as(declared)
+}
+
 impl QueryBinder<'_> {
     pub(super) fn bind_type_of(&self, argument: BoundExpr) -> BoundExpr {
         let name = self.print_declared(&argument.result, &argument.declared);

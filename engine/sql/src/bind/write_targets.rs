@@ -298,10 +298,17 @@ impl<'a> QueryBinder<'a> {
         Ok(target)
     }
 
-    /// The condition that a written row is visible in the outermost view that has a check option.
+    /// The condition that a written row meets the conditions of the views that check options cover.
     pub(super) fn build_view_check(&mut self, target: &BoundTarget) -> Option<BoundExpr> {
         let last = target.layers.iter().rposition(|it| it.view.definition.has_check_option)?;
-        let inner = target.layers[..last].iter().fold(PlanNode::Unit, |rows, it| it.select(rows));
+        let cascading = target.layers.iter().rposition(|it| {
+            it.view.definition.has_check_option && !it.view.definition.is_check_local
+        });
+        let mut inner = PlanNode::Unit;
+        for (at, layer) in target.layers[..last].iter().enumerate() {
+            let is_checked = layer.view.definition.has_check_option || Some(at) < cascading;
+            inner = if is_checked { layer.select(inner) } else { layer.project(inner) };
+        }
         let subquery = BoundSubquery {
             kind: SubqueryKind::Exists,
             plan: PlanNode::Filter(Box::new(inner), target.layers[last].conditions.clone()),

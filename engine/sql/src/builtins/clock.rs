@@ -11,13 +11,16 @@ use crate::{SqlResult, SqlSession, SqlType, sqlstate};
 const STEPS_PER_MICROSECOND: u64 = 20;
 
 impl SqlSession<'_> {
-    /// The value of `clock_timestamp()`. It advances with the work done, so it is deterministic.
+    /// The value of `clock_timestamp()`. Each reading is later than the previous one.
     fn read_advancing_clock(&mut self) -> SqlResult<i64> {
-        // This charge makes each reading later than the previous one.
         self.meter.spend(STEPS_PER_MICROSECOND as usize)?;
         let connection = self.connection.unwrap_or_default();
-        let worked_micros = (self.meter.steps() / STEPS_PER_MICROSECOND).cast_signed();
-        let clock = self.host.advance_clock(connection.elapsed_micros + worked_micros);
+        let measured = match self.started.zip(self.host.read_clock()) {
+            Some((started, now)) => now.saturating_duration_since(started).as_micros() as i64,
+            None => (self.meter.steps() / STEPS_PER_MICROSECOND).cast_signed(),
+        };
+        self.running_micros = measured.max(self.running_micros + 1);
+        let clock = self.host.advance_clock(connection.elapsed_micros + self.running_micros);
         // The host must not remember a time that is still in the future.
         Ok(clock + connection.sleep_micros)
     }

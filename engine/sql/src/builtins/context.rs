@@ -144,6 +144,12 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     });
     r.add_volatile("pg_get_serial_sequence", "text, text -> text", |c, a| {
         charge_name(c, &a[0])?;
+        if c.session.catalog.find_table(&QualifiedName::parse(a[0].str())?, c.path).is_err() {
+            // Other relations, such as views, own no sequence. This fails if there is none.
+            let relation =
+                c.session.cast_value(a[0].clone(), &SqlType::Text, &SqlType::RELATION, c.path);
+            return relation.map(|_| Null);
+        }
         let name = c.session.catalog.find_serial_sequence((a[0].str(), a[1].str()), c.path)?;
         let parts = name.map(|key| [key.0, key.1].map(|it| super::strings::quote_identifier(&it)));
         Ok(parts.map_or(SqlValue::Null, |parts| SqlValue::text(parts.join("."))))

@@ -116,7 +116,7 @@ fn populate_rows(
     let base = base.clone().cast(&base.natural_type(), target, context.meter())?;
     let zone = context.zone().clone();
     let reads_local_times = !zone.is_utc() && target.has_time_zone();
-    context.meter().convert(0, |charge| {
+    let rows: Vec<SqlValue> = context.meter().convert(0, |charge| {
         let rows = objects.iter().map(|object| {
             if reads_local_times {
                 let resolved = Json(zone.resolve_json(&object.to_json()?, target)?);
@@ -126,7 +126,9 @@ fn populate_rows(
             }
         });
         rows.collect()
-    })
+    })?;
+    rows.iter().try_for_each(|row| context.session.check_field_domains(row))?;
+    Ok(rows)
 }
 
 fn populate_record(

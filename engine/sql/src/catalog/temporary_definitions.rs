@@ -94,11 +94,35 @@ impl SqlCatalog {
             schema: TEMPORARY_SCHEMA.to_owned(),
             name: syntax.name.clone(),
             columns,
+            declared_types: selected.map(|it| it.declared.clone()).unwrap_or_default(),
             checks: syntax.checks.clone(),
             ..TableDefinition::default()
         };
         syntax.keys.iter().try_for_each(|key| add_key(&mut table, key))?;
         Ok(table)
+    }
+
+    /// Adds columns and constraints to a temporary table.
+    pub(crate) fn extend_temporary(
+        &self,
+        table: &mut TableDefinition,
+        added: &TemporaryTableSyntax,
+        path: SearchPath<'_>,
+    ) -> SqlResult<()> {
+        for element in &added.elements {
+            for column in self.define_columns(element, &[], path)? {
+                if table.columns.iter().all(|known| known.name != column.name) {
+                    table.columns.push(column);
+                } else if !added.is_optional {
+                    bail!(sqlstate::DUPLICATE_COLUMN, "column \"{}\" already exists", column.name);
+                }
+            }
+            if table.columns.len() > COLUMNS_MAX {
+                return Err(too_complex("columns_max", COLUMNS_MAX));
+            }
+        }
+        table.checks.extend_from_slice(&added.checks);
+        added.keys.iter().try_for_each(|key| add_key(table, key))
     }
 
     fn define_columns(

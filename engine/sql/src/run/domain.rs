@@ -110,13 +110,35 @@ impl SqlSession<'_> {
         column: &DomainColumn,
         row: &[SqlValue],
     ) -> SqlResult<()> {
-        let (schema, name) = column.domain.clone();
+        self.check_named_domain(&column.domain, column.is_array, &row[column.position])
+    }
+
+    /// Fails if a field of `row` violates its domain. A null field counts as missing.
+    pub(crate) fn check_field_domains(&mut self, row: &SqlValue) -> SqlResult<()> {
+        let SqlValue::Row(row_type, values) = row else { return Ok(()) };
+        for (declared, value) in row_type.declared.iter().zip(values.iter()) {
+            if let Some(domain) = &declared.domain
+                && !value.is_null()
+            {
+                self.check_named_domain(domain, declared.is_domain_array, value)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn check_named_domain(
+        &mut self,
+        domain: &(String, String),
+        is_array: bool,
+        value: &SqlValue,
+    ) -> SqlResult<()> {
+        let (schema, name) = domain.clone();
         let named = TypeSyntax::Named(
             QualifiedName { schema: Some(schema), name },
             crate::SourcePosition::default(),
         );
-        let declared = if column.is_array { TypeSyntax::Array(Box::new(named)) } else { named };
-        self.check_domain(&declared, &row[column.position])
+        let declared = if is_array { TypeSyntax::Array(Box::new(named)) } else { named };
+        self.check_domain(&declared, value)
     }
 
     /// Fails if `declared` is a domain that does not allow `value`.

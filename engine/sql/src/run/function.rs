@@ -120,17 +120,23 @@ impl SqlSession<'_> {
         (!is_default || hides_built_ins).then(|| PathOwner::Function(syntax.clone()))
     }
 
+    /// Fails unless the current role has `EXECUTE` on `function`.
+    pub(super) fn require_execute(&self, function: &SqlFunction) -> SqlResult<()> {
+        let is_held = |role: &str| self.is_granted_to_request(&BTreeSet::from([role.to_owned()]));
+        if !self.is_granted_to_request(&function.grantees) && !function.owner().is_some_and(is_held)
+        {
+            bail!("42501", "permission denied for function {}", function.name().1);
+        }
+        Ok(())
+    }
+
     /// Fails unless the current role may call `function`.
     pub(crate) fn authorize_call(&self, function: &SqlFunction) -> SqlResult<()> {
         let (syntax, (schema, _)) = (&function.syntax, function.name());
         if !self.is_in_stored_expression {
             self.authorize_schema(schema)?;
         }
-        let is_held = |role: &str| self.is_granted_to_request(&BTreeSet::from([role.to_owned()]));
-        if !self.is_granted_to_request(&function.grantees) && !function.owner().is_some_and(is_held)
-        {
-            bail!("42501", "permission denied for function {}", syntax.name.name);
-        }
+        self.require_execute(function)?;
         if syntax.options.is_definer && !self.is_in_definer() {
             self.host.authorize_definer()?;
         }
@@ -212,6 +218,11 @@ impl SqlSession<'_> {
         let mut run = ProgramRun::new(&syntax.program, &cache, Some(function), result);
         run.path = path;
         let arguments = &trigger.syntax.arguments;
+        let row = if change.old.is_null() { &change.new } else { &change.old };
+        let partition =
+            if row.is_null() { None } else { self.find_partition(&change.table, row.items())? };
+        let (schema, name) =
+            partition.map_or((&table.schema, &table.name), |it| (&it.schema, &it.name));
         // The trigger variables follow `FOUND`, and start with `NEW` and `OLD`.
         let first = syntax.program.found + 1;
         // In the order of `TRIGGER_VARIABLES`.
@@ -226,9 +237,9 @@ impl SqlSession<'_> {
                 _ => "AFTER",
             }),
             SqlValue::text(if is_per_row { "ROW" } else { "STATEMENT" }),
-            SqlValue::text(&*table.name),
-            SqlValue::text(&*table.name),
-            SqlValue::text(&*table.schema),
+            SqlValue::text(&**name),
+            SqlValue::text(&**name),
+            SqlValue::text(&**schema),
             SqlValue::Int(arguments.len() as i64),
             if arguments.is_empty() {
                 SqlValue::Null

@@ -195,6 +195,7 @@ impl SqlSession<'_> {
             self.host.authorize_fields(&query.field_uses)?;
         }
         self.authorize_views(&query.views)?;
+        query.required_calls.iter().try_for_each(|function| self.require_execute(function))?;
         self.meter.spend(2 + query.slot_count / 4)?;
         let mut frame = QueryFrame {
             variables: context.values,

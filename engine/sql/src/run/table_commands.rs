@@ -1,4 +1,4 @@
-//! Runs `TRUNCATE`, and the statements that create, index and drop temporary tables.
+//! Runs `TRUNCATE`, and the statements that create, extend, index and drop temporary tables.
 
 use std::sync::Arc;
 
@@ -19,6 +19,22 @@ fn quote_table(table: &SqlTable) -> String {
     quote_key(&(table.definition.schema.clone(), table.definition.name.clone()))
 }
 
+/// New counters for the `serial` columns that `syntax` gives `table`.
+fn list_serials(table: &SqlTable, syntax: &TemporaryTableSyntax) -> SqlResult<SerialValues> {
+    let mut serials = SerialValues::new();
+    for element in &syntax.elements {
+        if let TableElement::Column(column) = element
+            && column.is_serial
+        {
+            serials.extend(table.row_type.find(&column.name).map(|at| (at, 0)));
+        }
+    }
+    if serials.keys().any(|at| !table.field_types[*at].is_integer()) {
+        bail!(sqlstate::INVALID_PARAMETER_VALUE, "an identity column must have an integer type");
+    }
+    Ok(serials)
+}
+
 impl SqlSession<'_> {
     /// Runs `command`, and returns its row count. Returns `None` if it would change a permanent
     /// table in a way that needs a migration.
@@ -33,6 +49,12 @@ impl SqlSession<'_> {
             }
             TableCommand::Truncate(syntax) => {
                 return Ok(self.truncate(context, syntax)?.then_some(0));
+            }
+            TableCommand::Extend { table, added } => {
+                let Some(table) = self.find_temporary(table, context.path)? else {
+                    return Ok(None);
+                };
+                self.extend_temporary(&table, added, context.path)?;
             }
             TableCommand::Index { table, key } => {
                 let Some(table) = self.find_temporary(table, context.path)? else {
@@ -109,26 +131,29 @@ impl SqlSession<'_> {
             context.path,
         )?;
         let table = self.compile_temporary(definition)?;
-        let mut serials = SerialValues::new();
-        for element in &syntax.elements {
-            if let TableElement::Column(column) = element
-                && column.is_serial
-            {
-                serials.extend(table.row_type.find(&column.name).map(|at| (at, 0)));
-            }
-        }
-        if serials.keys().any(|at| !table.field_types[*at].is_integer()) {
-            bail!(
-                sqlstate::INVALID_PARAMETER_VALUE,
-                "an identity column must have an integer type"
-            );
-        }
+        let serials = list_serials(&table, syntax)?;
         if let Some(replaced) = self.find_temporary(&name, None)? {
             self.temporary.remove(&replaced, &mut self.meter)?;
         }
         let rows = rows.unwrap_or_default();
         let row_count = rows.len() as u64;
         self.temporary.create(table, rows, serials, &mut self.meter).map(|()| row_count)
+    }
+
+    /// Replaces `table` by one with further columns and constraints, and inserts its rows again.
+    fn extend_temporary(
+        &mut self,
+        table: &SqlTable,
+        added: &TemporaryTableSyntax,
+        path: SearchPath<'_>,
+    ) -> SqlResult<()> {
+        let mut definition = table.definition.clone();
+        self.catalog.extend_temporary(&mut definition, added, path)?;
+        let extended = self.compile_temporary(definition)?;
+        let (rows, mut serials) = self.temporary.remove(table, &mut self.meter)?;
+        serials.append(&mut list_serials(&extended, added)?.split_off(&table.width()));
+        self.temporary.create(extended.clone(), Vec::new(), serials, &mut self.meter)?;
+        rows.into_iter().try_for_each(|row| self.insert_temporary(&extended, row))
     }
 
     /// Returns false if the host cannot truncate one of the tables.

@@ -13,6 +13,7 @@ mod conflicts;
 mod generated;
 mod inputs;
 mod merge;
+mod partitions;
 mod statements;
 pub(crate) mod typed_rows;
 
@@ -50,6 +51,8 @@ struct PendingWrite<'w> {
     assigned: Vec<&'w TableField>,
     /// Whether the statement reads the new row, so that read policies apply to it too.
     is_returned: bool,
+    /// Whether it is, or is half of, an update that changes the partition of the row.
+    is_move: bool,
     cause: WriteCause,
 }
 
@@ -80,6 +83,8 @@ impl PendingWrite<'_> {
     fn matches_row_trigger(&self, trigger: &SqlTrigger, is_before: bool) -> bool {
         trigger.syntax.firing.is_per_row
             && trigger.syntax.is_before == is_before
+// A rule applies to statements, not to the halves of a move.
+&& !(self.is_move && trigger.action == TriggerAction::DoNothing)
             && matches_trigger_event(trigger, self.table, self.operation(), &self.assigned)
     }
 }
@@ -136,6 +141,7 @@ impl SqlSession<'_> {
             new: None,
             assigned: Vec::new(),
             is_returned: false,
+            is_move: false,
             cause: WriteCause::Statement,
         };
         let Some(fields) = fields else { return Ok(write) };
@@ -297,7 +303,7 @@ impl SqlSession<'_> {
                 self.prepare_insert(table, row)?;
             }
         }
-        if !self.fire_before_triggers(write)? {
+        if !self.fire_before_triggers(write)? || !self.fire_move_triggers(write)? {
             return Ok(false);
         }
         let Some(row) = &mut write.new else { return Ok(true) };
@@ -345,9 +351,13 @@ impl SqlSession<'_> {
                 if returned.is_null() {
                     return Ok(false);
                 }
-                if write.new.is_some() {
-                    write.new = Some(generated::clear_generated(write.table, &returned));
-                }
+                write.new = match write.operation() {
+                    RowOperation::Insert => Some(returned.items().to_vec()),
+                    RowOperation::Update => {
+                        Some(generated::clear_generated(write.table, &returned))
+                    }
+                    RowOperation::Delete => None,
+                };
             }
         }
         Ok(true)
@@ -422,6 +432,17 @@ impl SqlSession<'_> {
         *expected_writes += 1;
         self.queue_after_triggers(&write, events)?;
         Ok(write.new.or(write.old.map(|old| old.values)).unwrap_or_default())
+    }
+
+    /// Inserts a row with these leading columns into a temporary table.
+    pub(super) fn insert_temporary(
+        &mut self,
+        table: &Arc<SqlTable>,
+        values: Vec<SqlValue>,
+    ) -> SqlResult<()> {
+        let fields = table.column_fields.iter().zip(values.into_iter().map(Some)).collect();
+        let write = self.prepare_write(table, None, Some(fields))?;
+        self.perform_write(write, &mut 0, &mut StatementEvents::default()).map(drop)
     }
 
     fn perform_write(

@@ -12,6 +12,8 @@ pub(crate) struct TriggerFiring {
     pub(crate) has_truncate: bool,
     /// Whether it is a constraint trigger that fires when the call ends.
     pub(crate) is_deferred: bool,
+    /// Whether `SET CONSTRAINTS` can change that.
+    pub(crate) is_deferrable: bool,
     /// The names of its transition tables, and whether each has the new rows.
     pub(crate) transitions: Vec<(String, bool)>,
 }
@@ -28,6 +30,7 @@ pub(super) fn read_firing(
     let timings = ["deferrable", "not deferrable", "initially immediate", "initially deferred"];
     while let Some(timing) = cursor.eat_any(&timings) {
         firing.is_deferred |= timing == "initially deferred";
+        firing.is_deferrable |= firing.is_deferred || timing == "deferrable";
     }
     if cursor.eat("referencing") {
         while let Some(rows) = cursor.eat_any(&["new table", "old table"]) {

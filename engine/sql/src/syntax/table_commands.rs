@@ -1,5 +1,5 @@
 //! Parses the statements about whole tables that a function can run: `TRUNCATE`, and those that
-//! create, index and drop temporary tables.
+//! create, extend, index and drop temporary tables.
 
 use sqlparser::tokenizer::TokenWithSpan;
 
@@ -16,8 +16,19 @@ const DEFAULT_ENDS: [&str; 8] =
 #[derive(Debug)]
 pub(crate) enum TableCommand {
     Create(TemporaryTableSyntax),
-    Index { table: QualifiedName, key: KeySyntax },
-    Drop { tables: Vec<QualifiedName>, is_optional: bool },
+    /// `ALTER TABLE ... ADD`, with the added columns and constraints.
+    Extend {
+        table: QualifiedName,
+        added: TemporaryTableSyntax,
+    },
+    Index {
+        table: QualifiedName,
+        key: KeySyntax,
+    },
+    Drop {
+        tables: Vec<QualifiedName>,
+        is_optional: bool,
+    },
     Truncate(TruncateSyntax),
 }
 
@@ -73,9 +84,10 @@ impl TableCommand {
     /// Reads such a statement. Consumes nothing if there is none, or if it has unsupported clauses.
     pub(crate) fn read(cursor: &mut TokenCursor<'_>, add_query: QueryReader<'_>) -> Option<Self> {
         let mut ahead = cursor.clone();
-        let command = match ahead.eat_any(&["create", "drop table", "truncate"])? {
+        let command = match ahead.eat_any(&["create", "alter table", "drop table", "truncate"])? {
             "create" if ahead.is_at("index") || ahead.is_at("unique") => read_index(&mut ahead),
             "create" => read_creation(&mut ahead, add_query).map(Self::Create),
+            "alter table" => read_extension(&mut ahead),
             "truncate" => read_truncation(&mut ahead).map(Self::Truncate),
             _ => read_drop(&mut ahead),
         };
@@ -90,6 +102,7 @@ impl TableCommand {
     pub(crate) fn verb(&self) -> &'static str {
         match self {
             Self::Create(_) | Self::Index { .. } => "create",
+            Self::Extend { .. } => "alter",
             Self::Drop { .. } => "drop",
             Self::Truncate(_) => "truncate",
         }
@@ -99,10 +112,25 @@ impl TableCommand {
     pub(crate) fn list_temporary_targets(&self) -> &[QualifiedName] {
         match self {
             Self::Create(_) | Self::Truncate(_) => &[],
-            Self::Index { table, .. } => std::slice::from_ref(table),
+            Self::Index { table, .. } | Self::Extend { table, .. } => std::slice::from_ref(table),
             Self::Drop { tables, .. } => tables,
         }
     }
+}
+
+fn read_extension(cursor: &mut TokenCursor<'_>) -> SqlResult<TableCommand> {
+    let table = cursor.read_qualified()?;
+    let mut added = TemporaryTableSyntax { name: table.name.clone(), ..Default::default() };
+    cursor.read_list(",", |cursor| {
+        cursor.expect("add")?;
+        if cursor.eat("column") || !added.read_constraint(cursor, None)? {
+            added.is_optional |= cursor.eat("if not exists");
+            let column = added.read_column(cursor)?;
+            added.elements.push(TableElement::Column(column));
+        }
+        Ok(())
+    })?;
+    Ok(TableCommand::Extend { table, added })
 }
 
 fn read_drop(cursor: &mut TokenCursor<'_>) -> SqlResult<TableCommand> {

@@ -56,7 +56,7 @@ pub(super) fn parse_iso_offset(text: &str) -> TimeInputResult<i64> {
 fn parse_posix_zone(text: &str) -> Option<WrittenZone> {
     let signed = match text.strip_prefix('<') {
         Some(quoted) => quoted.split_once('>')?.1,
-        None => text.trim_start_matches(|it: char| it.is_ascii_alphabetic() || it == ' '),
+        None => text.trim_start_matches(|it| !matches!(it, '0'..='9' | ',' | '+' | '-')),
     };
     let digits = signed.strip_prefix(['+', '-']).unwrap_or(signed);
     if digits.contains(|it: char| it.is_ascii_alphabetic() || it == '<') {

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use super::pattern::{PATTERN_KEYWORD, SchemaPattern};
 use super::validator::{BoundedValidator, ValidatorOptions};
-use super::{SCHEMA_BYTES_MAX, describe_error, pattern_options};
+use super::{describe_error, pattern_options};
 use crate::base::work::WorkMeter;
 use crate::catalog::sql::errors::unsupported;
 
@@ -23,6 +23,8 @@ const STEPS_PER_SQL_STEP: u64 = 8;
 const COMPILED_BYTES_PER_STEP: usize = 64;
 /// The estimated memory of a compiled schema for each byte of its source, besides its patterns.
 const SCHEMA_EXPANSION: usize = 8;
+/// The size of a schema. Unlike that of a collection, it is not stored in the catalog.
+const SCHEMA_BYTES_MAX: usize = 1 << 20;
 /// The memory of the compiled schemas that a process keeps.
 const CACHED_BYTES_MAX: usize = 16 << 20;
 const CACHED_SCHEMAS_MAX: usize = 256;

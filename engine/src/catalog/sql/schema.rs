@@ -339,6 +339,7 @@ impl SqlSchema {
                 roles.map(str::to_owned).chain(find_service(operation.trim_end())).collect()
             }),
             has_check_option: view.has_check_option,
+            is_check_local: view.is_check_local,
         };
         let query = self.parse(&view.query, previous)?;
         match previous {

@@ -303,6 +303,16 @@ impl TableDraft {
     fn add_declaration(&mut self, declaration: &SqlTableDeclaration) {
         let definition = &mut self.definition;
         definition.is_partitioned = declaration.partitioning.is_some();
+        for partition in declaration.partitioning.iter().flat_map(|it| &it.partitions) {
+            let name = partition.name.clone().unwrap_or_default();
+            if partition.bound.is_none() || !partition.condition.is_empty() {
+                definition.partitions.push(aerodb_sql::TablePartition {
+                    schema: name.schema,
+                    name: name.name,
+                    condition: partition.bound.is_some().then(|| partition.condition.clone()),
+                });
+            }
+        }
         let render = |key: &SqlIndexKey| {
             if key.is_expression { key.source.clone() } else { quote_always(&key.source) }
         };
@@ -310,6 +320,7 @@ impl TableDraft {
             declaration.indexes.iter().filter(|it| it.is_unique || !it.operators.is_empty())
         {
             if index.keys.iter().any(|key| key.is_expression)
+                || index.condition.is_some()
                 || !definition.has_unique_index(&index.name)
             {
                 definition.expression_keys.push(ExpressionKey {

@@ -21,6 +21,13 @@ pub(super) struct ConstraintModes {
     named: BTreeMap<String, bool>,
 }
 
+impl ConstraintModes {
+    /// Whether the constraint `name` is deferred, if a statement has decided that.
+    pub(super) fn find(&self, name: &str) -> Option<bool> {
+        self.named.get(name).copied().or(self.all)
+    }
+}
+
 /// The checks that wait for the end of the command.
 #[derive(Default)]
 pub(super) struct DeferredChecks {
@@ -55,9 +62,8 @@ impl OverlayHost<'_, '_> {
             Some(_) => deferral.restricts_update,
             None => false,
         };
-        let ConstraintModes { all, named } = &self.writer.overlay.sql.deferred.modes;
-        !is_restricted
-            && named.get(name).copied().or(*all).unwrap_or(deferral.is_initially_deferred)
+        let mode = self.writer.overlay.sql.deferred.modes.find(name);
+        !is_restricted && mode.unwrap_or(deferral.is_initially_deferred)
     }
 
     /// Runs `SET CONSTRAINTS`.
@@ -73,10 +79,13 @@ impl OverlayHost<'_, '_> {
         }
         for name in names {
             meter.spend(self.schema.tables().count())?;
-            if self.schema.tables().any(|it| it.layout.deferrable.contains_key(name)) {
+            let mut triggers = self.schema.catalog().all_triggers();
+            if self.schema.tables().any(|it| it.layout.deferrable.contains_key(name))
+                || triggers.any(|it| it.is_deferrable() && it.name() == name)
+            {
                 modes.named.insert(name.clone(), is_deferred);
             } else if is_deferred {
-                let message = format!("\"{name}\" is not a deferrable unique or foreign key");
+                let message = format!("\"{name}\" is not a deferrable constraint");
                 return Err(SqlError::new("42809", message).into());
             }
         }

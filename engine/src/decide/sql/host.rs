@@ -299,6 +299,14 @@ impl SqlHost for OverlayHost<'_, '_> {
         }
     }
 
+    fn read_clock(&self) -> Option<std::time::Instant> {
+        self.writer.overlay.index_usage().sql_observer().map(|observer| observer.read_clock())
+    }
+
+    fn find_constraint_mode(&self, name: &str) -> Option<bool> {
+        self.writer.overlay.sql.deferred.modes.find(name)
+    }
+
     fn advance_clock(&mut self, elapsed_micros: i64) -> i64 {
         let estimate = self.now_micros() + elapsed_micros;
         let last = &mut self.writer.overlay.sql.clock_micros;

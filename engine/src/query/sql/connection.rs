@@ -137,6 +137,9 @@ impl ConnectionStatement<'_> {
         } else if let StatementMode::Step(transaction) = &mut mode {
             session.fire_postponed_triggers(transaction)?;
         }
+        if let StatementMode::Step(transaction) = &mut mode {
+            session.postpone_triggers(transaction)?;
+        }
         let (state, context) = session.suspend_connection();
         let is_too_large = result.rows.len() > self.result_bytes_max;
         match mode {
@@ -145,7 +148,6 @@ impl ConnectionStatement<'_> {
             }
             StatementMode::Step(_) if is_too_large => return Err(self.refuse_large_result()),
             StatementMode::Step(transaction) => {
-                session.postpone_triggers(transaction);
                 result.has_deferred_triggers = transaction.has_deferred_triggers();
             }
             StatementMode::Autocommit | StatementMode::Read(_) => {}

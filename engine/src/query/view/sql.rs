@@ -400,6 +400,10 @@ impl ReadingHost<'_> {
 }
 
 impl SqlHost for ReadingHost<'_> {
+    fn read_clock(&self) -> Option<std::time::Instant> {
+        self.view.uses.sql_observer().map(|observer| observer.read_clock())
+    }
+
     fn now_micros(&self) -> i64 {
         self.context.now_ms.cast_signed().saturating_mul(1_000)
     }

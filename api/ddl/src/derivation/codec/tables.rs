@@ -341,9 +341,10 @@ fn decode_index_key(record: SqlIndexKey) -> IndexKey {
 }
 
 fn encode_partitioning(partitioning: &TablePartitioning) -> SqlPartitioning {
-    let TablePartitioning { method, key, bounds, unique_keys: _, has_dropped: _ } =
+    let TablePartitioning { method, key, bounds, unique_keys: _, has_dropped: _, added: _ } =
         partitioning.clone();
     let partitions = bounds.into_iter().map(|(name, bound)| {
+        let condition = bound.render_tests(&key).join(" or ");
         let bound = match bound {
             PartitionBound::Default => None,
             PartitionBound::List(values) => Some(Bound::List(ListBound { values })),
@@ -352,15 +353,16 @@ fn encode_partitioning(partitioning: &TablePartitioning) -> SqlPartitioning {
                 Some(Bound::Hash(HashBound { modulus, remainder }))
             }
         };
-        SqlPartition { name: Some(encode_name(&name)), bound }
+        SqlPartition { name: Some(encode_name(&name)), bound, condition }
     });
-    SqlPartitioning { method: method.to_owned(), key, partitions: partitions.collect() }
+    let partitions = partitions.collect();
+    SqlPartitioning { method: method.to_owned(), key, partitions }
 }
 
 fn decode_partitioning(record: &SqlPartitioning) -> SqlResult<TablePartitioning> {
     let SqlPartitioning { method, key, partitions } = record.clone();
     let mut bounds = BTreeMap::new();
-    for SqlPartition { name, bound } in partitions {
+    for SqlPartition { name, bound, condition: _ } in partitions {
         let bound = match bound {
             None => PartitionBound::Default,
             Some(Bound::List(ListBound { values })) => PartitionBound::List(values),
@@ -372,5 +374,12 @@ fn decode_partitioning(record: &SqlPartitioning) -> SqlResult<TablePartitioning>
         bounds.insert(decode_name(name.as_ref())?, bound);
     }
     let method = decode_keyword(&method, &["hash", "list", "range"])?;
-    Ok(TablePartitioning { method, key, bounds, unique_keys: Vec::new(), has_dropped: false })
+    Ok(TablePartitioning {
+        method,
+        key,
+        bounds,
+        unique_keys: Vec::new(),
+        has_dropped: false,
+        added: Vec::new(),
+    })
 }

@@ -72,6 +72,7 @@ impl CatalogSnapshot {
         });
         for (is_set, option) in [
             (view.is_invoker, "security_invoker=true"),
+            (view.is_check_local, "check_option=local"),
             (view.has_check_option, "check_option=cascaded"),
         ] {
             if is_set && options.iter().all(|it| it.split('=').next() != option.split('=').next()) {

@@ -96,6 +96,7 @@ impl CatalogSnapshot {
         } else if is_key(key, "storage", "objects") {
             grants.extend(grant_all(&CLIENT_ROLES, &ROW_OPERATIONS));
             grants.extend(self.model.file_grants.iter().cloned());
+            grants.retain(|grant| !self.model.file_revocations.contains(grant));
         } else if is_key(key, "storage", "buckets") || self.model.is_native(key) {
             // Only policies restrict these.
             grants.extend(grant_all(&CLIENT_ROLES, &ROW_OPERATIONS));

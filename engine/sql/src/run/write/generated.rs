@@ -18,7 +18,7 @@ fn list_generated(table: &SqlTable) -> impl Iterator<Item = (usize, &ProgramSynt
     generated.filter_map(|(at, _)| Some((at, table.sources[at].as_ref()?)))
 }
 
-/// The row that a BEFORE trigger has returned, without what it has assigned to generated columns.
+/// The row that a BEFORE UPDATE trigger has returned, without values for generated columns.
 pub(super) fn clear_generated(table: &SqlTable, returned: &SqlValue) -> Vec<SqlValue> {
     let mut row = returned.items().to_vec();
     for (at, _) in list_generated(table) {

@@ -129,6 +129,23 @@ impl SqlSession<'_> {
         write: &PendingWrite<'_>,
         events: &mut StatementEvents,
     ) -> SqlResult<()> {
+        if let Some(at) = events.find_target((write.table, write.operation()))
+            && let Some(rows) = &mut events.targets[at].transitions
+        {
+            rows.push(write.describe());
+        }
+        if write.is_move {
+            write.split_move().iter().try_for_each(|half| self.queue_row_events(half, events))
+        } else {
+            self.queue_row_events(write, events)
+        }
+    }
+
+    fn queue_row_events(
+        &mut self,
+        write: &PendingWrite<'_>,
+        events: &mut StatementEvents,
+    ) -> SqlResult<()> {
         let mut described = None;
         for (at, trigger) in self.catalog.triggers(write.table).iter().enumerate() {
             if write.matches_row_trigger(trigger, false)
@@ -146,11 +163,6 @@ impl SqlSession<'_> {
                     trigger: at,
                 });
             }
-        }
-        if let Some(at) = events.find_target((write.table, write.operation()))
-            && let Some(rows) = &mut events.targets[at].transitions
-        {
-            rows.push(described.unwrap_or_else(|| write.describe()));
         }
         Ok(())
     }
@@ -231,13 +243,26 @@ impl SqlSession<'_> {
 
     /// Runs `SET CONSTRAINTS` for `names`, or for all constraints if there are none.
     pub fn set_constraints(&mut self, names: &[String], is_deferred: bool) -> SqlResult<()> {
-        self.host.set_constraints(names, is_deferred, &mut self.meter)
+        self.host.set_constraints(names, is_deferred, &mut self.meter)?;
+        if is_deferred { Ok(()) } else { self.fire_immediate_triggers() }
+    }
+
+    /// Fires the queued triggers that are no longer deferred.
+    pub(crate) fn fire_immediate_triggers(&mut self) -> SqlResult<()> {
+        let queued = std::mem::take(&mut self.deferred_triggers);
+        self.replaced_triggers.push(queued.clone());
+        self.meter.spend(queued.len())?;
+        self.meter.hold_for_session(size_of_val(&queued[..]))?;
+        queued.iter().try_for_each(|(change, at)| self.fire_after_row(change, *at))
     }
 
     /// Fires the AFTER row trigger at position `at`, or queues it if it is deferred.
     fn fire_after_row(&mut self, change: &RowChange, at: usize) -> SqlResult<()> {
         let trigger = &self.catalog.triggers(&change.table)[at];
-        if trigger.syntax.firing.is_deferred {
+        let firing = &trigger.syntax.firing;
+        if firing.is_deferrable
+            && self.host.find_constraint_mode(trigger.name()).unwrap_or(firing.is_deferred)
+        {
             self.deferred_triggers.push((change.clone(), at));
             return Ok(());
         }

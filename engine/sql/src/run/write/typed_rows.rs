@@ -88,6 +88,7 @@ impl<'w> PendingWrite<'w> {
             new: row.new.take(),
             assigned: row.assigned.iter().collect(),
             is_returned: false,
+            is_move: false,
             cause: WriteCause::Host,
         }
     }

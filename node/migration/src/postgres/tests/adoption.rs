@@ -357,9 +357,8 @@ fn tables_without_row_security_are_opened_only_by_their_own_grants() {
 fn privileges_that_are_revoked_on_files_stay_revoked() {
     let policy = "create policy files on storage.objects using (bucket_id = 'photos')";
     let adoption = adopt(&[policy, "revoke delete on storage.objects from anon"], &[]);
-    let closed = adoption.plan.file_policies.iter().filter(|it| it["kind"] == "restrictive");
-    let closed: Vec<_> = closed.map(|it| json!([it["operation"], it["roles"]])).collect();
-    assert_eq!(closed, [json!(["delete", ["anon"]])]);
+    let revocation = "revoke delete on storage.objects from anon";
+    assert!(adoption.script.contains(revocation), "{}", adoption.script);
 }
 
 /// The plan of a table `cards` whose only policy has this condition.

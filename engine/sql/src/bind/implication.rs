@@ -1,0 +1,121 @@
+//! Decides whether one condition implies another, as the `WHERE` of `ON CONFLICT` must imply the
+//! condition of a partial index.
+
+use std::cmp::Ordering;
+
+use crate::SqlValue;
+use crate::builtins::find_overloads;
+use crate::limits::with_stack;
+use crate::plan::*;
+
+/// The pairs of conditions that one proof compares.
+const COMPARISONS_MAX: usize = 4_096;
+
+/// The outcome of a proof, from the weakest to the strongest.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum ProofOutcome {
+    Failed,
+    /// It depends on a parameter, or on an expression that PostgreSQL could simplify.
+    Unknown,
+    Proven,
+}
+
+/// A test of one value.
+enum ValueTest {
+    /// The results if the value is less than, equal to and greater than the constant.
+    Compare([bool; 3], SqlValue),
+    IsNull,
+    IsNotNull,
+}
+
+/// Splits a condition into a value and its test. Any other condition is compared with true.
+fn split_test(condition: &BoundExpr) -> (&BoundExpr, ValueTest) {
+    let equals = |value| ValueTest::Compare(ValueComparison::EQUAL.accepts, SqlValue::Bool(value));
+    match (&condition.kind, &condition.operands[..]) {
+        (ExprKind::BuiltIn(test), [value]) if find_overloads("is null").contains(test) => {
+            (value, ValueTest::IsNull)
+        }
+        (ExprKind::BuiltIn(test), [value]) if find_overloads("is not null").contains(test) => {
+            (value, ValueTest::IsNotNull)
+        }
+        (ExprKind::Not, [value]) => (value, equals(false)),
+        (
+            ExprKind::Compare(ValueComparison { accepts, nulls: NullHandling::Strict }),
+            [value, other],
+        ) if let ExprKind::Constant(constant) = &other.kind => {
+            (value, ValueTest::Compare(*accepts, constant.clone()))
+        }
+        _ => (condition, equals(true)),
+    }
+}
+
+impl ValueTest {
+    fn implies(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Compare(given, first), Self::Compare(wanted, second)) => {
+                // How a value can compare with the two constants, as positions in their results.
+                let cases: &[(usize, usize)] = match (first, first.collate(second)) {
+                    (SqlValue::Bool(_), Ordering::Less) => &[(1, 0), (2, 1)],
+                    (SqlValue::Bool(_), Ordering::Greater) => &[(0, 1), (1, 2)],
+                    (_, Ordering::Less) => &[(0, 0), (1, 0), (2, 0), (2, 1), (2, 2)],
+                    (_, Ordering::Equal) => &[(0, 0), (1, 1), (2, 2)],
+                    (_, Ordering::Greater) => &[(0, 0), (0, 1), (0, 2), (1, 2), (2, 2)],
+                };
+                cases.iter().all(|(a, b)| !given[*a] || wanted[*b])
+            }
+            (Self::Compare(..) | Self::IsNotNull, Self::IsNotNull)
+            | (Self::IsNull, Self::IsNull) => true,
+            _ => false,
+        }
+    }
+}
+
+fn prove_test(given: &BoundExpr, wanted: &BoundExpr) -> ProofOutcome {
+    let (given_value, given_test) = split_test(given);
+    let (wanted_value, wanted_test) = split_test(wanted);
+    if given_value == wanted_value {
+        return if given_test.implies(&wanted_test) {
+            ProofOutcome::Proven
+        } else {
+            ProofOutcome::Failed
+        };
+    }
+    let mut slots = std::collections::BTreeSet::new();
+    wanted.reads(|slot| {
+        slots.insert(slot);
+        false
+    });
+    if slots.is_empty() || given.reads(|slot| slots.contains(&slot)) {
+        ProofOutcome::Unknown
+    } else {
+        ProofOutcome::Failed
+    }
+}
+
+fn prove_within(given: &BoundExpr, wanted: &BoundExpr, budget: &mut usize) -> ProofOutcome {
+    let Some(left) = budget.checked_sub(1) else { return ProofOutcome::Unknown };
+    *budget = left;
+    if given == wanted {
+        return ProofOutcome::Proven;
+    }
+    let mut prove =
+        |given: &BoundExpr, wanted: &BoundExpr| with_stack(|| prove_within(given, wanted, budget));
+    let outcome = match (&given.kind, &wanted.kind) {
+        (_, ExprKind::And) => wanted.operands.iter().map(|it| prove(given, it)).min(),
+        (ExprKind::Or, _) => given.operands.iter().map(|it| prove(it, wanted)).min(),
+        (ExprKind::And, ExprKind::Or) => {
+            let by_part = given.operands.iter().map(|it| prove(it, wanted)).max();
+            by_part.max(wanted.operands.iter().map(|it| prove(given, it)).max())
+        }
+        (ExprKind::And, _) => given.operands.iter().map(|it| prove(it, wanted)).max(),
+        (_, ExprKind::Or) => wanted.operands.iter().map(|it| prove(given, it)).max(),
+        _ => Some(prove_test(given, wanted)),
+    };
+    outcome.unwrap_or(ProofOutcome::Unknown)
+}
+
+/// Whether `wanted` is true for every row for which `given` is.
+pub(super) fn prove_implication(given: &BoundExpr, wanted: &BoundExpr) -> ProofOutcome {
+    let mut budget = COMPARISONS_MAX;
+    prove_within(given, wanted, &mut budget)
+}

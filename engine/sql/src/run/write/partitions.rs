@@ -1,0 +1,68 @@
+//! Row triggers on a partitioned table. They see the name of the row's partition, and an update
+//! that moves a row to another partition fires them as a delete and an insert.
+//!
+//! Released versions knew only the partitioned table, so this needs `aerodb.postgres_rules`.
+
+use super::PendingWrite;
+use crate::{SqlResult, SqlSession, SqlTable, SqlType, SqlValue, TablePartition};
+
+impl PendingWrite<'_> {
+    /// The delete and the insert that make up an update.
+    pub(super) fn split_move(&self) -> [Self; 2] {
+        let build = |old, new| Self { old, new, assigned: Vec::new(), ..*self };
+        [build(self.old.clone(), None), build(None, self.new.clone())]
+    }
+}
+
+impl SqlSession<'_> {
+    pub(in crate::run) fn find_partition<'t>(
+        &mut self,
+        table: &'t SqlTable,
+        row: &[SqlValue],
+    ) -> SqlResult<Option<&'t TablePartition>> {
+        if !self.catalog.has_postgres_rules {
+            return Ok(None);
+        }
+        let mut default = None;
+        // Partitions are usually named by date, and recent ones receive the most writes.
+        for (at, partition) in table.definition.partitions.iter().enumerate().rev() {
+            let Some(condition) = table.load_partition_condition(at)? else {
+                default = Some(partition);
+                continue;
+            };
+            if self
+                .evaluate_standalone(condition, row, &table.field_types, &SqlType::Bool)?
+                .is_true()
+            {
+                return Ok(Some(partition));
+            }
+        }
+        Ok(default)
+    }
+
+    /// If `write` moves its row, fires the BEFORE triggers of the delete and the insert. Returns
+    /// false if one skips the row.
+    pub(super) fn fire_move_triggers(&mut self, write: &mut PendingWrite<'_>) -> SqlResult<bool> {
+        let table = write.table;
+        let (Some(old), Some(new)) = (&write.old, &write.new) else { return Ok(true) };
+        if table.definition.partitions.is_empty()
+            || self.catalog.triggers(table).is_empty()
+            || self.find_partition(table, &old.values)? == self.find_partition(table, new)?
+        {
+            return Ok(true);
+        }
+        write.is_move = true;
+        let [mut deletion, mut insertion] = write.split_move();
+        if !self.fire_before_triggers(&mut deletion)? {
+            return Ok(false);
+        }
+        if !self.fire_before_triggers(&mut insertion)? {
+            refuse!(
+                "a trigger that skips the insert of a row that changes its partition",
+                "Delete the row instead."
+            );
+        }
+        write.new = insertion.new;
+        Ok(true)
+    }
+}

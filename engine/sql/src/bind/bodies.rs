@@ -227,6 +227,15 @@ impl<'a> BodyWalker<'a> {
                     self.path,
                 )?
             }
+            TableCommand::Extend { table, added } => {
+                let Some(table) = catalog.find_temporary(&self.temporary_tables, table, self.path)
+                else {
+                    return Ok(());
+                };
+                let mut definition = table.definition.clone();
+                catalog.extend_temporary(&mut definition, added, self.path)?;
+                definition
+            }
             TableCommand::Index { table, key } => {
                 let Some(table) = catalog.find_temporary(&self.temporary_tables, table, self.path)
                 else {

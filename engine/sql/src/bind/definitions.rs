@@ -58,8 +58,8 @@ impl SqlCatalog {
         context: &ExpressionContext,
     ) -> SqlResult<BoundNames> {
         contain_panics(|| {
-            let value_type = self.parse_declared_type(context.value_type.as_deref())?;
-            let result_type = self.parse_declared_type(context.result_type.as_deref())?;
+            let value_type = self.parse_context_type(context.value_type.as_deref())?;
+            let result_type = self.parse_context_type(context.result_type.as_deref())?;
             let variables: &[&str] = if value_type.is_some() { &["value"] } else { &[] };
             let program = with_parser_stack(|| parse_standalone(&tokenize(source)?, variables))?;
             let mut binder = QueryBinder::new(self, None, &program, value_type.as_slice());
@@ -72,7 +72,7 @@ impl SqlCatalog {
         })
     }
 
-    fn parse_declared_type(&self, source: Option<&str>) -> SqlResult<Option<SqlType>> {
+    fn parse_context_type(&self, source: Option<&str>) -> SqlResult<Option<SqlType>> {
         let Some(source) = source else { return Ok(None) };
         let syntax = TokenCursor::new(&tokenize(source)?).read_type()?;
         self.resolve_signature_type(&syntax).map(Some)

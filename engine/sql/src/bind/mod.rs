@@ -49,6 +49,7 @@ mod view;
 mod walk;
 mod write_targets;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 pub use definitions::ExpressionContext;

@@ -686,6 +686,21 @@ pub trait SqlHost {
         Ok(())
     }
 
+    /// Takes, probes or releases a lock, and returns whether that succeeded. In order to wait, the
+    /// host ends the call and runs it again. A host that only reads a snapshot needs no locks.
+    fn lock(&mut self, _call: crate::LockCall<'_>) -> SqlResult<bool> {
+        Ok(true)
+    }
+
+    /// Whether the transaction stays open after this call, concurrently with other writes.
+    fn is_interactive(&self) -> bool {
+        false
+    }
+
+    /// Names the constraint whose trigger is about to search its table for a conflicting row.
+    /// `None` follows the search.
+    fn set_searched_constraint(&mut self, _name: Option<&str>) {}
+
     /// Opens a savepoint inside the current one.
     fn open_savepoint(&mut self) {}
 

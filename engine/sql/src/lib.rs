@@ -25,6 +25,7 @@ mod expression_keys;
 pub mod fuzzing;
 mod host;
 mod limits;
+mod locks;
 pub mod logical;
 mod memory_pool;
 pub mod names;
@@ -61,6 +62,7 @@ pub use host::{
 pub use host::{ChannelMessage, CronChange, CronJobKey, FieldUse, NewJob, SecretChange};
 pub use host::{CompiledJsonSchema, ScanCursor, ScanFunction, ScanPath, ScanTest};
 pub use limits::{ConversionCharge, SqlLimits, SqlMeter, limit_conversion};
+pub use locks::{AdvisoryKey, LockCall, LockMode, LockPolicy, LockScope};
 pub use memory_pool::{MemoryLease, with_memory_pool};
 pub use prepared::PreparedStatement;
 pub use profile::{OperatorWork, ProfileEntry, QueryProfile};

@@ -167,7 +167,8 @@ declare
   taken integer := 1;
 begin
   execute format(
-    'select array(select msg_id from pgmq.%I where vt <= now() %s order by msg_id limit $2)',
+    'select array(select msg_id from pgmq.%I where vt <= now() %s order by msg_id limit $2
+                  for update skip locked)',
     queued, case when conditional <> '{}' then 'and message @> $1' end)
     into waiting using conditional, qty;
   if cardinality(waiting) > 1 then
@@ -194,7 +195,8 @@ begin
   return query execute format(
     'with taken as (
        delete from pgmq.%1$I
-       where msg_id = (select msg_id from pgmq.%1$I where vt <= now() order by msg_id limit 1)
+       where msg_id = (select msg_id from pgmq.%1$I where vt <= now() order by msg_id limit 1
+                       for update skip locked)
        returning msg_id, read_ct, enqueued_at, vt, message, headers)
      select * from taken', pgmq.format_table_name(queue_name, 'q'));
 end $$;

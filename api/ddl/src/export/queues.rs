@@ -1,11 +1,10 @@
-//! Makes the functions of `pgmq` safe for concurrent readers in PostgreSQL. They take no row locks
-//! here, where writes run serially. The dump adds the locks, so that this also covers the functions
-//! that an earlier version has installed.
+//! Makes the functions of `pgmq` that an earlier version has installed safe for concurrent readers
+//! in PostgreSQL. They take no row locks, so the dump adds them.
 
 use super::objects::{ObjectKind, SchemaObject};
 use crate::model::extensions::QUEUE_EXTENSION;
 
-/// The subqueries of `read` and `pop` in `queues.sql`, each with its locking form. PostgreSQL can
+/// The former subqueries of `read` and `pop`, each with its locking form. PostgreSQL can
 /// run the subquery of an `IN` repeatedly, which would take more messages than its limit.
 const LOCKING_FORMS: [(&str, &str); 3] = [
     ("%s order by msg_id limit $2)", "%s order by msg_id limit $2 for update skip locked)"),

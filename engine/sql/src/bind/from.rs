@@ -149,7 +149,8 @@ impl QueryBinder<'_> {
                 } else {
                     clause_start
                 });
-                self.locks_next_query = self.is_locked(alias.as_ref().map_or("", |it| &it.name));
+                self.next_query_lock =
+                    self.find_locking_clause(alias.as_ref().map_or("", |it| &it.name));
                 let output = self.bind_statement(query, false)?;
                 self.scopes.extend(hidden_scopes);
                 let base =
@@ -242,12 +243,6 @@ impl QueryBinder<'_> {
         Ok((plan, NameScope::from_relation(relation)))
     }
 
-    /// A locking clause such as `FOR UPDATE` covers the relation that its `OF` names, or all of
-    /// them.
-    fn is_locked(&self, relation: &str) -> bool {
-        self.locks.iter().any(|of| of.as_deref().is_none_or(|of| of == relation))
-    }
-
     /// Refuses `ONLY` before a partitioned table, which stores the rows of its partitions itself.
     pub(super) fn check_only(
         &self,
@@ -298,7 +293,8 @@ impl QueryBinder<'_> {
         if temporary.is_none()
             && let Some(view) = catalog.find_view(name, self.path)
         {
-            self.locks_next_query = self.is_locked(alias.map_or(&name.name, |it| &it.name));
+            self.next_query_lock =
+                self.find_locking_clause(alias.map_or(&name.name, |it| &it.name));
             return self.bind_view(view, alias);
         }
         let table = match temporary.map_or_else(|| catalog.find_readable_table(name, self.path), Ok)
@@ -318,7 +314,7 @@ impl QueryBinder<'_> {
             self.system_columns.push((relation.marker, SystemColumn::RowKey));
         }
         // A locked table is scanned as for an update.
-        let is_locked = self.is_locked(&relation.name);
+        let is_locked = self.find_locking_clause(&relation.name).is_some();
         Ok((
             scan_table(
                 table,

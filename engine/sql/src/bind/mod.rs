@@ -37,6 +37,7 @@ pub(crate) mod polymorphic;
 mod query;
 mod recorder;
 mod required_calls;
+mod row_locks;
 mod search;
 mod select;
 mod semi_join;
@@ -151,10 +152,10 @@ struct QueryBinder<'a> {
     volatile_functions: Vec<Arc<crate::SqlFunction>>,
     /// The slot of `merge_action()`, while the `RETURNING` list of `MERGE` is bound.
     merge_action_slot: Option<usize>,
-    /// The locking clauses of the innermost query, each with the table that its `OF` names, if any.
-    locks: Vec<Option<String>>,
-    /// A locking clause covers the view or subquery that is bound next, and so all its tables.
-    locks_next_query: bool,
+    /// The locking clauses of the innermost query.
+    locks: Vec<crate::syntax::locking::LockingClause>,
+    /// The locking clause that covers the view or subquery that is bound next.
+    next_query_lock: Option<crate::syntax::locking::LockingClause>,
     /// The slot that holds the row of the latest `SET (a, b) = row`.
     assigned_row: Option<BoundExpr>,
     slot_count: usize,
@@ -329,7 +330,7 @@ impl<'a> QueryBinder<'a> {
             volatile_functions: Vec::new(),
             merge_action_slot: None,
             locks: Vec::new(),
-            locks_next_query: false,
+            next_query_lock: None,
             assigned_row: None,
             slot_count: 0,
             buffer_count: 0,

@@ -136,9 +136,7 @@ impl QueryBinder<'_> {
         );
         let (visible, outer_locks) =
             (self.ctes.len(), std::mem::replace(&mut self.locks, query.locks.clone()));
-        if std::mem::take(&mut self.locks_next_query) {
-            self.locks.push(None);
-        }
+        self.locks.extend(self.next_query_lock.take());
         let mut ctes = Vec::new();
         for (alias, body) in &query.ctes {
             ctes.push(self.bind_cte(alias, body, query.is_recursive, can_write)?);

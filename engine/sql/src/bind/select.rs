@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 
 use super::grouping::{BoundGrouping, check_grouping};
 use super::query::{NamedExprs, declare_columns, find_output, name_slots, sort_rows};
+use super::row_locks::RowLockCalls;
 use super::{NameScope, QueryBinder, QueryOutput};
 use crate::plan::*;
 use crate::syntax::tree::*;
@@ -137,7 +138,15 @@ impl QueryBinder<'_> {
         let mut tail = SelectTail { having, windows, sets, outputs, visible, sort_keys, distinct };
         let mut available = scope.list_slots();
         let has_calls = !aggregates.is_empty() || !self.pending.groupings.is_empty();
-        if has_calls || !select.group.sets.is_empty() || select.having.is_some() {
+        let is_grouped = has_calls || !select.group.sets.is_empty() || select.having.is_some();
+        let RowLockCalls { probes: mut lock_filters, locks } = self.bind_row_locks(&scope)?;
+        if is_grouped || tail.sort_keys.is_empty() || tail.distinct.is_some() {
+            lock_filters.extend(locks);
+        } else {
+            tail.outputs.extend(locks.into_iter().map(|call| (String::new(), call)));
+        }
+        plan = super::optimize::filter(plan, lock_filters);
+        if is_grouped {
             self.check_aggregation(&grouping, &aggregates, &scope, &mut tail)?;
             plan = self.plan_aggregation(plan, grouping, aggregates, &mut tail, &mut available)?;
         }

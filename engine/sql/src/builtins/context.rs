@@ -115,20 +115,6 @@ pub(super) fn register(r: &mut FunctionRegistry) {
             .map(|()| a[0].clone())
     });
     r.add("pg_trigger_depth", "-> int4", |c, _| Ok(Int(c.session.trigger_depth as i64)));
-    // Advisory locks are no-ops that always succeed, because writes are serialized and no lock
-    // outlives its call.
-    r.add(
-        "pg_advisory_xact_lock pg_advisory_xact_lock_shared pg_advisory_lock \
-         pg_advisory_lock_shared",
-        "int8 -> void; int4, int4 -> void",
-        |_, _| Ok(Null),
-    );
-    r.add(
-        "pg_try_advisory_xact_lock pg_try_advisory_xact_lock_shared pg_try_advisory_lock \
-         pg_try_advisory_lock_shared pg_advisory_unlock pg_advisory_unlock_shared",
-        "int8 -> bool; int4, int4 -> bool",
-        |_, _| Ok(Bool(true)),
-    );
 
     // Stands in for an unsupported expression in a stored definition, and fails when evaluated.
     r.add_volatile("aerodb_guards.refuse", "text -> bool", |_, a| {

@@ -35,6 +35,7 @@ mod json_build;
 mod json_path;
 mod json_read;
 mod json_schema;
+pub(crate) mod locks;
 mod math;
 mod networks;
 mod ordered_sets;
@@ -446,6 +447,7 @@ static REGISTRY: LazyLock<FunctionRegistry> = LazyLock::new(|| {
         json_path::register,
         json_read::register,
         json_schema::register,
+        locks::register,
         math::register,
         networks::register,
         ordered_sets::register,

@@ -15,19 +15,37 @@ pub(super) fn summarize(function: &FunctionSyntax) -> impl Iterator<Item = &Synt
     defaults.chain([&function.program]).map(|program| &program.summary)
 }
 
+fn has_writes(summary: &SyntaxSummary) -> bool {
+    summary.has_writes || summary.calls.iter().any(builtins::is_writing)
+}
+
+fn has_locks(summary: &SyntaxSummary) -> bool {
+    summary.has_locks || summary.calls.iter().any(builtins::locks::is_advisory)
+}
+
 impl SqlCatalog {
     /// Whether a call of `function` can write, itself or through any function that it names.
     pub fn can_call_write(&self, function: &SqlFunction) -> bool {
-        self.reaches_write(summarize(&function.syntax).collect())
+        self.reaches(summarize(&function.syntax).collect(), has_writes)
     }
 
     /// Whether `statement` can write.
     pub fn can_statement_write(&self, statement: &SqlStatement) -> bool {
         match &statement.0 {
             TopLevelSyntax::Query(program) | TopLevelSyntax::Do(program) => {
-                self.reaches_write(vec![&program.summary])
+                self.reaches(vec![&program.summary], has_writes)
             }
             _ => true,
+        }
+    }
+
+    /// Whether `statement` can take or release a lock other than by writing.
+    pub fn can_statement_lock(&self, statement: &SqlStatement) -> bool {
+        match &statement.0 {
+            TopLevelSyntax::Query(program) | TopLevelSyntax::Do(program) => {
+                self.reaches(vec![&program.summary], has_locks)
+            }
+            _ => false,
         }
     }
 
@@ -58,12 +76,16 @@ impl SqlCatalog {
             })
     }
 
-    /// Whether the code in `pending` or a function that it calls can write. Follows calls by name
-    /// alone, to every overload in every schema, so it never misses a write.
-    fn reaches_write<'a>(&'a self, mut pending: Vec<&'a SyntaxSummary>) -> bool {
+    /// Whether the code in `pending` or a function that it calls passes `test`. Follows calls by
+    /// name alone, to every overload in every schema, so it never misses one.
+    fn reaches<'a>(
+        &'a self,
+        mut pending: Vec<&'a SyntaxSummary>,
+        test: fn(&SyntaxSummary) -> bool,
+    ) -> bool {
         let mut seen = BTreeSet::new();
         while let Some(summary) = pending.pop() {
-            if summary.has_writes || summary.calls.iter().any(builtins::is_writing) {
+            if test(summary) {
                 return true;
             }
             if self.has_listeners && summary.calls.iter().any(|call| call.name == "pg_notify") {

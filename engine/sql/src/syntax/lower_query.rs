@@ -164,12 +164,11 @@ impl TreeLowering<'_> {
             }
             Some(_) => refuse!("LIMIT with a comma", "Use LIMIT ... OFFSET."),
         }
-        // The lock strength, `NOWAIT` and `SKIP LOCKED` are ignored: writes run serially, so no row
-        // is ever locked by another transaction.
-        lowered.locks =
-            self.lower_all(locks, |this, ast::LockClause { lock_type: _, of, nonblock: _ }| {
-                of.as_ref().map(|table| this.lower_column(table)).transpose()
-            })?;
+        for clause in locks {
+            let name = clause.of.as_ref().map(|table| self.lower_name(table)).transpose()?;
+            lowered.locks.push(super::locking::LockingClause::lower(clause, name));
+            self.summary.has_locks = true;
+        }
         self.windows = outer_windows;
         let has_tail = order_by.is_some() || limit_clause.is_some();
         if matches!(lowered.body, QueryBody::Modify(_)) && (has_tail || !locks.is_empty()) {

@@ -8,6 +8,7 @@ mod enclose;
 pub(crate) mod facts;
 mod firing;
 pub(crate) mod jobs;
+pub(crate) mod locking;
 mod lower_call;
 mod lower_expr;
 mod lower_grouping;

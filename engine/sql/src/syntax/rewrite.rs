@@ -14,7 +14,6 @@ pub(crate) const VARIADIC_ARGUMENT: &str = "variadic argument";
 pub(crate) const ALL_FIELDS: &str = "all fields";
 /// Precedes the source of an expression in the target list of `ON CONFLICT`.
 pub(crate) const KEY_EXPRESSION: &str = "key expression ";
-const LOCK_STRENGTHS: [&str; 4] = ["for update", "for share", "for no key update", "for key share"];
 
 /// The source of `tokens`, without comments.
 pub(super) fn write_tokens(tokens: &[TokenWithSpan]) -> String {
@@ -58,7 +57,7 @@ pub(super) fn rewrite_query(tokens: &[TokenWithSpan]) -> Vec<TokenWithSpan> {
         let is_word = matches!(next.token, Token::Word(_));
         let follows_period = output.last().is_some_and(|last| last.token == Token::Period);
         if is_word && !follows_period {
-            if let Some(lock) = read_lock(&mut cursor) {
+            if let Some(lock) = super::locking::read_locking_clause(&mut cursor) {
                 locks.push((depth, lock));
                 continue;
             }
@@ -125,19 +124,6 @@ pub(super) fn rewrite_set_constraints(
 
 fn append(output: &mut Vec<TokenWithSpan>, tokens: Vec<Token>, span: Span) {
     output.extend(tokens.into_iter().map(|token| TokenWithSpan::new(token, span)));
-}
-
-/// Reads a locking clause, and returns one plain `FOR UPDATE` for each of its tables. The strength
-/// and options are dropped, because no lock ever waits.
-fn read_lock(cursor: &mut TokenCursor<'_>) -> Option<Vec<Token>> {
-    cursor.eat_any(&LOCK_STRENGTHS)?;
-    let (words, mut tokens) = (["FOR", "UPDATE", "OF"].map(Token::make_keyword), Vec::new());
-    while cursor.eat(if tokens.is_empty() { "of" } else { "," }) {
-        tokens.extend(words.iter().chain([cursor.peek()]).cloned());
-        cursor.advance();
-    }
-    cursor.eat_any(&["nowait", "skip locked"]);
-    Some(if tokens.is_empty() { words[..2].to_vec() } else { tokens })
 }
 
 /// Consumes `VARIADIC` or an `ON CONFLICT` target, and returns the tokens that replace

@@ -253,6 +253,7 @@ pub(crate) fn starts_query(cursor: &TokenCursor<'_>) -> bool {
         "refresh",
         "notify",
         "set constraints",
+        "lock",
         "(",
     ]
     .iter()
@@ -276,6 +277,9 @@ pub(crate) fn parse_query(
         tokens = super::session_commands::rewrite_notify(cursor)?;
     } else if cursor.is_at("set constraints") {
         tokens = super::rewrite::rewrite_set_constraints(cursor)?;
+    } else if cursor.is_at("lock") {
+        summary.has_locks = true;
+        tokens = super::locking::rewrite_lock(cursor)?;
     }
     check_chain_length(&tokens)?;
     tokens = super::normalize::normalize_clauses(&tokens)?;

@@ -40,6 +40,8 @@ pub(crate) struct SyntaxSummary {
     pub(crate) facts: Option<Box<super::facts::CodeFacts>>,
     pub(crate) calls: BTreeSet<QualifiedName>,
     pub(crate) has_writes: bool,
+    /// Whether it has `LOCK` or a locking clause.
+    pub(crate) has_locks: bool,
     /// The tables, views and CTEs that the SQL names.
     pub(crate) relations: BTreeSet<QualifiedName>,
     /// The relations that follow `ONLY`, and where they do.
@@ -175,8 +177,7 @@ pub(crate) struct QuerySyntax {
     /// Whether the limit also keeps the rows that sort equal to its last one.
     pub(crate) has_ties: bool,
     pub(crate) offset: Option<SyntaxExpr>,
-    /// The tables of `FOR UPDATE OF`. `None` stands for all.
-    pub(crate) locks: Vec<Option<String>>,
+    pub(crate) locks: Vec<super::locking::LockingClause>,
 }
 
 impl From<QueryBody> for QuerySyntax {

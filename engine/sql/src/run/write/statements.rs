@@ -15,6 +15,9 @@ use crate::{
     TableField,
 };
 
+/// Starts the name of a generated trigger that enforces an exclusion or unique constraint.
+const CONSTRAINT_TRIGGER_PREFIX: char = '!';
+
 /// PostgreSQL enforces foreign keys by triggers with this prefix, and fires triggers in name order.
 const KEY_TRIGGER_PREFIX: &str = "RI_ConstraintTrigger";
 
@@ -266,7 +269,11 @@ impl SqlSession<'_> {
             self.deferred_triggers.push((change.clone(), at));
             return Ok(());
         }
-        self.fire_trigger(trigger, change, SqlValue::Null).map(drop)
+        let constraint = trigger.syntax.name.strip_prefix(CONSTRAINT_TRIGGER_PREFIX);
+        self.host.set_searched_constraint(constraint);
+        let fired = self.fire_trigger(trigger, change, SqlValue::Null);
+        self.host.set_searched_constraint(None);
+        fired.map(drop)
     }
 
     /// Fires the deferred triggers, including those that they queue.

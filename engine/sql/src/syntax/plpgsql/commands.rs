@@ -34,7 +34,10 @@ impl ProgramParser<'_> {
     /// Reads a SQL statement, and extracts its `INTO variables` clause, which can be anywhere in
     /// it.
     pub(super) fn read_sql(&mut self) -> SqlResult<StatementKind> {
-        if ["call", "refresh", "notify", "set constraints"].iter().any(|it| self.cursor.is_at(it)) {
+        if ["call", "lock", "refresh", "notify", "set constraints"]
+            .iter()
+            .any(|it| self.cursor.is_at(it))
+        {
             return self.read_query(&[]).map(StatementKind::Utility);
         }
         let (mut tokens, mut into, mut is_strict) = (Vec::new(), Vec::new(), false);
@@ -130,6 +133,7 @@ impl ProgramParser<'_> {
             Some("set local" | "set") => ahead
                 .read_list(".", TokenCursor::read_name)
                 .is_ok_and(|name| crate::is_tuning_setting(&name.join("."))),
+            Some("lock") => self.is_delegated,
             other => other.is_some(),
         };
         if is_no_op {

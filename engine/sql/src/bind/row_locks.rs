@@ -1,0 +1,54 @@
+//! Binds locking clauses, such as `FOR UPDATE`, as volatile calls.
+//!
+//! Only the rows that a query returns may be locked. Without a sort, the calls are its last filter.
+//! With one, they are hidden outputs, which the sort computes for the rows that a limit keeps.
+//! `SKIP LOCKED` also filters by a probe, so that the sort can still drop other rows early.
+
+use super::{NameScope, QueryBinder};
+use crate::builtins::locks::{LOCK_ROW, PROBE_ROW};
+use crate::plan::BoundExpr;
+use crate::syntax::locking::LockingClause;
+use crate::{LockPolicy, SqlResult, SqlType, SqlValue};
+
+/// The calls for the tables of one `SELECT`.
+#[derive(Default)]
+pub(super) struct RowLockCalls {
+    pub(super) probes: Vec<BoundExpr>,
+    pub(super) locks: Vec<BoundExpr>,
+}
+
+impl QueryBinder<'_> {
+    /// Combines the clauses that cover `relation` into one for all of its tables. The strongest
+    /// mode applies, and `NOWAIT` precedes `SKIP LOCKED`.
+    pub(super) fn find_locking_clause(&self, relation: &str) -> Option<LockingClause> {
+        let clauses =
+            self.locks.iter().filter(|it| it.table.as_deref().is_none_or(|name| name == relation));
+        let mode = clauses.clone().map(|clause| clause.mode).max()?;
+        let policy = [LockPolicy::NoWait, LockPolicy::SkipLocked]
+            .into_iter()
+            .find(|policy| clauses.clone().any(|clause| clause.policy == *policy));
+        Some(LockingClause { table: None, mode, policy: policy.unwrap_or(LockPolicy::Wait) })
+    }
+
+    pub(super) fn bind_row_locks(&mut self, scope: &NameScope) -> SqlResult<RowLockCalls> {
+        let text = |value: &str| BoundExpr::constant(SqlValue::text(value), SqlType::Text);
+        let number = |value: i64| BoundExpr::constant(SqlValue::Int(value), SqlType::Int4);
+        let mut calls = RowLockCalls::default();
+        for relation in &scope.relations {
+            let Some(clause) = self.find_locking_clause(&relation.name) else { continue };
+            let Some(table) = relation.table.as_ref().filter(|it| !it.is_system) else { continue };
+            let mut arguments = vec![
+                text(&table.definition.schema),
+                text(&table.definition.name),
+                BoundExpr::slot(relation.marker, SqlType::Text),
+                number(clause.mode as i64),
+            ];
+            if clause.policy == LockPolicy::SkipLocked {
+                calls.probes.push(self.call_built_in(PROBE_ROW, arguments.clone())?);
+            }
+            arguments.push(number(clause.policy as i64));
+            calls.locks.push(self.call_built_in(LOCK_ROW, arguments)?);
+        }
+        Ok(calls)
+    }
+}

@@ -1,0 +1,155 @@
+//! The functions of advisory locks, and the internal ones behind `FOR UPDATE` and `LOCK`. Those
+//! receive a mode and a policy as their discriminants.
+
+use super::{CallContext, FunctionBody, FunctionRegistry};
+use crate::LockMode::{Exclusive, Share};
+use crate::LockScope::{Session, Transaction};
+use crate::syntax::tree::QualifiedName;
+use crate::{
+    AdvisoryKey, LockCall, LockMode, LockPolicy, LockScope, SqlResult, SqlValue, sqlstate,
+};
+
+/// SQL cannot name these two, so it can lock only the rows that its policies let it update.
+pub(crate) const LOCK_ROW: &str = "pg_catalog.lock_row";
+pub(crate) const PROBE_ROW: &str = "pg_catalog.probe_row";
+pub(crate) const LOCK_TABLE: &str = "aerodb_guards.lock_table";
+
+/// The steps that one call of the host costs.
+const LOCK_STEPS: usize = 4;
+
+/// Whether the function `name` takes or releases an advisory lock.
+pub(crate) fn is_advisory(name: &QualifiedName) -> bool {
+    ["pg_advisory_", "pg_try_advisory_"].iter().any(|prefix| name.name.starts_with(prefix))
+}
+
+fn call_host(context: &mut CallContext<'_, '_>, call: LockCall<'_>) -> SqlResult<bool> {
+    context.spend(LOCK_STEPS)?;
+    context.session.host.lock(call)
+}
+
+fn read_option<T: Copy>(options: &[T], position: &SqlValue) -> SqlResult<T> {
+    let found = usize::try_from(position.int()).ok().and_then(|at| options.get(at));
+    found.copied().ok_or_else(|| error!(sqlstate::INVALID_PARAMETER_VALUE, "invalid lock option"))
+}
+
+fn read_key(arguments: &[SqlValue]) -> AdvisoryKey {
+    let first = arguments[0].int();
+    match arguments.get(1) {
+        Some(second) => {
+            AdvisoryKey { value: (first << 32) | (second.int() & 0xffff_ffff), is_pair: true }
+        }
+        None => AdvisoryKey { value: first, is_pair: false },
+    }
+}
+
+fn lock_key(
+    context: &mut CallContext<'_, '_>,
+    arguments: &[SqlValue],
+    mode: LockMode,
+    scope: LockScope,
+) -> SqlResult<SqlValue> {
+    call_host(context, LockCall::Advisory(read_key(arguments), mode, scope, LockPolicy::Wait))?;
+    Ok(SqlValue::Null)
+}
+
+fn try_key(
+    context: &mut CallContext<'_, '_>,
+    arguments: &[SqlValue],
+    mode: LockMode,
+    scope: LockScope,
+) -> SqlResult<SqlValue> {
+    let call = LockCall::Advisory(read_key(arguments), mode, scope, LockPolicy::NoWait);
+    call_host(context, call).map(SqlValue::Bool)
+}
+
+fn unlock_key(
+    context: &mut CallContext<'_, '_>,
+    arguments: &[SqlValue],
+    mode: LockMode,
+) -> SqlResult<SqlValue> {
+    let was_held = call_host(context, LockCall::Unlock(read_key(arguments), mode))?;
+    if !was_held {
+        let message = format!("you don't own a lock of type {mode:?}Lock");
+        context.session.host.report_notice("warning", &message);
+    }
+    Ok(SqlValue::Bool(was_held))
+}
+
+/// Takes the schema, the table, the row's key, the mode and, unless it only probes, the policy.
+fn lock_row(context: &mut CallContext<'_, '_>, arguments: &[SqlValue]) -> SqlResult<SqlValue> {
+    // The key is null if an outer join has found no row.
+    if arguments.iter().any(SqlValue::is_null) {
+        return Ok(SqlValue::Bool(true));
+    }
+    let catalog = context.session.catalog;
+    let name = arguments[1].str();
+    // A temporary table is not in the catalog, and no other transaction can see it.
+    let Some(table) = catalog.table(arguments[0].str(), name) else {
+        return Ok(SqlValue::Bool(true));
+    };
+    let key = arguments[2].str();
+    let mode = read_option(&LockMode::ALL, &arguments[3])?;
+    let Some(policy) = arguments.get(4) else {
+        return call_host(context, LockCall::ProbeRow(table, key, mode)).map(SqlValue::Bool);
+    };
+    let policy = read_option(&LockPolicy::ALL, policy)?;
+    if !call_host(context, LockCall::Row(table, key, mode, policy))? {
+        bail!(sqlstate::LOCK_NOT_AVAILABLE, "could not obtain lock on row in relation \"{name}\"");
+    }
+    Ok(SqlValue::Bool(true))
+}
+
+/// Takes the schema or an empty string, the table, the mode and the policy.
+fn lock_table(context: &mut CallContext<'_, '_>, arguments: &[SqlValue]) -> SqlResult<SqlValue> {
+    let schema = Some(arguments[0].str().to_owned()).filter(|schema| !schema.is_empty());
+    let name = QualifiedName { schema, name: arguments[1].str().to_owned() };
+    let mode = read_option(&LockMode::ALL, &arguments[2])?;
+    let policy = read_option(&[LockPolicy::Wait, LockPolicy::NoWait], &arguments[3])?;
+    let catalog = context.session.catalog;
+    if catalog.find_temporary(&context.session.temporary.list(), &name, context.path).is_some() {
+        return Ok(SqlValue::Null);
+    }
+    let table = match catalog.find_table(&name, context.path) {
+        Ok(table) => table,
+        // Without a transaction that stays open, the call is serializable anyway.
+        Err(_) if !context.session.host.is_interactive() => return Ok(SqlValue::Null),
+        Err(_) if catalog.find_view(&name, context.path).is_some() => {
+            refuse!("locking a view", "Lock its tables.")
+        }
+        Err(error) => return Err(error),
+    };
+    if !call_host(context, LockCall::Table(table, mode, policy))? {
+        bail!(sqlstate::LOCK_NOT_AVAILABLE, "could not obtain lock on relation \"{name}\"");
+    }
+    Ok(SqlValue::Null)
+}
+
+pub(super) fn register(r: &mut FunctionRegistry) {
+    const VOID: &str = "int8 -> void; int4, int4 -> void";
+    const BOOL: &str = "int8 -> bool; int4, int4 -> bool";
+    r.add_volatile("pg_advisory_lock", VOID, |c, a| lock_key(c, a, Exclusive, Session));
+    r.add_volatile("pg_advisory_lock_shared", VOID, |c, a| lock_key(c, a, Share, Session));
+    r.add_volatile("pg_advisory_xact_lock", VOID, |c, a| lock_key(c, a, Exclusive, Transaction));
+    r.add_volatile("pg_advisory_xact_lock_shared", VOID, |c, a| lock_key(c, a, Share, Transaction));
+    r.add_volatile("pg_try_advisory_lock", BOOL, |c, a| try_key(c, a, Exclusive, Session));
+    r.add_volatile("pg_try_advisory_lock_shared", BOOL, |c, a| try_key(c, a, Share, Session));
+    r.add_volatile("pg_try_advisory_xact_lock", BOOL, |c, a| try_key(c, a, Exclusive, Transaction));
+    r.add_volatile("pg_try_advisory_xact_lock_shared", BOOL, |c, a| {
+        try_key(c, a, Share, Transaction)
+    });
+    r.add_volatile("pg_advisory_unlock", BOOL, |c, a| unlock_key(c, a, Exclusive));
+    r.add_volatile("pg_advisory_unlock_shared", BOOL, |c, a| unlock_key(c, a, Share));
+    r.add_volatile("pg_advisory_unlock_all", "-> void", |c, _| {
+        call_host(c, LockCall::UnlockAll).map(|_| SqlValue::Null)
+    });
+    r.add_volatile(LOCK_TABLE, "text, text, int4, int4 -> void", lock_table);
+    for (name, signature) in [
+        (PROBE_ROW, "text, text, text, int4 -> bool"),
+        (LOCK_ROW, "text, text, text, int4, int4 -> bool"),
+    ] {
+        r.register(name, signature, FunctionBody::Scalar(lock_row), |function| {
+            function.is_volatile = true;
+            function.is_strict = false;
+        });
+    }
+}

@@ -9,17 +9,21 @@
 //!    time, and are committed as one command.
 //!
 //! A run has one or more [steps](open_run). If these change [definitions], the run also has a
-//! [catalog](staged_catalog) to commit.
+//! [catalog](staged_catalog) to commit. An [interactive] transaction is a run that takes locks.
 //!
 //! After a conflict, the run can be retried under a *hold* ([`WriteHold`]), which makes conflicting
 //! writes wait. A run stores nothing, so it can be dropped at any time. The proposer in `raft`
 //! schedules the runs.
 
 mod builds;
+mod commit;
 mod definitions;
+mod interactive;
+mod interactive_steps;
 mod journal;
 mod open_run;
 mod read_set;
+mod savepoints;
 mod staged_catalog;
 
 use std::collections::BTreeSet;
@@ -33,11 +37,13 @@ use proto::command::Op;
 use proto::{Command, Effect, Outcome, Refusal, outcome};
 
 use super::error::DecideError;
+use super::locks::CommandLocks;
 use super::overlay::{Overlay, StagedWrites};
 use super::sql::SqlState;
 use super::writer::{CommitStamp, OverlayWriter};
 use super::{
-    CommandVerdict, Decider, OperationDecision, audit, idempotency, quota, refusal, without_bodies,
+    CommandDeferral, CommandVerdict, Decider, OperationDecision, audit, idempotency, quota,
+    refusal, without_bodies,
 };
 use crate::base::limits::Limits;
 use crate::base::work::WorkMeter;
@@ -47,6 +53,8 @@ use crate::engine::Engine;
 use crate::query::sql::WRITE_RESULT_BYTES_MAX;
 use crate::query::view::StateView;
 use crate::storage::error::Error;
+pub use commit::PreparedCommit;
+pub use interactive::{OpenTransaction, StepProgress, TransactionOptions};
 pub use journal::WriteHold;
 pub(super) use journal::WriteJournal;
 pub use open_run::CatalogPreview;
@@ -95,6 +103,7 @@ struct StagedRun {
     stamp: CommitStamp,
     writes: StagedWrites,
     sql: SqlState,
+    locks: CommandLocks,
     /// Set if the run has changed definitions, or created or extended a system collection.
     catalog: Option<StagedCatalog>,
     result: outcome::Result,
@@ -203,7 +212,7 @@ impl Decider {
         (command, principal): (&Command, Option<&Principal>),
         run: DetachedRun,
         time_ms: u64,
-    ) -> Result<Result<CommandVerdict, WriteHold>, Error> {
+    ) -> Result<Result<CommandVerdict, CommandDeferral>, Error> {
         let journal = self.journal.take();
         if idempotency_key.is_some()
             && run.has_large_result()
@@ -221,18 +230,20 @@ impl Decider {
             }
             RunResult::Read(outcome) => return Ok(Ok(self.respond_as_read(outcome))),
             RunResult::Staged(run) => {
-                let Some(journal) = journal else { return Ok(Err(WriteHold::All)) };
+                let Some(journal) = journal else {
+                    return Ok(Err(CommandDeferral::Conflict(WriteHold::All)));
+                };
                 let hold = journal.find_conflicts(&run.reads, run.stamp.revision)?;
                 if hold != WriteHold::Nothing {
-                    return Ok(Err(hold));
+                    return Ok(Err(CommandDeferral::Conflict(hold)));
                 }
                 self.stage_run((command, principal), *run, time_ms)
             }
         };
         match decided {
-            Ok(decision) => {
-                Ok(Ok(self.accept_decision(number, idempotency_key, decision, time_ms)))
-            }
+            Ok(decision) => Ok(self.admit(command, &decision).unwrap_or_else(|| {
+                Ok(self.accept_decision(number, idempotency_key, decision, time_ms))
+            })),
             Err(DecideError::Refused(refused)) => Ok(Ok(self.refuse(refused))),
             Err(DecideError::Failed(error)) => Err(error),
         }
@@ -263,6 +274,10 @@ impl Decider {
         let overlay = &mut *writer.overlay;
         overlay.sql.adopt(run.sql);
         overlay.adopt_staged(run.writes, run.stamp, stamp)?;
+        if !run.locks.is_transaction() {
+            overlay.request_staged_locks();
+        }
+        overlay.locks.adopt(run.locks);
         // Give the documents in the response their final revision and time too.
         let mut result = run.result;
         for (collection, document) in proto::documents_of(&mut result) {

@@ -97,5 +97,16 @@ pub(super) fn document_not_found(collection: &str, id: &str) -> Refusal {
 /// The refusal of a commit whose transaction this leader does not have.
 pub(super) fn refuse_lost_transaction() -> Refusal {
     let message = "the transaction is no longer open on the leader and was rolled back: retry it";
-    to_refusal(&SqlError::new(sqlstate::SERIALIZATION_FAILURE, message))
+    refuse_with_sqlstate(sqlstate::SERIALIZATION_FAILURE, message)
+}
+
+/// The serialization failure for another transaction's `change`.
+pub(super) fn refuse_concurrent(change: &str) -> Refusal {
+    let message = format!("could not serialize access due to concurrent {change}");
+    refuse_with_sqlstate(sqlstate::SERIALIZATION_FAILURE, message)
+}
+
+pub(super) fn refuse_with_sqlstate(code: &str, message: impl Into<String>) -> Refusal {
+    let message: String = message.into();
+    to_refusal(&SqlError::new(code, message))
 }

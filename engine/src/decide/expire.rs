@@ -1,7 +1,7 @@
 //! Deletes expired documents. These are ordinary deletes that the leader proposes (A5) and decides
 //! by its own clock.
 //!
-//! A reference or a trigger can prevent a deletion. That does not block the others, because each
+//! A reference, trigger or lock can prevent a deletion. That does not block others, because each
 //! document is decided separately. The outcome lists the kept documents, so that the leader does
 //! not propose them again immediately.
 
@@ -59,7 +59,7 @@ pub(super) fn expire(
         if index.expires_ms(&parse_stored(&document)?).is_none_or(|end_ms| end_ms > now_ms) {
             continue;
         }
-        if !is_referred_to && !target.may_run_sql {
+        if !is_referred_to && !target.may_run_sql && !writer.overlay.locks.is_tracked() {
             writer.delete_existing(target, &candidate.id, Some(document))?;
             continue;
         }
@@ -97,6 +97,7 @@ fn delete_with_cascades(
     document: DocumentRecord,
 ) -> Result<Result<(), proto::Refusal>, DecideError> {
     writer.overlay.set_savepoint();
+    let earlier_locks = writer.overlay.locks.count_requests();
     let deleted = writer.delete_existing(target, id, Some(document)).and_then(|is_removed| {
         if is_removed {
             reference_checks.apply_deletion_rules(writer, vec![(target.id, id.to_owned())])?;
@@ -105,6 +106,14 @@ fn delete_with_cascades(
         writer.check_deferred_constraints()?;
         Ok(is_removed)
     });
+    let deleted = match deleted {
+        Ok(_) | Err(DecideError::Refused(_))
+            if writer.overlay.locks.withdraw_if_blocked(earlier_locks) =>
+        {
+            Err(refusal("conflict", "an open transaction has locked the document").into())
+        }
+        unblocked => unblocked,
+    };
     match deleted {
         Ok(true) => Ok(Ok(())),
         // The trigger's own writes are kept.

@@ -38,6 +38,7 @@ mod index_entries;
 mod index_rebuilds;
 mod indexes;
 mod levels;
+mod locks;
 mod migration;
 mod numbers;
 mod overlay;
@@ -84,9 +85,13 @@ use crate::catalog::credential::Principal;
 use crate::engine::Engine;
 use crate::storage::error::Error;
 use detached::WriteJournal;
-pub use detached::{CatalogPreview, DetachedRun, WriteHold};
+pub use detached::{
+    CatalogPreview, DetachedRun, OpenTransaction, PreparedCommit, StepProgress, TransactionOptions,
+    WriteHold,
+};
 use error::DecideError;
 use guard::PolicyGuard;
+pub use locks::{LockTable, LockWait};
 pub use numbers::{
     NUMBER_MAX, is_placeholder_id, read_last_id, take_ids, take_ids_before, taken_ids,
 };
@@ -141,6 +146,8 @@ pub struct Decider {
     journal: Option<Box<WriteJournal>>,
     /// The `seq` of the log entry that contains a large write, until that entry is applied.
     large_seq: Option<u64>,
+    /// Set if the current command has waited for a lock before.
+    lock_wait: Option<LockWait>,
 }
 
 /// The entry under construction.
@@ -199,6 +206,7 @@ impl Decider {
             limits: Arc::new(engine.limits().clone()),
             journal: None,
             large_seq: None,
+            lock_wait: None,
             engine,
         }
     }
@@ -251,7 +259,7 @@ impl Decider {
         command: &Command,
         now_ms: u64,
     ) -> Result<CommandVerdict, Error> {
-        let verdict = self.try_decide((number, command), now_ms, WorkGrant::Whole, &mut None)?;
+        let verdict = self.decide_within(number, command, now_ms, WorkGrant::Whole)?.verdict;
         verdict.map_err(|_| Error::Inconsistent("a command was decided during a hold".into()))
     }
 
@@ -309,13 +317,21 @@ impl Decider {
         let may_defer = match grant {
             WorkGrant::Denied(reason) => return Ok(Ok(self.refuse(reason.to_refusal()))),
             WorkGrant::Detached(run) => {
-                let concluded = self.conclude_run(
+                return self.conclude_run(
                     (number, idempotency_key),
                     (command, principal),
                     run,
                     time_ms,
                 );
-                return Ok(concluded?.map_err(CommandDeferral::Conflict));
+            }
+            WorkGrant::Commit(commit) => {
+                return Ok(Ok(match self.stage_commit(command, principal, commit, time_ms) {
+                    Ok(decision) => {
+                        self.accept_decision(number, idempotency_key, decision, time_ms)
+                    }
+                    Err(DecideError::Refused(refusal)) => self.refuse(refusal),
+                    Err(DecideError::Failed(error)) => return Err(error),
+                }));
             }
             WorkGrant::Whole => false,
             WorkGrant::Minimal | WorkGrant::Small | WorkGrant::Large => true,
@@ -330,13 +346,19 @@ impl Decider {
         if !is_deferred {
             self.report_sql(command, principal, &meter);
         }
+        // As in PostgreSQL, a connection waits for the transaction that may be causing its error.
+        let needs_transaction = locks::is_autocommit(command)
+            && (is_deferred || (decided.is_err() && self.overlay.locks.withdraw_if_blocked(0)));
         let deferral = match decided {
             Err(DecideError::Failed(error)) => return Err(error),
+            _ if needs_transaction => return Ok(Ok(self.refuse(locks::require_transaction()))),
             _ if is_deferred => work_shares::defer_expensive(command, principal),
             Err(DecideError::Refused(refusal)) => return Ok(Ok(self.refuse(refusal))),
             Ok(decision) if self.is_held(command, &decision) => CommandDeferral::Held,
             Ok(decision) => {
-                return Ok(Ok(self.accept_decision(number, idempotency_key, decision, time_ms)));
+                return Ok(self.admit(command, &decision).unwrap_or_else(|| {
+                    Ok(self.accept_decision(number, idempotency_key, decision, time_ms))
+                }));
             }
         };
         self.overlay.discard();
@@ -600,6 +622,7 @@ impl Decider {
     /// Removes the entries up to `seq` from the overlay, because the state now contains them.
     pub fn applied(&mut self, seq: u64) {
         self.overlay.prune(seq);
+        self.locks().record_applied(self.engine.meta().revision);
         if self.large_seq.take_if(|large| *large <= seq).is_some() {
             self.overlay.shrink();
         }

@@ -15,6 +15,7 @@ use super::refusal;
 use super::stored::parse_members;
 use super::target::TargetCollection;
 use super::writer::OverlayWriter;
+use crate::base::hash_maps::DocKey;
 use crate::catalog::credential::AccessOperation;
 use crate::catalog::is_system;
 use crate::document::ids::{INTEGER_ID_DIGITS, format_integer_id, parse_integer_id};
@@ -33,7 +34,7 @@ const SKIPS_PER_STRIDE: u64 = 8;
 /// The largest integer that JavaScript represents safely.
 pub const NUMBER_MAX: u64 = (1 << 53) - 1;
 /// The system collection of counters. A counter's document ID is the ID of its collection.
-const SEQUENCES: &str = "_sequences";
+pub(super) const SEQUENCES: &str = "_sequences";
 const LAST: &str = "last";
 
 /// The system collection that holds the last integer id of each collection.
@@ -128,25 +129,70 @@ impl OverlayWriter<'_> {
 
     /// Takes the next integer ID of a collection.
     pub(super) fn take_number(&mut self, target: &TargetCollection) -> Result<u64, DecideError> {
-        let (mut next, mut skips) = (self.last_number(target)? + 1, 0);
-        // Skip IDs that a user has inserted explicitly. A failed command rolls the counter back, so
-        // every later insert would otherwise collide with the same ID.
-        while target.may_run_sql
-            && self.overlay.document(target.id, &format_counter_id(next))?.is_some()
-        {
+        let mut next = self.last_number(target)?;
+        let mut skips = 0;
+        loop {
+            next = self.advance_counter(target, next, 1 + skips / SKIPS_PER_STRIDE)?;
+            // Skip IDs that a user has inserted explicitly. A failed command rolls the counter
+            // back, so every later insert would otherwise collide with the same ID.
+            if !target.may_run_sql
+                || self.overlay.document(target.id, &format_counter_id(next))?.is_none()
+            {
+                self.raise_last_number(target, next)?;
+                return Ok(next);
+            }
             self.meter.spend(SKIP_STEPS)?;
             skips += 1;
-            next += 1 + skips / SKIPS_PER_STRIDE;
         }
-        if next > NUMBER_MAX {
-            return Err(refusal(
-                "too_large",
-                format!("collection {:?} has run out of integer IDs", target.name),
-            )
-            .into());
+    }
+
+    /// The document of a collection's counter, if its values come from the epoch's allocator. The
+    /// ID of an uncommitted collection may yet be given to another one.
+    fn find_shared_counter(&self, target: &TargetCollection) -> Option<DocKey> {
+        if !self.overlay.locks.sequences.is_shared {
+            return None;
         }
-        self.set_last_number(target, next)?;
-        Ok(next)
+        let catalog = self.overlay.decided_catalog();
+        let sequences = catalog.get(SEQUENCES)?.id;
+        let id = catalog.by_id(target.id)?.id.to_string();
+        self.overlay.is_shared_sequence(sequences, &id).then_some((sequences, id))
+    }
+
+    /// The number that is `stride` above `last`, and above those that open transactions have taken.
+    fn advance_counter(
+        &mut self,
+        target: &TargetCollection,
+        last: u64,
+        stride: u64,
+    ) -> Result<u64, DecideError> {
+        let advance = |drawn: Option<i64>| {
+            let next = last.max(drawn.unwrap_or(0).cast_unsigned()) + stride;
+            (next <= NUMBER_MAX).then_some(next.cast_signed())
+        };
+        let next = match self.find_shared_counter(target) {
+            Some(key) => {
+                let stored = self.read_stored_number(target)?.cast_signed();
+                self.overlay.locks.draw(&key, Some(stored), advance)?
+            }
+            None => advance(None),
+        };
+        next.map(i64::cast_unsigned).ok_or_else(|| {
+            let detail = format!("collection {:?} has run out of integer IDs", target.name);
+            refusal("too_large", detail).into()
+        })
+    }
+
+    /// Records that the command uses `number`, which is above [`Self::last_number`].
+    fn raise_last_number(
+        &mut self,
+        target: &TargetCollection,
+        number: u64,
+    ) -> Result<(), DecideError> {
+        let Some(key) = self.find_shared_counter(target) else {
+            return self.set_last_number(target, number);
+        };
+        self.overlay.locks.use_sequence(&key, Some(number.cast_signed()));
+        Ok(())
     }
 
     /// Gives the next numbers to the `documents` with placeholder IDs. Returns `None` if there are
@@ -227,11 +273,17 @@ impl OverlayWriter<'_> {
             );
             return Err(DecideError::from(refusal("invalid_id", detail)).with_document_id(id));
         }
-        if number > NUMBER_MAX { Ok(()) } else { self.set_last_number(target, number) }
+        if number > NUMBER_MAX { Ok(()) } else { self.raise_last_number(target, number) }
     }
 
     /// The last integer ID that a collection has assigned, or 0.
     pub(super) fn last_number(&self, target: &TargetCollection) -> Result<u64, DecideError> {
+        let used = &self.overlay.locks.sequences.used;
+        let own = self.find_shared_counter(target).and_then(|key| *used.get(&key)?);
+        Ok(self.read_stored_number(target)?.max(own.unwrap_or(0).cast_unsigned()))
+    }
+
+    fn read_stored_number(&self, target: &TargetCollection) -> Result<u64, DecideError> {
         let Some(sequences) = self.overlay.catalog().get(SEQUENCES) else { return Ok(0) };
         let Some(document) = self.overlay.document(sequences.id, &target.id.to_string())? else {
             return Ok(0);

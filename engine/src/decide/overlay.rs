@@ -6,10 +6,12 @@
 //! [`Overlay::commit`] makes them *pending*, and [`Overlay::discard`] drops them.
 
 mod changed_keys;
+mod checkpoint;
 mod definitions;
 mod documents;
 pub(super) mod earlier_keys;
 mod effects;
+mod lock_targets;
 mod outcomes;
 mod pending_columns;
 mod transfer;
@@ -25,6 +27,7 @@ use prost::Message;
 use proto::{IdempotencyRecord, IndexChange};
 
 use super::detached::DetachedState;
+use super::locks::{CommandLocks, LockTable};
 use super::quota::{CollectionSizes, StagedVersions};
 use super::references::{self, PendingReferrers, ReferrerScan};
 use super::sessions::SessionCache;
@@ -41,6 +44,7 @@ use crate::storage::kv::KvSnapshot;
 use crate::storage::state::record::{self, DocumentRecord};
 use crate::storage::state::{INDEX, META, keys};
 use changed_keys::ChangedKeys;
+pub(super) use checkpoint::{CatalogSavepoint, OverlayCheckpoint};
 pub(super) use transfer::StagedWrites;
 pub(super) use write_log::OverlaySavepoint;
 use write_log::WriteLog;
@@ -69,6 +73,7 @@ pub(super) struct Overlay {
     log: WriteLog,
     changed_keys: RefCell<ChangedKeys>,
     pub(super) sql: SqlState,
+    pub(super) locks: CommandLocks,
     catalog: Arc<Catalog>,
     staged_catalog: Option<Catalog>,
     /// The bodies that pending documents had before the staged column changes.
@@ -105,6 +110,7 @@ pub(super) struct Overlay {
 }
 
 /// The latest version of a document written by unapplied commands.
+#[derive(Clone)]
 struct PendingDocument {
     seq: u64,
     /// The command's revision.
@@ -113,6 +119,7 @@ struct PendingDocument {
 }
 
 /// A document that the command being decided writes.
+#[derive(Clone)]
 struct StagedDocument {
     /// The document before the command.
     base: Option<DocumentRecord>,
@@ -151,6 +158,7 @@ impl Overlay {
             log: WriteLog::default(),
             changed_keys: RefCell::default(),
             sql: SqlState::default(),
+            locks: CommandLocks::new(LockTable::new(meta.revision)),
             next_collection_id,
             decided_collection_id: next_collection_id,
             is_bootstrapped: !catalog.is_empty(),

@@ -155,6 +155,7 @@ impl ReferenceChecks {
         check_not_restoring(writer.overlay, collection)?;
         let is_found = exists(writer.overlay, collection, id)?;
         if is_found {
+            writer.overlay.request_key_share(collection, id);
             self.existing_targets.insert(key);
         }
         Ok(is_found)

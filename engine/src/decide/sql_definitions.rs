@@ -285,10 +285,12 @@ fn replace_definitions(
         definitions.sequences.iter().map(|it| format!("{}.{}", it.schema, it.name)).collect()
     };
     // Delete the last values of dropped sequences, so that a new one with the same name starts
-    // over.
-    for id in list_names(&current).difference(&list_names(definitions)) {
-        if let Some(existing) = overlay.document(record.id, id)? {
-            overlay.stage_document(record.id, id, Some(existing), None);
+    // over. Staging a missing document has no effect, except that it resets the allocator.
+    let before = list_names(&current);
+    for id in before.symmetric_difference(&list_names(definitions)) {
+        let existing = overlay.document(record.id, id)?;
+        if before.contains(id) || (existing.is_none() && overlay.locks.is_transaction()) {
+            overlay.stage_document(record.id, id, existing, None);
         }
     }
     let sql_definitions = Some(Box::new(definitions.clone()));

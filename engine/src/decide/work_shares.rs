@@ -10,9 +10,11 @@
 
 use aerodb_proto::command::Op;
 use aerodb_proto::{self as proto, Command, Refusal};
+use aerodb_sql::sqlstate;
 
-use super::detached::{DetachedRun, WriteHold, can_detach, may_write_large};
-use super::error::DecideError;
+use super::detached::{DetachedRun, PreparedCommit, WriteHold, can_detach, may_write_large};
+use super::error::{DecideError, refuse_with_sqlstate};
+use super::locks::LockWait;
 use super::{CommandNumber, CommandVerdict, Decider, OperationDecision, caller, refusal, sql};
 use crate::catalog::credential::Principal;
 use crate::catalog::sql::SQL_ERROR;
@@ -37,6 +39,8 @@ pub enum WorkGrant {
     Whole,
     /// The command has run on the worker, and only has to be validated.
     Detached(DetachedRun),
+    /// The command commits this interactive transaction. It is never deferred.
+    Commit(PreparedCommit),
     /// Nothing: the command is refused with `rate_limited`, unless it was decided before.
     Denied(DenialReason),
 }
@@ -53,6 +57,8 @@ pub enum DenialReason {
     Conflicts,
     /// Its run exceeded the time limit.
     TooSlow,
+    /// It has waited too long for a lock of a connection.
+    LockTimeout,
 }
 
 impl DenialReason {
@@ -72,6 +78,11 @@ impl DenialReason {
                  delete`",
                 0,
             ),
+            Self::LockTimeout => (
+                "a PostgreSQL connection holds a lock that this write needs, and nothing was \
+                 changed: retry later, or end its transaction",
+                0,
+            ),
             Self::TooSlow => (
                 "the transaction took too long, and nothing was changed: add an index, or write in \
                  batches with `aerodb update` or `aerodb delete`",
@@ -79,7 +90,11 @@ impl DenialReason {
             ),
         };
         let retry_after_ms = retry_after_ms.max(Self::RETRY_AFTER_MS_MIN);
-        Refusal { retry_after_ms, ..refusal("rate_limited", detail) }
+        let mut refused = Refusal { retry_after_ms, ..refusal("rate_limited", detail) };
+        if self == Self::LockTimeout {
+            refused.sql = refuse_with_sqlstate(sqlstate::LOCK_NOT_AVAILABLE, detail).sql;
+        }
+        refused
     }
 }
 
@@ -104,6 +119,8 @@ pub enum CommandDeferral {
     /// Its detached run conflicted with other writes. The hold describes the writes that must wait
     /// for a retry to succeed.
     Conflict(WriteHold),
+    /// It needs a lock that a connection holds. Pass the wait to [`Decider::resume_wait`].
+    Locked(LockWait),
 }
 
 /// The result of [`Decider::decide_within`].
@@ -121,7 +138,7 @@ impl WorkGrant {
             Self::Minimal => steps_max / MINIMAL_FRACTION,
             Self::Small => steps_max / SMALL_FRACTION,
             Self::Large => steps_max / LARGE_FRACTION,
-            Self::Whole | Self::Detached(_) | Self::Denied(_) => steps_max,
+            Self::Whole | Self::Detached(_) | Self::Commit(_) | Self::Denied(_) => steps_max,
         }
     }
 }
@@ -207,7 +224,9 @@ impl Decider {
         grant: WorkGrant,
     ) -> Result<SharedVerdict, Error> {
         let mut holder = None;
+        self.begin_locking(command);
         let verdict = self.try_decide((number, command), now_ms, grant, &mut holder)?;
+        self.end_locking(command, verdict.as_ref().ok());
         Ok(SharedVerdict { verdict, holder })
     }
 }

@@ -491,6 +491,7 @@ impl OverlayWriter<'_> {
 
     /// The effects of the staged documents, with the snapshot and the audit entries that they need.
     pub(super) fn collect_effects(&mut self) -> Result<Vec<Effect>, DecideError> {
+        self.stage_used_sequences()?;
         let mut effects = snapshots::before_large_change(self)?;
         effects.extend(audit::record_document_writes(self)?);
         effects.extend(self.overlay.staged_effects()?);

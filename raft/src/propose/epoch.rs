@@ -339,7 +339,7 @@ impl<'a> Epoch<'a> {
                 held.runs.kind = kind;
                 self.callers.defer(held);
             }
-            Err(CommandDeferral::Held) => self.blocked.push(held.task),
+            Err(CommandDeferral::Held | CommandDeferral::Locked(_)) => self.blocked.push(held.task),
         }
         Ok(())
     }
@@ -404,7 +404,9 @@ impl<'a> Epoch<'a> {
             }
             // The command must wait for the detached run in progress. `Conflict` does not occur
             // here, because only the result of a run can conflict.
-            Err(CommandDeferral::Held | CommandDeferral::Conflict(_)) => {
+            Err(
+                CommandDeferral::Held | CommandDeferral::Conflict(_) | CommandDeferral::Locked(_),
+            ) => {
                 self.blocked.push(task);
                 None
             }

@@ -12,7 +12,7 @@ use crate::decide::error::DecideError;
 use crate::decide::writer::OverlayWriter;
 
 /// What the definitions of a run leave besides its catalog.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct DefinitionSteps {
     /// The collections that the automatic snapshot must cover.
     pub(super) at_risk: BTreeSet<u32>,

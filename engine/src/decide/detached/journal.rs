@@ -51,8 +51,23 @@ pub(in crate::decide) struct WriteJournal {
 }
 
 impl WriteJournal {
-    pub(super) fn new(hold: WriteHold, filtered: Option<u32>) -> Self {
+    pub(in crate::decide) fn new(hold: WriteHold, filtered: Option<u32>) -> Self {
         Self { hold, keys: HashMap::new(), filtered, documents: Vec::new(), bytes: 0, barrier: 0 }
+    }
+
+    pub(super) fn hold(&self) -> &WriteHold {
+        &self.hold
+    }
+
+    /// Frees the keys of the revisions up to `revision`, which every reader has seen.
+    pub(in crate::decide) fn forget_until(&mut self, revision: u64) {
+        self.keys.retain(|_, written| {
+            let count = written.partition_point(|(written_at, _)| *written_at <= revision);
+            for (_, key) in written.drain(..count) {
+                self.bytes -= RECORD_BYTES + key.len();
+            }
+            !written.is_empty()
+        });
     }
 
     /// Whether a command with these effects has to wait.
@@ -155,7 +170,8 @@ impl WriteJournal {
         }
         let mut collections = BTreeSet::new();
         for (space, written) in &self.keys {
-            let later = written.iter().filter(|(revision, _)| *revision >= first_revision);
+            let later =
+                written.iter().rev().take_while(|(revision, _)| *revision >= first_revision);
             let mut later: Vec<&[u8]> = later.map(|(_, key)| &key[..]).collect();
             later.sort_unstable();
             if !later.is_empty() && reads.intersects(*space, &later) {

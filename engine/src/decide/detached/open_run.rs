@@ -10,9 +10,10 @@ use std::sync::atomic::AtomicBool;
 
 use aerodb_proto::sql_transaction_step::Action;
 use aerodb_proto::{
-    ChangeCatalog, Command, Outcome, Refusal, SqlTransaction, SqlTransactionStep, outcome,
+    ChangeCatalog, Command, Outcome, Refusal, SqlTransaction, SqlTransactionStep, SystemWrite,
+    outcome,
 };
-use aerodb_sql::SqlLimits;
+use aerodb_sql::{SessionState, SqlLimits};
 
 use super::definitions::{self, DefinitionSteps};
 use super::staged_catalog::StagedCatalog;
@@ -24,6 +25,8 @@ use crate::base::work::WorkMeter;
 use crate::catalog::credential::Principal;
 use crate::catalog::policy::SettingScope;
 use crate::decide::error::DecideError;
+use crate::decide::locks::LockRole;
+use crate::decide::overlay::Overlay;
 use crate::decide::sql::StatementSteps;
 use crate::decide::writer::{CommitStamp, OverlayWriter};
 use crate::decide::{Decider, caller, refusal};
@@ -34,28 +37,30 @@ use crate::storage::error::Error;
 
 /// A run that has begun and not finished.
 pub(super) struct OpenRun {
-    context: StepContext,
-    statements: StatementSteps,
+    pub(super) context: StepContext,
+    pub(super) statements: StatementSteps,
+    /// What the statements of a connection leave for later ones, such as deferred triggers.
+    pub(super) connection: SessionState,
     /// Set by the first step that has definitions.
-    definitions: Option<DefinitionSteps>,
+    pub(super) definitions: Option<DefinitionSteps>,
     /// The ID of the first collection that the run creates.
-    first_collection_id: u32,
+    pub(super) first_collection_id: u32,
 }
 
 /// Where, when and as whom the steps run.
-struct StepContext {
-    decider: Decider,
-    view: Arc<StateView>,
+pub(super) struct StepContext {
+    pub(super) decider: Decider,
+    pub(super) view: Arc<StateView>,
     /// The provisional revision and time of all steps.
-    stamp: CommitStamp,
-    now_ms: u64,
+    pub(super) stamp: CommitStamp,
+    pub(super) now_ms: u64,
     caller: Option<aerodb_proto::Caller>,
     principal: Option<Principal>,
 }
 
 impl StepContext {
     /// Calls `run` with the work budget of one step.
-    fn write<T>(&mut self, run: impl FnOnce(&mut OverlayWriter<'_>) -> T) -> T {
+    pub(super) fn write<T>(&mut self, run: impl FnOnce(&mut OverlayWriter<'_>) -> T) -> T {
         let mut writer = OverlayWriter {
             overlay: &mut self.decider.overlay,
             stamp: self.stamp,
@@ -95,14 +100,20 @@ impl OpenRun {
             loaded_bytes: 0,
             effect_bytes: 0,
         }));
+        decider.overlay.locks.role = LockRole::Detached;
         let time_ms = decider.times.command_time_ms(now_ms, decider.feature_level());
         let stamp = CommitStamp { revision: decider.revision + 1, time_ms };
         Self {
             first_collection_id: decider.overlay.next_collection_id(),
             context: StepContext { decider, view, stamp, now_ms, caller: None, principal: None },
             statements: StatementSteps::default(),
+            connection: SessionState::default(),
             definitions: None,
         }
+    }
+
+    pub(super) fn overlay(&mut self) -> &mut Overlay {
+        &mut self.context.decider.overlay
     }
 
     pub(super) fn set_secret(&mut self, secret: [u8; 32]) {
@@ -116,6 +127,7 @@ impl OpenRun {
         context.caller.clone_from(&command.caller);
         if context.may_be_large()
             && let Some(state) = &mut context.decider.overlay.detached
+            && state.result_bytes_max < READ_RESULT_BYTES_MAX
         {
             context.decider.limits = Arc::new(state.limits.for_large_write());
             state.limits = context.decider.limits.clone();
@@ -153,11 +165,11 @@ impl OpenRun {
         overlay.sql.begin_command(command);
         let _settings = SettingScope::begin();
         transaction.steps.iter().try_for_each(|step| self.step(step))?;
-        self.end_steps(command)
+        self.end_steps(command.audit.as_ref())
     }
 
     /// Runs the next step of a SQL transaction.
-    fn step(&mut self, step: &SqlTransactionStep) -> Result<(), DecideError> {
+    pub(super) fn step(&mut self, step: &SqlTransactionStep) -> Result<(), DecideError> {
         match &step.action {
             Some(Action::Run(run)) => self.context.write(|writer| self.statements.run(writer, run)),
             Some(Action::Define(change)) => {
@@ -176,12 +188,15 @@ impl OpenRun {
     }
 
     /// Completes the steps of a SQL transaction, and returns their results.
-    fn end_steps(&mut self, command: &Command) -> Result<outcome::Result, DecideError> {
+    pub(super) fn end_steps(
+        &mut self,
+        audit: Option<&SystemWrite>,
+    ) -> Result<outcome::Result, DecideError> {
         if let Some(definitions) = &mut self.definitions {
             definitions.entries = builds::stage_entries(&mut self.context.decider.overlay)?;
         }
         let statements = std::mem::take(&mut self.statements);
-        self.context.write(|writer| statements.finish(writer, command.audit.as_ref()))
+        self.context.write(|writer| statements.finish(writer, audit))
     }
 
     /// Collects the reads and the staged changes, for validation on the decide task.
@@ -221,7 +236,8 @@ impl OpenRun {
         };
         let catalog = StagedCatalog::take(overlay, self.first_collection_id, self.definitions);
         let count = overlay.staged_count();
-        if count == 0 && catalog.is_none() && overlay.sql.audited_reads.is_empty() {
+        let has_writes = count > 0 || !overlay.locks.sequences.used.is_empty();
+        if !has_writes && catalog.is_none() && overlay.sql.audited_reads.is_empty() {
             return Ok(read(result));
         }
         let mut reads = state.snapshot.take_reads();
@@ -239,6 +255,7 @@ impl OpenRun {
             stamp,
             writes: overlay.take_staged(),
             sql: std::mem::take(&mut overlay.sql),
+            locks: decider.overlay.locks,
             catalog,
             is_large: count > ordinary.bulk_documents_max
                 || effect_bytes > ordinary.transaction_bytes_max

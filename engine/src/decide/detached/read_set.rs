@@ -102,6 +102,11 @@ impl ReadSet {
         self.add_whole((DOC, collection));
     }
 
+    /// Forgets the reads of the documents of `collection`.
+    pub(super) fn remove_collection(&mut self, collection: u32) {
+        self.bytes -= self.spaces.remove(&(DOC, collection)).map_or(0, |it| it.size_bytes());
+    }
+
     fn add_key(&mut self, space: KeySpace, key: &[u8]) {
         // Appending a zero byte gives the next possible key, so the range contains only `key`.
         self.add_range(space, key, &[key, &[0]].concat());
@@ -169,6 +174,14 @@ impl RecordingSnapshot {
 
     pub(super) fn take_reads(&self) -> ReadSet {
         std::mem::take(&mut self.reads.lock())
+    }
+
+    pub(super) fn set_reads(&self, reads: ReadSet) {
+        *self.reads.lock() = reads;
+    }
+
+    pub(super) fn measure_reads(&self) -> usize {
+        self.reads.lock().bytes
     }
 
     /// Records that the run depends on which documents of `collection` match `filter`.

@@ -141,6 +141,22 @@ fn replace_record(
     Ok(effects)
 }
 
+/// Gives the records that an open transaction has changed another provisional revision.
+pub(super) fn restamp_staged(
+    overlay: &mut Overlay,
+    from: CommitStamp,
+    to: CommitStamp,
+) -> Result<(), DecideError> {
+    let is_changed = |record: &&Arc<Collection>| {
+        overlay.decided_catalog().by_id(record.id).is_none_or(|it| !Arc::ptr_eq(it, record))
+    };
+    let changed: Vec<_> = overlay.catalog().iter().filter(is_changed).cloned().collect();
+    for record in changed {
+        overlay.catalog_mut().insert(restamp(&record, from, to))?;
+    }
+    Ok(())
+}
+
 /// Replaces the provisional revision and time (`from`) in a record. Revisions from before the run
 /// are lower, so they cannot be mistaken for it.
 fn restamp(record: &Collection, from: CommitStamp, to: CommitStamp) -> Collection {

@@ -5,6 +5,7 @@ use super::write_log::LoggedWrite;
 use super::{Overlay, StagedDocument};
 use crate::base::hash_maps::{DocKey, DocRef};
 use crate::base::packed_keys::PackedKeys;
+use crate::decide::locks::LockRole;
 use crate::decide::quota::StagedVersions;
 use crate::planted;
 use crate::storage::error::Error;
@@ -206,6 +207,9 @@ impl Overlay {
         found: Option<DocumentRecord>,
         now: Option<DocumentRecord>,
     ) {
+        if matches!(self.locks.role, LockRole::Inline | LockRole::Transaction) {
+            self.request_write_locks(collection, id, found.as_ref(), now.as_ref());
+        }
         let length = |document: &Option<DocumentRecord>| {
             document.as_ref().map_or(0, |document| document.body.len())
         };

@@ -24,6 +24,19 @@ pub(in crate::decide) struct StagedWrites {
     index_changes: Vec<Option<Vec<IndexChange>>>,
     owners: HashMap<Vec<u8>, Option<String>>,
     referrers: Vec<ReferenceEntry>,
+    needs_reindexing: bool,
+}
+
+impl StagedWrites {
+    /// The collections that may have documents here.
+    pub(in crate::decide) fn collections(&self) -> &[u32] {
+        &self.collections
+    }
+
+    /// Makes the commit compute all index changes and check all unique values again.
+    pub(in crate::decide) fn require_reindexing(&mut self) {
+        self.needs_reindexing = true;
+    }
 }
 
 /// Whether the index entries of a collection's documents can change at the commit: they contain the
@@ -60,7 +73,21 @@ impl Overlay {
             index_changes: std::mem::take(&mut self.index_changes),
             owners: std::mem::take(&mut self.staged_owners),
             referrers: self.referrers.take_staged(),
+            needs_reindexing: false,
         }
+    }
+
+    /// Whether the versions that `writes` replace are still the latest.
+    pub(in crate::decide) fn has_bases_of(&self, writes: &StagedWrites) -> Result<bool, Error> {
+        for ((collection, id), staged) in &writes.documents {
+            let is_dropped = *collection < self.next_collection_id
+                && self.catalog().by_id(*collection).is_none();
+            let latest = self.read_decided(*collection, id)?.map(|latest| latest.revision);
+            if is_dropped || latest != staged.base.as_ref().map(|base| base.revision) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     /// Stages the worker's `writes`, and replaces their provisional revision and time (`from`) with
@@ -73,7 +100,9 @@ impl Overlay {
         to: CommitStamp,
     ) -> Result<(), Error> {
         let mut reindexed = writes.collections.clone();
-        reindexed.retain(|collection| needs_reindexing_at_commit(self.catalog(), *collection));
+        reindexed.retain(|collection| {
+            writes.needs_reindexing || needs_reindexing_at_commit(self.catalog(), *collection)
+        });
         let documents = writes.documents.iter_mut().zip(&mut writes.index_changes);
         for (((collection, _), staged), index_changes) in documents {
             staged.last_write = None;

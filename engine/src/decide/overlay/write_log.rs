@@ -28,6 +28,7 @@ pub(super) struct WriteLog {
 }
 
 /// One write of a document.
+#[derive(Clone)]
 pub(super) struct LoggedWrite {
     /// The document's position among the staged ones.
     pub(super) document: usize,

@@ -1,11 +1,12 @@
 //! Finds a row by a `numeric` primary key. The row's ID keeps the key's trailing zeros, so a lookup
 //! by ID would miss `1.50` for `1.5`.
 
-use aerodb_sql::{ScanCondition, ScanRequest, SqlMeter, SqlValue, TableField};
+use aerodb_sql::{LockMode, ScanCondition, ScanRequest, SqlMeter, SqlValue, TableField};
 
 use super::host::{HostError, OverlayHost};
 use crate::catalog::policy::DocumentAccess;
 use crate::catalog::sql::MappedTable;
+use crate::decide::locks::LockTarget;
 use crate::query::sql;
 
 impl OverlayHost<'_, '_> {
@@ -21,6 +22,10 @@ impl OverlayHost<'_, '_> {
         let Some(column) = table.decimal_id_column().filter(|at| !values[*at].is_null()) else {
             return Ok(None);
         };
+        let digits = values[column].to_string();
+        let digits = if digits.contains('.') { digits.trim_end_matches('0') } else { &digits };
+        let value = LockTarget::of_value(table.id(), digits.trim_end_matches('.'));
+        self.writer.overlay.request_lock(value, LockMode::Exclusive);
         let field = TableField::Column(column);
         let conditions = [ScanCondition::equal(&field, values[column].clone())];
         let mut cursor = None;

@@ -29,13 +29,32 @@ impl ConstraintModes {
 }
 
 /// The checks that wait for the end of the command.
-#[derive(Default)]
-pub(super) struct DeferredChecks {
+#[derive(Clone, Default)]
+pub(in crate::decide) struct DeferredChecks {
     pub(super) modes: ConstraintModes,
     changes: Vec<Arc<DocumentChange>>,
 }
 
+/// The modes and the number of deferred checks at a savepoint of an interactive transaction.
+pub(in crate::decide) struct DeferredSavepoint {
+    modes: ConstraintModes,
+    count: usize,
+}
+
 impl DeferredChecks {
+    pub(in crate::decide) fn has_checks(&self) -> bool {
+        !self.changes.is_empty()
+    }
+
+    pub(in crate::decide) fn create_savepoint(&self) -> DeferredSavepoint {
+        DeferredSavepoint { modes: self.modes.clone(), count: self.changes.len() }
+    }
+
+    pub(in crate::decide) fn roll_back_to(&mut self, savepoint: &DeferredSavepoint) {
+        self.modes.clone_from(&savepoint.modes);
+        self.changes.truncate(savepoint.count);
+    }
+
     pub(super) fn add(&mut self, change: &Arc<DocumentChange>) {
         if self.changes.last().is_none_or(|last| !Arc::ptr_eq(last, change)) {
             self.changes.push(change.clone());

@@ -11,7 +11,7 @@ mod sides;
 use std::sync::Arc;
 
 use aerodb_proto::{Refusal, SqlKeyAction};
-use aerodb_sql::{RowOperation, SqlError, SqlMeter, sqlstate};
+use aerodb_sql::{LockMode, RowOperation, SqlError, SqlMeter, sqlstate};
 
 pub(super) use actions::ActionState;
 pub(super) use definitions::{ForeignKey, KeyDirection, find_table};
@@ -113,7 +113,8 @@ impl OverlayHost<'_, '_> {
             self.writer.overlay.sql.deferred.add(change);
             return Ok(());
         }
-        if self.has_row(&key.referenced, value, meter)? {
+        if let Some(parent) = self.find_rows(&key.referenced, value, 1, meter)?.first() {
+            self.writer.overlay.request_key_share(key.referenced.collection(), parent);
             return Ok(());
         }
         let referrer = if let (KeyDirection::Outgoing, Some(new)) = (task.direction, &change.new)
@@ -124,6 +125,7 @@ impl OverlayHost<'_, '_> {
             self.find_rows(&key.referencing, value, 1, meter)?.pop()
         };
         let Some(referrer) = referrer else { return Ok(()) };
+        self.writer.overlay.await_row(key.referencing.collection(), &referrer, LockMode::RowShare);
         Err(match self.find_native_refusal(task, &referrer) {
             Some(refusal) => HostError::Request(refusal),
             None => self.report_violation(task)?.into(),

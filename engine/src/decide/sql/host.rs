@@ -9,8 +9,8 @@ use std::sync::LazyLock;
 use aerodb_proto::{NewDocument, Refusal, RunSql};
 use aerodb_sql::system::SystemCatalog;
 use aerodb_sql::{
-    CascadeAction, ErrorKind, HttpRequest, RowOperation, ScanPage, ScanRequest, SqlCaller,
-    SqlError, SqlHost, SqlMeter, SqlResult, SqlTable, SqlValue, StoredRow,
+    CascadeAction, ErrorKind, HttpRequest, LockCall, LockMode, LockPolicy, RowOperation, ScanPage,
+    ScanRequest, SqlCaller, SqlError, SqlHost, SqlMeter, SqlResult, SqlTable, SqlValue, StoredRow,
 };
 
 use super::constraints::ConstraintQueue;
@@ -115,6 +115,8 @@ pub(super) struct OverlayHost<'h, 'w> {
     pub(super) has_auth_role: bool,
     /// The table whose locked rows are about to be deleted, and not updated.
     pub(super) locked_for_delete: Option<u32>,
+    /// The constraint whose trigger is running, if locks are tracked.
+    pub(super) searched_constraint: Option<String>,
     /// Set for a script that may switch roles.
     pub(super) assumed: Option<super::AssumedCallers<'w>>,
     /// The innermost statement, and those that enclose it.
@@ -150,6 +152,7 @@ impl<'h, 'w> OverlayHost<'h, 'w> {
             owner_guard: None,
             has_auth_role: false,
             locked_for_delete: None,
+            searched_constraint: None,
             assumed: None,
             statement: RunningStatement::default(),
             outer_statements: Vec::new(),
@@ -316,12 +319,20 @@ impl SqlHost for OverlayHost<'_, '_> {
 
     /// Detached runs get odd IDs, because another command can take their provisional revision.
     fn identify_transaction(&self) -> SqlResult<i64> {
+        let locks = &self.writer.overlay.locks;
+        if locks.is_transaction() {
+            return Ok(
+                (super::outbox::INTERACTIVE_ID_BASE + locks.transaction_number).cast_signed()
+            );
+        }
         let is_detached = self.writer.overlay.detached.is_some();
         Ok(self.writer.stamp.revision.cast_signed() * 2 + i64::from(is_detached))
     }
 
     fn check_interrupt(&self) -> SqlResult<()> {
-        if self.writer.overlay.detached.as_ref().is_some_and(|it| it.snapshot.is_cancelled()) {
+        let overlay = &*self.writer.overlay;
+        let is_cancelled = overlay.detached.as_ref().is_some_and(|it| it.snapshot.is_cancelled());
+        if is_cancelled || overlay.locks.must_stop() {
             return Err(SqlError::new("57014", "the call was cancelled").with_kind(ErrorKind::Host));
         }
         Ok(())
@@ -456,6 +467,8 @@ impl SqlHost for OverlayHost<'_, '_> {
             let select = AccessOperation::Select;
             sql::check_service_revocation(self.writer.overlay.catalog(), collection, select)?;
         }
+        self.writer.overlay.locks.has_scanned = true;
+        self.lock_searched_values(request);
         self.attempt_read(meter, |host, meter| host.scan_rows(request, meter))
     }
 
@@ -519,6 +532,8 @@ impl SqlHost for OverlayHost<'_, '_> {
             return self.attempt(|host| host.redirect_request(&row.key));
         }
         self.attempt(|host| host.authorize_existing(table, operation, &row.key))?;
+        // The row stays locked even if a condition then skips its update.
+        self.lock(LockCall::Row(&table.table, &row.key, LockMode::Exclusive, LockPolicy::Wait))?;
         self.record_reads(table, std::slice::from_ref(row));
         Ok(())
     }
@@ -614,6 +629,20 @@ impl SqlHost for OverlayHost<'_, '_> {
             let existing = host.writer.overlay.document(target.id, &record.0)?;
             Ok(stage_system_document(host.writer, &target, record, existing)?)
         })
+    }
+
+    fn lock(&mut self, call: LockCall<'_>) -> SqlResult<bool> {
+        self.attempt(|host| host.run_lock_call(call))
+    }
+
+    fn is_interactive(&self) -> bool {
+        self.writer.overlay.locks.is_transaction()
+    }
+
+    fn set_searched_constraint(&mut self, name: Option<&str>) {
+        if self.writer.overlay.locks.is_tracked() {
+            self.searched_constraint = name.map(str::to_owned);
+        }
     }
 
     fn open_savepoint(&mut self) {

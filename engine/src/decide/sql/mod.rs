@@ -1,5 +1,5 @@
 //! SQL that can write. It runs while a command is decided, over the overlay, so it is serializable
-//! without locks, and the log carries only its effects.
+//! unless it belongs to an interactive transaction, and the log carries only its effects.
 //!
 //! [`run`] handles explicit function calls and statements. [`native`] passes the rows of *native*
 //! writes, which come from the document API, to the same interpreter. It accesses data through an
@@ -22,6 +22,7 @@ mod delayed_jobs;
 mod foreign_keys;
 mod host;
 mod index_lookups;
+mod locking;
 pub(super) mod native;
 mod notifications;
 mod nul_characters;
@@ -58,11 +59,12 @@ use crate::catalog::sql::SqlSchema;
 use crate::query::sql::{NoticeLog, SqlOutput, SqlRandom, execute_with_state};
 use crate::query::sql::{SqlTrace, run_traced, trace_session};
 use assumed_callers::{ASSUMED_CALLERS_MAX, AssumedCallers};
+pub(super) use deferred::{DeferredChecks, DeferredSavepoint};
 use host::OverlayHost;
 pub use outbox::{SQL_BROADCAST_JOB, SQL_HTTP_JOB, SQL_OUTBOX};
 pub(super) use shares::rate_limit_key;
 use shares::{CommandBudget, SqlShares};
-pub(super) use steps::StatementSteps;
+pub(super) use steps::{StatementSteps, run_last_step, run_step};
 
 /// One SQL step takes as long as this many steps of the command's `WorkMeter`.
 const WORK_STEPS_PER_SQL_STEP: u64 = 12;
@@ -86,7 +88,7 @@ pub(super) struct SqlState {
     /// The settings that describe the HTTP request of the command, if its route has them.
     pub(super) request_settings: Option<BTreeMap<String, String>>,
     pub(super) native: native::NativeState,
-    deferred: deferred::DeferredChecks,
+    pub(super) deferred: DeferredChecks,
     /// The caller as SQL sees it.
     caller: OnceCell<SqlCaller>,
     /// The collections in which SQL inserted or updated rows, for their quotas.
@@ -128,6 +130,21 @@ impl SqlState {
         // Exempt expiry from throttling. The leader already paces it, and a refusal would leave
         // expired documents in place.
         self.budget.is_exempt = matches!(command.op, Some(Op::Expire(_)));
+    }
+
+    /// Gives the next step of an interactive transaction a full budget and the current time.
+    pub(super) fn begin_step(&mut self, now_ms: u64) {
+        self.shares = SqlShares::default();
+        self.budget = CommandBudget::default();
+        // This marks the state as used, so that the command after the commit resets it.
+        self.budget.begin_run(&self.shares, "", now_ms);
+        self.clock_micros = self.clock_micros.max(now_ms.cast_signed().saturating_mul(1_000));
+        self.request_settings = Some(BTreeMap::new());
+        self.native = native::NativeState::default();
+        self.skips_triggers = false;
+        self.caller.take();
+        self.trace = None;
+        self.catalog_effects.clear();
     }
 
     /// Takes over the state of a command that ran on the worker thread (a detached run), in order
@@ -334,6 +351,7 @@ pub(super) fn run(
     let mut notices = NoticeLog::default();
     let bytes_max = writer.overlay.result_bytes_max();
     let results = run_request(writer, request, principal, &mut notices, bytes_max, None)?;
+    writer.stage_used_sequences()?;
     // Refuse any write by a read-only caller here. Table privileges are not enough, because they do
     // not cover sequences and HTTP requests.
     if writer.overlay.staged_count() > 0 && is_read_only(principal, writer.overlay.catalog().sql())

@@ -5,8 +5,10 @@ use aerodb_sql::{ChannelMessage, ErrorKind, HttpRequest, JsonValue, SqlError};
 
 use super::host::{HostError, OverlayHost, stage_system_document};
 use crate::decide::error::DecideError;
+use crate::decide::overlay::Overlay;
 use crate::decide::refusal;
 use crate::document::json;
+use crate::planted;
 use crate::prepare::{self, SystemCollection};
 use crate::storage::state;
 
@@ -43,6 +45,19 @@ const IDS_PER_REVISION: u64 = 100_000;
 /// revision. An ordinary command can have the same revision, so this offset is added. Two large
 /// commands that both commit never have the same provisional revision.
 const DETACHED_ID_BASE: u64 = 1 << 52;
+/// Interactive transactions do share provisional revisions, so their IDs are allocated from here.
+pub(super) const INTERACTIVE_ID_BASE: u64 = 3 << 51;
+
+impl Overlay {
+    /// The part of a generated document ID between the revision and the position. It tells apart
+    /// the commands that run with the same revision.
+    pub(super) fn describe_origin(&self) -> String {
+        if self.locks.is_transaction() && !planted!("outbox-id-shared") {
+            return format!("-t{}-", self.locks.transaction_number);
+        }
+        String::from(if self.detached.is_some() { "-d" } else { "-" })
+    }
+}
 
 fn exceed_limit(message: String) -> HostError {
     SqlError::new("54000", message).with_kind(ErrorKind::Limit).into()
@@ -130,6 +145,10 @@ impl OverlayHost<'_, '_> {
         let job = json::parse(job.as_bytes(), &prepare::json_limits(self.writer.limits));
         let invalid = |error| SqlError::new("22023", format!("invalid HTTP request: {error}"));
         self.requests.push(job.map_err(invalid)?.to_bytes());
+        let locks = &self.writer.overlay.locks;
+        if locks.is_transaction() {
+            return Ok((INTERACTIVE_ID_BASE + locks.table.allocate_number()).cast_signed());
+        }
         let id = self.writer.stamp.revision.wrapping_mul(IDS_PER_REVISION).wrapping_add(position);
         let base = if self.writer.overlay.detached.is_some() { DETACHED_ID_BASE } else { 0 };
         Ok(id.wrapping_add(base) as i64)
@@ -154,7 +173,7 @@ impl OverlayHost<'_, '_> {
             return Ok(());
         }
         let target = self.ensure_collection(&SQL_OUTBOX)?;
-        let separator = if self.writer.overlay.detached.is_some() { "-d" } else { "-" };
+        let separator = self.writer.overlay.describe_origin();
         for fields in std::mem::take(&mut self.requests) {
             // The IDs are unique, and jobs that are due at the same time run in their order.
             let state = &mut self.writer.overlay.sql;

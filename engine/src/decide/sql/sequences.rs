@@ -2,7 +2,8 @@
 //! document whose ID is `schema.name`.
 //!
 //! As in PostgreSQL, catching an exception does not roll a sequence back. Unlike in PostgreSQL, a
-//! failed command does, because it writes nothing.
+//! failed HTTP request does, because it writes nothing. Open transactions share an allocator
+//! (`locks/sequences.rs`).
 
 use aerodb_proto::FEATURE_LEVEL_9;
 use aerodb_sql::SqlError;
@@ -45,22 +46,33 @@ impl OverlayHost<'_, '_> {
             )
             .into());
         }
-        let mut last = match restart {
-            Some((value, true)) => Some(value),
-            Some((value, false)) => value.checked_sub(sequence.increment),
-            None => match self.read_last_value(name)? {
-                Some(last) => last.checked_add(sequence.increment),
-                None => Some(sequence.start),
-            },
+        let wrap = |last: Option<i64>| match sequence.bounds {
+            Some(bounds) if last.is_none_or(|last| last > bounds.maximum) => {
+                bounds.cycles.then_some(bounds.minimum)
+            }
+            _ => last,
         };
-        if let Some(bounds) = sequence.bounds
-            && last.is_none_or(|last| last > bounds.maximum)
-        {
-            last = bounds.cycles.then_some(bounds.minimum);
-        }
+        let advance = |last: Option<i64>| {
+            wrap(last.map_or(Some(sequence.start), |last| last.checked_add(sequence.increment)))
+        };
+        let collection = self.open_sequences()?.id;
+        let is_shared = restart.is_none()
+            && !self.sequences.contains_key(name)
+            && self.writer.overlay.is_shared_sequence(collection, name);
+        let last = match restart {
+            Some((value, true)) => wrap(Some(value)),
+            Some((value, false)) => wrap(value.checked_sub(sequence.increment)),
+            None if is_shared => {
+                let stored = self.read_last_value(name)?;
+                self.writer.overlay.locks.draw(&(collection, name.to_owned()), stored, advance)?
+            }
+            None => advance(self.read_last_value(name)?),
+        };
         let exhausted = || format!("sequence \"{name}\" has reached the limit of its values");
         let last = last.ok_or_else(|| SqlError::new("2200H", exhausted()))?;
-        self.sequences.insert(name.to_owned(), last);
+        if !is_shared {
+            self.sequences.insert(name.to_owned(), last);
+        }
         Ok(last)
     }
 

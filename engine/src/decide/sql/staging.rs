@@ -4,7 +4,7 @@
 
 use aerodb_proto::NewDocument;
 use aerodb_sql::{
-    ErrorKind, RowOperation, SqlError, SqlHost, SqlMeter, SqlValue, StoredRow, sqlstate,
+    ErrorKind, LockMode, RowOperation, SqlError, SqlHost, SqlMeter, SqlValue, StoredRow, sqlstate,
 };
 
 use super::changes::DocumentVersion;
@@ -227,6 +227,7 @@ impl OverlayHost<'_, '_> {
         let is_free = request.is_some_and(|request| request.has_found_free(self.writer, id))
             || self.writer.overlay.document(target.id, id)?.is_none();
         if !is_free || self.find_equal_decimal_key(table, &row.values, own_id, meter)?.is_some() {
+            self.writer.overlay.await_row(target.id, id, LockMode::AccessShare);
             return Err(match request {
                 Some(_) => already_exists(&target.name, id).into(),
                 None => self.violate_primary_key(table, &row.values).into(),

@@ -9,7 +9,7 @@ use crate::catalog::sql::to_refusal;
 use crate::decide::error::DecideError;
 use crate::decide::refusal;
 use crate::decide::writer::OverlayWriter;
-use crate::query::sql::NoticeLog;
+use crate::query::sql::{NoticeLog, SqlOrigin};
 
 /// What the steps of one transaction share.
 #[derive(Default)]
@@ -58,6 +58,11 @@ impl StatementSteps {
         Ok(())
     }
 
+    pub(in crate::decide) fn into_results(self) -> SqlResults {
+        let notices = self.notices.into_notices();
+        SqlResults { results: self.results, notices, ..SqlResults::default() }
+    }
+
     /// Stages `audit`, checks the deferred constraints, and returns the results of all steps.
     pub(in crate::decide) fn finish(
         self,
@@ -67,11 +72,49 @@ impl StatementSteps {
         if let Some(write) = audit {
             stage_system_write(writer, write).map_err(|error| error.with_index(self.position()))?;
         }
-        let notices = self.notices.into_notices();
-        let results = SqlResults { results: self.results, notices, ..SqlResults::default() };
-        let results = writer.overlay.seal_results(results)?;
+        let results = writer.overlay.seal_results(self.into_results())?;
         Ok(writer.finish(outcome::Result::Sql(results))?.into_result())
     }
+}
+
+/// Runs a statement of an interactive transaction. Its results are not stored, so none is sealed.
+pub(in crate::decide) fn run_step(
+    writer: &mut OverlayWriter<'_>,
+    request: &RunSql,
+    session: &mut SessionState,
+) -> Result<SqlResults, DecideError> {
+    let Some(principal) = writer.principal else {
+        return Err(refusal("forbidden", "SQL cannot run without a caller").into());
+    };
+    writer.overlay.sql.request_settings = Some(request.settings.clone());
+    let mut notices = NoticeLog::default();
+    let bytes_max = writer.overlay.result_bytes_max();
+    let results = run_request(writer, request, principal, &mut notices, bytes_max, Some(session))?;
+    let overlay = &mut *writer.overlay;
+    // The query statistics count only the attempt whose result the client gets.
+    overlay.locks.acquire_requested();
+    if let Some(mut trace) = overlay.sql.trace.take()
+        && let Some(observer) = overlay.index_usage().sql_observer()
+        && overlay.locks.conflict.is_none()
+    {
+        trace.returned = results.iter().map(|result| result.row_count).sum();
+        observer.record_sql(overlay.catalog(), SqlOrigin::Request(request), &trace);
+    }
+    Ok(SqlResults {
+        results,
+        notices: notices.into_notices(),
+        audited_collections: overlay.sql.audited_reads.keys().cloned().collect(),
+        ..SqlResults::default()
+    })
+}
+
+/// Does the work before the commit of an interactive transaction that may need locks.
+pub(in crate::decide) fn run_last_step(
+    writer: &mut OverlayWriter<'_>,
+    audit: Option<&SystemWrite>,
+) -> Result<(), DecideError> {
+    writer.check_deferred_constraints()?;
+    audit.map_or(Ok(()), |write| stage_system_write(writer, write).map(drop))
 }
 
 fn report_violation(step: &SqlStatementStep, result: &SqlResultSet) -> DecideError {

@@ -4,7 +4,9 @@
 
 use std::sync::Arc;
 
-use aerodb_sql::{IndexKind, SqlError, SqlMeter, SqlValue, StoredRow, TableField, sqlstate};
+use aerodb_sql::{
+    IndexKind, LockMode, SqlError, SqlMeter, SqlValue, StoredRow, TableField, sqlstate,
+};
 
 use super::changes::{ChangeOrigin, DocumentChange};
 use super::host::{HostError, OverlayHost};
@@ -141,6 +143,9 @@ impl OverlayHost<'_, '_> {
             self.fetch_row(table, &id, charge)
         })?;
         meter.count_read(0)?;
+        if row.is_some() {
+            self.writer.overlay.await_row(table.id(), &id, LockMode::AccessShare);
+        }
         let key = &table.table.definition.indexes[position];
         if key.kind == IndexKind::Primary || table.native_index(position).is_some() {
             return Ok(row);

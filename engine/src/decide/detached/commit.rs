@@ -1,0 +1,159 @@
+//! Commits an interactive transaction on the decide task, as one ordinary command.
+//!
+//! Its locks should have kept its writes valid. They are checked anyway, because apply stops every
+//! node if an effect names the wrong previous version.
+
+use aerodb_proto::{Command, IsolationLevel, Outcome, SqlResults, outcome};
+use aerodb_sql::sqlstate;
+
+use super::open_run::OpenRun;
+use super::{RunResult, StagedRun, WriteHold};
+use crate::catalog::credential::Principal;
+use crate::catalog::sql::SQL_COLLECTION;
+use crate::decide::error::{
+    DecideError, refuse_concurrent, refuse_lost_transaction, refuse_with_sqlstate,
+};
+use crate::decide::locks::TransactionLocks;
+use crate::decide::numbers::SEQUENCES;
+use crate::decide::overlay::Overlay;
+use crate::decide::stored::parse_members;
+use crate::decide::{Decider, OperationDecision};
+use crate::planted;
+
+/// A transaction that only needs its commit. It still holds its locks; dropping it is a rollback.
+pub struct PreparedCommit {
+    staged: Option<Box<StagedRun>>,
+    locks: TransactionLocks,
+    isolation: IsolationLevel,
+    /// The revisions of its first and last snapshots.
+    first_revision: u64,
+    last_revision: u64,
+}
+
+impl PreparedCommit {
+    pub(super) fn new(
+        mut run: OpenRun,
+        locks: TransactionLocks,
+        isolation: IsolationLevel,
+        first_revision: u64,
+    ) -> Result<Self, DecideError> {
+        let last_revision = run.context.view.revision();
+        let result = run.end_steps(None);
+        let staged = match run.finish(result)? {
+            RunResult::Staged(staged) => Some(staged),
+            RunResult::Read(Outcome {
+                result: Some(outcome::Result::Refusal(refused)), ..
+            }) => {
+                return Err(refused.into());
+            }
+            RunResult::Read(_) => None,
+        };
+        Ok(Self { staged, locks, isolation, first_revision, last_revision })
+    }
+
+    /// Whether there is anything to commit.
+    pub fn has_writes(&self) -> bool {
+        self.staged.is_some()
+    }
+
+    /// Whether it needs a log entry of its own; see [`super::DetachedRun::is_large`].
+    pub fn is_large(&self) -> bool {
+        self.staged.as_ref().is_some_and(|run| run.is_large)
+    }
+
+    fn validate(&self, run: &mut StagedRun, overlay: &Overlay) -> Result<(), DecideError> {
+        let catalog = overlay.catalog();
+        let has_new_catalog = catalog.revision > self.last_revision;
+        if has_new_catalog && run.catalog.is_some() {
+            return Err(refuse_concurrent("change of definitions").into());
+        }
+        if !planted!("commit-unchecked") && !overlay.has_bases_of(&run.writes)? {
+            return Err(refuse_concurrent("update").into());
+        }
+        // Reindexing also checks unique values again. In a large transaction it would delay other
+        // writes, so there it is done only if an index may have been built meanwhile.
+        let is_building = |id: &u32| catalog.indexes(*id).iter().any(|it| it.is_incomplete());
+        if !run.is_large || has_new_catalog || run.writes.collections().iter().any(is_building) {
+            run.writes.require_reindexing();
+        }
+        if self.isolation != IsolationLevel::Serializable {
+            return Ok(());
+        }
+        for sequences in [SEQUENCES, SQL_COLLECTION].into_iter().filter_map(|it| catalog.get(it)) {
+            run.reads.remove_collection(sequences.id);
+        }
+        let conflicts =
+            self.locks.inspect_journal(|it| it.find_conflicts(&run.reads, self.last_revision + 1));
+        if conflicts.transpose()? == Some(WriteHold::Nothing) {
+            return Ok(());
+        }
+        let message =
+            "could not serialize access due to read/write dependencies among transactions";
+        Err(refuse_with_sqlstate(sqlstate::SERIALIZATION_FAILURE, message).into())
+    }
+}
+
+/// Fails if a deleted row has a referrer that the transaction could not find, because the
+/// reference was still being built after `first_revision`.
+fn check_built_references(overlay: &Overlay, first_revision: u64) -> Result<(), DecideError> {
+    for (target, id) in overlay.staged_deletions() {
+        for (collection, index) in overlay.catalog().referrers(target) {
+            if index.serves(first_revision) || overlay.is_new_index(*collection, index) {
+                continue;
+            }
+            let snapshot = overlay.snapshot();
+            let mut referrers =
+                overlay.referrers(&*snapshot, &index.referrers_key(*collection, &id));
+            while let Some(referrer) = referrers.next()? {
+                if let Some(row) = overlay.document(*collection, &referrer)?
+                    && index.ids(&parse_members(&row, &index.members)?).ids.contains(&id)
+                {
+                    return Err(refuse_concurrent("creation of a foreign key").into());
+                }
+            }
+        }
+    }
+    Ok(())
+}
+
+impl Decider {
+    /// Whether `commit` should wait for the detached run in progress, like a command that is held.
+    pub fn holds_commit(&self, commit: &PreparedCommit) -> bool {
+        let Some((journal, run)) = self.journal.as_ref().zip(commit.staged.as_ref()) else {
+            return false;
+        };
+        let mut sequences = run.locks.sequences.used.keys().map(|(collection, _)| collection);
+        match journal.hold() {
+            WriteHold::Nothing => false,
+            WriteHold::Collections(held) if run.catalog.is_none() => {
+                run.writes.collections().iter().any(|id| held.contains(id))
+                    || sequences.any(|id| held.contains(id))
+            }
+            WriteHold::Collections(_) | WriteHold::All => true,
+        }
+    }
+
+    /// Validates and stages `commit`, and releases its locks. The decision must be accepted.
+    pub(in crate::decide) fn stage_commit(
+        &mut self,
+        command: &Command,
+        principal: Option<&Principal>,
+        mut commit: PreparedCommit,
+        time_ms: u64,
+    ) -> Result<OperationDecision, DecideError> {
+        if !commit.locks.belongs_to(self.locks()) {
+            return Err(refuse_lost_transaction().into());
+        }
+        let Some(mut run) = commit.staged.take() else {
+            let result = outcome::Result::Sql(SqlResults::default());
+            return Ok(OperationDecision::Noop { revision: self.revision, result });
+        };
+        commit.validate(&mut run, &self.overlay)?;
+        let decision = self.stage_run((command, principal), *run, time_ms)?;
+        check_built_references(&self.overlay, commit.first_revision)?;
+        if let OperationDecision::Change { effects, .. } = &decision {
+            self.admit_commit(command, effects, commit.locks);
+        }
+        Ok(decision)
+    }
+}

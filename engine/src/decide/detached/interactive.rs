@@ -1,0 +1,364 @@
+//! An interactive transaction: a run that stays open between the statements of a connection, and
+//! is protected by [locks](crate::decide::locks).
+//!
+//! A step reads a snapshot plus the transaction's staged writes. If it meets a lock, or its
+//! snapshot turns out to be stale, it is undone and attempted again, and keeps its locks meanwhile.
+//! The client sees only the last attempt.
+//!
+//! | Isolation level | Snapshot | Stale statement | Commit also validates |
+//! |---|---|---|---|
+//! | Read committed | One for each attempt | Runs again | |
+//! | Repeatable read | That of the first statement | Fails with `40001` | |
+//! | Serializable | That of the first statement | Fails with `40001` | Everything that was read |
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use aerodb_proto::savepoint_change::Change;
+use aerodb_proto::transaction_step::Action;
+use aerodb_proto::{
+    FEATURE_LEVEL_10, IsolationLevel, Outcome, Refusal, SavepointChange, SqlResults, SystemWrite,
+    TransactionStep, outcome,
+};
+use aerodb_sql::sqlstate;
+
+use super::commit::PreparedCommit;
+use super::open_run::OpenRun;
+use super::savepoints::SavepointStack;
+use crate::decide::error::{DecideError, refuse_concurrent, refuse_with_sqlstate};
+use crate::decide::locks::{
+    CommandLocks, LockConflict, LockTable, LockWait, StatementSnapshot, TransactionLocks,
+};
+use crate::decide::{refusal, sql};
+use crate::engine::Engine;
+use crate::storage::error::Error;
+
+/// The input of [`OpenTransaction::begin`].
+pub struct TransactionOptions {
+    /// The connection, as the [`LockTable`] knows it.
+    pub owner: u64,
+    /// The isolation level.
+    pub isolation: IsolationLevel,
+    /// The leader's clock.
+    pub now_ms: u64,
+    /// The seed of SQL's random values. It must be unpredictable.
+    pub secret: [u8; 32],
+}
+
+/// How far a step has come.
+pub enum StepProgress<T> {
+    /// It has succeeded or failed.
+    Done(T),
+    /// Repeat the same call once the wait is over, or call [`OpenTransaction::cancel_step`].
+    Blocked(LockWait),
+}
+
+/// A transaction between its steps. It stores nothing, so dropping it is a rollback.
+pub struct OpenTransaction(Option<Box<ActiveTransaction>>);
+
+struct ActiveTransaction {
+    run: OpenRun,
+    locks: TransactionLocks,
+    isolation: IsolationLevel,
+    savepoints: SavepointStack,
+    first_revision: u64,
+    /// Whether a statement has taken the snapshot that all later ones must read.
+    is_snapshot_fixed: bool,
+    /// The step that has begun and not ended. The latest savepoint is its own.
+    current_step: Option<CurrentStep>,
+}
+
+#[derive(Clone, Copy)]
+struct CurrentStep {
+    was_snapshot_fixed: bool,
+}
+
+/// What a step does.
+#[derive(Clone, Copy)]
+enum StepWork<'a> {
+    Client(&'a TransactionStep),
+    /// Checks the deferred constraints, and stages the audit entry.
+    Prepare(Option<&'a SystemWrite>),
+}
+
+fn refuse_aborted() -> Refusal {
+    let message = "current transaction is aborted, commands ignored until end of transaction block";
+    refuse_with_sqlstate(sqlstate::IN_FAILED_SQL_TRANSACTION, message)
+}
+
+/// A cancelled snapshot fails its reads, which must not be taken for a failure of the storage.
+fn to_refusal(error: DecideError, is_cancelled: &AtomicBool) -> Result<Refusal, Error> {
+    match error {
+        _ if is_cancelled.load(Ordering::Relaxed) => {
+            let message = "canceling statement due to user request";
+            Ok(refuse_with_sqlstate(sqlstate::QUERY_CANCELED, message))
+        }
+        DecideError::Refused(refused) => Ok(refused),
+        DecideError::Failed(error) => Err(error),
+    }
+}
+
+impl OpenTransaction {
+    /// Opens a transaction in the epoch of `table`.
+    ///
+    /// # Errors
+    /// When the storage fails.
+    pub fn begin(
+        engine: &Arc<Engine>,
+        table: &LockTable,
+        options: TransactionOptions,
+    ) -> Result<Result<Self, Refusal>, Error> {
+        let TransactionOptions { owner, isolation, now_ms, secret } = options;
+        let mut run = OpenRun::begin(engine, engine.view()?, now_ms, Arc::default());
+        run.set_secret(secret);
+        let allowed = run.overlay().require_level(FEATURE_LEVEL_10, "An interactive transaction");
+        let registered = allowed.and_then(|()| TransactionLocks::register(table, owner, isolation));
+        Ok(registered.map(|locks| {
+            run.overlay().locks = CommandLocks::for_transaction(&locks);
+            Self(Some(Box::new(ActiveTransaction {
+                first_revision: run.context.view.revision(),
+                run,
+                locks,
+                isolation,
+                savepoints: SavepointStack::default(),
+                is_snapshot_fixed: false,
+                current_step: None,
+            })))
+        }))
+    }
+
+    /// Attempts `step`. The outcome has SQL results or a refusal, and the revision that was read.
+    ///
+    /// # Errors
+    /// When the storage fails.
+    pub fn step(
+        &mut self,
+        step: &TransactionStep,
+        now_ms: u64,
+        is_cancelled: Arc<AtomicBool>,
+    ) -> Result<StepProgress<Outcome>, Error> {
+        let result = match self.advance(StepWork::Client(step), now_ms, &is_cancelled) {
+            Ok(StepProgress::Blocked(wait)) => return Ok(StepProgress::Blocked(wait)),
+            Ok(StepProgress::Done(results)) => outcome::Result::Sql(results),
+            Err(error) => {
+                self.cancel_step();
+                outcome::Result::Refusal(to_refusal(error, &is_cancelled)?)
+            }
+        };
+        Ok(StepProgress::Done(Outcome {
+            revision: self.0.as_ref().map_or(0, |active| active.run.context.view.revision()),
+            time_ms: now_ms,
+            result: Some(result),
+            ..Outcome::default()
+        }))
+    }
+
+    /// Fails the current step. As in PostgreSQL, the transaction returns to its latest savepoint at
+    /// once, so that others get its locks. Without one, it is aborted.
+    pub fn cancel_step(&mut self) {
+        let Some(active) = &mut self.0 else { return };
+        active.end_step();
+        if active.savepoints.depth() == 0 {
+            self.0 = None;
+        } else {
+            active.roll_back();
+        }
+    }
+
+    /// Runs the deferred checks, and hands the writes and locks over for the commit.
+    ///
+    /// # Errors
+    /// When the storage fails.
+    pub fn prepare_commit(
+        &mut self,
+        audit: Option<&SystemWrite>,
+        now_ms: u64,
+        is_cancelled: Arc<AtomicBool>,
+    ) -> Result<StepProgress<Result<PreparedCommit, Refusal>>, Error> {
+        let checked = self.advance(StepWork::Prepare(audit), now_ms, &is_cancelled);
+        if let Ok(StepProgress::Blocked(wait)) = checked {
+            return Ok(StepProgress::Blocked(wait));
+        }
+        let active = self.0.take();
+        let prepared = checked.and_then(|_| {
+            let active = *active.ok_or_else(refuse_aborted)?;
+            PreparedCommit::new(active.run, active.locks, active.isolation, active.first_revision)
+        });
+        Ok(StepProgress::Done(match prepared {
+            Ok(prepared) => Ok(prepared),
+            Err(error) => Err(to_refusal(error, &is_cancelled)?),
+        }))
+    }
+
+    fn advance(
+        &mut self,
+        work: StepWork<'_>,
+        now_ms: u64,
+        is_cancelled: &Arc<AtomicBool>,
+    ) -> Result<StepProgress<SqlResults>, DecideError> {
+        let active = self.0.as_mut().ok_or_else(refuse_aborted)?;
+        if active.current_step.is_none() {
+            active.begin_step(work)?;
+        }
+        let Some(results) = active.attempt(work, now_ms, is_cancelled)? else {
+            active.savepoints.undo(&mut active.run);
+            active.release_snapshot();
+            return Ok(StepProgress::Blocked(active.locks.wait()));
+        };
+        active.end_step();
+        active.locks.reserve_memory(active.measure_memory())?;
+        Ok(StepProgress::Done(results))
+    }
+}
+
+impl ActiveTransaction {
+    fn begin_step(&mut self, work: StepWork<'_>) -> Result<(), Refusal> {
+        if let StepWork::Client(step) = work {
+            step.savepoints.iter().try_for_each(|change| self.change_savepoints(change))?;
+        }
+        self.savepoints.create(&mut self.run, self.locks.count_held());
+        self.current_step = Some(CurrentStep { was_snapshot_fixed: self.is_snapshot_fixed });
+        Ok(())
+    }
+
+    fn change_savepoints(&mut self, change: &SavepointChange) -> Result<(), Refusal> {
+        let count = self.savepoints.depth();
+        match change.change {
+            Some(Change::Create(_)) => {
+                self.savepoints.create(&mut self.run, self.locks.count_held())
+            }
+            Some(Change::Release(depth)) if (depth as usize) < count => {
+                self.savepoints.release(depth as usize);
+            }
+            Some(Change::RollBackTo(depth)) if (depth as usize) < count => {
+                self.savepoints.release(depth as usize + 1);
+                self.roll_back();
+            }
+            _ => return Err(refusal("invalid_request", "the savepoint does not exist")),
+        }
+        let reserved = self.locks.reserve_memory(self.measure_memory());
+        if reserved.is_err() {
+            // The client's savepoints no longer match, so the transaction cannot continue.
+            self.savepoints.release(0);
+        }
+        reserved
+    }
+
+    /// Returns to the latest savepoint.
+    fn roll_back(&mut self) {
+        self.savepoints.undo(&mut self.run);
+        self.locks.roll_back(self.savepoints.count_locks());
+    }
+
+    /// Runs `work` once. Returns `None` if it has to be undone and repeated.
+    fn attempt(
+        &mut self,
+        work: StepWork<'_>,
+        now_ms: u64,
+        is_cancelled: &Arc<AtomicBool>,
+    ) -> Result<Option<SqlResults>, DecideError> {
+        if matches!(work, StepWork::Client(TransactionStep { action: None, .. })) {
+            return Ok(Some(SqlResults::default()));
+        }
+        self.run.overlay().locks.resume_acquiring();
+        self.check_conflict()?;
+        if !self.locks.pin_snapshot() {
+            return Ok(None);
+        }
+        self.take_snapshot(work, now_ms, is_cancelled)?;
+        let result = self.run_work(work);
+        if let Err(failed @ DecideError::Failed(_)) = result {
+            return Err(failed);
+        }
+        let overlay = self.run.overlay();
+        // Any statement can create a system collection.
+        overlay.request_definition_locks();
+        // Even an error may be due to a row that another transaction is changing.
+        overlay.locks.acquire_requested();
+        let has_conflict = overlay.locks.conflict.is_some();
+        self.check_conflict()?;
+        if has_conflict { Ok(None) } else { result.map(Some) }
+    }
+
+    fn take_snapshot(
+        &mut self,
+        work: StepWork<'_>,
+        now_ms: u64,
+        is_cancelled: &Arc<AtomicBool>,
+    ) -> Result<(), DecideError> {
+        let context = &self.run.context;
+        let view = if self.is_snapshot_fixed {
+            context.view.clone()
+        } else {
+            context.decider.engine.view()?
+        };
+        let revision = view.revision();
+        self.run.move_to(view, now_ms, is_cancelled.clone())?;
+        // The definitions before the first statement are protected by their table locks.
+        self.is_snapshot_fixed |= self.isolation != IsolationLevel::ReadCommitted
+            && matches!(
+                work,
+                StepWork::Client(TransactionStep { action: Some(Action::Run(_)), .. })
+            );
+        let snapshot = StatementSnapshot { revision, is_fixed: self.is_snapshot_fixed };
+        self.run.overlay().locks.begin_attempt(snapshot);
+        Ok(())
+    }
+
+    fn run_work(&mut self, work: StepWork<'_>) -> Result<SqlResults, DecideError> {
+        match work {
+            StepWork::Client(step) => {
+                if matches!(step.action, Some(Action::Define(_))) {
+                    self.savepoints.create_checkpoint(&self.run);
+                }
+                self.run.run_action(step)
+            }
+            StepWork::Prepare(audit) => {
+                if self.run.overlay().sql.deferred.has_checks() {
+                    self.savepoints.create_checkpoint(&self.run);
+                }
+                self.run.context.write(|writer| sql::run_last_step(writer, audit))?;
+                Ok(SqlResults::default())
+            }
+        }
+    }
+
+    /// Fails if the step has a conflict that another attempt cannot resolve.
+    fn check_conflict(&mut self) -> Result<(), Refusal> {
+        match self.run.overlay().locks.conflict {
+            Some(LockConflict::Deadlock) => {
+                Err(refuse_with_sqlstate(sqlstate::DEADLOCK_DETECTED, "deadlock detected"))
+            }
+            Some(LockConflict::ConcurrentUpdate) => Err(refuse_concurrent("update")),
+            Some(LockConflict::Stale | LockConflict::Blocked) | None => Ok(()),
+        }
+    }
+
+    fn end_step(&mut self) {
+        let Some(step) = self.current_step.take() else { return };
+        let locks = &mut self.run.overlay().locks;
+        if locks.has_only_locked_tables() {
+            self.is_snapshot_fixed = step.was_snapshot_fixed;
+        }
+        locks.end_statement(self.savepoints.count_locks());
+        self.savepoints.release(self.savepoints.depth() - 1);
+        self.release_snapshot();
+    }
+
+    /// Gives up what the isolation level does not need after an attempt.
+    fn release_snapshot(&mut self) {
+        if !self.is_snapshot_fixed {
+            self.locks.unpin_snapshot();
+        }
+        let keeps_reads = self.is_snapshot_fixed && self.isolation == IsolationLevel::Serializable;
+        if !keeps_reads && let Some(state) = &self.run.overlay().detached {
+            state.snapshot.take_reads();
+        }
+    }
+
+    fn measure_memory(&self) -> usize {
+        let overlay = &self.run.context.decider.overlay;
+        let read_bytes = overlay.detached.as_ref().map_or(0, |it| it.snapshot.measure_reads());
+        overlay.measure_memory() + read_bytes + self.savepoints.bytes
+    }
+}

@@ -1,0 +1,108 @@
+//! One attempt at a step of an interactive transaction: its snapshot and its action.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+use aerodb_proto::command::Op;
+use aerodb_proto::transaction_step::Action;
+use aerodb_proto::{Command, SqlResults, SqlTransaction, TransactionStep, sql_transaction_step};
+
+use super::open_run::OpenRun;
+use super::read_set::RecordingSnapshot;
+use super::staged_catalog::restamp_staged;
+use crate::decide::error::{DecideError, refuse_concurrent};
+use crate::decide::sql;
+use crate::query::view::StateView;
+
+impl OpenRun {
+    /// Continues on `view`, which can be the current one. The staged writes stay valid, because
+    /// their rows and tables are locked.
+    pub(super) fn move_to(
+        &mut self,
+        view: Arc<StateView>,
+        now_ms: u64,
+        is_cancelled: Arc<AtomicBool>,
+    ) -> Result<(), DecideError> {
+        let context = &mut self.context;
+        let overlay = &mut context.decider.overlay;
+        let (meta, catalog, snapshot) = view.share_state();
+        if !overlay.has_staged_catalog() {
+            overlay.replace_catalog(catalog, meta.next_collection_id);
+            self.first_collection_id = meta.next_collection_id;
+            context.stamp.revision = meta.revision + 1;
+        } else if view.catalog_revision() != context.view.catalog_revision() {
+            return Err(refuse_concurrent("change of definitions").into());
+        }
+        if let Some(state) = &mut overlay.detached {
+            let next = RecordingSnapshot::new(snapshot, meta.revision, is_cancelled);
+            next.set_reads(state.snapshot.take_reads());
+            state.snapshot = Arc::new(next);
+            state.view = view.clone();
+        }
+        overlay.sql.begin_step(now_ms);
+        context.now_ms = now_ms;
+        context.view = view;
+        Ok(())
+    }
+
+    pub(super) fn run_action(&mut self, step: &TransactionStep) -> Result<SqlResults, DecideError> {
+        let op = match &step.action {
+            Some(Action::Define(definitions)) => Op::SqlTransaction(definitions.clone()),
+            // Whoever may commit a transaction may run statements in it.
+            _ => Op::CommitTransaction(0),
+        };
+        self.authorize(&Command {
+            caller: step.caller.clone(),
+            op: Some(op),
+            ..Command::default()
+        })?;
+        match &step.action {
+            Some(Action::Run(request)) => {
+                self.context.write(|writer| sql::run_step(writer, request, &mut self.connection))
+            }
+            Some(Action::Define(definitions)) => {
+                let defined = self.run_definitions(definitions);
+                let results = std::mem::take(&mut self.statements).into_results();
+                defined.map(|()| results)
+            }
+            Some(Action::LockCatalog(_)) => {
+                self.overlay().request_catalog_lock();
+                Ok(SqlResults::default())
+            }
+            None => Ok(SqlResults::default()),
+        }
+    }
+
+    fn run_definitions(&mut self, definitions: &SqlTransaction) -> Result<(), DecideError> {
+        if definitions.catalog_revision != self.context.view.catalog_revision() {
+            return Err(refuse_concurrent("change of definitions").into());
+        }
+        for step in &definitions.steps {
+            if matches!(step.action, Some(sql_transaction_step::Action::Define(_))) {
+                self.overlay().request_catalog_lock();
+                self.raise_provisional_revision()?;
+            }
+            self.step(step)?;
+            let overlay = self.overlay();
+            overlay.request_definition_locks();
+            overlay.locks.acquire_requested();
+            if overlay.locks.conflict.is_some() {
+                // The attempt will be discarded.
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// A column change applies only to rows with a lower revision than its own. Tables that were
+    /// not locked yet can have newer rows than the earlier definitions of the transaction.
+    fn raise_provisional_revision(&mut self) -> Result<(), DecideError> {
+        let context = &mut self.context;
+        let former = context.stamp;
+        context.stamp.revision = context.view.revision() + 1;
+        if former.revision == context.stamp.revision {
+            return Ok(());
+        }
+        restamp_staged(&mut context.decider.overlay, former, context.stamp)
+    }
+}

@@ -1,0 +1,124 @@
+//! The savepoints of an interactive transaction. They cover its rows, definitions, deferred work
+//! and locks. Each step also runs in a savepoint of its own, so that it can be undone and repeated.
+
+use aerodb_sql::SessionState;
+
+use super::definitions::DefinitionSteps;
+use super::open_run::OpenRun;
+use crate::decide::locks::UsedSequences;
+use crate::decide::overlay::{CatalogSavepoint, OverlayCheckpoint, OverlaySavepoint};
+use crate::decide::sql::{DeferredChecks, DeferredSavepoint};
+
+/// The memory that is counted for a savepoint, besides its catalog and its checkpoint.
+const SAVEPOINT_BYTES: usize = 2_048;
+
+/// The state before a change that the undo log does not cover.
+struct RunCheckpoint {
+    overlay: OverlayCheckpoint,
+    deferred: DeferredChecks,
+    definitions: Option<DefinitionSteps>,
+    bytes: usize,
+}
+
+struct RunSavepoint {
+    overlay: OverlaySavepoint,
+    catalog: Option<CatalogSavepoint>,
+    /// The provisional revision in the records of `catalog`.
+    revision: u64,
+    deferred: DeferredSavepoint,
+    session: SessionState,
+    sequences: UsedSequences,
+    lock_count: usize,
+    /// The first checkpoint between this savepoint and the next.
+    checkpoint: Option<Box<RunCheckpoint>>,
+}
+
+impl RunSavepoint {
+    fn measure_memory(&self) -> usize {
+        SAVEPOINT_BYTES
+            + self.catalog.as_ref().map_or(0, CatalogSavepoint::measure_memory)
+            + self.checkpoint.as_ref().map_or(0, |checkpoint| checkpoint.bytes)
+    }
+}
+
+/// The open savepoints, outermost first.
+#[derive(Default)]
+pub(super) struct SavepointStack {
+    savepoints: Vec<RunSavepoint>,
+    pub(super) bytes: usize,
+}
+
+impl SavepointStack {
+    pub(super) fn depth(&self) -> usize {
+        self.savepoints.len()
+    }
+
+    /// The number of locks that the transaction held at the latest savepoint.
+    pub(super) fn count_locks(&self) -> usize {
+        self.savepoints.last().map_or(0, |latest| latest.lock_count)
+    }
+
+    pub(super) fn create(&mut self, run: &mut OpenRun, lock_count: usize) {
+        let overlay = &mut run.context.decider.overlay;
+        let savepoint = RunSavepoint {
+            overlay: overlay.create_savepoint(),
+            catalog: overlay.save_catalog(),
+            revision: run.context.stamp.revision,
+            deferred: overlay.sql.deferred.create_savepoint(),
+            session: run.connection.clone(),
+            sequences: overlay.locks.sequences.used.clone(),
+            lock_count,
+            checkpoint: None,
+        };
+        self.bytes += savepoint.measure_memory();
+        self.savepoints.push(savepoint);
+    }
+
+    /// Must precede a definition, and the deferred checks of the commit.
+    pub(super) fn create_checkpoint(&mut self, run: &OpenRun) {
+        let overlay = &run.context.decider.overlay;
+        self.keep_checkpoint(Box::new(RunCheckpoint {
+            overlay: overlay.create_checkpoint(),
+            deferred: overlay.sql.deferred.clone(),
+            definitions: run.definitions.clone(),
+            bytes: overlay.measure_memory(),
+        }));
+    }
+
+    fn keep_checkpoint(&mut self, checkpoint: Box<RunCheckpoint>) {
+        if let Some(latest) = self.savepoints.last_mut().filter(|it| it.checkpoint.is_none()) {
+            self.bytes += checkpoint.bytes;
+            latest.checkpoint = Some(checkpoint);
+        }
+    }
+
+    /// Removes the savepoint at `depth` and the later ones, and keeps their changes.
+    pub(super) fn release(&mut self, depth: usize) {
+        let mut first_checkpoint = None;
+        for savepoint in self.savepoints.drain(depth..) {
+            self.bytes -= savepoint.measure_memory();
+            first_checkpoint = first_checkpoint.or(savepoint.checkpoint);
+        }
+        if let Some(checkpoint) = first_checkpoint {
+            self.keep_checkpoint(checkpoint);
+        }
+    }
+
+    /// Undoes everything since the latest savepoint, except for taking locks.
+    pub(super) fn undo(&mut self, run: &mut OpenRun) {
+        let Some(latest) = self.savepoints.last_mut() else { return };
+        let overlay = &mut run.context.decider.overlay;
+        if let Some(checkpoint) = latest.checkpoint.take() {
+            self.bytes -= checkpoint.bytes;
+            overlay.restore_checkpoint(checkpoint.overlay);
+            overlay.sql.deferred = checkpoint.deferred;
+            run.definitions = checkpoint.definitions;
+        }
+        overlay.roll_back_to(latest.overlay);
+        overlay.restore_catalog(latest.catalog.clone());
+        overlay.sql.deferred.roll_back_to(&latest.deferred);
+        overlay.locks.sequences.used.clone_from(&latest.sequences);
+        run.context.stamp.revision = latest.revision;
+        run.connection.clone_from(&latest.session);
+    }
+}

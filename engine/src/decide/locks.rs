@@ -1,0 +1,70 @@
+//! Locks between [interactive transactions](super::OpenTransaction) and all other commands. Locks
+//! give progress; the commit still validates its rows and unique values.
+//!
+//! A statement or command [requests](requests) locks while it runs, and no thread ever waits for
+//! one. Instead its work is undone, and repeated once its [`LockWait`] is ready.
+//!
+//! The [table] is also a journal: it has the revision at which each lock was last released by a
+//! commit. A statement that obtains a lock is *stale* if its snapshot precedes the release of a
+//! conflicting one. It then runs again, or fails if its snapshot cannot change.
+//!
+//! A command on the decide task is atomic, so it [takes and releases](admission) its locks at one
+//! instant. While no connection has a transaction or a lock, commands are not tracked at all.
+
+mod admission;
+mod deadlocks;
+mod queues;
+mod requests;
+mod sequences;
+mod table;
+mod wait;
+
+use std::sync::Arc;
+
+use aerodb_sql::{AdvisoryKey, LockMode};
+
+pub(super) use admission::{is_autocommit, require_transaction};
+pub(super) use requests::{CommandLocks, LockConflict, LockPurpose, LockRole, StatementSnapshot};
+pub(super) use sequences::UsedSequences;
+pub use table::LockTable;
+pub(super) use table::TransactionLocks;
+pub use wait::LockWait;
+
+/// The owners below this number are connections. The others are commands that have had to wait.
+const FIRST_COMMAND_OWNER: u64 = 1 << 63;
+
+fn is_command(owner: u64) -> bool {
+    owner >= FIRST_COMMAND_OWNER
+}
+
+/// What a lock protects. Each number is the ID of a collection.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) enum LockTarget {
+    /// The right to change any definition.
+    Catalog,
+    Table(u32),
+    Row(u32, Arc<str>),
+    /// A value of a unique key, or the part of a constraint that a search has examined, by its
+    /// hash. A collision only causes a needless wait.
+    Value(u32, u64),
+    Advisory(AdvisoryKey),
+}
+
+impl LockTarget {
+    pub(super) fn of_value(collection: u32, value: impl std::hash::Hash) -> Self {
+        let mut hasher = std::hash::DefaultHasher::new();
+        value.hash(&mut hasher);
+        Self::Value(collection, std::hash::Hasher::finish(&hasher))
+    }
+
+    pub(super) fn in_mode(self, mode: LockMode) -> LockRequest {
+        LockRequest { target: self, mode }
+    }
+}
+
+/// One lock.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) struct LockRequest {
+    target: LockTarget,
+    mode: LockMode,
+}

@@ -1,0 +1,209 @@
+//! Admits the commands of the decide task: checks their locks and records their releases, in one
+//! critical section. A command waits only for the holders of a lock, because it is too short to
+//! starve the waiters.
+
+use aerodb_proto::command::Op;
+use aerodb_proto::effect::Kind;
+use aerodb_proto::{Command, Effect, Refusal, outcome};
+use aerodb_sql::{LockMode, sqlstate};
+
+use super::queues::LockState;
+use super::{
+    FIRST_COMMAND_OWNER, LockRequest, LockRole, LockTable, LockTarget, LockWait, TransactionLocks,
+    is_command,
+};
+use crate::catalog::sql::SQL_COLLECTION;
+use crate::decide::detached::can_detach;
+use crate::decide::error::refuse_with_sqlstate;
+use crate::decide::numbers::SEQUENCES;
+use crate::decide::{CommandDeferral, CommandVerdict, Decider, OperationDecision};
+
+/// Whether `command` is a connection's statement outside a transaction.
+pub(in crate::decide) fn is_autocommit(command: &Command) -> bool {
+    matches!(&command.op, Some(Op::RunSql(run)) if run.connection.is_some())
+}
+
+/// Tells a connection to run its statement in a transaction, which can wait and be cancelled.
+pub(in crate::decide) fn require_transaction() -> Refusal {
+    refuse_with_sqlstate(sqlstate::NO_ACTIVE_SQL_TRANSACTION, "the statement needs a transaction")
+}
+
+/// Whether a connection gets `verdict` as its error. As in PostgreSQL, that uses up the values
+/// which the statement has drawn.
+fn is_failed_statement(command: &Command, verdict: &CommandVerdict) -> bool {
+    let CommandVerdict::Read { outcome, .. } = verdict else { return false };
+    let Some(outcome::Result::Refusal(refused)) = &outcome.result else { return false };
+    is_autocommit(command)
+        && refused.sql.as_ref().is_some_and(|it| it.sqlstate != sqlstate::NO_ACTIVE_SQL_TRANSACTION)
+}
+
+impl LockState {
+    fn record_commit<'r>(
+        &mut self,
+        revision: u64,
+        effects: &[Effect],
+        requests: impl Iterator<Item = &'r LockRequest>,
+    ) {
+        self.decided_revision = revision;
+        if let Some(journal) = &mut self.journal {
+            journal.record(effects, revision);
+        }
+        for request in requests {
+            self.record_release(request);
+            if request.mode >= LockMode::Exclusive {
+                self.sequences.remove(&request.target);
+            }
+        }
+    }
+}
+
+impl Decider {
+    /// The lock table of this epoch.
+    pub fn locks(&self) -> &LockTable {
+        &self.overlay.locks.table
+    }
+
+    /// Says that the next command is the one that was deferred with `wait`.
+    pub fn resume_wait(&mut self, wait: LockWait) {
+        if wait.belongs_to(self.locks()) {
+            self.lock_wait = Some(wait);
+        }
+    }
+
+    pub(in crate::decide) fn begin_locking(&mut self, command: &Command) {
+        let locks = &mut self.overlay.locks;
+        let mut state = locks.table.state();
+        let is_tracked = state.owners.keys().next().is_some_and(|owner| !is_command(*owner));
+        state.has_untracked_command = !is_tracked;
+        locks.role = if is_tracked { LockRole::Inline } else { LockRole::Untracked };
+        // Other operations, such as restores, do not store what they draw from the allocator.
+        let writes_rows = can_detach(command) || matches!(command.op, Some(Op::Expire(_)));
+        locks.sequences.is_shared =
+            writes_rows && (is_tracked || !state.sequences.is_empty() || is_autocommit(command));
+    }
+
+    /// `verdict` is `None` if the command will be decided again.
+    pub(in crate::decide) fn end_locking(
+        &mut self,
+        command: &Command,
+        verdict: Option<&CommandVerdict>,
+    ) {
+        let wait = self.lock_wait.take();
+        let locks = &mut self.overlay.locks;
+        let keeps_values = verdict.is_some_and(|verdict| {
+            matches!(verdict, CommandVerdict::Proposed(_)) || is_failed_statement(command, verdict)
+        });
+        if !keeps_values {
+            locks.return_values();
+        }
+        locks.sequences = Default::default();
+        if locks.is_tracked() {
+            locks.requests.take();
+        }
+        let mut state = locks.table.state();
+        state.decided_revision = self.revision;
+        if std::mem::take(&mut state.has_untracked_command) {
+            state.horizon = self.revision;
+            state.wake_connections();
+        }
+        if let Some(wait) = &wait
+            && verdict.is_some()
+        {
+            state.end_work(wait.owner());
+        }
+    }
+
+    /// Returns `None` if `decision` may be accepted, which the caller must then do. Otherwise it is
+    /// discarded, and this is the result of the command.
+    pub(in crate::decide) fn admit(
+        &mut self,
+        command: &Command,
+        decision: &OperationDecision,
+    ) -> Option<Result<CommandVerdict, CommandDeferral>> {
+        let effects = match decision {
+            OperationDecision::Change { effects, .. } => Some(&effects[..]),
+            OperationDecision::Noop { .. } => None,
+            OperationDecision::Internal { .. } => return None,
+        };
+        if !self.overlay.locks.is_tracked() {
+            self.forget_stored_sequences();
+            return None;
+        }
+        self.request_definition_locks(command, effects.unwrap_or_default());
+        let table = self.locks().clone();
+        let requests = self.overlay.locks.requests.take();
+        let mut state = table.state();
+        let Some(blocked) =
+            requests.keys().find(|it| state.is_held_against(FIRST_COMMAND_OWNER, it))
+        else {
+            if let Some(effects) = effects {
+                state.record_commit(self.revision + 1, effects, requests.keys());
+            }
+            return None;
+        };
+        if is_autocommit(command) {
+            drop(state);
+            return Some(Ok(self.refuse(require_transaction())));
+        }
+        let wait = self.lock_wait.clone().unwrap_or_else(|| {
+            state.last_number += 1;
+            LockWait::new(&table, FIRST_COMMAND_OWNER + state.last_number)
+        });
+        state.leave_queue(wait.owner());
+        let is_queued = state.begin_wait(wait.owner(), blocked).is_ok();
+        drop(state);
+        debug_assert!(is_queued, "a command is never the victim of a deadlock");
+        self.overlay.discard();
+        Some(Err(CommandDeferral::Locked(wait)))
+    }
+
+    /// Records the commit of an interactive transaction, and passes its locks on.
+    pub(in crate::decide) fn admit_commit(
+        &mut self,
+        command: &Command,
+        effects: &[Effect],
+        held: TransactionLocks,
+    ) {
+        self.request_definition_locks(command, effects);
+        let requests = self.overlay.locks.requests.take();
+        let mut state = held.table.state();
+        let locks = std::mem::take(&mut state.owner_mut(held.owner).held);
+        state.record_commit(self.revision + 1, effects, locks.iter().chain(requests.keys()));
+        state.owner_mut(held.owner).held = locks;
+    }
+
+    fn request_definition_locks(&self, command: &Command, effects: &[Effect]) {
+        let changes_catalog = |effect: &Effect| {
+            matches!(
+                effect.kind,
+                Some(
+                    Kind::CreateCollection(_) | Kind::ChangeCollection(_) | Kind::DropCollection(_)
+                )
+            )
+        };
+        if !effects.iter().any(changes_catalog) {
+            return;
+        }
+        // The end of a build need not wait for writers: they already follow the new index or
+        // schema, and their commits compute the index entries again.
+        if matches!(command.op, Some(Op::BuildIndex(_) | Op::CheckSchema(_))) {
+            self.overlay.request_catalog_lock();
+        } else {
+            self.overlay.request_definition_locks();
+        }
+    }
+
+    /// Removes the sequences that an untracked command stores from the allocator.
+    fn forget_stored_sequences(&self) {
+        let mut state = self.locks().state();
+        if state.sequences.is_empty() {
+            return;
+        }
+        for name in [SEQUENCES, SQL_COLLECTION] {
+            let Some(collection) = self.overlay.catalog().get(name) else { continue };
+            for id in self.overlay.list_staged_ids(collection.id) {
+                state.sequences.remove(&LockTarget::Row(collection.id, id.into()));
+            }
+        }
+    }
+}

@@ -1,0 +1,340 @@
+//! The locks that the current command or statement needs.
+//!
+//! Writes only add requests. A transaction acquires them in that order, before each explicit lock
+//! and when its statement ends, so that it deadlocks only where PostgreSQL would.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+
+use aerodb_proto::Refusal;
+use aerodb_sql::{LockPolicy, LockScope, sqlstate};
+
+use super::sequences::SequenceDraws;
+use super::{FIRST_COMMAND_OWNER, LockRequest, LockTable, LockTarget, TransactionLocks};
+use crate::base::hash_maps::IndexMap;
+use crate::decide::error::refuse_with_sqlstate;
+use crate::decide::refusal;
+
+/// The maximum number of locks after which a statement can still ask for an explicit one.
+const STATEMENT_LOCKS_MAX: usize = 500_000;
+/// The maximum number of distinct advisory locks of one session.
+const SESSION_LOCKS_MAX: usize = 1_000;
+/// A blocked statement with more requests than this acquires them all before it runs again.
+/// Otherwise a large update would run once for each row that is locked.
+const CHEAP_RERUN_LOCKS_MAX: usize = 256;
+
+/// How an overlay takes part in locking.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(in crate::decide) enum LockRole {
+    /// On the decide task, while no connection has a transaction or a lock.
+    Untracked,
+    /// On the decide task otherwise.
+    Inline,
+    /// A detached run. The decide task checks its requests, and adds those for its writes.
+    Detached,
+    Transaction,
+}
+
+/// Why a lock is requested. If there are several reasons, the greatest counts.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::decide) enum LockPurpose {
+    /// Only to wait for its holder. The transaction releases it when the statement ends.
+    Transient,
+    /// `LOCK TABLE`, which an old snapshot can take too.
+    Explicit,
+    /// The transaction relies on the target being unchanged until it commits.
+    Guard,
+}
+
+/// Why the result of a statement's attempt cannot be used.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(in crate::decide) enum LockConflict {
+    /// It needs a newer snapshot. It continues for now, in order to collect its other locks.
+    Stale,
+    /// It must stop, and run again after a wait.
+    Blocked,
+    Deadlock,
+    /// It needs a newer snapshot, which its isolation level forbids.
+    ConcurrentUpdate,
+}
+
+/// The snapshot that an attempt reads.
+#[derive(Clone, Copy, Default)]
+pub(in crate::decide) struct StatementSnapshot {
+    pub(in crate::decide) revision: u64,
+    /// Another attempt would read the same one.
+    pub(in crate::decide) is_fixed: bool,
+}
+
+/// An overlay's use of the lock table.
+pub(in crate::decide) struct CommandLocks {
+    pub(in crate::decide) table: LockTable,
+    pub(in crate::decide) role: LockRole,
+    owner: u64,
+    /// Identifies an interactive transaction in its epoch.
+    pub(in crate::decide) transaction_number: u64,
+    pub(super) requests: RefCell<IndexMap<LockRequest, LockPurpose>>,
+    acquired_count: usize,
+    snapshot: StatementSnapshot,
+    pub(in crate::decide) conflict: Option<LockConflict>,
+    /// The new counts of the session locks that the attempt has taken or released.
+    session_counts: BTreeMap<LockRequest, u64>,
+    /// Whether the attempt has scanned a table.
+    pub(in crate::decide) has_scanned: bool,
+    pub(in crate::decide) sequences: SequenceDraws,
+}
+
+impl CommandLocks {
+    pub(in crate::decide) fn new(table: LockTable) -> Self {
+        Self {
+            table,
+            role: LockRole::Untracked,
+            owner: FIRST_COMMAND_OWNER,
+            transaction_number: 0,
+            requests: RefCell::default(),
+            acquired_count: 0,
+            snapshot: StatementSnapshot::default(),
+            conflict: None,
+            session_counts: BTreeMap::new(),
+            has_scanned: false,
+            sequences: SequenceDraws::default(),
+        }
+    }
+
+    pub(in crate::decide) fn for_transaction(held: &TransactionLocks) -> Self {
+        let mut locks = Self::new(held.table.clone());
+        locks.role = LockRole::Transaction;
+        locks.owner = held.owner;
+        locks.transaction_number = held.table.allocate_number();
+        locks.sequences.is_shared = true;
+        locks
+    }
+
+    #[inline]
+    pub(in crate::decide) fn is_tracked(&self) -> bool {
+        self.role != LockRole::Untracked
+    }
+
+    pub(in crate::decide) fn is_transaction(&self) -> bool {
+        self.role == LockRole::Transaction
+    }
+
+    pub(in crate::decide) fn request(&self, request: LockRequest, purpose: LockPurpose) {
+        if self.is_tracked() {
+            let mut requests = self.requests.borrow_mut();
+            let known = requests.entry(request).or_insert(purpose);
+            *known = purpose.max(*known);
+        }
+    }
+
+    /// Takes over what a run on another thread leaves to its commit.
+    pub(in crate::decide) fn adopt(&mut self, run: Self) {
+        if run.is_transaction() {
+            self.sequences.used = run.sequences.used;
+        } else if self.is_tracked() {
+            self.requests.get_mut().extend(run.requests.into_inner());
+        }
+    }
+
+    pub(in crate::decide) fn count_requests(&self) -> usize {
+        self.requests.borrow().len()
+    }
+
+    /// If a connection blocks one of a command's requests after the first `kept_count`, withdraws
+    /// them all and returns true.
+    pub(in crate::decide) fn withdraw_if_blocked(&mut self, kept_count: usize) -> bool {
+        let requests = self.requests.get_mut();
+        let state = self.table.state();
+        let is_blocked =
+            requests[kept_count..].keys().any(|it| state.is_held_against(self.owner, it));
+        if is_blocked {
+            requests.truncate(kept_count);
+        }
+        is_blocked
+    }
+
+    pub(in crate::decide) fn must_stop(&self) -> bool {
+        self.conflict.is_some_and(|conflict| conflict != LockConflict::Stale)
+    }
+
+    /// Ends the attempt. No client sees the returned refusal.
+    pub(super) fn stop(&mut self) -> Refusal {
+        if !self.must_stop() {
+            self.conflict = Some(LockConflict::Blocked);
+        }
+        refusal("conflict", "the statement has to wait for a lock")
+    }
+
+    /// In a transaction, acquires the outstanding requests until one has to wait.
+    pub(in crate::decide) fn acquire_requested(&mut self) {
+        while self.is_transaction() && !self.must_stop() {
+            let next = self.requests.get_mut().get_index(self.acquired_count);
+            let Some((request, purpose)) = next.map(|(it, purpose)| (it.clone(), *purpose)) else {
+                break;
+            };
+            self.acquired_count += 1;
+            self.acquire(&request, purpose, LockPolicy::Wait);
+        }
+    }
+
+    /// Returns whether the transaction has obtained the lock.
+    fn acquire(&mut self, request: &LockRequest, purpose: LockPurpose, policy: LockPolicy) -> bool {
+        let mut state = self.table.state();
+        if !state.is_grantable(self.owner, request) {
+            match policy {
+                LockPolicy::NoWait => {}
+                LockPolicy::Wait if state.begin_wait(self.owner, request).is_err() => {
+                    self.conflict = Some(LockConflict::Deadlock);
+                }
+                // A row that was locked after its probe is skipped by the next attempt.
+                LockPolicy::Wait | LockPolicy::SkipLocked => {
+                    self.conflict = Some(LockConflict::Blocked)
+                }
+            }
+            return false;
+        }
+        state.grant(self.owner, request, LockScope::Transaction);
+        if state.find_conflicting_release(request).max(state.horizon) > self.snapshot.revision {
+            let is_advisory = matches!(request.target, LockTarget::Advisory(_));
+            if !self.snapshot.is_fixed {
+                self.conflict = Some(LockConflict::Stale);
+            } else if purpose != LockPurpose::Explicit && !is_advisory {
+                self.conflict = Some(LockConflict::ConcurrentUpdate);
+            }
+        }
+        true
+    }
+
+    /// Whether `SKIP LOCKED` returns a row. It also skips one released since the snapshot.
+    pub(in crate::decide) fn probe(&self, request: &LockRequest) -> bool {
+        let state = self.table.state();
+        if !self.is_transaction() {
+            return !state.is_held_against(self.owner, request);
+        }
+        state.is_grantable(self.owner, request)
+            && (self.snapshot.is_fixed
+                || state.find_conflicting_release(request) <= self.snapshot.revision)
+    }
+
+    /// Takes a lock that SQL asks for. Returns false if it is held, and `policy` is not to wait.
+    pub(in crate::decide) fn take(
+        &mut self,
+        request: LockRequest,
+        purpose: LockPurpose,
+        policy: LockPolicy,
+    ) -> Result<bool, Refusal> {
+        if self.count_requests() >= STATEMENT_LOCKS_MAX {
+            let message = format!(
+                "the statement takes more than {STATEMENT_LOCKS_MAX} locks: lock the table"
+            );
+            return Err(refuse_with_sqlstate(sqlstate::OUT_OF_MEMORY, message));
+        }
+        self.acquire_requested();
+        let is_taken = if self.is_transaction() {
+            !self.must_stop() && self.acquire(&request, purpose, policy)
+        } else {
+            policy != LockPolicy::NoWait || self.probe(&request)
+        };
+        if self.must_stop() {
+            return Err(self.stop());
+        }
+        if is_taken {
+            self.request(request, purpose);
+            self.acquired_count = self.count_requests();
+        }
+        Ok(is_taken)
+    }
+
+    fn count_session_lock(&self, request: &LockRequest) -> u64 {
+        let read = || self.table.state().owner_mut(self.owner).session.get(request).copied();
+        self.session_counts.get(request).copied().or_else(read).unwrap_or(0)
+    }
+
+    /// Like [`Self::take`], for a lock of the connection's session.
+    pub(in crate::decide) fn take_for_session(
+        &mut self,
+        request: LockRequest,
+        policy: LockPolicy,
+    ) -> Result<bool, Refusal> {
+        let count = self.count_session_lock(&request);
+        let mut state = self.table.state();
+        let is_paused = state.are_session_locks_paused;
+        let own = state.owner_mut(self.owner);
+        own.is_paused = is_paused;
+        let held_count = own.session.len() + self.session_counts.len();
+        drop(state);
+        if is_paused {
+            return Err(self.stop());
+        }
+        if count == 0 && held_count >= SESSION_LOCKS_MAX {
+            let message = format!(
+                "a session can hold {SESSION_LOCKS_MAX} advisory locks: release some first"
+            );
+            return Err(refuse_with_sqlstate(sqlstate::OUT_OF_MEMORY, message));
+        }
+        let is_taken = self.take(request.clone(), LockPurpose::Transient, policy)?;
+        if is_taken {
+            self.session_counts.insert(request, count + 1);
+        }
+        Ok(is_taken)
+    }
+
+    /// Releases a session lock once, when the statement ends. Returns whether it is held.
+    pub(in crate::decide) fn unlock(&mut self, request: LockRequest) -> bool {
+        let Some(count) = self.count_session_lock(&request).checked_sub(1) else { return false };
+        self.session_counts.insert(request, count);
+        true
+    }
+
+    pub(in crate::decide) fn unlock_all(&mut self) {
+        let mut state = self.table.state();
+        let held = state.owner_mut(self.owner).session.keys();
+        self.session_counts = held.map(|request| (request.clone(), 0)).collect();
+    }
+
+    /// Whether the attempt was a `LOCK`, which does not fix the snapshot of its transaction.
+    pub(in crate::decide) fn has_only_locked_tables(&self) -> bool {
+        let requests = self.requests.borrow();
+        !self.has_scanned
+            && !requests.is_empty()
+            && requests.values().all(|purpose| *purpose == LockPurpose::Explicit)
+    }
+
+    /// After a wait, continues to acquire the locks of an attempt that is expensive to repeat.
+    pub(in crate::decide) fn resume_acquiring(&mut self) {
+        self.conflict = None;
+        if self.count_requests() > CHEAP_RERUN_LOCKS_MAX && self.table.state().is_ready(self.owner)
+        {
+            self.acquire_requested();
+        }
+    }
+
+    pub(in crate::decide) fn begin_attempt(&mut self, snapshot: StatementSnapshot) {
+        self.requests.get_mut().clear();
+        self.acquired_count = 0;
+        self.snapshot = snapshot;
+        self.conflict = None;
+        self.session_counts.clear();
+        self.has_scanned = false;
+        self.sequences.begin_attempt();
+    }
+
+    /// Ends a statement that began with `earlier_count` locks. Its changes to session locks take
+    /// effect even if it has failed. It keeps only the locks that its last attempt needs.
+    pub(in crate::decide) fn end_statement(&mut self, earlier_count: usize) {
+        let requests = self.requests.take();
+        self.sequences.end_statement();
+        let mut state = self.table.state();
+        for (request, count) in std::mem::take(&mut self.session_counts) {
+            state.set_session_count(self.owner, &request, count);
+        }
+        let is_surplus = |request: &mut LockRequest| {
+            requests.get(&*request).is_none_or(|purpose| *purpose == LockPurpose::Transient)
+        };
+        let held = &mut state.owner_mut(self.owner).held;
+        let surplus: Vec<_> = held.extract_if(earlier_count.., is_surplus).collect();
+        for request in &surplus {
+            state.release(self.owner, request, LockScope::Transaction);
+        }
+    }
+}

@@ -1,0 +1,149 @@
+//! The epoch's allocator for SQL sequences and the counters of integer IDs.
+//!
+//! Each is stored in a document, and locking that would serialize all inserts. While transactions
+//! are open, values therefore come from memory, under a shared lock on the document, and a commit
+//! stores the last value that anybody has drawn. Any other write of the document, such as `setval`,
+//! takes an ordinary row lock, whose commit resets the allocator.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use aerodb_proto::NewDocument;
+use aerodb_sql::LockMode;
+
+use super::{CommandLocks, LockPurpose, LockRole, LockTarget};
+use crate::base::hash_maps::DocKey;
+use crate::decide::error::DecideError;
+use crate::decide::overlay::Overlay;
+use crate::decide::stored::parse_stored;
+use crate::decide::target::TargetCollection;
+use crate::decide::writer::OverlayWriter;
+use crate::document::json::Value;
+
+const LAST: &str = "last";
+
+/// The sequences that a commit must store. A counter has the largest ID that the command has used.
+pub(in crate::decide) type UsedSequences = BTreeMap<DocKey, Option<i64>>;
+
+struct DrawnValue {
+    sequence: LockTarget,
+    previous: Option<i64>,
+    value: i64,
+}
+
+/// What a command or transaction has taken from the allocator.
+#[derive(Default)]
+pub(in crate::decide) struct SequenceDraws {
+    /// Whether it uses the allocator. Otherwise it reads and writes the documents.
+    pub(in crate::decide) is_shared: bool,
+    pub(in crate::decide) used: UsedSequences,
+    drawn: Vec<DrawnValue>,
+    /// The values of a statement's earlier attempts. It uses them again, so a wait leaves no gap.
+    reserved: BTreeMap<LockTarget, VecDeque<i64>>,
+}
+
+impl SequenceDraws {
+    pub(super) fn begin_attempt(&mut self) {
+        for drawn in self.drawn.drain(..).rev() {
+            self.reserved.entry(drawn.sequence).or_default().push_front(drawn.value);
+        }
+    }
+
+    pub(super) fn end_statement(&mut self) {
+        self.drawn = Vec::new();
+        self.reserved.clear();
+    }
+}
+
+fn name_row((collection, id): &DocKey) -> LockTarget {
+    LockTarget::Row(*collection, id.as_str().into())
+}
+
+impl CommandLocks {
+    /// Makes the commit store the sequence `key`, with at least the value `floor`.
+    pub(in crate::decide) fn use_sequence(&mut self, key: &DocKey, floor: Option<i64>) {
+        self.request(name_row(key).in_mode(LockMode::RowShare), LockPurpose::Guard);
+        let known = self.sequences.used.entry(key.clone()).or_default();
+        *known = floor.max(*known);
+    }
+
+    /// Draws the value that `advance` computes from the last one, unless it returns `None`.
+    /// `stored` is the value in the document `key`.
+    pub(in crate::decide) fn draw(
+        &mut self,
+        key: &DocKey,
+        stored: Option<i64>,
+        advance: impl FnOnce(Option<i64>) -> Option<i64>,
+    ) -> Result<Option<i64>, DecideError> {
+        self.use_sequence(key, None);
+        // `stored` must be current, and an earlier lock may be there to order the values.
+        self.acquire_requested();
+        if self.conflict.is_some() {
+            return Err(self.stop().into());
+        }
+        let sequence = name_row(key);
+        if let Some(value) =
+            self.sequences.reserved.get_mut(&sequence).and_then(VecDeque::pop_front)
+        {
+            self.sequences.drawn.push(DrawnValue { sequence, previous: None, value });
+            return Ok(Some(value));
+        }
+        let mut state = self.table.state();
+        let last = state.sequences.entry(sequence.clone()).or_insert(stored);
+        let Some(value) = advance(*last) else { return Ok(None) };
+        self.sequences.drawn.push(DrawnValue { sequence, previous: last.replace(value), value });
+        Ok(Some(value))
+    }
+
+    /// Returns the values of a discarded command, unless later ones have been drawn.
+    pub(super) fn return_values(&mut self) {
+        for drawn in self.sequences.drawn.drain(..).rev() {
+            if let Some(last) = self.table.state().sequences.get_mut(&drawn.sequence)
+                && *last == Some(drawn.value)
+            {
+                *last = drawn.previous;
+            }
+        }
+    }
+}
+
+impl Overlay {
+    /// Whether the values of the sequence in this document come from the allocator.
+    #[inline]
+    pub(in crate::decide) fn is_shared_sequence(&self, collection: u32, id: &str) -> bool {
+        self.locks.sequences.is_shared && !self.is_staged(collection, id)
+    }
+}
+
+impl OverlayWriter<'_> {
+    /// On the decide task, stages the last values of the sequences that the command has used.
+    pub(in crate::decide) fn stage_used_sequences(&mut self) -> Result<(), DecideError> {
+        if self.overlay.locks.sequences.used.is_empty() {
+            return Ok(());
+        }
+        // These writes need only the shared locks that the command has already.
+        let role = std::mem::replace(&mut self.overlay.locks.role, LockRole::Untracked);
+        let used = std::mem::take(&mut self.overlay.locks.sequences.used);
+        let staged = used.into_iter().try_for_each(|(key, floor)| self.stage_sequence(key, floor));
+        self.overlay.locks.role = role;
+        self.overlay.locks.sequences.used.clear();
+        staged
+    }
+
+    fn stage_sequence(&mut self, key: DocKey, floor: Option<i64>) -> Result<(), DecideError> {
+        let Some(collection) = self.overlay.catalog().by_id(key.0) else { return Ok(()) };
+        let target = TargetCollection::from(&**collection);
+        if self.overlay.is_staged(target.id, &key.1) {
+            return Ok(());
+        }
+        let existing = self.overlay.document(target.id, &key.1)?;
+        let fields = existing.as_ref().map(parse_stored).transpose()?;
+        let stored = match fields.as_ref().and_then(|fields| fields.get(LAST)) {
+            Some(Value::Int(last)) => Some(*last),
+            _ => None,
+        };
+        let last = self.overlay.locks.draw(&key, stored, |last| last.max(floor))?;
+        let Some(last) = last.filter(|last| Some(*last) != stored) else { return Ok(()) };
+        let fields = Value::Object(vec![(LAST.to_owned(), Value::Int(last))]).to_bytes().into();
+        self.write(&target, &NewDocument { id: key.1, fields }, existing).map(drop)
+    }
+}

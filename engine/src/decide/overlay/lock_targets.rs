@@ -1,0 +1,104 @@
+//! Derives the locks that written rows and changed definitions need.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use aerodb_sql::LockMode;
+
+use super::Overlay;
+use crate::catalog::sql::SQL_COLLECTION;
+use crate::decide::locks::{LockPurpose, LockTarget};
+use crate::decide::stored::parse_members;
+use crate::document::index::CompiledIndex;
+use crate::storage::state::record::DocumentRecord;
+
+/// The values that a version has in a unique index. A version that cannot be indexed has none, and
+/// is refused when its entries are stored.
+fn list_unique_values(
+    index: &CompiledIndex,
+    version: Option<&DocumentRecord>,
+) -> BTreeSet<Vec<u8>> {
+    let members = version.and_then(|version| parse_members(version, &index.members).ok());
+    let entries = members.and_then(|members| index.entries(&members).ok()).unwrap_or_default();
+    entries.keys().filter(|values| index.claims(values)).cloned().collect()
+}
+
+impl Overlay {
+    pub(in crate::decide) fn request_lock(&self, target: LockTarget, mode: LockMode) {
+        self.locks.request(target.in_mode(mode), LockPurpose::Guard);
+    }
+
+    /// Locks a written row, and the unique values that it claims or frees.
+    pub(super) fn request_write_locks(
+        &self,
+        collection: u32,
+        id: &str,
+        before: Option<&DocumentRecord>,
+        after: Option<&DocumentRecord>,
+    ) {
+        let mut values = Vec::new();
+        let indexes = self.catalog().indexes(collection).iter();
+        for index in indexes.filter(|index| index.definition.unique && index.is_kept()) {
+            for value in &list_unique_values(index, before) ^ &list_unique_values(index, after) {
+                values.push(LockTarget::of_value(collection, (index.definition.id, value)));
+            }
+        }
+        let keeps_keys = before.is_some() && after.is_some() && values.is_empty();
+        let mode = if keeps_keys { LockMode::Exclusive } else { LockMode::AccessExclusive };
+        self.request_lock(LockTarget::Table(collection), LockMode::RowExclusive);
+        self.request_lock(LockTarget::Row(collection, id.into()), mode);
+        for value in values {
+            self.request_lock(value, LockMode::Exclusive);
+        }
+    }
+
+    /// Requests the locks for the writes that a detached run has staged.
+    pub(in crate::decide) fn request_staged_locks(&self) {
+        if self.locks.is_tracked() {
+            for ((collection, id), staged) in &self.staged {
+                self.request_write_locks(
+                    *collection,
+                    id,
+                    staged.base.as_ref(),
+                    staged.now.as_ref(),
+                );
+            }
+        }
+    }
+
+    /// Keeps a referenced row from being deleted, and its keys from changing.
+    pub(in crate::decide) fn request_key_share(&self, collection: u32, id: &str) {
+        if self.locks.is_tracked() {
+            self.request_lock(LockTarget::Table(collection), LockMode::RowShare);
+            self.request_lock(LockTarget::Row(collection, id.into()), LockMode::AccessShare);
+        }
+    }
+
+    /// Waits for a transaction that may be about to remove a row which violates a constraint.
+    pub(in crate::decide) fn await_row(&self, collection: u32, id: &str, mode: LockMode) {
+        if self.locks.is_tracked() {
+            let request = LockTarget::Row(collection, id.into()).in_mode(mode);
+            self.locks.request(request, LockPurpose::Transient);
+        }
+    }
+
+    pub(in crate::decide) fn request_catalog_lock(&self) {
+        self.request_lock(LockTarget::Catalog, LockMode::Exclusive);
+    }
+
+    /// Locks the tables that the staged catalog changes, and those that it newly references.
+    pub(in crate::decide) fn request_definition_locks(&self) {
+        let Some(staged) = &self.staged_catalog else { return };
+        self.request_catalog_lock();
+        // The record of `_sql` has definitions that do not concern its documents.
+        for before in self.catalog.iter().filter(|it| it.name != SQL_COLLECTION) {
+            let table = LockTarget::Table(before.id);
+            let mut referrers = staged.referrers(before.id).iter();
+            if staged.by_id(before.id).is_none_or(|it| !Arc::ptr_eq(it, before) && it != before) {
+                self.request_lock(table, LockMode::AccessExclusive);
+            } else if referrers.any(|(collection, index)| self.is_new_index(*collection, index)) {
+                self.request_lock(table, LockMode::ShareRowExclusive);
+            }
+        }
+    }
+}

@@ -1,0 +1,110 @@
+//! The locks that SQL asks for, and those of constraints that have no unique index.
+
+use aerodb_sql::{
+    LockCall, LockMode, LockPolicy, LockScope, ScanCondition, ScanOperator, ScanRequest, SqlTable,
+    SqlValue,
+};
+
+use super::host::{HostError, OverlayHost};
+use crate::catalog::credential::AccessOperation;
+use crate::catalog::policy::PolicySide;
+use crate::decide::locks::{LockPurpose, LockTarget, require_transaction};
+use crate::planted;
+
+/// The value that `condition` requires, if all equal values of its type have one spelling.
+fn describe_equality(condition: &ScanCondition<'_>) -> Option<String> {
+    let ScanCondition::Test(test) = condition else { return None };
+    let is_canonical = matches!(
+        test.value,
+        SqlValue::Int(_) | SqlValue::Text(_) | SqlValue::Uuid(_) | SqlValue::Date(_)
+    );
+    (test.operator == ScanOperator::Equal && is_canonical).then(|| test.value.to_string())
+}
+
+impl OverlayHost<'_, '_> {
+    pub(super) fn run_lock_call(&mut self, call: LockCall<'_>) -> Result<bool, HostError> {
+        let locks = &mut self.writer.overlay.locks;
+        let is_transaction = locks.is_transaction();
+        let is_autocommit =
+            !is_transaction && self.request.is_some_and(|it| it.connection.is_some());
+        let taken = match call {
+            // Only a transaction knows which advisory locks its own connection holds.
+            LockCall::Advisory(..) | LockCall::Unlock(..) | LockCall::UnlockAll
+                if is_autocommit =>
+            {
+                Err(require_transaction())
+            }
+            _ if !locks.is_tracked() => Ok(true),
+            LockCall::ProbeRow(table, key, mode) => {
+                let row = LockTarget::Row(self.schema.mapped(table)?.id(), key.into());
+                Ok(locks.probe(&row.in_mode(mode)))
+            }
+            LockCall::Row(table, key, mode, policy) => {
+                let id = self.schema.mapped(table)?.id();
+                locks
+                    .request(LockTarget::Table(id).in_mode(LockMode::RowShare), LockPurpose::Guard);
+                locks.take(
+                    LockTarget::Row(id, key.into()).in_mode(mode),
+                    LockPurpose::Guard,
+                    policy,
+                )
+            }
+            LockCall::Table(table, mode, policy) => return self.lock_table(table, mode, policy),
+            LockCall::Advisory(key, mode, scope, policy) => {
+                let request = LockTarget::Advisory(key).in_mode(mode);
+                if is_transaction && scope == LockScope::Session {
+                    locks.take_for_session(request, policy)
+                } else {
+                    locks.take(request, LockPurpose::Guard, policy)
+                }
+            }
+            // An HTTP request has no session, and all its locks end with it.
+            LockCall::Unlock(..) | LockCall::UnlockAll if !is_transaction => Ok(true),
+            LockCall::Unlock(key, mode) => {
+                Ok(locks.unlock(LockTarget::Advisory(key).in_mode(mode)))
+            }
+            LockCall::UnlockAll => {
+                locks.unlock_all();
+                Ok(true)
+            }
+        };
+        taken.map_err(HostError::Request)
+    }
+
+    fn lock_table(
+        &mut self,
+        table: &SqlTable,
+        mode: LockMode,
+        policy: LockPolicy,
+    ) -> Result<bool, HostError> {
+        use AccessOperation::{Delete, Insert, Select, Update};
+        let table = self.schema.mapped(table)?;
+        if self.writer.overlay.locks.is_transaction() {
+            let alternatives: &[AccessOperation] = match mode {
+                LockMode::AccessShare => &[Select, Insert, Delete],
+                LockMode::RowShare | LockMode::RowExclusive => &[Insert, Delete],
+                _ => &[Delete],
+            };
+            let find_access = |operation| self.find_access(table, operation, PolicySide::Before);
+            if alternatives.iter().all(|operation| find_access(*operation).is_err()) {
+                find_access(Update)?;
+            }
+        }
+        let request = LockTarget::Table(table.id()).in_mode(mode);
+        let taken = self.writer.overlay.locks.take(request, LockPurpose::Explicit, policy);
+        taken.map_err(HostError::Request)
+    }
+
+    /// Locks what a constraint's search for a conflicting row examines. Two rows can only conflict
+    /// if their searches have the same equality conditions, so those name the lock.
+    pub(super) fn lock_searched_values(&self, request: &ScanRequest<'_>) {
+        let Some(constraint) = &self.searched_constraint else { return };
+        if planted!("constraint-unlocked") {
+            return;
+        }
+        let mut values: Vec<_> = request.conditions.iter().filter_map(describe_equality).collect();
+        values.sort_unstable();
+        let target = LockTarget::of_value(request.table.definition.id, (constraint, values));
+        self.writer.overlay.request_lock(target, LockMode::Exclusive);
+    }
+}

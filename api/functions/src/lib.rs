@@ -36,6 +36,7 @@ mod changes;
 mod content;
 mod credentials;
 mod cron_jobs;
+mod database_socket;
 mod deploy;
 mod drafts;
 mod events;
@@ -83,6 +84,7 @@ use utoipa_axum::routes;
 
 use aerodb_api_core::outbox::JobHandler;
 use aerodb_api_core::state::ApiState;
+pub use database_socket::{ServeConnection, enable_database_connections};
 pub use drafts::remove_leftovers;
 pub use invoke::is_preflight;
 pub use node::{LocalApi, start};

@@ -7,17 +7,19 @@ use axum::body::HttpBody;
 use axum::extract::Request as Incoming;
 use axum::response::IntoResponse;
 use futures::FutureExt;
-use futures::future::BoxFuture;
-use http::{Request, Response, Uri};
+use futures::future::{BoxFuture, ready};
+use http::{Method, Request, Response, Uri};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::activity::CallJournal;
 use super::call_keys::CallKeys;
+use super::database_socket::{DatabaseSockets, is_database_host};
 use super::node::HostServices;
 use super::own_url::OwnUrl;
 use super::run::CallDepth;
 use aerodb_api_core::caller::Preauthenticated;
 use aerodb_api_core::state::ApiState;
+use aerodb_api_http::error::Problem;
 use aerodb_api_http::outgoing::OutgoingError;
 use aerodb_api_http::panics;
 use aerodb_api_http::route::CallingFunction;
@@ -28,6 +30,7 @@ pub(super) struct OutboundGateway {
     pub(super) serving: HostServices,
     pub(super) keys: Arc<CallKeys>,
     pub(super) own_url: OwnUrl,
+    pub(super) sockets: DatabaseSockets,
     pub(super) depth: CallDepth,
     pub(super) allowed_hosts: Option<Vec<String>>,
     pub(super) journal: Arc<CallJournal>,
@@ -60,6 +63,21 @@ impl OutboundGateway {
         let request = Incoming::from_parts(parts, axum::body::Body::new(body));
         let responding = self.serving.send_in_process(request, target);
         responding.map(|response| Ok(response.map(aerodb_wasm::body))).boxed()
+    }
+
+    /// Serves one of the two requests that make up a connection to `SUPABASE_DB_URL`.
+    fn serve_socket(
+        &self,
+        request: Request<BoxedBody>,
+    ) -> Result<BoxFuture<'static, axum::response::Response>, Problem> {
+        let (parts, body) = request.into_parts();
+        self.sockets.check_host(parts.uri.host().unwrap_or_default())?;
+        if parts.method == Method::POST {
+            return Ok(self.sockets.forward(parts.uri.path(), body));
+        }
+        let identity = self.keys.identify_service(&self.state)?;
+        let response = self.sockets.open(&self.state, identity, &self.serving.threads)?;
+        Ok(ready(response).boxed())
     }
 
     fn outside(
@@ -95,6 +113,12 @@ impl RequestSender for OutboundGateway {
         &self,
         request: Request<BoxedBody>,
     ) -> BoxFuture<'static, Result<Response<BoxedBody>, SendError>> {
+        if request.uri().host().is_some_and(is_database_host) {
+            let responding = self
+                .serve_socket(request)
+                .unwrap_or_else(|problem| ready(problem.into_response()).boxed());
+            return responding.map(|response| Ok(response.map(aerodb_wasm::body))).boxed();
+        }
         match self.own_url.find_target(request.uri()) {
             Some(target) => self.inside(request, target),
             None => self.outside(request),

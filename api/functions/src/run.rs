@@ -14,6 +14,7 @@ use uuid::Uuid;
 
 use super::activity::{CallJournal, Invocation};
 use super::call_keys::CallKeys;
+use super::database_socket::DatabaseSockets;
 use super::node::FunctionHost;
 use super::operator_credentials::ReplacedCredentials;
 use super::outbound::OutboundGateway;
@@ -100,7 +101,8 @@ pub(super) async fn run(
     });
     let keys = CallKeys::new(replaced.find_service_token(request.headers()), by_developer);
     let own_url = OwnUrl::read(&*state.local()?)?;
-    let mut env = variables(state, function, &keys, request.headers(), &own_url);
+    let sockets = DatabaseSockets::new();
+    let mut env = variables(state, function, &keys, request.headers(), &own_url, &sockets);
     env.extend(configured.into_iter().map(|(name, value)| (name, replaced.replace_in(&value))));
     if let (Some(source), None) = (&ready.source, &image) {
         env.push(("AERODB_FUNCTION_SOURCE".to_owned(), source.to_string()));
@@ -119,6 +121,7 @@ pub(super) async fn run(
             serving: node.serving()?,
             keys: Arc::new(keys),
             own_url,
+            sockets,
             depth,
             allowed_hosts: settings.allowed_hosts.clone(),
             journal: journal.clone(),

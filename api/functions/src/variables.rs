@@ -6,6 +6,7 @@ use http::HeaderMap;
 use serde_json::json;
 
 use super::call_keys::{API_KEY, CallKeys};
+use super::database_socket::DatabaseSockets;
 use super::own_url::OwnUrl;
 use super::record::FunctionDocument;
 
@@ -23,6 +24,7 @@ pub(super) fn variables(
     keys: &CallKeys,
     headers: &HeaderMap,
     own_url: &OwnUrl,
+    sockets: &DatabaseSockets,
 ) -> Vec<(String, String)> {
     let known = known_keys(state, keys, headers);
     // A call does not wait for the leader: without signing keys there are no tokens to verify.
@@ -31,6 +33,7 @@ pub(super) fn variables(
         .map_or_else(|| r#"{"keys":[]}"#.to_owned(), |keys| keys.published_text().to_owned());
     let ours = [
         ("SUPABASE_URL", own_url.base()),
+        ("SUPABASE_DB_URL", sockets.url()),
         ("SUPABASE_ANON_KEY", keys.anonymous.clone()),
         ("SUPABASE_SERVICE_ROLE_KEY", keys.service.clone()),
         ("SUPABASE_PUBLISHABLE_KEYS", json!({ "default": known.publishable }).to_string()),

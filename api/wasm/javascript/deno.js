@@ -19,7 +19,7 @@ const REFUSED = {
     "makeTempDir", "makeTempFile", "mkdir", "mkdirSync", "open", "openSync", "readDir", "readDirSync", "readFile", "readFileSync",
     "readTextFile", "readTextFileSync", "realPath", "remove", "removeSync", "rename", "stat", "statSync", "writeFile",
     "writeFileSync", "writeTextFile", "writeTextFileSync"],
-  "functions have no sockets: use fetch": ["connect", "connectTls", "listen", "listenTls", "resolveDns", "serveHttp", "startTls"],
+  [ONLY_DATABASE]: ["connectTls", "listen", "listenTls", "resolveDns", "serveHttp", "startTls"],
   "functions have no WebSockets: use realtime channels": ["upgradeWebSocket"],
   "functions have schedules of their own: deploy with --schedule": ["cron"],
   "keep values in collections": ["openKv"],
@@ -53,6 +53,7 @@ function denoNamespace(variables, serve) {
   };
   return {
     ...refusedCalls,
+    connect: connectDenoSocket,
     env, serve, args: [], errors: denoErrors, mainModule: "file:///function.js", noColor: true, pid: 1, ppid: 0,
     build: { arch: "wasm32", env: "", os: "linux", standalone: false, target: "wasm32-wasip2", vendor: "unknown" },
     permissions: { ...asked, request: asked.query, requestSync: permission, revoke: async () => revokeSync(), revokeSync },

@@ -1,7 +1,6 @@
 // The modules of Node.js that packages import. `aerodb function deploy` has bundles take them from
 // `process.getBuiltinModule`. Most are packages from npm, which this file loads when the engine is
-// built; functions have no sockets, files and processes, and such modules say so when they are
-// used.
+// built; modules that need servers, files or processes say so when they are used.
 
 /** What packages make as soon as they are loaded, such as `new http.Agent()`. */
 class Unused {}
@@ -179,7 +178,7 @@ const MODULES = {
   },
   https: () => missing("https", NO_SOCKETS, createHttpClient("https:")),
   module: () => ({ builtinModules: Object.keys(MODULES), createRequire: () => process.getBuiltinModule }),
-  net: () => missing("net", NO_SOCKETS),
+  net: () => missing("net", ONLY_DATABASE, createNetModule()),
   os: () => ({
     EOL: "\n", constants: { errno: {}, signals: {} }, arch: () => "wasm32", cpus: () => [], endianness: () => "LE", freemem: () => 0, homedir: () => "/",
     hostname: () => "function", networkInterfaces: () => ({}), platform: () => "linux", release: () => "",
@@ -196,6 +195,7 @@ const MODULES = {
   stream: () => joinStreams(require("readable-stream").Stream),
   string_decoder: () => require("string_decoder"),
   timers: () => ({ clearImmediate, clearInterval, clearTimeout, setImmediate, setInterval, setTimeout }),
+  tls: () => missing("tls", ONLY_DATABASE),
   tty: () => ({ isatty: () => false }),
   url: () => ({
     ...require("url"), URL, URLSearchParams,

@@ -9,6 +9,7 @@ use aerodb_proto::SqlAuthGrant;
 use crate::model::table_parts::ROW_OPERATIONS;
 use crate::model::view_grants::change_grants;
 use crate::model::{DefinitionModel, ModelTable};
+use crate::translation::sql::is_literal_true;
 
 /// The role is `NOINHERIT`, so memberships do not count.
 const GRANTEES: [&str; 2] = [AUTH_SERVICE_ROLE, "public"];
@@ -72,8 +73,7 @@ fn evaluate_policies(table: &ModelTable, operation: &str) -> Option<bool> {
             continue;
         }
         let (using, check) = (policy.using.as_ref(), policy.check.as_ref());
-        let is_true =
-            |it: Option<&String>| it.is_some_and(|it| it.trim().eq_ignore_ascii_case("true"));
+        let is_true = |condition: Option<&String>| condition.is_some_and(|it| is_literal_true(it));
         let admits_all = (operation == "insert" || is_true(using))
             && (["select", "delete"].contains(&operation) || is_true(check.or(using)));
         has_permissive |= !policy.restrictive;

@@ -6,6 +6,7 @@ use aerodb_proto::{
     SqlCheck, SqlColumn, SqlColumnSource, SqlCompositeType, SqlDeferral, SqlDefinitions, SqlDomain,
     SqlDomainColumn, SqlEnum, SqlImpliedKey, SqlSchemaUsage, SqlSequence, SqlTableSchema,
 };
+use aerodb_sql::names::{apply_edits, list_row_references};
 
 use super::foreign_keys::{describe_foreign_key, has_reference, list_referrers};
 use crate::model::names::{free_name, name_field};
@@ -14,7 +15,6 @@ use crate::model::{DefinitionModel, ModelColumn, ModelTable, ValueSource};
 use crate::rendering::settings::list_timeouts;
 use crate::rendering::{quote_always, render_next_value, render_type};
 use crate::syntax::names::ObjectKey;
-use crate::syntax::tokens::tokenize;
 use crate::translation::references::has_integer_ids;
 
 /// The characters of a field in the name of its reference's index.
@@ -367,20 +367,15 @@ fn list_domain_checks(model: &DefinitionModel, column: &ModelColumn) -> Vec<SqlC
 
 /// A domain's check as a check of one column.
 fn substitute_value(expression: &str, column: &str) -> String {
-    let (mut substituted, mut copied) = (String::new(), 0);
-    let tokens = tokenize(expression);
-    for (at, token) in tokens.iter().enumerate().filter(|(_, token)| token.is("value")) {
-        // A field, type, function or parameter can have the same name.
-        if matches!(&tokens[..at], [.., a, b] if b.is(".") || b.is("as") || a.is(":") && b.is(":"))
-            || tokens
-                .get(at + 1)
-                .is_some_and(|next| next.is("(") || expression[next.offset..].starts_with("=>"))
-        {
-            continue;
-        }
-        substituted.push_str(&expression[copied..token.offset]);
-        substituted.push_str(&quote_always(column));
-        copied = token.end;
-    }
-    substituted + &expression[copied..]
+    // An expression that does not parse stays as it is, and fails when the table is compiled.
+    let references = list_row_references(expression).unwrap_or_default();
+    let mut edits: Vec<_> = references
+        .into_iter()
+        .filter(|reference| reference.name == "value" && reference.qualifier.is_none())
+        .map(|reference| (reference.bytes, quote_always(column)))
+        .collect();
+    // Syntax such as `BETWEEN` has its operand twice in the tree.
+    edits.sort_by_key(|(bytes, _)| bytes.start);
+    edits.dedup();
+    apply_edits(expression, edits)
 }

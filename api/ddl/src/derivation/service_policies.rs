@@ -4,29 +4,18 @@
 use aerodb_engine::sql::{BUCKET_POLICY_FUNCTION, CHANNEL_POLICY_FUNCTION, SqlSchema};
 use aerodb_proto::SqlFunctionSource;
 use aerodb_sql::SqlStatement;
-use aerodb_sql::names::apply_edits;
+use aerodb_sql::names::remove_column_schemas;
 
 use super::validate::run_probe;
 use crate::model::table_parts::PolicyStatement;
 use crate::model::{CHANNEL_OPERATIONS, DefinitionModel};
-use crate::syntax::tokens::{TokenCursor, tokenize};
 
 /// The columns of the row that Supabase tests, besides `topic` and `extension`.
 const OTHER_COLUMNS: &str = "null::text as event, null::jsonb as payload, false as private";
 
 /// A condition in which `realtime.messages.column` and `storage.buckets.column` have no schema.
 fn remove_schema(condition: &str) -> String {
-    let tokens = tokenize(condition);
-    let edits = TokenCursor(&tokens).positions().filter_map(|at| {
-        let [schema, dot, table, next, ..] = at.0 else { return None };
-        let is_own = matches!(
-            (schema.name()?, table.name()?),
-            ("realtime", "messages") | ("storage", "buckets")
-        );
-        (is_own && dot.is(".") && next.is("."))
-            .then(|| (schema.offset..table.offset, String::new()))
-    });
-    apply_edits(condition, edits.collect())
+    remove_column_schemas(condition, &[("realtime", "messages"), ("storage", "buckets")])
 }
 
 /// A query that selects the condition of a policy on `realtime.messages`, which is not a table.

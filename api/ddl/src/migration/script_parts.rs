@@ -4,7 +4,7 @@
 //! the session settings of earlier parts. Each piece of an `INSERT` needs the clauses after its
 //! last row, so a script is read twice: for its [`ScriptSummary`], and then for its parts.
 
-use aerodb_sql::{SourcePosition, SqlError, SqlResult, sqlstate};
+use aerodb_sql::{CodeFacts, CodeFeature, SourcePosition, SqlError, SqlResult, sqlstate};
 
 use crate::commands::script::{ScriptStatement, StatementKind, classify_script};
 use crate::syntax::cursor::{StatementCursor, refuse};
@@ -269,8 +269,12 @@ impl ScriptSplitter {
 
     /// Keeps a statement that matters beyond its own part.
     fn record(&mut self, statement: &ScriptStatement<'_>, line: u64) -> SqlResult<()> {
-        const SETTERS: [&str; 4] =
-            ["set", "reset", "select set_config (", "select pg_catalog . set_config ("];
+        let facts = match statement.command.as_str() {
+            "SELECT" => CodeFacts::of_script(statement.text),
+            _ => CodeFacts::default(),
+        };
+        let is_setting = starts_with_any(statement.text, &["set", "reset"])
+            || !facts.changed_settings.is_empty();
         let source = format!("{}\n;", statement.text);
         match statement.kind {
             StatementKind::Rollback => {
@@ -278,8 +282,8 @@ impl ScriptSplitter {
             }
             StatementKind::Begin => self.summary.has_transaction = true,
             // `COMMIT` ends the local settings before it.
-            kind if kind == StatementKind::Commit || starts_with_any(statement.text, &SETTERS) => {
-                if is_computed_setting(statement.text) {
+            kind if kind == StatementKind::Commit || is_setting => {
+                if is_computed_setting(&facts) {
                     return Err(refuse(
                         "set_config with a computed value in a large file",
                         "Use a literal, because every part of the file repeats the call.",
@@ -309,13 +313,10 @@ fn exceed(what: &str, bytes_max: usize) -> SqlError {
 }
 
 /// Whether a statement that changes a setting can have another effect when it is repeated.
-fn is_computed_setting(text: &str) -> bool {
-    const CONSTANT_WORDS: [&str; 7] =
-        ["select", "pg_catalog", "set_config", "true", "false", "null", "text"];
-    starts_with_any(text, &["select"])
-        && tokenize(text)
-            .iter()
-            .any(|token| token.name().is_some_and(|name| !CONSTANT_WORDS.contains(&name)))
+fn is_computed_setting(facts: &CodeFacts) -> bool {
+    facts.relations().next().is_some()
+        || facts.has(CodeFeature::RelativeTime)
+        || facts.calls.iter().any(|call| !call.can_mean("pg_catalog", "set_config"))
 }
 
 fn starts_with_any(text: &str, phrases: &[&'static str]) -> bool {

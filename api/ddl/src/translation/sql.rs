@@ -176,6 +176,11 @@ pub fn parse_expression(text: &str) -> Result<Expr, String> {
     }
 }
 
+/// Whether a condition is the constant `true`.
+pub(crate) fn is_literal_true(condition: &str) -> bool {
+    parse_expression(condition).is_ok_and(|expression| matches!(bare(&expression), Expr::Value(literal) if literal.value == Value::Boolean(true)))
+}
+
 /// An expression without parentheses around it.
 pub fn bare(mut expression: &Expr) -> &Expr {
     while let Expr::Nested(inner) = expression {

@@ -6,6 +6,7 @@
 
 mod edits;
 mod objects;
+mod qualifiers;
 mod quoting;
 mod row_expressions;
 pub(crate) mod source_tokens;
@@ -13,6 +14,7 @@ pub(crate) mod source_tokens;
 use std::collections::BTreeSet;
 
 pub use objects::{CatalogObject, InputType, ObjectRename};
+pub use qualifiers::remove_column_schemas;
 pub use quoting::{quote_always, quote_key, quote_name, quote_string};
 pub use row_expressions::{RowReference, list_row_references};
 pub use source_tokens::{SourceEdit, apply_edits};

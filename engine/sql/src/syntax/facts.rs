@@ -9,9 +9,10 @@ mod templates;
 mod tests;
 mod visitor;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::tree::QualifiedName;
+use crate::SourcePosition;
 use templates::COMPUTED_NAME;
 
 /// Something that code has or does.
@@ -35,6 +36,8 @@ pub enum CodeFeature {
     CallStack,
     /// A parameter, result or variable of type `regclass`.
     RelationVariable,
+    /// A cast of a literal such as `'now'`, whose value can depend on the time.
+    RelativeTime,
     /// Syntax that nodes below feature level 10 cannot parse, such as `MERGE`.
     Level10Syntax,
     /// A statement that does not parse, so the facts are incomplete.
@@ -60,6 +63,8 @@ pub struct CodeFacts {
     pub read_settings: BTreeSet<Option<String>>,
     /// Likewise for `set_config`.
     pub changed_settings: BTreeSet<Option<String>>,
+    /// The table of each `schema.table.column`, by its position in the statement.
+    pub(crate) column_qualifiers: BTreeMap<SourcePosition, QualifiedName>,
     pub(super) features: BTreeSet<CodeFeature>,
     /// The strings that it builds, until [`Self::add_executed_strings`] has parsed them.
     templates: Vec<String>,

@@ -6,14 +6,16 @@ use std::ops::ControlFlow;
 use std::ptr;
 
 use sqlparser::ast::{
-    ArrayElemTypeDef, AssignmentTarget, BinaryOperator, DataType, Expr, FromTable, FunctionArg,
-    FunctionArguments, Ident, MergeAction, ObjectName, Query, SelectItem, SetExpr, Statement,
-    TableFactor, TableObject, Update, Visit, Visitor,
+    AccessExpr, ArrayElemTypeDef, AssignmentTarget, BinaryOperator, DataType, Expr, FromTable,
+    FunctionArg, FunctionArguments, Ident, MergeAction, ObjectName, Query, SelectItem, SetExpr,
+    Statement, TableFactor, TableObject, Update, Visit, Visitor,
 };
 
 use super::templates::{COMPUTED_NAME, build_first_argument, build_template};
 use super::{CodeFacts, CodeFeature};
+use crate::syntax::tokens::locate;
 use crate::syntax::tree::QualifiedName;
+use crate::value::relative_times::has_relative_word;
 
 struct FactCollector<'f> {
     facts: &'f mut CodeFacts,
@@ -55,6 +57,37 @@ fn find_type_name(mut data_type: &DataType) -> Option<QualifiedName> {
     if let DataType::Custom(name, _) = data_type { Some(convert_name(name)) } else { None }
 }
 
+/// The dotted name that `expr` is, or that it subscripts.
+fn find_column_path(expr: &Expr) -> Vec<&Ident> {
+    match expr {
+        Expr::Identifier(name) => vec![name],
+        Expr::CompoundIdentifier(path) => path.iter().collect(),
+        Expr::CompoundFieldAccess { root, access_chain } => {
+            let mut path = find_column_path(root);
+            if !path.is_empty() {
+                path.extend(access_chain.iter().map_while(|access| match access {
+                    AccessExpr::Dot(Expr::Identifier(name)) => Some(name),
+                    _ => None,
+                }));
+            }
+            path
+        }
+        _ => Vec::new(),
+    }
+}
+
+fn is_relative_time(expr: &Expr) -> bool {
+    let literal = match expr {
+        Expr::Cast { data_type: DataType::Text, .. } => None,
+        Expr::Cast { expr: operand, .. } if matches!(**operand, Expr::Value(_)) => {
+            build_template(operand)
+        }
+        Expr::TypedString(typed) => typed.value.value.clone().into_string(),
+        _ => None,
+    };
+    literal.is_some_and(|literal| has_relative_word(&literal))
+}
+
 fn fold_case(ident: &Ident) -> String {
     if ident.quote_style.is_some() { ident.value.clone() } else { ident.value.to_ascii_lowercase() }
 }
@@ -78,6 +111,13 @@ impl FactCollector<'_> {
             self.facts.changed_settings.insert(read_setting());
         }
         self.facts.calls.insert(name);
+    }
+
+    fn add_column_path(&mut self, path: &[&Ident]) {
+        if let [schema, table, _column, ..] = path {
+            let table = QualifiedName { schema: Some(fold_case(schema)), name: fold_case(table) };
+            self.facts.column_qualifiers.insert(locate(schema.span), table);
+        }
     }
 
     fn add_update(&mut self, update: &Update) {
@@ -172,6 +212,10 @@ impl Visitor for FactCollector<'_> {
     fn pre_visit_expr(&mut self, expr: &Expr) -> ControlFlow<()> {
         if !self.fragments.remove(&ptr::from_ref(expr)) {
             self.facts.templates.extend(build_template(expr));
+        }
+        self.add_column_path(&find_column_path(expr));
+        if is_relative_time(expr) {
+            self.facts.features.insert(CodeFeature::RelativeTime);
         }
         if let Expr::Cast { data_type, .. } = expr {
             self.facts.types.extend(find_type_name(data_type));

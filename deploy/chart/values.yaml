@@ -34,6 +34,8 @@ resources:
 # The client-facing service, on ports 80 and 443.
 service:
   type: LoadBalancer
+  # Also accept PostgreSQL connections on port 5432, with TLS.
+  postgres: false
   # Local preserves client IP addresses, which rate limits depend on, but only machines that run a
   # pod accept traffic. Cluster accepts it on every machine and hides the addresses. If empty, a new
   # service gets Local and an existing one keeps its policy.

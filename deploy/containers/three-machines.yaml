@@ -22,6 +22,8 @@ services:
       AERODB_HTTPS_EMAIL: ${AERODB_HTTPS_EMAIL:-}
       AERODB_HTTP_ADDR: 0.0.0.0:443
       AERODB_PEER_ADDR: 0.0.0.0:7500
+      # To accept PostgreSQL connections, set it to 0.0.0.0:5432 in .env.
+      AERODB_POSTGRES_ADDR:
       AERODB_CERT_DIR: /etc/aerodb/certs
       AERODB_SERVICE_KEY_FILE: /etc/aerodb/service-key
       # Needed only for Vault: the output of `openssl rand -hex 32`. Keep a copy.

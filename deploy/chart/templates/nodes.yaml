@@ -107,6 +107,10 @@ spec:
               value: 0.0.0.0:443
             - name: AERODB_PEER_ADDR
               value: 0.0.0.0:7500
+            {{- if .Values.service.postgres }}
+            - name: AERODB_POSTGRES_ADDR
+              value: 0.0.0.0:5432
+            {{- end }}
             # How long the service may keep routing requests to a terminating node.
             - name: AERODB_DRAIN_WAIT_MS
               value: "5000"
@@ -145,6 +149,10 @@ spec:
               containerPort: 80
             - name: peers
               containerPort: 7500
+            {{- if .Values.service.postgres }}
+            - name: postgres
+              containerPort: 5432
+            {{- end }}
           {{- if $deregistration }}
           # The load balancer sends connections to this machine until its health check fails, and
           # with the Local policy no other machine's pod can take them.

@@ -18,6 +18,11 @@ spec:
     - name: https
       port: 443
       targetPort: https
+    {{- if .Values.service.postgres }}
+    - name: postgres
+      port: 5432
+      targetPort: postgres
+    {{- end }}
     {{- if not .Values.httpsSecret }}
     # For ACME HTTP-01 challenges.
     - name: http

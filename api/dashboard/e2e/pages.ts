@@ -19,6 +19,8 @@ export const PAGES = [
   '/files',
   '/files?bucket=pictures&file=a.json',
   '/functions',
+  '/secrets',
+  '/connections',
   '/realtime',
   '/realtime?tab=statistics',
   '/users',

@@ -3,7 +3,8 @@ import { execFileSync, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join, resolve } from 'node:path';
+import { basename, join, resolve } from 'node:path';
+import type { Page } from '@playwright/test';
 import { freePorts, program } from './cluster';
 import { checkAppearance, click, findField, open, runSql, submit } from './sqlProject';
 import { ask, expect, signInAsAdmin, test } from './user';
@@ -82,6 +83,24 @@ alter table invoices alter total set not null;
   await expect.poll(listSnapshots).not.toContain('"name":"migration-step');
 });
 
+/** Connects with the string that the page shows, and ends a connection that blocks another. */
+async function checkBlockedConnection(page: Page) {
+  const url = await page.getByLabel('Connection string', { exact: true }).innerText();
+  const clients = [spawn('psql', ['-X', url]), spawn('psql', ['-X', url])];
+  try {
+    for (const client of clients) client.stdin.write('begin; insert into notes (id) values (1);\n');
+    const holder = page.getByRole('row', { name: /Blocks \d+/ });
+    await expect(page.getByText(/Waits for \d+/)).toBeVisible({ timeout: 20_000 });
+    await checkAppearance(page, 'connections');
+    await holder.getByRole('button').click();
+    await click(page, 'Terminate');
+    await expect(page.getByText(/Waits for \d+/)).toBeHidden();
+    await expect(page.getByRole('row', { name: /idle in transaction/ })).toHaveCount(1);
+  } finally {
+    for (const client of clients) client.kill();
+  }
+}
+
 test('a form saves a migration in a local project, which survives a reset', async ({ page }) => {
   const migrations = join(directory, 'supabase/migrations');
   mkdirSync(migrations, { recursive: true });
@@ -109,9 +128,20 @@ test('a form saves a migration in a local project, which survives a reset', asyn
     expect(files).toEqual([expect.stringMatching(/^\d{14}_create_table_notes\.sql$/)]);
     expect(readFileSync(join(migrations, ...files), 'utf8')).toBe(`${sql}\n`);
     await expect.poll(() => output).toMatch(/The project is applied.*The project is applied/s);
+    const table = page.url();
+    await expect(page.getByRole('banner')).toContainText(`${basename(directory)}Local`);
+    await page.getByRole('tab', { name: 'Settings' }).click();
+    await page.getByText('Publish changes').click();
+    await submit(page);
+    await expect.poll(() => output).toMatch(/(The project is applied.*){3}/s);
     run('db', 'reset');
     await page.reload();
+    await expect(page.getByLabel('Publish changes')).toBeChecked();
+    await checkAppearance(page, 'table-settings');
+    await page.goto(table);
     await expect(page.getByText('Columns: id, created_at')).toBeVisible();
+    await open(page, '/connections', `http://127.0.0.1:${port}/_`);
+    await checkBlockedConnection(page);
   } finally {
     node.kill('SIGTERM');
     await exited;

@@ -61,6 +61,12 @@ test('a table with a foreign key is created, altered and dropped by form', async
     'team_id bigint references public.teams (id) on delete cascade',
   );
   await expect(page.getByLabel('Save as a migration')).toHaveCount(0);
+  const first = await page
+    .getByRole('group', { name: 'Column 1' })
+    .getByLabel('References')
+    .boundingBox();
+  expect((await column.getByLabel('References').boundingBox())?.x).toBe(first?.x);
+  expect((await column.boundingBox())?.height).toBe(first?.height);
   await checkAppearance(page, 'new-table');
   await submit(page);
 

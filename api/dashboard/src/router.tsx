@@ -205,6 +205,18 @@ const secondFactor = createRoute({
   ),
 });
 
+const secrets = createRoute({
+  getParentRoute: () => root,
+  path: '/secrets',
+  component: lazyRouteComponent(() => import('./functions/SecretsPage'), 'SecretsPage'),
+});
+
+const connections = createRoute({
+  getParentRoute: () => root,
+  path: '/connections',
+  component: lazyRouteComponent(() => import('./connections/ConnectionsPage'), 'ConnectionsPage'),
+});
+
 const keys = createRoute({
   getParentRoute: () => root,
   path: '/keys',
@@ -330,6 +342,8 @@ export const router = createRouter({
     users,
     signIn,
     secondFactor,
+    secrets,
+    connections,
     keys,
     audit,
     requests,

@@ -41,7 +41,7 @@ pub use export::partial_restore::{list_spelled_names, select_definitions};
 pub use export::{
     DeclaredTable, DumpPlan, DumpedSequence, DumpedTable, NativePredicate, NativeRestriction,
     SchemaAdvisor, SchemaDiff, SchemaFinding, TableRelationship, ViewExposure, describe_remainder,
-    diff_catalogs, list_relationships, plan_dump, render_attempt,
+    diff_catalogs, list_relationships, list_storage_policies, plan_dump, render_attempt,
 };
 pub use migration::script_parts::{ScriptPart, ScriptSplitter, ScriptSummary};
 pub use migration::test_script::{

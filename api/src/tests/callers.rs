@@ -145,6 +145,7 @@ const ROUTES: &[(&str, &str, [u16; 5])] = &[
     ("DELETE", "/admin/queries/{name}", [401, 403, 403, IN, IN]),
     ("GET", "/admin/settings/dashboard", [401, 403, 403, IN, IN]),
     ("PUT", "/admin/settings/dashboard", [401, 403, 403, IN, IN]),
+    ("GET", "/admin/settings/dashboard/deployment", [401, 403, 403, IN, IN]),
     ("POST", "/admin/sign-in-codes", [401, 403, 403, IN, IN]),
     ("GET", "/admin/functions", [401, 403, 403, IN, IN]),
     ("GET", "/admin/functions/{name}", [401, 403, 403, IN, IN]),

@@ -34,6 +34,7 @@ pub(crate) async fn run_local_node(output: CommandOutput) -> anyhow::Result<()> 
     let config = config::resolve(layer, None, &read_variable)?;
     let settings = settings::of_node(&config, &ServerArguments::default(), None)?;
     let local_mode = Some(LocalMode {
+        project_name: spec.project_name,
         origins: config.cors_origins.clone(),
         own_functions: OwnFunctions {
             address: config.http_addr,

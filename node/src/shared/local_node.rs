@@ -23,6 +23,9 @@ pub(crate) const NATIVE_DIRECTORY: &str = "aerodb";
 /// The settings of a local node.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct LocalNodeSpec {
+    /// The name that the dashboard shows.
+    #[serde(default)]
+    pub(crate) project_name: String,
     pub(crate) data_dir: PathBuf,
     /// Set unless the node is temporary.
     pub(crate) migrations_dir: Option<PathBuf>,

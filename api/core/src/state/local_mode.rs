@@ -31,6 +31,8 @@ pub trait LocalKeyVerifier: Send + Sync {
 /// Local mode: the node accepts apps on its own machine and rejects other web origins.
 #[derive(Clone)]
 pub struct LocalMode {
+    /// The name that the dashboard shows.
+    pub project_name: String,
     /// Origins that are allowed besides those on this machine.
     pub origins: Vec<String>,
     /// The URLs of the node's own functions.

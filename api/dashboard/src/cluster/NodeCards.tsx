@@ -5,7 +5,7 @@ import { bytes, duration, time } from '../ui/format';
 import { describeRepairs, describeScrub } from './integrity';
 import { NodeMenu } from './NodeMenu';
 import { Promote } from './Promote';
-import { following } from './replication';
+import { describeLastLag, following } from './replication';
 import { useLoad } from './useLoad';
 
 const STATES: Record<string, string> = {
@@ -64,6 +64,7 @@ function rows(node: Node, cpu: number | undefined): [string, string][] {
     return [
       ['Address', node.http_addr || '–'],
       ['Last contact', heard == null ? 'never' : `${duration(heard)} ago`],
+      ['Log', describeLastLag(node)],
     ];
   const room = `${bytes(node.disk_used_bytes)}, ${bytes(node.disk_free_bytes)} free`;
   const { snapshot_transfer: transfer, certificate_expires_ms: expires } = node;

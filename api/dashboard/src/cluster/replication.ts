@@ -25,3 +25,9 @@ export function following(node: Node): Following {
   if (entries === 0 || seconds < LAG_SHOWN_S) return { pace: 'level', text: `${prefix}up to date` };
   return { pace: 'behind', text: `${prefix}${missing}, ${duration(seconds * 1000)} behind` };
 }
+
+/** The lag of an unreachable node, which grows from its last acknowledged entry. */
+export function describeLastLag({ lag }: Node): string {
+  if (lag.entries === 0) return 'no known lag';
+  return `${plural(lag.entries, 'entry', 'entries')}, ${duration(lag.seconds * 1000)} behind`;
+}

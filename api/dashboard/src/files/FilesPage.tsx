@@ -2,13 +2,13 @@ import { Stack, Tabs } from '@mantine/core';
 import { getRouteApi } from '@tanstack/react-router';
 import { useOperation } from '../api/description';
 import { useEditable } from '../frame/settings';
-import { Policies } from '../policies/Policies';
 import { PageHeader } from '../ui/PageHeader';
 import { Buckets } from './Buckets';
 import { Folder } from './Folder';
 import { ObjectStores } from './ObjectStores';
 import { S3Keys } from './S3Keys';
 import { SignedUrls } from './SignedUrls';
+import { StoragePolicies } from './StoragePolicies';
 
 const route = getRouteApi('/files');
 
@@ -23,7 +23,7 @@ export function FilesPage() {
       tab: 'policies',
       title: 'Storage policies',
       description: 'Who can read and write files.',
-      content: <Policies collection="_objects" editable={editable} />,
+      content: <StoragePolicies editable={editable} />,
     },
     { tab: 's3', title: 'S3 access', content: <S3Keys editable={editable} /> },
     { tab: 'stores', title: 'Object stores', content: <ObjectStores editable={storesEditable} /> },

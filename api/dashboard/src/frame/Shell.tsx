@@ -27,6 +27,7 @@ import { cluster } from '../api/queries';
 import { useIsAdmin, useOwner, useSignInState } from '../api/session';
 import { problems } from '../cluster/problems';
 import { AccountMenu } from './AccountMenu';
+import { DeploymentBadge, useDeployment } from './DeploymentBadge';
 import { FactorStep } from './LazyFactorStep';
 import { useLink } from './link';
 import { Mark } from './Mark';
@@ -115,6 +116,7 @@ function Frame() {
             />
             <Mark size={24} />
             <ClusterName />
+            <DeploymentBadge />
             <Health />
             <OtherNode />
           </Group>
@@ -152,9 +154,11 @@ const COLORS: Record<string, string> = {
 function ClusterName() {
   const [look, setLook] = useLook();
   const [name, setName] = useState<string | null>(null);
+  const deployment = useDeployment();
+  const project = deployment?.kind === 'local' ? deployment.project : '';
   const shown = (
     <Text fw={600} className="cut" maw={220} title={look.name || undefined}>
-      {look.name || 'AeroDB'}
+      {look.name || project || 'AeroDB'}
     </Text>
   );
   if (!setLook) return shown;

@@ -98,6 +98,13 @@ export const SECTIONS: Section[] = [
         label: 'Query builder',
         about: 'Queries with aggregations, charts and plans',
       },
+      {
+        to: '/connections',
+        area: 'collections',
+        label: 'PostgreSQL connections',
+        about: 'Connection string, activity and locks',
+        needs: '/admin/connections',
+      },
       { to: '/explorer', area: 'collections', label: 'API reference', about: 'Runnable requests' },
     ],
   },
@@ -169,6 +176,14 @@ export const SECTIONS: Section[] = [
         label: 'Functions and webhooks',
         about: 'Server-side code and deliveries',
         needs: '/admin/functions',
+      },
+      {
+        to: '/secrets',
+        // Viewers can read functions, but not the names of secrets.
+        area: 'collections',
+        label: 'Secrets',
+        about: 'Environment variables of all functions',
+        needs: '/admin/secrets',
       },
     ],
   },

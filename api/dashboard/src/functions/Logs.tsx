@@ -3,10 +3,21 @@ import { useQuery } from '@tanstack/react-query';
 import { useState } from 'react';
 import { Empty } from '../ui/Empty';
 import { Failure } from '../ui/Failure';
-import { lines } from './functions';
+import { type Line, lines } from './functions';
 import { Lines } from './Lines';
 
-/** What a function printed, on all nodes; the newest is first. */
+/** Puts the newest invocation first. Its own lines, such as a stack trace, keep their order. */
+function orderByInvocation(oldestFirst: Line[]): Line[] {
+  const invocations = new Map<string, Line[]>();
+  for (const line of oldestFirst) {
+    const printed = invocations.get(line.request_id) ?? [];
+    printed.push(line);
+    invocations.set(line.request_id, printed);
+  }
+  return [...invocations.values()].reverse().flat();
+}
+
+/** What a function printed, on all nodes. */
 export function Logs({ name }: { name: string }) {
   const { data, error } = useQuery(lines(name));
   const [search, setSearch] = useState('');
@@ -27,7 +38,7 @@ export function Logs({ name }: { name: string }) {
         value={search}
         onChange={(event) => setSearch(event.currentTarget.value)}
       />
-      <Lines lines={shown?.toReversed() ?? []} label={`Logs of ${name}`} />
+      <Lines lines={orderByInvocation(shown ?? [])} label={`Logs of ${name}`} />
     </Stack>
   );
 }

@@ -81,7 +81,10 @@ export function KeysPage() {
                       {key.kind.replace('_', '-')}
                     </Badge>
                   </Table.Td>
-                  <Table.Td>{rights(key)}</Table.Td>
+                  <Table.Td>
+                    {rights(key)}
+                    {key.database_user && `, database user ${key.database_user}`}
+                  </Table.Td>
                   <Table.Td>{time(key.created_at)}</Table.Td>
                   <Table.Td>{time(key.last_used_at ?? undefined)}</Table.Td>
                   <Table.Td>{ends(key)}</Table.Td>

@@ -45,6 +45,8 @@ export function NewKey() {
   const [kind, setKind] = useState<Key['kind']>('publishable');
   const [chosen, setChosen] = useState<string[]>([]);
   const [operations, setOperations] = useState(['select']);
+  const [databaseUser, setDatabaseUser] = useState('');
+  const canLogIn = kind === 'service' || kind === 'read_only';
   const [days, setDays] = useState('');
   const [made, setMade] = useState<Schemas['MadeKey'] | null>(null);
 
@@ -56,7 +58,9 @@ export function NewKey() {
     }
     if (kind !== 'service' && days)
       body.expires_at = new Date(Date.now() + Number(days) * DAY_MS).toISOString();
+    if (canLogIn && databaseUser) body.database_user = databaseUser;
     setMade(await create(body));
+    setDatabaseUser('');
     setName('');
   }
 
@@ -112,6 +116,15 @@ export function NewKey() {
               </Group>
             </Checkbox.Group>
           </>
+        )}
+        {canLogIn && (
+          <TextInput
+            label="Database user"
+            description="Optional. PostgreSQL clients log in as this user, with the key as the password."
+            autoComplete="off"
+            value={databaseUser}
+            onChange={(event) => setDatabaseUser(event.currentTarget.value.trim())}
+          />
         )}
         {kind !== 'service' && (
           <Select

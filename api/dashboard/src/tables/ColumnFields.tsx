@@ -1,5 +1,6 @@
-import { Autocomplete, Checkbox, Group, NativeSelect, Stack, TextInput } from '@mantine/core';
+import { Autocomplete, Checkbox, NativeSelect, TextInput } from '@mantine/core';
 import { quoteQualified } from '../sql/text';
+import classes from './ColumnFields.module.css';
 import { COMMON_TYPES, isIntegerType, SIZE_EXAMPLES, splitType } from './columnTypes';
 import { NameInput } from './inputs';
 import { formatName, listTargets, useDefinitions } from './relations';
@@ -41,15 +42,11 @@ export function ColumnFields(props: ColumnFieldsProps) {
     onChange(losesIdentity ? { ...type, defaultKind: 'none' } : type);
   };
   return (
-    <Stack gap="xs" flex={1} miw={0}>
-      <Group gap="xs" align="flex-start">
-        <Group flex="1 1 115px" maw={260}>
-          <NameInput size="xs" value={column.name} onChange={(name) => onChange({ name })} />
-        </Group>
+    <div className={mode === 'new table' ? `${classes.fields} ${classes.row}` : classes.fields}>
+      <NameInput size="xs" value={column.name} onChange={(name) => onChange({ name })} />
+      <div className={classes.cell}>
         <NativeSelect
           size="xs"
-          flex="1 1 115px"
-          maw={260}
           label="Type"
           data={[...new Set([...COMMON_TYPES, ...enums, column.base])]}
           value={column.base}
@@ -58,7 +55,6 @@ export function ColumnFields(props: ColumnFieldsProps) {
         {SIZE_EXAMPLES.has(column.base) && (
           <TextInput
             size="xs"
-            w={80}
             label="Size"
             placeholder={`e.g. ${SIZE_EXAMPLES.get(column.base)}`}
             value={column.size}
@@ -67,16 +63,27 @@ export function ColumnFields(props: ColumnFieldsProps) {
             }
           />
         )}
-        <DefaultFields {...props} />
-        {mode !== 'alter' && <ReferenceFields {...props} onChange={changeType} />}
-      </Group>
-      <Group gap="md" style={{ rowGap: 8 }}>
+      </div>
+      <DefaultFields {...props} />
+      {mode !== 'alter' && <ReferenceFields {...props} onChange={changeType} />}
+      <div className={classes.flags}>
         {mode === 'new table' && renderFlag('Primary key', 'isPrimary')}
         {renderFlag('Nullable', 'isNullable')}
         {mode !== 'alter' && renderFlag('Unique', 'isUnique')}
         {renderFlag('Array', 'isArray')}
-      </Group>
-    </Stack>
+      </div>
+    </div>
+  );
+}
+
+/** The labels above the rows of a new table. Each input also has one, for screen readers. */
+export function ColumnHeadings() {
+  const render = (labels: string[]) => labels.map((label) => <span key={label}>{label}</span>);
+  return (
+    <div className={`${classes.row} ${classes.headings}`} aria-hidden>
+      {render(['Name', 'Type', 'Default', 'References'])}
+      <div className={classes.flags}>{render(['Primary', 'Nullable', 'Unique', 'Array'])}</div>
+    </div>
   );
 }
 
@@ -85,11 +92,9 @@ function DefaultFields({ column, mode, onChange }: ColumnFieldsProps) {
   const isStored = mode === 'alter';
   const isFixed = isStored && (kind === 'identity' || kind === 'generated');
   return (
-    <>
+    <div className={classes.cell}>
       <NativeSelect
         size="xs"
-        flex="1 1 115px"
-        maw={260}
         label="Default"
         disabled={isFixed}
         data={[
@@ -105,7 +110,6 @@ function DefaultFields({ column, mode, onChange }: ColumnFieldsProps) {
       {kind !== 'none' && kind !== 'identity' && (
         <Autocomplete
           size="xs"
-          flex="1 1 135px"
           label={kind === 'value' ? 'Value' : 'SQL expression'}
           disabled={isFixed}
           data={(kind === 'expression' && DEFAULT_EXPRESSIONS.get(base)) || []}
@@ -113,7 +117,7 @@ function DefaultFields({ column, mode, onChange }: ColumnFieldsProps) {
           onChange={(defaultText) => onChange({ defaultText })}
         />
       )}
-    </>
+    </div>
   );
 }
 
@@ -127,11 +131,9 @@ function ReferenceFields({ column, onChange }: ColumnFieldsProps) {
     onChange({ target, ...splitType(key.type) });
   }
   return (
-    <>
+    <div className={classes.cell}>
       <NativeSelect
         size="xs"
-        flex="1 1 115px"
-        maw={260}
         label="References"
         data={[
           { value: '', label: 'No table' },
@@ -144,11 +146,12 @@ function ReferenceFields({ column, onChange }: ColumnFieldsProps) {
         <NativeSelect
           size="xs"
           label="On delete"
+          title="On delete"
           data={KEY_ACTIONS}
           value={column.onDelete}
           onChange={(event) => onChange({ onDelete: event.currentTarget.value })}
         />
       )}
-    </>
+    </div>
   );
 }

@@ -1,7 +1,7 @@
 // biome-ignore-all lint/suspicious/noArrayIndexKey: columns have no identity while they are edited
 import { Checkbox, CloseButton, Group, Stack } from '@mantine/core';
 import { AddButton } from '../ui/AddButton';
-import { ColumnFields } from './ColumnFields';
+import { ColumnFields, ColumnHeadings } from './ColumnFields';
 import { QualifiedNameInput } from './inputs';
 import { SchemaChange, useSchemaForm } from './SchemaChange';
 import { createTable, NEW_COLUMN, type TableInput } from './statements';
@@ -37,6 +37,7 @@ export default function NewTable({ onClose }: { onClose: () => void }) {
       summary={`Create table ${table.name}`}
       sql={createTable(table)}
       danger={isOpen ? 'Without RLS, anyone can read and change every row.' : undefined}
+      width={1140}
       draft={draft}
       onApplied={() => openTable(table)}
       onClose={onClose}
@@ -56,14 +57,14 @@ export default function NewTable({ onClose }: { onClose: () => void }) {
           onChange={(event) => update({ isGranted: event.currentTarget.checked })}
         />
       </Group>
-      <Stack gap="xs">
+      <Stack gap={6}>
+        <ColumnHeadings />
         {columns.map((column, index) => (
           <Group
             key={index}
             role="group"
             aria-label={`Column ${index + 1}`}
-            className="card"
-            p="xs"
+            mb={{ base: 'md', md: 0 }}
             gap={4}
             align="flex-start"
             wrap="nowrap"

@@ -44,7 +44,12 @@ async function applyChange(sql: string, name: string, isSaved: boolean): Promise
 }
 
 export function SchemaChange(
-  props: SchemaChangeRequest & { onClose: () => void; draft?: ShownDraft; children?: ReactNode },
+  props: SchemaChangeRequest & {
+    onClose: () => void;
+    draft?: ShownDraft;
+    width?: number;
+    children?: ReactNode;
+  },
 ) {
   const { title, sql, danger, summary = title } = props;
   const client = useQueryClient();
@@ -72,7 +77,7 @@ export function SchemaChange(
   return (
     <FormModal
       opened
-      size={props.children ? 880 : 'lg'}
+      size={props.width ?? (props.children ? 880 : 'lg')}
       title={title}
       submit={props.submit}
       failed="Could not apply the change"

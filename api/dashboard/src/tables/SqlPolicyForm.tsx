@@ -1,17 +1,21 @@
 import { Checkbox, NativeSelect, SimpleGrid, TagsInput } from '@mantine/core';
 import { ExpressionInput, NameInput } from './inputs';
-import { listTemplates, NEW_POLICY } from './policyTemplates';
-import type { SqlPolicy, SqlTable } from './relations';
+import { NEW_POLICY } from './policyTemplates';
+import type { QualifiedName, SqlPolicy } from './relations';
 import { SchemaChange, useSchemaForm } from './SchemaChange';
 import { savePolicy, takesCheck, takesUsing } from './statements';
 
 const COMMANDS = ['select', 'insert', 'update', 'delete', 'all'];
 
-export function SqlPolicyForm(props: { table: SqlTable; initial: SqlPolicy; onClose: () => void }) {
-  const { table, initial } = props;
-  const { draft, value, update } = useSchemaForm(`${table.collection}/policy`, initial);
+export function SqlPolicyForm(props: {
+  table: QualifiedName;
+  templates: SqlPolicy[];
+  initial: SqlPolicy;
+  onClose: () => void;
+}) {
+  const { table, templates, initial } = props;
+  const { draft, value, update } = useSchemaForm(`${table.schema}.${table.name}/policy`, initial);
   const stored = initial === NEW_POLICY ? undefined : initial;
-  const templates = listTemplates(table);
   const findTemplate = (name: string) => templates.find((it) => it.name === name) ?? NEW_POLICY;
   return (
     <SchemaChange

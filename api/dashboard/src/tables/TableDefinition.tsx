@@ -8,6 +8,7 @@ import { TableColumns } from './TableColumns';
 import { TableForeignKeys } from './TableForeignKeys';
 import { TableIndexes } from './TableIndexes';
 import { TablePolicies } from './TablePolicies';
+import { TableRealtime } from './TableRealtime';
 import { TableSettings } from './TableSettings';
 
 /** The part of a tab that SQL defines. */
@@ -18,7 +19,15 @@ export function TableDefinition({ collection, tab }: { collection: string; tab: 
   if (!table) return error ? <Failure error={error} /> : <Loader size="sm" />;
   const common = { table, editable: editable && !table.outline?.is_materialized_view };
   if (tab === 'fields') return <TableColumns {...common} />;
-  if (tab === 'settings') return editable && <TableSettings table={table} />;
+  if (tab === 'settings')
+    return (
+      <>
+        {common.editable && (
+          <TableRealtime table={table} isEnforced={data?.postgres_rules === true} />
+        )}
+        {editable && <TableSettings table={table} />}
+      </>
+    );
   if (!table.outline) return <Failure error="This node cannot describe the table’s definition." />;
   if (tab === 'indexes') return <TableIndexes table={table} editable={editable} />;
   return tab === 'policies' ? <TablePolicies {...common} /> : <TableForeignKeys {...common} />;

@@ -1,4 +1,4 @@
-import { Alert, Button, Group, Stack, Table, Text, Title } from '@mantine/core';
+import { Alert, Button, Group, Stack, Text, Title } from '@mantine/core';
 import { useQuery } from '@tanstack/react-query';
 import { useState } from 'react';
 import { CallerInput } from '../policies/CallerInput';
@@ -7,13 +7,13 @@ import { Trial } from '../policies/Trial';
 import { AddButton } from '../ui/AddButton';
 import { ButtonLink } from '../ui/ButtonLink';
 import { Empty } from '../ui/Empty';
-import { ListTable, RowActions } from '../ui/ListTable';
 import { isIntegerType } from './columnTypes';
-import { NEW_POLICY } from './policyTemplates';
+import { listTemplates, NEW_POLICY } from './policyTemplates';
 import type { SqlPolicy, SqlTable } from './relations';
 import { useSchemaChange } from './SchemaChange';
 import { SqlPolicyForm } from './SqlPolicyForm';
-import { alterTable, dropPolicy } from './statements';
+import { SqlPolicyList } from './SqlPolicyList';
+import { alterTable } from './statements';
 
 const UNPROTECTED =
   'Policies have no effect. Every role with privileges on this table can access all of its rows.';
@@ -36,15 +36,7 @@ export function TablePolicies({ table, editable }: { table: SqlTable; editable: 
       danger: isOn ? UNPROTECTED : undefined,
       sql: alterTable(table, `${isOn ? 'disable' : 'enable'} row level security`),
     });
-  const drop = ({ name, is_restrictive }: SqlPolicy) =>
-    propose({
-      title: `Drop policy ${name}`,
-      submit: 'Drop',
-      danger: is_restrictive
-        ? 'Access that only this policy restricts is allowed immediately.'
-        : 'Access that only this policy grants is revoked immediately.',
-      sql: dropPolicy(table, name),
-    });
+
   return (
     <Stack>
       {editable && (
@@ -70,28 +62,7 @@ export function TablePolicies({ table, editable }: { table: SqlTable; editable: 
           Users and anonymous callers access only the rows that a policy allows.
         </Empty>
       )}
-      <ListTable headers={['Policy', 'Command', 'Roles', 'Condition', '']} minWidth={760}>
-        {policies.map((policy) => (
-          <Table.Tr key={policy.name}>
-            <Table.Td>{policy.name}</Table.Td>
-            <Table.Td>
-              {policy.command.toUpperCase()}
-              {policy.is_restrictive && ' (restrictive)'}
-            </Table.Td>
-            <Table.Td>{policy.roles.join(', ') || 'public'}</Table.Td>
-            <Table.Td className="wrap">
-              <div>{policy.using && <code>using ({policy.using})</code>}</div>
-              {policy.with_check && <code>with check ({policy.with_check})</code>}
-            </Table.Td>
-            <RowActions
-              name={policy.name}
-              editable={editable}
-              onEdit={() => setForm(policy)}
-              onDrop={() => drop(policy)}
-            />
-          </Table.Tr>
-        ))}
-      </ListTable>
+      <SqlPolicyList table={table} policies={policies} editable={editable} onEdit={setForm} />
       <Text size="sm" c="dimmed">
         Policies that were added outside SQL also apply. Use the switch above to list them.
       </Text>
@@ -116,7 +87,14 @@ export function TablePolicies({ table, editable }: { table: SqlTable; editable: 
         noun="Row"
         hasIntegerKey={key.length === 1 && key.every(({ type }) => isIntegerType(type))}
       />
-      {form && <SqlPolicyForm table={table} initial={form} onClose={() => setForm(undefined)} />}
+      {form && (
+        <SqlPolicyForm
+          table={table}
+          templates={listTemplates(table)}
+          initial={form}
+          onClose={() => setForm(undefined)}
+        />
+      )}
       {dialog}
     </Stack>
   );

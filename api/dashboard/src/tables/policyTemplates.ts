@@ -1,5 +1,5 @@
 /** Common policies, written for the columns of one table. */
-import { quoteName, quoteQualified } from '../sql/text';
+import { quoteName, quoteQualified, quoteValue } from '../sql/text';
 import { findReference, type SqlPolicy, type SqlTable } from './relations';
 
 export const NEW_POLICY: SqlPolicy = {
@@ -44,6 +44,24 @@ export function listTemplates(table: SqlTable): SqlPolicy[] {
       command: 'all',
       is_restrictive: true,
       using: "(select auth.jwt() ->> 'aal') = 'aal2'",
+    },
+  ];
+  return templates.map((template) => ({ ...NEW_POLICY, ...template }));
+}
+
+/** Common policies of `storage.objects`, for one bucket. */
+export function listBucketTemplates(bucket: string): SqlPolicy[] {
+  const isInBucket = `bucket_id = ${quoteValue(bucket)}`;
+  const isOwn = `${isInBucket} and (storage.foldername(name))[1] = (select auth.uid())::text`;
+  const templates: Partial<SqlPolicy>[] = [
+    { name: `Everyone can read ${bucket}`, roles: ['anon', 'authenticated'], using: isInBucket },
+    { name: `Signed-in users can read ${bucket}`, using: isInBucket },
+    { name: `Signed-in users can upload to ${bucket}`, command: 'insert', with_check: isInBucket },
+    {
+      name: `Users manage their folder in ${bucket}`,
+      command: 'all',
+      using: isOwn,
+      with_check: isOwn,
     },
   ];
   return templates.map((template) => ({ ...NEW_POLICY, ...template }));

@@ -27,8 +27,9 @@ export function RowActions(props: {
   editable: boolean;
   onEdit?: () => void;
   onDrop: () => void;
+  dropLabel?: string;
 }) {
-  const { name, editable, onEdit, onDrop } = props;
+  const { name, editable, onEdit, onDrop, dropLabel = 'Drop' } = props;
   return (
     <Table.Td className="number" py={2}>
       {editable && onEdit && (
@@ -37,7 +38,12 @@ export function RowActions(props: {
         </ActionIcon>
       )}
       {editable && (
-        <ActionIcon variant="subtle" color="gray" aria-label={`Drop ${name}`} onClick={onDrop}>
+        <ActionIcon
+          variant="subtle"
+          color="gray"
+          aria-label={`${dropLabel} ${name}`}
+          onClick={onDrop}
+        >
           <IconTrash size={15} />
         </ActionIcon>
       )}

@@ -127,6 +127,7 @@ function List({ users }: { users: User[] }) {
         <Table.Thead>
           <Table.Tr>
             <Table.Th>Email</Table.Th>
+            <Table.Th>ID</Table.Th>
             <Table.Th>Role</Table.Th>
             <Table.Th>Providers</Table.Th>
             <Table.Th>Last sign-in</Table.Th>
@@ -141,6 +142,9 @@ function List({ users }: { users: User[] }) {
                 <PageLink size="sm" to="/users" search={(before) => ({ ...before, user: user.id })}>
                   {nameOf(user)}
                 </PageLink>
+              </Table.Td>
+              <Table.Td>
+                <code style={{ userSelect: 'all' }}>{user.id}</code>
               </Table.Td>
               <Table.Td>{roleOf(user)}</Table.Td>
               <Table.Td>

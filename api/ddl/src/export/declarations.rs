@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use aerodb_proto::{SqlIndexDeclaration, SqlTableDeclaration};
+use aerodb_proto::{SqlIndexDeclaration, SqlPolicyDeclaration, SqlTableDeclaration};
 use aerodb_sql::SqlResult;
 
 use super::load_model;
-use crate::derivation::codec::{decode_index, encode_table};
+use crate::derivation::codec::{decode_index, encode_policy, encode_table};
 use crate::model::names::free_name;
 use crate::planning::StoredCatalog;
 use crate::rendering::{quote_key, render_index};
@@ -21,6 +21,13 @@ pub struct DeclaredTable {
     pub declaration: SqlTableDeclaration,
     /// Whether it holds the rows of a materialized view.
     pub is_materialized_view: bool,
+    /// Whether the publication of realtime includes it, also as part of a schema.
+    pub is_published: bool,
+}
+
+/// The policies of `storage.objects`.
+pub fn list_storage_policies(stored: &StoredCatalog) -> SqlResult<Vec<SqlPolicyDeclaration>> {
+    Ok(load_model(stored)?.file_policies.iter().map(encode_policy).collect())
 }
 
 impl DeclaredTable {
@@ -31,6 +38,7 @@ impl DeclaredTable {
             key: key.clone(),
             declaration: encode_table(&model, key, table),
             is_materialized_view: model.views.contains_key(key),
+            is_published: model.is_published(key),
         });
         Ok(tables.map(|table| (model.name_collection(&table.key), table)).collect())
     }

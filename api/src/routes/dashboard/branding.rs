@@ -31,7 +31,7 @@ const BODY_BYTES_MAX: usize = 4 << 10;
 
 /// The routes of this page.
 pub(crate) fn routes() -> OpenApiRouter<ApiState> {
-    OpenApiRouter::new().routes(routes!(read, put))
+    OpenApiRouter::new().routes(routes!(read, put)).routes(routes!(describe_deployment))
 }
 
 /// The cluster's display name and color in the dashboard.
@@ -45,6 +45,39 @@ pub(crate) struct DashboardBranding {
     /// `red`, `orange`, `green`, `blue` or `purple`, or empty for no color.
     #[serde(default)]
     color: String,
+}
+
+/// What a node is used for.
+#[derive(Serialize, ToSchema)]
+#[serde(tag = "kind", rename_all = "snake_case")]
+pub(crate) enum DeploymentKind {
+    /// The development node of a project.
+    Local {
+        /// The name of the project's directory.
+        project: String,
+    },
+    /// A temporary copy of a cluster.
+    Fork,
+    /// Any other node.
+    Production,
+}
+
+/// Returns whether this is a project's local node, a fork or a production cluster.
+#[utoipa::path(
+    get, path = "/admin/settings/dashboard/deployment", tag = "admin",
+    operation_id = "readDeploymentKind",
+    responses((status = 200, body = DeploymentKind), ProblemResponses)
+)]
+async fn describe_deployment(
+    State(state): State<ApiState>,
+    _: NoQuery,
+) -> Result<Response, Problem> {
+    let kind = match &state.options().local_mode {
+        Some(mode) => DeploymentKind::Local { project: mode.project_name.clone() },
+        None if state.options().is_fork => DeploymentKind::Fork,
+        None => DeploymentKind::Production,
+    };
+    serialized(StatusCode::OK, &kind)
 }
 
 /// Returns the cluster's display name and color in the dashboard.

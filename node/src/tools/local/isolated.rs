@@ -29,6 +29,7 @@ impl IsolatedNode {
         let spec = LocalNodeSpec {
             data_dir,
             migrations_dir: None,
+            project_name: String::new(),
             http_port: 0,
             peer_port: 0,
             configured_port: 0,

@@ -164,6 +164,7 @@ impl LocalSession {
         // Sessions that start together must agree on the key.
         let _cache = StateCache::lock(&self.state).await?;
         let spec = LocalNodeSpec {
+            project_name: name_project(&self.directory),
             data_dir: self.state.path().join(DATA_DIR),
             migrations_dir: None,
             http_port: 0,
@@ -272,4 +273,11 @@ async fn wait_for_orphaning() {
     while parent_id() == parent {
         tokio::time::sleep(PARENT_POLL_INTERVAL).await;
     }
+}
+
+/// The name of the app's directory. The project files are usually in a subdirectory of it.
+fn name_project(directory: &Path) -> String {
+    let absolute = directory.canonicalize().unwrap_or_else(|_| directory.to_owned());
+    let name = absolute.iter().rfind(|name| *name != "supabase" && *name != "aerodb");
+    name.unwrap_or_default().to_string_lossy().into_owned()
 }

@@ -67,7 +67,7 @@ pub(super) fn decode_check(record: &SqlCheckDeclaration) -> ModelCheck {
     ModelCheck { name, expression, is_unvalidated }
 }
 
-pub(super) fn encode_policy(policy: &PolicyStatement) -> SqlPolicyDeclaration {
+pub(crate) fn encode_policy(policy: &PolicyStatement) -> SqlPolicyDeclaration {
     let PolicyStatement { name, operation, restrictive, roles, using, check, unknown: _, place: _ } =
         policy.clone();
     SqlPolicyDeclaration { name, operation, is_restrictive: restrictive, roles, using, check }

@@ -4,7 +4,7 @@ mod outlines;
 
 use std::sync::Arc;
 
-use aerodb_ddl::{DeclaredTable, TableRelationship, list_relationships};
+use aerodb_ddl::{DeclaredTable, TableRelationship, list_relationships, list_storage_policies};
 use aerodb_engine::StateView;
 use aerodb_engine::sql::SqlSchema;
 use aerodb_engine::sql::interpreter::{RowType, SqlFunction, SqlType};
@@ -25,7 +25,7 @@ use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::Problem;
 use aerodb_api_http::response::shapes::ProblemResponses;
 use aerodb_api_http::response::{ReadRevision, serialized};
-use outlines::{SqlTableOutline, describe_outline};
+use outlines::{SqlPolicyDescription, SqlTableOutline, describe_outline, describe_policy};
 
 /// The SQL definitions of a cluster.
 #[derive(Serialize, ToSchema)]
@@ -48,6 +48,8 @@ pub(crate) struct SqlDefinitionList {
     sequences: Vec<SqlSequenceDescription>,
     functions: Vec<SqlFunctionDescription>,
     triggers: Vec<SqlTriggerDescription>,
+    /// The policies of `storage.objects`. Null if a stored definition cannot be read.
+    storage_policies: Option<Vec<SqlPolicyDescription>>,
     revision: u64,
 }
 
@@ -271,7 +273,11 @@ fn list_definitions(view: &StateView, show: SourceFormatter) -> SqlDefinitionLis
         })
     });
     let collections = view.collections();
-    let declared = DeclaredTable::list(&read_catalog(view)).unwrap_or_default();
+    let stored = read_catalog(view);
+    let storage_policies = list_storage_policies(&stored)
+        .ok()
+        .map(|policies| policies.iter().map(|policy| describe_policy(policy, show)).collect());
+    let declared = DeclaredTable::list(&stored).unwrap_or_default();
     let tables = collections.iter().filter_map(|found| {
         let outline = declared.get(&found.name).map(|it| describe_outline(it, &declared, show));
         describe_table(found, outline, show)
@@ -293,6 +299,7 @@ fn list_definitions(view: &StateView, show: SourceFormatter) -> SqlDefinitionLis
             .map(|it| describe_function(it, schema, &row_types, &relations, show))
             .collect(),
         triggers: triggers.collect(),
+        storage_policies,
         revision: view.revision(),
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use aerodb_ddl::DeclaredTable;
-use aerodb_proto::SqlForeignKeyDeclaration;
+use aerodb_proto::{SqlForeignKeyDeclaration, SqlPolicyDeclaration};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -14,6 +14,8 @@ use super::SourceFormatter;
 pub(super) struct SqlTableOutline {
     is_materialized_view: bool,
     has_row_security: bool,
+    /// Whether the publication `supabase_realtime` includes it.
+    is_published: bool,
     policies: Vec<SqlPolicyDescription>,
     /// Without the primary key.
     indexes: Vec<SqlIndexDescription>,
@@ -23,7 +25,7 @@ pub(super) struct SqlTableOutline {
 
 /// A row-level security policy.
 #[derive(Serialize, ToSchema)]
-struct SqlPolicyDescription {
+pub(super) struct SqlPolicyDescription {
     name: String,
     /// `all`, `select`, `insert`, `update` or `delete`.
     command: String,
@@ -64,14 +66,7 @@ pub(super) fn describe_outline(
     show: SourceFormatter,
 ) -> SqlTableOutline {
     let declaration = &table.declaration;
-    let policies = declaration.policies.iter().map(|policy| SqlPolicyDescription {
-        name: policy.name.clone(),
-        command: policy.operation.clone(),
-        is_restrictive: policy.is_restrictive,
-        roles: policy.roles.clone(),
-        using: policy.using.as_deref().map(show),
-        with_check: policy.check.as_deref().map(show),
-    });
+    let policies = declaration.policies.iter().map(|policy| describe_policy(policy, show));
     let indexes = declaration.indexes.iter().map(|index| SqlIndexDescription {
         name: index.name.clone(),
         native_name: DeclaredTable::name_native_index(index),
@@ -83,9 +78,24 @@ pub(super) fn describe_outline(
     SqlTableOutline {
         is_materialized_view: table.is_materialized_view,
         has_row_security: declaration.has_row_security,
+        is_published: table.is_published,
         policies: policies.collect(),
         indexes: indexes.collect(),
         references: references.collect(),
+    }
+}
+
+pub(super) fn describe_policy(
+    policy: &SqlPolicyDeclaration,
+    show: SourceFormatter,
+) -> SqlPolicyDescription {
+    SqlPolicyDescription {
+        name: policy.name.clone(),
+        command: policy.operation.clone(),
+        is_restrictive: policy.is_restrictive,
+        roles: policy.roles.clone(),
+        using: policy.using.as_deref().map(show),
+        with_check: policy.check.as_deref().map(show),
     }
 }
 

@@ -1,0 +1,34 @@
+import { Stack, Switch, Text, Title } from '@mantine/core';
+import { quoteQualified } from '../sql/text';
+import type { SqlTable } from './relations';
+import { useSchemaChange } from './SchemaChange';
+
+/** Adds a table to the publication of realtime. `isEnforced` is `aerodb.postgres_rules`. */
+export function TableRealtime({ table, isEnforced }: { table: SqlTable; isEnforced: boolean }) {
+  const [dialog, propose] = useSchemaChange();
+  const isOn = table.outline?.is_published === true;
+  const label = isOn ? 'Disable realtime' : 'Enable realtime';
+  const toggle = () =>
+    propose({
+      title: `${label} for ${table.name}`,
+      submit: label,
+      sql: `alter publication supabase_realtime ${isOn ? 'drop' : 'add'} table ${quoteQualified(table)};`,
+    });
+  return (
+    <Stack className="card" p="md" gap="sm" maw={560}>
+      <Title order={2}>Realtime</Title>
+      <Switch
+        label="Publish changes"
+        description="Subscribers receive the changes of the rows that they can read"
+        checked={isOn}
+        onChange={toggle}
+      />
+      {!isEnforced && (
+        <Text size="sm" className="warning">
+          This cluster publishes all tables, because aerodb.postgres_rules is off.
+        </Text>
+      )}
+      {dialog}
+    </Stack>
+  );
+}

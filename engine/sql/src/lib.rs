@@ -21,6 +21,7 @@ mod bind;
 mod builtins;
 mod catalog;
 mod connection;
+pub mod deparse;
 mod expression_keys;
 pub mod fuzzing;
 mod host;

@@ -12,7 +12,7 @@ use crate::limits::{GROUPING_SET_KEYS_MAX, GROUPING_SETS_MAX, too_complex};
 type KeySets = Vec<Vec<usize>>;
 
 /// The arguments of `expr`, if it is a plain call of `name`.
-pub(super) fn match_call<'e>(expr: &'e Expr, name: &str) -> Option<Vec<&'e Expr>> {
+pub(crate) fn match_call<'e>(expr: &'e Expr, name: &str) -> Option<Vec<&'e Expr>> {
     let Expr::Function(function) = expr else { return None };
     let [ast::ObjectNamePart::Identifier(called)] = &function.name.0[..] else { return None };
     let ast::FunctionArguments::List(list) = &function.args else { return None };

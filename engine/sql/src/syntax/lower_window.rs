@@ -90,7 +90,7 @@ impl TreeLowering<'_> {
 
 /// Classifies `bound`, and adds its offset to `offsets`. If `rewrite_calls` has put an `EXCLUDE`
 /// clause into it, sets that in `frame`.
-fn read_bound<'e>(
+pub(crate) fn read_bound<'e>(
     bound: &'e ast::WindowFrameBound,
     frame: &mut WindowFrame,
     offsets: &mut Vec<&'e Expr>,

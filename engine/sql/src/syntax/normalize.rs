@@ -9,20 +9,20 @@ use super::tokens::{TokenCursor, is_token};
 use crate::SqlResult;
 
 /// The function that stands for `GROUPING SETS`.
-pub(super) const GROUPING_SETS: &str = "grouping sets";
+pub(crate) const GROUPING_SETS: &str = "grouping sets";
 /// The first key of `GROUP BY DISTINCT`.
-pub(super) const DISTINCT_SETS: &str = "distinct sets";
+pub(crate) const DISTINCT_SETS: &str = "distinct sets";
 /// The function that marks the count of `FETCH ... WITH TIES`.
-pub(super) const WITH_TIES: &str = "with ties";
+pub(crate) const WITH_TIES: &str = "with ties";
 /// The function that stands for `ROWS FROM`.
 pub(super) const ROWS_FROM: &str = "rows from";
 /// The alias before a column definition list that has none.
-pub(super) const OMITTED_ALIAS: &str = "omitted alias";
+pub(crate) const OMITTED_ALIAS: &str = "omitted alias";
 /// A CTE whose `WITH` tells `sqlparser` that parentheses contain a query.
-pub(super) const QUERY_MARKER: &str = "query marker";
+pub(crate) const QUERY_MARKER: &str = "query marker";
 /// The prefixes that stand for `ANY` and `ALL` after an operator that is not a comparison.
 pub(super) const ANY_ELEMENT: &str = "any element";
-pub(super) const ALL_ELEMENTS: &str = "all elements";
+pub(crate) const ALL_ELEMENTS: &str = "all elements";
 /// The columns that stand for these clauses in the `INSERT` of `MERGE`.
 pub(super) const DEFAULT_VALUES: &str = "default values";
 pub(super) const OVERRIDING_SYSTEM: &str = "overriding system value";

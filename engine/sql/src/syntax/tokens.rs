@@ -281,6 +281,20 @@ pub(crate) fn parse_query(
         summary.has_locks = true;
         tokens = super::locking::rewrite_lock(cursor)?;
     }
+    parse_tree(tokens, |statement| {
+        if let Some(facts) = &mut summary.facts {
+            facts.add_tree(statement);
+        }
+        TreeLowering::new(summary, start).lower_outermost(statement)
+    })
+}
+
+/// Parses one statement, and passes `sqlparser`'s tree to `consume`. `tokens` must not be empty.
+pub(crate) fn parse_tree<T>(
+    mut tokens: Vec<TokenWithSpan>,
+    consume: impl FnOnce(&sqlparser::ast::Statement) -> SqlResult<T>,
+) -> SqlResult<T> {
+    let start = TokenCursor::new(&tokens).position();
     check_chain_length(&tokens)?;
     tokens = super::normalize::normalize_clauses(&tokens)?;
     tokens = super::rewrite_from::rewrite_from_items(&tokens);
@@ -310,13 +324,7 @@ pub(crate) fn parse_query(
             _ if dialect.attempts_left.get() == 0 => {
                 too_complex("parse_attempts_per_token_max", PARSE_ATTEMPTS_PER_TOKEN_MAX)
             }
-            Ok(statement) if next.token == Token::EOF => {
-                if let Some(facts) = &mut summary.facts {
-                    facts.add_tree(&statement);
-                }
-                let mut lowering = TreeLowering::new(summary, start);
-                return lowering.lower_outermost(&statement);
-            }
+            Ok(statement) if next.token == Token::EOF => return consume(&statement),
             Ok(_) => error!("42601", "syntax error at or near \"{next}\""),
             Err(ParserError::RecursionLimitExceeded) => {
                 too_complex("syntax_depth_max", SYNTAX_DEPTH_MAX)

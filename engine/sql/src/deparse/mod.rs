@@ -1,0 +1,39 @@
+//! Prints definitions as PostgreSQL 18 does in `pg_get_expr` and `pg_get_viewdef`, or fails with
+//! `0A000`.
+//!
+//! That text shows the overloads and implicit casts that PostgreSQL chooses, and syntax that a plan
+//! no longer has. So the printer starts from the parser's tree, and types it with PostgreSQL's
+//! signatures instead of the interpreter's. Its input has been validated by the binder, and its
+//! output never decides what a definition means.
+
+#[macro_use]
+mod layout;
+
+mod calls;
+mod casts;
+mod column_names;
+mod definitions;
+mod expr;
+mod from;
+mod keyword_calls;
+mod operators;
+mod overloads;
+mod printed;
+mod printer;
+mod query;
+mod schema;
+mod scopes;
+mod select;
+mod signatures;
+mod types;
+mod windows;
+
+pub use definitions::{PrintedKey, RowContext};
+pub use printer::{DefinitionPrinter, TextStyle};
+pub use schema::{
+    DeclaredField, DefinitionSchema, FunctionSignature, RelationShape, UserTypeShape,
+};
+
+pub use types::STANDARD_TYPE_NAMES;
+
+pub use crate::builtins::quote_identifier;

@@ -1,0 +1,133 @@
+//! The state of the printer, and its limits.
+
+use std::collections::BTreeMap;
+
+use sqlparser::ast;
+
+use super::printed::PrintedExpr;
+use super::schema::DefinitionSchema;
+use super::scopes::QueryLevel;
+use super::types::TypedField;
+use crate::builtins::quote_identifier;
+use crate::catalog::ObjectKey;
+use crate::limits::{BYTES_PER_STEP, too_complex};
+use crate::syntax::tokens::{parse_tree, tokenize};
+use crate::{ObjectClass, QualifiedName, SessionZone, SqlError, SqlResult};
+
+/// The work of one printer. Text is repeated, as for `BETWEEN`, so it can grow exponentially.
+const PRINTER_STEPS_MAX: usize = 1_000_000;
+/// The bytes of a name that PostgreSQL keeps.
+pub(super) const NAME_BYTES_MAX: usize = 63;
+
+/// The argument `pretty` of PostgreSQL's functions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TextStyle {
+    /// With parentheses around every operator.
+    Plain,
+    /// Without most of the needless parentheses.
+    Pretty,
+}
+
+/// Prints definitions against one schema.
+pub struct DefinitionPrinter<'p> {
+    pub(super) schema: &'p dyn DefinitionSchema,
+    pub(super) is_pretty: bool,
+    pub(super) zone: SessionZone,
+    /// The innermost query.
+    pub(super) level: QueryLevel,
+    /// The queries around it, outermost first.
+    pub(super) outer_levels: Vec<QueryLevel>,
+    /// The name of the function whose body is printed.
+    pub(super) function_name: Option<String>,
+    /// The parameters of that function, or the `VALUE` of a domain.
+    pub(super) parameters: Vec<(String, PrintedExpr)>,
+    pub(super) known_columns: BTreeMap<ObjectKey, Vec<TypedField>>,
+    pub(super) view_depth: usize,
+    pub(super) steps: usize,
+}
+
+/// The error for a definition whose text in PostgreSQL is unknown. `what` must have no literal,
+/// because callers who see only redacted definitions receive it.
+pub(super) fn report_unprintable(what: &str) -> SqlError {
+    SqlError::unsupported(
+        format!("printing a definition with {what}"),
+        "Exclude this object from the query. `aerodb db dump` shows its source.",
+    )
+}
+
+pub(super) fn read_ident(ident: &ast::Ident) -> String {
+    if ident.quote_style.is_some() { ident.value.clone() } else { ident.value.to_ascii_lowercase() }
+}
+
+pub(super) fn read_path(name: &ast::ObjectName) -> Vec<String> {
+    name.0.iter().filter_map(ast::ObjectNamePart::as_ident).map(read_ident).collect()
+}
+
+pub(super) fn read_name(name: &ast::ObjectName) -> SqlResult<QualifiedName> {
+    QualifiedName::from_parts(read_path(name))
+}
+
+pub(super) fn strip_parentheses(mut expr: &ast::Expr) -> &ast::Expr {
+    while let ast::Expr::Nested(inner) = expr {
+        expr = inner;
+    }
+    expr
+}
+
+impl<'p> DefinitionPrinter<'p> {
+    /// A printer that shows constants of the type `timestamptz` in `zone`.
+    pub fn new(schema: &'p dyn DefinitionSchema, style: TextStyle, zone: SessionZone) -> Self {
+        Self {
+            schema,
+            is_pretty: style == TextStyle::Pretty,
+            zone,
+            level: QueryLevel::default(),
+            outer_levels: Vec::new(),
+            function_name: None,
+            parameters: Vec::new(),
+            known_columns: BTreeMap::new(),
+            view_depth: 0,
+            steps: 0,
+        }
+    }
+
+    /// The work so far, which the caller charges to its meter.
+    pub fn steps(&self) -> usize {
+        self.steps
+    }
+
+    pub(super) fn spend(&mut self, steps: usize) -> SqlResult<()> {
+        self.steps += steps;
+        if self.steps > PRINTER_STEPS_MAX {
+            return Err(too_complex("printer_steps_max", PRINTER_STEPS_MAX));
+        }
+        Ok(())
+    }
+
+    /// Charges for having built `printed`, and returns it.
+    pub(super) fn charge(&mut self, printed: PrintedExpr) -> SqlResult<PrintedExpr> {
+        self.spend(1 + printed.text.count_bytes() / BYTES_PER_STEP)?;
+        Ok(printed)
+    }
+
+    pub(super) fn with_query<T>(
+        &mut self,
+        source: &str,
+        print: impl FnOnce(&mut Self, &ast::Query) -> SqlResult<T>,
+    ) -> SqlResult<T> {
+        self.spend(source.len())?;
+        parse_tree(tokenize(source)?, |statement| match statement {
+            ast::Statement::Query(query) => print(self, query),
+            _ => Err(report_unprintable("a write")),
+        })
+    }
+
+    /// A name, with its schema unless the reader's search path finds the object.
+    pub(super) fn print_name(&self, class: ObjectClass, key: &ObjectKey) -> String {
+        if key.0 == "pg_catalog" || self.schema.is_visible(class, key) {
+            quote_identifier(&key.1)
+        } else {
+            format!("{}.{}", quote_identifier(&key.0), quote_identifier(&key.1))
+        }
+    }
+}

@@ -36,6 +36,7 @@ mod detached;
 mod documents;
 mod idempotency;
 mod indexes;
+mod interactive;
 mod lacking;
 mod levels;
 mod policies;

@@ -19,14 +19,14 @@ const TABLES: &str = r#"
 const UNIQUE: &str = r#"{"name":"u","fields":["a"],"unique":true}"#;
 const REFERENCE: &str = r#"[{"field":"r","collection":"d","on_delete":"cascade"}]"#;
 
-fn open_tables(limits: Limits) -> TestLeader {
+pub(super) fn open_tables(limits: Limits) -> TestLeader {
     let mut leader = check_with(limits, TABLES);
     leader.build(usize::MAX);
     leader
 }
 
 /// One transaction with a step for each of `commands`.
-fn join(leader: &TestLeader, commands: &[Command]) -> Command {
+pub(super) fn join(leader: &TestLeader, commands: &[Command]) -> Command {
     let convert = |step: &Command| {
         let action = if let Some(Op::RunSql(run)) = &step.op {
             let statements = run.statements.clone();
@@ -61,7 +61,7 @@ fn draw_write(dice: &mut SeededRandom) -> Command {
     script(&[statement.as_str()])
 }
 
-fn draw_step(dice: &mut SeededRandom) -> Vec<Command> {
+pub(super) fn draw_step(dice: &mut SeededRandom) -> Vec<Command> {
     vec![match dice.below(16) {
         0 => create_index("c", UNIQUE),
         1 => create_index("c", r#"{"name":"i","fields":["b","a"]}"#),
@@ -77,7 +77,7 @@ fn draw_step(dice: &mut SeededRandom) -> Vec<Command> {
 }
 
 #[track_caller]
-fn check_indexes(leader: &TestLeader) {
+pub(super) fn check_indexes(leader: &TestLeader) {
     let view = leader.node.view();
     // A step may have dropped it.
     let Some(table) = view.collection("c") else { return };

@@ -1,0 +1,307 @@
+//! Interactive transactions, as scripts in which several clients take turns.
+//!
+//! A line is `client action => expected`. Without an expectation, the action must succeed. The
+//! client `http` sends ordinary commands, and any other one has a connection. An action is SQL, or
+//! one of those in [`TestClients::act`]. One that `waits` is continued by `resume`.
+
+mod definitions;
+mod hazards;
+mod hermitage;
+mod locking;
+
+use std::collections::BTreeMap;
+
+use proto::savepoint_change::Change;
+use proto::transaction_step::Action;
+use proto::{IsolationLevel, TransactionStep};
+
+use super::sql_host::{describe, script};
+use super::*;
+use crate::testing::{command, replay};
+
+const COLLECTIONS: &str = r#"
+    index c {"name":"by_code","fields":["code"],"unique":true}
+    create children [{"field":"parent","collection":"c"}]
+    create bookings
+    create loose
+    number orders
+    insert c [{"id":"1","n":10,"code":1},{"id":"2","n":20,"code":2}]
+"#;
+const OVERLAP_FUNCTION: &str = "create function overlap() returns trigger language plpgsql as $$
+    begin
+      if (select count(*) from bookings b where b.room = new.room and abs(b.n - new.n) < 2) > 1 then
+        raise exception using errcode = '23P01';
+      end if;
+      return null;
+    end $$";
+const OVERLAP_TRIGGER: &str =
+    r#"create trigger "!overlap" after insert on bookings for each row execute function overlap()"#;
+
+/// A table with a text key and these integer columns.
+fn describe_table(columns: &[&str]) -> proto::SqlTableSchema {
+    let describe_column = |name: &&str| proto::SqlColumn {
+        name: (*name).to_owned(),
+        sql_type: if *name == "id" { "text" } else { "integer" }.to_owned(),
+        not_null: *name == "id",
+        ..Default::default()
+    };
+    proto::SqlTableSchema {
+        columns: ["id"].iter().chain(columns).map(describe_column).collect(),
+        primary_key: vec!["id".to_owned()],
+        ..Default::default()
+    }
+}
+
+fn define_tables(leader: &mut TestLeader) {
+    let mut parents = describe_table(&["n", "code"]);
+    parents.deferrable.insert("by_code".to_owned(), proto::SqlDeferral::default());
+    let mut bookings = describe_table(&["room", "n"]);
+    bookings.triggers.push(OVERLAP_TRIGGER.to_owned());
+    let tables = [("c", parents), ("bookings", bookings)].map(|(name, table)| {
+        proto::ChangeSqlTable { collection: name.into(), table: Some(table), ..Default::default() }
+    });
+    let function =
+        proto::SqlFunctionSource { source: OVERLAP_FUNCTION.into(), ..Default::default() };
+    let sequence = proto::SqlSequence {
+        schema: "public".into(),
+        name: "tickets".into(),
+        start: 1,
+        increment: 1,
+        bounds: None,
+    };
+    let change = proto::catalog_change::Change::ChangeSql(proto::ChangeSql {
+        catalog_revision: leader.node.view().catalog_revision(),
+        definitions: Some(proto::SqlDefinitions {
+            functions: vec![function],
+            sequences: vec![sequence],
+            ..Default::default()
+        }),
+        tables: tables.into(),
+    });
+    let changes = vec![proto::CatalogChange { change: Some(change) }];
+    let change = proto::ChangeCatalog { changes, documents: None };
+    let defined = leader.submit(&command(Op::ChangeCatalog(change)));
+    assert!(defined.changed, "{defined:?}");
+}
+
+/// The rows, `ok`, or `error` with the SQLSTATE or code.
+fn summarize(outcome: &Outcome) -> String {
+    match outcome.result.as_ref().unwrap() {
+        proto::outcome::Result::Refusal(refused) => {
+            println!("{}", refused.detail);
+            format!("error {}", refused.sql.as_ref().map_or(&refused.code, |it| &it.sqlstate))
+        }
+        proto::outcome::Result::Sql(sql) if sql.results.iter().any(|it| !it.columns.is_empty()) => {
+            describe(outcome).replace('"', "")
+        }
+        _ => "ok".to_owned(),
+    }
+}
+
+struct TestClients {
+    transactions: BTreeMap<u64, OpenTransaction>,
+    /// The blocked step of each connection. The commit has none.
+    blocked_steps: BTreeMap<u64, (Option<TransactionStep>, LockWait)>,
+    blocked_command: Option<(Command, LockWait)>,
+    isolation: IsolationLevel,
+    /// Whether decided commands stay unapplied.
+    is_lagging: bool,
+    leader: TestLeader,
+}
+
+impl TestClients {
+    fn new(isolation: IsolationLevel) -> Self {
+        let mut leader = check(COLLECTIONS);
+        leader.build(usize::MAX);
+        define_tables(&mut leader);
+        leader.build(usize::MAX);
+        Self {
+            transactions: BTreeMap::new(),
+            blocked_steps: BTreeMap::new(),
+            blocked_command: None,
+            isolation,
+            is_lagging: false,
+            leader,
+        }
+    }
+
+    /// Plays `lines`. An expectation can have one result for each isolation level, between `|`.
+    #[track_caller]
+    fn play(&mut self, lines: &str) {
+        for line in lines.lines().map(str::trim).filter(|line| !line.is_empty()) {
+            let (action, expected) = line.split_once(" => ").unwrap_or((line, ""));
+            let (client, action) = action.split_once(' ').unwrap();
+            let found = self.act(client, action);
+            let expected = expected.split(" | ").take(self.isolation as usize + 1).last().unwrap();
+            let is_success = found != "waits" && !found.starts_with("error");
+            let is_expected = found == expected || (expected.is_empty() && is_success);
+            assert!(is_expected, "{:?}: {line}\nfound {found}", self.isolation);
+        }
+    }
+
+    fn act(&mut self, client: &str, action: &str) -> String {
+        let owner = u64::from(client.as_bytes()[0]);
+        let change_savepoint = |change| {
+            let savepoints = vec![proto::SavepointChange { change: Some(change) }];
+            Some(TransactionStep { savepoints, ..Default::default() })
+        };
+        match (client, action) {
+            ("log", _) => {
+                self.is_lagging = action == "lags";
+                self.apply();
+            }
+            ("http", "resume") => return self.resume_command(),
+            ("http", sql) => return self.submit(script(&[sql]), WorkGrant::Whole),
+            (_, "rollback") => drop(self.transactions.remove(&owner)),
+            (_, "disconnect") => self.leader.decider.locks().release_session(owner),
+            (_, "cancel") => self.transactions.get_mut(&owner).unwrap().cancel_step(),
+            (_, "commit") => return self.attempt(owner, None),
+            (_, "savepoint") => return self.attempt(owner, change_savepoint(Change::Create(true))),
+            (_, "undo") => return self.attempt(owner, change_savepoint(Change::RollBackTo(0))),
+            (_, "resume") => {
+                let (step, wait) = self.blocked_steps[&owner].clone();
+                return if wait.is_ready() { self.attempt(owner, step) } else { "waits".into() };
+            }
+            (_, sql) => {
+                let run = proto::RunSql { statements: vec![sql.to_owned()], ..Default::default() };
+                return self.run(owner, Action::Run(run));
+            }
+        }
+        "ok".to_owned()
+    }
+
+    fn run(&mut self, owner: u64, action: Action) -> String {
+        let caller = script(&[]).caller;
+        self.attempt(
+            owner,
+            Some(TransactionStep { caller, action: Some(action), ..Default::default() }),
+        )
+    }
+
+    fn begin(&self, owner: u64) -> Result<OpenTransaction, Refusal> {
+        let options = TransactionOptions {
+            owner,
+            isolation: self.isolation,
+            now_ms: self.leader.clock_ms,
+            secret: [owner as u8; 32],
+        };
+        OpenTransaction::begin(self.leader.node.engine(), self.leader.decider.locks(), options)
+            .unwrap()
+    }
+
+    fn attempt(&mut self, owner: u64, step: Option<TransactionStep>) -> String {
+        let mut transaction =
+            self.transactions.remove(&owner).unwrap_or_else(|| self.begin(owner).unwrap());
+        let now_ms = self.leader.clock_ms;
+        let progress = match &step {
+            Some(step) => transaction.step(step, now_ms, Arc::default()).unwrap(),
+            None => match transaction.prepare_commit(None, now_ms, Arc::default()).unwrap() {
+                StepProgress::Done(Ok(prepared)) => {
+                    return self
+                        .submit(command(Op::CommitTransaction(0)), WorkGrant::Commit(prepared));
+                }
+                StepProgress::Done(Err(refused)) => {
+                    let result = Some(proto::outcome::Result::Refusal(refused));
+                    return summarize(&Outcome { result, ..Outcome::default() });
+                }
+                StepProgress::Blocked(wait) => StepProgress::Blocked(wait),
+            },
+        };
+        self.transactions.insert(owner, transaction);
+        match progress {
+            StepProgress::Done(outcome) => summarize(&outcome),
+            StepProgress::Blocked(wait) if wait.is_ready() => self.attempt(owner, step),
+            StepProgress::Blocked(wait) => {
+                self.blocked_steps.insert(owner, (step, wait));
+                "waits".to_owned()
+            }
+        }
+    }
+
+    fn submit(&mut self, command: Command, grant: WorkGrant) -> String {
+        let decided =
+            self.leader.decider.decide_within(None, &command, self.leader.clock_ms, grant);
+        self.apply();
+        match decided.unwrap().verdict {
+            Ok(verdict) => summarize(&outcome(verdict)),
+            Err(CommandDeferral::Locked(wait)) => {
+                self.blocked_command = Some((command, wait));
+                "waits".to_owned()
+            }
+            Err(other) => panic!("{other:?}"),
+        }
+    }
+
+    fn resume_command(&mut self) -> String {
+        let Some((command, wait)) = self.blocked_command.take_if(|(_, wait)| wait.is_ready())
+        else {
+            return "waits".to_owned();
+        };
+        self.leader.decider.resume_wait(wait);
+        self.submit(command, WorkGrant::Whole)
+    }
+
+    fn apply(&mut self) {
+        if !self.is_lagging {
+            self.leader.append();
+            self.leader.apply();
+        }
+    }
+
+    /// Checks that no lock outlives its transaction, and that indexes and replicas are exact.
+    fn finish(mut self) {
+        self.transactions.clear();
+        assert!(self.leader.decider.locks().list().is_empty());
+        let view = self.leader.node.view();
+        for table in ["c", "children", "loose"].into_iter().filter_map(|it| view.collection(it)) {
+            assert_eq!(view.index_problems(&table).unwrap(), [""; 0]);
+        }
+        let replica = replay(&self.leader.log, &mut SeededRandom::new(1));
+        assert_eq!(replica.digest(), self.leader.node.digest());
+    }
+}
+
+#[track_caller]
+fn play(lines: &str) {
+    let mut clients = TestClients::new(IsolationLevel::ReadCommitted);
+    clients.play(lines);
+    clients.finish();
+}
+
+#[test]
+fn transactions_are_limited_by_level_number_and_epoch() {
+    let mut clients = TestClients::new(IsolationLevel::ReadCommitted);
+    let open: Vec<_> = (0..1_000).map_while(|owner| clients.begin(owner).ok()).collect();
+    assert_eq!(open.len(), 256);
+    drop(open);
+    clients.play("a delete from c");
+    clients.leader.new_term();
+    clients.play("a commit => error 40001");
+    assert_eq!(clients.submit(command(Op::CommitTransaction(1)), WorkGrant::Whole), "error 40001");
+    clients.leader = TestLeader::at_first_level();
+    assert_eq!(clients.begin(1).err().unwrap().code, "upgrade_unfinished");
+}
+
+#[test]
+fn a_step_checks_its_caller_and_survives_cancellation() {
+    let mut clients = TestClients::new(IsolationLevel::ReadCommitted);
+    clients.play("a update c set n = 1 \n a savepoint");
+    let run = proto::RunSql { statements: vec!["delete from c".into()], ..Default::default() };
+    let anonymous = TransactionStep { action: Some(Action::Run(run)), ..Default::default() };
+    let step = TransactionStep { caller: script(&[]).caller, ..anonymous.clone() };
+    assert!(clients.attempt(b'a'.into(), Some(anonymous)).starts_with("error"));
+    let transaction = clients.transactions.values_mut().next().unwrap();
+    let progress = transaction.step(&step, 0, Arc::new(true.into())).unwrap();
+    assert!(matches!(progress, StepProgress::Done(it) if summarize(&it) == "error 57014"));
+    clients.play("a commit \n http select sum(n) from c => [[2]]");
+}
+
+#[test]
+fn a_long_transaction_has_a_budget_for_each_statement() {
+    let mut clients = TestClients::new(IsolationLevel::ReadCommitted);
+    for code in 3..=2_000 {
+        clients.play(&format!("a insert into c values ('{code}', 0, {code})"));
+    }
+    clients.play("a commit \n b select count(*) from c => [[2000]]");
+    clients.finish();
+}

@@ -1,0 +1,84 @@
+//! Definitions inside transactions, and concurrent with them.
+
+use super::*;
+use crate::decide::tests::sql_transactions::{check_indexes, draw_step, join, open_tables};
+use crate::testing::{create, create_index, relate};
+
+const UNIQUE: &str = r#"{"name":"u","fields":["n"],"unique":true}"#;
+
+impl TestClients {
+    fn define(&mut self, owner: u8, commands: &[Command]) -> String {
+        let Some(Op::SqlTransaction(steps)) = join(&self.leader, commands).op else { panic!() };
+        self.run(owner.into(), Action::Define(steps))
+    }
+}
+
+#[test]
+fn a_definition_waits_for_writers_and_then_blocks_them() {
+    let mut clients = TestClients::new(IsolationLevel::ReadCommitted);
+    clients.play("a insert into loose (id, n) values ('x', 1)");
+    assert_eq!(clients.define(b'b', &[create_index("loose", UNIQUE)]), "waits");
+    assert_eq!(clients.submit(create("other"), WorkGrant::Whole), "waits");
+    clients.play(
+        "
+        c update c set n = 0
+        a commit
+        b resume
+        a insert into loose (id, n) values ('y', 1) => waits
+        b commit
+        a resume => error 23505
+        http resume
+        c commit",
+    );
+    clients.finish();
+}
+
+#[test]
+fn commits_are_checked_against_indexes_that_were_built_meanwhile() {
+    let mut clients = TestClients::new(IsolationLevel::ReadCommitted);
+    clients.play("http insert into loose (id, n, parent) values ('x', 1, '1'), ('z', 2, '2')");
+    clients.leader.submit(&create_index("loose", UNIQUE));
+    clients.leader.submit(&relate("loose", r#"[{"field":"parent","collection":"c"}]"#));
+    clients.play(
+        "
+        a insert into loose (id, n) values ('y', 1)
+        b delete from c where id = '1'
+        c update loose set n = 3 where id = 'z'",
+    );
+    clients.leader.build(1);
+    clients.play("a commit => error unique_violation \n b commit => error 40001 \n c commit");
+    clients.finish();
+}
+
+#[test]
+fn random_transactions_with_savepoints_equal_their_surviving_steps() {
+    let mut dice = SeededRandom::new(7);
+    let mut clients = TestClients::new(IsolationLevel::ReadCommitted);
+    clients.leader = open_tables(Limits::default());
+    let mut stepwise = open_tables(Limits::default());
+    let read = "select id, a, b, r from c order by id";
+    for round in 0..60 {
+        let mut kept = Vec::new();
+        for position in 0..6 {
+            // Every step gets a newer snapshot.
+            clients.leader.submit(&put("other", &format!("{round}-{position}"), "{}"));
+            clients.play("a savepoint");
+            let steps = draw_step(&mut dice);
+            if clients.define(b'a', &steps) == "ok" {
+                kept.extend(steps);
+            }
+            if dice.once_in(8) {
+                clients.play("a undo");
+                kept.clear();
+            }
+        }
+        for step in &kept {
+            assert_eq!(summarize(&stepwise.submit(step)), "ok", "round {round}: {kept:?}");
+            stepwise.build(usize::MAX);
+        }
+        let rows = summarize(&stepwise.submit(&script(&[read])));
+        clients.play(&format!("a {read} => {rows} \n a commit \n http {read} => {rows}"));
+        check_indexes(&clients.leader);
+    }
+    clients.finish();
+}

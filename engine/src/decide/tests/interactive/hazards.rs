@@ -1,0 +1,153 @@
+//! What relied on writes running one at a time.
+
+use super::*;
+use crate::testing::{create_index, delete};
+
+#[test]
+fn a_constraint_that_searches_its_table_locks_its_equal_columns() {
+    play(
+        "
+        a insert into bookings values ('a', 1, 5)
+        c insert into bookings values ('c', 2, 5)
+        b insert into bookings values ('b', 1, 6) => waits
+        http insert into bookings values ('h', 1, 4) => waits
+        a commit
+        b resume => error 23P01
+        http resume => error 23P01",
+    );
+}
+
+#[test]
+fn a_statement_sees_what_the_previous_holder_of_its_lock_wrote() {
+    for lock in ["1 from c where id = '1' for update", "pg_advisory_xact_lock(7)"] {
+        let add_first = |id: &str| {
+            format!(
+                "do $$ begin perform {lock}; insert into loose (id) select '{id}' \
+                 where not exists (select from loose); end $$"
+            )
+        };
+        play(&format!(
+            "
+            a select 1
+            log lags
+            http {}
+            a {} => waits
+            log catches up
+            a resume
+            a select id from loose => [[h]]",
+            add_first("h"),
+            add_first("a")
+        ));
+    }
+}
+
+#[test]
+fn the_first_transaction_waits_for_untracked_writes() {
+    play(
+        "
+        log lags
+        http update c set n = 0
+        a update c set n = n + 1 returning n => waits
+        log catches up
+        a resume => [[1],[1]]",
+    );
+}
+
+#[test]
+fn a_commit_is_validated_even_if_a_write_has_bypassed_its_locks() {
+    for (id, expected) in [("1", "error 40001"), ("2", "error unique_violation")] {
+        let mut clients = TestClients::new(IsolationLevel::ReadCommitted);
+        clients.play("a update c set code = 5 where id = '1'");
+        let locks = &mut clients.leader.decider.overlay.locks;
+        let table = std::mem::replace(&mut locks.table, LockTable::new(0));
+        clients.play(&format!("http update c set code = 5 where id = '{id}'"));
+        clients.leader.decider.overlay.locks.table = table;
+        clients.play(&format!("a commit => {expected}"));
+        clients.finish();
+    }
+}
+
+#[test]
+fn transactions_on_one_snapshot_queue_distinct_requests() {
+    let mut clients = TestClients::new(IsolationLevel::ReadCommitted);
+    let post = "select net.http_post('https://example.invalid')";
+    // The first request creates the outbox, which is a change of the catalog.
+    clients.play(&format!("a {post} \n b {post} => waits \n a commit \n b resume \n b commit"));
+    assert_ne!(clients.act("a", post), clients.act("b", post));
+    clients.play(&format!("a {post} \n b {post} \n a commit \n b commit"));
+    let overlay = &clients.leader.decider.overlay;
+    let outbox = overlay.catalog().get(SQL_OUTBOX.name).unwrap().id;
+    assert_eq!(overlay.count_applied(outbox).unwrap(), 6);
+    clients.finish();
+}
+
+#[test]
+fn unique_values_wait_for_the_transaction_that_claims_or_frees_them() {
+    play(
+        "
+        a insert into c values ('3', 0, 3)
+        b insert into c values ('4', 0, 3) => waits
+        c insert into c values ('3', 0, 9) on conflict (id) do nothing returning id => waits
+        a commit
+        b resume => error 23505
+        c resume => []
+        a delete from c where id = '3'
+        c insert into c values ('3', 0, 3) => waits
+        a commit
+        c resume
+        c set constraints all deferred
+        c update c set code = 1 where id = '3'
+        c commit => error 23505",
+    );
+}
+
+#[test]
+fn a_new_child_blocks_only_the_removal_of_its_parent() {
+    let mut clients = TestClients::new(IsolationLevel::ReadCommitted);
+    clients.play(
+        "
+        a insert into children (id, parent) values ('x', '1')
+        http update c set n = 0 where id = '1'
+        b delete from c where id = '2'
+        c delete from c where id = '1' => waits",
+    );
+    assert_eq!(clients.submit(delete("c", "1"), WorkGrant::Whole), "waits");
+    assert_eq!(
+        clients.submit(put("children", "y", r#"{"parent":"2"}"#), WorkGrant::Whole),
+        "waits"
+    );
+    clients.play(
+        "
+        a commit
+        b commit
+        c resume => error 23503
+        http resume => error reference_violation",
+    );
+    clients.finish();
+}
+
+#[test]
+fn a_detached_run_waits_for_locks_at_its_commit() {
+    let mut clients = TestClients::new(IsolationLevel::ReadCommitted);
+    clients.play("a update c set n = 0 where id = '1'");
+    let update = script(&["update c set n = n + 1 returning n"]);
+    let run = clients.leader.run_detached(&update, WriteHold::Nothing);
+    assert_eq!(clients.submit(update, WorkGrant::Detached(run)), "waits");
+    clients.play("a commit \n http resume => [[1],[21]]");
+    clients.finish();
+}
+
+#[test]
+fn expiry_skips_locked_rows() {
+    let mut clients = TestClients::new(IsolationLevel::ReadCommitted);
+    clients
+        .leader
+        .submit(&create_index("loose", r#"{"name":"t","fields":["at"],"ttl_seconds":0}"#));
+    for id in ["x", "y"] {
+        clients.leader.submit(&put("loose", id, r#"{"at":"2001-01-01T00:00:00Z"}"#));
+    }
+    clients.leader.build(usize::MAX);
+    clients.play("a select 1 from loose where id = 'x' for share");
+    clients.leader.expire(10).unwrap();
+    clients.play("http select id from loose => [[x]]");
+}

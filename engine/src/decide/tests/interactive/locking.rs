@@ -1,0 +1,193 @@
+//! Queues, deadlocks, explicit locks, savepoints and sequences.
+
+use super::*;
+
+#[test]
+fn transactions_and_commands_wait_in_order() {
+    play(
+        "
+        a update c set n = 1 where id = '1'
+        b update c set n = n * 10 + 2 where id = '1' => waits
+        http update c set n = 0 where id = '2'
+        http update c set n = n * 10 + 3 where id = '1' => waits
+        c update c set n = n * 10 + 4 where id = '1' returning n => waits
+        log lags
+        a commit
+        b resume => waits
+        log catches up
+        http resume => waits
+        b resume
+        b commit
+        c resume => waits
+        http resume
+        c resume => [[1234]]",
+    );
+}
+
+#[test]
+fn a_deadlock_fails_the_last_waiter_but_never_a_command() {
+    play(
+        "
+        a delete from c where id = '1'
+        b delete from c where id = '2'
+        a delete from c where id = '2' => waits
+        b delete from c where id = '1' => error 40P01
+        a resume
+        a rollback
+        b rollback
+
+        a update c set n = 1 where id = '1'
+        b update c set n = 2 where id = '2'
+        http update c set n = n + 1 returning n => waits
+        a commit
+        http resume => waits
+        b update c set n = 2 where id = '1'
+        b commit
+        http resume => [[3],[3]]",
+    );
+}
+
+#[test]
+fn a_cycle_through_the_order_of_a_queue_is_no_deadlock() {
+    play(
+        "
+        a lock c in share mode
+        b lock c => waits
+        c select pg_advisory_xact_lock(1)
+        c lock c in share mode => waits
+        a select pg_advisory_xact_lock(1) => waits
+        c resume
+        c commit
+        a resume
+        a commit
+        b resume",
+    );
+}
+
+#[test]
+fn a_repeated_statement_gives_up_the_rows_that_it_no_longer_finds() {
+    play(
+        "
+        a update c set n = 30 where id = '1'
+        b select id from c order by n limit 1 for update => waits
+        c update c set code = 4 where id = '2'
+        a commit
+        b resume => waits
+        c update c set code = 3 where id = '1'
+        c commit
+        b resume => [[2]]",
+    );
+}
+
+#[test]
+fn locking_clauses_lock_only_the_returned_rows() {
+    play("
+        a select id from c order by n desc limit 1 for update skip locked => [[2]]
+        http select id from c order by n desc limit 1 for update skip locked => [[1]]
+        http select id from c for share nowait => error 55P03
+        b delete from c where id in (select id from c limit 1 for update skip locked) returning id => [[1]]
+        c select id from c for key share skip locked => []
+        c select exists (select from c where id = '2' order by n for share) => waits
+        a rollback
+        b rollback
+        c resume => [[true]]
+        a select x.id from c x join c y on x.n > y.n order by y.n for share of x nowait => [[2]]
+        b select id from c where id = '1' for no key update of c nowait => [[1]]
+        a select c.id from c left join bookings using (n) order by 1 for key share => [[1],[2]]
+        a select id from (select id from c) s for share nowait => error 55P03");
+}
+
+#[test]
+fn table_locks_block_writers_but_not_readers() {
+    play(
+        "
+        a do $$ begin lock table only c, bookings in exclusive mode; end $$
+        b select count(*) from c => [[2]]
+        b lock public.c in row exclusive mode nowait => error 55P03
+        c lock missing => error 42P01
+        http insert into bookings values ('a', 1, 1) => waits
+        a commit
+        http resume",
+    );
+}
+
+#[test]
+fn session_locks_are_counted_and_outlast_transactions() {
+    let mut clients = TestClients::new(IsolationLevel::ReadCommitted);
+    clients.leader.decider.locks().pause_advisory_locks(true);
+    clients.play("a select pg_advisory_lock(1), pg_advisory_lock(1) => waits");
+    clients.leader.decider.locks().pause_advisory_locks(false);
+    clients.play(
+        "
+        a resume
+        a rollback
+        http select pg_try_advisory_xact_lock(1), pg_try_advisory_lock(0, 1) => [[false,true]]
+        b select pg_advisory_unlock(1) => [[false]]
+        b select pg_advisory_lock_shared(1) => waits",
+    );
+    let listed = clients.leader.decider.locks().list();
+    assert_eq!((listed.len(), &listed[1].blockers[..]), (2, &[listed[0].owner][..]));
+    clients.play(
+        "
+        a select pg_advisory_unlock(1) => [[true]]
+        b resume => waits
+        a select pg_advisory_unlock(1), pg_advisory_unlock(1) => [[true,false]]
+        b resume
+        a select pg_try_advisory_lock_shared(1), pg_try_advisory_lock(1) => [[true,false]]
+        b disconnect
+        a select pg_advisory_unlock_all()
+        c select pg_try_advisory_xact_lock(1) => [[true]]",
+    );
+    clients.finish();
+}
+
+#[test]
+fn a_failed_step_releases_the_locks_since_its_savepoint() {
+    play(
+        "
+        a update c set n = 1 where id = '1'
+        a savepoint
+        a update c set n = 2
+        b update c set n = n + 1 where id = '2' => waits
+        a select 1 / 0 => error 22012
+        b resume
+        a undo
+        a delete from c => waits
+        a cancel
+        b commit
+        http update c set n = n + 1 where id = '2'
+        a commit
+        http select n from c order by id => [[1],[22]]",
+    );
+}
+
+#[test]
+fn sequences_neither_wait_nor_repeat_values() {
+    let mut clients = TestClients::new(IsolationLevel::ReadCommitted);
+    clients.play(
+        "
+        a insert into orders (n) values (nextval('tickets')) returning id::int, n => [[1,1]]
+        http insert into orders (n) values (nextval('tickets')) returning id::int, n => [[2,2]]
+        b insert into orders (n) values (nextval('tickets')) returning id::int, n => [[3,3]]
+        b commit
+        a commit
+        a select nextval('tickets') => [[4]]
+        a rollback
+        http select nextval('tickets') => [[5]]
+        a update c set n = 0
+        b update c set n = nextval('tickets') where id = '1' returning n => waits
+        a select nextval('tickets') => [[7]]
+        a commit
+        b resume => [[6]]
+        http select setval('tickets', 1) => waits
+        b commit
+        http resume
+        a select nextval('tickets') => [[2]]
+        a commit",
+    );
+    clients.leader.new_term();
+    clients.play(
+        "a insert into orders (n) values (nextval('tickets')) returning id::int, n => [[4,3]]",
+    );
+    clients.finish();
+}

@@ -195,7 +195,7 @@ fn drop_volatile_outputs(plan: &mut PlanNode) {
         PlanNode::Project(input, outputs, _) => {
             let PlanNode::Filter(rows, _) = &**input else { return };
             if !matches!(**rows, PlanNode::Aggregate { .. }) {
-                for output in outputs.iter_mut().filter(|output| output.is_volatile()) {
+                for output in outputs.iter_mut().filter(|it| it.is_volatile() && !it.locks_row()) {
                     *output = BoundExpr::constant(SqlValue::Null, output.result.clone());
                 }
             }

@@ -5,8 +5,9 @@
 //! `SKIP LOCKED` also filters by a probe, so that the sort can still drop other rows early.
 
 use super::{NameScope, QueryBinder};
+use crate::builtins::find_overloads;
 use crate::builtins::locks::{LOCK_ROW, PROBE_ROW};
-use crate::plan::BoundExpr;
+use crate::plan::{BoundExpr, ExprKind};
 use crate::syntax::locking::LockingClause;
 use crate::{LockPolicy, SqlResult, SqlType, SqlValue};
 
@@ -15,6 +16,12 @@ use crate::{LockPolicy, SqlResult, SqlType, SqlValue};
 pub(super) struct RowLockCalls {
     pub(super) probes: Vec<BoundExpr>,
     pub(super) locks: Vec<BoundExpr>,
+}
+
+impl BoundExpr {
+    pub(super) fn locks_row(&self) -> bool {
+        matches!(self.kind, ExprKind::BuiltIn(called) if find_overloads(LOCK_ROW).contains(called))
+    }
 }
 
 impl QueryBinder<'_> {

@@ -205,6 +205,10 @@ impl OpenTransaction {
             active.release_snapshot();
             return Ok(StepProgress::Blocked(active.locks.wait()));
         };
+        if matches!(work, StepWork::Client(TransactionStep { action: Some(Action::Define(_)), .. }))
+        {
+            active.fix_snapshot();
+        }
         active.end_step();
         active.locks.reserve_memory(active.measure_memory())?;
         Ok(StepProgress::Done(results))
@@ -217,6 +221,7 @@ impl ActiveTransaction {
             step.savepoints.iter().try_for_each(|change| self.change_savepoints(change))?;
         }
         self.savepoints.create(&mut self.run, self.locks.count_held());
+        self.run.overlay().locks.earlier_count = self.savepoints.count_locks();
         self.current_step = Some(CurrentStep { was_snapshot_fixed: self.is_snapshot_fixed });
         Ok(())
     }
@@ -294,15 +299,17 @@ impl ActiveTransaction {
         };
         let revision = view.revision();
         self.run.move_to(view, now_ms, is_cancelled.clone())?;
-        // The definitions before the first statement are protected by their table locks.
-        self.is_snapshot_fixed |= self.isolation != IsolationLevel::ReadCommitted
-            && matches!(
-                work,
-                StepWork::Client(TransactionStep { action: Some(Action::Run(_)), .. })
-            );
+        // A definition can still wait for writers and take a newer one, until it has succeeded.
+        if matches!(work, StepWork::Client(TransactionStep { action: Some(Action::Run(_)), .. })) {
+            self.fix_snapshot();
+        }
         let snapshot = StatementSnapshot { revision, is_fixed: self.is_snapshot_fixed };
         self.run.overlay().locks.begin_attempt(snapshot);
         Ok(())
+    }
+
+    fn fix_snapshot(&mut self) {
+        self.is_snapshot_fixed = self.isolation != IsolationLevel::ReadCommitted;
     }
 
     fn run_work(&mut self, work: StepWork<'_>) -> Result<SqlResults, DecideError> {
@@ -340,7 +347,7 @@ impl ActiveTransaction {
         if locks.has_only_locked_tables() {
             self.is_snapshot_fixed = step.was_snapshot_fixed;
         }
-        locks.end_statement(self.savepoints.count_locks());
+        locks.end_statement();
         self.savepoints.release(self.savepoints.depth() - 1);
         self.release_snapshot();
     }

@@ -72,6 +72,8 @@ impl LockState {
         request: &LockRequest,
     ) -> Result<(), DeadlockFound> {
         self.enqueue(owner, request);
+        // The owner may just have released what the waiters before it were blocked by.
+        self.serve_queue(&request.target);
         let state = self.owner_mut(owner);
         if state.held.is_empty() && state.session.is_empty() {
             return Ok(());

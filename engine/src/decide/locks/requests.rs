@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use aerodb_proto::Refusal;
 use aerodb_sql::{LockPolicy, LockScope, sqlstate};
 
+use super::queues::LockState;
 use super::sequences::SequenceDraws;
 use super::{FIRST_COMMAND_OWNER, LockRequest, LockTable, LockTarget, TransactionLocks};
 use crate::base::hash_maps::IndexMap;
@@ -75,6 +76,8 @@ pub(in crate::decide) struct CommandLocks {
     pub(in crate::decide) transaction_number: u64,
     pub(super) requests: RefCell<IndexMap<LockRequest, LockPurpose>>,
     acquired_count: usize,
+    /// The number of locks that the transaction held before the statement.
+    pub(in crate::decide) earlier_count: usize,
     snapshot: StatementSnapshot,
     pub(in crate::decide) conflict: Option<LockConflict>,
     /// The new counts of the session locks that the attempt has taken or released.
@@ -93,6 +96,7 @@ impl CommandLocks {
             transaction_number: 0,
             requests: RefCell::default(),
             acquired_count: 0,
+            earlier_count: 0,
             snapshot: StatementSnapshot::default(),
             conflict: None,
             session_counts: BTreeMap::new(),
@@ -181,6 +185,10 @@ impl CommandLocks {
     fn acquire(&mut self, request: &LockRequest, purpose: LockPurpose, policy: LockPolicy) -> bool {
         let mut state = self.table.state();
         if !state.is_grantable(self.owner, request) {
+            if policy == LockPolicy::Wait {
+                // The rows of an earlier attempt could cause a deadlock that PostgreSQL lacks.
+                self.release_surplus(&mut state, LockPurpose::Transient);
+            }
             match policy {
                 LockPolicy::NoWait => {}
                 LockPolicy::Wait if state.begin_wait(self.owner, request).is_err() => {
@@ -319,20 +327,25 @@ impl CommandLocks {
         self.sequences.begin_attempt();
     }
 
-    /// Ends a statement that began with `earlier_count` locks. Its changes to session locks take
-    /// effect even if it has failed. It keeps only the locks that its last attempt needs.
-    pub(in crate::decide) fn end_statement(&mut self, earlier_count: usize) {
-        let requests = self.requests.take();
+    /// Ends a statement. Its changes to session locks take effect even if it has failed.
+    pub(in crate::decide) fn end_statement(&mut self) {
         self.sequences.end_statement();
         let mut state = self.table.state();
         for (request, count) in std::mem::take(&mut self.session_counts) {
             state.set_session_count(self.owner, &request, count);
         }
+        self.release_surplus(&mut state, LockPurpose::Explicit);
+        self.requests.take();
+    }
+
+    /// Releases the statement's locks, except those that its attempt needs for at least `kept`.
+    fn release_surplus(&self, state: &mut LockState, kept: LockPurpose) {
+        let requests = self.requests.borrow();
         let is_surplus = |request: &mut LockRequest| {
-            requests.get(&*request).is_none_or(|purpose| *purpose == LockPurpose::Transient)
+            requests.get(&*request).is_none_or(|purpose| *purpose < kept)
         };
         let held = &mut state.owner_mut(self.owner).held;
-        let surplus: Vec<_> = held.extract_if(earlier_count.., is_surplus).collect();
+        let surplus: Vec<_> = held.extract_if(self.earlier_count.., is_surplus).collect();
         for request in &surplus {
             state.release(self.owner, request, LockScope::Transaction);
         }

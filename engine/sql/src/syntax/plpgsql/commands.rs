@@ -123,9 +123,9 @@ impl ProgramParser<'_> {
         Ok(StatementKind::Query { query, into, is_strict, discards_rows })
     }
 
-    /// Skips `LOCK`, `ANALYZE`, `NOTIFY pgrst` or the `SET` of a tuning setting, and returns
-    /// whether it did. They have no effect: writes are serial, plans use no statistics, and there
-    /// is no schema cache to reload.
+    /// Skips `ANALYZE`, `NOTIFY pgrst`, the `SET` of a tuning setting or a migration's `LOCK`, and
+    /// returns whether it did. They have no effect: plans use no statistics, there is no schema
+    /// cache to reload, and definitions lock their own tables.
     pub(super) fn skip_no_op_statement(&mut self) -> bool {
         let mut ahead = self.cursor.clone();
         let is_no_op = match ahead.eat_any(&["lock", "notify pgrst", "analyze", "set local", "set"])

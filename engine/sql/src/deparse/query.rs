@@ -132,7 +132,7 @@ impl DefinitionPrinter<'_> {
         labels: ColumnLabels<'_>,
     ) -> SqlResult<OpenQuery> {
         // Only the outermost query of a view can omit the name of its only relation.
-        let is_nested = labels.names.is_empty() || !self.outer_levels.is_empty();
+        let is_nested = !labels.are_visible || !self.outer_levels.is_empty();
         self.outer_levels.push(std::mem::take(&mut self.level));
         if let SetExpr::Select(select) = clauses.body {
             for joins in &select.from {

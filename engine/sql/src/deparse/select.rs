@@ -280,7 +280,10 @@ impl DefinitionPrinter<'_> {
     ) -> SqlResult<Vec<TextLayout>> {
         let mut keys = Vec::new();
         for key in flatten_keys(list) {
-            let is_input = matches!(key, Expr::Identifier(name) if self.level.scope.find_column(&read_ident(name)).is_some());
+            let is_input = match key {
+                Expr::Identifier(name) => self.level.scope.find_column(&read_ident(name)).is_some(),
+                _ => false,
+            };
             let value =
                 if is_input { self.print_expr(key)? } else { self.resolve_key(key, outputs)? };
             keys.push(self.print_key(&value));

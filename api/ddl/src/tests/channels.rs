@@ -1,4 +1,4 @@
-//! Privileges on `realtime.messages`.
+//! Privileges on `realtime.messages` and `storage.objects`.
 
 use super::*;
 use crate::planning::StoredCatalog;
@@ -22,4 +22,18 @@ fn a_revoked_privilege_closes_channels_until_it_is_granted_again() {
         let source = &stored.definitions.functions[0].source;
         assert_eq!(source.contains("else current_user <> 'authenticated'"), is_denied, "{script}");
     }
+}
+
+#[test]
+fn policies_open_no_operation_on_files_that_is_revoked() {
+    let mut stored = StoredCatalog::default();
+    apply(&mut stored, "create policy photos on storage.objects using (bucket_id = 'photos')");
+    let revoke = "revoke all on storage.objects from anon, authenticated";
+    let older = StoredCatalog { is_below_level_10: true, ..stored.clone() };
+    assert!(try_plan(&older, revoke).is_err());
+    assert!(apply(&mut stored, revoke).file_policies_after.is_empty());
+    let plan = apply(&mut stored, "grant select on storage.objects to anon");
+    let [policy] = &plan.file_policies_after[..] else { panic!("expected one policy") };
+    assert_eq!(policy.operation(), aerodb_proto::PolicyOperation::Select);
+    assert_eq!(policy.roles, ["anon"]);
 }

@@ -15,7 +15,7 @@ create table history (id int generated always as identity primary key, team text
 create table "Teams" (name text primary key, lead text, "odd ""name" bytea, tags text[]);
 create table people (
   id serial primary key, team text references "Teams", boss int references people, note text);
-create table leads (name text primary key, team text references "Teams");
+create table leads (name text primary key, team text references "Teams" on delete cascade);
 alter table "Teams" add foreign key (lead) references leads;
 create table unused (id int primary key);
 create function remember() returns trigger language plpgsql as $$
@@ -64,7 +64,7 @@ async fn a_data_dump_loads_as_it_does_in_postgresql() -> Result<()> {
     let Some(postgres) = start_postgres().await? else { return Ok(()) };
     postgres.run_sql(&[SCHEMA, ROWS].concat())?;
     let mut dumps = Vec::new();
-    for options in [&[][..], &["--column-inserts", "--rows-per-insert=1000"]] {
+    for options in [&["--disable-triggers"][..], &["--column-inserts", "--rows-per-insert=1000"]] {
         let mut command = Command::new(PostgresServer::find_binaries()?.join("pg_dump"));
         let output = command.args(["--data-only", postgres.url()]).args(options).output()?;
         ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
@@ -72,10 +72,9 @@ async fn a_data_dump_loads_as_it_does_in_postgresql() -> Result<()> {
     }
     postgres.run_sql(LATER_ROWS)?;
     let expected: Value = serde_json::from_str(&postgres.run_sql(STATE)?)?;
-    for dump in dumps {
+    for (dump, prefix) in dumps.iter().zip(["", "SET session_replication_role = replica;\n"]) {
         let cluster = Cluster::start(1, Options::unproxied()).await?;
-        let seed =
-            format!("SET session_replication_role = replica;\n{dump}{SERVICE_ROWS}{LATER_ROWS}");
+        let seed = format!("{prefix}{dump}{SERVICE_ROWS}{LATER_ROWS}");
         let (is_applied, messages) = apply_seed(&cluster, &seed).await?;
         ensure!(is_applied && messages.contains("auth.sessions are skipped"), "{messages}");
         let client = cluster.client(1);

@@ -230,7 +230,7 @@ impl SqlSession<'_> {
                 self.meter.function_bytes -= cursor.held_bytes;
             }
             StatementKind::Query { query, into, is_strict, discards_rows } => {
-                self.run_query_into(run, query, into, *is_strict, *discards_rows)?;
+                self.run_sql_statement(run, query, into, *is_strict, *discards_rows)?;
             }
             StatementKind::Utility(query) => self.run_query(&run.context(), *query, 0).map(drop)?,
             StatementKind::Raise(raise) => self.run_raise(run, raise)?,
@@ -261,7 +261,7 @@ impl SqlSession<'_> {
     }
 
     /// Runs a SQL statement, and assigns its first row to the `INTO` targets, if there are any.
-    fn run_query_into(
+    fn run_sql_statement(
         &mut self,
         run: &mut ProgramRun<'_>,
         query: &RowCommand,

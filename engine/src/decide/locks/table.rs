@@ -12,8 +12,6 @@ use super::{FIRST_COMMAND_OWNER, LockRequest, LockTarget, LockWait, is_command};
 use crate::decide::detached::{WriteHold, WriteJournal};
 use crate::decide::error::refuse_with_sqlstate;
 
-/// The maximum number of open transactions.
-const TRANSACTIONS_MAX: usize = 256;
 /// The memory that all open transactions can keep between their statements.
 const TRANSACTIONS_BYTES_MAX: usize = 512 << 20;
 /// The memory that is counted for a held lock.
@@ -150,13 +148,6 @@ impl TransactionLocks {
         isolation: IsolationLevel,
     ) -> Result<Self, Refusal> {
         let mut state = table.state();
-        if state.list_transactions().count() >= TRANSACTIONS_MAX {
-            let message = format!(
-                "the leader has reached its limit of {TRANSACTIONS_MAX} open transactions: retry \
-                 later, or use smaller connection pools"
-            );
-            return Err(refuse_with_sqlstate(sqlstate::CONFIGURATION_LIMIT_EXCEEDED, message));
-        }
         if state.owner_mut(owner).transaction.is_some() {
             let message = "the connection's previous transaction is still ending: retry";
             return Err(refuse_with_sqlstate(sqlstate::SERIALIZATION_FAILURE, message));

@@ -37,6 +37,11 @@ impl LockWait {
         self.0.table.is_same(table)
     }
 
+    /// Whether another connection still has the lock, as opposed to a commit being applied.
+    pub fn is_queued(&self) -> bool {
+        self.0.table.state().owners.get(&self.owner()).is_some_and(|it| it.awaited.is_some())
+    }
+
     /// Whether the wait is over.
     pub fn is_ready(&self) -> bool {
         self.0.table.state().is_ready(self.owner())

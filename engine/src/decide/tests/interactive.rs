@@ -269,11 +269,8 @@ fn play(lines: &str) {
 }
 
 #[test]
-fn transactions_are_limited_by_level_number_and_epoch() {
+fn a_transaction_needs_its_epoch_and_its_feature_level() {
     let mut clients = TestClients::new(IsolationLevel::ReadCommitted);
-    let open: Vec<_> = (0..1_000).map_while(|owner| clients.begin(owner).ok()).collect();
-    assert_eq!(open.len(), 256);
-    drop(open);
     clients.play("a delete from c");
     clients.leader.new_term();
     clients.play("a commit => error 40001");

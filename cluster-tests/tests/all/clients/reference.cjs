@@ -1,6 +1,7 @@
 // Calls of supabase-js's reference that the other scripts lack, each at the next of three nodes.
 const assert = require("node:assert/strict")
 const { createHmac } = require("node:crypto")
+const { readFileSync } = require("node:fs")
 const { gunzipSync, gzipSync } = require("node:zlib")
 const { createClient } = require("@supabase/supabase-js")
 const ws = require("ws")
@@ -105,6 +106,12 @@ async function users() {
   assert.equal((await done(auth.mfa.getAuthenticatorAssuranceLevel())).currentLevel, "aal2")
   assert.equal((await done(auth.mfa.listFactors())).totp.length, 1)
   await done(auth.mfa.unenroll({ factorId: factor.id }))
+
+  const guide = readFileSync(`${__dirname}/../../../../docs/guides/mfa.md`, "utf8")
+  const example = new Function("app", "prompt", `return (async () => {${guide.split(/```(?:js)?/)[1]}})()`)
+  await example({ auth }, (text) => totp(text.match(/[A-Z2-7]{16,}/)[0]))
+  const [enrolled] = (await done(auth.mfa.listFactors())).totp
+  await done(auth.mfa.unenroll({ factorId: enrolled.id }))
 
   const { url } = await done(auth.signInWithOAuth({ provider: "company", options: { skipBrowserRedirect: true } }))
   assert.ok(url.startsWith(`${nodes[0]}/auth/v1/authorize?provider=company`), url)

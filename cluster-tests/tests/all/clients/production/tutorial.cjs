@@ -1,0 +1,54 @@
+// Runs the commands of docs/getting-started/tutorial.md in one shell, on other ports.
+const assert = require("node:assert/strict")
+const { spawn, spawnSync } = require("node:child_process")
+const fs = require("node:fs")
+const { tmpdir } = require("node:os")
+const { join } = require("node:path")
+const { waitFor } = require("./wait.cjs")
+
+const { AERODB_BIN, NODE_PATH, PATH } = process.env
+// The quickstart needs consecutive ports, so they are below the range that the harness leases.
+const port = 7_600 + (process.pid % 60) * 6
+const page = fs.readFileSync(join(__dirname, "../../../../../docs/getting-started/tutorial.md"), "utf8")
+  .replace(/:740(\d)/g, (_, node) => `:${port + Number(node) - 1}`)
+const listBlocks = (language) => page.split("```" + language).slice(1).map((rest) => rest.split("```")[0])
+const [start, define, install, runApp, readAnonymously, failOver, stop, ...others] = listBlocks("sh")
+assert.deepEqual(others, [])
+
+const root = fs.mkdtempSync(join(tmpdir(), "tutorial-"))
+const env = { AERODB_BIN, NODE_PATH, PATH, HOME: root, AERODB_QUICKSTART_HTTP_PORT: port, AERODB_QUICKSTART_PEER_PORT: port + 3 }
+process.chdir(root)
+fs.writeFileSync("app.mjs", listBlocks("js")[0])
+const shell = spawn("bash", ["-e"], { env, stdio: ["pipe", "pipe", "inherit"] })
+let output = ""
+shell.stdout.on("data", (chunk) => (output += chunk))
+shell.on("exit", () => process.exit(1))
+process.on("SIGTERM", () => process.exit(1))
+process.on("exit", () => {
+  // Without the nodes, the app fails and exits.
+  spawnSync(AERODB_BIN, ["quickstart", "stop"], { env })
+  fs.rmSync(root, { recursive: true })
+})
+
+async function run(script) {
+  output = ""
+  shell.stdin.write(`${script}\necho BLOCK_DONE\n`)
+  await waitFor(script, () => output.includes("BLOCK_DONE"))
+}
+
+async function main() {
+  await run(`aerodb() { "$AERODB_BIN" "$@"; }; npm() { ln -s "$NODE_PATH" node_modules; }`)
+  for (const script of [start, define, install, runApp]) await run(script)
+  await waitFor("a live update", () => /new task \d/.test(output))
+  await run(readAnonymously)
+  assert.match(output, /^\[\]/m)
+  await run(failOver)
+  output = ""
+  await waitFor("live updates after the failover", () => output.match(/new task \d/g)?.length >= 2)
+  await run(stop)
+}
+
+main().then(() => process.exit(0), (error) => {
+  console.error(error.stack, output)
+  process.exit(1)
+})

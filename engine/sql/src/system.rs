@@ -22,6 +22,10 @@ pub const SYSTEM_SCHEMAS: [&str; 2] = ["pg_catalog", "information_schema"];
 /// The function that computes `TG_RELID` from the schema and the name of a table.
 pub const RELATION_OID_FUNCTION: &str = "pg_catalog.tg_relid";
 
+/// The function that computes a printed column of a system relation from the scanned value. It
+/// trusts that value, so SQL cannot call it by name.
+pub const PRINT_FUNCTION: &str = "print_column";
+
 /// A function that [`SystemCatalog::call`] implements. An app's own function with the same
 /// signature takes precedence.
 #[derive(Clone, Copy, Debug)]
@@ -147,9 +151,9 @@ impl SystemContext<'_, '_> {
         if meter.catalog_builds.insert(key) { meter.spend(steps) } else { Ok(()) }
     }
 
-    /// Whether a user-defined function is running.
-    pub fn is_in_function(&self) -> bool {
-        self.session.call_depth > 0
+    /// The session's time zone.
+    pub fn zone(&self) -> &crate::SessionZone {
+        &self.session.meter.zone
     }
 
     /// Fails unless the current role has `USAGE` on `schema`.
@@ -161,16 +165,26 @@ impl SystemContext<'_, '_> {
 struct InstalledLibrary {
     library: &'static dyn SystemLibrary,
     functions: FunctionRegistry,
+    internal_functions: FunctionRegistry,
 }
 
 static INSTALLED: OnceLock<InstalledLibrary> = OnceLock::new();
 
 /// Makes the names of `library` known to all catalogs. Later calls have no effect.
 pub fn install_library(library: &'static dyn SystemLibrary) {
-    INSTALLED.get_or_init(|| InstalledLibrary {
-        library,
-        functions: FunctionRegistry::from_system_functions(&library.list_functions()),
+    INSTALLED.get_or_init(|| {
+        let (internal, callable): (Vec<_>, Vec<_>) =
+            library.list_functions().into_iter().partition(|it| it.name == PRINT_FUNCTION);
+        InstalledLibrary {
+            library,
+            functions: FunctionRegistry::from_system_functions(&callable),
+            internal_functions: FunctionRegistry::from_system_functions(&internal),
+        }
     });
+}
+
+pub(crate) fn find_print_function() -> Option<&'static BuiltInFunction> {
+    INSTALLED.get()?.internal_functions.find(PRINT_FUNCTION)?.first()
 }
 
 pub(crate) fn find_overloads(name: &str) -> Option<&'static [BuiltInFunction]> {

@@ -159,6 +159,8 @@ pub struct SqlTable {
     partition_conditions: Vec<OnceLock<SqlResult<ProgramSyntax>>>,
     /// Whether its rows come from the system catalog instead of the host.
     pub(crate) is_system: bool,
+    /// The positions of the columns that [`crate::system::PRINT_FUNCTION`] computes.
+    pub(crate) printed_columns: Vec<usize>,
     /// Whether its rows are kept by the session instead of the host.
     pub(crate) is_temporary: bool,
 }
@@ -206,13 +208,14 @@ impl SqlTable {
             sources,
             checks,
             is_system: false,
+            printed_columns: Vec::new(),
             is_temporary: false,
         })
     }
 
     /// Declares a relation of a [`crate::system::SystemLibrary`].
-    pub fn new_system(definition: TableDefinition) -> SqlResult<Self> {
-        Ok(Self { is_system: true, ..Self::new(definition)? })
+    pub fn new_system(definition: TableDefinition, printed_columns: Vec<usize>) -> SqlResult<Self> {
+        Ok(Self { is_system: true, printed_columns, ..Self::new(definition)? })
     }
 
     pub(crate) fn new_temporary(definition: TableDefinition) -> SqlResult<Self> {

@@ -10,7 +10,6 @@ mod host;
 mod statements;
 #[cfg(test)]
 mod tests;
-mod text_uses;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

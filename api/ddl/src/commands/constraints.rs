@@ -3,9 +3,9 @@
 use aerodb_sql::names::list_row_references;
 use aerodb_sql::{SqlError, SqlResult, sqlstate};
 
-use super::annotations::OptionChange;
+use super::index_clauses::{IndexClauses, read_null_treatment};
 use super::reader::DefinitionReader;
-use super::tables::{USE_COLLECTION_API, is_linguistic, read_row_expression};
+use super::tables::{USE_COLLECTION_API, read_row_expression};
 use crate::model::names::is_id_name;
 use crate::model::table_parts::{ConstraintTiming, ForeignKey};
 use crate::model::{
@@ -105,8 +105,9 @@ impl DefinitionReader {
         name: Option<String>,
     ) -> SqlResult<()> {
         let method = cursor.eat("using").then(|| cursor.read_name()).transpose()?;
+        let mut clauses = IndexClauses::default();
         let elements = cursor.read_group(|cursor| {
-            let key = read_index_key(cursor)?;
+            let key = clauses.read_key(cursor)?;
             cursor.expect("with")?;
             let operator = cursor.eat_any(&["=", "& &"]);
             let operator = operator.ok_or_else(|| {
@@ -114,12 +115,12 @@ impl DefinitionReader {
             })?;
             Ok((key, operator.replace(' ', "")))
         })?;
-        read_index_options(cursor)?;
+        clauses.read_options(cursor)?;
         let condition = cursor.eat("where").then(|| cursor.read_enclosed()).transpose()?;
         let (keys, operators) = elements.into_iter().unzip();
         let method = method.unwrap_or_else(|| "btree".to_owned());
         let index = ModelIndex { keys, operators, method, condition, ..Default::default() };
-        self.add_index(key, name, ModelIndex { is_constraint: true, ..index })
+        self.add_index(key, name, ModelIndex { is_constraint: true, ..index }, clauses)
     }
 
     /// Adds an index, under a generated name if it has none.
@@ -128,6 +129,7 @@ impl DefinitionReader {
         key: &ObjectKey,
         name: Option<String>,
         mut index: ModelIndex,
+        clauses: IndexClauses<'_>,
     ) -> SqlResult<()> {
         if index.keys.len().max(index.included.len()) > KEY_COLUMNS_MAX {
             return Err(exceed("key_columns_max", KEY_COLUMNS_MAX));
@@ -140,8 +142,9 @@ impl DefinitionReader {
         index.list_columns().try_for_each(|column| table.require_column(column).map(drop))?;
         index.included.iter().try_for_each(|column| table.require_column(column).map(drop))?;
         let origin = table.origin;
+        let name = index.name.clone();
         table.indexes.push(ModelIndex { origin, ..index });
-        Ok(())
+        self.annotate_index(key, &name, clauses)
     }
 
     /// The name that PostgreSQL generates for an index.
@@ -222,7 +225,8 @@ impl DefinitionReader {
         } else {
             self.read_columns(cursor, key, column)?
         };
-        read_index_options(cursor)?;
+        let mut clauses = IndexClauses::default();
+        clauses.read_options(cursor)?;
         let known = self.model.tables.get(key).into_iter().flat_map(|table| &table.columns);
         let ignores_case = known
             .filter(|it| columns.contains(&it.name))
@@ -243,12 +247,13 @@ impl DefinitionReader {
                 method: "btree".to_owned(),
                 ..ModelIndex::default()
             };
-            return self.add_index(key, name, index);
+            return self.add_index(key, name, index, clauses);
         }
         let name = self.claim_index_name(key, name.unwrap_or_default())?;
         let table = self.edit_table(key, USE_COLLECTION_API)?;
-        (table.primary_key, table.primary_key_name) = (columns, name);
-        Ok(())
+        table.primary_key = columns;
+        table.primary_key_name.clone_from(&name);
+        self.annotate_index(key, &name, clauses)
     }
 
     /// Makes the columns of a new primary key `NOT NULL`, unless the table has a key.
@@ -419,26 +424,17 @@ impl DefinitionReader {
         let key = cursor.read_table()?;
         self.check_constraint_count(&key)?;
         let method = cursor.eat("using").then(|| cursor.read_name()).transpose()?;
-        let keys = cursor.read_group(read_index_key)?;
-        let included = if cursor.eat("include") {
-            cursor.read_group(StatementCursor::read_name)?
-        } else {
-            Vec::new()
-        };
-        let mut options = *cursor;
-        read_null_treatment(&mut options);
-        let has_equal_nulls = read_index_options(cursor)?;
+        let mut clauses = IndexClauses::default();
+        let keys = cursor.read_group(|cursor| clauses.read_key(cursor))?;
+        clauses.read_options(cursor)?;
+        let included = std::mem::take(&mut clauses.included);
+        let has_equal_nulls = clauses.has_equal_nulls;
         let condition = cursor.eat("where").then(|| cursor.read_expression(&[])).transpose()?;
         let method = method.unwrap_or_else(|| "btree".to_owned());
         let index = ModelIndex { keys, is_unique, method, condition, ..Default::default() };
-        match self.add_index(&key, name, ModelIndex { has_equal_nulls, included, ..index }) {
+        match self.add_index(&key, name, ModelIndex { has_equal_nulls, included, ..index }, clauses)
+        {
             Err(error) if error.code == "42P07" => self.fail_unless(is_optional, error),
-            Ok(()) if options.is_at("with") => {
-                options.expect("with")?;
-                let added = self.edit_table(&key, USE_INDEX_API)?.indexes.last();
-                let part = ObjectPart::new(PartKind::Index, added.map_or("", |index| &index.name));
-                self.annotate_options(options, &key, part, OptionChange::Set)
-            }
             result => result,
         }
     }
@@ -472,56 +468,12 @@ fn report_missing_constraint(name: &str, table: &ObjectKey) -> SqlError {
     SqlError::new("42704", format!("constraint \"{name}\" of relation \"{table}\" does not exist"))
 }
 
-pub(super) fn read_index_key(cursor: &mut StatementCursor<'_>) -> SqlResult<IndexKey> {
-    let mut ahead = *cursor;
-    let is_call = ahead.read_key().is_ok() && ahead.is_at("(");
-    let (source, is_expression) = if cursor.is_at("(") {
-        (cursor.read_enclosed()?, true)
-    } else if is_call {
-        ahead.take_group()?;
-        let length = cursor.tokens.0.len() - ahead.tokens.0.len();
-        let mut call = StatementCursor::new(cursor.text, &cursor.tokens.0[..length]);
-        *cursor = ahead;
-        (call.read_expression(&[])?, true)
-    } else {
-        (cursor.read_name()?, false)
-    };
-    let is_collated = cursor.eat("collate") && is_linguistic(&cursor.read_key()?.1);
-    let mut operator_class = String::new();
-    // Collations, operator classes and the order of nulls only decide which queries use the index.
-    if ![",", ")", "asc", "desc", "nulls", "with"].iter().any(|word| cursor.is_at(word)) {
-        operator_class = cursor.read_key()?.1;
-        cursor.is_at("(").then(|| cursor.take_group()).transpose()?;
-    }
-    let is_descending = cursor.eat_any(&["asc", "desc"]) == Some("desc");
-    cursor.eat_any(&["nulls first", "nulls last"]);
-    Ok(IndexKey { source, is_expression, is_descending, operator_class, is_collated })
-}
-
 fn read_key_column(cursor: &mut StatementCursor<'_>) -> SqlResult<String> {
     let name = cursor.read_name()?;
     if cursor.is_at("without overlaps") || (name == "period" && cursor.tokens.name().is_some()) {
         return Err(cursor.locate(refuse("a temporal key", "Use an exclusion constraint.")));
     }
     Ok(name)
-}
-
-/// Returns whether nulls are equal to each other.
-fn read_null_treatment(cursor: &mut StatementCursor<'_>) -> bool {
-    cursor.eat_any(&["nulls not distinct", "nulls distinct"]) == Some("nulls not distinct")
-}
-
-/// Skips the options that only tune PostgreSQL. Returns whether nulls are equal to each other.
-fn read_index_options(cursor: &mut StatementCursor<'_>) -> SqlResult<bool> {
-    if cursor.eat("include") {
-        cursor.take_group()?;
-    }
-    let has_equal_nulls = read_null_treatment(cursor);
-    if cursor.eat("with") {
-        cursor.take_group()?;
-    }
-    cursor.eat_any(&["tablespace pg_default", "using index tablespace pg_default"]);
-    Ok(has_equal_nulls)
 }
 
 fn read_timing(cursor: &mut StatementCursor<'_>) -> SqlResult<ConstraintTiming> {

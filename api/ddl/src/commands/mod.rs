@@ -15,6 +15,7 @@ mod drops;
 mod event_triggers;
 mod foreign_tables;
 pub(crate) mod grants;
+mod index_clauses;
 mod materialized_views;
 mod partition_bounds;
 mod partitions;

@@ -3,6 +3,7 @@
 
 use aerodb_sql::{SqlError, SqlResult};
 
+use super::index_clauses::IndexClauses;
 use super::partition_bounds::render_condition;
 use super::reader::{DefinitionReader, read_owner};
 use super::tables::USE_COLLECTION_API;
@@ -61,7 +62,7 @@ impl DefinitionReader {
         let method = method.ok_or_else(|| cursor.reject("HASH, LIST or RANGE"))?;
         let mut elements = *cursor;
         if elements
-            .read_group(super::constraints::read_index_key)
+            .read_group(|cursor| IndexClauses::default().read_key(cursor))
             .is_ok_and(|keys| keys.iter().any(|key| !key.operator_class.is_empty()))
         {
             return Err(cursor.locate(refuse("an operator class in a partition key", "Remove it.")));

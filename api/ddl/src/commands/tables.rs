@@ -383,6 +383,7 @@ impl DefinitionReader {
         }
         let switches = ["enable trigger", "enable always trigger", "disable trigger"];
         if let Some(switch) = cursor.eat_any(&switches) {
+            self.annotate_firing(*cursor, key, switch)?;
             return self.switch_triggers(cursor, key, switch.starts_with("enable"));
         }
         if let Some(switch) = cursor.eat_any(&["enable rule", "enable always rule", "disable rule"])

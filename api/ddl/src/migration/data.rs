@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use aerodb_sql::{CodeFacts, CodeFeature, SqlCatalog, SqlResult};
+use aerodb_sql::{CodeFacts, CodeFeature, SqlResult};
 
 use super::{MigrationPlanner, RowSelection, StepAction};
 use crate::commands::data_statements::check_statement;
@@ -12,10 +12,9 @@ use crate::derivation::records::describe_table;
 use crate::model::DefinitionModel;
 use crate::planning::stored_state::StoredState;
 use crate::rendering::{quote_always, quote_key};
-use crate::syntax::cursor::{StatementCursor, refuse};
+use crate::syntax::cursor::StatementCursor;
 use crate::syntax::names::ObjectKey;
 use crate::syntax::tokens::tokenize;
-use crate::system_catalog::find_printed_source;
 
 /// The size up to which consecutive statements share a transaction.
 const TRANSACTION_BYTES_MAX: usize = 8 << 10;
@@ -48,8 +47,6 @@ impl MigrationPlanner<'_, '_> {
             self.note_writes(&derivation, text, &facts);
             let mut with_calls = facts.clone();
             compiled.catalog().add_called_code(&mut with_calls);
-            check_printed_sources(compiled.catalog(), &with_calls)
-                .map_err(|error| statement.locate_error(error))?;
             if self.plan_assumed(&with_calls, statement)? {
                 continue;
             }
@@ -108,27 +105,6 @@ impl MigrationPlanner<'_, '_> {
             }
         }
     }
-}
-
-/// Refuses writes that can depend on a definition which PostgreSQL prints differently. The leader
-/// runs functions without following such text.
-fn check_printed_sources(catalog: &SqlCatalog, facts: &CodeFacts) -> SqlResult<()> {
-    if facts.writes.is_empty() {
-        return Ok(());
-    }
-    let mut reachable = facts.clone();
-    catalog.add_reachable_code(&mut reachable);
-    for function in catalog.list_called_functions(&reachable) {
-        if let Some(source) = find_printed_source(function.facts()) {
-            let name = function.name().1;
-            let what = format!(
-                "a write in a migration whose function {name} reads {source}, which PostgreSQL \
-                 prints differently,"
-            );
-            return Err(refuse(&what, "Read it in a DO block, or select the object by its name."));
-        }
-    }
-    Ok(())
 }
 
 /// Divides a long `INSERT ... VALUES` into statements that each fit into a transaction.

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
 use aerodb_sql::{
-    ColumnDefinition, ColumnSource, IndexDefinition, IndexKind, ScalarExpression, SqlTable,
-    SqlType, SqlValue, TableDefinition, TableField,
+    ColumnDefinition, ColumnSource, DeclaredType, IndexDefinition, IndexKind, ScalarExpression,
+    SqlTable, SqlType, SqlValue, StringType, TableDefinition, TableField,
 };
 
 pub(super) type Oid = u32;
@@ -46,11 +46,14 @@ pub(crate) struct SystemRelation {
 pub(super) struct SystemColumn {
     pub(super) name: &'static str,
     pub(super) column_type: SqlType,
+    declared: DeclaredType,
     pub(super) default: SqlValue,
     /// It has the OID or the name of the relation that the row describes.
     pub(super) is_subject: bool,
     /// It has source text or a comment.
     pub(super) is_source: bool,
+    /// Rows have a reference, which the query replaces by the printed definition.
+    pub(super) is_printed: bool,
     /// PostgreSQL's value depends on its installation.
     pub(super) is_unrecorded: bool,
 }
@@ -94,11 +97,25 @@ fn parse_relation(entry: &'static str, view_oid: Oid) -> SystemRelation {
     relation
 }
 
+fn parse_type(name: &str) -> (SqlType, DeclaredType) {
+    let element = name.trim_end_matches("[]");
+    let mut strings = [StringType::Char, StringType::Name, StringType::Varchar].into_iter();
+    let string_type = strings.find(|it| it.catalog_name() == element);
+    let stored = if string_type.is_some() {
+        name.replace(element, "text")
+    } else {
+        name.replace("vector", "[]")
+    };
+    let is_catalog_vector = name.ends_with("vector");
+    let declared = DeclaredType { string_type, is_catalog_vector, ..DeclaredType::default() };
+    (ScalarExpression::parse_type(&stored).expect("a built-in type"), declared)
+}
+
 fn parse_column(word: &'static str) -> SystemColumn {
-    let mut parts = word.trim_start_matches(['@', '!', '?']).split('=');
+    let mut parts = word.trim_start_matches(['@', '!', '*', '?']).split('=');
     let declared = parts.next().unwrap_or_default();
     let (name, type_name) = declared.split_once(':').unwrap_or((declared, "text"));
-    let column_type = ScalarExpression::parse_type(type_name).expect("a built-in type");
+    let (column_type, declared) = parse_type(type_name);
     let default = match (parts.next(), type_name) {
         (Some(text), _) => SqlValue::parse(text, &column_type).expect("a valid default"),
         (None, "oid") => SqlValue::oid(0),
@@ -110,7 +127,9 @@ fn parse_column(word: &'static str) -> SystemColumn {
         column_type,
         default,
         is_subject: word.starts_with('@'),
-        is_source: word.starts_with('!'),
+        is_source: word.starts_with(['!', '*']),
+        is_printed: word.starts_with('*'),
+        declared,
         is_unrecorded: word.starts_with('?'),
     }
 }
@@ -129,6 +148,7 @@ fn build_table(relation: &SystemRelation) -> SqlTable {
             is_not_null: false,
             source: ColumnSource::Plain,
         });
+        definition.declared_types.push(column.declared.clone());
         // Joins look up rows only by the columns that have an index.
         if column.is_subject || column.column_type == SqlType::OID {
             definition.indexes.push(IndexDefinition {
@@ -139,5 +159,6 @@ fn build_table(relation: &SystemRelation) -> SqlTable {
             });
         }
     }
-    SqlTable::new_system(definition).expect("a table without expressions")
+    let printed = (0..relation.columns.len()).filter(|at| relation.columns[*at].is_printed);
+    SqlTable::new_system(definition, printed.collect()).expect("a table without expressions")
 }

@@ -1,24 +1,27 @@
 //! The functions of the system catalog. Each submodule has a table of names, signatures and bodies.
 
 mod definitions;
+mod keywords;
 mod names;
 mod privileges;
 mod session;
 mod storage;
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
+use aerodb_sql::deparse::{DefinitionPrinter, TextStyle};
 use aerodb_sql::system::{SourceAccess, SystemContext, SystemFunction};
-use aerodb_sql::{SqlResult, SqlType, SqlValue};
+use aerodb_sql::{ErrorKind, SessionZone, SqlResult, SqlType, SqlValue};
 
-use super::approximate_text::DEFINITION_COLUMN;
 use super::declarations::Oid;
 use super::objects::SearchPath;
+use super::printing::{CatalogPrinter, VisibleSchema};
 use super::row_set::CatalogCell;
 use super::snapshot::CatalogSnapshot;
 use super::source_access::{authorize_source, redact_value};
-use super::texts::TextStyle;
+use crate::syntax::cursor::refuse;
 
 /// The fixed cost of a call.
 const CALL_STEPS: usize = 32;
@@ -31,6 +34,9 @@ struct FunctionCall<'f> {
     result: &'f SqlType,
     path: SearchPath<'f>,
     role: &'f str,
+    zone: &'f SessionZone,
+    /// Receives the work of printing a definition.
+    printer_steps: &'f Cell<usize>,
     /// Fails unless the role has `USAGE` on a schema.
     authorize_schema: &'f dyn Fn(&str) -> SqlResult<()>,
     /// The size in bytes of the table with this ID.
@@ -57,12 +63,24 @@ impl FunctionCall<'_> {
         if let SqlValue::Array(items) = &self.arguments[position] { items } else { &[] }
     }
 
-    /// The optional last argument `pretty`.
-    fn style(&self) -> TextStyle {
-        if matches!(self.arguments.last(), Some(SqlValue::Bool(true))) {
-            TextStyle::Pretty
-        } else {
-            TextStyle::Plain
+    /// Prints a definition in the style of the optional last argument `pretty`. `None` is null.
+    fn print(
+        &self,
+        print: impl FnOnce(&mut CatalogPrinter<'_>) -> Option<SqlResult<String>>,
+    ) -> SqlResult<CatalogCell> {
+        let is_pretty = matches!(self.arguments.last(), Some(SqlValue::Bool(true)));
+        let style = if is_pretty { TextStyle::Pretty } else { TextStyle::Plain };
+        let schema = VisibleSchema { catalog: self.catalog, path: self.path };
+        let sql = DefinitionPrinter::new(&schema, style, self.zone.clone());
+        let mut printer = CatalogPrinter { catalog: self.catalog, path: self.path, style, sql };
+        let printed = print(&mut printer).transpose();
+        self.printer_steps.set(printer.sql.steps());
+        match printed {
+            // Such an error could quote a literal, and a handler could catch it.
+            Err(error) if error.kind == ErrorKind::Ordinary => {
+                Err(refuse("printing this definition", "Exclude this object from the query."))
+            }
+            other => Ok(other?.into()),
         }
     }
 
@@ -79,7 +97,7 @@ type FunctionBody = fn(&FunctionCall<'_>) -> SqlResult<CatalogCell>;
 struct CatalogFunction {
     declaration: SystemFunction,
     body: FunctionBody,
-    /// If it returns source text or a comment, the column as which that is guarded and traced.
+    /// If it returns source text or a comment, the column as which that is guarded.
     source_column: Option<&'static str>,
     reads_definitions: bool,
 }
@@ -104,6 +122,7 @@ impl FunctionTable {
 static FUNCTIONS: LazyLock<FunctionTable> = LazyLock::new(|| {
     let mut table = FunctionTable::default();
     definitions::register(&mut table);
+    keywords::register(&mut table);
     names::register(&mut table);
     privileges::register(&mut table);
     session::register(&mut table);
@@ -117,11 +136,6 @@ pub(crate) fn list_signatures() -> Vec<SystemFunction> {
 
 pub(super) fn reads_definitions(name: &str) -> bool {
     FUNCTIONS.0.get(name).is_some_and(|function| function.reads_definitions)
-}
-
-/// Whether a function returns the text of a definition.
-pub(crate) fn prints_definition(name: &str) -> bool {
-    FUNCTIONS.0.get(name).is_some_and(|it| it.source_column == Some(DEFINITION_COLUMN))
 }
 
 pub(super) fn call_function(
@@ -141,22 +155,21 @@ pub(super) fn call_function(
     context.meter().spend(CALL_STEPS + argument_bytes)?;
     context.meter().check_memory(argument_bytes.saturating_mul(TOKEN_BYTES))?;
     let session: &SystemContext<'_, '_> = context;
-    let CatalogCell { value, approximation } = (function.body)(&FunctionCall {
+    let printer_steps = Cell::new(0);
+    let CatalogCell { value } = (function.body)(&FunctionCall {
         catalog,
         arguments,
         result,
         path: session.search_path(),
         role: session.role(),
+        zone: session.zone(),
+        printer_steps: &printer_steps,
         authorize_schema: &|schema| session.authorize_schema(schema),
         measure_table: &|id| session.measure_table(id),
     })?;
-    context.meter().spend(SqlValue::count_bytes(std::slice::from_ref(&value)))?;
+    context
+        .meter()
+        .spend(printer_steps.get() + SqlValue::count_bytes(std::slice::from_ref(&value)))?;
     let Some(column) = function.source_column else { return Ok(value) };
-    if let Some(text) = &approximation {
-        if context.is_in_function() {
-            catalog.check_untraced_read(name)?;
-        }
-        catalog.observe_text(column, text);
-    }
     Ok(if access == SourceAccess::Full { value } else { redact_value(column, &value) })
 }

@@ -12,7 +12,6 @@ mod namespaces;
 mod privileges;
 mod relations;
 mod routine_headers;
-mod routine_texts;
 mod routines;
 mod triggers;
 mod type_names;
@@ -20,17 +19,18 @@ mod types;
 
 use std::collections::BTreeMap;
 
+use aerodb_sql::QualifiedName;
 use sha2::{Digest, Sha256};
 
+pub(super) use columns::ColumnEntry;
 pub(super) use constraints::{ConstraintEntry, ConstraintKind};
-pub(super) use indexes::OperatorClass;
+pub(super) use indexes::{KeyOptions, OperatorClass};
 pub(super) use namespaces::{
     OWNER, SearchPath, find_extension_oid, find_extension_version, list_search_schemas, print_name,
 };
 pub(super) use privileges::{Grant, PRIVILEGE_LETTERS, is_superuser, print_acl};
 pub(super) use relations::{RelationEntry, RelationKind};
-pub(super) use routine_headers::ParameterMode;
-pub(super) use routine_texts::ArgumentList;
+pub(super) use routine_headers::{ParameterMode, RoutineHeader};
 pub(super) use routines::RoutineEntry;
 pub(super) use triggers::TriggerEntry;
 pub(super) use types::{TypeEntry, TypeUse};
@@ -106,6 +106,14 @@ impl<T> ObjectDirectory<T> {
     /// The first object with this name on the search path.
     pub(super) fn search(&self, name: &str, path: SearchPath<'_>) -> Option<&T> {
         list_search_schemas(path).into_iter().find_map(|schema| self.find(schema, name))
+    }
+
+    /// The object that a name in a definition refers to.
+    pub(super) fn resolve(&self, name: &QualifiedName) -> Option<&T> {
+        match &name.schema {
+            Some(schema) => self.find(schema, &name.name),
+            None => self.search(&name.name, None),
+        }
     }
 
     /// The objects with this name in all schemas.

@@ -1,23 +1,20 @@
 //! The rows of a system relation, and how they are built from Rust values.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, OnceLock};
+use std::sync::OnceLock;
 
 use aerodb_sql::{SqlType, SqlValue};
 
-use super::approximate_text::ApproximateText;
 use super::declarations::{Oid, SystemRelation};
-use super::texts::PrintedText;
+use super::printing::TextReference;
 
-/// The bytes of source text that are printed in one step.
-const PRINTED_BYTES_PER_STEP: usize = 32;
+/// The bytes of source text that are copied in one step.
+const COPIED_BYTES_PER_STEP: usize = 32;
 
 /// The value of a column, or the result of a function.
 #[derive(Default)]
 pub(super) struct CatalogCell {
     pub(super) value: SqlValue,
-    /// Set if PostgreSQL prints the value differently.
-    pub(super) approximation: Option<Arc<ApproximateText>>,
 }
 
 macro_rules! convert_to_cell {
@@ -25,7 +22,7 @@ macro_rules! convert_to_cell {
         impl From<$source> for CatalogCell {
             fn from(source: $source) -> Self {
                 let convert: fn($source) -> SqlValue = $convert;
-                Self { value: convert(source), approximation: None }
+                Self { value: convert(source) }
             }
         }
     )*};
@@ -38,6 +35,7 @@ convert_to_cell! {
     i64 => SqlValue::Int,
     i32 => |number| SqlValue::Int(number.into()),
     usize => |count| SqlValue::Int(count as i64),
+    TextReference => |reference| SqlValue::text(reference.to_string()),
     String => SqlValue::text,
     &String => |text| SqlValue::text(text.as_str()),
     &str => |text| SqlValue::Text(text.into()),
@@ -56,16 +54,6 @@ impl<T: Into<CatalogCell>> From<Vec<T>> for CatalogCell {
             return Self::default();
         }
         SqlValue::array(items.into_iter().map(to_value).collect()).into()
-    }
-}
-
-impl From<PrintedText> for CatalogCell {
-    fn from(PrintedText { text, added_names }: PrintedText) -> Self {
-        Self {
-            value: SqlValue::text(text.as_str()),
-            approximation: added_names
-                .map(|added_names| Arc::new(ApproximateText { text, added_names })),
-        }
     }
 }
 
@@ -97,8 +85,6 @@ pub(crate) enum RowSubject {
 
 pub(super) struct CatalogRow {
     pub(super) values: Vec<SqlValue>,
-    /// By the position of the column.
-    pub(super) approximations: Vec<(usize, Arc<ApproximateText>)>,
     pub(super) subject: RowSubject,
 }
 
@@ -131,7 +117,7 @@ impl RowSet {
     /// Adds a row that has the default of each column.
     pub(super) fn add_defaults(&mut self) {
         let values = self.relation.columns.iter().map(|column| column.default.clone()).collect();
-        self.rows.push(CatalogRow { values, approximations: Vec::new(), subject: self.subject });
+        self.rows.push(CatalogRow { values, subject: self.subject });
     }
 
     /// Sets a column of the last row. A boolean in a `text` column becomes `YES` or `NO`.
@@ -140,7 +126,7 @@ impl RowSet {
         let position = columns.iter().position(|it| it.name == name).expect("a declared column");
         self.build_steps += match &cell.value {
             SqlValue::Text(text) if columns[position].is_source => {
-                1 + text.len() / PRINTED_BYTES_PER_STEP
+                1 + text.len() / COPIED_BYTES_PER_STEP
             }
             _ => 1,
         };
@@ -152,7 +138,6 @@ impl RowSet {
             (SqlValue::Int(number), SqlType::Text) => SqlValue::text(number.to_string()),
             (value, _) => value,
         };
-        row.approximations.extend(cell.approximation.map(|text| (position, text)));
     }
 
     /// The positions of the rows that have `value` in a column.

@@ -47,6 +47,7 @@ fn find_builder(name: &str) -> RowBuilder {
         "pg_attrdef" => PerRelation(columns::add_defaults),
         "pg_attribute" => PerRelation(columns::add_attributes),
         "pg_auth_members" => Whole(access::add_memberships),
+        "pg_available_extension_versions" => Whole(database::add_extension_versions),
         "pg_available_extensions" => Whole(database::add_available_extensions),
         "pg_class" => PerRelation(relations::add_class),
         "pg_collation" => Whole(types::add_collations),

@@ -12,11 +12,11 @@ use aerodb_sql::{
 
 use super::declarations::{INFORMATION_SCHEMA, SystemRelation, find_declaration};
 use super::objects::RelationEntry;
+use super::printing::REDACTED_MARK;
 use super::row_set::{CatalogRow, RowSet};
 use super::rows::build_rows;
 use super::snapshot::CatalogSnapshot;
 use super::source_access::{authorize_source, redact_value};
-use super::texts::with_printer_stack;
 use crate::syntax::cursor::refuse;
 
 /// The steps for checking a client's privileges on the subject of a row.
@@ -95,7 +95,7 @@ fn load_rows(
     let cached = lock().get(&key).cloned();
     cached.unwrap_or_else(|| {
         // Build without the lock, so that a reader never delays a write on the leader.
-        let rows = Arc::new(with_printer_stack(|| build_rows(catalog, relation, subject)));
+        let rows = Arc::new(build_rows(catalog, relation, subject));
         lock().insert(key, rows.clone());
         rows
     })
@@ -173,7 +173,7 @@ pub(super) fn read_page(
         }
         if column.is_unrecorded
             && request.columns.is_some_and(|read| read[position])
-            && catalog.is_in_planner()
+            && catalog.is_in_planner
         {
             let what = format!("a migration that depends on {}.{}", relation.name, column.name);
             return Err(refuse(&what, "Its value is not recorded. Remove the test."));
@@ -209,7 +209,7 @@ pub(super) fn read_page(
                 continue;
             }
         }
-        page.rows.push(copy_row(catalog, request, row, context)?);
+        page.rows.push(copy_row(request, row, context)?);
     }
     page.next = Some(Rc::new(position));
     Ok(page)
@@ -217,7 +217,6 @@ pub(super) fn read_page(
 
 /// Copies the columns that the query reads. The others are null, because they were not authorized.
 fn copy_row(
-    catalog: &CatalogSnapshot,
     request: &ScanRequest<'_>,
     row: &CatalogRow,
     context: &mut SystemContext<'_, '_>,
@@ -231,7 +230,10 @@ fn copy_row(
             continue;
         }
         let column = &columns[position];
-        values[position] = if column.is_source && context.source_access() != SourceAccess::Full {
+        let is_redacted = column.is_source && context.source_access() != SourceAccess::Full;
+        values[position] = if is_redacted && column.is_printed && !value.is_null() {
+            SqlValue::text(format!("{value}{REDACTED_MARK}"))
+        } else if is_redacted {
             let bytes = SqlValue::count_bytes(std::slice::from_ref(value));
             context.meter().spend(bytes / REDACTED_BYTES_PER_STEP)?;
             redact_value(column.name, value)
@@ -245,13 +247,6 @@ fn copy_row(
         context.meter().spend(TIME_ZONE_STEPS)?;
         let zone = aerodb_sql::SessionZone::find(&row.values[0].to_string())?;
         values[1..].clone_from_slice(&zone.describe(context.now_micros()));
-    }
-    for (position, text) in row.approximations.iter().filter(|it| is_read(request, it.0)) {
-        // Loops over `SELECT *` are common, and seldom look at the text.
-        if context.is_in_function() && request.columns.is_some() {
-            catalog.check_untraced_read(columns[*position].name)?;
-        }
-        catalog.observe_text(columns[*position].name, text);
     }
     Ok(StoredRow { key: "".into(), values })
 }

@@ -8,7 +8,6 @@ use aerodb_sql::system::{SystemCatalog, SystemContext};
 use aerodb_sql::wire::WireType;
 use aerodb_sql::{DeclaredType, ScanPage, ScanRequest, SqlCatalog, SqlResult, SqlType, SqlValue};
 
-use super::approximate_text::ScannedTexts;
 use super::declarations::Oid;
 use super::objects::{
     ConstraintEntry, ObjectAddress, ObjectDirectory, RelationEntry, RoutineEntry, TriggerEntry,
@@ -41,8 +40,8 @@ pub(crate) struct CatalogSnapshot {
     pub(super) triggers: OnceLock<BTreeMap<Oid, TriggerEntry>>,
     pub(super) comments: OnceLock<BTreeMap<ObjectAddress, String>>,
     pub(super) row_sets: Mutex<BTreeMap<RowSetKey, Arc<RowSet>>>,
-    /// In the planner, receives the approximate strings that queries read.
-    pub(super) scanned_texts: Option<Arc<Mutex<ScannedTexts>>>,
+    /// Whether a migration reads it while it is planned.
+    pub(crate) is_in_planner: bool,
 }
 
 impl CatalogSnapshot {
@@ -67,15 +66,6 @@ impl CatalogSnapshot {
     /// Charges for decoding the definitions and listing their objects.
     pub(super) fn charge_loading(&self, context: &mut SystemContext<'_, '_>) -> SqlResult<()> {
         context.charge_build((0, 0), self.identities.objects.len() * LOADED_OBJECT_STEPS)
-    }
-
-    pub(super) fn is_in_planner(&self) -> bool {
-        self.scanned_texts.is_some()
-    }
-
-    /// Records in `texts` what queries read that PostgreSQL would print differently.
-    pub(crate) fn with_observer(self, texts: Arc<Mutex<ScannedTexts>>) -> Self {
-        Self { scanned_texts: Some(texts), ..self }
     }
 }
 

@@ -1,15 +1,10 @@
-//! Guards source text and comments: who can read them, and what a migration can conclude from them.
-
-use std::sync::{Arc, PoisonError};
+//! Decides who can read source text and comments, and redacts them.
 
 use aerodb_sql::redaction::{RedactedValues, redact_literals};
 use aerodb_sql::system::SourceAccess;
 use aerodb_sql::{SqlError, SqlResult, SqlValue, sqlstate};
 
-use super::approximate_text::ApproximateText;
-use super::snapshot::CatalogSnapshot;
-use super::texts::PrintedText;
-use crate::syntax::cursor::{advise, refuse};
+use crate::syntax::cursor::advise;
 
 /// The name of the columns that have comments.
 pub(super) const COMMENT_COLUMN: &str = "description";
@@ -37,34 +32,5 @@ pub(super) fn redact_value(column: &str, value: &SqlValue) -> SqlValue {
             SqlValue::array(settings.iter().map(redact).collect())
         }
         _ => SqlValue::Null,
-    }
-}
-
-impl CatalogSnapshot {
-    /// Tells the planner that a query has read `text` from `column`.
-    pub(super) fn observe_text(&self, column: &str, text: &Arc<ApproximateText>) {
-        let Some(scanned) = &self.scanned_texts else { return };
-        let mut scanned = scanned.lock().unwrap_or_else(PoisonError::into_inner);
-        text.merge_into(scanned.entry(column.to_owned()).or_default());
-    }
-
-    /// `text`, which is approximate if the running query has read it as such.
-    pub(super) fn recall_text(&self, text: &str) -> PrintedText {
-        let added_names = self.scanned_texts.as_ref().and_then(|scanned| {
-            let scanned = scanned.lock().unwrap_or_else(PoisonError::into_inner);
-            scanned.values().find_map(|texts| Some(texts.get(text)?.added_names.clone()))
-        });
-        PrintedText { text: text.to_owned(), added_names }
-    }
-
-    /// Fails in the planner, which cannot follow approximate text through the body of a function.
-    pub(super) fn check_untraced_read(&self, subject: &str) -> SqlResult<()> {
-        if !self.is_in_planner() {
-            return Ok(());
-        }
-        let what = format!(
-            "a function in a migration that reads {subject}, which PostgreSQL prints differently,"
-        );
-        Err(refuse(&what, "Read it in a DO block, or select the object by its name."))
     }
 }

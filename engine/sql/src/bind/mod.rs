@@ -256,11 +256,23 @@ fn find_column<'c>(
 }
 
 impl BoundRelation {
+    /// The text of a definition in the system catalog is printed only where the query uses it.
+    fn read_column(&self, slot: usize, result: &SqlType) -> BoundExpr {
+        let scanned = BoundExpr::slot(slot, result.clone());
+        if let Some(table) = &self.table
+            && table.printed_columns.contains(&(slot - self.base))
+            && let Some(print) = crate::system::find_print_function()
+        {
+            return BoundExpr::new(ExprKind::BuiltIn(print), vec![scanned], result.clone());
+        }
+        scanned
+    }
+
     fn list_columns(&self) -> Vec<(String, BoundExpr)> {
         let fields = self.row_type.fields.iter().zip(&self.row_type.declared).zip(self.base..);
         fields
             .map(|(((name, result), declared), slot)| {
-                (name.clone(), BoundExpr::slot(slot, result.clone()).declared_as(declared.clone()))
+                (name.clone(), self.read_column(slot, result).declared_as(declared.clone()))
             })
             .collect()
     }

@@ -5,7 +5,7 @@
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use aerodb_sql::system::SystemCatalog;
 use aerodb_sql::{
@@ -19,7 +19,6 @@ use super::BlockContext;
 use super::bucket_table::{BUCKET_TABLE, is_bucket_table};
 use super::deferral::{DividedBlock, MARKER, divide_block};
 use super::statements::{insert_parameters, quote_text, render_scan, render_statements};
-use super::text_uses::check_text_uses;
 use crate::commands::buckets::{build_row, write_row};
 use crate::commands::data_statements::check_statement;
 use crate::commands::materialized_views::split_creation;
@@ -29,10 +28,7 @@ use crate::model::DefinitionModel;
 use crate::rendering::quote_key;
 use crate::syntax::cursor::{advise, exceed, refuse};
 use crate::syntax::tokens::{TokenCursor, tokenize};
-use crate::system_catalog::{
-    ApproximateTexts, CatalogSnapshot, ScannedTexts, find_printed_source, uses_buckets,
-    uses_catalog,
-};
+use crate::system_catalog::{CatalogSnapshot, uses_buckets, uses_catalog};
 
 /// The work of a block's control flow, and of each of its queries.
 const BLOCK_LIMITS: SqlLimits =
@@ -75,10 +71,6 @@ pub(super) struct BlockHost<'h> {
     catalog: Option<Rc<SqlCatalog>>,
     system_catalog: Option<Arc<CatalogSnapshot>>,
     sampled_rows: BTreeMap<String, Vec<Vec<SqlValue>>>,
-    /// The strings so far that PostgreSQL would print differently.
-    approximations: ApproximateTexts,
-    /// Those that the running query has read.
-    scanned_texts: Arc<Mutex<ScannedTexts>>,
     /// Whether the leader can repeat the running query.
     is_repeatable: bool,
     /// Whether the running query calls `current_setting`.
@@ -149,8 +141,6 @@ impl<'h> BlockHost<'h> {
             catalog: None,
             system_catalog: None,
             sampled_rows: BTreeMap::new(),
-            approximations: ApproximateTexts::new(),
-            scanned_texts: Arc::default(),
             is_repeatable: false,
             reads_settings: false,
             assumed_scans: BTreeSet::new(),
@@ -366,8 +356,7 @@ impl SqlHost for BlockHost<'_> {
         let effect_count = self.effects.len();
         let facts = CodeFacts::of_script(source);
         let is_write = !facts.writes.is_empty();
-        let needs_planner = uses_buckets(&facts) || find_printed_source(&facts).is_some();
-        if is_write && !needs_planner {
+        if is_write && !uses_buckets(&facts) {
             self.defer_write(query, &facts)?;
             return build_result(None);
         }
@@ -375,11 +364,6 @@ impl SqlHost for BlockHost<'_> {
         self.reads_settings = !facts.read_settings.is_empty();
         let was_repeatable = self.is_repeatable;
         let result = self.run_query(query, source);
-        let scanned =
-            std::mem::take(&mut *self.scanned_texts.lock().unwrap_or_else(PoisonError::into_inner));
-        if let Ok(result) = &result {
-            check_text_uses(query, result, scanned, &mut self.approximations)?;
-        }
         if self.is_volatile.take() && self.context.is_none() {
             return Err(require_migration());
         }
@@ -497,8 +481,9 @@ impl SqlHost for BlockHost<'_> {
         self.reader.collect_routines();
         self.reader.spend(self.reader.measure_model())?;
         let (model, compiled) = self.reader.compile_model()?;
-        let snapshot = CatalogSnapshot::new(model.clone(), compiled);
-        let snapshot = Arc::new(snapshot.with_observer(self.scanned_texts.clone()));
+        let mut snapshot = CatalogSnapshot::new(model.clone(), compiled);
+        snapshot.is_in_planner = true;
+        let snapshot = Arc::new(snapshot);
         self.system_catalog = Some(snapshot.clone());
         Ok(snapshot)
     }

@@ -403,44 +403,29 @@ fn simple_conditions_are_printed_as_in_postgres() {
 }
 
 #[test]
-fn a_block_cannot_depend_on_the_spelling_of_approximate_text() {
+fn blocks_and_functions_can_branch_on_the_text_of_a_policy() {
     let mut cluster = TestCluster::create();
-    cluster.migrate("create policy named on teams using (title = 'core')").unwrap();
-    for test in ["is not null", "like '%title%'", "not like '%owner%'", "<> 'true'", "~ 'core'"] {
-        let query = format!("(select qual {test} from pg_policies where policyname = 'named')");
-        cluster.assert_true(&query);
-    }
-    for body in [
-        "perform 1 from pg_policies where qual = '((title)::text = ''core''::text)'",
-        "perform 1 from pg_policies where qual like '%title = %'",
-        "perform length(q) from (select pg_get_expr(polqual, polrelid) as q from pg_policy) p",
-        "for r in select * from pg_policies loop
-           t := lower(r.qual); if t like '%::text%' then create schema hit; end if; end loop",
-    ] {
-        let script = format!(
-            "do $$ declare r record; t text; begin {body}; exception when others then null; end $$"
-        );
-        let error = cluster.migrate(&script).expect_err(body);
-        assert!(error.message.contains("prints differently"), "{body}: {error}");
-    }
-    let statements = cluster.list_statements(
-        "do $$ declare r record; begin
-           for r in select * from pg_policies where tablename = 'teams' loop
-             execute format('create policy again on teams using (%s)', r.qual);
-           end loop;
-         end $$",
-    );
-    assert_eq!(statements.len(), 1, "{statements:?}");
+    let script = "create policy named on teams using (title = 'core');
+        create function is_broad() returns boolean language sql as $$
+          select exists (select from pg_policies where qual = '((title)::text = ''core''::text)')
+        $$;
+        do $$ begin if is_broad() then drop policy named on teams; end if; end $$";
+    cluster.migrate(script).unwrap();
+    cluster.assert_true("not exists (select from pg_policies where policyname = 'named')");
 }
 
 #[test]
-fn a_function_cannot_hide_a_test_of_approximate_text() {
-    let script = "create policy named on teams using (title = 'core');
-        create function is_broad() returns boolean language sql
-          as $$ select exists (select from pg_policies where qual like '%::text%') $$;
-        do $$ begin if is_broad() then drop policy named on teams; end if; end $$";
-    let error = TestCluster::create().migrate(script).unwrap_err();
-    assert!(error.message.contains("prints differently"), "{error}");
+fn an_unprintable_definition_fails_only_the_queries_that_use_its_text() {
+    let mut cluster = TestCluster::create();
+    let script = "create view plain as select id from teams;
+        create view sorted as values (2), (1) order by 1";
+    cluster.migrate(script).unwrap();
+    cluster.assert_true("(select definition ~ 'teams' from pg_views where viewname ~ '^plain')");
+    let script = "do $$ begin
+          perform 1 from pg_views where definition like '%teams%';
+        exception when others then null; end $$";
+    let error = cluster.migrate(script).unwrap_err();
+    assert!(error.message.contains("printing a definition"), "{error}");
 }
 
 #[test]
@@ -448,15 +433,6 @@ fn a_write_that_reads_the_catalog_runs_on_the_leader() {
     let mut cluster = TestCluster::create();
     let write = "insert into teams select 1, policyname from pg_policies";
     assert_eq!(cluster.list_statements(write), [write]);
-}
-
-#[test]
-fn a_function_on_the_leader_cannot_write_according_to_approximate_text() {
-    let script = "create function flag() returns void language sql
-          as $$ insert into teams select 1, 'x' from pg_policies where qual like '%::text%' $$;
-        select flag()";
-    let error = TestCluster::create().migrate(script).unwrap_err();
-    assert!(error.message.contains("prints differently"), "{error}");
 }
 
 #[test]

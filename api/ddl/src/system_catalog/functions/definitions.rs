@@ -1,78 +1,66 @@
 //! The functions that print definitions and comments. They return null for an unknown OID.
 
+use aerodb_sql::system::PRINT_FUNCTION;
 use aerodb_sql::{ObjectClass, SqlResult, SqlValue};
 
 use super::{FunctionBody, FunctionCall, FunctionTable};
-use crate::syntax::triggers::RULE_PREFIX;
-use crate::system_catalog::approximate_text::DEFINITION_COLUMN;
-use crate::system_catalog::objects::{ArgumentList, ObjectAddress, RelationKind};
-use crate::system_catalog::quoting::{quote_key, quote_name};
+use crate::system_catalog::objects::{ObjectAddress, RelationKind};
+use crate::system_catalog::printing::{ArgumentList, CatalogPrinter, REDACTED_MARK, TextReference};
+use crate::system_catalog::quoting::quote_name;
 use crate::system_catalog::row_set::CatalogCell;
-use crate::system_catalog::source_access::COMMENT_COLUMN;
-use crate::system_catalog::texts::{PrintedText, TextStyle};
+use crate::system_catalog::source_access::{COMMENT_COLUMN, redact_value};
 
+const DEFINITION_COLUMN: &str = "definition";
 const BY_OID: &str = "oid -> text";
 const WITH_STYLE: &str = "oid -> text; oid, bool -> text";
 
-/// The catalog stores expressions as their text, so only the style can change.
-fn print_expression(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
-    let source = call.text(0);
-    if call.style() == TextStyle::Plain {
-        return Ok(source.into());
-    }
-    Ok(call.catalog.recall_text(source).restyle(TextStyle::Pretty).into())
+fn print_reference(call: &FunctionCall<'_>, reference: &str) -> SqlResult<CatalogCell> {
+    call.print(|printer| printer.print_reference(TextReference::parse(reference)?))
 }
 
-fn print_index(call: &FunctionCall<'_>) -> Option<PrintedText> {
-    let catalog = call.catalog;
-    let entry = catalog.relations().get(call.oid(0))?;
+/// Computes a column such as `pg_policies.qual`. The scan has checked the reader's rights, which in
+/// a definer view differ from those of this call.
+fn print_column(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
+    match call.text(0).strip_suffix(REDACTED_MARK) {
+        Some(reference) => {
+            Ok(redact_value(DEFINITION_COLUMN, &print_reference(call, reference)?.value).into())
+        }
+        None => print_reference(call, call.text(0)),
+    }
+}
+
+fn print_index(
+    call: &FunctionCall<'_>,
+    printer: &mut CatalogPrinter<'_>,
+) -> Option<SqlResult<String>> {
+    let entry = call.catalog.relations().get(call.oid(0))?;
     let index = entry.index.as_ref()?;
-    let table = catalog.find_root(entry);
     let Some(position) = usize::try_from(call.integer(1).unwrap_or(0)).ok()?.checked_sub(1) else {
-        return Some(catalog.print_index(table, index, call.style(), call.path));
+        return Some(printer.print_index(entry, index));
     };
     if let Some(key) = index.keys.get(position) {
-        return Some(catalog.print_index_key(table, key));
+        return Some(printer.print_index_key(call.catalog.find_root(entry), key));
     }
     let included = index.included.get(position - index.keys.len());
-    Some(PrintedText::exact(included.map(|name| quote_name(name)).unwrap_or_default()))
+    Some(Ok(included.map(|name| quote_name(name)).unwrap_or_default()))
 }
 
-fn print_rule(call: &FunctionCall<'_>) -> Option<String> {
-    let rule = call.catalog.triggers().get(&call.oid(0)).filter(|it| it.is_rule())?;
-    let name = quote_name(rule.name.trim_start_matches(RULE_PREFIX));
-    let event = rule.list_events().concat();
-    let table = match call.style() {
-        TextStyle::Plain => quote_key(&rule.table),
-        TextStyle::Pretty => call.catalog.print_relation(&rule.table, call.path),
-    };
-    Some(format!("CREATE RULE {name} AS\n    ON {event} TO {table} DO INSTEAD NOTHING;"))
-}
-
-fn print_view_rule(call: &FunctionCall<'_>) -> Option<PrintedText> {
-    let view =
-        call.catalog.relations().iter().find(|it| !it.is_system && it.rule_oid() == call.oid(0))?;
-    let name = call.catalog.print_relation(&view.key, call.path);
-    let head = format!("CREATE RULE \"_RETURN\" AS\n    ON SELECT TO {name} DO INSTEAD ");
-    Some(call.catalog.print_view(view)?.enclose(&head, ""))
-}
-
-fn print_partition_key(call: &FunctionCall<'_>) -> Option<PrintedText> {
-    let relation = call.catalog.relations().get(call.oid(0))?;
-    let partitioning = call.catalog.find_table(relation)?.partitioning.as_ref()?;
-    let text = format!("{} ({})", partitioning.method.to_uppercase(), partitioning.key);
-    Some(call.catalog.mark_approximate(&relation.key, text))
+fn print_view(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
+    let view = call.catalog.relations().get(call.require_object(ObjectClass::Relation, 0)?);
+    call.print(|printer| printer.print_view(view?))
 }
 
 fn print_arguments(call: &FunctionCall<'_>, list: ArgumentList) -> SqlResult<CatalogCell> {
     let routine = call.catalog.routines().get(call.oid(0));
-    Ok(routine.map(|it| call.catalog.print_arguments(it, list, call.path)).into())
+    call.print(|printer| Some(printer.print_arguments(routine?, list)))
 }
 
-fn print_standard_body(call: &FunctionCall<'_>) -> Option<PrintedText> {
-    let routine = call.catalog.routines().get(call.oid(0))?;
-    let body = call.catalog.read_header(routine).standard_body.clone()?;
-    Some(call.catalog.mark_approximate(&routine.key, body))
+fn print_standard_body(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
+    call.print(|printer| {
+        let routine = call.catalog.routines().get(call.oid(0))?;
+        let body = call.catalog.read_header(routine).standard_body.as_ref()?;
+        Some(printer.print_standard_body(routine, body))
+    })
 }
 
 fn find_comment(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
@@ -99,42 +87,43 @@ fn register_sources(table: &mut FunctionTable) {
     let mut add = |name, signatures, body: FunctionBody| {
         table.add(name, signatures, body).source_column = Some(DEFINITION_COLUMN);
     };
-    add("pg_get_expr", "text, oid -> text; text, oid, bool -> text", print_expression);
+    add("pg_get_expr", "text, oid -> text; text, oid, bool -> text", |call| {
+        print_reference(call, call.text(0))
+    });
     add("pg_get_indexdef", "oid -> text; oid, int4, bool -> text", |call| {
-        Ok(print_index(call).into())
+        call.print(|printer| print_index(call, printer))
     });
-    add("pg_get_ruledef", WITH_STYLE, |call| {
-        Ok(print_rule(call).map(PrintedText::exact).or_else(|| print_view_rule(call)).into())
+    add("pg_get_ruledef", WITH_STYLE, |call| call.print(|printer| printer.print_rule(call.oid(0))));
+    add("pg_get_partkeydef", BY_OID, |call| {
+        let table = call.catalog.relations().get(call.oid(0));
+        call.print(|printer| printer.print_partition_key(table?))
     });
-    add("pg_get_partkeydef", BY_OID, |call| Ok(print_partition_key(call).into()));
     add("pg_get_function_arguments", BY_OID, |call| {
         print_arguments(call, ArgumentList::WithDefaults)
     });
     add("pg_get_constraintdef", WITH_STYLE, |call| {
         let constraint = call.catalog.constraints().get(&call.oid(0));
-        Ok(constraint.map(|it| call.catalog.print_constraint(it, call.style(), call.path)).into())
+        call.print(|printer| Some(printer.print_constraint(constraint?)))
     });
     add("pg_get_triggerdef", WITH_STYLE, |call| {
         let trigger = call.catalog.triggers().get(&call.oid(0));
-        Ok(trigger.map(|it| call.catalog.print_trigger(it, call.style(), call.path)).into())
+        call.print(|printer| Some(printer.print_trigger(trigger?)))
     });
     add(
         "pg_get_viewdef",
         "oid -> text; oid, bool -> text; text -> text; text, bool -> text",
-        |call| {
-            let view = call.catalog.relations().get(call.require_object(ObjectClass::Relation, 0)?);
-            Ok(view.and_then(|view| call.catalog.print_view(view)).into())
-        },
+        print_view,
     );
-    add("pg_get_function_sqlbody", BY_OID, |call| Ok(print_standard_body(call).into()));
+    add("pg_get_function_sqlbody", BY_OID, print_standard_body);
     add("pg_get_functiondef", BY_OID, |call| {
         let routine = call.catalog.routines().get(call.oid(0));
-        Ok(routine.map(|it| call.catalog.print_routine(it, call.path)).into())
+        call.print(|printer| Some(printer.print_routine(routine?)))
     });
 }
 
 pub(super) fn register(table: &mut FunctionTable) {
     register_sources(table);
+    table.add(PRINT_FUNCTION, "text -> text", print_column);
     let mut add_comment = |name, signatures, body: FunctionBody| {
         table.add(name, signatures, body).source_column = Some(COMMENT_COLUMN);
     };
@@ -149,7 +138,7 @@ pub(super) fn register(table: &mut FunctionTable) {
     });
     table.add("pg_get_function_result", BY_OID, |call| {
         let routine = call.catalog.routines().get(call.oid(0));
-        Ok(routine.and_then(|it| call.catalog.print_result(it, call.path)).into())
+        call.print(|printer| printer.print_result(routine?))
     });
     // No OID belongs to a statistics object.
     table.add("pg_get_statisticsobjdef_columns", BY_OID, |_| Ok(CatalogCell::default()));

@@ -9,7 +9,7 @@ use crate::system_catalog::snapshot::CatalogSnapshot;
 
 impl CatalogSnapshot {
     /// The values of a clause of the relation `key`, or of one of its parts.
-    fn find_annotation(
+    pub(super) fn find_annotation(
         &self,
         key: &ObjectKey,
         part: &ObjectPart,

@@ -1,15 +1,14 @@
 //! The columns of each kind of relation.
 
-use aerodb_sql::SqlType;
+use aerodb_sql::{RowType, SqlType};
 
 use super::derive_oid;
 use super::relations::{RelationEntry, RelationKind};
 use super::types::TypeUse;
 use crate::model::{ModelIndex, ModelTable, ObjectName, ObjectPart, PartKind, ValueSource, is_key};
-use crate::rendering::{quote_string, render_type};
+use crate::rendering::render_type;
 use crate::system_catalog::declarations::{Oid, find_declaration};
 use crate::system_catalog::snapshot::CatalogSnapshot;
-use crate::system_catalog::texts::PrintedText;
 
 const SEQUENCE_COLUMNS: [(&str, SqlType); 3] =
     [("last_value", SqlType::Int8), ("log_cnt", SqlType::Int8), ("is_called", SqlType::Bool)];
@@ -93,8 +92,8 @@ impl CatalogSnapshot {
                     .map(|(name, it)| (name.as_str(), self.resolve_type(&render_type(it)))),
             )
         } else if relation.is_system {
-            let columns = find_declaration(&key.1).into_iter().flat_map(|it| &it.columns);
-            number_columns(columns.map(|it| (it.name, self.convert_type(&it.column_type))))
+            let table = find_declaration(&key.1).and_then(|it| it.table.as_ref());
+            table.map(|table| self.number_fields(&table.row_type)).unwrap_or_default()
         } else if relation.kind == RelationKind::Sequence {
             number_columns(SEQUENCE_COLUMNS.map(|(name, it)| (name, self.convert_type(&it))))
         } else if is_key(key, "realtime", "messages") {
@@ -138,9 +137,7 @@ impl CatalogSnapshot {
         let Some(table) = view.or_else(|| self.compiled.table(schema, name)) else {
             return Vec::new();
         };
-        let fields = table.row_type.fields().iter();
-        let mut columns =
-            number_columns(fields.map(|(name, it)| (name.as_str(), self.convert_type(it))));
+        let mut columns = self.number_fields(&table.row_type);
         let indexes = self.list_indexes(relation);
         let primary = indexes.iter().map(|(_, index)| index).find(|index| index.is_primary);
         for (column, declared) in columns.iter_mut().zip(&table.definition.columns) {
@@ -150,20 +147,21 @@ impl CatalogSnapshot {
         columns
     }
 
-    /// The default or the generation expression of a column.
-    pub(crate) fn print_column_expression(
-        &self,
-        relation: &RelationEntry,
-        column: &ColumnEntry,
-    ) -> Option<PrintedText> {
-        match &column.source {
-            ValueSource::Plain | ValueSource::Identity { .. } => None,
-            ValueSource::Default(source) => Some(self.print_default(source, column.column_type)),
-            ValueSource::Generated(source) => Some(self.print_condition(&relation.key, source)),
-            ValueSource::Sequence(sequence) => {
-                let name = quote_string(&self.print_relation(sequence, None));
-                Some(PrintedText::exact(format!("nextval({name}::regclass)")))
-            }
-        }
+    fn number_fields(&self, row_type: &RowType) -> Vec<ColumnEntry> {
+        let fields = row_type.fields().iter().zip(row_type.declared_types());
+        number_columns(fields.map(|((name, resolved), declared)| {
+            let domain = declared.domain.as_ref().and_then(|key| self.types().find(&key.0, &key.1));
+            let used = match domain {
+                Some(domain) if declared.is_domain_array => {
+                    TypeUse { oid: domain.array, modifier: -1 }
+                }
+                Some(domain) => TypeUse { oid: domain.oid, modifier: -1 },
+                None => {
+                    let wire_type = self.find_wire_type(resolved, declared);
+                    TypeUse { oid: wire_type.oid, modifier: wire_type.modifier }
+                }
+            };
+            (name.as_str(), used)
+        }))
     }
 }

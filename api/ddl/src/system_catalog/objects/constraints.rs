@@ -1,19 +1,16 @@
-//! The constraints of tables and domains, and their definitions.
+//! The constraints of tables and domains.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use aerodb_sql::names::list_row_references;
 
-use super::namespaces::SearchPath;
 use super::relations::RelationEntry;
 use crate::model::partitions::BOUNDS_CHECK;
 use crate::model::table_parts::{ConstraintTiming, ForeignKey};
-use crate::model::{AnnotationKind, ModelCheck, ModelIndex, ObjectName, ObjectPart, PartKind};
+use crate::model::{ModelCheck, ModelIndex, ObjectName, ObjectPart, PartKind};
 use crate::syntax::names::ObjectKey;
 use crate::system_catalog::declarations::Oid;
-use crate::system_catalog::quoting::list_names;
 use crate::system_catalog::snapshot::CatalogSnapshot;
-use crate::system_catalog::texts::{PrintedText, TextStyle};
 
 pub(crate) enum ConstraintKind {
     /// A primary key, a unique constraint or an exclusion constraint.
@@ -167,83 +164,5 @@ impl CatalogSnapshot {
                 names
             }
         }
-    }
-
-    /// PostgreSQL's `pg_get_constraintdef`.
-    pub(crate) fn print_constraint(
-        &self,
-        constraint: &ConstraintEntry,
-        style: TextStyle,
-        path: SearchPath<'_>,
-    ) -> PrintedText {
-        let (_, keywords) = constraint.name_kind();
-        let mut timing = constraint.timing().clause().to_uppercase();
-        if self.has_clause(constraint, AnnotationKind::NotValid) {
-            timing += " NOT VALID";
-        }
-        self.print_constraint_body(constraint, style, path)
-            .enclose(&format!("{keywords} "), &timing)
-    }
-
-    /// What follows the keywords of a definition.
-    pub(crate) fn print_constraint_body(
-        &self,
-        constraint: &ConstraintEntry,
-        style: TextStyle,
-        path: SearchPath<'_>,
-    ) -> PrintedText {
-        let columns = self.list_constrained(constraint);
-        match (&constraint.kind, self.find_relation(&constraint.parent)) {
-            (ConstraintKind::Key { index, .. }, Some(table)) if constraint.is_exclusion() => {
-                let mut printed = self.print_index_body(table, index);
-                if let Some(source) = &index.condition {
-                    let condition = self.print_condition(&table.key, source).restyle(style);
-                    printed.append(" WHERE ", condition.enclose("(", ")"));
-                }
-                printed
-            }
-            (ConstraintKind::Key { index, .. }, _) => {
-                let nulls = if index.has_equal_nulls { "NULLS NOT DISTINCT " } else { "" };
-                PrintedText::exact(format!("{nulls}({})", list_names(&columns)))
-            }
-            (ConstraintKind::Foreign(key), _) => {
-                PrintedText::exact(self.print_reference(constraint, key, path))
-            }
-            (ConstraintKind::Check(check), _) => {
-                let mut end = ")".to_owned();
-                end.extend(
-                    self.has_clause(constraint, AnnotationKind::NoInherit).then_some(" NO INHERIT"),
-                );
-                end.extend(check.is_unvalidated.then_some(" NOT VALID"));
-                let condition = self.print_check(&constraint.parent, &check.expression, &columns);
-                condition.restyle(style).enclose("(", &end)
-            }
-        }
-    }
-
-    fn print_reference(
-        &self,
-        constraint: &ConstraintEntry,
-        key: &ForeignKey,
-        path: SearchPath<'_>,
-    ) -> String {
-        let target = self.print_relation(&key.table, path);
-        let mut text = format!(
-            "({}) REFERENCES {target}({})",
-            list_names(&key.columns),
-            list_names(&key.referred)
-        );
-        if self.has_clause(constraint, AnnotationKind::MatchFull) {
-            text += " MATCH FULL";
-        }
-        for (event, action) in [("UPDATE", &key.on_update), ("DELETE", &key.on_delete)] {
-            if action != "no action" {
-                text += &format!(" ON {event} {}", action.to_uppercase());
-            }
-        }
-        if !key.assigned_on_delete.is_empty() {
-            text += &format!(" ({})", list_names(&key.assigned_on_delete));
-        }
-        text
     }
 }

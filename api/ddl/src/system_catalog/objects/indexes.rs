@@ -1,15 +1,37 @@
-//! The indexes of each kind of table, their operator classes and their definitions.
+//! The indexes of each kind of table, and the options of their keys.
 
 use aerodb_sql::{IndexKind, TableField};
 
 use super::derive_oid;
-use super::namespaces::SearchPath;
-use super::relations::{RelationEntry, RelationKind};
-use crate::model::{IndexKey, ModelIndex, ModelTable, choose_name};
-use crate::system_catalog::declarations::Oid;
-use crate::system_catalog::quoting::{list_names, quote_key, quote_name};
+use super::relations::RelationEntry;
+use crate::model::names::EXTENSIONS_SCHEMA;
+use crate::model::{
+    AnnotationKind, IndexKey, ModelIndex, ModelTable, ObjectPart, PartKind, choose_name,
+};
+use crate::system_catalog::declarations::{Oid, PG_CATALOG};
 use crate::system_catalog::snapshot::CatalogSnapshot;
-use crate::system_catalog::texts::{PrintedText, TextStyle};
+
+/// Operator classes that are the default for every type that they accept.
+const DEFAULT_CLASSES: [&str; 9] = [
+    "array_ops",
+    "bool_ops",
+    "date_ops",
+    "int4_ops",
+    "int8_ops",
+    "jsonb_ops",
+    "numeric_ops",
+    "tsvector_ops",
+    "uuid_ops",
+];
+
+pub(crate) struct KeyOptions<'k> {
+    /// Empty unless it was written.
+    pub(crate) collation: &'k str,
+    pub(crate) class: OperatorClass,
+    /// `name=value` pairs, separated by commas.
+    pub(crate) class_options: &'k str,
+    pub(crate) nulls_first: bool,
+}
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct OperatorClass {
@@ -19,6 +41,11 @@ pub(crate) struct OperatorClass {
 }
 
 impl OperatorClass {
+    pub(crate) fn schema(&self) -> &'static str {
+        let is_extension = self.name.starts_with("vector_") || self.name.ends_with("_trgm_ops");
+        if is_extension { EXTENSIONS_SCHEMA } else { PG_CATALOG }
+    }
+
     pub(crate) fn oid(&self) -> Oid {
         derive_oid(&["operator class", &self.method, &self.name])
     }
@@ -65,6 +92,12 @@ impl CatalogSnapshot {
         let (schema, name) = &relation.key;
         if let Some(table) = self.find_table(relation) {
             indexes = list_declared(table);
+            for index in indexes.iter_mut().filter(|index| index.is_constraint) {
+                let part = ObjectPart::new(PartKind::Index, &index.name);
+                let included =
+                    self.find_annotation(&relation.key, &part, AnnotationKind::IncludedColumns);
+                index.included = included.unwrap_or_default().to_vec();
+            }
         } else if relation.is_partition()
             && let Some(table) =
                 self.model.tables.values().find(|it| it.has_partition(&relation.key))
@@ -103,86 +136,63 @@ impl CatalogSnapshot {
         entries.filter_map(|entry| Some((entry.oid, entry.index.as_ref()?))).collect()
     }
 
-    pub(crate) fn find_operator_class(
+    /// The values of a clause of an index, or of the one that a partition inherits it from.
+    fn find_index_clause(
+        &self,
+        table: &RelationEntry,
+        index: &ModelIndex,
+        kind: AnnotationKind,
+    ) -> Option<&[String]> {
+        let root = self.find_root(table);
+        let mut pairs = self.list_indexes(table).into_iter().zip(self.list_indexes(root));
+        let (_, (_, declared)) = pairs.find(|((_, own), _)| own.name == index.name)?;
+        self.find_annotation(&root.key, &ObjectPart::new(PartKind::Index, &declared.name), kind)
+    }
+
+    pub(crate) fn describe_key(
+        &self,
+        table: &RelationEntry,
+        index: &ModelIndex,
+        position: usize,
+    ) -> KeyOptions<'_> {
+        let key = &index.keys[position];
+        let recorded = self.find_index_clause(table, index, AnnotationKind::KeyOptions);
+        let written = recorded.and_then(|values| values.as_chunks::<3>().0.get(position));
+        let [collation, class, nulls] =
+            written.map_or([""; 3], |it| it.each_ref().map(String::as_str));
+        let (class, class_options) = class.split_once(' ').unwrap_or((class, ""));
+        let default = self.name_default_class(table, index, key);
+        let name = match (class, key.operator_class.as_str()) {
+            // The planner marks keys with these classes, although nobody wrote them.
+            ("", "" | "text_ops" | "citext_ops") => default.clone(),
+            ("", name) | (name, _) => name.to_owned(),
+        };
+        let is_default =
+            name == default || (key.is_expression && DEFAULT_CLASSES.contains(&name.as_str()));
+        KeyOptions {
+            collation,
+            class: OperatorClass { method: index.method.clone(), name, is_default },
+            class_options,
+            nulls_first: if nulls.is_empty() { key.is_descending } else { nulls == "nulls first" },
+        }
+    }
+
+    fn name_default_class(
         &self,
         table: &RelationEntry,
         index: &ModelIndex,
         key: &IndexKey,
-    ) -> OperatorClass {
+    ) -> String {
         let column = self.find_column(table, &key.source);
         let family = match column.map(|it| self.describe_base_type(it.column_type)) {
+            _ if index.method == "ivfflat" => "vector_l2",
             Some(entry) if entry.element != 0 => "array",
             Some(entry) if entry.kind == "e" => "enum",
             Some(entry) if entry.kind == "r" => "range",
+            Some(entry) if entry.key.1 == "inet" && index.method == "gist" => "gist_inet",
             Some(entry) if entry.key.1 != "varchar" => entry.key.1.as_str(),
             _ => "text",
         };
-        let default = format!("{family}_ops");
-        let is_default = key.operator_class.is_empty() || key.operator_class == default;
-        let name = if is_default { default } else { key.operator_class.clone() };
-        OperatorClass { method: index.method.clone(), name, is_default }
-    }
-
-    /// A column or an expression, without its options.
-    pub(crate) fn print_index_key(&self, table: &RelationEntry, key: &IndexKey) -> PrintedText {
-        if key.is_expression {
-            self.mark_approximate(&table.key, key.source.clone())
-        } else {
-            PrintedText::exact(quote_name(&key.source))
-        }
-    }
-
-    /// The part of a definition that starts with `USING`.
-    pub(super) fn print_index_body(
-        &self,
-        table: &RelationEntry,
-        index: &ModelIndex,
-    ) -> PrintedText {
-        let keys = index.keys.iter().enumerate().map(|(position, key)| {
-            let mut printed = self.print_index_key(table, key);
-            if key.is_collated {
-                printed.append("", PrintedText::approximate("", "collate"));
-            }
-            let class = self.find_operator_class(table, index, key);
-            if !class.is_default {
-                printed.append(" ", PrintedText::approximate(class.name, "with"));
-            }
-            if key.is_descending {
-                printed.text += " DESC";
-            }
-            if let Some(operator) = index.operators.get(position) {
-                printed.append(" WITH ", PrintedText::exact(operator));
-            }
-            printed
-        });
-        let mut body = PrintedText::join(keys).enclose(&format!("USING {} (", index.method), ")");
-        if !index.included.is_empty() {
-            body.text += &format!(" INCLUDE ({})", list_names(&index.included));
-        }
-        body
-    }
-
-    /// PostgreSQL's `pg_get_indexdef`.
-    pub(crate) fn print_index(
-        &self,
-        table: &RelationEntry,
-        index: &ModelIndex,
-        style: TextStyle,
-        path: SearchPath<'_>,
-    ) -> PrintedText {
-        let target = match style {
-            TextStyle::Plain => quote_key(&table.key),
-            TextStyle::Pretty => self.print_relation(&table.key, path),
-        };
-        let unique = if index.is_unique { "UNIQUE " } else { "" };
-        let only = if table.kind == RelationKind::PartitionedTable { "ONLY " } else { "" };
-        let head = format!("CREATE {unique}INDEX {} ON {only}{target} ", quote_name(&index.name));
-        let nulls = if index.has_equal_nulls { " NULLS NOT DISTINCT" } else { "" };
-        let plain = ModelIndex { operators: Vec::new(), ..index.clone() };
-        let mut printed = self.print_index_body(table, &plain).enclose(&head, nulls);
-        if let Some(condition) = &index.condition {
-            printed.append(" WHERE ", self.print_condition(&table.key, condition).restyle(style));
-        }
-        printed
+        format!("{family}_ops")
     }
 }

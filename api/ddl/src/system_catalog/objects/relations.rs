@@ -12,7 +12,6 @@ use crate::model::{ModelIndex, ModelTable, ObjectName, PartKind, is_key};
 use crate::syntax::names::ObjectKey;
 use crate::system_catalog::declarations::{Oid, list_declarations};
 use crate::system_catalog::snapshot::CatalogSnapshot;
-use crate::system_catalog::texts::PrintedText;
 
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum RelationKind {
@@ -194,11 +193,6 @@ impl CatalogSnapshot {
     pub(crate) fn find_view(&self, relation: &RelationEntry) -> Option<&SqlViewSource> {
         let stored = self.model.find_query_view(&relation.key);
         self.model.views.get(stored.as_ref().unwrap_or(&relation.key))
-    }
-
-    pub(crate) fn print_view(&self, relation: &RelationEntry) -> Option<PrintedText> {
-        let query = &self.find_view(relation)?.query;
-        Some(self.mark_approximate(&relation.key, format!(" {query};")))
     }
 
     pub(crate) fn is_relation_visible(

@@ -1,22 +1,19 @@
-//! Triggers, with the clauses that the interpreter does not keep, and their definitions.
+//! Triggers, with the clauses that the interpreter does not keep.
 
 use std::collections::BTreeMap;
 
 use aerodb_sql::SqlResult;
 
 use super::derive_oid;
-use super::namespaces::{SearchPath, print_name};
 use super::relations::RelationEntry;
 use crate::model::{PartKind, is_key};
-use crate::rendering::{is_generated, quote_string};
+use crate::rendering::is_generated;
 use crate::syntax::cursor::StatementCursor;
 use crate::syntax::names::ObjectKey;
 use crate::syntax::tokens::tokenize;
 use crate::syntax::triggers::read_plain_trigger;
 use crate::system_catalog::declarations::Oid;
-use crate::system_catalog::quoting::{list_names, quote_key, quote_name};
 use crate::system_catalog::snapshot::CatalogSnapshot;
-use crate::system_catalog::texts::{PrintedText, TextStyle};
 
 /// The schema of the functions whose triggers implement rules and materialized views.
 const GUARD_SCHEMA: &str = "aerodb_guards";
@@ -27,6 +24,8 @@ const EVENT_BITS: [(&str, i32); 4] =
 #[derive(Default)]
 pub(crate) struct TriggerEntry {
     pub(crate) oid: Oid,
+    /// In a partition, the trigger of the partitioned table. Otherwise 0.
+    pub(crate) parent: Oid,
     pub(crate) name: String,
     pub(crate) table: ObjectKey,
     pub(crate) is_disabled: bool,
@@ -42,7 +41,7 @@ pub(crate) struct TriggerEntry {
     pub(crate) function: ObjectKey,
     pub(crate) arguments: Vec<String>,
     event_bits: i32,
-    is_constraint: bool,
+    pub(crate) is_constraint: bool,
     is_per_row: bool,
 }
 
@@ -143,6 +142,16 @@ impl CatalogSnapshot {
     }
 
     fn parse_triggers(&self, relation: &RelationEntry) -> Vec<TriggerEntry> {
+        if relation.is_partition() {
+            let all = self.list_triggers(self.find_root(relation)).into_iter();
+            let inherited = all.filter(|trigger| trigger.is_per_row).map(|trigger| TriggerEntry {
+                oid: self.find_part_oid(&relation.key, PartKind::Trigger, &trigger.name),
+                parent: trigger.oid,
+                table: relation.key.clone(),
+                ..trigger
+            });
+            return inherited.collect();
+        }
         let (schema, name) = &relation.key;
         let view = self.compiled.view(schema, name).map(|view| &view.table);
         let table = view.or_else(|| self.compiled.table(schema, name));
@@ -173,60 +182,5 @@ impl CatalogSnapshot {
             Some(function) => self.find_function_oid(function),
             None => derive_oid(&["function", &key.1]),
         }
-    }
-
-    pub(crate) fn print_trigger_condition(&self, trigger: &TriggerEntry) -> Option<PrintedText> {
-        let condition = trigger.condition.as_ref()?;
-        Some(self.mark_approximate(&trigger.table, format!("({condition})")))
-    }
-
-    pub(crate) fn print_trigger_action(
-        &self,
-        trigger: &TriggerEntry,
-        path: SearchPath<'_>,
-    ) -> String {
-        let is_visible =
-            super::namespaces::list_search_schemas(path).contains(&trigger.function.0.as_str());
-        let arguments: Vec<_> = trigger.arguments.iter().map(|it| quote_string(it)).collect();
-        let function = print_name(&trigger.function, is_visible);
-        format!("EXECUTE FUNCTION {function}({})", arguments.join(", "))
-    }
-
-    /// PostgreSQL's `pg_get_triggerdef`.
-    pub(crate) fn print_trigger(
-        &self,
-        trigger: &TriggerEntry,
-        style: TextStyle,
-        path: SearchPath<'_>,
-    ) -> PrintedText {
-        let mut events = trigger.list_events().join(" OR ");
-        if !trigger.columns.is_empty() {
-            events =
-                events.replace("UPDATE", &format!("UPDATE OF {}", list_names(&trigger.columns)));
-        }
-        let table = match style {
-            TextStyle::Plain => quote_key(&trigger.table),
-            TextStyle::Pretty => self.print_relation(&trigger.table, path),
-        };
-        let kind = if trigger.is_constraint { "CONSTRAINT TRIGGER" } else { "TRIGGER" };
-        let name = quote_name(&trigger.name);
-        let mut text = format!("CREATE {kind} {name} {} {events} ON {table}", trigger.timing);
-        if trigger.is_constraint {
-            text += if trigger.is_deferrable { " DEFERRABLE" } else { " NOT DEFERRABLE" };
-            text +=
-                if trigger.is_deferred { " INITIALLY DEFERRED" } else { " INITIALLY IMMEDIATE" };
-        }
-        if trigger.old_table.is_some() || trigger.new_table.is_some() {
-            text += " REFERENCING";
-        }
-        for (rows, name) in [("OLD", &trigger.old_table), ("NEW", &trigger.new_table)] {
-            text.extend(name.as_ref().map(|name| format!(" {rows} TABLE AS {}", quote_name(name))));
-        }
-        let mut printed = PrintedText::exact(format!("{text} FOR EACH {}", trigger.level()));
-        if let Some(condition) = self.print_trigger_condition(trigger) {
-            printed.append(" WHEN ", condition.restyle(style).enclose("(", ")"));
-        }
-        printed.append(" ", PrintedText::exact(self.print_trigger_action(trigger, path)));
-        printed
     }
 }

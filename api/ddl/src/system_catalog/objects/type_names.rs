@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use aerodb_sql::deparse::STANDARD_TYPE_NAMES;
 use aerodb_sql::{SqlType, StructuredType};
 
 use super::namespaces::{SearchPath, print_name};
@@ -16,31 +17,6 @@ use crate::system_catalog::snapshot::CatalogSnapshot;
 const UNKNOWN_TYPE: TypeUse = TypeUse { oid: 705, modifier: -1 };
 /// PostgreSQL adds the size of a value's header to the modifiers of strings and `numeric`.
 const HEADER_BYTES: i32 = 4;
-/// The names of the SQL standard, with the internal ones. The first name of a type is printed.
-const STANDARD_NAMES: [(&str, &str); 22] = [
-    ("smallint", "int2"),
-    ("integer", "int4"),
-    ("bigint", "int8"),
-    ("real", "float4"),
-    ("double precision", "float8"),
-    ("numeric", "numeric"),
-    ("boolean", "bool"),
-    ("character", "bpchar"),
-    ("character varying", "varchar"),
-    ("bit varying", "varbit"),
-    ("time without time zone", "time"),
-    ("time with time zone", "timetz"),
-    ("timestamp without time zone", "timestamp"),
-    ("timestamp with time zone", "timestamptz"),
-    ("\"char\"", "char"),
-    ("\"any\"", "any"),
-    ("int", "int4"),
-    ("float", "float8"),
-    ("decimal", "numeric"),
-    ("dec", "numeric"),
-    ("char", "bpchar"),
-    ("char varying", "varchar"),
-];
 
 impl TypeEntry {
     fn encode_modifier(&self, numbers: &[i64]) -> Option<i32> {
@@ -91,7 +67,7 @@ impl CatalogSnapshot {
             }
         }
         let is_keyword = schema.is_none() && tokens[0].kind == TokenKind::Word;
-        let standard = STANDARD_NAMES.into_iter().find(|it| is_keyword && it.0 == name);
+        let standard = STANDARD_TYPE_NAMES.into_iter().find(|it| is_keyword && it.0 == name);
         if is_keyword && numbers.is_empty() && matches!(name.as_str(), "char" | "character" | "bit")
         {
             numbers.push(1);
@@ -162,7 +138,7 @@ impl CatalogSnapshot {
             return self.format_type(TypeUse { oid: entry.element, ..used }, path) + "[]";
         }
         let mut name = if entry.key.0 == PG_CATALOG {
-            let standard = STANDARD_NAMES.into_iter().find(|it| it.1 == entry.key.1);
+            let standard = STANDARD_TYPE_NAMES.into_iter().find(|it| it.1 == entry.key.1);
             standard.map_or(entry.key.1.as_str(), |it| it.0).to_owned()
         } else {
             print_name(&entry.key, self.is_type_visible(entry, path))

@@ -3,6 +3,7 @@
 use crate::model::PartKind;
 use crate::model::table_parts::PolicyStatement;
 use crate::system_catalog::objects::{Grant, OWNER, RelationEntry, is_superuser};
+use crate::system_catalog::printing::TextKind;
 use crate::system_catalog::row_set::{RowSet, RowSubject};
 use crate::system_catalog::snapshot::CatalogSnapshot;
 
@@ -55,8 +56,9 @@ fn list_policy_roles(policy: &PolicyStatement) -> Vec<&str> {
 }
 
 pub(super) fn add_policies(catalog: &CatalogSnapshot, relation: &RelationEntry, rows: &mut RowSet) {
-    let print = |source: &str| catalog.print_condition(&relation.key, source);
     for policy in catalog.model.list_policies_on(&relation.key) {
+        let oid = catalog.find_part_oid(&relation.key, PartKind::Policy, &policy.name);
+        let refer = |kind: TextKind| kind.of_part(relation.oid, oid);
         let command = match policy.operation.as_str() {
             "select" => "r",
             "insert" => "a",
@@ -66,14 +68,14 @@ pub(super) fn add_policies(catalog: &CatalogSnapshot, relation: &RelationEntry, 
         };
         let roles = list_policy_roles(policy).into_iter().map(|role| catalog.find_role_oid(role));
         add_row!(rows, {
-            oid: catalog.find_part_oid(&relation.key, PartKind::Policy, &policy.name),
+            oid: oid,
             polname: &policy.name,
             polrelid: relation.oid,
             polcmd: command,
             polpermissive: !policy.restrictive,
             polroles: roles.collect::<Vec<_>>(),
-            polqual: policy.using.as_deref().map(print),
-            polwithcheck: policy.check.as_deref().map(print),
+            polqual: policy.using.is_some().then(|| refer(TextKind::PolicyUsing)),
+            polwithcheck: policy.check.is_some().then(|| refer(TextKind::PolicyCheck)),
         });
     }
 }
@@ -83,8 +85,9 @@ pub(super) fn add_named_policies(
     relation: &RelationEntry,
     rows: &mut RowSet,
 ) {
-    let print = |source: &str| catalog.print_condition(&relation.key, source);
     for policy in catalog.model.list_policies_on(&relation.key) {
+        let oid = catalog.find_part_oid(&relation.key, PartKind::Policy, &policy.name);
+        let refer = |kind: TextKind| kind.of_part(relation.oid, oid);
         let mut roles = list_policy_roles(policy);
         roles.sort_unstable();
         add_row!(rows, {
@@ -94,8 +97,8 @@ pub(super) fn add_named_policies(
             permissive: if policy.restrictive { "RESTRICTIVE" } else { "PERMISSIVE" },
             roles: roles,
             cmd: policy.operation.to_uppercase(),
-            qual: policy.using.as_deref().map(print),
-            with_check: policy.check.as_deref().map(print),
+            qual: policy.using.is_some().then(|| refer(TextKind::PolicyUsing)),
+            with_check: policy.check.is_some().then(|| refer(TextKind::PolicyCheck)),
         });
     }
 }

@@ -5,6 +5,7 @@ use super::sequences::describe_sequence;
 use super::types::set_type_columns;
 use crate::model::{AnnotationKind, ObjectPart, PartKind, ValueSource};
 use crate::system_catalog::objects::{RelationEntry, RelationKind, print_acl};
+use crate::system_catalog::printing::TextKind;
 use crate::system_catalog::row_set::{RowSet, RowSubject};
 use crate::system_catalog::snapshot::CatalogSnapshot;
 
@@ -59,7 +60,7 @@ pub(super) fn add_defaults(catalog: &CatalogSnapshot, relation: &RelationEntry, 
             oid: column.default_oid(relation),
             adrelid: relation.oid,
             adnum: column.number,
-            adbin: catalog.print_column_expression(relation, column),
+            adbin: TextKind::ColumnExpression.of_part(relation.oid, column.number.cast_unsigned()),
         });
     }
 }
@@ -90,7 +91,9 @@ pub(super) fn add_standard_columns(
             is_updatable: accepts_writes && !is_computed,
         });
         set_type_columns(catalog, column.column_type, rows);
-        let expression = catalog.print_column_expression(relation, column);
+        let expression = column.has_expression().then(|| {
+            TextKind::ColumnExpression.of_part(relation.oid, column.number.cast_unsigned())
+        });
         if column.is_generated() {
             set_columns!(rows, { is_generated: "ALWAYS", generation_expression: expression });
         } else {

@@ -4,9 +4,9 @@ use crate::model::table_parts::ConstraintTiming;
 use crate::model::{AnnotationKind, ObjectPart, PartKind};
 use crate::syntax::names::ObjectKey;
 use crate::system_catalog::objects::{ConstraintEntry, ConstraintKind, RelationEntry};
+use crate::system_catalog::printing::TextKind;
 use crate::system_catalog::row_set::{RowSet, RowSubject};
 use crate::system_catalog::snapshot::CatalogSnapshot;
-use crate::system_catalog::texts::TextStyle;
 
 fn abbreviate_action(action: &str) -> &'static str {
     match action {
@@ -86,7 +86,7 @@ fn add_constraint(catalog: &CatalogSnapshot, constraint: &ConstraintEntry, rows:
         ConstraintKind::Check(check) => set_columns!(rows, {
             convalidated: !check.is_unvalidated,
             connoinherit: catalog.has_clause(constraint, AnnotationKind::NoInherit),
-            conbin: catalog.print_check(&constraint.parent, &check.expression, &columns),
+            conbin: TextKind::CheckCondition.of(constraint.oid),
         }),
     }
 }
@@ -123,6 +123,17 @@ pub(super) fn add_standard_constraints(
         {
             set_columns!(rows, { nulls_distinct: !index.has_equal_nulls });
         }
+    }
+    for (name, _) in list_not_null_checks(catalog, relation) {
+        add_row!(rows, {
+            constraint_schema: relation.schema(),
+            constraint_name: name,
+            table_schema: relation.schema(),
+            table_name: relation.name(),
+            constraint_type: "CHECK",
+            is_deferrable: false,
+            initially_deferred: false,
+        });
     }
 }
 
@@ -198,8 +209,30 @@ pub(super) fn add_checks(catalog: &CatalogSnapshot, rows: &mut RowSet) {
             add_row!(rows, {
                 constraint_schema: &constraint.parent.0,
                 constraint_name: &constraint.name,
-                check_clause: catalog.print_constraint_body(constraint, TextStyle::Plain, None),
+                check_clause: TextKind::CheckCondition.of(constraint.oid),
             });
         }
     }
+    for relation in catalog.relations().iter() {
+        for (name, number) in list_not_null_checks(catalog, relation) {
+            add_row!(rows, {
+                constraint_schema: relation.schema(),
+                constraint_name: name,
+                check_clause: TextKind::ColumnNotNull.of_part(relation.oid, number),
+            });
+        }
+    }
+}
+
+/// The name and the column number of each `NOT NULL` constraint. In PostgreSQL 15, these are checks
+/// in `information_schema`, and have no rows in `pg_constraint`.
+fn list_not_null_checks(catalog: &CatalogSnapshot, relation: &RelationEntry) -> Vec<(String, u32)> {
+    if !relation.kind.is_table() || relation.is_system {
+        return Vec::new();
+    }
+    let prefix = format!("{}_{}", catalog.find_schema_oid(relation.schema()), relation.oid);
+    let columns = catalog.list_columns(relation).iter().filter(|column| column.is_not_null);
+    columns
+        .map(|it| (format!("{prefix}_{}_not_null", it.number), it.number.cast_unsigned()))
+        .collect()
 }

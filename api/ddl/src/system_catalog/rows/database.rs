@@ -43,8 +43,25 @@ pub(super) fn add_extensions(catalog: &CatalogSnapshot, rows: &mut RowSet) {
 }
 
 pub(super) fn add_available_extensions(catalog: &CatalogSnapshot, rows: &mut RowSet) {
+    let installed = catalog.list_extensions();
     for name in catalog.list_available_extensions() {
         add_row!(rows, { name: name, default_version: find_extension_version(name) });
+        if installed.contains(name) {
+            // Null would mean that it is not installed.
+            let version = find_extension_version(name).unwrap_or("unknown");
+            set_columns!(rows, { installed_version: version });
+        }
+    }
+}
+
+pub(super) fn add_extension_versions(catalog: &CatalogSnapshot, rows: &mut RowSet) {
+    let installed = catalog.list_extensions();
+    for name in catalog.list_available_extensions() {
+        add_row!(rows, {
+            name: name,
+            version: find_extension_version(name),
+            installed: installed.contains(name),
+        });
     }
 }
 

@@ -6,9 +6,9 @@ use crate::model::table_parts::ConstraintTiming;
 use crate::model::{AnnotationKind, ObjectPart, PartKind};
 use crate::system_catalog::declarations::Oid;
 use crate::system_catalog::objects::{OperatorClass, RelationEntry};
+use crate::system_catalog::printing::TextKind;
 use crate::system_catalog::row_set::{RowSet, build_vector};
 use crate::system_catalog::snapshot::CatalogSnapshot;
-use crate::system_catalog::texts::{PrintedText, TextStyle};
 
 const ACCESS_METHODS: [(&str, Oid); 9] = [
     ("heap", 2),
@@ -29,8 +29,8 @@ const EXTENSION_CLASSES: [(&str, &str, &str); 5] = [
     ("vector", "hnsw", "vector_ip_ops"),
     ("vector", "hnsw", "vector_l2_ops"),
 ];
-/// `DESC` with its implied `NULLS FIRST`, in `indoption`.
-const DESCENDING_OPTION: i32 = 3;
+/// The bit of `NULLS FIRST` in `indoption`. That of `DESC` is 1.
+const NULLS_FIRST_OPTION: i32 = 2;
 
 pub(super) fn find_method_oid(name: &str) -> Oid {
     ACCESS_METHODS.into_iter().find(|(known, _)| *known == name).map_or(0, |(_, oid)| oid)
@@ -56,7 +56,7 @@ pub(super) fn add_operator_classes(catalog: &CatalogSnapshot, rows: &mut RowSet)
     for table in catalog.relations().iter() {
         for (_, index) in catalog.list_indexes(table) {
             classes.extend(
-                index.keys.iter().map(|key| catalog.find_operator_class(table, index, key)),
+                (0..index.keys.len()).map(|at| catalog.describe_key(table, index, at).class),
             );
         }
     }
@@ -65,6 +65,7 @@ pub(super) fn add_operator_classes(catalog: &CatalogSnapshot, rows: &mut RowSet)
             oid: class.oid(),
             opcmethod: find_method_oid(&class.method),
             opcname: &class.name,
+            opcnamespace: catalog.find_schema_oid(class.schema()),
             opcdefault: class.is_default,
         });
     }
@@ -76,18 +77,17 @@ pub(super) fn add_indexes(catalog: &CatalogSnapshot, relation: &RelationEntry, r
         let mut collations = Vec::new();
         let mut classes = Vec::new();
         let mut options = Vec::new();
-        let mut expressions = Vec::new();
-        for key in &index.keys {
+        for (position, key) in index.keys.iter().enumerate() {
             let column = catalog.find_column(relation, &key.source);
             numbers.push(column.map_or(0, |column| column.number));
             collations
                 .push(column.map_or(0, |it| catalog.describe_base_type(it.column_type).collation));
-            classes.push(catalog.find_operator_class(relation, index, key).oid());
-            options.push(if key.is_descending { DESCENDING_OPTION } else { 0 });
-            if column.is_none() {
-                expressions.push(catalog.print_index_key(relation, key));
-            }
+            let written = catalog.describe_key(relation, index, position);
+            classes.push(written.class.oid());
+            let nulls = if written.nulls_first { NULLS_FIRST_OPTION } else { 0 };
+            options.push(i32::from(key.is_descending) | nulls);
         }
+        let has_expressions = numbers.contains(&0);
         let part = ObjectPart::new(PartKind::Index, &index.name);
         let has_clause = |kind| catalog.has_annotation(&relation.key, &part, kind);
         numbers.extend(catalog.list_numbers(relation, &index.included));
@@ -107,8 +107,8 @@ pub(super) fn add_indexes(catalog: &CatalogSnapshot, relation: &RelationEntry, r
             indcollation: build_vector(collations),
             indclass: build_vector(classes),
             indoption: build_vector(options),
-            indexprs: (!expressions.is_empty()).then(|| PrintedText::join(expressions)),
-            indpred: index.condition.as_ref().map(|it| catalog.print_condition(&relation.key, it)),
+            indexprs: has_expressions.then(|| TextKind::IndexExpressions.of(oid)),
+            indpred: index.condition.is_some().then(|| TextKind::IndexCondition.of(oid)),
         });
     }
 }
@@ -118,12 +118,12 @@ pub(super) fn add_index_definitions(
     relation: &RelationEntry,
     rows: &mut RowSet,
 ) {
-    for (_, index) in catalog.list_indexes(relation) {
+    for (oid, index) in catalog.list_indexes(relation) {
         add_row!(rows, {
             schemaname: relation.schema(),
             tablename: relation.name(),
             indexname: &index.name,
-            indexdef: catalog.print_index(relation, index, TextStyle::Plain, None),
+            indexdef: TextKind::IndexDefinition.of(oid),
         });
     }
 }

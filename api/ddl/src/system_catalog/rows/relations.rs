@@ -6,9 +6,9 @@ use super::indexes::find_method_oid;
 use crate::model::{AnnotationKind, ObjectPart, PartKind};
 use crate::rendering::quote_key;
 use crate::system_catalog::objects::{ConstraintKind, RelationEntry, RelationKind, print_acl};
+use crate::system_catalog::printing::TextKind;
 use crate::system_catalog::row_set::RowSet;
 use crate::system_catalog::snapshot::CatalogSnapshot;
-use crate::system_catalog::texts::PrintedText;
 
 /// PostgreSQL enforces foreign keys with triggers on both tables, and psql relies on that.
 fn has_triggers(catalog: &CatalogSnapshot, relation: &RelationEntry) -> bool {
@@ -31,17 +31,6 @@ pub(super) fn is_updatable(catalog: &CatalogSnapshot, relation: &RelationEntry) 
         format!("merge into {name} t using (select) s on false when matched then do nothing");
     SqlStatement::parse(&write)
         .is_ok_and(|it| catalog.compiled.list_statement_errors(&it).is_empty())
-}
-
-fn print_bound(catalog: &CatalogSnapshot, relation: &RelationEntry) -> Option<PrintedText> {
-    let partitioning = catalog.find_table(catalog.find_root(relation))?.partitioning.as_ref()?;
-    let bound = partitioning.bounds.get(&relation.key)?.render();
-    Some(match bound.split_once('(') {
-        Some((keywords, values)) => {
-            PrintedText::approximate(format!("{}({values}", keywords.to_uppercase()), "00")
-        }
-        None => PrintedText::exact("DEFAULT"),
-    })
 }
 
 pub(super) fn add_class(catalog: &CatalogSnapshot, relation: &RelationEntry, rows: &mut RowSet) {
@@ -97,7 +86,7 @@ pub(super) fn add_class(catalog: &CatalogSnapshot, relation: &RelationEntry, row
         reloptions: catalog.list_options(relation),
         relpersistence: if catalog.is_unlogged(relation) { "u" } else { "p" },
         relforcerowsecurity: is_forced,
-        relpartbound: print_bound(catalog, relation),
+        relpartbound: relation.is_partition().then(|| TextKind::PartitionBound.of(relation.oid)),
     });
 }
 
@@ -136,7 +125,7 @@ pub(super) fn add_view(catalog: &CatalogSnapshot, relation: &RelationEntry, rows
         add_row!(rows, {
             schemaname: relation.schema(),
             viewname: relation.name(),
-            definition: catalog.print_view(relation),
+            definition: TextKind::ViewQuery.of(relation.oid),
         });
     }
 }
@@ -151,7 +140,7 @@ pub(super) fn add_materialized_view(
             schemaname: relation.schema(),
             matviewname: relation.name(),
             hasindexes: !relation.index_oids.is_empty(),
-            definition: catalog.print_view(relation),
+            definition: TextKind::ViewQuery.of(relation.oid),
         });
     }
 }
@@ -179,11 +168,20 @@ pub(super) fn add_standard_view(
     if relation.kind == RelationKind::View {
         let options = catalog.list_options(relation);
         let check = options.iter().find_map(|option| option.strip_prefix("check_option="));
+        let accepts_writes = is_updatable(catalog, relation);
+        let triggers = catalog.list_triggers(relation);
+        let replacing = triggers.iter().filter(|trigger| trigger.timing == "INSTEAD OF");
+        let replaced: Vec<_> = replacing.flat_map(|trigger| trigger.list_events()).collect();
         add_row!(rows, {
             table_schema: relation.schema(),
             table_name: relation.name(),
-            view_definition: catalog.print_view(relation),
+            view_definition: TextKind::ViewQuery.of(relation.oid),
             check_option: check.unwrap_or("none").to_uppercase(),
+            is_updatable: accepts_writes,
+            is_insertable_into: accepts_writes,
+            is_trigger_updatable: replaced.contains(&"UPDATE"),
+            is_trigger_deletable: replaced.contains(&"DELETE"),
+            is_trigger_insertable_into: replaced.contains(&"INSERT"),
         });
     }
 }

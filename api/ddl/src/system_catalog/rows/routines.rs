@@ -3,7 +3,8 @@
 use super::access::add_grant;
 use super::types::name_data_type;
 use crate::system_catalog::declarations::Oid;
-use crate::system_catalog::objects::{ParameterMode, RoutineEntry, TypeUse, print_acl};
+use crate::system_catalog::objects::{ParameterMode, RoutineEntry, print_acl};
+use crate::system_catalog::printing::TextKind;
 use crate::system_catalog::row_set::{RowSet, RowSubject, build_vector};
 use crate::system_catalog::snapshot::CatalogSnapshot;
 
@@ -105,8 +106,7 @@ pub(super) fn add_parameters(catalog: &CatalogSnapshot, rows: &mut RowSet) {
         rows.subject = RowSubject::Routine(routine.oid);
         for (position, parameter) in catalog.read_header(routine).parameters.iter().enumerate() {
             let entry = catalog.describe_type(parameter.type_oid);
-            let target = TypeUse { oid: entry.oid, modifier: -1 };
-            let default = parameter.default.as_ref().map(|it| catalog.print_default(it, target));
+            let default = TextKind::ParameterDefault.of_part(routine.oid, position as u32);
             let mode = match parameter.mode {
                 ParameterMode::In | ParameterMode::Variadic => "IN",
                 ParameterMode::Out | ParameterMode::Table => "OUT",
@@ -119,7 +119,7 @@ pub(super) fn add_parameters(catalog: &CatalogSnapshot, rows: &mut RowSet) {
                 data_type: name_data_type(catalog, entry),
                 udt_schema: &entry.key.0,
                 udt_name: &entry.key.1,
-                parameter_default: default,
+                parameter_default: parameter.default.is_some().then_some(default),
             });
             set_specific_name(routine, rows);
         }

@@ -1,28 +1,40 @@
 //! The rows that describe triggers, event triggers and rules.
 
+use std::collections::BTreeMap;
+
 use aerodb_sql::SqlValue;
 
+use crate::model::{AnnotationKind, ObjectPart, PartKind};
 use crate::syntax::triggers::RULE_PREFIX;
 use crate::system_catalog::objects::{RelationEntry, derive_oid};
+use crate::system_catalog::printing::TextKind;
 use crate::system_catalog::row_set::{RowSet, build_vector};
 use crate::system_catalog::snapshot::CatalogSnapshot;
 
 pub(super) fn add_triggers(catalog: &CatalogSnapshot, relation: &RelationEntry, rows: &mut RowSet) {
     for trigger in catalog.list_triggers(relation) {
+        let part = ObjectPart::new(PartKind::Trigger, &trigger.name);
+        let table = &catalog.find_root(relation).key;
+        let enabled = if catalog.has_annotation(table, &part, AnnotationKind::AlwaysEnabled) {
+            "A"
+        } else {
+            "O"
+        };
         let arguments = trigger.arguments.iter().flat_map(|it| it.bytes().chain([0]));
         add_row!(rows, {
             oid: trigger.oid,
             tgrelid: relation.oid,
+            tgparentid: trigger.parent,
             tgname: &trigger.name,
             tgfoid: catalog.find_trigger_function(&trigger.function),
             tgtype: trigger.type_bits(),
-            tgenabled: if trigger.is_disabled { "D" } else { "O" },
+            tgenabled: if trigger.is_disabled { "D" } else { enabled },
             tgdeferrable: trigger.is_deferrable,
             tginitdeferred: trigger.is_deferred,
             tgnargs: trigger.arguments.len(),
             tgattr: build_vector(catalog.list_numbers(relation, &trigger.columns)),
             tgargs: SqlValue::Bytes(arguments.collect()),
-            tgqual: catalog.print_trigger_condition(&trigger),
+            tgqual: trigger.condition.is_some().then(|| TextKind::TriggerCondition.of(trigger.oid)),
             tgoldtable: trigger.old_table.as_ref(),
             tgnewtable: trigger.new_table.as_ref(),
         });
@@ -34,16 +46,22 @@ pub(super) fn add_standard_triggers(
     relation: &RelationEntry,
     rows: &mut RowSet,
 ) {
-    for trigger in catalog.list_triggers(relation) {
+    let mut triggers = catalog.list_triggers(relation);
+    triggers.sort_by(|a, b| a.name.cmp(&b.name));
+    let mut counts = BTreeMap::new();
+    for trigger in &triggers {
         for event in trigger.list_events().into_iter().filter(|event| *event != "TRUNCATE") {
+            let order = counts.entry((event, trigger.level(), &trigger.timing)).or_insert(0_usize);
+            *order += 1;
             add_row!(rows, {
                 trigger_schema: relation.schema(),
                 trigger_name: &trigger.name,
                 event_manipulation: event,
                 event_object_schema: relation.schema(),
                 event_object_table: relation.name(),
-                action_condition: catalog.print_trigger_condition(&trigger),
-                action_statement: catalog.print_trigger_action(&trigger, None),
+                action_order: *order,
+                action_condition: TextKind::TriggerCondition.of(trigger.oid),
+                action_statement: TextKind::TriggerAction.of(trigger.oid),
                 action_orientation: trigger.level(),
                 action_timing: &trigger.timing,
                 action_reference_old_table: trigger.old_table.as_ref(),

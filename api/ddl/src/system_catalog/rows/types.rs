@@ -5,6 +5,7 @@ use aerodb_sql::{ObjectClass, SqlValue};
 use crate::rendering::render_type;
 use crate::system_catalog::declarations::{Oid, PG_CATALOG};
 use crate::system_catalog::objects::{TypeEntry, TypeUse, derive_oid};
+use crate::system_catalog::printing::TextKind;
 use crate::system_catalog::row_set::RowSet;
 use crate::system_catalog::snapshot::CatalogSnapshot;
 
@@ -57,7 +58,7 @@ pub(super) fn add_types(catalog: &CatalogSnapshot, rows: &mut RowSet) {
                 typbasetype: resolved.oid,
                 typtypmod: resolved.modifier,
                 typndims: i32::from(base.element != 0),
-                typdefault: domain.default.as_ref().map(|it| catalog.print_default(it, resolved)),
+                typdefault: domain.default.is_some().then(|| TextKind::DomainDefault.of(entry.oid)),
             });
         }
     }
@@ -96,7 +97,8 @@ pub(super) fn add_collations(_: &CatalogSnapshot, rows: &mut RowSet) {
 pub(super) fn add_domains(catalog: &CatalogSnapshot, rows: &mut RowSet) {
     for ((schema, name), domain) in &catalog.model.domains {
         let base = catalog.resolve_type(&render_type(&domain.base));
-        let default = domain.default.as_ref().map(|source| catalog.print_default(source, base));
+        let default =
+            catalog.types().find(schema, name).map(|it| TextKind::DomainDefault.of(it.oid));
         add_row!(rows, { domain_schema: schema, domain_name: name, domain_default: default });
         set_type_columns(catalog, base, rows);
     }

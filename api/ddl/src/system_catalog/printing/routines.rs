@@ -1,13 +1,14 @@
 //! Prints the signatures and definitions of functions as PostgreSQL does.
 
-use super::namespaces::{SearchPath, print_name};
-use super::routine_headers::{ParameterMode, RoutineHeader};
-use super::routines::RoutineEntry;
-use super::types::TypeUse;
+use aerodb_sql::{SqlResult, split_script};
+
+use super::schema::describe_signature;
+use super::{CatalogPrinter, EMPTY_PATH};
+use crate::system_catalog::objects::{ParameterMode, RoutineEntry, RoutineHeader, SearchPath, print_name};
+use crate::syntax::tokens::tokenize;
 use crate::rendering::quote_string;
 use crate::system_catalog::quoting::{quote_key, quote_name};
 use crate::system_catalog::snapshot::CatalogSnapshot;
-use crate::system_catalog::texts::PrintedText;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ArgumentList {
@@ -63,20 +64,17 @@ impl CatalogSnapshot {
         let name = print_name(&routine.key, self.is_routine_visible(routine, path));
         format!("{name}({})", types.join(","))
     }
+}
 
-    pub(crate) fn print_arguments(
-        &self,
-        routine: &RoutineEntry,
-        list: ArgumentList,
-        path: SearchPath<'_>,
-    ) -> PrintedText {
-        let header = self.read_header(routine);
+impl CatalogPrinter<'_> {
+    pub(crate) fn print_arguments(&mut self, routine: &RoutineEntry, list: ArgumentList) -> SqlResult<String> {
+        let header = self.catalog.read_header(routine);
         let mut arguments = Vec::new();
         for parameter in &header.parameters {
             if (parameter.mode == ParameterMode::Table) != (list == ArgumentList::Columns) {
                 continue;
             }
-            let mut printed = PrintedText::exact(match parameter.mode {
+            let mut text = String::from(match parameter.mode {
                 ParameterMode::In if header.is_procedure() => "IN ",
                 ParameterMode::In | ParameterMode::Table => "",
                 ParameterMode::Out => "OUT ",
@@ -84,59 +82,68 @@ impl CatalogSnapshot {
                 ParameterMode::Variadic => "VARIADIC ",
             });
             if !parameter.name.is_empty() {
-                printed.text += &format!("{} ", quote_name(&parameter.name));
+                text += &format!("{} ", quote_name(&parameter.name));
             }
-            printed.text += &self.print_type(parameter.type_oid, path);
+            text += &self.catalog.print_type(parameter.type_oid, self.path);
             if list == ArgumentList::WithDefaults
                 && let Some(default) = &parameter.default
             {
-                let target = TypeUse { oid: parameter.type_oid, modifier: -1 };
-                printed.append(" DEFAULT ", self.print_default(default, target));
+                let type_name = self.catalog.print_type(parameter.type_oid, EMPTY_PATH);
+                text += &format!(" DEFAULT {}", self.sql.print_inline_default(default, &type_name)?);
             }
-            arguments.push(printed);
+            arguments.push(text);
         }
-        PrintedText::join(arguments)
+        Ok(arguments.join(", "))
     }
 
     /// What follows `RETURNS`. A procedure has none.
-    pub(crate) fn print_result(
-        &self,
-        routine: &RoutineEntry,
-        path: SearchPath<'_>,
-    ) -> Option<String> {
-        let header = self.read_header(routine);
+    pub(crate) fn print_result(&mut self, routine: &RoutineEntry) -> Option<SqlResult<String>> {
+        let header = self.catalog.read_header(routine);
         if header.is_procedure() {
             return None;
         }
-        let columns = self.print_arguments(routine, ArgumentList::Columns, path).text;
-        if !columns.is_empty() {
-            return Some(format!("TABLE({columns})"));
+        if header.parameters.iter().any(|parameter| parameter.mode == ParameterMode::Table) {
+            let columns = self.print_arguments(routine, ArgumentList::Columns);
+            return Some(columns.map(|columns| format!("TABLE({columns})")));
         }
         let set = if header.returns_set { "SETOF " } else { "" };
-        Some(format!("{set}{}", self.print_type(header.result, path)))
+        Some(Ok(format!("{set}{}", self.catalog.print_type(header.result, self.path))))
     }
 
-    /// PostgreSQL's `pg_get_functiondef`. An inexact default does not make it approximate, because
-    /// migrations patch the body, which is exact.
-    pub(crate) fn print_routine(
-        &self,
-        routine: &RoutineEntry,
-        path: SearchPath<'_>,
-    ) -> PrintedText {
-        let header = self.read_header(routine);
+    /// Prints a body that starts with `RETURN` or `BEGIN ATOMIC`.
+    pub(crate) fn print_standard_body(&mut self, routine: &RoutineEntry, body: &str) -> SqlResult<String> {
+        let signature = describe_signature(self.catalog, routine);
+        if let [begin, atomic, .., end] = &tokenize(body)[..]
+            && begin.is("begin")
+        {
+            let mut text = "BEGIN ATOMIC\n".to_owned();
+            for statement in split_script(&body[atomic.end..end.offset])? {
+                text += &format!("{};\n", self.sql.print_statement(statement, &signature)?);
+            }
+            return Ok(text + "END");
+        }
+        let expression = body["return".len()..].trim_end_matches(';');
+        Ok(format!("RETURN {}", self.sql.print_returned(expression, &signature)?))
+    }
+
+    /// PostgreSQL's `pg_get_functiondef`.
+    pub(crate) fn print_routine(&mut self, routine: &RoutineEntry) -> SqlResult<String> {
+        let header = self.catalog.read_header(routine);
         let kind = if header.is_procedure() { "PROCEDURE" } else { "FUNCTION" };
-        let arguments = self.print_arguments(routine, ArgumentList::WithDefaults, path).text;
+        let arguments = self.print_arguments(routine, ArgumentList::WithDefaults)?;
         let name = quote_key(&routine.key);
         let mut text = format!("CREATE OR REPLACE {kind} {name}({arguments})\n");
-        text.extend(self.print_result(routine, path).map(|result| format!(" RETURNS {result}\n")));
+        if let Some(result) = self.print_result(routine) {
+            text += &format!(" RETURNS {}\n", result?);
+        }
         text += &format!(" LANGUAGE {}\n{}", header.language, header.print_options());
         if let Some(body) = &header.standard_body {
-            return self.mark_approximate(&routine.key, format!("{text}{body}\n"));
+            return Ok(format!("{text}{}\n", self.print_standard_body(routine, body)?));
         }
         let mut tag = format!("${}", kind.to_lowercase());
         while header.body.contains(&tag) {
             tag.push('x');
         }
-        PrintedText::exact(format!("{text}AS {tag}${}{tag}$\n", header.body))
+        Ok(format!("{text}AS {tag}${}{tag}$\n", header.body))
     }
 }

@@ -1,0 +1,97 @@
+//! Reads the keys and options of indexes, and records the clauses that only the catalog shows.
+
+use aerodb_sql::SqlResult;
+
+use super::annotations::OptionChange;
+use super::reader::DefinitionReader;
+use super::tables::is_linguistic;
+use crate::model::{AnnotationKind, IndexKey, ObjectName, ObjectPart, PartKind};
+use crate::syntax::cursor::StatementCursor;
+use crate::syntax::names::ObjectKey;
+
+#[derive(Default)]
+pub(super) struct IndexClauses<'c> {
+    /// The values of [`AnnotationKind::KeyOptions`].
+    key_options: Vec<String>,
+    pub(super) included: Vec<String>,
+    pub(super) has_equal_nulls: bool,
+    /// The list after `WITH`.
+    options: Option<StatementCursor<'c>>,
+}
+
+/// Returns whether nulls are equal to each other.
+pub(super) fn read_null_treatment(cursor: &mut StatementCursor<'_>) -> bool {
+    cursor.eat_any(&["nulls not distinct", "nulls distinct"]) == Some("nulls not distinct")
+}
+
+impl<'c> IndexClauses<'c> {
+    pub(super) fn read_key(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<IndexKey> {
+        let mut ahead = *cursor;
+        let is_call = ahead.read_key().is_ok() && ahead.is_at("(");
+        let (source, is_expression) = if cursor.is_at("(") {
+            (cursor.read_enclosed()?, true)
+        } else if is_call {
+            ahead.take_group()?;
+            let length = cursor.tokens.0.len() - ahead.tokens.0.len();
+            let mut call = StatementCursor::new(cursor.text, &cursor.tokens.0[..length]);
+            *cursor = ahead;
+            (call.read_expression(&[])?, true)
+        } else {
+            (cursor.read_name()?, false)
+        };
+        // These options only decide which queries use the index.
+        let collation = if cursor.eat("collate") { cursor.read_key()?.1 } else { String::new() };
+        let is_collated = is_linguistic(&collation);
+        let has_class =
+            ![",", ")", "asc", "desc", "nulls", "with"].iter().any(|word| cursor.is_at(word));
+        let operator_class = if has_class { cursor.read_key()?.1 } else { String::new() };
+        let mut class_clause = operator_class.clone();
+        if cursor.is_at("(") {
+            class_clause +=
+                &format!(" {}", cursor.take_group()?.replace([' ', '\''], "").to_lowercase());
+        }
+        let is_descending = cursor.eat_any(&["asc", "desc"]) == Some("desc");
+        let nulls = cursor.eat_any(&["nulls first", "nulls last"]).unwrap_or_default();
+        self.key_options.extend([collation, class_clause, nulls.to_owned()]);
+        Ok(IndexKey { source, is_expression, is_descending, operator_class, is_collated })
+    }
+
+    /// Reads what can follow the keys, except `WHERE`.
+    pub(super) fn read_options(&mut self, cursor: &mut StatementCursor<'c>) -> SqlResult<()> {
+        if cursor.eat("include") {
+            self.included = cursor.read_group(StatementCursor::read_name)?;
+        }
+        self.has_equal_nulls = read_null_treatment(cursor);
+        if cursor.eat("with") {
+            self.options = Some(*cursor);
+            cursor.take_group()?;
+        }
+        cursor.eat_any(&["tablespace pg_default", "using index tablespace pg_default"]);
+        Ok(())
+    }
+}
+
+impl DefinitionReader {
+    /// Records the clauses of the new index `name`.
+    pub(super) fn annotate_index(
+        &mut self,
+        table: &ObjectKey,
+        name: &str,
+        clauses: IndexClauses<'_>,
+    ) -> SqlResult<()> {
+        let object = ObjectName::Relation(table.clone());
+        let part = ObjectPart::new(PartKind::Index, name);
+        for (kind, values) in [
+            (AnnotationKind::KeyOptions, clauses.key_options),
+            (AnnotationKind::IncludedColumns, clauses.included),
+        ] {
+            if values.iter().any(|value| !value.is_empty()) {
+                self.annotate_object(&object, part.clone(), kind, Some(values));
+            }
+        }
+        match clauses.options {
+            Some(list) => self.annotate_options(list, table, part, OptionChange::Set),
+            None => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,113 @@
+//! Describes the objects of a snapshot to the printer of expressions.
+
+use aerodb_sql::deparse::{
+    DeclaredField, DefinitionSchema, FunctionSignature, RelationShape, UserTypeShape,
+};
+use aerodb_sql::{ObjectClass, QualifiedName};
+
+use super::EMPTY_PATH;
+use crate::model::names::EXTENSIONS_SCHEMA;
+use crate::rendering::render_type;
+use crate::syntax::names::ObjectKey;
+use crate::system_catalog::declarations::PG_CATALOG;
+use crate::system_catalog::objects::{
+    ParameterMode, RoutineEntry, SearchPath, list_search_schemas,
+};
+use crate::system_catalog::snapshot::CatalogSnapshot;
+
+/// A snapshot, as a reader with this search path sees it.
+pub(crate) struct VisibleSchema<'s> {
+    pub(crate) catalog: &'s CatalogSnapshot,
+    pub(crate) path: SearchPath<'s>,
+}
+
+/// Supabase's default search path ends with the schema of extensions.
+pub(super) fn is_on_path(schema: &str, path: SearchPath<'_>) -> bool {
+    (path.is_none() && schema == EXTENSIONS_SCHEMA) || list_search_schemas(path).contains(&schema)
+}
+
+pub(super) fn describe_signature(
+    catalog: &CatalogSnapshot,
+    routine: &RoutineEntry,
+) -> FunctionSignature {
+    let header = catalog.read_header(routine);
+    let mut signature =
+        FunctionSignature { key: routine.key.clone(), ..FunctionSignature::default() };
+    for parameter in &header.parameters {
+        let type_name = catalog.print_type(parameter.type_oid, EMPTY_PATH);
+        let field = DeclaredField { name: parameter.name.clone(), type_name };
+        if parameter.mode.is_input() {
+            signature.inputs.push(field.clone());
+        }
+        if !matches!(parameter.mode, ParameterMode::In | ParameterMode::Variadic) {
+            signature.outputs.push(field);
+        }
+        signature.is_variadic |= parameter.mode == ParameterMode::Variadic;
+        // The defaults of built-in functions are not listed, but the binder has checked the call.
+        signature.default_count +=
+            usize::from(parameter.default.is_some() || routine.function().is_none());
+    }
+    if signature.outputs.is_empty() {
+        let type_name = catalog.print_type(header.result, EMPTY_PATH);
+        signature.outputs.push(DeclaredField { name: String::new(), type_name });
+    }
+    signature
+}
+
+impl DefinitionSchema for VisibleSchema<'_> {
+    fn find_relation(&self, name: &QualifiedName) -> Option<ObjectKey> {
+        Some(self.catalog.relations().resolve(name)?.key.clone())
+    }
+
+    fn find_type(&self, name: &QualifiedName) -> Option<(ObjectKey, UserTypeShape)> {
+        let entry = self.catalog.types().resolve(name)?;
+        let shape = match entry.kind {
+            "e" => UserTypeShape::Enum,
+            "c" => UserTypeShape::Composite,
+            _ => UserTypeShape::Domain(render_type(
+                &self.catalog.model.domains.get(&entry.key)?.base,
+            )),
+        };
+        Some((entry.key.clone(), shape))
+    }
+
+    fn find_functions(&self, name: &QualifiedName) -> Vec<FunctionSignature> {
+        let routines = self.catalog.search_routines(name.schema.as_deref(), &name.name, None);
+        let outside = routines.into_iter().filter(|routine| routine.key.0 != PG_CATALOG);
+        outside.map(|routine| describe_signature(self.catalog, routine)).collect()
+    }
+
+    fn describe_relation(&self, key: &ObjectKey) -> Option<RelationShape<'_>> {
+        let catalog = self.catalog;
+        let columns = catalog.list_columns(catalog.find_relation(key)?).iter();
+        if let Some(view) = catalog.model.views.get(key) {
+            let columns = columns.map(|column| column.name.clone()).collect();
+            return Some(RelationShape::View { query: &view.query, columns });
+        }
+        let fields = columns.map(|column| DeclaredField {
+            name: column.name.clone(),
+            type_name: catalog.format_type(column.column_type, EMPTY_PATH),
+        });
+        Some(RelationShape::Table(fields.collect()))
+    }
+
+    fn is_visible(&self, class: ObjectClass, key: &ObjectKey) -> bool {
+        let catalog = self.catalog;
+        let (schema, name) = key;
+        let found: Vec<&ObjectKey> = match class {
+            ObjectClass::Relation => {
+                Vec::from_iter(catalog.relations().search(name, self.path).map(|it| &it.key))
+            }
+            ObjectClass::Type => {
+                Vec::from_iter(catalog.types().search(name, self.path).map(|it| &it.key))
+            }
+            _ => catalog
+                .search_routines(None, name, self.path)
+                .into_iter()
+                .map(|it| &it.key)
+                .collect(),
+        };
+        // The catalog does not list the operators and some of the types of extensions.
+        is_on_path(schema, self.path) && (found.is_empty() || found.contains(&key))
+    }
+}

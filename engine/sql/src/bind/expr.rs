@@ -100,6 +100,13 @@ pub(super) fn unify_types<'t>(
     {
         return Ok(first.or_text());
     }
+    // `char` and the other strings convert to each other, so the first of them decides.
+    let mut known = types.iter().filter(|it| ***it != SqlType::Unknown).map(|it| it.base());
+    if known.next() == Some(SqlType::PADDED)
+        && known.all(|it| it == SqlType::Text || it == SqlType::PADDED)
+    {
+        return Ok(SqlType::PADDED);
+    }
     SqlType::unify(types).ok_or_else(|| error!("42804", "{place} types cannot be matched"))
 }
 
@@ -165,7 +172,15 @@ fn choose_comparison(symbol: &str, left: &BoundExpr) -> Option<ValueComparison> 
 
 pub(super) fn compare(symbol: &str, a: BoundExpr, b: BoundExpr) -> SqlResult<BoundExpr> {
     let comparison = choose_comparison(symbol, &a).unwrap_or(ValueComparison::EQUAL);
-    let common = require_comparison_type(symbol, &a.result, &b.result)?;
+    let mut common = require_comparison_type(symbol, &a.result, &b.result)?;
+    // `char` ignores trailing spaces when it is compared with `varchar`, but not with `text`.
+    let is_padded = |it: &BoundExpr| it.result.base() == SqlType::PADDED;
+    let is_varchar = |it: &BoundExpr| it.declared.string_type == Some(crate::StringType::Varchar);
+    if common == SqlType::Text
+        && ((is_padded(&a) && is_varchar(&b)) || (is_varchar(&a) && is_padded(&b)))
+    {
+        common = SqlType::PADDED;
+    }
     Ok(BoundExpr::new(
         ExprKind::Compare(comparison),
         vec![convert(a, &common)?, convert(b, &common)?],
@@ -519,10 +534,16 @@ impl QueryBinder<'_> {
         arms: &[(SyntaxExpr, SyntaxExpr)],
         otherwise: &SyntaxExpr,
     ) -> SqlResult<BoundExpr> {
-        let results = self.bind_all(arms.iter().map(|arm| &arm.1).chain([otherwise]))?;
-        // PostgreSQL considers the type of `ELSE` first.
-        let declared = unify_declared(results.last().into_iter().chain(&results));
-        let (results, result) = unify(results, "CASE")?;
+        let mut results = self.bind_all(arms.iter().map(|arm| &arm.1).chain([otherwise]))?;
+        // Among strings, the type of `ELSE` is considered first.
+        let shift =
+            usize::from(results.iter().all(|it| {
+                it.result.is_untyped() || it.result.category().0 == TypeCategory::String
+            }));
+        results.rotate_right(shift);
+        let declared = unify_declared(&results);
+        let (mut results, result) = unify(results, "CASE")?;
+        results.rotate_left(shift);
         let mut operands = Vec::new();
         for (index, value) in results.into_iter().enumerate() {
             if let Some((condition, _)) = arms.get(index) {

@@ -380,7 +380,10 @@ impl QueryBinder<'_> {
                 ExprKind::BuiltIn(_) if call.name.name == "pg_partition_ancestors" => {
                     "relid".to_owned()
                 }
-                ExprKind::Call(function, _) if let [only] = function.0.outputs[..] => {
+                ExprKind::Call(function, _)
+                    if let [only] = function.0.outputs[..]
+                        && !function.0.syntax.parameters[only].name.is_empty() =>
+                {
                     function.0.syntax.parameters[only].name.clone()
                 }
                 _ => name.to_owned(),

@@ -74,21 +74,22 @@ impl SelectTail {
             || self.distinct.iter().flatten().any(|key| *key == output)
     }
 
-    /// Whether volatile outputs must wait for a sort that cannot defer them itself, because they
-    /// return sets or `DISTINCT ON` follows.
+    /// Whether volatile outputs or sets must wait for a sort that cannot defer them itself, because
+    /// they return sets or `DISTINCT ON` follows.
     fn must_sort_first(&self) -> bool {
-        let mut is_volatile = self.sets.iter().any(|set| set.call.is_volatile());
-        if self.sort_keys.is_empty() || (!is_volatile && self.distinct.is_none()) {
+        let mut must_wait =
+            self.sets.iter().any(|set| set.call.is_volatile() || self.distinct.is_some());
+        if self.sort_keys.is_empty() || (!must_wait && self.distinct.is_none()) {
             return false;
         }
         for (at, (_, output)) in self.outputs.iter().enumerate() {
             if !self.is_key(at) {
-                is_volatile |= output.is_volatile();
+                must_wait |= output.is_volatile();
             } else if reads_sets(output, &self.sets) {
                 return false;
             }
         }
-        is_volatile
+        must_wait
     }
 
     fn remove_duplicates(&self, rows: PlanNode, base: usize) -> PlanNode {
@@ -126,8 +127,14 @@ impl QueryBinder<'_> {
         let sort_keys = order.iter().map(|(key, direction)| {
             Ok((self.bind_sort_key(key, &mut outputs, visible)?, *direction))
         });
-        let sort_keys = sort_keys.collect::<SqlResult<Vec<_>>>()?;
+        let mut sort_keys = sort_keys.collect::<SqlResult<Vec<_>>>()?;
         let distinct = self.bind_distinct(select, &mut outputs, visible, &sort_keys)?;
+        for (at, _) in &mut sort_keys {
+            if let Some(bytes) = self.bind_name_order(&outputs[*at].1)? {
+                *at = outputs.len();
+                outputs.push((String::new(), bytes));
+            }
+        }
         let aggregates = self.pending.aggregates.take().unwrap_or_default();
         let windows = self.pending.windows.take().unwrap_or_default();
         let grouping = self.bind_grouping(&select.group, &outputs[..visible])?;

@@ -365,6 +365,7 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     });
     r.add("length", "bytea -> int4", |_, a| Ok(Int(a[0].bytes().len() as i64)));
     r.add("octet_length", "text -> int4; bytea -> int4", |_, a| Ok(Int(a[0].bytes().len() as i64)));
+    r.add("octet_length", "bpchar -> int4", |_, a| Ok(Int(a[0].to_string().len() as i64)));
     r.add("lower", "text -> text", |_, a| {
         text(a[0].str().chars().map(|it| change_case(it, false)).collect::<String>())
     });

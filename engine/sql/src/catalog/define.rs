@@ -150,6 +150,10 @@ impl SqlCatalog {
                 "input parameters after one with a default value must also have defaults"
             );
         }
+        let name_output = |slot: usize, number: usize| match parameters[slot].name.as_str() {
+            "" => format!("column{number}"),
+            name => name.to_owned(),
+        };
         let declared_outputs: Vec<_> = outputs
             .iter()
             .map(|&slot| self.resolve_declared(&parameters[slot].declared, None))
@@ -160,7 +164,10 @@ impl SqlCatalog {
             (None, _) => SqlType::Row(RowType::with_declared(
                 outputs
                     .iter()
-                    .map(|&slot| (parameters[slot].name.clone(), parameter_types[slot].clone()))
+                    .zip(1..)
+                    .map(|(&slot, number)| {
+                        (name_output(slot, number), parameter_types[slot].clone())
+                    })
                     .collect(),
                 &declared_outputs,
             )?),

@@ -269,12 +269,16 @@ impl SqlSession<'_> {
         is_strict: bool,
         discards_rows: bool,
     ) -> SqlResult<()> {
-        // Keep one row for `INTO`, or two for `INTO STRICT`, which must detect a second row.
-        let (mut result, returns_rows, is_write) = self.run_command(
-            &run.context(),
-            query,
-            if into.is_empty() { 0 } else { 1 + usize::from(is_strict) },
-        )?;
+        let rows_max = match query {
+            _ if into.is_empty() => 0,
+            // `EXECUTE` runs its query to the end, and counts all rows.
+            RowCommand::Dynamic(..) if self.catalog.has_postgres_rules => usize::MAX,
+            // `INTO STRICT` must detect a second row.
+            _ => 1 + usize::from(is_strict),
+        };
+        let (mut result, returns_rows, is_write) =
+            self.run_command(&run.context(), query, rows_max)?;
+        result.rows.truncate(1);
         // A statement must have `INTO` if and only if it returns rows.
         if !discards_rows && returns_rows == into.is_empty() {
             bail!(

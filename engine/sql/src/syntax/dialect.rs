@@ -203,6 +203,11 @@ impl Dialect for MeteredDialect {
         self.decodes_unicode
     }
 
+    /// In `a >/* comment */ b`, the operator ends before the comment.
+    fn is_custom_operator_part(&self, character: char) -> bool {
+        character != '/' && PostgreSqlDialect {}.is_custom_operator_part(character)
+    }
+
     /// A keyword is a column label without `AS`, unless it can end a select list.
     fn is_column_alias(&self, keyword: &Keyword, _: &mut Parser) -> bool {
         use Keyword::*;
@@ -228,7 +233,6 @@ impl Dialect for MeteredDialect {
         is_table_alias(keyword: &Keyword, parser: &mut Parser) -> bool;
         supports_string_literal_column_alias(is_explicit: bool) -> bool;
         supports_string_literal_table_alias(is_explicit: bool) -> bool;
-        is_custom_operator_part(character: char) -> bool;
         prec_value(precedence: Precedence) -> u8;
         is_interval_qualifier(keyword: Keyword) -> bool;
         is_custom_type_typed_string(keyword: Keyword, is_qualified: bool) -> bool;

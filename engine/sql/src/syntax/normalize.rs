@@ -245,6 +245,9 @@ impl ClauseNormalizer<'_> {
             {
                 ("NATIONAL", "Omit it.")
             }
+            Keyword::NCHAR if matches!(self.look_ahead(1), Token::SingleQuotedString(_)) => {
+                ("NCHAR", "Use char.")
+            }
             Keyword::COLLATION if cursor.is_at("collation for (") => ("COLLATION FOR", "Omit it."),
             Keyword::RETURNING if cursor.is_at("returning with (") => {
                 ("RETURNING WITH", "Use the names old and new.")

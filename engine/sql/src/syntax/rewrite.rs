@@ -130,7 +130,16 @@ fn append(output: &mut Vec<TokenWithSpan>, tokens: Vec<Token>, span: Span) {
 /// it.
 fn read_replacement(cursor: &mut TokenCursor<'_>) -> Option<Vec<Token>> {
     if cursor.eat("variadic") {
-        return Some(vec![quote_name(VARIADIC_ARGUMENT), Token::RArrow]);
+        // A named argument is always passed as it is.
+        let is_named = cursor
+            .rest
+            .get(1)
+            .is_some_and(|it| matches!(it.token, Token::RArrow | Token::Assignment));
+        return Some(if is_named {
+            Vec::new()
+        } else {
+            vec![quote_name(VARIADIC_ARGUMENT), Token::RArrow]
+        });
     }
     if !cursor.is_at("on conflict (") {
         return None;

@@ -2,7 +2,7 @@
 //!
 //! `EXCLUDE` becomes a part of the frame's last offset: `1 FOLLOWING EXCLUDE TIES` is read as
 //! `1 OR "exclude ties" FOLLOWING`. `SUBSTRING(a SIMILAR b ESCAPE c)` becomes its older spelling,
-//! `SUBSTRING(a FROM b FOR c)`.
+//! `SUBSTRING(a FROM b FOR c)`, and so does `SUBSTRING(a FOR c FROM b)`.
 
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
@@ -59,6 +59,8 @@ pub(super) fn rewrite_calls(tokens: &[TokenWithSpan]) -> Vec<TokenWithSpan> {
     let mut output: Vec<TokenWithSpan> = Vec::with_capacity(tokens.len());
     // The keyword before each open parenthesis. `SUBSTRING` changes to `SIMILAR` at that word.
     let mut groups = Vec::new();
+    // The `FOR` clauses of `SUBSTRING`: the depth of each, and the positions of its start and end.
+    let mut lengths: Vec<(usize, std::ops::Range<usize>)> = Vec::new();
     while let Some(next) = cursor.rest.first() {
         let keyword = find_keyword(Some(next));
         if matches!(keyword, CURRENT | UNBOUNDED | PRECEDING | FOLLOWING)
@@ -75,7 +77,20 @@ pub(super) fn rewrite_calls(tokens: &[TokenWithSpan]) -> Vec<TokenWithSpan> {
         let mut token = next.token.clone();
         match (&next.token, keyword) {
             (Token::LParen, _) => groups.push(previous),
-            (Token::RParen, _) => _ = groups.pop(),
+            (Token::RParen, _) => {
+                while let Some((_, clause)) = lengths.pop_if(|(depth, _)| *depth == groups.len()) {
+                    output[clause.start..].rotate_left(clause.len());
+                }
+                groups.pop();
+            }
+            (_, FOR) if group == Some(SUBSTRING) => {
+                lengths.push((groups.len(), output.len()..output.len()))
+            }
+            (_, FROM) if previous != DISTINCT => {
+                if let Some((_, clause)) = lengths.last_mut().filter(|it| it.0 == groups.len()) {
+                    clause.end = output.len();
+                }
+            }
             // `sqlparser` would take a plain string for an interval, and allow no cast after it.
             (Token::SingleQuotedString(text), _) if can_be_offset => {
                 token = Token::EscapedStringLiteral(text.clone());

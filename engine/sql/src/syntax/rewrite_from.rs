@@ -7,6 +7,19 @@ use sqlparser::tokenizer::{Token, TokenWithSpan};
 use super::normalize::ROWS_FROM;
 use super::tokens::is_token;
 
+/// The functions that are called without parentheses.
+const VALUE_FUNCTIONS: [&str; 9] = [
+    "current_catalog",
+    "current_date",
+    "current_schema",
+    "current_time",
+    "current_timestamp",
+    "current_user",
+    "localtime",
+    "localtimestamp",
+    "session_user",
+];
+
 /// A join that waits for its `ON` or `USING`.
 struct OpenJoin {
     /// The position of its right side in the output.
@@ -43,7 +56,7 @@ impl GroupState {
         match keyword {
             SELECT | UPDATE => self.is_statement = true,
             FROM if !is_token(previous, "distinct") => self.is_in_from = self.is_statement,
-            WHERE | GROUP | ORDER | UNION | INTERSECT | EXCEPT | RETURNING | DO => {
+            WHERE | INTO | GROUP | ORDER | UNION | INTERSECT | EXCEPT | RETURNING | DO => {
                 self.is_in_from = false
             }
             CROSS | NATURAL => self.is_unconditional = true,
@@ -102,7 +115,14 @@ pub(super) fn rewrite_from_items(tokens: &[TokenWithSpan]) -> Vec<TokenWithSpan>
             }
             _ => {}
         }
+        let is_call = matches!(token.token, Token::Word(_))
+            && VALUE_FUNCTIONS.iter().any(|name| is_token(&token.token, name))
+            && *next != Token::LParen
+            && group.starts_item(&output);
         output.push(token.clone());
+        if is_call {
+            append(&mut output, [Token::LParen, Token::RParen]);
+        }
     }
     output
 }

@@ -171,6 +171,7 @@ pub(crate) enum TypeCategory {
 
 impl SqlType {
     pub(crate) const NUMERIC: Self = Self::Numeric(None);
+    pub(crate) const PADDED: Self = Self::Structured(StructuredType::Char(None));
     pub(crate) const RELATION: Self =
         Self::Structured(StructuredType::ObjectName(ObjectClass::Relation));
     /// `tsvector`. Without `aerodb.postgres_rules`, that name stands for `text`.

@@ -4,7 +4,8 @@
 //! A write enters through [`Handle::write`] on any node and is forwarded to the leader
 //! ([`submit`]). The leader orders and evaluates it ([`propose`]) and appends the result to the
 //! Raft log ([`log`]), and every node applies it ([`state_machine`]). A read gets a view of the
-//! state at the requested consistency level ([`Handle::read`], [`read`]).
+//! state at the requested consistency level ([`Handle::read`], [`read`]). Database connections keep
+//! transactions open on the leader ([`connections`]).
 //!
 //! The clock, randomness, network, storage and threads are injected ([`Services`]), so the crate
 //! also runs under deterministic simulation.
@@ -21,6 +22,7 @@
 
 mod applied_position;
 mod checkpoint;
+mod connections;
 mod convert;
 mod error;
 mod fence;
@@ -53,6 +55,10 @@ mod types;
 mod upkeep;
 
 pub use checkpoint::Checkpoint;
+pub use connections::{
+    LeaderConnection, StatementControl, TRANSACTION_IDLE_MAX, TRANSACTION_TIME_MAX,
+    TransactionError,
+};
 pub use error::Error;
 pub use fence::Fence;
 pub use handle::{Handle, Readiness};

@@ -4,6 +4,8 @@ use prometheus::{
     Gauge, GaugeVec, Histogram, HistogramOpts, IntCounter, IntGauge, IntGaugeVec, Opts, Registry,
 };
 
+use crate::connections::TransactionMetrics;
+
 /// Replication metrics. Created once per process.
 pub(crate) struct Metrics {
     pub(crate) term: IntGauge,
@@ -36,6 +38,7 @@ pub(crate) struct Metrics {
     pub(crate) backup_time: Gauge,
     pub(crate) messages_dropped: IntCounter,
     pub(crate) lease_reads: IntCounter,
+    pub(crate) transactions: TransactionMetrics,
 }
 
 /// Histogram buckets from 50 µs to 1 s.
@@ -56,6 +59,7 @@ impl Metrics {
             register(registry, Histogram::with_opts(options)?)
         };
         Ok(Self {
+            transactions: TransactionMetrics::new(registry)?,
             lease_reads: register(
                 registry,
                 IntCounter::new(

@@ -153,6 +153,7 @@ impl PeerHandler for Handler {
                                 arrived,
                                 taken: arrived,
                                 deadline: arrived + Duration::from_millis(timeout_ms),
+                                lock_wait: None,
                                 acknowledged,
                                 reply,
                             };

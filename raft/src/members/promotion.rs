@@ -1,7 +1,8 @@
 //! Promotion: transfers leadership to a chosen replica without losing writes or disrupting clients.
 //!
 //! 1. The leader lets its read lease expire, and waits until the replica is eligible.
-//! 2. It pauses writes, and waits until the replica has the whole log. On failure, writes resume.
+//! 2. It lets open transactions finish, pauses writes, and waits until the replica has the whole
+//!    log. On failure, writes resume.
 //! 3. It stops proposing for the rest of its term, and has Raft transfer leadership.
 
 use std::sync::Arc;
@@ -166,6 +167,8 @@ impl RaftNode {
         }
         self.wait_until_eligible(node, begun + timeout.min(self.options.promotion_catch_up))
             .await?;
+        // New transactions wait until the promotion ends, and then start on whichever node leads.
+        let _drained = self.consensus.proposer.host().drain(leadership.term).await;
         match tokio::time::timeout(self.options.election_max, self.consensus.proposer.drain()).await
         {
             Ok(true) => {}

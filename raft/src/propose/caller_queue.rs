@@ -30,7 +30,7 @@ use aerodb_proto::Command;
 use tokio::time::Instant;
 
 use super::worker::{DetachedWorker, RunEnd, RunHistory, RunOrder, deny_as_busy};
-use super::{PendingCommand, ProposeResult, sleep_until_deadline};
+use super::{PendingCommand, sleep_until_deadline};
 
 /// Under contention, a caller may use `1 / SHARE_PARTS` of the decide task's time.
 const SHARE_PARTS: u32 = 4;
@@ -161,14 +161,7 @@ impl CallerQueue {
     /// If `task` resends a held command, takes over that command's position in the queue. Otherwise
     /// returns `task`.
     pub(super) fn replace_attempt(&mut self, task: PendingCommand) -> Option<PendingCommand> {
-        let id = |task: &PendingCommand| (task.attempt_id.session, task.attempt_id.number);
-        if task.attempt_id.attempt > 1
-            && let Some((held, _)) = self.held.iter_mut().find(|it| id(&it.0.task) == id(&task))
-        {
-            std::mem::replace(&mut held.task, task).reply.send(ProposeResult::Stale);
-            return None;
-        }
-        Some(task)
+        task.replace_earlier_attempt(self.held.iter_mut().map(|(held, _)| &mut held.task))
     }
 
     /// Holds a new command of `caller`, or returns it with a grant for deciding it now.

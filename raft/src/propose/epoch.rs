@@ -20,10 +20,12 @@
 //! marks internal commands, which are not deduplicated.
 
 use std::collections::{HashMap, VecDeque};
+use std::sync::Arc;
 use std::time::Duration;
 
 use aerodb_engine::decide::{
-    CommandDeferral, CommandNumber, CommandVerdict, Decider, DetachedRun, SharedVerdict, WorkGrant,
+    CommandDeferral, CommandNumber, CommandVerdict, Decider, DenialReason, DetachedRun, LockWait,
+    PreparedCommit, SharedVerdict, WorkGrant,
 };
 use aerodb_engine::{Error, planted};
 use aerodb_proto::{NumberRange, Outcome};
@@ -37,12 +39,14 @@ use tokio::time::Instant;
 use super::batch_delay::BatchDelay;
 use super::bulk_queue::{BulkQueue, bulk_weight};
 use super::caller_queue::{CallerQueue, CallerTurn, CommandCost, HeldCommand, OVERDUE_TURNS_TIME};
+use super::lock_waiters::LockWaiters;
 use super::pipeline_depth::PipelineDepth;
 use super::worker::RunOrder;
 use super::{
     AttemptId, IntakeQueue, PendingCommand, ProposeResult, ProposerContext, ProposerControl,
-    refusals, sleep_until_deadline,
+    find_commit_ticket, refusals,
 };
+use crate::connections::ConnectionRegistry;
 use crate::leadership::Leadership;
 use crate::types::{CommittedLeaderId, EntryResult, Proposal, TypeConfig};
 
@@ -96,6 +100,8 @@ pub(super) struct Epoch<'a> {
     callers: CallerQueue,
     /// Commands that are blocked until a detached run ends (see `worker.rs`), in order.
     blocked: Vec<PendingCommand>,
+    lock_waiters: LockWaiters,
+    connections: Arc<ConnectionRegistry>,
     /// Nothing is decided until this large write is applied.
     large_commit: Option<LargeCommit>,
     /// Commands in the entry under construction.
@@ -126,11 +132,14 @@ impl<'a> Epoch<'a> {
         context: &'a mut ProposerContext,
         depth: &'a mut PipelineDepth,
         decider: Decider,
+        connections: Arc<ConnectionRegistry>,
         waiting: &'a mut VecDeque<PendingCommand>,
         seen: &'a mut SeenAttempts,
     ) -> Self {
         Self {
             applied_seq: context.engine.meta().seq,
+            lock_waiters: LockWaiters::new(context.metrics.clone()),
+            connections,
             context,
             depth,
             decider,
@@ -194,7 +203,9 @@ impl<'a> Epoch<'a> {
                     self.abandon_term();
                     return Ok(EpochEnd::TermOver);
                 },
-                () = sleep_until_deadline(until) => {}
+                () = self.lock_waiters.wait_until(until) => {
+                    self.waiting.extend(self.lock_waiters.take_due());
+                }
                 control = controls.recv() => match control {
                     Some(ProposerControl::Drain(drained)) => self.drain(drained).await,
                     Some(ProposerControl::Resume) => (self.paused, self.draining) = (false, None),
@@ -247,6 +258,8 @@ impl<'a> Epoch<'a> {
             } else if let Some(to_retry) = self.decide(task)? {
                 self.submit_entry().await;
                 self.waiting.push_front(to_retry);
+            } else if self.large_commit.is_some() {
+                self.submit_entry().await;
             }
         }
         if self.accepts_commands()
@@ -325,10 +338,7 @@ impl<'a> Epoch<'a> {
                     self.waiting.push_front(to_retry);
                 }
                 if is_large && is_proposed {
-                    let (seq, bytes) = (self.decider.next_seq(), self.decider.building_bytes());
-                    let (runs, held_for) = (held.runs.count, held.runs.held_for);
-                    self.large_commit = Some(LargeCommit { seq, began, bytes, runs, held_for });
-                    self.building_bulk += bytes;
+                    self.begin_large_commit(began, held.runs.count, held.runs.held_for);
                     self.submit_entry().await;
                 }
             }
@@ -339,9 +349,18 @@ impl<'a> Epoch<'a> {
                 held.runs.kind = kind;
                 self.callers.defer(held);
             }
-            Err(CommandDeferral::Held | CommandDeferral::Locked(_)) => self.blocked.push(held.task),
+            Err(CommandDeferral::Held) => self.blocked.push(held.task),
+            Err(CommandDeferral::Locked(wait)) => self.wait_for_lock(held.task, wait)?,
         }
         Ok(())
+    }
+
+    /// Pauses deciding for the large write in the entry under construction.
+    fn begin_large_commit(&mut self, began: Instant, runs: u32, held_for: Duration) {
+        let seq = self.decider.next_seq();
+        let bytes = self.decider.building_bytes();
+        self.large_commit = Some(LargeCommit { seq, began, bytes, runs, held_for });
+        self.building_bulk += bytes;
     }
 
     /// Resumes deciding if the large write is applied.
@@ -381,6 +400,10 @@ impl<'a> Epoch<'a> {
             *seen = attempt_id.attempt;
         }
         let Some(task) = self.callers.replace_attempt(task) else { return Ok(None) };
+        let Some(task) = self.lock_waiters.replace_attempt(task) else { return Ok(None) };
+        if let Some(ticket) = find_commit_ticket(&task.command) {
+            return self.decide_commit(task, ticket);
+        }
         // Look up the caller only if some caller is being throttled, because `evaluate` has to
         // repeat the lookup.
         let holder = if self.callers.has_debts() {
@@ -396,17 +419,70 @@ impl<'a> Epoch<'a> {
         // Give internal commands the full budget, so that they never enter the caller queue, which
         // could not recognize their resends.
         let grant = if attempt_id.session == 0 { WorkGrant::Whole } else { grant };
+        self.decide_with_grant(task, grant)
+    }
+
+    /// Commits a connection's prepared transaction. A large one gets its own entry.
+    fn decide_commit(
+        &mut self,
+        task: PendingCommand,
+        ticket: u64,
+    ) -> Result<Option<PendingCommand>, Error> {
+        if self.connections.has_commit(ticket, |commit| self.decider.holds_commit(commit)) {
+            self.blocked.push(task);
+            return Ok(None);
+        }
+        let is_large = self.connections.has_commit(ticket, PreparedCommit::is_large);
+        if is_large && self.decider.has_work() {
+            return Ok(Some(task));
+        }
+        let began = Instant::now();
+        // Without a prepared commit, decide finds the outcome of an earlier attempt or refuses.
+        let commit = self.connections.take_commit(ticket);
+        let to_retry =
+            self.decide_with_grant(task, commit.map_or(WorkGrant::Whole, WorkGrant::Commit))?;
+        if is_large && self.decider.has_work() {
+            self.begin_large_commit(began, 1, Duration::ZERO);
+        }
+        Ok(to_retry)
+    }
+
+    /// Queues a command until its lock is free, or refuses it if it cannot wait.
+    fn wait_for_lock(&mut self, mut task: PendingCommand, wait: LockWait) -> Result<(), Error> {
+        task.lock_wait = Some(wait);
+        let caller =
+            self.decider.find_caller_account(&task.command, self.context.clock.now_ms())?;
+        let Some(task) = self.lock_waiters.admit(task, caller) else { return Ok(()) };
+        if task.attempt_id.session == 0 {
+            // Background tasks retry this, whereas they may take a refusal as final.
+            task.reply.send(ProposeResult::NotTaken { overloaded: false });
+            return Ok(());
+        }
+        let to_retry =
+            self.decide_with_grant(task, WorkGrant::Denied(DenialReason::LockTimeout))?;
+        self.waiting.extend(to_retry);
+        Ok(())
+    }
+
+    /// The last part of [`Epoch::decide`], for a command that is admitted.
+    fn decide_with_grant(
+        &mut self,
+        task: PendingCommand,
+        grant: WorkGrant,
+    ) -> Result<Option<PendingCommand>, Error> {
         Ok(match self.evaluate(&task, grant)? {
             Ok(verdict) => self.handle_verdict(task, verdict),
             Err(CommandDeferral::Expensive(caller, kind)) => {
                 self.callers.defer(HeldCommand::new(task, caller, kind));
                 None
             }
+            Err(CommandDeferral::Locked(wait)) => {
+                self.wait_for_lock(task, wait)?;
+                None
+            }
             // The command must wait for the detached run in progress. `Conflict` does not occur
             // here, because only the result of a run can conflict.
-            Err(
-                CommandDeferral::Held | CommandDeferral::Conflict(_) | CommandDeferral::Locked(_),
-            ) => {
+            Err(CommandDeferral::Held | CommandDeferral::Conflict(_)) => {
                 self.blocked.push(task);
                 None
             }
@@ -430,6 +506,9 @@ impl<'a> Epoch<'a> {
         let is_charged = task.command.caller.is_some() && !is_large(&grant);
         let (began, bytes_before) = (Instant::now(), self.decider.building_bytes());
         let now_ms = self.context.clock.now_ms();
+        if let Some(wait) = &task.lock_wait {
+            self.decider.resume_wait(wait.clone());
+        }
         let SharedVerdict { verdict, holder } =
             self.decider.decide_within(number, &task.command, now_ms, grant)?;
         if is_charged {
@@ -633,6 +712,7 @@ impl<'a> Epoch<'a> {
         self.retry_later(building);
         self.to_retry.extend(self.read_responses.drain(..).map(|(_, task, _)| task));
         self.to_retry.append(&mut self.blocked);
+        self.to_retry.extend(self.lock_waiters.take_all());
         self.to_retry.extend(self.callers.take_all());
         for task in self.to_retry.drain(..).rev() {
             self.waiting.push_front(task);

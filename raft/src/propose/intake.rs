@@ -14,7 +14,7 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use super::bulk_queue::{BulkQueue, bulk_weight};
-use super::{PendingCommand, ProposeResult, sleep_until_deadline};
+use super::{PendingCommand, ProposeResult, find_commit_ticket, sleep_until_deadline};
 use crate::metrics::Metrics;
 
 /// The acceptable queueing delay.
@@ -171,7 +171,9 @@ impl IntakeQueue {
         let now = Instant::now();
         let is_from_client = task.attempt_id.session != 0;
         // Never shed internal commands (session 0): they are few, and no client retries them.
-        let is_refused = self.is_standing(task.arrived, now) && is_from_client;
+        let is_refused = self.is_standing(task.arrived, now)
+            && is_from_client
+            && find_commit_ticket(&task.command).is_none();
         if !is_refused && bulk_weight(&task) > 0 {
             self.bulk.push(task);
             return None;
@@ -223,6 +225,7 @@ mod tests {
                 arrived,
                 taken: arrived,
                 deadline: arrived,
+                lock_wait: None,
                 acknowledged,
                 reply,
             },

@@ -18,6 +18,7 @@ mod bulk_queue;
 mod caller_queue;
 mod epoch;
 mod intake;
+mod lock_waiters;
 mod pipeline_depth;
 mod refusals;
 mod task;
@@ -29,20 +30,21 @@ use std::sync::Arc;
 use aerodb_engine::Engine;
 use aerodb_engine::decide::Decider;
 use tokio::sync::{mpsc, oneshot, watch};
-use tokio::time::Instant;
 
 use crate::Raft;
 use crate::applied_position::AppliedPosition;
+use crate::connections::ConnectionHost;
 use crate::fence::Fence;
 use crate::leadership::Leadership;
 use crate::metrics::Metrics;
 use crate::read::read_index::{LeaderReads, ReadPoint};
 use crate::runtime::spawn::Spawner;
 use crate::time::clock::Clock;
+use crate::time::sleep_until_deadline;
 use epoch::{Epoch, EpochEnd};
 use intake::{IntakeQueue, IntakeSender, intake};
 use pipeline_depth::PipelineDepth;
-pub(crate) use task::{AttemptId, PendingCommand, ProposeResult, ReplySender};
+pub(crate) use task::{AttemptId, PendingCommand, ProposeResult, ReplySender, find_commit_ticket};
 pub use task::{CommandObserver, LeaderStages};
 
 /// The dependencies and settings of the proposer.
@@ -71,6 +73,7 @@ pub(crate) struct ProposerContext {
 pub(crate) struct Proposer {
     sender: IntakeSender,
     control: mpsc::Sender<ProposerControl>,
+    host: Arc<ConnectionHost>,
 }
 
 /// The control messages with which a leadership transfer pauses and resumes the proposer.
@@ -93,8 +96,15 @@ impl Proposer {
         let (control, controls) = mpsc::channel(16);
         let depth =
             PipelineDepth::new(context.entries_in_flight_min, context.entries_in_flight_max);
-        tokio::spawn(ProposerLoop { context, tasks, controls, depth, barred: None }.run());
-        Self { sender, control }
+        let host = Arc::new(ConnectionHost::new());
+        let proposer = Self { sender, control, host: host.clone() };
+        tokio::spawn(ProposerLoop { context, tasks, controls, depth, host, barred: None }.run());
+        proposer
+    }
+
+    /// The transactions of database connections, which belong to this proposer's epochs.
+    pub(crate) fn host(&self) -> &Arc<ConnectionHost> {
+        &self.host
     }
 
     /// Submits a command. It is rejected immediately if the intake is full.
@@ -130,6 +140,7 @@ struct ProposerLoop {
     tasks: IntakeQueue,
     controls: mpsc::Receiver<ProposerControl>,
     depth: PipelineDepth,
+    host: Arc<ConnectionHost>,
     /// A term in which this node proposes nothing more.
     barred: Option<u64>,
 }
@@ -193,9 +204,18 @@ impl ProposerLoop {
                 secret
             });
             self.tasks.reset_queue_age();
-            let mut epoch =
-                Epoch::new(&mut self.context, &mut self.depth, decider, &mut waiting, &mut seen);
-            let end = epoch.run(&mut self.tasks, &mut self.controls).await?;
+            let connections = self.host.begin_epoch(term, decider.locks().clone());
+            let mut epoch = Epoch::new(
+                &mut self.context,
+                &mut self.depth,
+                decider,
+                connections,
+                &mut waiting,
+                &mut seen,
+            );
+            let end = epoch.run(&mut self.tasks, &mut self.controls).await;
+            self.host.end_epoch();
+            let end = end?;
             tracing::debug!(term, ?end, "an epoch ended");
             match end {
                 EpochEnd::TermOver => break,
@@ -231,13 +251,5 @@ impl ProposerLoop {
                 },
             }
         }
-    }
-}
-
-/// Sleeps until `deadline`, or forever if there is none.
-async fn sleep_until_deadline(deadline: Option<Instant>) {
-    match deadline {
-        Some(deadline) => tokio::time::sleep_until(deadline).await,
-        None => std::future::pending().await,
     }
 }

@@ -4,6 +4,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use aerodb_engine::decide::LockWait;
 use aerodb_proto as proto;
 use proto::{Command, ForwardedAnswer, NumberRange, Outcome, forwarded_answer};
 use tokio::sync::{mpsc, oneshot};
@@ -31,14 +32,40 @@ pub(crate) struct PendingCommand {
     /// When it left the queue.
     pub(crate) taken: Instant,
     /// When its request times out.
-    #[expect(dead_code)]
     pub(crate) deadline: Instant,
+    /// Its position in the queue of a lock, once it has had to wait for one.
+    pub(crate) lock_wait: Option<LockWait>,
     /// The session's sequence numbers whose responses have arrived.
     pub(crate) acknowledged: Vec<NumberRange>,
     pub(crate) reply: ReplySender,
 }
 
+/// The ticket of the interactive transaction that `command` commits. Load shedding spares such a
+/// command, because the other commands may be waiting for its locks.
+pub(crate) fn find_commit_ticket(command: &Command) -> Option<u64> {
+    match command.op {
+        Some(proto::command::Op::CommitTransaction(ticket)) => Some(ticket),
+        _ => None,
+    }
+}
+
 impl PendingCommand {
+    /// If this resends one of the `queued` commands, takes its place. Otherwise returns itself.
+    pub(super) fn replace_earlier_attempt<'a>(
+        mut self,
+        mut queued: impl Iterator<Item = &'a mut Self>,
+    ) -> Option<Self> {
+        let id = |task: &Self| (task.attempt_id.session, task.attempt_id.number);
+        if self.attempt_id.attempt > 1
+            && let Some(earlier) = queued.find(|task| id(task) == id(&self))
+        {
+            self.lock_wait = earlier.lock_wait.take();
+            std::mem::replace(earlier, self).reply.send(ProposeResult::Stale);
+            return None;
+        }
+        Some(self)
+    }
+
     /// Its stage timings, if its entry was submitted at `proposed` and the response is sent at
     /// `now`.
     pub(super) fn stages(&self, proposed: Instant, now: Instant) -> Box<LeaderStages> {

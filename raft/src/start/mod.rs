@@ -120,6 +120,7 @@ pub async fn start(options: Options, services: Services) -> Result<Handle, Start
     port.handler.attach(node.clone());
     bootstrap::start_participating(&node, mode, port.learned).await?;
     upkeep::start(&node);
+    crate::connections::start(&node);
     integrity::start(&node, env, snapshot_sender);
     Ok(Handle::new(node))
 }

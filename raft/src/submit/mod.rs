@@ -26,6 +26,7 @@ use crate::metrics::Metrics;
 use crate::node::RaftNode;
 use crate::propose::{
     AttemptId, LeaderStages, PendingCommand, ProposeResult, Proposer, ReplySender,
+    find_commit_ticket,
 };
 use leader_stream::{LeaderStream, SendOutcome};
 use session::SessionNumbers;
@@ -88,7 +89,11 @@ impl RaftNode {
         }
         let submitter = &self.consensus.submitter.inner;
         let bytes = command.encoded_len();
-        let _slot = submitter.window.enter(bytes).ok_or(Error::Overloaded)?;
+        let _slot = match find_commit_ticket(&command) {
+            // The limit of open transactions bounds their commits.
+            Some(_) => None,
+            None => Some(submitter.window.enter(bytes).ok_or(Error::Overloaded)?),
+        };
         submitter.metrics.session_open.inc();
         let outcome = submitter.submit_with_retries(self, command, bytes, deadline).await;
         submitter.metrics.session_open.dec();
@@ -215,7 +220,7 @@ impl SubmitterState {
                 SubmitAttempt::Answered(ProposeResult::NotTaken { overloaded }) => {
                     if overloaded {
                         self.window.record_rejection();
-                        if !may_be_logged {
+                        if !may_be_logged && find_commit_ticket(&command).is_none() {
                             return Err(Error::Overloaded);
                         }
                     }
@@ -286,6 +291,7 @@ impl SubmitterState {
                 arrived,
                 taken: arrived,
                 deadline,
+                lock_wait: None,
                 acknowledged,
                 reply,
             });

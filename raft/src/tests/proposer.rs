@@ -63,6 +63,7 @@ async fn proposer_abandons_entries_in_flight_when_replication_stops() {
         arrived: Instant::now(),
         taken: Instant::now(),
         deadline: Instant::now(),
+        lock_wait: None,
         acknowledged: Vec::new(),
         reply,
     });

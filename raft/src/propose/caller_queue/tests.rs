@@ -13,6 +13,7 @@ fn task(number: u64, attempt: u32) -> PendingCommand {
         arrived: now,
         taken: now,
         deadline: now,
+        lock_wait: None,
         acknowledged: Vec::new(),
         reply: ReplySender::local().0,
     }

@@ -1,0 +1,357 @@
+//! The side of an interactive transaction that runs on the connection's node.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use aerodb_proto::command::Op;
+use aerodb_proto::connection_request::Action;
+use aerodb_proto::{
+    Command, CommitPreparation, ConnectionLock, ConnectionRequest, ConnectionResponse,
+    IsolationLevel, Outcome, TransactionEnd, TransactionStep,
+};
+use bytes::Bytes;
+use prost::Message;
+use tokio::time::{Instant, sleep};
+use tokio_util::sync::CancellationToken;
+
+use super::error::TransactionError;
+use super::lease::{ConnectionLease, LeaderLink, build_request};
+use super::limits::{COMMIT_TIMEOUT, LEADER_WAIT_MAX, RETRY_DELAY};
+use crate::error::Error;
+use crate::handle::Handle;
+use crate::time::sleep_until_deadline;
+
+/// A cancellation is repeated at this interval, because it can be lost or overtake its request.
+const CANCEL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// What can interrupt a statement.
+#[derive(Clone, Debug, Default)]
+pub struct StatementControl {
+    /// Cancels the statement.
+    pub cancel: CancellationToken,
+    /// The limit of the whole call.
+    pub statement_timeout: Option<Duration>,
+    /// The limit of each wait for a lock.
+    pub lock_timeout: Option<Duration>,
+}
+
+impl StatementControl {
+    fn start(&self) -> StatementInterrupt {
+        StatementInterrupt {
+            cancel: self.cancel.clone(),
+            deadline: self.statement_timeout.and_then(|time| Instant::now().checked_add(time)),
+            lock_timeout_ms: self.lock_timeout.map(|time| time.as_millis() as u64),
+        }
+    }
+}
+
+/// The [`StatementControl`] of a statement that has started. The default never interrupts.
+#[derive(Default)]
+struct StatementInterrupt {
+    cancel: CancellationToken,
+    deadline: Option<Instant>,
+    lock_timeout_ms: Option<u64>,
+}
+
+impl StatementInterrupt {
+    async fn wait(&self) {
+        self.cancel.run_until_cancelled(sleep_until_deadline(self.deadline)).await;
+    }
+
+    fn to_error(&self) -> TransactionError {
+        if self.cancel.is_cancelled() {
+            TransactionError::Cancelled
+        } else {
+            TransactionError::StatementTimeout
+        }
+    }
+
+    /// Waits for the interrupt, and then asks the leader to cancel the lease's last request.
+    async fn forward(&self, lease: &ConnectionLease) -> Infallible {
+        self.wait().await;
+        loop {
+            let number = lease.number;
+            lease.link.tell(ConnectionRequest { number, ..build_request(Action::Cancel(true)) });
+            sleep(CANCEL_INTERVAL).await;
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum TransactionStage {
+    Idle,
+    Open,
+    /// The leader no longer has the transaction. Later steps must not start another one, which
+    /// would commit without the earlier steps.
+    Aborted,
+}
+
+/// A database connection's transaction and session-level locks on the leader. Dropping it releases
+/// both. It must be dropped if the future of a step, commit or rollback is.
+pub struct LeaderConnection {
+    handle: Handle,
+    process_id: u32,
+    /// Present while the leader has state for this connection.
+    lease: Option<ConnectionLease>,
+    stage: TransactionStage,
+    /// What the client relies on. It stays set if the lease is lost.
+    holds_session_locks: bool,
+}
+
+impl Handle {
+    /// Creates the transaction state of a database connection. Nothing is sent until its first
+    /// step. `process_id` identifies it in [`Handle::list_locks`].
+    pub fn open_connection(&self, process_id: u32) -> LeaderConnection {
+        LeaderConnection {
+            handle: self.clone(),
+            process_id,
+            lease: None,
+            stage: TransactionStage::Idle,
+            holds_session_locks: false,
+        }
+    }
+
+    /// Lists the locks that are held or awaited in the whole cluster.
+    ///
+    /// # Errors
+    /// If no leader responds within `timeout`.
+    pub async fn list_locks(&self, timeout: Duration) -> Result<Vec<ConnectionLock>, Error> {
+        let mut request = build_request(Action::ListLocks(true));
+        let listing = async {
+            loop {
+                if let Some(link) = LeaderLink::find(self.node())
+                    && let Ok(response) = link.ask(link.encode(&mut request)).await
+                    && TransactionError::from_wire(response.failure).is_none()
+                {
+                    return response.locks;
+                }
+                sleep(RETRY_DELAY).await;
+            }
+        };
+        tokio::time::timeout(timeout, listing).await.map_err(|_| Error::NoLeader)
+    }
+}
+
+impl LeaderConnection {
+    /// Whether a transaction is open on the leader, as of its last response.
+    pub fn is_in_transaction(&self) -> bool {
+        self.stage == TransactionStage::Open
+    }
+
+    /// Whether the connection has acquired session-level locks and not released them.
+    pub fn holds_session_locks(&self) -> bool {
+        self.holds_session_locks
+    }
+
+    /// Completes if the session-level locks are lost. The connection must then close. Cancel-safe.
+    pub async fn wait_for_lock_loss(&self) {
+        if !self.holds_session_locks {
+            return std::future::pending().await;
+        }
+        if let Some(lease) = &self.lease {
+            lease.ended.cancelled().await;
+        }
+    }
+
+    /// Runs `step`. If no transaction is open, it begins one at the level `isolation`.
+    ///
+    /// # Errors
+    /// If the step is interrupted or the transaction is lost. A SQL error is in the outcome.
+    pub async fn step(
+        &mut self,
+        step: TransactionStep,
+        isolation: IsolationLevel,
+        control: &StatementControl,
+    ) -> Result<Outcome, TransactionError> {
+        let interrupt = control.start();
+        let mut request = build_request(Action::Step(step));
+        let result = if self.stage == TransactionStage::Idle {
+            request.begin = Some(isolation.into());
+            self.begin(&mut request, &interrupt).await
+        } else {
+            self.send_step(&mut request, &interrupt).await
+        };
+        self.drop_unused_lease();
+        result
+    }
+
+    /// Commits the open transaction, at most once. `command` supplies everything but the operation.
+    /// The transaction ends in any case.
+    ///
+    /// # Errors
+    /// If the transaction is lost or its outcome is unknown. A refusal is in the outcome.
+    pub async fn commit(
+        &mut self,
+        command: Command,
+        control: &StatementControl,
+    ) -> Result<Outcome, TransactionError> {
+        let result = self.prepare_and_commit(command, &control.start()).await;
+        if self.holds_session_locks {
+            // The lease continues, so its end cannot free the transaction's slot.
+            self.end_transaction(TransactionEnd::default()).await;
+        }
+        self.stage = TransactionStage::Idle;
+        self.drop_unused_lease();
+        result
+    }
+
+    /// Rolls back the transaction, if there is one.
+    pub async fn roll_back(&mut self) {
+        if self.stage != TransactionStage::Idle {
+            self.end_transaction(TransactionEnd::default()).await;
+        }
+    }
+
+    /// Rolls back, and releases all session-level locks.
+    pub async fn release_session_locks(&mut self) {
+        self.holds_session_locks = false;
+        self.end_transaction(TransactionEnd { releases_session_locks: true }).await;
+    }
+
+    /// Sends the first step of a transaction. If its leader is lost, the client has seen nothing
+    /// yet, so the transaction starts again on the next leader.
+    async fn begin(
+        &mut self,
+        request: &mut ConnectionRequest,
+        interrupt: &StatementInterrupt,
+    ) -> Result<Outcome, TransactionError> {
+        let mut time_left = LEADER_WAIT_MAX;
+        loop {
+            self.handle.node().check_fence()?;
+            if !self.holds_session_locks {
+                self.lease = LeaderLink::find(self.handle.node()).map(ConnectionLease::start);
+            }
+            let began = Instant::now();
+            match self.send_step(request, interrupt).await {
+                Err(TransactionError::Lost) => self.stage = TransactionStage::Idle,
+                result => return result,
+            }
+            if tokio::time::timeout(RETRY_DELAY, interrupt.wait()).await.is_ok() {
+                return Err(interrupt.to_error());
+            }
+            // A long attempt has waited for a lock, not for a leader.
+            let spent = began.elapsed().min(LEADER_WAIT_MAX / 2);
+            time_left = time_left.checked_sub(spent).ok_or(Error::NoLeader)?;
+        }
+    }
+
+    async fn send_step(
+        &mut self,
+        request: &mut ConnectionRequest,
+        interrupt: &StatementInterrupt,
+    ) -> Result<Outcome, TransactionError> {
+        let response = self.exchange(request, interrupt).await?;
+        self.read_outcome(response).await
+    }
+
+    async fn prepare_and_commit(
+        &mut self,
+        mut command: Command,
+        interrupt: &StatementInterrupt,
+    ) -> Result<Outcome, TransactionError> {
+        let preparation = CommitPreparation { audit: command.audit.take() };
+        let mut request = build_request(Action::PrepareCommit(preparation));
+        let response = self.exchange(&mut request, interrupt).await?;
+        let Some(ticket) = response.commit_ticket else { return self.read_outcome(response).await };
+        command.op = Some(Op::CommitTransaction(ticket));
+        let node = self.handle.node();
+        let metrics = &node.upkeep.metrics.transactions;
+        match node.submit_write(command, Instant::now() + COMMIT_TIMEOUT).await {
+            Ok((outcome, _)) => {
+                metrics.committed.inc_by(u64::from(outcome.changed));
+                Ok(outcome)
+            }
+            Err(Error::OutcomeUnknown) => Err(TransactionError::OutcomeUnknown),
+            // Every other error means that no attempt has reached the log.
+            Err(_) => {
+                metrics.lost.inc();
+                Err(TransactionError::Lost)
+            }
+        }
+    }
+
+    /// Waits for the leader, so that the locks are free when the client continues.
+    async fn end_transaction(&mut self, end: TransactionEnd) {
+        self.stage = TransactionStage::Idle;
+        let mut request = build_request(Action::EndTransaction(end));
+        // A failure ends the lease, which rolls back too.
+        drop(self.exchange(&mut request, &StatementInterrupt::default()).await);
+        self.drop_unused_lease();
+    }
+
+    /// Fetches the remaining pages of the outcome that `response` starts.
+    async fn read_outcome(
+        &mut self,
+        mut response: ConnectionResponse,
+    ) -> Result<Outcome, TransactionError> {
+        let mut encoded = response.page.to_vec();
+        while response.has_more_pages {
+            let mut request = build_request(Action::FetchPage(true));
+            response = self.exchange(&mut request, &StatementInterrupt::default()).await?;
+            encoded.extend_from_slice(&response.page);
+        }
+        Outcome::decode(Bytes::from(encoded))
+            .map_err(|_| self.abandon_lease(TransactionError::Lost))
+    }
+
+    /// Sends the next ordered request, and adopts the state that the leader reports.
+    async fn exchange(
+        &mut self,
+        request: &mut ConnectionRequest,
+        interrupt: &StatementInterrupt,
+    ) -> Result<ConnectionResponse, TransactionError> {
+        let response = self.ask(request, interrupt).await;
+        let response = response.map_err(|error| self.abandon_lease(error))?;
+        let failure = TransactionError::from_wire(response.failure);
+        if failure == Some(TransactionError::Lost) {
+            return Err(self.abandon_lease(TransactionError::Lost));
+        }
+        self.holds_session_locks = response.holds_session_locks;
+        if response.is_in_transaction {
+            self.stage = TransactionStage::Open;
+        } else if self.is_in_transaction() {
+            self.stage = TransactionStage::Aborted;
+        }
+        match failure {
+            None => Ok(response),
+            Some(TransactionError::Cancelled) => Err(interrupt.to_error()),
+            Some(error) => Err(error),
+        }
+    }
+
+    async fn ask(
+        &mut self,
+        request: &mut ConnectionRequest,
+        interrupt: &StatementInterrupt,
+    ) -> Result<ConnectionResponse, TransactionError> {
+        let lease = self.lease.as_mut().ok_or(TransactionError::Lost)?;
+        lease.number += 1;
+        let lease = &*lease;
+        request.number = lease.number;
+        request.process_id = self.process_id;
+        request.lock_timeout_ms = interrupt.lock_timeout_ms;
+        let body = lease.link.encode(request);
+        tokio::select! {
+            biased;
+            () = lease.ended.cancelled() => Err(TransactionError::Lost),
+            response = lease.link.ask(body) => response,
+            never = interrupt.forward(lease) => match never {},
+        }
+    }
+
+    /// Gives up everything on the leader because of `cause`, and returns the error to report.
+    fn abandon_lease(&mut self, cause: TransactionError) -> TransactionError {
+        self.lease = None;
+        if self.is_in_transaction() {
+            self.stage = TransactionStage::Aborted;
+            self.handle.node().upkeep.metrics.transactions.lost.inc();
+        }
+        if self.holds_session_locks { TransactionError::LocksLost } else { cause }
+    }
+
+    fn drop_unused_lease(&mut self) {
+        if !self.is_in_transaction() && !self.holds_session_locks {
+            self.lease = None;
+        }
+    }
+}

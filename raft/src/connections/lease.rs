@@ -1,0 +1,157 @@
+//! A node's lease on the state that the leader keeps for one connection.
+//!
+//! The node stops relying on its locks before the leader releases them. A quorum confirms each
+//! renewal, so no lease outlasts the waiting period of a later leader. A short transaction ends
+//! before its first renewal.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use aerodb_proto::connection_request::Action;
+use aerodb_proto::{ConnectionRequest, ConnectionResponse};
+use bytes::Bytes;
+use prost::Message;
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
+use tokio_util::sync::CancellationToken;
+
+use super::error::TransactionError;
+use super::limits::{
+    LEADER_WAIT_MAX, LEASE_DURATION, RENEWAL_INTERVAL, RETRY_DELAY, SMALL_REQUEST_BYTES_MAX,
+    TRANSACTION_TIME_MAX,
+};
+use super::{LARGE_REQUEST_TOPIC, REQUEST_TOPIC};
+use crate::error::Error;
+use crate::messages::MessageError;
+use crate::node::RaftNode;
+
+/// A last resort. Normally the leader's own limits or the loss of the lease end a request.
+const RESPONSE_TIMEOUT: Duration = TRANSACTION_TIME_MAX.saturating_mul(2);
+
+/// Sends the requests of one lease to the leader of one term.
+#[derive(Clone)]
+pub(super) struct LeaderLink {
+    node: Arc<RaftNode>,
+    leader: u64,
+    term: u64,
+    lease_id: u64,
+}
+
+impl LeaderLink {
+    /// Links to the current leader, if one is known.
+    pub(super) fn find(node: &Arc<RaftNode>) -> Option<Self> {
+        let leadership = *node.consensus.leadership.borrow();
+        // The random part tells this process's leases from those of its predecessor.
+        let mut random = [0; 8];
+        (node.upkeep.random)(&mut random);
+        let lease_id = u64::from_le_bytes(random) ^ node.consensus.proposer.host().allocate_id();
+        Some(Self {
+            node: node.clone(),
+            leader: leadership.leader?,
+            term: leadership.term,
+            lease_id,
+        })
+    }
+
+    /// Addresses and serializes `request`.
+    pub(super) fn encode(&self, request: &mut ConnectionRequest) -> Bytes {
+        request.lease_id = self.lease_id;
+        request.term = self.term;
+        request.supported_term = self.node.consensus.voter.find_supported_term(self.leader);
+        request.encode_to_vec().into()
+    }
+
+    /// Delivers a request at most once, and waits for its response.
+    pub(super) async fn ask(&self, body: Bytes) -> Result<ConnectionResponse, TransactionError> {
+        let is_small = body.len() <= SMALL_REQUEST_BYTES_MAX;
+        let topic = if is_small { REQUEST_TOPIC } else { LARGE_REQUEST_TOPIC };
+        let messages = &self.node.network.messages;
+        let began = Instant::now();
+        loop {
+            match messages.ask(self.leader, topic, body.clone(), RESPONSE_TIMEOUT).await {
+                Ok(response) => {
+                    return ConnectionResponse::decode(response)
+                        .map_err(|_| TransactionError::Lost);
+                }
+                Err(MessageError::Busy(_)) if began.elapsed() < LEADER_WAIT_MAX => {
+                    sleep(RETRY_DELAY).await;
+                }
+                Err(MessageError::Busy(_)) => return Err(Error::Overloaded.into()),
+                Err(error @ MessageError::TooLarge) => {
+                    let detail = format!("the statement is too large for a transaction: {error}");
+                    return Err(Error::TooLarge(detail).into());
+                }
+                Err(_) => return Err(TransactionError::Lost),
+            }
+        }
+    }
+
+    /// Sends a request that has no response, and may be lost.
+    pub(super) fn tell(&self, mut request: ConnectionRequest) {
+        let body = self.encode(&mut request);
+        let _ = self.node.network.messages.send(self.leader, REQUEST_TOPIC, body);
+    }
+
+    /// Renews a lease that began at `renewed`, until it expires or the leader denies it.
+    async fn keep_renewing(&self, mut renewed: Instant) {
+        while let Ok(Some(sent)) = timeout_at(renewed + LEASE_DURATION, self.renew(renewed)).await {
+            renewed = sent;
+        }
+    }
+
+    /// Returns when the next successful renewal was sent, or `None` if the lease has ended.
+    async fn renew(&self, mut sent: Instant) -> Option<Instant> {
+        loop {
+            sleep_until(sent + RENEWAL_INTERVAL).await;
+            sent = Instant::now();
+            let body = self.encode(&mut build_request(Action::RenewLease(true)));
+            if let Ok(response) = self.ask(body).await {
+                return TransactionError::from_wire(response.failure).is_none().then_some(sent);
+            }
+        }
+    }
+
+    async fn wait_for_next_term(&self) {
+        let mut leadership = self.node.consensus.leadership.clone();
+        // An error means that Raft has stopped, which also ends the term.
+        drop(leadership.wait_for(|now| now.term > self.term).await);
+    }
+}
+
+/// A lease that a background task renews. Dropping it releases everything on the leader.
+pub(super) struct ConnectionLease {
+    pub(super) link: LeaderLink,
+    /// The number of the last ordered request.
+    pub(super) number: u64,
+    /// Cancelled when the lease is lost or dropped.
+    pub(super) ended: CancellationToken,
+}
+
+impl ConnectionLease {
+    /// Starts to renew a lease. The leader learns of it from its first request.
+    pub(super) fn start(link: LeaderLink) -> Self {
+        let began = Instant::now();
+        let ended = link.node.upkeep.stop.child_token();
+        let lease = Self { link: link.clone(), number: 0, ended: ended.clone() };
+        tokio::spawn(async move {
+            tokio::select! {
+                biased;
+                () = ended.cancelled() => {}
+                () = link.wait_for_next_term() => {}
+                () = link.keep_renewing(began) => {}
+            }
+            ended.cancel();
+            link.tell(build_request(Action::EndLease(true)));
+        });
+        lease
+    }
+}
+
+impl Drop for ConnectionLease {
+    fn drop(&mut self) {
+        self.ended.cancel();
+    }
+}
+
+pub(super) fn build_request(action: Action) -> ConnectionRequest {
+    ConnectionRequest { action: Some(action), ..ConnectionRequest::default() }
+}

@@ -1,0 +1,44 @@
+//! The limits and timeouts of interactive transactions.
+
+use std::time::Duration;
+
+/// How long a client may leave its transaction idle. Its connection enforces this.
+pub const TRANSACTION_IDLE_MAX: Duration = Duration::from_secs(30);
+/// How long a transaction may be open on the leader.
+pub const TRANSACTION_TIME_MAX: Duration = Duration::from_secs(300);
+/// How long the leader waits for the next step. This includes sending results to the client.
+pub(super) const STEP_INTERVAL_MAX: Duration = Duration::from_secs(60);
+
+/// The open transactions on the leader. Further ones wait for a slot.
+pub(super) const TRANSACTIONS_MAX: u32 = 256;
+/// How long a transaction waits for a slot.
+pub(super) const SLOT_WAIT_MAX: Duration = Duration::from_secs(30);
+/// The connections that have a transaction, wait for a slot or hold session-level locks.
+pub(super) const LEASES_MAX: usize = 4_096;
+/// The threads that run steps.
+pub(super) const STEP_THREADS_MAX: usize = 16;
+/// The threads that prepare commits, which therefore never wait for slow statements.
+pub(super) const COMMIT_THREADS_MAX: usize = 4;
+
+/// How long a node relies on its locks after it has sent a successful renewal.
+pub(super) const LEASE_DURATION: Duration = Duration::from_secs(5);
+/// How long leaders respect a lease. The excess lets the node close its connection first.
+pub(super) const LEASE_EXPIRY: Duration = Duration::from_secs(6);
+/// The interval between renewals.
+pub(super) const RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How long a new transaction waits for a leader, and a request for space in its inbox.
+pub(super) const LEADER_WAIT_MAX: Duration = Duration::from_secs(10);
+/// The delay before the next attempt to reach the leader or a quorum.
+pub(super) const RETRY_DELAY: Duration = Duration::from_millis(20);
+/// How long a commit is resent before its outcome is reported as unknown.
+pub(super) const COMMIT_TIMEOUT: Duration = Duration::from_secs(20);
+/// How long a promotion waits for open transactions.
+pub(super) const DRAIN_TIME_MAX: Duration = Duration::from_secs(2);
+
+/// The size above which a request is large. [`LEASES_MAX`] smaller ones fit into an inbox.
+pub(super) const SMALL_REQUEST_BYTES_MAX: usize = 8 << 10;
+/// The part of a result that one response carries.
+pub(super) const PAGE_BYTES_MAX: usize = 1 << 20;
+/// The locks that are listed. Waiters come first.
+pub(super) const LISTED_LOCKS_MAX: usize = 10_000;

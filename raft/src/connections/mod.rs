@@ -1,0 +1,32 @@
+//! Interactive transactions and session-level locks, for database connections on any node.
+//!
+//! A connection's [`LeaderConnection`] sends each *step* of a transaction to the leader, where one
+//! task ([`hosted`]) runs it on a worker thread and waits for its locks. Steps are never resent, so
+//! a lost message aborts the transaction. The leader's state belongs to its epoch ([`registry`]),
+//! and lasts only while the connection's node renews a [`lease`].
+//!
+//! A commit has two parts. The leader first prepares it, and keeps the result under a *ticket*. An
+//! ordinary numbered command then names that ticket, so rule 5 applies: any leader finds the
+//! command's outcome, commits the ticket, or knows that no leader ever will.
+
+mod client;
+mod error;
+mod hosted;
+mod lease;
+mod limits;
+mod metrics;
+mod registry;
+mod server;
+
+pub use client::{LeaderConnection, StatementControl};
+pub use error::TransactionError;
+pub use limits::{TRANSACTION_IDLE_MAX, TRANSACTION_TIME_MAX};
+pub(crate) use metrics::TransactionMetrics;
+pub(crate) use registry::{ConnectionHost, ConnectionRegistry};
+pub(crate) use server::start;
+
+/// The message topic of requests.
+const REQUEST_TOPIC: &str = "transactions";
+/// Large requests have their own inbox. They occupy it while they wait for locks, which must not
+/// keep out the commit that releases those locks.
+const LARGE_REQUEST_TOPIC: &str = "transactions-large";

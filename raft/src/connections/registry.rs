@@ -1,0 +1,166 @@
+//! The connections and prepared commits that the leader has in one epoch.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use aerodb_engine::decide::{LockTable, PreparedCommit};
+use aerodb_proto::{ConnectionLock, ConnectionRequest, LockDescription};
+use futures::future::maybe_done;
+use parking_lot::Mutex;
+use tokio::sync::{Semaphore, mpsc};
+use tokio::time::{Instant, timeout};
+use tokio_util::sync::CancellationToken;
+
+use super::limits::{
+    COMMIT_THREADS_MAX, DRAIN_TIME_MAX, LEASE_EXPIRY, LISTED_LOCKS_MAX, STEP_THREADS_MAX,
+    TRANSACTIONS_MAX,
+};
+use crate::messages::Message;
+
+/// The low bits of a ticket are a counter, and the others are the term. A term has one leader
+/// process, so a resent commit cannot match a ticket of another leader.
+const TICKET_COUNTER_BITS: u32 = 40;
+
+/// A node's resources for transactions, which outlast its epochs.
+pub(crate) struct ConnectionHost {
+    /// Present while this node decides commands.
+    current: Mutex<Option<Arc<ConnectionRegistry>>>,
+    last_id: AtomicU64,
+    pub(super) step_threads: Semaphore,
+    pub(super) commit_threads: Semaphore,
+}
+
+impl ConnectionHost {
+    pub(crate) fn new() -> Self {
+        Self {
+            current: Mutex::default(),
+            last_id: AtomicU64::new(0),
+            step_threads: Semaphore::new(STEP_THREADS_MAX),
+            commit_threads: Semaphore::new(COMMIT_THREADS_MAX),
+        }
+    }
+
+    /// Returns a number that this process has not used yet.
+    pub(super) fn allocate_id(&self) -> u64 {
+        self.last_id.fetch_add(1, Ordering::Relaxed) + 1
+    }
+
+    pub(super) fn allocate_ticket(&self, term: u64) -> u64 {
+        (term << TICKET_COUNTER_BITS) | (self.allocate_id() % (1 << TICKET_COUNTER_BITS))
+    }
+
+    /// Accepts connections until [`ConnectionHost::end_epoch`].
+    pub(crate) fn begin_epoch(&self, term: u64, locks: LockTable) -> Arc<ConnectionRegistry> {
+        let registry = Arc::new(ConnectionRegistry {
+            term,
+            locks,
+            slots: Arc::new(Semaphore::new(TRANSACTIONS_MAX as usize)),
+            leases: Mutex::default(),
+            commits: Mutex::default(),
+            earlier_leases_end: Mutex::new(Some(Instant::now() + LEASE_EXPIRY)),
+            ended: CancellationToken::new(),
+        });
+        *self.current.lock() = Some(registry.clone());
+        registry
+    }
+
+    /// Ends all leases, which rolls back their transactions.
+    pub(crate) fn end_epoch(&self) {
+        if let Some(registry) = self.current.lock().take() {
+            registry.ended.cancel();
+        }
+    }
+
+    pub(super) fn find_registry(&self, term: u64) -> Option<Arc<ConnectionRegistry>> {
+        self.current.lock().clone().filter(|registry| registry.term == term)
+    }
+
+    /// Waits a limited time for the open transactions of `term` to end. New ones wait until the
+    /// returned guard is dropped.
+    pub(crate) async fn drain(&self, term: u64) -> Option<Box<dyn Send>> {
+        let slots = self.find_registry(term)?.slots.clone();
+        // The semaphore is fair, so this request blocks later ones even while it is pending.
+        let mut all_slots = Box::pin(maybe_done(slots.acquire_many_owned(TRANSACTIONS_MAX)));
+        if timeout(DRAIN_TIME_MAX, &mut all_slots).await.is_err() {
+            tracing::warn!("transactions are still open; the leader change will roll them back");
+        }
+        Some(Box::new(all_slots))
+    }
+}
+
+/// Identifies a lease in the cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct LeaseKey {
+    pub(super) node_id: u64,
+    pub(super) lease_id: u64,
+}
+
+/// An ordered request on its way to the connection's task.
+pub(super) struct HostedRequest {
+    pub(super) request: ConnectionRequest,
+    /// Takes the response.
+    pub(super) message: Message,
+    /// Cancelled by the client, or with the lease.
+    pub(super) cancel: CancellationToken,
+}
+
+/// The leader's record of a lease.
+pub(super) struct GrantedLease {
+    /// Identifies the connection in the lock table.
+    pub(super) owner: u64,
+    pub(super) process_id: u32,
+    pub(super) requests: mpsc::Sender<HostedRequest>,
+    /// The number of the last ordered request.
+    pub(super) number: u64,
+    /// Cancels that request.
+    pub(super) cancel: CancellationToken,
+    pub(super) expires: Instant,
+    /// Ends the lease.
+    pub(super) ended: CancellationToken,
+}
+
+/// The state of one epoch.
+pub(crate) struct ConnectionRegistry {
+    pub(super) term: u64,
+    pub(super) locks: LockTable,
+    /// A transaction has a slot until its node has the outcome.
+    pub(super) slots: Arc<Semaphore>,
+    pub(super) leases: Mutex<BTreeMap<LeaseKey, GrantedLease>>,
+    /// The prepared commits, by ticket.
+    pub(super) commits: Mutex<BTreeMap<u64, PreparedCommit>>,
+    /// When the leases of earlier epochs have expired. The epoch's first lease takes it.
+    pub(super) earlier_leases_end: Mutex<Option<Instant>>,
+    /// Cancelled with the epoch.
+    pub(super) ended: CancellationToken,
+}
+
+impl ConnectionRegistry {
+    /// Whether a commit is prepared under `ticket` and satisfies `condition`.
+    pub(crate) fn has_commit(
+        &self,
+        ticket: u64,
+        condition: impl FnOnce(&PreparedCommit) -> bool,
+    ) -> bool {
+        self.commits.lock().get(&ticket).is_some_and(condition)
+    }
+
+    /// Removes a prepared commit, to decide it or to roll it back.
+    pub(crate) fn take_commit(&self, ticket: u64) -> Option<PreparedCommit> {
+        self.commits.lock().remove(&ticket)
+    }
+
+    pub(super) fn list_locks(&self) -> Vec<ConnectionLock> {
+        let process_ids: BTreeMap<u64, u32> =
+            self.leases.lock().values().map(|lease| (lease.owner, lease.process_id)).collect();
+        let find_process = |owner: &u64| process_ids.get(owner).copied().unwrap_or_default();
+        let identify = |lock: LockDescription| ConnectionLock {
+            process_id: find_process(&lock.owner),
+            blocking_process_ids: lock.blockers.iter().map(find_process).collect(),
+            lock: Some(lock),
+        };
+        let mut locks = self.locks.list();
+        locks.sort_by_key(|lock| lock.is_granted);
+        locks.into_iter().take(LISTED_LOCKS_MAX).map(identify).collect()
+    }
+}

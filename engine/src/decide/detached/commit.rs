@@ -149,6 +149,7 @@ impl Decider {
             return Ok(OperationDecision::Noop { revision: self.revision, result });
         };
         commit.validate(&mut run, &self.overlay)?;
+        run.locks.use_unstored_sequences(Some(&commit.locks));
         let decision = self.stage_run((command, principal), *run, time_ms)?;
         check_built_references(&self.overlay, commit.first_revision)?;
         if let OperationDecision::Change { effects, .. } = &decision {

@@ -1,12 +1,12 @@
 //! The holders, the FIFO queue and the latest releases of every lock.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::task::Waker;
 
 use aerodb_sql::{LockMode, LockScope};
 
 use super::{FIRST_COMMAND_OWNER, LockRequest, LockTarget, is_command};
-use crate::base::hash_maps::HashMap;
+use crate::base::hash_maps::{DocKey, HashMap};
 use crate::decide::detached::WriteJournal;
 use crate::planted;
 
@@ -112,6 +112,8 @@ pub(super) struct LockState {
     pub(super) journal_start: u64,
     /// The last value drawn from each sequence, by the row that stores it.
     pub(super) sequences: HashMap<LockTarget, Option<i64>>,
+    /// The sequences that transactions have drawn from, until their documents are seen to match.
+    pub(super) unstored_sequences: BTreeSet<DocKey>,
     pub(super) last_number: u64,
 }
 

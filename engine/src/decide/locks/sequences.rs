@@ -8,9 +8,11 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use aerodb_proto::NewDocument;
-use aerodb_sql::LockMode;
+use aerodb_sql::{LockMode, LockScope};
 
-use super::{CommandLocks, LockPurpose, LockRole, LockTarget};
+use super::{
+    CommandLocks, FIRST_COMMAND_OWNER, LockPurpose, LockRole, LockTarget, TransactionLocks,
+};
 use crate::base::hash_maps::DocKey;
 use crate::decide::error::DecideError;
 use crate::decide::overlay::Overlay;
@@ -88,10 +90,35 @@ impl CommandLocks {
             return Ok(Some(value));
         }
         let mut state = self.table.state();
+        if self.is_transaction() && !state.unstored_sequences.contains(key) {
+            state.unstored_sequences.insert(key.clone());
+        }
         let last = state.sequences.entry(sequence.clone()).or_insert(stored);
         let Some(value) = advance(*last) else { return Ok(None) };
         self.sequences.drawn.push(DrawnValue { sequence, previous: last.replace(value), value });
         Ok(Some(value))
+    }
+
+    /// Makes a connection's commit also store what other transactions have drawn, even if they have
+    /// rolled back, because clients keep such values. `transaction` is `None` in autocommit.
+    pub(in crate::decide) fn use_unstored_sequences(
+        &mut self,
+        transaction: Option<&TransactionLocks>,
+    ) {
+        let table = self.table.clone();
+        let mut state = table.state();
+        let owner = transaction.map_or(FIRST_COMMAND_OWNER, |held| held.owner);
+        for key in state.unstored_sequences.clone() {
+            let request = name_row(&key).in_mode(LockMode::RowShare);
+            if !state.sequences.contains_key(&request.target) {
+                state.unstored_sequences.remove(&key);
+            } else if !state.is_held_against(owner, &request) {
+                if transaction.is_some() {
+                    state.grant(owner, &request, LockScope::Transaction);
+                }
+                self.use_sequence(&key, None);
+            }
+        }
     }
 
     /// Returns the values of a discarded command, unless later ones have been drawn.
@@ -142,7 +169,13 @@ impl OverlayWriter<'_> {
             _ => None,
         };
         let last = self.overlay.locks.draw(&key, stored, |last| last.max(floor))?;
-        let Some(last) = last.filter(|last| Some(*last) != stored) else { return Ok(()) };
+        let Some(last) = last.filter(|last| Some(*last) != stored) else {
+            let mut state = self.overlay.locks.table.state();
+            if state.sequences.get(&name_row(&key)) == Some(&stored) {
+                state.unstored_sequences.remove(&key);
+            }
+            return Ok(());
+        };
         let fields = Value::Object(vec![(LAST.to_owned(), Value::Int(last))]).to_bytes().into();
         self.write(&target, &NewDocument { id: key.1, fields }, existing).map(drop)
     }

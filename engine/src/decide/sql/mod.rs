@@ -351,6 +351,9 @@ pub(super) fn run(
     let mut notices = NoticeLog::default();
     let bytes_max = writer.overlay.result_bytes_max();
     let results = run_request(writer, request, principal, &mut notices, bytes_max, None)?;
+    if request.connection.is_some() && writer.overlay.staged_count() > 0 {
+        writer.overlay.locks.use_unstored_sequences(None);
+    }
     writer.stage_used_sequences()?;
     // Refuse any write by a read-only caller here. Table privileges are not enough, because they do
     // not cover sequences and HTTP requests.

@@ -191,3 +191,19 @@ fn sequences_neither_wait_nor_repeat_values() {
     );
     clients.finish();
 }
+
+#[test]
+fn the_next_commit_stores_the_values_of_a_rollback() {
+    let mut clients = TestClients::new(IsolationLevel::ReadCommitted);
+    for (rollback, value) in [("undo", 1), ("rollback", 2), ("undo", 3)] {
+        clients.play(&format!(
+            "
+            a savepoint
+            a select nextval('tickets') => [[{value}]]
+            a {rollback}
+            a update c set n = {value}
+            a commit"
+        ));
+        clients.leader.new_term();
+    }
+}

@@ -120,7 +120,7 @@ pub(super) fn add_table(catalog: &CatalogSnapshot, relation: &RelationEntry, row
     }
 }
 
-pub(super) fn add_view(catalog: &CatalogSnapshot, relation: &RelationEntry, rows: &mut RowSet) {
+pub(super) fn add_view(_: &CatalogSnapshot, relation: &RelationEntry, rows: &mut RowSet) {
     if relation.kind == RelationKind::View {
         add_row!(rows, {
             schemaname: relation.schema(),
@@ -131,7 +131,7 @@ pub(super) fn add_view(catalog: &CatalogSnapshot, relation: &RelationEntry, rows
 }
 
 pub(super) fn add_materialized_view(
-    catalog: &CatalogSnapshot,
+    _: &CatalogSnapshot,
     relation: &RelationEntry,
     rows: &mut RowSet,
 ) {

@@ -224,7 +224,7 @@ pub struct ScanRequest<'a> {
     pub order: Option<&'a ScanOrder>,
     /// The required search. It is set only if [`SqlHost::can_search`] accepted it.
     pub search: Option<&'a ScanSearch<'a>>,
-    /// For each field of the row type, whether it is read. The host can leave the others `NULL`.
+    /// For each field of the row type, whether it is read. The others can have any value.
     /// `None` asks for whole rows.
     pub columns: Option<&'a [bool]>,
     /// The number of rows after which the scan is likely to stop, provided that it has `order`.
@@ -233,6 +233,9 @@ pub struct ScanRequest<'a> {
     pub rows_wanted: usize,
     /// [`ScanPage::next`] of the previous page.
     pub cursor: Option<ScanCursor>,
+    /// Used rows of the previous page, whose memory the host can take for this one. Their values
+    /// are arbitrary.
+    pub spare_rows: std::cell::RefCell<Vec<StoredRow>>,
 }
 
 impl<'a> ScanRequest<'a> {
@@ -249,6 +252,7 @@ impl<'a> ScanRequest<'a> {
             limit: None,
             rows_wanted: crate::limits::PAGE_ROWS_MAX,
             cursor: None,
+            spare_rows: Default::default(),
         }
     }
 }

@@ -171,6 +171,8 @@ pub struct SqlMeter {
     written_rows: u64,
     /// Memory that is released when the running statement ends.
     pub(crate) statement_bytes: usize,
+    /// The large values that a timed statement has computed. A scan recounts them between rows.
+    pub(crate) computed_bytes: usize,
     /// Memory that is released when the running function returns.
     pub(crate) function_bytes: usize,
     session_bytes: usize,
@@ -193,6 +195,7 @@ impl SqlMeter {
             read_rows: 0,
             written_rows: 0,
             statement_bytes: 0,
+            computed_bytes: 0,
             function_bytes: 0,
             session_bytes: 0,
             lease: MemoryLease::default(),
@@ -274,6 +277,7 @@ impl SqlMeter {
     }
 
     /// Counts a row of `bytes` that the host examined, whether or not it matched.
+    #[inline]
     pub fn count_read(&mut self, bytes: usize) -> SqlResult<()> {
         self.read_rows += 1;
         if self.read_rows > self.limits.read_rows_max {
@@ -306,7 +310,8 @@ impl SqlMeter {
 
     /// Fails unless `bytes` more can be allocated.
     pub fn check_memory(&self, bytes: usize) -> SqlResult<()> {
-        let held = self.statement_bytes + self.function_bytes + self.session_bytes;
+        let held =
+            self.statement_bytes + self.computed_bytes + self.function_bytes + self.session_bytes;
         if held.saturating_add(bytes) > self.limits.memory_bytes_max {
             return Err(self.build_memory_error());
         }
@@ -363,15 +368,19 @@ impl SqlMeter {
     pub(crate) fn charge_value(&mut self, value: SqlValue) -> SqlResult<SqlValue> {
         let (bytes, depth) = value.measure();
         check_value_depth(depth)?;
-        if bytes > TRANSIENT_BYTES_MAX {
-            self.retain(bytes)?;
-        } else {
+        if bytes <= TRANSIENT_BYTES_MAX {
             self.spend(bytes / BYTES_PER_STEP)?;
+        } else if self.limits.is_timed {
+            self.reserve(bytes)?;
+            self.computed_bytes += bytes;
+        } else {
+            self.retain(bytes)?;
         }
         Ok(value)
     }
 }
 
+#[inline]
 pub(crate) fn check_value_depth(depth: usize) -> SqlResult<()> {
     if depth > VALUE_DEPTH_MAX {
         return Err(SqlError::limit("54001", "value_depth_max", VALUE_DEPTH_MAX));

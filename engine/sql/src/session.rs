@@ -308,6 +308,7 @@ impl<'a> SqlSession<'a> {
         self.is_in_stored_expression = false;
         (self.is_in_script, self.is_in_rpc, self.is_refreshing) = (false, false, false);
         (self.meter.statement_bytes, self.meter.function_bytes) = (0, 0);
+        self.meter.computed_bytes = 0;
         result
     }
 

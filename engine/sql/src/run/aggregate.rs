@@ -6,15 +6,15 @@
 //!
 //! A call's input for one row is a flat list: `[sort keys.., passes FILTER, arguments..]`.
 
-use std::borrow::Cow;
-use std::collections::{BTreeMap, BTreeSet};
+use std::iter::repeat_n;
 
+use super::row_table::{KeyTable, PackedRows};
 use super::rows::{compare_rows, count_collation_steps};
 use super::{QueryFrame, RowList, RowSink, count_row_bytes};
 use crate::builtins::{AggregateKind, CallContext, FunctionBody, WindowKind, add_values};
 use crate::limits::BYTES_PER_STEP;
 use crate::plan::{AggregateCall, BoundExpr, GroupingSet, PlanNode};
-use crate::{SqlResult, SqlSession, SqlValue};
+use crate::{SqlMeter, SqlResult, SqlSession, SqlValue};
 
 /// The fields of [`PlanNode::Aggregate`] that form its groups.
 #[derive(Clone, Copy)]
@@ -26,12 +26,19 @@ pub(super) struct RowGrouping<'p> {
 
 impl RowGrouping<'_> {
     /// Identifies a group of the set with this `number`: the keys of the set, then the number.
-    fn identify_group<'k>(&self, number: usize, keys: &'k [SqlValue]) -> Cow<'k, [SqlValue]> {
-        let Some(set) = self.sets.get(number) else { return Cow::Borrowed(keys) };
-        let keep = |(key, is_member): (&SqlValue, &bool)| {
-            if *is_member { key.clone() } else { SqlValue::Null }
-        };
-        keys.iter().zip(&set.members).map(keep).chain([SqlValue::Int(number as i64)]).collect()
+    fn identify_group<'k>(
+        &self,
+        number: usize,
+        keys: &'k [SqlValue],
+        buffer: &'k mut Vec<SqlValue>,
+    ) -> &'k [SqlValue] {
+        let Some(set) = self.sets.get(number) else { return keys };
+        buffer.clear();
+        for (key, is_member) in keys.iter().zip(&set.members) {
+            buffer.push(if *is_member { key.clone() } else { SqlValue::Null });
+        }
+        buffer.push(SqlValue::Int(number as i64));
+        buffer
     }
 
     fn is_empty_set(&self, number: usize) -> bool {
@@ -46,12 +53,56 @@ pub(super) struct AggregateState {
     count: i64,
     /// The sum, minimum or maximum so far.
     value: SqlValue,
+    /// Boxed, because most aggregates need none and a query can have many groups.
+    buffers: Option<Box<AggregateBuffers>>,
+}
+
+#[derive(Clone, Default)]
+struct AggregateBuffers {
     /// The arguments of all rows, for aggregates that build one value from them.
     collected: Vec<SqlValue>,
     /// Inputs that must be sorted before they are accumulated.
     deferred: RowList,
-    /// The arguments so far, for `DISTINCT`.
-    seen: BTreeSet<Vec<SqlValue>>,
+}
+
+impl AggregateState {
+    fn open_buffers(&mut self, meter: &mut SqlMeter) -> SqlResult<&mut AggregateBuffers> {
+        if self.buffers.is_none() {
+            meter.retain(size_of::<AggregateBuffers>())?;
+        }
+        Ok(&mut **self.buffers.get_or_insert_default())
+    }
+}
+
+/// The groups of one run of an aggregation, by their numbers.
+#[derive(Default)]
+struct GroupTable {
+    keys: KeyTable,
+    carried: PackedRows,
+    /// One state for each call of each group.
+    states: Vec<AggregateState>,
+    /// For each call with `DISTINCT`, the arguments so far, followed by their group's number.
+    seen: Vec<KeyTable>,
+    /// The memory that is retained besides that of `keys`.
+    bytes: usize,
+}
+
+impl GroupTable {
+    /// Completes the group whose key has just been added.
+    fn open_group(
+        &mut self,
+        carried: impl ExactSizeIterator<Item = SqlValue>,
+        call_count: usize,
+        meter: &mut SqlMeter,
+    ) -> SqlResult<()> {
+        let group = self.carried.push(carried);
+        let bytes = SqlValue::count_held_bytes(self.carried.get(group))
+            + call_count * size_of::<AggregateState>();
+        meter.retain(bytes)?;
+        self.bytes += bytes;
+        self.states.resize_with((group + 1) * call_count, AggregateState::default);
+        Ok(())
+    }
 }
 
 /// The result of a ranking function for a row with the call's arguments as its sort keys, if it
@@ -103,30 +154,33 @@ impl<'a> SqlSession<'a> {
         Ok(())
     }
 
-    /// Adds one row to a group: drops a duplicate under `DISTINCT`, and accumulates or buffers the
-    /// rest.
+    /// Whether the arguments in `input` are new to `group`, for `DISTINCT`.
+    fn insert_distinct(
+        &mut self,
+        call: &AggregateCall,
+        seen: &mut KeyTable,
+        group: usize,
+        input: &mut Vec<SqlValue>,
+    ) -> SqlResult<bool> {
+        input.push(SqlValue::Int(group as i64));
+        let is_new = self.insert_if_new(seen, &input[call.order.len() + 1..]);
+        input.pop();
+        is_new
+    }
+
+    /// Accumulates one row of a group, or buffers it until the rows can be sorted.
     fn add_input(
         &mut self,
         call: &AggregateCall,
         state: &mut AggregateState,
         input: &[SqlValue],
     ) -> SqlResult<()> {
-        if input.is_empty() {
-            return Ok(());
-        }
-        if call.is_distinct {
-            let arguments = &input[call.order.len() + 1..];
-            self.charge_lookup(arguments)?;
-            if state.seen.contains(arguments) {
-                return Ok(());
-            }
-            state.seen.insert(self.retain_row(arguments.to_vec())?);
-        }
         let is_count = matches!(call.function.body, FunctionBody::Aggregate(AggregateKind::Count));
         if is_count || !call.is_distinct && call.order.is_empty() {
             return self.accumulate(call, state, input);
         }
-        state.deferred.push(self.retain_row(input.to_vec())?);
+        let input = self.retain_row(input.to_vec())?;
+        state.open_buffers(&mut self.meter)?.deferred.push(input);
         Ok(())
     }
 
@@ -144,9 +198,10 @@ impl<'a> SqlSession<'a> {
         else {
             return Ok(());
         };
-        let value = match arguments.first() {
-            Some(SqlValue::Null) if call.function.is_strict => return Ok(()),
-            first => first.cloned().unwrap_or_default(),
+        let value = match arguments {
+            [SqlValue::Null, ..] if call.function.is_strict => return Ok(()),
+            [first, ..] => first,
+            [] => &SqlValue::Null,
         };
         // `regr_count` has a second argument.
         if matches!((kind, arguments), (AggregateKind::Count, [_, SqlValue::Null])) {
@@ -158,19 +213,26 @@ impl<'a> SqlSession<'a> {
             AggregateKind::Count => {}
             AggregateKind::Collect(_) => {
                 self.meter.retain(SqlValue::count_bytes(arguments))?;
-                state.collected.extend_from_slice(arguments);
+                state.open_buffers(&mut self.meter)?.collected.extend_from_slice(arguments);
             }
-            AggregateKind::Sum | AggregateKind::Average => {
-                let value = value.cast(&call.arguments[0].result, &call.result, &mut self.meter)?;
-                state.value =
-                    if state.count == 1 { value } else { add_values(&state.value, &value)? };
-            }
+            AggregateKind::Sum | AggregateKind::Average => match (&mut state.value, value) {
+                (SqlValue::Numeric(sum), SqlValue::Numeric(number)) => *sum = sum.add(number)?,
+                (SqlValue::Numeric(sum), SqlValue::Int(number)) => {
+                    *sum = sum.add(&(*number).into())?
+                }
+                (sum @ SqlValue::Int(_), SqlValue::Int(_)) => *sum = add_values(sum, value)?,
+                (sum, _) => {
+                    let source = &call.arguments[0].result;
+                    let value = value.clone().cast(source, &call.result, &mut self.meter)?;
+                    *sum = if state.count == 1 { value } else { add_values(sum, &value)? };
+                }
+            },
             AggregateKind::Extreme(winning_order) => {
                 // `min` or `max`. On a tie, the later value wins.
-                self.meter.spend(count_collation_steps(&value))?;
+                self.meter.spend(count_collation_steps(value))?;
                 if state.count == 1 || value.collate(&state.value) != winning_order.reverse() {
                     self.meter.retain(value.measure().0.saturating_sub(state.value.measure().0))?;
-                    state.value = value;
+                    state.value = value.clone();
                 }
             }
         }
@@ -184,7 +246,8 @@ impl<'a> SqlSession<'a> {
         call: &AggregateCall,
         state: &mut AggregateState,
     ) -> SqlResult<SqlValue> {
-        let mut inputs = std::mem::take(&mut state.deferred);
+        let mut inputs =
+            state.buffers.as_mut().map(|it| std::mem::take(&mut it.deferred)).unwrap_or_default();
         self.charge_sort(inputs.len(), inputs.iter().map(|input| count_row_bytes(input)).sum())?;
         if call.is_distinct {
             // PostgreSQL removes duplicates by sorting, so the inputs are ordered by their
@@ -203,10 +266,11 @@ impl<'a> SqlSession<'a> {
             (FunctionBody::Aggregate(AggregateKind::Count), _) => SqlValue::Int(state.count),
             _ if state.count == 0 => SqlValue::Null,
             (FunctionBody::Aggregate(AggregateKind::Collect(build)), _) => {
-                self.meter.reserve(SqlValue::count_bytes(&state.collected))?;
+                let collected = state.buffers.as_ref().map_or(&[][..], |it| &it.collected[..]);
+                self.meter.reserve(SqlValue::count_bytes(collected))?;
                 build(
                     &mut CallContext { session: self, result: &call.result, path: None },
-                    &state.collected,
+                    collected,
                 )?
             }
             (FunctionBody::Aggregate(AggregateKind::Average), sum) => match sum {
@@ -221,6 +285,63 @@ impl<'a> SqlSession<'a> {
         self.meter.charge_value(value)
     }
 
+    /// Runs `input`, and adds each of its rows to one group of each grouping set.
+    fn collect_groups(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        input: &PlanNode,
+        grouping: RowGrouping<'_>,
+        calls: &[AggregateCall],
+    ) -> SqlResult<GroupTable> {
+        let mut table = GroupTable::default();
+        if calls.iter().any(|call| call.is_distinct) {
+            table.seen.resize_with(calls.len(), KeyTable::default);
+        }
+        let mut row_groups = vec![0; grouping.sets.len().max(1)];
+        let mut values = Vec::new();
+        let mut set_key = Vec::new();
+        frame.rows_wanted = None;
+        self.run_plan(frame, input, &mut |session, frame| {
+            values.clear();
+            session.eval_into(frame, grouping.keys, &mut values)?;
+            for (number, group) in row_groups.iter_mut().enumerate() {
+                let count = table.keys.count();
+                let key = grouping.identify_group(number, &values, &mut set_key);
+                *group = session.add_key(&mut table.keys, key)?;
+                if *group == count {
+                    table.open_group(
+                        frame.read_slots(grouping.carried),
+                        calls.len(),
+                        &mut session.meter,
+                    )?;
+                }
+            }
+            for (position, call) in calls.iter().enumerate() {
+                session.read_input(frame, call, &mut values)?;
+                if values.is_empty() {
+                    continue;
+                }
+                let held = session.meter.statement_bytes;
+                for &group in &row_groups {
+                    if !call.is_distinct
+                        || session.insert_distinct(
+                            call,
+                            &mut table.seen[position],
+                            group,
+                            &mut values,
+                        )?
+                    {
+                        let state = &mut table.states[group * calls.len() + position];
+                        session.add_input(call, state, &values)?;
+                    }
+                }
+                table.bytes += session.meter.statement_bytes - held;
+            }
+            Ok(true)
+        })?;
+        Ok(table)
+    }
+
     /// Groups the rows of `input` by `keys`, and sends one row for each group to `sink`, in key
     /// order. The `carried` slots get their values from the group's first row.
     pub(super) fn run_aggregate(
@@ -232,66 +353,42 @@ impl<'a> SqlSession<'a> {
         sink: RowSink<'_, 'a>,
     ) -> SqlResult<bool> {
         let RowGrouping { keys, sets, carried } = grouping;
-        let set_count = sets.len().max(1);
-        // The groups of the current row: one in each set.
-        let mut row_groups = vec![0; set_count];
-        let mut group_by_key = BTreeMap::<Vec<SqlValue>, usize>::new();
-        // Each group has the values of its `carried` slots, and one state for each call.
-        let mut groups: Vec<(Vec<SqlValue>, Vec<AggregateState>)> = Vec::new();
-        let new_states = || vec![AggregateState::default(); calls.len()];
-        let (mut key, mut values) = (Vec::new(), Vec::new());
-        frame.rows_wanted = None;
-        self.run_plan(frame, input, &mut |session, frame| {
-            key.clear();
-            session.eval_into(frame, keys, &mut key)?;
-            for (number, at) in row_groups.iter_mut().enumerate() {
-                let key = grouping.identify_group(number, &key);
-                session.charge_lookup(&key)?;
-                *at = group_by_key.get(&*key).copied().unwrap_or(groups.len());
-                if *at == groups.len() {
-                    session.meter.retain(calls.len() * size_of::<AggregateState>())?;
-                    group_by_key.insert(session.retain_row(key.into_owned())?, *at);
-                    groups.push((
-                        session.retain_row(frame.save(carried.iter().copied()))?,
-                        new_states(),
-                    ));
-                }
-            }
-            for (position, call) in calls.iter().enumerate() {
-                session.read_input(frame, call, &mut values)?;
-                for at in &row_groups {
-                    session.add_input(call, &mut groups[*at].1[position], &values)?;
-                }
-            }
-            Ok(true)
-        })?;
+        let mut table = self.collect_groups(frame, input, grouping, calls)?;
         // A set without keys has one group even if the input is empty.
-        if groups.is_empty() {
+        if table.keys.count() == 0 {
             let nulls = vec![SqlValue::Null; keys.len()];
             self.meter.spend(sets.len() * (1 + keys.len()))?;
-            for number in (0..set_count).filter(|number| grouping.is_empty_set(*number)) {
-                self.meter.retain(number.min(1) * calls.len() * size_of::<AggregateState>())?;
-                group_by_key
-                    .insert(grouping.identify_group(number, &nulls).into_owned(), groups.len());
-                groups.push((vec![SqlValue::Null; carried.len()], new_states()));
+            for number in (0..sets.len().max(1)).filter(|number| grouping.is_empty_set(*number)) {
+                table.keys.insert(grouping.identify_group(number, &nulls, &mut Vec::new()));
+                table.open_group(
+                    repeat_n(SqlValue::Null, carried.len()),
+                    calls.len(),
+                    &mut self.meter,
+                )?;
             }
         }
-        for (key, at) in group_by_key {
-            let (mut row, states) = std::mem::take(&mut groups[at]);
+        let mut wants_more = true;
+        let mut row = Vec::new();
+        for group in table.keys.list_sorted() {
+            row.extend_from_slice(table.carried.get(group));
+            let key = table.keys.get(group);
             let mut key_slots: &[usize] = &[];
             if let Some(number) = key.get(keys.len()) {
                 let set = &sets[number.int() as usize];
                 set.masks.iter().for_each(|(slot, mask)| frame.slots[*slot] = SqlValue::Int(*mask));
                 key_slots = &set.key_slots;
-                row.extend(key);
+                row.extend_from_slice(key);
             }
-            for (call, mut state) in calls.iter().zip(states) {
-                frame.slots[call.slot] = self.finish_aggregate(call, &mut state)?;
+            for (call, state) in calls.iter().zip(&mut table.states[group * calls.len()..]) {
+                frame.slots[call.slot] = self.finish_aggregate(call, &mut std::mem::take(state))?;
             }
-            if !self.emit_rows(frame, [row], carried.iter().chain(key_slots).copied(), sink)? {
-                return Ok(false);
+            let slots = carried.iter().chain(key_slots).copied();
+            wants_more = self.emit_rows(frame, [row.drain(..)], slots, sink)?;
+            if !wants_more {
+                break;
             }
         }
-        Ok(true)
+        self.meter.release(table.keys.bytes + table.bytes);
+        Ok(wants_more)
     }
 }

@@ -2,6 +2,7 @@
 //! from the [`QueryFrame`], and every operation is charged to the meter.
 
 use std::rc::Rc;
+use std::sync::Arc;
 
 use super::QueryFrame;
 use crate::builtins::{BuiltInFunction, CallContext, FunctionBody};
@@ -36,6 +37,21 @@ fn fold_truths(
     Ok(from_truth(result))
 }
 
+impl QueryFrame<'_> {
+    /// Borrows the value of `expr`, if it needs no computation.
+    #[inline]
+    fn peek<'v>(&'v self, expr: &'v BoundExpr) -> Option<&'v SqlValue> {
+        match &expr.kind {
+            ExprKind::Slot(slot) => Some(&self.slots[*slot]),
+            ExprKind::Constant(value) => Some(value),
+            ExprKind::Variable(slot) => Some(&self.variables[*slot]),
+            ExprKind::Subject => Some(&self.subject),
+            ExprKind::Once(identity) => self.stable_values.get(&Arc::as_ptr(&identity.0).addr()),
+            _ => None,
+        }
+    }
+}
+
 impl SqlSession<'_> {
     #[inline]
     pub(super) fn eval(
@@ -44,12 +60,26 @@ impl SqlSession<'_> {
         expr: &BoundExpr,
     ) -> SqlResult<SqlValue> {
         self.meter.spend(1)?;
-        match &expr.kind {
-            ExprKind::Constant(value) => Ok(value.clone()),
-            ExprKind::Slot(slot) => Ok(frame.slots[*slot].clone()),
-            ExprKind::Variable(slot) => Ok(frame.variables[*slot].clone()),
-            _ => with_stack(|| self.eval_compound(frame, expr)),
+        match frame.peek(expr) {
+            Some(value) => Ok(value.clone()),
+            None => with_stack(|| self.eval_compound(frame, expr)),
         }
+    }
+
+    /// Evaluates a condition. A comparison of columns and constants copies neither operand.
+    fn eval_truth(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        expr: &BoundExpr,
+    ) -> SqlResult<Option<bool>> {
+        if let (ExprKind::Compare(comparison), [a, b]) = (&expr.kind, &expr.operands[..])
+            && let Some(a) = frame.peek(a)
+            && let Some(b) = frame.peek(b)
+        {
+            self.meter.spend(1 + expr.operands.len())?;
+            return self.compare(*comparison, a, b);
+        }
+        Ok(to_truth(&self.eval(frame, expr)?))
     }
 
     pub(super) fn eval_all(
@@ -63,6 +93,7 @@ impl SqlSession<'_> {
     }
 
     /// Appends the values of `exprs` to `values`.
+    #[inline]
     pub(super) fn eval_into(
         &mut self,
         frame: &mut QueryFrame<'_>,
@@ -75,13 +106,14 @@ impl SqlSession<'_> {
         Ok(())
     }
 
+    #[inline]
     pub(super) fn test_all(
         &mut self,
         frame: &mut QueryFrame<'_>,
         conditions: &[BoundExpr],
     ) -> SqlResult<bool> {
         for condition in conditions {
-            if !self.eval(frame, condition)?.is_true() {
+            if self.eval_truth(frame, condition)? != Some(true) {
                 return Ok(false);
             }
         }
@@ -109,16 +141,13 @@ impl SqlSession<'_> {
     ) -> SqlResult<SqlValue> {
         let operands = &expr.operands[..];
         let value = match &expr.kind {
-            ExprKind::Constant(_) | ExprKind::Slot(_) | ExprKind::Variable(_) => {
-                self.eval(frame, expr)?
-            }
-            ExprKind::Subject => frame.subject.clone(),
+            ExprKind::Constant(_)
+            | ExprKind::Slot(_)
+            | ExprKind::Variable(_)
+            | ExprKind::Subject => self.eval(frame, expr)?,
             // The operand is the same for all rows, so cache it by the node's memory address.
             ExprKind::Once(identity) => {
-                let identity = std::sync::Arc::as_ptr(&identity.0).addr();
-                if let Some(value) = frame.stable_values.get(&identity) {
-                    return Ok(value.clone());
-                }
+                let identity = Arc::as_ptr(&identity.0).addr();
                 let value = self.eval(frame, &operands[0])?;
                 frame.stable_values.insert(identity, value.clone());
                 value
@@ -146,8 +175,14 @@ impl SqlSession<'_> {
                 _ => SqlValue::Null,
             },
             ExprKind::Cast(source, target) => {
-                let value = self.eval(frame, &operands[0])?;
-                let value = self.cast_value(value, source, target, frame.path)?;
+                let value = match (self.eval(frame, &operands[0])?, target) {
+                    // Most arithmetic on columns needs one of these casts.
+                    (SqlValue::Int(number), SqlType::Numeric(None)) => {
+                        SqlValue::Numeric(number.into())
+                    }
+                    (value @ SqlValue::Numeric(_), SqlType::Numeric(None)) => value,
+                    (value, _) => self.cast_value(value, source, target, frame.path)?,
+                };
                 self.meter.charge_value(value)?
             }
             ExprKind::BuiltIn(function) => match operands {
@@ -157,6 +192,11 @@ impl SqlSession<'_> {
                 }
                 [a, b] => {
                     let arguments = [self.eval(frame, a)?, self.eval(frame, b)?];
+                    self.call_built_in(frame.path, function, &arguments, &expr.result)?
+                }
+                [a, b, c] => {
+                    let arguments =
+                        [self.eval(frame, a)?, self.eval(frame, b)?, self.eval(frame, c)?];
                     self.call_built_in(frame.path, function, &arguments, &expr.result)?
                 }
                 _ => {
@@ -218,15 +258,13 @@ impl SqlSession<'_> {
             }
             ExprKind::And | ExprKind::Or => fold_truths(
                 matches!(expr.kind, ExprKind::Or),
-                operands.iter().map(|it| Ok(to_truth(&self.eval(frame, it)?))),
+                operands.iter().map(|it| self.eval_truth(frame, it)),
             )?,
-            ExprKind::Not => {
-                from_truth(to_truth(&self.eval(frame, &operands[0])?).map(|truth| !truth))
-            }
+            ExprKind::Not => from_truth(self.eval_truth(frame, &operands[0])?.map(|truth| !truth)),
             ExprKind::Case => {
                 let mut rest = operands;
                 while let [condition, _, after @ ..] = rest {
-                    if self.eval(frame, condition)?.is_true() {
+                    if self.eval_truth(frame, condition)? == Some(true) {
                         return self.eval(frame, &rest[1]);
                     }
                     rest = after;
@@ -375,15 +413,20 @@ impl SqlSession<'_> {
                 SqlValue::Bool(!self.run_plan(frame, &subquery.plan, &mut |_, _| Ok(false))?)
             }
             SubqueryKind::Array | SubqueryKind::Rows => {
-                let mut items = self
-                    .collect_rows(frame, &subquery.plan, |session, frame| {
-                        Ok(vec![session.eval(frame, &subquery.output)?])
-                    })?
-                    .concat();
+                let mut items = Vec::new();
+                self.run_plan(frame, &subquery.plan, &mut |session, frame| {
+                    let item = session.eval(frame, &subquery.output)?;
+                    session.meter.retain(SqlValue::count_bytes(std::slice::from_ref(&item)))?;
+                    items.push(item);
+                    Ok(true)
+                })?;
+                // The array is counted instead of its items.
+                self.meter.release(SqlValue::count_bytes(&items));
                 if subquery.kind == SubqueryKind::Rows {
                     self.charge_sort(items.len(), SqlValue::count_bytes(&items))?;
                     items.sort();
                     items.dedup();
+                    items.shrink_to_fit();
                 }
                 let is_nested = subquery.kind == SubqueryKind::Array
                     && subquery.output.result.element().is_some();

@@ -10,19 +10,34 @@
 //! The methods that take a `sink` pass each joined row to it, and return whether it wants more
 //! rows.
 
-use std::collections::BTreeMap;
+use std::iter::repeat_n;
 
 use super::estimate::LookupCost;
-use super::{QueryFrame, RowList, RowSink, count_row_bytes};
+use super::row_table::{KeyTable, PackedRows};
+use super::{QueryFrame, RowSink, count_row_bytes};
 use crate::plan::{JoinPlan, PlanNode};
 use crate::syntax::tree::JoinKind;
-use crate::{OperatorWork, SqlResult, SqlSession, SqlValue};
+use crate::{OperatorWork, SqlMeter, SqlResult, SqlSession, SqlValue};
+
+/// Marks the end of a [`RowChain`].
+const NO_ROW: usize = usize::MAX;
+
+/// The rows with one key, as a linked list in the order in which they were read.
+#[derive(Clone, Copy)]
+struct RowChain {
+    first: usize,
+    last: usize,
+}
 
 /// Rows of a join's right side, by their keys.
 #[derive(Default)]
 struct JoinBuffer {
-    rows: RowList,
-    by_key: BTreeMap<Vec<SqlValue>, Vec<usize>>,
+    rows: PackedRows,
+    keys: KeyTable,
+    /// The rows of each key.
+    chains: Vec<RowChain>,
+    /// The successor of each row in its chain.
+    next_rows: Vec<usize>,
     /// Whether each row has matched a left row, for `FULL JOIN`.
     is_matched: Vec<bool>,
     /// Whether the whole right side is buffered. Otherwise the buffer only caches the results of
@@ -32,11 +47,39 @@ struct JoinBuffer {
 }
 
 impl JoinBuffer {
-    /// Adds a row, and returns its position.
-    fn push_row(&mut self, row: Vec<SqlValue>) -> usize {
-        self.rows.push(row);
+    /// Finds or adds `key`, and returns its number.
+    fn add_key(&mut self, key: &[SqlValue], meter: &mut SqlMeter) -> SqlResult<usize> {
+        let bytes = count_row_bytes(key);
+        if let Some(number) = self.keys.find(key) {
+            return meter.reserve(bytes).map(|()| number);
+        }
+        meter.retain(bytes)?;
+        self.bytes += bytes;
+        self.chains.push(RowChain { first: NO_ROW, last: NO_ROW });
+        Ok(self.keys.insert(key))
+    }
+
+    /// Adds a row with the key of this number. A row without a key matches nothing.
+    fn add_row(
+        &mut self,
+        key: Option<usize>,
+        row: impl ExactSizeIterator<Item = SqlValue>,
+        meter: &mut SqlMeter,
+    ) -> SqlResult<()> {
+        let at = self.rows.push(row);
+        self.next_rows.push(NO_ROW);
         self.is_matched.push(false);
-        self.rows.len() - 1
+        if let Some(key) = key {
+            let chain = &mut self.chains[key];
+            match std::mem::replace(&mut chain.last, at) {
+                NO_ROW => chain.first = at,
+                previous => self.next_rows[previous] = at,
+            }
+        }
+        let bytes = count_row_bytes(self.rows.get(at));
+        meter.retain(bytes)?;
+        self.bytes += bytes;
+        Ok(())
     }
 }
 
@@ -56,26 +99,28 @@ struct JoinRun<'p> {
 
 impl<'a> SqlSession<'a> {
     /// Whether the statement has memory to spare for optional buffering, which stops at an eighth
-    /// of its limit.
+    /// of its limit, or at half of it in a timed read.
     fn can_cache_rows(&self) -> bool {
-        self.meter.statement_bytes < self.meter.limits.memory_bytes_max / 8
+        let divisor = if self.meter.limits.is_timed { 2 } else { 8 };
+        self.meter.statement_bytes < self.meter.limits.memory_bytes_max / divisor
     }
 
     /// Reads the whole right side into the buffer. If that takes too much memory and the join has a
     /// lookup plan, the rows are discarded and the join continues with lookups.
     fn fill_buffer(&mut self, frame: &mut QueryFrame<'_>, run: &mut JoinRun<'_>) -> SqlResult<()> {
-        let (join, mut buffer) = (run.join, JoinBuffer::default());
+        let join = run.join;
+        let mut buffer = JoinBuffer::default();
+        let mut key = Vec::new();
         frame.rows_wanted = None;
         let is_complete = self.run_plan(frame, &join.sides[1], &mut |session, frame| {
-            let key = session.eval_all(frame, &join.keys[1])?;
-            let row = frame.save(run.slots.iter().copied());
-            let bytes = count_row_bytes(&key) + count_row_bytes(&row);
-            session.meter.retain(bytes)?;
-            buffer.bytes += bytes;
-            let at = buffer.push_row(row);
-            if !key.iter().any(SqlValue::is_null) {
-                buffer.by_key.entry(key).or_default().push(at);
-            }
+            key.clear();
+            session.eval_into(frame, &join.keys[1], &mut key)?;
+            let number = if key.iter().any(SqlValue::is_null) {
+                None
+            } else {
+                Some(buffer.add_key(&key, &mut session.meter)?)
+            };
+            buffer.add_row(number, frame.read_slots(&run.slots), &mut session.meter)?;
             Ok(join.lookup.is_none() || session.can_cache_rows())
         })?;
         if is_complete {
@@ -99,11 +144,15 @@ impl<'a> SqlSession<'a> {
     ) -> SqlResult<bool> {
         let join = run.join;
         let is_cached = join.is_unique && !join.is_lateral && self.can_cache_rows();
+        let cached_key =
+            if is_cached { Some(run.buffer.add_key(&run.key, &mut self.meter)?) } else { None };
         // Rows that were read earlier, or that `sink` reads, are not part of this lookup's cost.
-        let (mut read_elsewhere, mut found) = (self.meter.read_rows(), RowList::new());
+        let mut read_elsewhere = self.meter.read_rows();
         frame.rows_wanted = run.rows_wanted;
         let wants_more = self.run_plan(frame, right, &mut |session, frame| {
-            found.extend(is_cached.then(|| frame.save(run.slots.iter().copied())));
+            if is_cached {
+                run.buffer.add_row(cached_key, frame.read_slots(&run.slots), &mut session.meter)?;
+            }
             if !session.test_all(frame, &join.conditions)? {
                 return Ok(true);
             }
@@ -114,13 +163,6 @@ impl<'a> SqlSession<'a> {
             Ok(wants_more)
         })?;
         run.lookups.add_lookup(self.meter.read_rows() - read_elsewhere);
-        if is_cached {
-            let bytes: usize = found.iter().chain([&run.key]).map(|it| count_row_bytes(it)).sum();
-            self.meter.retain(bytes)?;
-            run.buffer.bytes += bytes;
-            let positions = found.into_iter().map(|row| run.buffer.push_row(row)).collect();
-            run.buffer.by_key.insert(run.key.clone(), positions);
-        }
         Ok(wants_more)
     }
 
@@ -145,16 +187,19 @@ impl<'a> SqlSession<'a> {
         run.key.clear();
         self.eval_into(frame, &join.keys[0], &mut run.key)?;
         self.charge_lookup(&run.key)?;
-        let Some(positions) = run.buffer.by_key.get(&run.key) else {
-            return match join.lookup.as_ref().filter(|_| !run.buffer.is_complete) {
-                Some(lookup) => self.look_up_matches(frame, run, lookup, sink),
-                None => Ok(true),
+        let Some(number) = run.buffer.keys.find(&run.key) else {
+            return match &join.lookup {
+                Some(lookup) if !run.buffer.is_complete => {
+                    self.look_up_matches(frame, run, lookup, sink)
+                }
+                _ => Ok(true),
             };
         };
-        for &at in positions {
+        let mut at = run.buffer.chains[number].first;
+        while at != NO_ROW {
             self.meter.spend(1 + run.slots.len() / 2)?;
             self.poll_interrupt()?;
-            frame.restore(run.slots.iter().copied(), run.buffer.rows[at].iter().cloned());
+            frame.restore(run.slots.iter().copied(), run.buffer.rows.get(at).iter().cloned());
             if self.test_all(frame, &join.conditions)? {
                 run.buffer.is_matched[at] = true;
                 run.work.rows_returned += 1;
@@ -162,6 +207,7 @@ impl<'a> SqlSession<'a> {
                     return Ok(false);
                 }
             }
+            at = run.buffer.next_rows[at];
         }
         Ok(true)
     }
@@ -180,7 +226,7 @@ impl<'a> SqlSession<'a> {
             return Ok(wants_more);
         }
         run.work.rows_returned += 1;
-        let padding = vec![SqlValue::Null; run.slots.len()];
+        let padding = repeat_n(SqlValue::Null, run.slots.len());
         self.emit_rows(frame, [padding], run.slots.iter().copied(), sink)
     }
 
@@ -221,9 +267,10 @@ impl<'a> SqlSession<'a> {
                 self.fill_buffer(frame, &mut run)?;
             }
             frame.restore(left_slots, std::iter::repeat(SqlValue::Null));
-            let rows = std::mem::take(&mut run.buffer.rows).into_iter().zip(&run.buffer.is_matched);
-            let unmatched: RowList = rows.filter(|it| !*it.1).map(|(row, _)| row).collect();
-            run.work.rows_returned += unmatched.len() as u64;
+            let JoinBuffer { rows, is_matched, .. } = &run.buffer;
+            let unmatched = (0..is_matched.len()).filter(|at| !is_matched[*at]);
+            run.work.rows_returned += unmatched.clone().count() as u64;
+            let unmatched = unmatched.map(|at| rows.get(at).iter().cloned());
             wants_more = self.emit_rows(frame, unmatched, run.slots.iter().copied(), sink)?;
         }
         self.meter.release(run.buffer.bytes);

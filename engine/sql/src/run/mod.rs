@@ -17,6 +17,7 @@ mod join;
 pub(crate) mod materialized;
 mod path_owner;
 mod program;
+mod row_table;
 mod rows;
 pub(crate) mod scalar;
 mod scan;
@@ -101,6 +102,17 @@ impl QueryFrame<'_> {
 
     fn save(&self, slots: impl IntoIterator<Item = usize>) -> Vec<SqlValue> {
         slots.into_iter().map(|slot| self.slots[slot].clone()).collect()
+    }
+
+    fn read_slots(&self, slots: &[usize]) -> impl ExactSizeIterator<Item = SqlValue> {
+        slots.iter().map(move |slot| self.slots[*slot].clone())
+    }
+
+    /// The size of the computed values that the frame keeps from one row to the next.
+    fn count_live_bytes(&self) -> usize {
+        let buffers = self.buffers.iter().flatten().filter_map(|rows| rows.first());
+        let cached = buffers.flatten().chain(self.stable_values.values());
+        self.slots.iter().chain(cached).map(|value| value.measure().0).sum()
     }
 
     fn restore(
@@ -209,6 +221,7 @@ impl SqlSession<'_> {
         // Record where this statement's writes begin, for the host's constraint checks.
         let (outer_bytes, first_write) =
             (self.meter.statement_bytes, query.is_write.then(|| self.host.mark_writes()));
+        let outer_computed_bytes = self.meter.computed_bytes;
         // A function that cannot write shares the snapshot of the statement that calls it.
         let has_snapshot = !context.is_stable || !self.host.is_in_statement();
         let outer_snapshot = self.temporary.snapshot;
@@ -227,6 +240,7 @@ impl SqlSession<'_> {
             self.temporary.snapshot = outer_snapshot;
         }
         self.meter.statement_bytes = outer_bytes;
+        self.meter.computed_bytes = outer_computed_bytes;
         result
     }
 
@@ -310,7 +324,13 @@ impl SqlSession<'_> {
                 bail!("21000", "more than one row returned by a query used as an expression")
             }
         })?;
-        Ok(value.unwrap_or_default())
+        let value = value.unwrap_or_default();
+        // The scan may have stopped counting the value when it moved to the next row.
+        if self.meter.limits.is_timed && !matches!(plan, PlanNode::Unit) {
+            self.meter.charge_value(value)
+        } else {
+            Ok(value)
+        }
     }
 
     /// Evaluates a check, default, generated column or trigger condition.
@@ -342,5 +362,5 @@ impl SqlSession<'_> {
 }
 
 fn count_row_bytes(row: &[SqlValue]) -> usize {
-    size_of::<Vec<SqlValue>>() + SqlValue::count_bytes(row)
+    size_of::<Vec<SqlValue>>() + SqlValue::count_held_bytes(row)
 }

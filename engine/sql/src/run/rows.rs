@@ -5,10 +5,10 @@
 //! sink asked it to stop.
 
 use std::cmp::Ordering;
-use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::atomic::Ordering::Relaxed;
 
+use super::row_table::KeyTable;
 use super::{QueryFrame, RowList, RowSink};
 use crate::limits::{BYTES_PER_STEP, with_stack};
 use crate::plan::*;
@@ -53,6 +53,7 @@ impl<'a> SqlSession<'a> {
         sink: RowSink<'_, 'a>,
     ) -> SqlResult<bool> {
         self.meter.spend(1)?;
+        self.poll_interrupt()?;
         with_stack(|| match plan {
             PlanNode::Unit => sink(self, frame),
             PlanNode::Scan(scan) => self.run_scan(frame, scan, sink),
@@ -104,16 +105,7 @@ impl<'a> SqlSession<'a> {
                 self.run_window(frame, input, calls, carried, sink)
             }
             PlanNode::Sort(sort) => self.run_sort(frame, sort, None, sink),
-            PlanNode::Distinct(input, slots) => {
-                let mut seen = BTreeSet::new();
-                self.run_plan(frame, input, &mut |session, frame| {
-                    if session.insert_if_new(&mut seen, frame.save(slots.iter().copied()))? {
-                        sink(session, frame)
-                    } else {
-                        Ok(true)
-                    }
-                })
-            }
+            PlanNode::Distinct(input, slots) => self.run_distinct(frame, input, slots, sink),
             PlanNode::Limit { input, limit, offset, ties } => {
                 self.run_limit(frame, input, limit.as_deref(), offset.as_deref(), ties, sink)
             }
@@ -148,15 +140,16 @@ impl<'a> SqlSession<'a> {
             }
             PlanNode::Buffered { cte: Some(cte), base, .. } if cte.is_streamed.load(Relaxed) => {
                 frame.rows_wanted = None;
+                let mut row = Vec::new();
                 self.run_plan(frame, &cte.plan, &mut |session, frame| {
-                    let row = frame.save(cte.slots.iter().copied());
-                    session.emit_rows(frame, [row], *base.., sink)
+                    row.extend(frame.read_slots(&cte.slots));
+                    session.emit_rows(frame, [row.drain(..)], *base.., sink)
                 })
             }
             PlanNode::Buffered { buffer, cte, base } => {
                 cte.as_ref().map(|cte| self.load_cte(frame, cte)).transpose()?;
                 let rows = frame.buffers[*buffer].clone().unwrap_or_default();
-                self.emit_rows(frame, rows.iter().cloned(), *base.., sink)
+                self.emit_rows(frame, rows.iter().map(|row| row.iter().cloned()), *base.., sink)
             }
             PlanNode::Modify(modify) => self.run_modify(frame, modify, sink),
             PlanNode::Merge(merge) => self.run_merge(frame, merge, sink),
@@ -180,11 +173,12 @@ impl<'a> SqlSession<'a> {
     pub(super) fn emit_rows(
         &mut self,
         frame: &mut QueryFrame<'_>,
-        rows: impl IntoIterator<Item = Vec<SqlValue>>,
+        rows: impl IntoIterator<Item = impl IntoIterator<Item = SqlValue, IntoIter: ExactSizeIterator>>,
         slots: impl Iterator<Item = usize> + Clone,
         sink: RowSink<'_, 'a>,
     ) -> SqlResult<bool> {
         for row in rows {
+            let row = row.into_iter();
             self.meter.spend(1 + row.len() / 4)?;
             self.poll_interrupt()?;
             frame.restore(slots.clone(), row);
@@ -212,12 +206,13 @@ impl<'a> SqlSession<'a> {
         Ok(rows)
     }
 
-    /// Charges for finding `key` in an ordered map.
+    /// Charges for finding `key` in a hash table or a sorted list.
     pub(super) fn charge_lookup(&mut self, key: &[SqlValue]) -> SqlResult<()> {
         self.meter.spend(4 + SqlValue::count_bytes(key) / BYTES_PER_STEP)
     }
 
     pub(super) fn charge_sort(&mut self, count: usize, bytes: usize) -> SqlResult<()> {
+        self.poll_interrupt()?;
         self.meter.spend((count + bytes / (16 * BYTES_PER_STEP)) * count.max(1).ilog2() as usize)
     }
 
@@ -244,17 +239,26 @@ impl<'a> SqlSession<'a> {
         let values =
             rows.iter().flat_map(|row| keys.iter().filter_map(move |(at, _)| row.get(*at)));
         let steps: usize = values.map(count_collation_steps).sum();
+        self.poll_interrupt()?;
         self.meter.spend(steps * rows.len().max(1).ilog2() as usize)
     }
 
-    /// Adds `row` to `seen`, and returns whether it is new.
-    fn insert_if_new(
+    fn run_distinct(
         &mut self,
-        seen: &mut BTreeSet<Vec<SqlValue>>,
-        row: Vec<SqlValue>,
+        frame: &mut QueryFrame<'_>,
+        input: &PlanNode,
+        slots: &[usize],
+        sink: RowSink<'_, 'a>,
     ) -> SqlResult<bool> {
-        self.charge_lookup(&row)?;
-        Ok(!seen.contains(&row) && seen.insert(self.retain_row(row)?))
+        let mut seen = KeyTable::default();
+        let mut key = Vec::new();
+        let wants_more = self.run_plan(frame, input, &mut |session, frame| {
+            key.clear();
+            key.extend(frame.read_slots(slots));
+            if session.insert_if_new(&mut seen, &key)? { sink(session, frame) } else { Ok(true) }
+        })?;
+        self.meter.release(seen.bytes);
+        Ok(wants_more)
     }
 
     fn load_cte(&mut self, frame: &mut QueryFrame<'_>, cte: &BoundCte) -> SqlResult<()> {
@@ -296,6 +300,7 @@ impl<'a> SqlSession<'a> {
                     frame.slots[call.slots.start] = row;
                 }
             }
+            self.poll_interrupt()?;
             frame.slots[ordinal_slot] = SqlValue::Int(ordinal as i64 + 1);
             if !sink(self, frame)? {
                 return Ok(false);
@@ -360,11 +365,12 @@ impl<'a> SqlSession<'a> {
         work_buffer: Option<usize>,
         sink: RowSink<'_, 'a>,
     ) -> SqlResult<bool> {
-        let (mut seen, mut side) = (BTreeSet::new(), 0);
+        let mut seen = KeyTable::default();
+        let mut side = 0;
         loop {
             let mut produced = Vec::new();
             let is_complete = self.run_plan(frame, &sides[side], &mut |session, frame| {
-                if !is_all && !session.insert_if_new(&mut seen, frame.save(slots.clone()))? {
+                if !is_all && !session.insert_if_new(&mut seen, &frame.slots[slots.clone()])? {
                     return Ok(true);
                 }
                 if work_buffer.is_some() {
@@ -379,7 +385,10 @@ impl<'a> SqlSession<'a> {
                 }
                 // A plain union continues with its right side.
                 None if is_complete && side == 0 => {}
-                _ => return Ok(is_complete),
+                _ => {
+                    self.meter.release(seen.bytes);
+                    return Ok(is_complete);
+                }
             }
             side = 1;
         }
@@ -395,25 +404,33 @@ impl<'a> SqlSession<'a> {
         slots: &std::ops::Range<usize>,
         sink: RowSink<'_, 'a>,
     ) -> SqlResult<bool> {
-        let (mut counts, mut seen) = (BTreeMap::<_, usize>::new(), BTreeSet::new());
-        for row in self.collect_rows(frame, &sides[1], |_, frame| Ok(frame.save(slots.clone())))? {
-            self.charge_lookup(&row)?;
-            *counts.entry(row).or_default() += 1;
-        }
-        self.run_plan(frame, &sides[0], &mut |session, frame| {
-            let row = frame.save(slots.clone());
-            session.charge_lookup(&row)?;
+        let mut right = KeyTable::default();
+        let mut counts: Vec<usize> = Vec::new();
+        frame.rows_wanted = None;
+        self.run_plan(frame, &sides[1], &mut |session, frame| {
+            let number = session.add_key(&mut right, &frame.slots[slots.clone()])?;
+            counts.resize(right.count(), 0);
+            counts[number] += 1;
+            Ok(true)
+        })?;
+        let mut seen = KeyTable::default();
+        let wants_more = self.run_plan(frame, &sides[0], &mut |session, frame| {
+            let row = &frame.slots[slots.clone()];
+            session.charge_lookup(row)?;
+            let common = right.find(row).filter(|number| counts[*number] > 0);
             // With `ALL`, each right row matches only one left row.
-            let is_common = counts
-                .get_mut(&row)
-                .filter(|count| **count > 0)
-                .map(|count| *count -= usize::from(is_all))
-                .is_some();
-            if is_common == keeps_common && (is_all || session.insert_if_new(&mut seen, row)?) {
+            if is_all && let Some(number) = common {
+                counts[number] -= 1;
+            }
+            if common.is_some() == keeps_common
+                && (is_all || session.insert_if_new(&mut seen, row)?)
+            {
                 sink(session, frame)
             } else {
                 Ok(true)
             }
-        })
+        })?;
+        self.meter.release(right.bytes + seen.bytes);
+        Ok(wants_more)
     }
 }

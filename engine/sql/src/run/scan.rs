@@ -3,13 +3,16 @@
 //! [`SqlSession::run_scan`] first evaluates the operands of the scan's conditions, such as `$1` in
 //! `id = $1`. It then reads pages of rows from the host, which can use the conditions to pick an
 //! index. They are only an optimization: a filter above the scan tests every row again.
+//!
+//! A page is the unit of buffering and of charging. Its rows return to the host with the request
+//! for the next page, so a scan allocates rows only for its first pages.
 
 use super::{QueryFrame, RowSink, count_row_bytes};
 use crate::limits::{PAGE_ROWS_MAX, with_stack};
 use crate::plan::{ConditionPlan, ScanPlan, TestPlan};
 use crate::{
     ErrorKind, OperatorWork, ScanCondition, ScanOperator, ScanPage, ScanPath, ScanRequest,
-    ScanTest, SearchKind, SqlResult, SqlSession, SqlValue,
+    ScanTest, SearchKind, SqlResult, SqlSession, SqlValue, StoredRow,
 };
 
 /// The conditions of one run of a scan.
@@ -185,6 +188,43 @@ impl<'a> SqlSession<'a> {
         page
     }
 
+    /// Sends `rows` to `sink`, and charges once for those that it took. Each row is exchanged with
+    /// the previous contents of the slots.
+    fn emit_page(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        scan: &ScanPlan,
+        rows: &mut [StoredRow],
+        outer_bytes: usize,
+        sink: RowSink<'_, 'a>,
+    ) -> SqlResult<bool> {
+        let mut steps = 0;
+        let mut wants_more = Ok(true);
+        for row in rows {
+            steps += 1 + row.values.len() / 4;
+            self.poll_interrupt()?;
+            let end = scan.base + row.values.len();
+            frame.slots[scan.base..end].swap_with_slice(&mut row.values);
+            // The slot after the row's columns holds its key.
+            match &mut frame.slots[end] {
+                SqlValue::Text(key) => std::mem::swap(key, &mut row.key),
+                slot => *slot = SqlValue::Text(row.key.clone()),
+            }
+            let computed_bytes = self.meter.computed_bytes;
+            wants_more = sink(self, frame);
+            if !matches!(wants_more, Ok(true)) {
+                break;
+            }
+            // Stop counting the large values that were computed for this row only.
+            if self.meter.computed_bytes > computed_bytes {
+                let live_bytes = outer_bytes + frame.count_live_bytes();
+                self.meter.computed_bytes = self.meter.computed_bytes.min(live_bytes);
+            }
+        }
+        self.meter.spend(steps)?;
+        wants_more
+    }
+
     /// Sends the rows of a table to `sink`. The first page is sized for the expected limit, and
     /// later pages grow.
     pub(super) fn run_scan(
@@ -220,7 +260,9 @@ impl<'a> SqlSession<'a> {
             (request.order, request.limit, request.rows_wanted) = (None, Some(1), 1);
             return self.read_page(scan, &request).map(|_| true);
         }
-        let (mut rows, page_lease) = (Vec::new(), crate::MemoryLease::default());
+        let mut rows = Vec::new();
+        let page_lease = crate::MemoryLease::default();
+        let outer_bytes = self.meter.computed_bytes;
         loop {
             let mut page = self.read_page(scan, &request)?;
             if let Some(order) = request.order.filter(|_| request.cursor.is_none()) {
@@ -244,21 +286,18 @@ impl<'a> SqlSession<'a> {
                     page.rows.iter().map(|row| count_row_bytes(&row.values) + row.key.len());
                 self.meter.retain(bytes.sum())?;
             }
-            rows.append(&mut page.rows);
+            if rows.is_empty() {
+                rows = page.rows;
+            } else {
+                rows.append(&mut page.rows);
+            }
             // If the statement can write while it reads, emit nothing until the last page is read,
             // because the host's cursor is valid only while the table is unchanged.
             if !frame.drains_scans || page.next.is_none() {
-                for mut row in rows.drain(..) {
-                    self.meter.spend(1 + row.values.len() / 4)?;
-                    self.poll_interrupt()?;
-                    let end = scan.base + row.values.len();
-                    // The slot after the row's columns holds its key.
-                    frame.slots[end] = SqlValue::Text(row.key);
-                    frame.slots[scan.base..end].swap_with_slice(&mut row.values);
-                    if !sink(self, frame)? {
-                        return Ok(false);
-                    }
+                if !self.emit_page(frame, scan, &mut rows, outer_bytes, sink)? {
+                    return Ok(false);
                 }
+                *request.spare_rows.get_mut() = std::mem::take(&mut rows);
             }
             if page.next.is_none() {
                 return Ok(true);

@@ -6,6 +6,7 @@
 use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::fmt;
+use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 use num_bigint::BigInt;
@@ -19,6 +20,16 @@ use crate::{SqlError, SqlResult, sqlstate};
 pub(super) const SIGNIFICANT_DIGITS_MIN: i64 = 16;
 /// Every number with this many digits fits into an `i64`.
 const SMALL_DIGITS_MAX: usize = 18;
+/// The powers of ten that fit into an `i64`.
+static SMALL_POWERS: [i64; SMALL_DIGITS_MAX + 1] = {
+    let mut powers = [1; SMALL_DIGITS_MAX + 1];
+    let mut exponent = 1;
+    while exponent <= SMALL_DIGITS_MAX {
+        powers[exponent] = powers[exponent - 1] * 10;
+        exponent += 1;
+    }
+    powers
+};
 
 /// A `numeric`: the number `units / 10^scale`, an infinity or `NaN`.
 #[derive(Clone, Debug)]
@@ -76,6 +87,7 @@ where
 
 /// Returns the *weight* of a number with this many 64-bit words: the size in bytes that is charged
 /// to the memory and work budgets. The quadratic term models the cost of multiplication.
+#[inline]
 fn weigh_words(words: usize) -> usize {
     48 + 32 * words + 2 * words * words
 }
@@ -121,7 +133,8 @@ impl ExactDecimal {
     }
 
     /// Like [`Self::new`], without an allocation if the result is small.
-    fn from_wide(units: i128, scale: i64) -> SqlResult<Self> {
+    #[inline]
+    pub(crate) fn from_wide(units: i128, scale: i64) -> SqlResult<Self> {
         match (i64::try_from(units), u32::try_from(scale)) {
             (Ok(units), Ok(scale @ 0..=NUMERIC_DIGITS_MAX)) => Ok(Self(Small { units, scale })),
             _ => Self::new(units, scale),
@@ -147,6 +160,12 @@ impl ExactDecimal {
     /// Whether the number is neither an infinity nor `NaN`.
     pub fn is_finite(&self) -> bool {
         !matches!(self.0, NotFinite(_))
+    }
+
+    /// Whether the number is a machine integer with a short fraction.
+    #[inline]
+    pub(crate) fn is_compact(&self) -> bool {
+        matches!(self.0, Small { scale, .. } if scale as usize <= SMALL_DIGITS_MAX)
     }
 
     pub(crate) fn is_nan(&self) -> bool {
@@ -175,9 +194,22 @@ impl ExactDecimal {
     #[inline]
     fn widen_small(&self, wanted: i64) -> Option<i128> {
         let Small { units, scale } = self.0 else { return None };
-        match u32::try_from(wanted - i64::from(scale)).ok()? {
-            0 => Some(i128::from(units)),
-            digits => 10_i128.checked_pow(digits)?.checked_mul(i128::from(units)),
+        let digits = u32::try_from(wanted - i64::from(scale)).ok()?;
+        match SMALL_POWERS.get(digits as usize) {
+            Some(power) => Some(i128::from(units) * i128::from(*power)),
+            None => 10_i128.checked_pow(digits)?.checked_mul(i128::from(units)),
+        }
+    }
+
+    /// The number `units / 10^scale` as a value of a column with the `declared` precision and scale.
+    /// Returns `None` if that takes rounding, or more than a machine integer.
+    #[inline]
+    pub(super) fn fit_small(units: i64, scale: u32, declared: Option<(u32, u32)>) -> Option<Self> {
+        let Some((precision, wanted)) = declared else { return Some(Self(Small { units, scale })) };
+        let units = units.checked_mul(*SMALL_POWERS.get(wanted.checked_sub(scale)? as usize)?)?;
+        match SMALL_POWERS.get(precision as usize) {
+            Some(limit) if units.unsigned_abs() >= limit.unsigned_abs() => None,
+            _ => Some(Self(Small { units, scale: wanted })),
         }
     }
 
@@ -240,6 +272,7 @@ impl ExactDecimal {
     }
 
     /// Returns the size in bytes to charge for this number. A 64-bit word holds 19 digits.
+    #[inline]
     pub(crate) fn weight(&self) -> usize {
         let words = if let Big { units, .. } = &self.0 { units.bits() as usize / 64 } else { 0 };
         weigh_words(words.max(self.scale() as usize / 19) + 1)
@@ -258,6 +291,7 @@ impl ExactDecimal {
     }
 
     /// The digits after the point.
+    #[inline]
     pub fn scale(&self) -> i64 {
         match self.0 {
             Small { scale, .. } | Big { scale, .. } => scale.into(),
@@ -301,14 +335,36 @@ impl ExactDecimal {
 
     /// Removes trailing zeros from the fraction.
     pub(crate) fn trim_scale(&self) -> Self {
+        if let Small { mut units, mut scale } = self.0 {
+            if units == 0 {
+                scale = 0;
+            }
+            while scale > 0 && units % 10 == 0 {
+                units /= 10;
+                scale -= 1;
+            }
+            return Self(Small { units, scale });
+        }
         let digits = self.write_digits();
         let zeros = (digits.len() - digits.trim_end_matches('0').len()) as i64;
-        let scale = if self.is_zero() { 0 } else { (self.scale() - zeros).max(0) };
+        let scale = (self.scale() - zeros).max(0);
         self.round(scale, RoundingMode::TowardZero).unwrap_or_else(|_| self.clone())
     }
 
     /// The exact sum.
+    #[inline]
     pub fn add(&self, other: &Self) -> SqlResult<Self> {
+        if let (Small { units: a, scale }, Small { units: b, scale: other_scale }) =
+            (&self.0, &other.0)
+            && scale == other_scale
+            && let Some(units) = a.checked_add(*b)
+        {
+            return Ok(Self(Small { units, scale: *scale }));
+        }
+        self.add_widened(other)
+    }
+
+    fn add_widened(&self, other: &Self) -> SqlResult<Self> {
         let scale = self.scale().max(other.scale());
         let small = self.widen_small(scale).zip(other.widen_small(scale));
         if let Some(sum) = small.and_then(|(a, b)| a.checked_add(b)) {
@@ -359,6 +415,13 @@ impl ExactDecimal {
     fn leading_group(&self) -> (i64, u32) {
         if self.is_zero() {
             return (0, 0);
+        }
+        if let Small { units, .. } = self.0 {
+            let exponent = self.find_exponent();
+            let units = u128::from(units.unsigned_abs());
+            let group =
+                units * 10_u128.pow(exponent.rem_euclid(4) as u32) / 10_u128.pow(units.ilog10());
+            return (exponent.div_euclid(4), group as u32);
         }
         let digits = self.write_digits();
         let exponent = digits.len() as i64 - 1 - self.scale();
@@ -456,6 +519,16 @@ impl Ord for ExactDecimal {
             self.units().cmp(&other.units())
         } else {
             self.widen(scale).cmp(&other.widen(scale))
+        }
+    }
+}
+
+impl Hash for ExactDecimal {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        match self.trim_scale().0 {
+            Small { units, scale } => (units, scale).hash(state),
+            Big { units, scale } => (units, scale).hash(state),
+            NotFinite(limit) => limit.partial_cmp(&0.0).hash(state),
         }
     }
 }

@@ -10,6 +10,7 @@ pub(crate) mod decimal;
 pub(crate) mod decimal_powers;
 pub(crate) mod declared;
 pub(crate) mod dimensions;
+mod hashing;
 pub(crate) mod interval;
 pub(crate) mod interval_input;
 pub(crate) mod json;
@@ -153,10 +154,12 @@ impl SqlValue {
     }
 
     /// Whether the value is `NULL`.
+    #[inline]
     pub fn is_null(&self) -> bool {
         matches!(self, Self::Null)
     }
 
+    #[inline]
     pub(crate) fn is_true(&self) -> bool {
         matches!(self, Self::Bool(true))
     }
@@ -180,6 +183,18 @@ impl SqlValue {
     /// The approximate memory of `values`, for [`crate::SqlMeter::count_read`].
     pub fn count_bytes(values: &[Self]) -> usize {
         values.iter().map(|value| size_of::<Self>() + value.measure().0).sum()
+    }
+
+    /// Like [`Self::count_bytes`], without the weight of numbers that are machine integers. That
+    /// weight stands for the work of computing with them, and not for memory.
+    pub(crate) fn count_held_bytes(values: &[Self]) -> usize {
+        let mut bytes = size_of_val(values);
+        for value in values {
+            if !matches!(value, Self::Numeric(number) if number.is_compact()) {
+                bytes += value.measure().0;
+            }
+        }
+        bytes
     }
 
     // The binder guarantees the types of operands, so these accessors need no error path.

@@ -32,7 +32,11 @@ pub(crate) enum TimeUnit {
 impl TimeUnit {
     pub(crate) fn find(name: &str) -> Option<Self> {
         // As in PostgreSQL, only the first ten letters count.
-        Some(match name.get(..10).unwrap_or(name).to_ascii_lowercase().as_str() {
+        let name = name.get(..10).unwrap_or(name);
+        if name.bytes().any(|byte| byte.is_ascii_uppercase()) {
+            return Self::find(&name.to_ascii_lowercase());
+        }
+        Some(match name {
             "us" | "usec" | "usecs" | "usecond" | "useconds" | "microsecon" => Self::Microsecond,
             "ms" | "msec" | "msecs" | "msecond" | "mseconds" | "millisecon" => Self::Millisecond,
             "s" | "sec" | "secs" | "second" | "seconds" => Self::Second,

@@ -238,6 +238,22 @@ pub struct ScanRequest<'a> {
     pub spare_rows: std::cell::RefCell<Vec<StoredRow>>,
 }
 
+/// The size of a table, and rows from all over it.
+#[derive(Debug, Default)]
+pub struct TableSample {
+    /// About how many rows the table has.
+    pub table_rows: usize,
+    /// How many rows were drawn, including those that policies hide.
+    pub drawn_rows: usize,
+    /// The drawn rows that the caller can read.
+    pub rows: Vec<Vec<SqlValue>>,
+}
+
+impl TableSample {
+    /// How many adjacent rows a host can draw together.
+    pub const RUN_ROWS: usize = 4;
+}
+
 impl<'a> ScanRequest<'a> {
     /// A request for the first page of whole rows, in any order.
     pub fn new(table: &'a SqlTable, conditions: &'a [ScanCondition<'a>]) -> Self {
@@ -471,6 +487,16 @@ pub trait SqlHost {
         _rows_max: usize,
         _meter: &mut SqlMeter,
     ) -> SqlResult<Option<usize>> {
+        Ok(None)
+    }
+
+    /// Draws about `rows_wanted` rows for the planner, or returns `None` if the host has no
+    /// statistics. It must not run the functions of policies.
+    fn sample_rows(
+        &mut self,
+        _request: &ScanRequest<'_>,
+        _meter: &mut SqlMeter,
+    ) -> SqlResult<Option<TableSample>> {
         Ok(None)
     }
 

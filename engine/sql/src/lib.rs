@@ -61,7 +61,7 @@ pub use host::{
     ScanRequest, ScanSearch, SearchKind, SqlCaller, SqlHost, StoredRow, TableField,
 };
 pub use host::{ChannelMessage, CronChange, CronJobKey, FieldUse, NewJob, SecretChange};
-pub use host::{CompiledJsonSchema, ScanCursor, ScanFunction, ScanPath, ScanTest};
+pub use host::{CompiledJsonSchema, ScanCursor, ScanFunction, ScanPath, ScanTest, TableSample};
 pub use limits::{ConversionCharge, SqlLimits, SqlMeter, limit_conversion};
 pub use locks::{AdvisoryKey, LockCall, LockMode, LockPolicy, LockScope};
 pub use memory_pool::{MemoryLease, with_memory_pool};

@@ -50,7 +50,11 @@ pub(crate) const VIEW_DEPTH_MAX: usize = 16;
 /// Precomputed values in the conditions that are pushed down into one definer view. Further
 /// conditions are evaluated outside the view.
 pub(crate) const BARRIER_OPERANDS_MAX: usize = 16;
-/// Inner-joined relations that are reordered. Larger joins run in their written order.
+/// Relations in a join that is planned by cost. Larger joins run in their written order.
+pub(crate) const COSTED_RELATIONS_MAX: usize = 24;
+/// The size, in nodes and expressions, of a join or subquery of which a plan keeps one more copy.
+pub(crate) const RETAINED_NODES_MAX: usize = 2_000;
+/// Inner-joined relations that the binder reorders without statistics.
 pub(crate) const REORDERED_RELATIONS_MAX: usize = 12;
 /// Orders of one join that a plan keeps.
 pub(crate) const JOIN_ORDERS_MAX: usize = 4;
@@ -119,6 +123,11 @@ pub struct SqlLimits {
 }
 
 impl SqlLimits {
+    /// The memory of a statement up to which it buffers rows that it could also read again.
+    pub(crate) fn cache_bytes_max(&self) -> usize {
+        self.memory_bytes_max / if self.is_timed { 2 } else { 8 }
+    }
+
     /// For calls that can write, which delay all other writes. The steps are meant to take about
     /// 10 ms in a release build.
     pub const WRITING: Self = Self {

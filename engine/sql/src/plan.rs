@@ -223,6 +223,23 @@ impl BoundExpr {
         self.any(&mut ExprKind::is_volatile)
     }
 
+    /// Whether it runs a subquery or a user-defined function for each row. `is_row_slot` tells the
+    /// slots of that row, and `is_loaded` the buffers that already have a subquery's result.
+    pub(crate) fn is_costly(
+        &self,
+        is_row_slot: &dyn Fn(usize) -> bool,
+        is_loaded: &dyn Fn(usize) -> bool,
+    ) -> bool {
+        match &self.kind {
+            ExprKind::Once(_) => false,
+            ExprKind::Subquery(it) | ExprKind::Exists(it) if it.0.probe.is_some() => {
+                !is_loaded(it.0.buffer)
+            }
+            ExprKind::Subquery(_) | ExprKind::Call(..) => self.reads(is_row_slot),
+            _ => with_stack(|| self.operands.iter().any(|it| it.is_costly(is_row_slot, is_loaded))),
+        }
+    }
+
     /// The subquery and its probe plan, if the expression is a subquery that has one.
     pub(crate) fn as_probed(&self) -> Option<(&BoundSubquery, &ProbePlan)> {
         let ExprKind::Subquery(subquery) = &self.kind else { return None };
@@ -243,6 +260,40 @@ pub(crate) struct BoundSubquery {
     /// The buffer that keeps the result, if it is not correlated.
     pub(crate) buffer: usize,
     pub(crate) probe: Option<ProbePlan>,
+    pub(crate) reuse: SubqueryReuse,
+}
+
+/// What the runs of a correlated subquery can share.
+#[derive(Debug)]
+pub(crate) enum SubqueryReuse {
+    Never,
+    /// The result for equal outer values.
+    Results,
+    /// That, and the rows that it reads.
+    Partitions(Box<DecorrelatedPlan>),
+}
+
+/// An alternative plan for a correlated subquery, which reads one partition of buffered rows.
+#[derive(Debug)]
+pub(crate) struct DecorrelatedPlan {
+    pub(crate) source: PartitionSource,
+    /// The buffer from which `plan` reads the partition, into the slots from `base` on.
+    pub(crate) buffer: usize,
+    pub(crate) base: usize,
+    pub(crate) plan: PlanNode,
+}
+
+/// The rows of a subquery for all outer rows.
+#[derive(Debug)]
+pub(crate) struct PartitionSource {
+    pub(crate) rows: PlanNode,
+    /// The rows for a key that `rows` lacks: none, or the aggregates of no rows.
+    pub(crate) unmatched: PlanNode,
+    /// The slots that are kept of each row.
+    pub(crate) slots: Vec<usize>,
+    /// The key of a row, and the key that an outer row looks up.
+    pub(crate) inner_keys: Vec<BoundExpr>,
+    pub(crate) outer_keys: Vec<BoundExpr>,
 }
 
 /// An alternative plan for an `IN` or `EXISTS` subquery. Instead of producing all rows, it looks up
@@ -344,7 +395,8 @@ pub(crate) enum PlanNode {
     },
     Join(Box<JoinPlan>),
     /// Alternative orders of one join, of which one is chosen at run time. The first is preferred.
-    Choice(Vec<JoinCandidate>),
+    /// If the join turns out to be large, the executor plans the group again from the data.
+    Choice(Vec<JoinCandidate>, Option<Arc<JoinGroup>>),
     /// `carried` are the input slots that are still needed. They come from a group's first row.
     Aggregate {
         input: Box<PlanNode>,
@@ -504,6 +556,8 @@ pub(crate) struct JoinPlan {
     pub(crate) is_lateral: bool,
     /// Finds the right rows for the keys of one left row, so that buffering is optional.
     pub(crate) lookup: Option<PlanNode>,
+    /// The cost of lookups after which the right side is buffered, if the planner has chosen that.
+    pub(crate) buffer_after: Option<usize>,
     /// Whether a left row is expected to have at most one match.
     pub(crate) is_unique: bool,
     /// Identifies the scan in `lookup` by its `base`, if a sort above the join can use that scan's
@@ -527,6 +581,7 @@ impl JoinPlan {
             keys: Default::default(),
             is_lateral,
             lookup: None,
+            buffer_after: None,
             is_unique: false,
             ordered_scan: None,
         }
@@ -537,6 +592,10 @@ impl JoinPlan {
 #[derive(Clone, Debug)]
 pub(crate) struct JoinCandidate {
     pub(crate) plan: PlanNode,
+    /// The inputs of the [`JoinGroup`], in this order.
+    pub(crate) positions: Vec<usize>,
+    /// How the first input is read.
+    pub(crate) start: AccessClass,
     /// Whether its first table is as selective as that of the preferred candidate, so that it is
     /// worth choosing to satisfy an `ORDER BY`.
     pub(crate) can_provide_order: bool,
@@ -547,6 +606,53 @@ pub(crate) struct JoinCandidate {
     /// Whether it starts with an unfiltered table and fans out, so that it can read many rows even
     /// if that table is small.
     pub(crate) is_unselective: bool,
+}
+
+impl JoinCandidate {
+    /// Whether it fans out from a whole table, so that a small table can hide a large join.
+    pub(crate) fn can_multiply_table(&self) -> bool {
+        self.fans_out && self.start == AccessClass::Full
+    }
+}
+
+/// An input of a [`JoinGroup`].
+#[derive(Clone, Debug)]
+pub(crate) struct JoinInput {
+    /// It is not optimized yet.
+    pub(crate) plan: PlanNode,
+    pub(crate) slots: Vec<usize>,
+    /// The `ON` conditions, if this input is the right side of a left join.
+    pub(crate) outer_on: Option<Vec<BoundExpr>>,
+    /// Whether this input reads columns of the inputs that precede it in the SQL.
+    pub(crate) is_lateral: bool,
+}
+
+impl JoinInput {
+    /// Whether this input can be joined before the inputs that precede it in the SQL.
+    pub(crate) fn is_movable(&self) -> bool {
+        self.outer_on.is_none() && !self.is_lateral
+    }
+}
+
+/// A tree of inner and left joins, as a list in the written order.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct JoinGroup {
+    pub(crate) inputs: Vec<JoinInput>,
+    /// The conditions of `WHERE` and of inner joins. Each is paired with the positions of the
+    /// inputs that must be joined before it is tested.
+    pub(crate) conditions: Vec<(BoundExpr, Vec<usize>)>,
+    /// Its size in plan nodes and expressions, once a [`PlanNode::Choice`] has it.
+    pub(crate) node_count: usize,
+}
+
+/// How one input of a [`JoinGroup`] is joined to those before it.
+#[derive(Default)]
+pub(crate) struct JoinStep {
+    pub(crate) input: usize,
+    /// Requests a hash join. See [`JoinPlan::buffer_after`].
+    pub(crate) buffer_after: Option<usize>,
+    /// Further conditions, which are tested after this step.
+    pub(crate) filters: Vec<BoundExpr>,
 }
 
 #[derive(Clone, Debug)]

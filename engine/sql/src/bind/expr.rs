@@ -584,6 +584,7 @@ impl QueryBinder<'_> {
             kind,
             plan: bound.plan,
             probe: None,
+            reuse: SubqueryReuse::Never,
             output,
             outer_slots,
             is_volatile,

@@ -350,7 +350,7 @@ impl PlanInspector<'_> {
                 inputs = join.sides.iter().collect();
                 expr_usage = ValueUse::Filter;
             }
-            PlanNode::Choice(_) => inputs.truncate(1),
+            PlanNode::Choice(..) => inputs.truncate(1),
             PlanNode::Modify(modify)
                 if !modify.has_instead_trigger && !modify.table.is_temporary =>
             {

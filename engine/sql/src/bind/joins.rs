@@ -6,45 +6,26 @@
 //! 1. Flatten the tree of inner and left joins into a [`JoinGroup`].
 //! 2. Build one order greedily from each input that can come first.
 //! 3. Plan the best order. If it can still be slow, keep the next best too, so that the executor
-//!    can choose by row estimates.
+//!    can choose by row estimates, and the group, so that it can plan a large join by cost.
 //!
 //! Relative to one input, a condition is *local* if it reads only that input, and *linked* if it
 //! also reads inputs that are joined earlier. An [`AccessClass`] says how an input is read, from a
 //! unique lookup to a full scan. A smaller class is cheaper.
 
+use std::sync::Arc;
+
+use super::disjunctions::{factor_conditions, is_simple_test, restrict_disjunction};
 use super::optimize::{estimate_access_class, filter, optimize, reads_any, split_conjunction};
 use super::stable::cache_stable_parts;
-use crate::limits::{JOIN_ORDERS_MAX, REORDERED_RELATIONS_MAX, with_stack};
+use super::walk::{can_copy, count_copied_nodes};
+use crate::limits::{
+    COSTED_RELATIONS_MAX, JOIN_ORDERS_MAX, REORDERED_RELATIONS_MAX, RETAINED_NODES_MAX, with_stack,
+};
 use crate::plan::*;
 use crate::syntax::tree::JoinKind;
 
-/// An input of a [`JoinGroup`].
-#[derive(Clone)]
-struct JoinInput {
-    plan: PlanNode,
-    /// The positions of this input's values in the statement's array of row values.
-    slots: Vec<usize>,
-    /// The `ON` conditions, if this input is the right side of a left join.
-    outer_on: Option<Vec<BoundExpr>>,
-    /// Whether this input reads columns of the inputs that precede it in the SQL.
-    is_lateral: bool,
-}
-
-impl JoinInput {
-    /// Whether this input can be joined before the inputs that precede it in the SQL.
-    fn is_movable(&self) -> bool {
-        self.outer_on.is_none() && !self.is_lateral
-    }
-}
-
-/// A tree of inner and left joins, as a list in the written order.
-#[derive(Clone, Default)]
-struct JoinGroup {
-    inputs: Vec<JoinInput>,
-    /// The conditions of `WHERE` and of inner joins. Each is paired with the positions of the
-    /// inputs that must be joined before it is tested, which [`optimize_join`] fills in.
-    conditions: Vec<(BoundExpr, Vec<usize>)>,
-}
+/// A join that starts at one row and follows indexes keeps its order, up to this many inputs.
+const SHORT_JOIN_INPUTS_MAX: usize = 3;
 
 /// An order of the inputs. The derived comparison ranks the better order first.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -78,7 +59,7 @@ fn rejects_nulls(condition: &BoundExpr, slots: &[usize]) -> bool {
 
 /// Returns the access class of `plan` under its `local` and `linked` conditions, and whether an
 /// index lookup serves the linked conditions.
-fn estimate_input_access(
+pub(super) fn estimate_input_access(
     plan: &PlanNode,
     local: &[&BoundExpr],
     linked: &[&BoundExpr],
@@ -109,7 +90,7 @@ impl JoinGroup {
     fn add_join(&mut self, join: JoinPlan) {
         let JoinPlan { kind, sides, slots, conditions, is_lateral, .. } = join;
         let ([left, right], [left_slots, slots]) = (sides, slots);
-        let mut on = split_conjunction(conditions);
+        let mut on = factor_conditions(conditions);
         cache_stable_parts(&mut on);
         let is_outer = kind == JoinKind::Left
             && !self.conditions.iter().any(|(it, _)| rejects_nulls(it, &slots));
@@ -174,37 +155,76 @@ impl JoinGroup {
     /// Whether the group can be cloned for each candidate order. It must be small and have no
     /// nested join, whose own candidates would multiply the size of the plan.
     fn can_copy(&self) -> bool {
-        let on = self.inputs.iter().flat_map(|input| input.outer_on.iter().flatten());
-        let plans = self.inputs.iter().map(|input| &input.plan);
-        let conditions = self.conditions.iter().map(|(it, _)| it).chain(on);
-        super::walk::can_copy(plans.collect(), conditions.collect(), |it| {
-            !matches!(it, PlanNode::Join(_))
-        })
+        let plans = self.inputs.iter().map(|input| &input.plan).collect();
+        can_copy(plans, self.list_exprs(), |it| !matches!(it, PlanNode::Join(_)))
     }
 
-    /// Builds a left-deep join in the order of `positions`. Each condition is applied as soon as
-    /// all the inputs that it needs are joined.
-    fn build_plan(mut self, positions: &[usize]) -> PlanNode {
+    /// A copy for planning at run time, unless the group is too large.
+    fn retain_copy(&self) -> Option<Arc<Self>> {
+        let plans = self.inputs.iter().map(|input| &input.plan).collect();
+        let node_count =
+            count_copied_nodes(plans, self.list_exprs(), RETAINED_NODES_MAX, |_| true)?;
+        (self.inputs.len() <= COSTED_RELATIONS_MAX)
+            .then(|| Arc::new(Self { node_count, ..self.clone() }))
+    }
+
+    /// Adds the filters on single inputs that an `OR` over several inputs implies.
+    fn add_implied_filters(&mut self) {
+        let mut implied = Vec::new();
+        for (condition, positions) in &self.conditions {
+            if condition.kind != ExprKind::Or
+                || !(2..=REORDERED_RELATIONS_MAX).contains(&positions.len())
+                || condition.is_volatile()
+            {
+                continue;
+            }
+            for position in positions.iter().filter(|it| self.inputs[**it].is_movable()) {
+                let is_local = |term: &BoundExpr| {
+                    positions
+                        .iter()
+                        .all(|it| reads_any(term, &self.inputs[*it].slots) == (it == position))
+                };
+                let restriction =
+                    restrict_disjunction(condition, |term| is_local(term) && is_simple_test(term));
+                implied.extend(restriction.map(|it| (it, vec![*position])));
+            }
+        }
+        self.conditions.append(&mut implied);
+    }
+
+    /// Builds the join in the order of `positions`, with lookups wherever an index allows them.
+    fn build_plan(self, positions: &[usize]) -> PlanNode {
+        self.build_steps(
+            positions.iter().map(|it| JoinStep { input: *it, ..JoinStep::default() }).collect(),
+        )
+    }
+
+    /// Builds a left-deep join. Each condition is applied as soon as all the inputs that it needs
+    /// are joined.
+    pub(super) fn build_steps(mut self, steps: Vec<JoinStep>) -> PlanNode {
         let mut inputs: Vec<_> = self.inputs.into_iter().map(Some).collect();
         let (mut plan, mut slots) = (PlanNode::Unit, Vec::new());
-        for (step, at) in positions.iter().enumerate() {
-            let Some(input) = inputs[*at].take() else { continue };
+        for (position, mut step) in steps.into_iter().enumerate() {
+            let Some(input) = inputs[step.input].take() else { continue };
             let ready = self.conditions.extract_if(.., |(_, required_inputs)| {
                 required_inputs.iter().all(|it| inputs[*it].is_none())
             });
-            let ready: Vec<_> = ready.map(|(condition, _)| condition).collect();
-            if step == 0 {
+            let mut ready: Vec<_> = ready.map(|(condition, _)| condition).collect();
+            if position == 0 {
+                ready.append(&mut step.filters);
                 (plan, slots) = (optimize(input.plan, ready), input.slots);
                 continue;
             }
             // A left join tests only its `ON` clause. Other conditions go in a filter above it, so
             // that they also see the null-extended rows.
-            let (kind, on, above) = match input.outer_on {
+            let (kind, on, mut above) = match input.outer_on {
                 Some(on) => (JoinKind::Left, on, ready),
                 None => (JoinKind::Inner, ready, Vec::new()),
             };
             let sides = [plan, input.plan];
-            let join = JoinPlan::new(kind, sides, [slots, input.slots], input.is_lateral);
+            let mut join = JoinPlan::new(kind, sides, [slots, input.slots], input.is_lateral);
+            join.buffer_after = step.buffer_after;
+            above.append(&mut step.filters);
             slots = join.slots.concat();
             plan = filter(plan_right_side(join, on), above);
         }
@@ -241,7 +261,12 @@ impl JoinPlan {
 /// Decides how an inner or left join finds the rows of its right side.
 fn plan_right_side(mut join: JoinPlan, on: Vec<BoundExpr>) -> PlanNode {
     let right = std::mem::replace(&mut join.sides[1], PlanNode::Unit);
-    let (volatile, stable): (Vec<_>, Vec<_>) = on.into_iter().partition(BoundExpr::is_volatile);
+    let is_hashed = join.buffer_after.is_some();
+    // The lookups of a hash join must depend only on its keys, because they are cached by them.
+    let (residual, stable): (Vec<_>, Vec<_>) = on.into_iter().partition(|it| {
+        it.is_volatile()
+            || is_hashed && reads_any(it, &join.slots[0]) && join.find_key(it).is_none()
+    });
     let (linked, local): (Vec<&BoundExpr>, Vec<&BoundExpr>) =
         stable.iter().partition(|it| reads_any(it, &join.slots[0]));
     let (access, is_lookup) = estimate_input_access(&right, &local, &linked);
@@ -251,7 +276,7 @@ fn plan_right_side(mut join: JoinPlan, on: Vec<BoundExpr>) -> PlanNode {
     let can_buffer =
         matches!(right, PlanNode::Scan(_)) && linked.iter().all(|it| join.find_key(it).is_some());
     join.is_unique = access == AccessClass::Unique;
-    join.is_lateral |= is_lookup && !can_buffer;
+    join.is_lateral |= is_lookup && !can_buffer && !is_hashed;
     if join.is_lateral {
         join.sides[1] = optimize(right, stable);
     } else {
@@ -260,7 +285,7 @@ fn plan_right_side(mut join: JoinPlan, on: Vec<BoundExpr>) -> PlanNode {
         join.sides[1] = optimize(right, local);
         join.add_conditions(linked);
     }
-    join.conditions.extend(volatile);
+    join.conditions.extend(residual);
     PlanNode::Join(Box::new(join))
 }
 
@@ -280,22 +305,38 @@ pub(super) fn optimize_join(mut join: JoinPlan, above: Vec<BoundExpr>) -> PlanNo
         required_inputs
             .extend((0..count).filter(|at| reads_any(condition, &group.inputs[*at].slots)));
     }
+    group.add_implied_filters();
     let starts: Vec<usize> = (0..count).filter(|at| group.inputs[*at].is_movable()).collect();
-    if !(2..=REORDERED_RELATIONS_MAX).contains(&starts.len()) {
+    if starts.len() > COSTED_RELATIONS_MAX || group.inputs[1..].iter().all(|it| it.is_lateral) {
         return group.build_plan(&(0..count).collect::<Vec<_>>());
     }
-    let mut ranked_orders: Vec<_> =
-        starts.into_iter().map(|first| group.build_greedy_order(first)).collect();
-    ranked_orders.sort();
-    let best = ranked_orders.remove(0);
+    let mut orders: Vec<_> = if starts.len() > REORDERED_RELATIONS_MAX {
+        vec![JoinOrder { positions: (0..count).collect(), ..group.build_greedy_order(0) }]
+    } else {
+        starts.into_iter().map(|first| group.build_greedy_order(first)).collect()
+    };
+    orders.sort();
+    plan_orders(group, orders)
+}
+
+/// Plans the first of `orders`, and keeps alternatives if it can be slow.
+fn plan_orders(group: JoinGroup, orders: Vec<JoinOrder>) -> PlanNode {
+    let best = &orders[0];
+    let start = best.start;
     // If the first input is cheaper than a non-unique index lookup, no alternative order is needed.
-    if best.start < AccessClass::INDEXED || !group.can_copy() {
+    let has_alternatives = start >= AccessClass::INDEXED && orders.len() > 1;
+    let can_be_large = has_alternatives
+        || best.full_scans > 0
+        || best.fans_out && orders.len() > SHORT_JOIN_INPUTS_MAX;
+    let retained = if can_be_large { group.retain_copy() } else { None };
+    let count = if has_alternatives && group.can_copy() { JOIN_ORDERS_MAX } else { 1 };
+    if count == 1 && retained.is_none() {
         return group.build_plan(&best.positions);
     }
-    let start = best.start;
-    let orders = std::iter::once(best).chain(ranked_orders).take(JOIN_ORDERS_MAX);
-    let candidates = orders.map(|order| JoinCandidate {
+    let candidates = orders.into_iter().take(count).map(|order| JoinCandidate {
         plan: group.clone().build_plan(&order.positions),
+        positions: order.positions,
+        start: order.start,
         // A candidate may be picked to satisfy `ORDER BY` only if its first input is as cheap to
         // read as that of the best candidate.
         can_provide_order: order.start <= start,
@@ -303,5 +344,5 @@ pub(super) fn optimize_join(mut join: JoinPlan, above: Vec<BoundExpr>) -> PlanNo
         fans_out: order.fans_out,
         is_unselective: order.is_unselective,
     });
-    PlanNode::Choice(candidates.collect())
+    PlanNode::Choice(candidates.collect(), retained)
 }

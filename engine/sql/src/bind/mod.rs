@@ -14,13 +14,17 @@ mod bodies;
 mod call;
 mod column_names;
 mod conflict_target;
+mod decorrelation;
 mod definitions;
+mod disjunctions;
 mod expr;
 mod field_uses;
 mod from;
 mod grouping;
 mod implication;
 mod inspection;
+mod join_costs;
+mod join_graph;
 mod joins;
 mod json_table;
 mod logical_form;
@@ -54,8 +58,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 pub use definitions::ExpressionContext;
+pub(crate) use disjunctions::is_simple_test;
 pub use inspection::{CallerFilter, PlanFacts, ScanFacts};
+pub(crate) use join_costs::{
+    AccessCosts, DEFAULT_SELECTIVITY, DistinctValues, JoinCosts, RowEstimate, get_cost,
+};
+pub(crate) use join_graph::JoinGraph;
 pub(crate) use parameters::infer_parameter_types;
+pub(crate) use search::is_call_of;
 pub(crate) use view::describe_view;
 
 use crate::catalog::SearchPath;

@@ -5,6 +5,7 @@
 //! [`estimate_access_class`] predicts the resulting index use without rewriting the plan. The rules
 //! use no statistics, so a plan depends only on the catalog.
 
+use super::disjunctions::{factor_conditions, restrict_disjunction};
 use super::joins::optimize_join;
 use super::order::rewrite_min_max;
 use super::stable::cache_stable_parts;
@@ -164,19 +165,10 @@ fn restrict_left_side(condition: &BoundExpr, right: &[usize]) -> Option<BoundExp
     (condition.kind == ExprKind::Or && reads_any(condition, right)).then_some(())?;
     // Leave out volatile calls and correlated subqueries: the original condition is still tested,
     // so they would run twice for each row.
-    let mut is_costly = |kind: &ExprKind| {
+    let is_costly = |kind: &ExprKind| {
         kind.is_volatile() || matches!(kind, ExprKind::Subquery(it) if !it.0.outer_slots.is_empty())
     };
-    let branches = condition.operands.iter().map(|branch| {
-        let mut terms = split_conjunction(vec![branch.clone()]);
-        terms.retain(|it| !reads_any(it, right) && !it.any(&mut is_costly));
-        if terms.len() > 1 {
-            Some(BoundExpr::new(ExprKind::And, terms, condition.result.clone()))
-        } else {
-            terms.pop()
-        }
-    });
-    Some(BoundExpr::new(ExprKind::Or, branches.collect::<Option<_>>()?, condition.result.clone()))
+    restrict_disjunction(condition, |term| !reads_any(term, right) && !term.any(&mut &is_costly))
 }
 
 /// Returns a plan for the rows of `plan` that meet `conditions`. Each node takes the conditions
@@ -186,7 +178,7 @@ pub(super) fn optimize(plan: PlanNode, mut conditions: Vec<BoundExpr>) -> PlanNo
     with_stack(|| {
         let plan = match plan {
             PlanNode::Filter(input, node_conditions) => {
-                let mut node_conditions = split_conjunction(node_conditions);
+                let mut node_conditions = factor_conditions(node_conditions);
                 cache_stable_parts(&mut node_conditions);
                 let (volatile, mut stable): (Vec<_>, Vec<_>) =
                     node_conditions.into_iter().partition(BoundExpr::is_volatile);
@@ -310,7 +302,7 @@ pub(super) fn optimize(plan: PlanNode, mut conditions: Vec<BoundExpr>) -> PlanNo
                 PlanNode::Modify(modify)
             }
             leaf @ (PlanNode::Unit
-            | PlanNode::Choice(_)
+            | PlanNode::Choice(..)
             | PlanNode::Values(..)
             | PlanNode::Buffered { .. }) => leaf,
         };

@@ -13,7 +13,7 @@ use crate::{SqlType, SqlValue, TableField};
 const DISTANCES: [(&str, &str); 3] = [("<=>", "cosine"), ("<->", "euclidean"), ("<#>", "product")];
 
 /// Whether `expr` calls the built-in function or operator `name`.
-pub(super) fn is_call_of(expr: &BoundExpr, name: &str) -> bool {
+pub(crate) fn is_call_of(expr: &BoundExpr, name: &str) -> bool {
     matches!(expr.kind, ExprKind::BuiltIn(called) if find_overloads(name).contains(called))
 }
 
@@ -75,7 +75,7 @@ impl ScanPlan {
 /// Returns whether a scan accepted. The request never enters a definer view, because rows that the
 /// view hides would displace visible rows from the nearest neighbors.
 pub(super) fn request_nearest(plan: &mut PlanNode, key: &BoundExpr) -> bool {
-    if let PlanNode::Choice(candidates) = plan {
+    if let PlanNode::Choice(candidates, _) = plan {
         let found = candidates
             .iter_mut()
             .position(|it| it.can_provide_order && request_nearest(&mut it.plan, key));

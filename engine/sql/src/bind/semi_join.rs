@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use super::QueryBinder;
+use super::decorrelation::find_inner_key;
 use super::optimize::{estimate_access_class, optimize, reads_any, split_conjunction};
 use super::walk::can_copy;
 use crate::plan::*;
@@ -35,15 +36,9 @@ fn decorrelate(subquery: &BoundSubquery) -> Option<(PlanNode, BoundExpr, BoundEx
     let ((from, conditions, _), outer) = (split_select(subquery)?, &subquery.outer_slots);
     let (correlated, uncorrelated): (Vec<_>, Vec<_>) =
         split_conjunction(conditions.to_vec()).into_iter().partition(|it| reads_any(it, outer));
-    let [BoundExpr { kind: ExprKind::Compare(ValueComparison::EQUAL), operands, .. }] =
-        &correlated[..]
-    else {
-        return None;
-    };
-    let inner = operands.iter().position(|it| !reads_any(it, outer))?;
-    if operands[1 - inner].reads(|slot| !outer.contains(&slot)) {
-        return None;
-    }
+    let [equality] = &correlated[..] else { return None };
+    let inner = find_inner_key(equality, outer)?;
+    let operands = &equality.operands;
     let rows = PlanNode::Filter(Box::new(from.clone()), uncorrelated);
     Some((rows, operands[inner].clone(), operands[1 - inner].clone()))
 }
@@ -81,6 +76,7 @@ impl QueryBinder<'_> {
             let kind = ExprKind::Exists(ByIdentity(Arc::new(keys)));
             return Ok(BoundExpr::new(kind, vec![outer], result));
         }
+        subquery.reuse = self.plan_reuse(&subquery)?;
         subquery.plan = optimize(subquery.plan, Vec::new());
         Ok(BoundExpr::new(ExprKind::Subquery(ByIdentity(Arc::new(subquery))), Vec::new(), result))
     }

@@ -50,7 +50,7 @@ impl<'p> CandidateRows<'p> {
         while let Some(plan) = pending.pop() {
             match plan {
                 PlanNode::Scan(scan) => rows.scans.push(scan),
-                PlanNode::Choice(candidates) => pending.push(&candidates.first()?.plan),
+                PlanNode::Choice(candidates, _) => pending.push(&candidates.first()?.plan),
                 PlanNode::Filter(input, conditions) => {
                     rows.add_conditions(conditions);
                     pending.push(input);

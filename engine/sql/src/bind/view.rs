@@ -90,7 +90,7 @@ fn trace_origins(plan: &PlanNode, origins: &mut BTreeMap<usize, ColumnOrigin>) {
             }
         }
         PlanNode::Join(join) => join.sides.iter().for_each(|side| trace_origins(side, origins)),
-        PlanNode::Choice(candidates) => trace_origins(&candidates[0].plan, origins),
+        PlanNode::Choice(candidates, _) => trace_origins(&candidates[0].plan, origins),
         PlanNode::Sort(sort) => trace_origins(&sort.input, origins),
         PlanNode::Barrier(barrier) => trace_origins(&barrier.input, origins),
         PlanNode::Filter(input, _)

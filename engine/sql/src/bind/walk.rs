@@ -22,7 +22,7 @@ impl PlanNode {
             | Self::Window { input, .. }
             | Self::Limit { input, .. } => vec![&**input],
             Self::Join(join) => join.lookup.iter().chain(join.sides.iter().rev()).collect(),
-            Self::Choice(candidates) => candidates.iter().map(|it| &it.plan).collect(),
+            Self::Choice(candidates, _) => candidates.iter().map(|it| &it.plan).collect(),
             Self::SetOperation { sides, .. } => sides.iter().collect(),
             Self::With(ctes, input) => {
                 std::iter::once(&**input).chain(ctes.iter().rev().map(|cte| &cte.plan)).collect()
@@ -42,7 +42,7 @@ impl PlanNode {
         match self {
             Self::Unit
             | Self::Scan(_)
-            | Self::Choice(_)
+            | Self::Choice(..)
             | Self::Distinct(..)
             | Self::With(..)
             | Self::SetOperation { .. }
@@ -79,6 +79,14 @@ impl PlanNode {
     }
 }
 
+impl JoinGroup {
+    /// All conditions, including those of left joins.
+    pub(super) fn list_exprs(&self) -> Vec<&BoundExpr> {
+        let on = self.inputs.iter().flat_map(|input| input.outer_on.iter().flatten());
+        self.conditions.iter().map(|(condition, _)| condition).chain(on).collect()
+    }
+}
+
 impl BoundQuery {
     /// The approximate size of the plan in memory.
     pub(crate) fn estimate_bytes(&self) -> usize {
@@ -90,6 +98,9 @@ impl BoundQuery {
             bytes += size_of::<JoinPlan>();
             if let PlanNode::Join(join) = plan {
                 bytes += join.slots.iter().map(|it| size_of_val(&it[..])).sum::<usize>();
+            }
+            if let PlanNode::Choice(_, Some(group)) = plan {
+                bytes += group.node_count * size_of::<JoinPlan>();
             }
             plans.extend(plan.list_inputs());
             exprs.extend(plan.list_exprs());
@@ -105,6 +116,13 @@ impl BoundQuery {
                         exprs.push(&it.0.output);
                         plans.push(&it.0.plan);
                         plans.extend(it.0.probe.as_ref().map(|probe| &probe.plan));
+                        if let SubqueryReuse::Partitions(other) = &it.0.reuse {
+                            plans.extend([
+                                &other.plan,
+                                &other.source.rows,
+                                &other.source.unmatched,
+                            ]);
+                        }
                     }
                     _ => {}
                 }
@@ -116,23 +134,33 @@ impl BoundQuery {
 
 /// Whether `plans` and `exprs` are small enough to copy, and all nodes of the plans pass `test`.
 pub(super) fn can_copy<'p>(
-    mut plans: Vec<&'p PlanNode>,
-    mut exprs: Vec<&'p BoundExpr>,
+    plans: Vec<&'p PlanNode>,
+    exprs: Vec<&'p BoundExpr>,
     test: impl Fn(&PlanNode) -> bool,
 ) -> bool {
-    for _ in 0..COPIED_NODES_MAX {
+    count_copied_nodes(plans, exprs, COPIED_NODES_MAX, test).is_some()
+}
+
+/// The size of `plans` and `exprs`, if it is below `nodes_max` and all plan nodes pass `test`.
+pub(super) fn count_copied_nodes<'p>(
+    mut plans: Vec<&'p PlanNode>,
+    mut exprs: Vec<&'p BoundExpr>,
+    nodes_max: usize,
+    test: impl Fn(&PlanNode) -> bool,
+) -> Option<usize> {
+    for count in 0..nodes_max {
         if let Some(expr) = exprs.pop() {
             exprs.extend(&expr.operands);
             continue;
         }
-        let Some(plan) = plans.pop() else { return true };
+        let Some(plan) = plans.pop() else { return Some(count) };
         if !test(plan) {
-            return false;
+            return None;
         }
         plans.extend(plan.list_inputs());
         exprs.extend(plan.list_exprs());
     }
-    false
+    None
 }
 
 /// For each slot (a position in the statement's array of row values), whether its value is needed.
@@ -181,7 +209,20 @@ impl SlotUses {
             self.add_expr(&subquery.output);
             self.add_plan(&subquery.plan);
             subquery.probe.iter().for_each(|probe| self.add_plan(&probe.plan));
+            if let SubqueryReuse::Partitions(decorrelated) = &subquery.reuse {
+                self.add_decorrelated(decorrelated);
+            }
         }
+    }
+
+    fn add_decorrelated(&mut self, decorrelated: &DecorrelatedPlan) {
+        let source = &decorrelated.source;
+        self.add_plan(&decorrelated.plan);
+        for (kept, copy) in source.slots.iter().zip(decorrelated.base..) {
+            self.is_used[*kept] |= self.is_used[copy];
+        }
+        source.inner_keys.iter().chain(&source.outer_keys).for_each(|key| self.add_expr(key));
+        self.add_plan(&source.rows);
     }
 
     fn add_plan(&mut self, plan: &PlanNode) {
@@ -202,6 +243,8 @@ impl SlotUses {
             PlanNode::Sort(sort) => {
                 self.add_slots(sort.keys.iter().map(|(at, _)| sort.slots.start + at))
             }
+            // Another order can test a condition above the projection that the candidates push it into.
+            PlanNode::Choice(_, Some(group)) => exprs = group.list_exprs(),
             PlanNode::Distinct(_, slots) => self.add_slots(slots.iter().copied()),
             PlanNode::SetOperation { slots, .. } => self.add_slots(slots.clone()),
             PlanNode::Modify(it) => self.add_slots(it.base..=it.base + it.table.width()),

@@ -317,6 +317,7 @@ impl<'a> QueryBinder<'a> {
             is_volatile: false,
             buffer: self.allocate_buffer(),
             probe: None,
+            reuse: SubqueryReuse::Never,
         };
         let kind = ExprKind::Subquery(ByIdentity(Arc::new(subquery)));
         Some(BoundExpr::new(kind, Vec::new(), SqlType::Bool))

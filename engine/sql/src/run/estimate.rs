@@ -6,9 +6,10 @@
 //! replaced only by one whose scans were counted completely.
 
 use super::QueryFrame;
-use crate::limits::with_stack;
-use crate::plan::{JoinCandidate, PlanNode, ScanPlan};
-use crate::{ScanRequest, SqlResult, SqlSession};
+use crate::bind::AccessCosts;
+use crate::limits::{JOIN_ORDERS_MAX, with_stack};
+use crate::plan::{JoinCandidate, JoinPlan, PlanNode, ScanPlan};
+use crate::{ErrorCause, ScanRequest, SqlResult, SqlSession};
 
 /// The row counts at which successive rounds of estimation stop counting.
 const ESTIMATED_ROWS_MAX: [usize; 3] = [64, 512, 4_096];
@@ -16,9 +17,9 @@ const ESTIMATED_ROWS_MAX: [usize; 3] = [64, 512, 4_096];
 const SMALL_COST_MAX: usize = 256;
 /// Below this row count, sorting a join's result is preferred to a join order that produces sorted
 /// rows and stops at the limit.
-const SORTED_ROWS_MAX: usize = 512;
-/// The cost of starting a lookup.
-const LOOKUP_COST: usize = 3;
+pub(super) const SORTED_ROWS_MAX: usize = 512;
+/// Lookups that have cost this much are likely to continue, so they are replaced sooner.
+const REPORT_COST_MIN: usize = 16_000;
 /// The rows that are assumed for a lookup that is not unique, and for a function or CTE.
 const ASSUMED_ROWS: usize = 30;
 /// Limits the work spent on estimates: they examine at most `remaining steps / 256` rows.
@@ -33,33 +34,82 @@ pub(super) struct PlanEstimate {
     pub(super) is_complete: bool,
 }
 
+/// One of the binder's orders of a join.
+#[derive(Default)]
+pub(super) struct CandidateChoice {
+    pub(super) position: usize,
+    /// Whether it is known to be good enough, so that no further planning is needed.
+    pub(super) is_final: bool,
+}
+
 /// The accumulated cost of a join's or subquery's per-row lookups. It decides when to switch to
 /// reading all rows once.
 #[derive(Clone, Copy, Default)]
 pub(super) struct LookupCost {
-    total: usize,
-    /// The value of `total` when `compare_with_lookups` last made an estimate.
+    lookups: usize,
+    rows: usize,
+    /// The total cost when `compare_with_lookups` last made an estimate.
     compared: usize,
+    /// The total cost at which to switch without an estimate.
+    switch_at: Option<usize>,
 }
 
 impl LookupCost {
+    pub(super) fn for_join(join: &JoinPlan) -> Self {
+        Self { switch_at: join.buffer_after, ..Self::default() }
+    }
+
     pub(super) fn add_lookup(&mut self, rows_read: u64) {
-        self.total += LOOKUP_COST + rows_read as usize;
+        self.lookups += 1;
+        self.rows += rows_read as usize;
+    }
+
+    fn total(&self, costs: AccessCosts) -> usize {
+        self.lookups * costs.lookup + self.rows * costs.fetch
+    }
+
+    /// Whether the lookups are too few to be worth replacing.
+    pub(super) fn is_small(&self) -> bool {
+        self.total(AccessCosts::STEPS) < SMALL_COST_MAX
+    }
+
+    pub(super) fn average_rows(&self) -> usize {
+        self.rows / self.lookups.max(1)
     }
 
     pub(super) fn stop_comparing(&mut self) {
         self.compared = usize::MAX;
+        self.switch_at = None;
     }
 }
 
 impl SqlSession<'_> {
     /// How many rows an estimate may examine, given the call's remaining work budget.
     fn count_affordable_rows(&self) -> usize {
+        if self.meter.limits.is_timed {
+            return usize::MAX;
+        }
         (self.meter.remaining_steps() / STEPS_PER_ESTIMATED_ROW) as usize
     }
 
     pub(super) fn list_estimate_bounds(&self) -> Vec<usize> {
         ESTIMATED_ROWS_MAX.into_iter().filter(|it| *it <= self.count_affordable_rows()).collect()
+    }
+
+    /// Like [`Self::speculate`] for filling an optional buffer, which may also run out of memory.
+    pub(super) fn try_buffering<T>(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        fill: impl FnOnce(&mut Self, &mut QueryFrame<'_>) -> SqlResult<T>,
+    ) -> SqlResult<Option<T>> {
+        let bytes_before = self.meter.statement_bytes;
+        match self.speculate(frame, fill) {
+            Err(error) if error.cause == ErrorCause::Limit("memory_bytes_max") => {
+                self.meter.statement_bytes = bytes_before;
+                Ok(None)
+            }
+            other => other,
+        }
     }
 
     /// Asks the host how many rows `scan` reads, counting at most `rows_max`.
@@ -107,16 +157,34 @@ impl SqlSession<'_> {
         self.meter.spend(1)?;
         with_stack(|| match plan {
             PlanNode::Scan(scan) => self.estimate_scan(frame, scan, rows_max),
-            PlanNode::Filter(input, _)
-            | PlanNode::Project(input, ..)
+            PlanNode::Filter(input, conditions) => {
+                let mut estimate = self.estimate_plan(frame, input, rows_max)?;
+                if self.meter.limits.is_timed
+                    && conditions.iter().any(|it| it.is_costly(&|_| true, &|_| true))
+                {
+                    let tests = estimate
+                        .rows
+                        .saturating_mul(AccessCosts::under(&self.meter.limits).subquery());
+                    estimate.cost = estimate.cost.saturating_add(tests);
+                }
+                Ok(estimate)
+            }
+            PlanNode::Sort(sort) => self.estimate_plan(frame, &sort.input, rows_max),
+            PlanNode::Barrier(barrier) if barrier.operands.is_empty() => {
+                self.estimate_plan(frame, &barrier.input, rows_max)
+            }
+            PlanNode::Project(input, ..)
+            | PlanNode::Aggregate { input, .. }
+            | PlanNode::Window { input, .. }
+            | PlanNode::Distinct(input, _)
             | PlanNode::Expand { input, .. } => self.estimate_plan(frame, input, rows_max),
-            PlanNode::Choice(all) => self.estimate_plan(frame, &all[0].plan, rows_max),
+            PlanNode::Choice(all, _) => self.estimate_plan(frame, &all[0].plan, rows_max),
             PlanNode::Join(join) => {
                 let left = self.estimate_plan(frame, &join.sides[0], rows_max)?;
                 let matches = if join.is_unique { 1 } else { ASSUMED_ROWS };
                 let rows = left.rows.saturating_mul(matches);
                 if join.is_lateral || join.lookup.is_some() {
-                    let lookups = left.rows.saturating_mul(LOOKUP_COST + matches);
+                    let lookups = left.rows.saturating_mul(AccessCosts::STEPS.lookup + matches);
                     return Ok(PlanEstimate {
                         rows,
                         cost: left.cost.saturating_add(lookups),
@@ -138,7 +206,7 @@ impl SqlSession<'_> {
         })
     }
 
-    /// Whether running `plan` once costs less than half as much as the lookups so far. To limit the
+    /// Whether running `plan` once costs clearly less than the lookups so far. To limit the
     /// overhead, `plan` is estimated again only after the cost of the lookups has doubled.
     pub(super) fn compare_with_lookups(
         &mut self,
@@ -146,44 +214,47 @@ impl SqlSession<'_> {
         plan: &PlanNode,
         lookups: &mut LookupCost,
     ) -> SqlResult<bool> {
-        if lookups.total < SMALL_COST_MAX.max(lookups.compared.saturating_mul(2)) {
+        let total = lookups.total(AccessCosts::under(&self.meter.limits));
+        if let Some(switch_at) = lookups.switch_at {
+            if total >= switch_at {
+                lookups.stop_comparing();
+            }
+            return Ok(total >= switch_at);
+        }
+        if lookups.is_small() || total < lookups.compared.saturating_mul(2) {
             return Ok(false);
         }
-        lookups.compared = lookups.total;
-        let rows_max = (lookups.total / 2).min(self.count_affordable_rows());
+        lookups.compared = total;
+        let is_report = self.meter.limits.is_timed && total > REPORT_COST_MIN;
+        let rows_max =
+            if is_report { total } else { (total / 2).min(self.count_affordable_rows()) };
         let estimate = self.estimate_plan(frame, plan, rows_max)?;
         Ok(estimate.is_complete && estimate.cost < rows_max)
     }
 
-    /// Picks one of the candidate join orders, of which the binder prefers the first. The choice is
-    /// cached for the statement, keyed by the memory address of `candidates`.
+    /// Picks one of the candidate join orders, of which the binder prefers the first.
     ///
     /// A candidate is *ordered* if it produces rows in the query's sort order. It *fans out* if one
     /// of its lookups can return many rows, and is *unselective* if its first table is also
     /// unfiltered.
-    pub(super) fn choose_join<'p>(
+    pub(super) fn choose_candidate(
         &mut self,
         frame: &mut QueryFrame<'_>,
-        candidates: &'p [JoinCandidate],
-    ) -> SqlResult<&'p PlanNode> {
-        let identity = candidates.as_ptr().addr();
-        if let Some(at) = frame.join_orders.get(&identity) {
-            return Ok(&candidates[*at].plan);
-        }
-        let (limit, ordered) = (frame.rows_wanted, candidates.iter().position(|it| it.is_ordered));
-        let at = match (limit, ordered) {
+        candidates: &[JoinCandidate],
+    ) -> SqlResult<CandidateChoice> {
+        let position = match (frame.rows_wanted, candidates.iter().position(|it| it.is_ordered)) {
             (Some(_), Some(ordered)) => {
                 self.find_small_candidate(frame, candidates)?.unwrap_or(ordered)
             }
             // Under an unordered limit, the join stops early, so its total cost is irrelevant.
             (Some(_), None) => 0,
+            _ if candidates.len() == 1 => return Ok(CandidateChoice::default()),
             _ if candidates[1..].iter().all(|it| it.is_unselective) => 0,
-            _ => self.find_cheapest(frame, candidates)?,
+            _ => return self.find_cheapest(frame, candidates),
         };
-        frame.join_orders.insert(identity, at);
-        // Drop the limit if the chosen candidate's rows must all be read and sorted.
-        frame.rows_wanted = limit.filter(|_| ordered.is_none_or(|ordered| ordered == at));
-        Ok(&candidates[at].plan)
+        let chosen = &candidates[position];
+        let is_final = chosen.start.uses_index() && chosen.positions.len() <= JOIN_ORDERS_MAX;
+        Ok(CandidateChoice { position, is_final })
     }
 
     /// Finds an unordered candidate with few enough rows to sort. That is safer than an ordered
@@ -205,18 +276,19 @@ impl SqlSession<'_> {
         Ok(None)
     }
 
-    /// The position of the cheapest candidate. The first one wins unless another costs less than
+    /// The cheapest candidate. The first one wins unless another costs less than
     /// half as much.
     fn find_cheapest(
         &mut self,
         frame: &mut QueryFrame<'_>,
         candidates: &[JoinCandidate],
-    ) -> SqlResult<usize> {
+    ) -> SqlResult<CandidateChoice> {
         for rows_max in self.list_estimate_bounds() {
             let preferred = self.estimate_plan(frame, &candidates[0].plan, rows_max)?;
             // Keep the preferred candidate if its cost is unknown (0) or small.
             if preferred.cost == 0 || preferred.is_complete && preferred.cost <= SMALL_COST_MAX {
-                break;
+                let is_final = preferred.is_complete && !candidates[0].can_multiply_table();
+                return Ok(CandidateChoice { position: 0, is_final });
             }
             // The cost to beat, and the position of the best candidate so far.
             let mut best = (preferred.cost / 2, 0);
@@ -229,9 +301,12 @@ impl SqlSession<'_> {
                 }
             }
             if best.1 != 0 || preferred.is_complete {
-                return Ok(best.1);
+                let (cost, position) = best;
+                let is_final =
+                    cost <= ESTIMATED_ROWS_MAX[1] && !candidates[position].can_multiply_table();
+                return Ok(CandidateChoice { position, is_final });
             }
         }
-        Ok(0)
+        Ok(CandidateChoice::default())
     }
 }

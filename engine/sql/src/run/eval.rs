@@ -301,6 +301,7 @@ impl SqlSession<'_> {
         // the cached expressions read.
         if expr.kind.is_volatile() {
             frame.stable_values.clear();
+            self.forget_subqueries(frame, expr);
         }
         Ok(value)
     }
@@ -403,18 +404,32 @@ impl SqlSession<'_> {
         if let Some(cached) = &frame.buffers[subquery.buffer] {
             return Ok(cached[0][0].clone());
         }
+        let value = self.eval_correlated(frame, subquery)?;
+        if subquery.outer_slots.is_empty() {
+            frame.buffers[subquery.buffer] = Some(Rc::new(vec![vec![value.clone()]]));
+        }
+        Ok(value)
+    }
+
+    /// Computes the value of `subquery` from the rows of `plan`.
+    pub(super) fn run_subquery(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        subquery: &BoundSubquery,
+        plan: &PlanNode,
+    ) -> SqlResult<SqlValue> {
         frame.rows_wanted = (subquery.kind == SubqueryKind::Exists).then_some(1);
         let value = match subquery.kind {
             SubqueryKind::Scalar | SubqueryKind::Row => {
-                self.eval_single(frame, &subquery.plan, &subquery.output)?
+                self.eval_single(frame, plan, &subquery.output)?
             }
             SubqueryKind::Exists => {
                 // The sink stops at the first row, so the plan finishes only if it has no rows.
-                SqlValue::Bool(!self.run_plan(frame, &subquery.plan, &mut |_, _| Ok(false))?)
+                SqlValue::Bool(!self.run_plan(frame, plan, &mut |_, _| Ok(false))?)
             }
             SubqueryKind::Array | SubqueryKind::Rows => {
                 let mut items = Vec::new();
-                self.run_plan(frame, &subquery.plan, &mut |session, frame| {
+                self.run_plan(frame, plan, &mut |session, frame| {
                     let item = session.eval(frame, &subquery.output)?;
                     session.meter.retain(SqlValue::count_bytes(std::slice::from_ref(&item)))?;
                     items.push(item);
@@ -438,9 +453,6 @@ impl SqlSession<'_> {
                 self.meter.charge_value(array)?
             }
         };
-        if subquery.outer_slots.is_empty() {
-            frame.buffers[subquery.buffer] = Some(Rc::new(vec![vec![value.clone()]]));
-        }
         Ok(value)
     }
 }

@@ -98,11 +98,9 @@ struct JoinRun<'p> {
 }
 
 impl<'a> SqlSession<'a> {
-    /// Whether the statement has memory to spare for optional buffering, which stops at an eighth
-    /// of its limit, or at half of it in a timed read.
-    fn can_cache_rows(&self) -> bool {
-        let divisor = if self.meter.limits.is_timed { 2 } else { 8 };
-        self.meter.statement_bytes < self.meter.limits.memory_bytes_max / divisor
+    /// Whether the statement has memory to spare for optional buffering.
+    pub(super) fn can_cache_rows(&self) -> bool {
+        self.meter.statement_bytes < self.meter.limits.cache_bytes_max()
     }
 
     /// Reads the whole right side into the buffer. If that takes too much memory and the join has a
@@ -181,7 +179,7 @@ impl<'a> SqlSession<'a> {
             if join.lookup.is_none() {
                 self.fill_buffer(frame, run)?;
             } else if self.compare_with_lookups(frame, &join.sides[1], &mut run.lookups)? {
-                self.speculate(frame, |it, frame| it.fill_buffer(frame, run))?;
+                self.try_buffering(frame, |it, frame| it.fill_buffer(frame, run))?;
             }
         }
         run.key.clear();
@@ -241,7 +239,7 @@ impl<'a> SqlSession<'a> {
             slots: join.slots[1].iter().copied().filter(|slot| frame.is_used(*slot)).collect(),
             buffer: JoinBuffer::default(),
             key: Vec::new(),
-            lookups: LookupCost::default(),
+            lookups: LookupCost::for_join(join),
             rows_wanted: None,
             work: OperatorWork { runs: 1, ..OperatorWork::default() },
         };

@@ -7,6 +7,7 @@
 
 mod aggregate;
 pub(crate) mod call_stack;
+mod cardinality;
 pub(crate) mod condition;
 mod domain;
 pub(crate) mod dynamic;
@@ -14,6 +15,7 @@ mod estimate;
 mod eval;
 mod function;
 mod join;
+mod join_planning;
 pub(crate) mod materialized;
 mod path_owner;
 mod program;
@@ -25,6 +27,7 @@ mod search;
 mod semi_join;
 mod sort;
 pub(crate) mod stream;
+mod subquery;
 mod table_commands;
 mod vector_trigger;
 mod view;
@@ -78,8 +81,12 @@ struct QueryFrame<'p> {
     subject: SqlValue,
     /// The cached values of `ExprKind::Once` expressions, keyed by their memory address.
     stable_values: BTreeMap<usize, SqlValue>,
-    /// The index of each join's chosen candidate, keyed by the candidate list's memory address.
-    join_orders: BTreeMap<usize, usize>,
+    /// The plan of each join, keyed by the candidate list's memory address.
+    join_orders: BTreeMap<usize, join_planning::ChosenJoin>,
+    /// Plans that were built for estimates. Keeping them keeps the keys of `stable_values` unique.
+    estimated_plans: Vec<Rc<PlanNode>>,
+    /// What the runs of each correlated subquery share, keyed by its buffer number.
+    subqueries: BTreeMap<usize, Box<subquery::SubqueryState>>,
     /// The cost so far of single-key lookups in each subquery, keyed by its buffer number.
     probe_costs: BTreeMap<usize, estimate::LookupCost>,
     /// How many leading `ORDER BY` keys each scan satisfies, keyed by the scan's first slot. A sort

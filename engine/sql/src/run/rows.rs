@@ -93,9 +93,8 @@ impl<'a> SqlSession<'a> {
                 })
             }
             PlanNode::Join(join) => self.run_join(frame, join, sink),
-            PlanNode::Choice(candidates) => {
-                let chosen = self.choose_join(frame, candidates)?;
-                self.run_plan(frame, chosen, sink)
+            PlanNode::Choice(candidates, group) => {
+                self.run_choice(frame, candidates, group.as_deref(), sink)
             }
             PlanNode::Aggregate { input, keys, sets, calls, carried } => {
                 let grouping = super::aggregate::RowGrouping { keys, sets, carried };

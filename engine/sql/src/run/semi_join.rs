@@ -16,6 +16,8 @@ use crate::{SqlResult, SqlSession, SqlValue};
 
 /// Loading this many keys costs about as much as reading one outer row and probing for it.
 const KEYS_PER_PROBE: usize = 4;
+/// The keys that are loaded on the strength of an estimate, before any probe.
+pub(super) const LOADED_KEYS_MAX: usize = 262_144;
 
 impl SqlSession<'_> {
     /// Probes whether the subquery `keys` returns `key`, or any row if `key` is null. Returns
@@ -38,7 +40,7 @@ impl SqlSession<'_> {
         let mut cost = frame.probe_costs.get(&keys.buffer).copied().unwrap_or_default();
         // Switch to loading if that is now cheaper. If loading fails, keep probing.
         if self.compare_with_lookups(frame, &keys.plan, &mut cost)?
-            && self.speculate(frame, |it, frame| it.eval_subquery(frame, keys))?.is_some()
+            && self.try_buffering(frame, |it, frame| it.eval_subquery(frame, keys))?.is_some()
         {
             return Ok(None);
         }
@@ -77,7 +79,7 @@ impl SqlSession<'_> {
                     .is_loading_cheaper(frame, keys, scan, is_limited)?
                     .unwrap_or(!probe.is_exists)
                 {
-                    self.speculate(frame, |it, frame| it.eval_subquery(frame, keys))?;
+                    self.try_buffering(frame, |it, frame| it.eval_subquery(frame, keys))?;
                 }
                 frame.probe_costs.insert(keys.buffer, LookupCost::default());
             }
@@ -97,7 +99,9 @@ impl SqlSession<'_> {
         // Estimate both sides with a growing row limit, until one is known to be cheaper. A scan
         // with a `LIMIT` may stop early, so it gets only two rounds.
         let rounds = if is_limited { 2 } else { usize::MAX };
-        for rows_max in self.list_estimate_bounds().into_iter().take(rounds) {
+        let mut bounds = self.list_estimate_bounds();
+        bounds.extend(self.meter.limits.is_timed.then_some(LOADED_KEYS_MAX));
+        for rows_max in bounds.into_iter().take(rounds) {
             let outer = self.estimate_scan(frame, scan, rows_max / KEYS_PER_PROBE)?;
             let probe_cost = outer.cost.saturating_mul(KEYS_PER_PROBE).min(rows_max);
             if outer.is_complete && outer.cost <= 1 {

@@ -45,6 +45,8 @@ pub struct MemoryHost {
     pub requests: Vec<HttpRequest>,
     /// The rows that scans have examined.
     pub examined_rows: usize,
+    /// Whether the planner gets estimates and samples.
+    pub has_statistics: bool,
     pub(super) tables: Vec<Arc<SqlTable>>,
     pub(super) foreign_keys: Vec<ForeignKey>,
     rows: BTreeMap<(u32, Arc<str>), Vec<SqlValue>>,
@@ -68,6 +70,7 @@ impl Default for MemoryHost {
             policies: BTreeMap::new(),
             requests: Vec::new(),
             examined_rows: 0,
+            has_statistics: false,
             tables: Vec::new(),
             foreign_keys: Vec::new(),
             rows: BTreeMap::new(),
@@ -250,6 +253,33 @@ impl SqlHost for MemoryHost {
 
     fn end_statement(&mut self) {
         self.statement_starts.pop();
+    }
+
+    fn estimate_rows(
+        &mut self,
+        request: &ScanRequest<'_>,
+        _: usize,
+        _: &mut SqlMeter,
+    ) -> SqlResult<Option<usize>> {
+        let rows = self.list_rows(request.table.definition.id);
+        let candidates =
+            rows.filter(|(_, row)| is_candidate(request.table, row, request.conditions));
+        Ok(self.has_statistics.then(|| candidates.count()))
+    }
+
+    fn sample_rows(
+        &mut self,
+        request: &ScanRequest<'_>,
+        _: &mut SqlMeter,
+    ) -> SqlResult<Option<crate::TableSample>> {
+        if !self.has_statistics {
+            return Ok(None);
+        }
+        let all: Vec<_> = self.list_rows(request.table.definition.id).map(|(_, row)| row).collect();
+        let drawn_rows = request.rows_wanted.min(all.len());
+        let drawn = (0..drawn_rows).map(|index| all[index * all.len() / drawn_rows]);
+        let rows = drawn.filter(|row| self.allows(request.table, None, row)).cloned().collect();
+        Ok(Some(crate::TableSample { table_rows: all.len(), drawn_rows, rows }))
     }
 
     fn scan(&mut self, request: &ScanRequest<'_>, meter: &mut SqlMeter) -> SqlResult<ScanPage> {

@@ -447,6 +447,18 @@ impl SqlHost for OverlayHost<'_, '_> {
         self.has_auth_role = table.is_some_and(|table| self.is_written_by_auth_service(table));
     }
 
+    fn sample_rows(
+        &mut self,
+        request: &ScanRequest<'_>,
+        meter: &mut SqlMeter,
+    ) -> SqlResult<Option<aerodb_sql::TableSample>> {
+        let table = self.schema.mapped(request.table)?;
+        self.attempt_read(meter, |host, meter| {
+            let access = host.find_access(table, AccessOperation::Select, PolicySide::Before)?;
+            Ok(sql::sample_rows(&host.source(), table, request, &access, meter)?)
+        })
+    }
+
     fn estimate_rows(
         &mut self,
         request: &ScanRequest<'_>,

@@ -40,7 +40,7 @@ pub(crate) use narrowing::narrow_conditions;
 pub use random::SqlRandom;
 pub use row_forms::{ParsedRow, RowCodec, RowForm, RowInput, parse_cell, render_json_value};
 pub(crate) use scan::{
-    ScanError, ScanSource, decode_row, describe_access, estimate_rows, scan_page,
+    ScanError, ScanSource, decode_row, describe_access, estimate_rows, sample_rows, scan_page,
 };
 pub(crate) use service_privileges::authorize_service_uses;
 pub use service_privileges::check_service_revocation;

@@ -509,6 +509,17 @@ impl SqlHost for ReadingHost<'_> {
         self.report.as_mut().map(|it| &mut it.profile)
     }
 
+    fn sample_rows(
+        &mut self,
+        request: &ScanRequest<'_>,
+        meter: &mut SqlMeter,
+    ) -> SqlResult<Option<aerodb_sql::TableSample>> {
+        let table = self.schema.mapped(request.table)?;
+        let access = self.find_access(table, AccessOperation::Select)?;
+        let sample = sql::sample_rows(self.view, table, request, &access, meter);
+        sample.map_err(|error| self.convert_error(error, &access))
+    }
+
     fn estimate_rows(
         &mut self,
         request: &ScanRequest<'_>,

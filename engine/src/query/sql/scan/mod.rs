@@ -13,6 +13,7 @@ mod gather;
 mod key_walk;
 mod page;
 mod planning;
+mod sample;
 mod statistics;
 
 use std::cell::RefCell;
@@ -213,6 +214,21 @@ pub(crate) fn scan_page(
         }
     }
     Ok(ScanPage { rows, next: (!is_complete).then_some(cursor), ordered_keys })
+}
+
+/// A sample for the planner. `None` if the table cannot be read, or forbids full scans.
+pub(crate) fn sample_rows(
+    source: &dyn ScanSource,
+    table: &MappedTable,
+    request: &ScanRequest<'_>,
+    access: &DocumentAccess,
+    meter: &mut SqlMeter,
+) -> Result<Option<aerodb_sql::TableSample>, ScanError> {
+    let Some(scanned) = open_table(source, table, access) else { return Ok(None) };
+    if table.check_readable().is_err() || scanned.collection.full_scans_forbidden {
+        return Ok(None);
+    }
+    scanned.read_sample(request, access, meter).map(Some)
 }
 
 /// About how many rows a complete scan for `request` examines. Counting can stop at `rows_max`.

@@ -91,6 +91,15 @@ impl<'a> MeteredStatistics<'a> {
         })
     }
 
+    /// The size of the table. The leader guesses it beyond its counting limit.
+    pub(super) fn count_table_rows(&self) -> Result<f64, QueryError> {
+        if self.view.is_some() {
+            return self.count_documents();
+        }
+        let walk = KeyWalk::over_ids(self.collection, vec![keys::ids_after(None)], false);
+        Ok(self.count_keys(walk, COUNTED_KEYS_MAX, 1.0)?.entries)
+    }
+
     fn charge_steps(&self, steps: usize) {
         self.steps.set(self.steps.get() + steps);
     }

@@ -1,0 +1,434 @@
+//! The cost model of joins, and the search for the cheapest left-deep order by dynamic programming.
+//! The unit of cost is one row of a full scan.
+
+use std::collections::BTreeMap;
+
+use super::join_graph::{InputSet, JoinGraph, contains_input};
+use super::joins::estimate_input_access;
+use super::optimize::reads_any;
+use crate::plan::*;
+use crate::{IndexKind, ScanOperator, SqlLimits, SqlMeter, SqlResult, TableField};
+
+/// The partial orders of each length that the search extends. It is exhaustive up to nine inputs.
+const PARTIAL_ORDERS_MAX: usize = 128;
+/// The steps that are charged for extending a partial order, and for estimating a new way to join.
+const EXTENSION_STEPS: usize = 8;
+const LINK_STEPS: usize = 256;
+/// The cost of adding a row to a hash table, and of probing it or passing on a row.
+const BUILD_COST: f64 = 0.5;
+const ROW_COST: f64 = 0.15;
+/// The memory that is assumed for a row of a hash table.
+const HASHED_ROW_BYTES: usize = 192;
+/// Multiplies the cost of a hash table that is unlikely to fit into memory.
+const OVERFLOW_PENALTY: f64 = 16.0;
+/// A planned hash join starts with lookups, until they reach this share of its cost. That bounds
+/// the loss if the left side has far fewer rows than estimated.
+const TRIAL_SHARE: f64 = 1.0 / 16.0;
+/// The selectivity of a condition about which nothing is known.
+pub(crate) const DEFAULT_SELECTIVITY: f64 = 0.4;
+/// A sampled number of distinct values can be wrong by this factor.
+const SAMPLING_ERROR: f64 = 4.0;
+
+/// The costs of reading through an index, in the resource that limits the call: time or steps.
+#[derive(Clone, Copy)]
+pub(crate) struct AccessCosts {
+    /// Starting a lookup.
+    pub(crate) lookup: usize,
+    /// Each row that it finds.
+    pub(crate) fetch: usize,
+}
+
+impl AccessCosts {
+    pub(crate) const STEPS: Self = Self { lookup: 3, fetch: 1 };
+    const TIME: Self = Self { lookup: 20, fetch: 4 };
+
+    pub(crate) fn under(limits: &SqlLimits) -> Self {
+        if limits.is_timed { Self::TIME } else { Self::STEPS }
+    }
+
+    /// The cost that is assumed for one run of a subquery or a user-defined function.
+    pub(crate) fn subquery(self) -> usize {
+        self.lookup + 4 * self.fetch
+    }
+}
+
+/// The estimated size and cost of a plan.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct RowEstimate {
+    /// The rows without any condition.
+    pub(crate) total: f64,
+    /// The rows that its access path reads.
+    pub(crate) examined: f64,
+    /// The rows that it returns.
+    pub(crate) rows: f64,
+    pub(crate) cost: f64,
+}
+
+impl RowEstimate {
+    pub(crate) fn new(rows: f64, cost: f64) -> Self {
+        Self { total: rows, examined: rows, rows, cost }
+    }
+}
+
+/// The number of distinct values in a column, before any condition.
+#[derive(Clone, Copy)]
+pub(crate) struct DistinctValues {
+    pub(crate) count: f64,
+    /// Whether `count` is known, and not extrapolated from a sample.
+    pub(crate) is_exact: bool,
+}
+
+/// How an input can be joined to the rows of some others. Costs are for each of those rows.
+#[derive(Clone, Copy)]
+struct LinkEstimate {
+    is_cross_join: bool,
+    matches: f64,
+    /// Infinite without an index.
+    lookup_cost: f64,
+    probe_cost: f64,
+}
+
+/// An equality between a value of the next input and one of the placed inputs.
+struct KeyEstimate {
+    /// The next input's column.
+    slot: Option<usize>,
+    /// The columns of the placed inputs that it equals, each after its input.
+    partners: Vec<(usize, Option<usize>)>,
+    /// The number of values from which both sides are drawn.
+    domain: f64,
+}
+
+/// An order up to one of its inputs.
+#[derive(Clone, Copy)]
+pub(crate) struct OrderPrefix {
+    input: usize,
+    buffer_after: Option<usize>,
+    pub(crate) rows: f64,
+    pub(crate) cost: f64,
+}
+
+/// The estimates for one join.
+pub(crate) struct JoinCosts<'g> {
+    graph: &'g JoinGraph,
+    inputs: Vec<RowEstimate>,
+    /// By slot.
+    columns: &'g BTreeMap<usize, DistinctValues>,
+    access: AccessCosts,
+    hashed_rows_max: f64,
+    /// By the input, and those of its neighbors that are placed.
+    links: BTreeMap<(usize, InputSet), LinkEstimate>,
+}
+
+impl ScanPlan {
+    fn find_slot(&self, field: &TableField) -> Option<usize> {
+        if let TableField::Column(position) = field { Some(self.base + position) } else { None }
+    }
+
+    /// Whether a unique index has only columns whose slots pass `test`.
+    pub(crate) fn is_unique_by(&self, test: impl Fn(usize) -> bool) -> bool {
+        self.table.definition.indexes.iter().any(|index| {
+            index.kind != IndexKind::Plain
+                && !index.is_partial
+                && index.fields.iter().all(|field| self.find_slot(field).is_some_and(&test))
+        })
+    }
+}
+
+/// The cost of a complete or partial order.
+pub(crate) fn get_cost(order: &[OrderPrefix]) -> f64 {
+    order.last().map_or(0.0, |prefix| prefix.cost)
+}
+
+impl<'g> JoinCosts<'g> {
+    pub(crate) fn new(
+        graph: &'g JoinGraph,
+        inputs: Vec<RowEstimate>,
+        columns: &'g BTreeMap<usize, DistinctValues>,
+        limits: &SqlLimits,
+    ) -> Self {
+        let hashed_rows_max = (limits.cache_bytes_max() / HASHED_ROW_BYTES) as f64;
+        Self {
+            graph,
+            inputs,
+            columns,
+            access: AccessCosts::under(limits),
+            hashed_rows_max,
+            links: BTreeMap::new(),
+        }
+    }
+
+    /// The largest number of distinct values among equated `columns`. Without evidence, the column
+    /// of the smallest input is assumed to be a key that the others reference.
+    fn estimate_domain(&self, columns: &[(usize, Option<usize>)]) -> f64 {
+        let mut exact = 0.0_f64;
+        let mut sampled = 0.0_f64;
+        let mut smallest_input = f64::MAX;
+        let mut has_unknown = false;
+        for (input, slot) in columns {
+            smallest_input = smallest_input.min(self.inputs[*input].total);
+            match slot.and_then(|slot| self.columns.get(&slot)) {
+                Some(values) if values.is_exact => exact = exact.max(values.count),
+                Some(values) => sampled = sampled.max(values.count),
+                None => has_unknown = true,
+            }
+        }
+        let known = if sampled > exact * SAMPLING_ERROR { sampled } else { exact };
+        known.max(if has_unknown { smallest_input } else { 0.0 }).max(1.0)
+    }
+
+    /// Describes `condition`, if it is an equality by which `input` can be hashed.
+    fn estimate_key(
+        &self,
+        condition: &BoundExpr,
+        input: usize,
+        placed: InputSet,
+    ) -> Option<KeyEstimate> {
+        let inputs = &self.graph.group.inputs;
+        let find_placed = |value: &BoundExpr| {
+            (0..inputs.len())
+                .find(|it| contains_input(placed, *it) && reads_any(value, &inputs[*it].slots))
+        };
+        let (ExprKind::Compare(ValueComparison::EQUAL), [a, b]) =
+            (&condition.kind, &condition.operands[..])
+        else {
+            return None;
+        };
+        let (own, other) = if reads_any(a, &inputs[input].slots) { (a, b) } else { (b, a) };
+        if reads_any(other, &inputs[input].slots) || find_placed(own).is_some() {
+            return None;
+        }
+        let mut columns = vec![(input, own.as_slot()), (find_placed(other)?, other.as_slot())];
+        if let Some(class) =
+            self.graph.classes.iter().find(|class| class.iter().any(|it| it.column == *other))
+        {
+            columns.extend(class.iter().map(|member| (member.input, member.column.as_slot())));
+        }
+        let domain = self.estimate_domain(&columns);
+        columns.retain(|(input, _)| contains_input(placed, *input));
+        Some(KeyEstimate { slot: own.as_slot(), partners: columns, domain })
+    }
+
+    fn is_unique_by(&self, input: usize, test: impl Fn(usize) -> bool) -> bool {
+        self.graph.group.inputs[input].plan.as_scan().is_some_and(|scan| scan.is_unique_by(test))
+    }
+
+    /// The number of combinations of `keys`. Keys that all come from one input are not independent:
+    /// they are probably a composite foreign key.
+    fn combine_domains(&self, input: usize, keys: &[&KeyEstimate]) -> f64 {
+        let mut combinations: f64 = keys.iter().map(|key| key.domain).product();
+        let own_rows = self.inputs[input].total;
+        for (partner, _) in keys.first().into_iter().flat_map(|key| &key.partners) {
+            if !keys.iter().all(|key| key.partners.iter().any(|(other, _)| other == partner)) {
+                continue;
+            }
+            let is_partner_key =
+                |slot| keys.iter().any(|key| key.partners.contains(&(*partner, Some(slot))));
+            let referenced_rows =
+                if self.is_unique_by(input, |slot| keys.iter().any(|key| key.slot == Some(slot))) {
+                    own_rows
+                } else if self.is_unique_by(*partner, is_partner_key) {
+                    self.inputs[*partner].total
+                } else {
+                    own_rows.max(self.inputs[*partner].total)
+                };
+            combinations = combinations.min(referenced_rows);
+        }
+        keys.iter().map(|key| key.domain).fold(combinations, f64::max)
+    }
+
+    /// The rows that one lookup reads through the best index on some of `keys`.
+    fn estimate_indexed_rows(
+        &self,
+        input: usize,
+        scan: &ScanPlan,
+        keys: &[KeyEstimate],
+    ) -> Option<f64> {
+        let local = scan.narrow_by(self.graph.list_local(input));
+        let is_fixed = |field: &TableField| {
+            local.iter().any(|condition| {
+                let ConditionPlan::Test(test) = condition else { return false };
+                test.field == *field
+                    && matches!(test.operator, ScanOperator::Equal | ScanOperator::In)
+            })
+        };
+        let indexes = scan.table.definition.indexes.iter().filter(|index| !index.is_partial);
+        let estimates = indexes.filter_map(|index| {
+            let mut rows = self.inputs[input].total;
+            let mut used_keys = Vec::new();
+            for field in &index.fields {
+                let slot = scan.find_slot(field);
+                if let Some(key) = keys.iter().find(|key| slot.is_some() && key.slot == slot) {
+                    used_keys.push(key);
+                } else if is_fixed(field) {
+                    rows = self.inputs[input].examined;
+                } else {
+                    break;
+                }
+            }
+            (!used_keys.is_empty()).then(|| rows / self.combine_domains(input, &used_keys))
+        });
+        estimates.reduce(f64::min)
+    }
+
+    /// The cost of one lookup of `input` by `keys`, or by other conditions if there are none.
+    fn estimate_lookup(&self, input: usize, keys: &[KeyEstimate], domain: f64) -> f64 {
+        let estimate = self.inputs[input];
+        let rows = match self.graph.group.inputs[input].plan.as_scan() {
+            _ if keys.is_empty() => return self.access.subquery() as f64,
+            Some(scan) => {
+                self.estimate_indexed_rows(input, scan, keys).unwrap_or(estimate.total / domain)
+            }
+            None => estimate.cost / domain + self.access.lookup as f64,
+        };
+        self.access.lookup as f64 + rows * self.access.fetch as f64
+    }
+
+    fn estimate_link(&self, input: usize, placed: InputSet) -> LinkEstimate {
+        let joined = &self.graph.group.inputs[input];
+        let subquery_cost = self.access.subquery() as f64;
+        if joined.is_lateral {
+            return LinkEstimate {
+                is_cross_join: false,
+                matches: 1.0,
+                lookup_cost: subquery_cost,
+                probe_cost: f64::INFINITY,
+            };
+        }
+        let equalities = self.graph.list_equalities(input, placed);
+        let mut linked = self.graph.list_linked(input, placed);
+        linked.extend(&equalities);
+        let keys: Vec<_> =
+            linked.iter().filter_map(|it| self.estimate_key(it, input, placed)).collect();
+        let domain = self.combine_domains(input, &keys.iter().collect::<Vec<_>>());
+        let (_, has_lookup) =
+            estimate_input_access(&joined.plan, &self.graph.list_local(input), &linked);
+        let candidates = self.inputs[input].rows / domain;
+        let mut matches =
+            (keys.len()..linked.len()).fold(candidates, |rows, _| rows * DEFAULT_SELECTIVITY);
+        if has_lookup && keys.is_empty() {
+            // An index serves a list or an `OR` of equalities, which behaves like a foreign key.
+            let others = (0..self.inputs.len()).filter(|other| contains_input(placed, *other));
+            let columns: Vec<_> = others.chain([input]).map(|other| (other, None)).collect();
+            matches = candidates / self.estimate_domain(&columns);
+        }
+        let is_costly = linked.iter().any(|it| it.is_costly(&|_| true, &|_| false));
+        let test_cost = if is_costly { subquery_cost } else { ROW_COST };
+        let lookup_cost =
+            if has_lookup { self.estimate_lookup(input, &keys, domain) } else { f64::INFINITY };
+        LinkEstimate {
+            is_cross_join: linked.is_empty(),
+            matches: if joined.outer_on.is_some() { matches.max(1.0) } else { matches },
+            lookup_cost: lookup_cost + matches * test_cost,
+            probe_cost: ROW_COST + candidates * test_cost,
+        }
+    }
+
+    fn load_link(&mut self, input: usize, placed: InputSet) -> LinkEstimate {
+        let neighbors = placed & self.graph.neighbors[input];
+        if let Some(link) = self.links.get(&(input, neighbors)) {
+            return *link;
+        }
+        let link = self.estimate_link(input, neighbors);
+        self.links.insert((input, neighbors), link);
+        link
+    }
+
+    /// Joins `input` to `order`, which has the inputs in `placed`, with the cheaper method.
+    fn extend_order(
+        &mut self,
+        order: &[OrderPrefix],
+        placed: InputSet,
+        input: usize,
+    ) -> OrderPrefix {
+        let right = self.inputs[input];
+        let Some(left) = order.last() else {
+            return OrderPrefix {
+                input,
+                buffer_after: None,
+                rows: right.rows.max(1.0),
+                cost: right.cost,
+            };
+        };
+        let link = self.load_link(input, placed);
+        let penalty = if right.rows > self.hashed_rows_max { OVERFLOW_PENALTY } else { 1.0 };
+        let build_cost = (right.cost + right.rows * BUILD_COST) * penalty;
+        let hash_cost = build_cost + left.rows * link.probe_cost;
+        let lookup_cost = left.rows * link.lookup_cost;
+        OrderPrefix {
+            input,
+            buffer_after: (hash_cost < lookup_cost).then_some((build_cost * TRIAL_SHARE) as usize),
+            rows: (left.rows * link.matches).max(1.0),
+            cost: left.cost + hash_cost.min(lookup_cost),
+        }
+    }
+
+    /// Estimates the join in the order of `positions`.
+    pub(crate) fn estimate_order(&mut self, positions: &[usize]) -> Vec<OrderPrefix> {
+        let mut order = Vec::new();
+        let mut placed = 0;
+        for input in positions {
+            order.push(self.extend_order(&order, placed, *input));
+            placed |= 1 << input;
+        }
+        order
+    }
+
+    /// The inputs that can follow `placed`. A cross join is considered only as a last resort.
+    fn list_next_inputs(&mut self, placed: InputSet) -> Vec<usize> {
+        let inputs = &self.graph.group.inputs;
+        let first_remaining = placed.trailing_ones() as usize;
+        let allowed: Vec<_> = (0..inputs.len())
+            .filter(|it| {
+                !contains_input(placed, *it) && (inputs[*it].is_movable() || *it == first_remaining)
+            })
+            .collect();
+        let mut linked = allowed.clone();
+        linked.retain(|input| placed != 0 && !self.load_link(*input, placed).is_cross_join);
+        if linked.is_empty() { allowed } else { linked }
+    }
+
+    /// Finds the cheapest order.
+    pub(crate) fn search(&mut self, meter: &mut SqlMeter) -> SqlResult<Vec<OrderPrefix>> {
+        let mut orders: Vec<(InputSet, Vec<OrderPrefix>)> = vec![(0, Vec::new())];
+        for _ in 0..self.inputs.len() {
+            let mut extended = BTreeMap::<InputSet, Vec<OrderPrefix>>::new();
+            for (placed, order) in &orders {
+                let links_before = self.links.len();
+                for input in self.list_next_inputs(*placed) {
+                    meter.spend(EXTENSION_STEPS)?;
+                    let next = self.extend_order(order, *placed, input);
+                    let best = extended.entry(placed | (1 << input)).or_default();
+                    if best.last().is_none_or(|known| next.cost < known.cost) {
+                        *best = [&order[..], &[next]].concat();
+                    }
+                }
+                meter.spend((self.links.len() - links_before) * LINK_STEPS)?;
+            }
+            orders = extended.into_iter().collect();
+            orders.sort_by(|(_, a), (_, b)| get_cost(a).total_cmp(&get_cost(b)));
+            orders.truncate(PARTIAL_ORDERS_MAX);
+        }
+        Ok(orders.swap_remove(0).1)
+    }
+
+    /// The steps of `order`. Each costly filter goes where the sum of its own cost and that of the
+    /// joins before it, which it could have reduced, is least.
+    pub(crate) fn list_steps(&self, order: &[OrderPrefix]) -> Vec<JoinStep> {
+        let to_step = |it: &OrderPrefix| JoinStep {
+            input: it.input,
+            buffer_after: it.buffer_after,
+            filters: Vec::new(),
+        };
+        let mut steps: Vec<_> = order.iter().map(to_step).collect();
+        let cost_at = |position: &usize| {
+            let prefix = order[*position];
+            prefix.rows * self.access.subquery() as f64 + prefix.cost * (1.0 - DEFAULT_SELECTIVITY)
+        };
+        for (filter, input) in &self.graph.costly_filters {
+            let possible = (0..order.len()).skip_while(|position| order[*position].input != *input);
+            let best = possible.min_by(|a, b| cost_at(a).total_cmp(&cost_at(b)));
+            steps[best.unwrap_or(order.len() - 1)].filters.push(filter.clone());
+        }
+        steps
+    }
+}

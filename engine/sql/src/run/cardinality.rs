@@ -1,0 +1,316 @@
+//! Estimates the rows of a plan from table sizes, index ranges and samples.
+//!
+//! A sample has only rows that the scan could return, and only simple tests are evaluated on it
+//! ([`is_simple_test`]). Their errors are ignored.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::QueryFrame;
+use crate::bind::{AccessCosts, DEFAULT_SELECTIVITY, DistinctValues, RowEstimate, is_simple_test};
+use crate::limits::with_stack;
+use crate::plan::*;
+use crate::{OperatorWork, ScanRequest, SqlResult, SqlSession, SqlValue, TableSample};
+
+/// The rows that are assumed for a function, and for a plan that cannot be estimated.
+const ASSUMED_ROWS: f64 = 100.0;
+/// The rows of a group, and the matches of a lookup, if nothing is known about their keys.
+const ASSUMED_GROUP_ROWS: f64 = 8.0;
+/// The plan nodes that one estimate visits. CTEs can be reached on exponentially many paths.
+const VISITED_NODES_MAX: usize = 512;
+
+/// The state of one estimate of a join.
+#[derive(Default)]
+pub(super) struct EstimateContext {
+    /// The size of each sample. With 0, all rows are assumed to pass unindexed conditions.
+    pub(super) sample_rows: usize,
+    /// The slots whose distinct values are wanted.
+    pub(super) key_slots: BTreeSet<usize>,
+    /// Those that are known.
+    pub(super) columns: BTreeMap<usize, DistinctValues>,
+    /// Whether a table could not be estimated, which invalidates the result.
+    pub(super) is_incomplete: bool,
+    pub(super) visited_nodes: usize,
+}
+
+/// Estimates the distinct values of a column from how often two sampled rows share one.
+fn estimate_distinct(sample: &TableSample, column: usize) -> Option<DistinctValues> {
+    let values: Vec<_> =
+        sample.rows.iter().map(|row| &row[column]).filter(|it| !it.is_null()).collect();
+    if sample.rows.len() == sample.table_rows {
+        let count = BTreeSet::from_iter(values).len() as f64;
+        return Some(DistinctValues { count, is_exact: true });
+    }
+    // Adjacent rows are not independent, so compare each value only with those of earlier runs.
+    let mut earlier = BTreeMap::<&SqlValue, usize>::new();
+    let mut pairs = 0;
+    let mut equal_pairs = 0;
+    for (position, value) in values.iter().skip(TableSample::RUN_ROWS).enumerate() {
+        *earlier.entry(values[position]).or_default() += 1;
+        pairs += position + 1;
+        equal_pairs += earlier.get(value).copied().unwrap_or(0);
+    }
+    if equal_pairs == 0 {
+        return None;
+    }
+    let rows = sample.table_rows as f64;
+    let group_rows = 1.0 + rows * equal_pairs as f64 / pairs as f64;
+    Some(DistinctValues { count: rows / group_rows, is_exact: false })
+}
+
+impl SqlSession<'_> {
+    pub(super) fn estimate_cardinality(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        plan: &PlanNode,
+        context: &mut EstimateContext,
+    ) -> SqlResult<RowEstimate> {
+        self.meter.spend(4)?;
+        context.visited_nodes += 1;
+        context.is_incomplete |= context.visited_nodes > VISITED_NODES_MAX;
+        if context.is_incomplete {
+            return Ok(RowEstimate::default());
+        }
+        with_stack(|| self.estimate_node(frame, plan, context))
+    }
+
+    fn estimate_node(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        plan: &PlanNode,
+        context: &mut EstimateContext,
+    ) -> SqlResult<RowEstimate> {
+        Ok(match plan {
+            PlanNode::Unit => RowEstimate::new(1.0, 0.0),
+            PlanNode::Values(rows, _) => RowEstimate::new(rows.len() as f64, 0.0),
+            PlanNode::Scan(scan) => self.estimate_table(frame, scan, &[], context)?,
+            PlanNode::Filter(input, conditions) if let PlanNode::Scan(scan) = &**input => {
+                self.estimate_table(frame, scan, conditions, context)?
+            }
+            PlanNode::Filter(input, _) => {
+                let input = self.estimate_cardinality(frame, input, context)?;
+                RowEstimate { rows: input.rows * DEFAULT_SELECTIVITY, ..input }
+            }
+            PlanNode::Project(input, outputs, base) => {
+                let copies = outputs
+                    .iter()
+                    .zip(*base..)
+                    .filter_map(|(it, slot)| Some((it.as_slot()?, slot)));
+                self.estimate_copies(frame, input, copies.collect(), context)?
+            }
+            PlanNode::Buffered { buffer, .. } if let Some(rows) = &frame.buffers[*buffer] => {
+                RowEstimate::new(rows.len() as f64, 0.0)
+            }
+            PlanNode::Buffered { cte: Some(cte), base, .. } => {
+                let copies = cte.slots.iter().copied().zip(*base..).collect();
+                self.estimate_copies(frame, &cte.plan, copies, context)?
+            }
+            PlanNode::Aggregate { input, keys, .. } => {
+                let keys: Vec<_> = keys.iter().map(BoundExpr::as_slot).collect();
+                self.estimate_groups(frame, input, &keys, context)?
+            }
+            PlanNode::Distinct(input, slots) => {
+                let keys: Vec<_> = slots.iter().copied().map(Some).collect();
+                self.estimate_groups(frame, input, &keys, context)?
+            }
+            PlanNode::Sort(sort) => self.estimate_cardinality(frame, &sort.input, context)?,
+            PlanNode::Window { input, .. } => self.estimate_cardinality(frame, input, context)?,
+            PlanNode::Barrier(barrier) => {
+                self.speculate(frame, |it, frame| {
+                    it.fill_slots(frame, &barrier.operands, barrier.slots.end)
+                })?;
+                self.estimate_cardinality(frame, &barrier.input, context)?
+            }
+            PlanNode::Limit { input, limit, .. } => {
+                let input = self.estimate_cardinality(frame, input, context)?;
+                let limit = match limit.as_ref().map(|it| &it.kind) {
+                    Some(ExprKind::Constant(SqlValue::Int(limit))) => *limit as f64,
+                    Some(_) => ASSUMED_ROWS,
+                    None => input.rows,
+                };
+                RowEstimate { rows: input.rows.min(limit), ..input }
+            }
+            PlanNode::SetOperation { sides, work_buffer: None, .. } => {
+                let left = self.estimate_cardinality(frame, &sides[0], context)?;
+                let right = self.estimate_cardinality(frame, &sides[1], context)?;
+                RowEstimate::new(left.rows + right.rows, left.cost + right.cost)
+            }
+            PlanNode::Choice(_, Some(group)) => self.estimate_nested_join(frame, group, context)?,
+            PlanNode::Choice(candidates, None) => {
+                self.estimate_cardinality(frame, &candidates[0].plan, context)?
+            }
+            PlanNode::Join(join) => {
+                let left = self.estimate_cardinality(frame, &join.sides[0], context)?;
+                let matches = if join.is_unique { 1.0 } else { ASSUMED_GROUP_ROWS };
+                let lookups = left.rows * AccessCosts::under(&self.meter.limits).subquery() as f64;
+                RowEstimate::new(left.rows * matches, left.cost + lookups)
+            }
+            _ => RowEstimate::new(ASSUMED_ROWS, ASSUMED_ROWS),
+        })
+    }
+
+    /// Estimates `input`, whose columns are copied from the first to the second slot of each pair.
+    fn estimate_copies(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        input: &PlanNode,
+        mut copies: Vec<(usize, usize)>,
+        context: &mut EstimateContext,
+    ) -> SqlResult<RowEstimate> {
+        copies.retain(|(_, target)| context.key_slots.contains(target));
+        context.key_slots.extend(copies.iter().map(|(source, _)| *source));
+        let estimate = self.estimate_cardinality(frame, input, context)?;
+        for (source, target) in copies {
+            if let Some(values) = context.columns.get(&source).copied() {
+                context.columns.insert(target, values);
+            }
+        }
+        Ok(estimate)
+    }
+
+    /// Estimates the groups of `input`. `keys` has the slot of each key that is a column.
+    fn estimate_groups(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        input: &PlanNode,
+        keys: &[Option<usize>],
+        context: &mut EstimateContext,
+    ) -> SqlResult<RowEstimate> {
+        context.key_slots.extend(keys.iter().flatten());
+        let input = self.estimate_cardinality(frame, input, context)?;
+        let count_values = |key: &Option<usize>| {
+            let values = key.and_then(|slot| context.columns.get(&slot));
+            values.map_or(input.total / ASSUMED_GROUP_ROWS, |it| it.count).max(1.0)
+        };
+        let total = keys.iter().map(count_values).product::<f64>().min(input.total);
+        Ok(RowEstimate {
+            rows: total.min(input.rows),
+            ..RowEstimate::new(total, input.cost + input.rows)
+        })
+    }
+
+    /// Estimates `scan` under `conditions`, and the distinct values of its wanted columns.
+    fn estimate_table(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        scan: &ScanPlan,
+        conditions: &[BoundExpr],
+        context: &mut EstimateContext,
+    ) -> SqlResult<RowEstimate> {
+        let slots = scan.base..scan.base + scan.table.width();
+        let (unique_keys, other_keys): (Vec<usize>, Vec<usize>) = context
+            .key_slots
+            .range(slots.clone())
+            .copied()
+            .partition(|key| scan.is_unique_by(|slot| slot == *key));
+        let (tests, untested): (Vec<&BoundExpr>, Vec<&BoundExpr>) =
+            conditions.iter().partition(|it| {
+                is_simple_test(it)
+                    && !it.is_costly(&|_| true, &|buffer| frame.buffers[buffer].is_some())
+            });
+        let mut columns: Vec<_> = slots.clone().map(|slot| other_keys.contains(&slot)).collect();
+        for test in &tests {
+            test.reads(|slot| {
+                if slots.contains(&slot) {
+                    columns[slot - scan.base] = true;
+                }
+                false
+            });
+        }
+        let sample_rows = if columns.contains(&true) { context.sample_rows } else { 0 };
+        let sample = self.read_sample(frame, scan, &columns, sample_rows)?;
+        let path = if sample.is_some() {
+            Some(self.estimate_scan(frame, scan, usize::MAX)?)
+        } else {
+            None
+        };
+        let Some((sample, path)) = sample.zip(path.filter(|it| it.is_complete)) else {
+            context.is_incomplete = true;
+            return Ok(RowEstimate::default());
+        };
+        let total = sample.table_rows as f64;
+        for key in unique_keys {
+            context.columns.insert(key, DistinctValues { count: total, is_exact: true });
+        }
+        for key in other_keys {
+            self.meter.spend(4 * sample.rows.len())?;
+            context.columns.extend(estimate_distinct(&sample, key - scan.base).map(|it| (key, it)));
+        }
+        let examined = (path.cost as f64).min(total);
+        let mut rows = examined;
+        if context.sample_rows > 0 {
+            let assumed = if tests.is_empty() { 1.0 } else { DEFAULT_SELECTIVITY };
+            let selectivity =
+                self.measure_selectivity(frame, scan, &tests, sample)?.unwrap_or(assumed);
+            rows = untested
+                .iter()
+                .fold(total * selectivity, |rows, _| rows * DEFAULT_SELECTIVITY)
+                .min(examined);
+        }
+        let access = AccessCosts::under(&self.meter.limits);
+        let cost = access.lookup as f64 + (examined * access.fetch as f64).min(total);
+        Ok(RowEstimate { total, examined, rows, cost })
+    }
+
+    fn read_sample(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        scan: &ScanPlan,
+        columns: &[bool],
+        rows_wanted: usize,
+    ) -> SqlResult<Option<TableSample>> {
+        if scan.table.is_system {
+            return Ok(None);
+        }
+        if scan.table.is_temporary {
+            let table_rows = self.temporary.count_versions(&scan.table)?;
+            return Ok(Some(TableSample { table_rows, ..TableSample::default() }));
+        }
+        let request = ScanRequest {
+            columns: Some(columns),
+            rows_wanted,
+            ..ScanRequest::new(&scan.table, &[])
+        };
+        let was_definer = self.set_definer(self.is_definer || scan.as_owner);
+        let sample = self.speculate(frame, |it, _| it.host.sample_rows(&request, &mut it.meter));
+        self.set_definer(was_definer);
+        let sample = sample?.flatten();
+        if let Some(sample) = sample.as_ref().filter(|it| it.drawn_rows > 0)
+            && let Some(profile) = self.host.profile()
+        {
+            let work = OperatorWork {
+                runs: 1,
+                rows_read: sample.drawn_rows as u64,
+                ..OperatorWork::default()
+            };
+            profile.record_operator(Some(&scan.table), "sample", work);
+        }
+        Ok(sample)
+    }
+
+    /// The share of the table's rows that are visible and pass `tests`.
+    fn measure_selectivity(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        scan: &ScanPlan,
+        tests: &[&BoundExpr],
+        sample: TableSample,
+    ) -> SqlResult<Option<f64>> {
+        if sample.drawn_rows == 0 {
+            return Ok(None);
+        }
+        self.speculate(frame, |session, frame| {
+            let mut matches = 0.0_f64;
+            'rows: for row in sample.rows {
+                frame.restore(scan.base.., row);
+                for test in tests {
+                    if !session.eval(frame, test)?.is_true() {
+                        continue 'rows;
+                    }
+                }
+                matches += 1.0;
+            }
+            // A sample without matches shows only that they are rare.
+            Ok(matches.max(0.5) / sample.drawn_rows as f64)
+        })
+    }
+}

@@ -1,0 +1,208 @@
+//! Plans a join when it first runs in a statement. Each stage follows only if the one before shows
+//! that the join is large, so planning costs a fraction of the join:
+//!
+//! 1. Choose among the binder's orders by bounded counts (`estimate`).
+//! 2. Estimate all orders from table sizes and index ranges.
+//! 3. Estimate them again with samples, and build the cheapest.
+
+use std::rc::Rc;
+
+use super::cardinality::EstimateContext;
+use super::estimate::{CandidateChoice, SORTED_ROWS_MAX};
+use super::semi_join::LOADED_KEYS_MAX;
+use super::{QueryFrame, RowSink};
+use crate::bind::{JoinCosts, JoinGraph, RowEstimate, get_cost};
+use crate::plan::{ExprKind, JoinCandidate, JoinGroup, PlanNode};
+use crate::{SqlResult, SqlSession};
+
+/// A join that costs less keeps one of the binder's orders.
+const LARGE_COST_MIN: usize = 2_000;
+/// The same for a call that can write, whose host counts the keys of each table.
+const LARGE_WRITING_COST_MIN: usize = 16_000;
+/// The steps that must be left for each input, so that planning cannot exhaust the budget.
+const STEPS_PER_INPUT_MIN: u64 = 500_000;
+/// The steps that are charged for each node of a join that is copied and optimized.
+const STEPS_PER_NODE: usize = 16;
+/// The cost of a join that justifies sampling one row, and the bounds of each table's sample.
+const COST_PER_SAMPLED_ROW: usize = 64;
+const SAMPLE_ROWS_MIN: usize = 64;
+const SAMPLE_ROWS_MAX: usize = 512;
+
+/// The plan that a statement has chosen for a join.
+#[derive(Clone)]
+pub(super) enum ChosenJoin {
+    /// One of the binder's candidates, by position.
+    Candidate(usize),
+    Planned(Rc<PlanNode>),
+}
+
+impl<'a> SqlSession<'a> {
+    /// Runs a join. Its plan is kept for the statement, by the memory address of `candidates`.
+    pub(super) fn run_choice(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        candidates: &[JoinCandidate],
+        group: Option<&JoinGroup>,
+        sink: RowSink<'_, 'a>,
+    ) -> SqlResult<bool> {
+        let identity = candidates.as_ptr().addr();
+        let chosen = match frame.join_orders.get(&identity) {
+            Some(chosen) => chosen.clone(),
+            None => {
+                let chosen = self.choose_join(frame, candidates, group)?;
+                frame.join_orders.insert(identity, chosen.clone());
+                chosen
+            }
+        };
+        match chosen {
+            ChosenJoin::Candidate(position) => {
+                self.run_plan(frame, &candidates[position].plan, sink)
+            }
+            ChosenJoin::Planned(plan) => self.run_plan(frame, &plan, sink),
+        }
+    }
+
+    fn choose_join(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        candidates: &[JoinCandidate],
+        group: Option<&JoinGroup>,
+    ) -> SqlResult<ChosenJoin> {
+        let rows_wanted = frame.rows_wanted;
+        let CandidateChoice { position, is_final } = self.choose_candidate(frame, candidates)?;
+        let candidate = &candidates[position];
+        // A limit does not stop a join whose rows must all be read and sorted.
+        let is_sorted = !candidate.is_ordered && candidates.iter().any(|it| it.is_ordered);
+        let limit = if is_sorted { None } else { rows_wanted };
+        if let Some(group) = group
+            && !is_final
+            && rows_wanted.is_none_or(|rows| rows > SORTED_ROWS_MAX)
+            && self.meter.remaining_steps() > STEPS_PER_INPUT_MIN * group.inputs.len() as u64
+            && self.can_be_large(frame, candidate)?
+            && let Some(plan) = self.plan_from_data(frame, group, candidate, limit)?
+        {
+            frame.rows_wanted = None;
+            return Ok(ChosenJoin::Planned(Rc::new(plan)));
+        }
+        frame.rows_wanted = limit;
+        Ok(ChosenJoin::Candidate(position))
+    }
+
+    fn can_be_large(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        candidate: &JoinCandidate,
+    ) -> SqlResult<bool> {
+        let can_write = self.meter.limits.written_rows_max > 0;
+        if candidate.can_multiply_table() && !can_write {
+            return Ok(true);
+        }
+        let cost_min = if can_write { LARGE_WRITING_COST_MIN } else { LARGE_COST_MIN };
+        let estimate = self.estimate_plan(frame, &candidate.plan, cost_min)?;
+        Ok(estimate.cost >= cost_min
+            || !estimate.is_complete && !can_write && !candidate.start.uses_index())
+    }
+
+    /// Returns the cheapest plan for `group`, or `None` to keep `candidate`.
+    fn plan_from_data(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        group: &JoinGroup,
+        candidate: &JoinCandidate,
+        limit: Option<usize>,
+    ) -> SqlResult<Option<PlanNode>> {
+        let mut context = EstimateContext::default();
+        loop {
+            let (graph, inputs) = self.estimate_inputs(frame, group, &mut context)?;
+            if context.is_incomplete {
+                return Ok(None);
+            }
+            let mut costs = JoinCosts::new(&graph, inputs, &context.columns, &self.meter.limits);
+            let known = costs.estimate_order(&candidate.positions);
+            let is_sampled = context.sample_rows > 0;
+            if !is_sampled && get_cost(&known) < LARGE_COST_MIN as f64 {
+                return Ok(None);
+            }
+            let best = costs.search(&mut self.meter)?;
+            let cost = get_cost(&best) as usize;
+            if is_sampled || cost < LARGE_COST_MIN {
+                // The candidate stops at a limit, and a new plan may have to run to its end.
+                let share = limit.zip(known.last()).map(|(limit, all)| limit as f64 / all.rows);
+                if share
+                    .is_some_and(|share| share < 1.0 && get_cost(&known) * share < get_cost(&best))
+                {
+                    return Ok(None);
+                }
+                let steps = costs.list_steps(&best);
+                return Ok(Some(graph.build_plan(steps)));
+            }
+            let budget =
+                limit.map_or(cost, |rows| cost.min(rows.saturating_mul(group.inputs.len())));
+            self.load_cheap_keys(frame, group, budget / 2)?;
+            let sample_rows = (budget / COST_PER_SAMPLED_ROW / group.inputs.len())
+                .clamp(SAMPLE_ROWS_MIN, SAMPLE_ROWS_MAX);
+            context = EstimateContext { sample_rows, ..EstimateContext::default() };
+        }
+    }
+
+    /// Loads the `IN` and `EXISTS` subqueries of `group` that cost less than `cost_max`. Their
+    /// selectivity is then known, and their keys can drive the join.
+    fn load_cheap_keys(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        group: &JoinGroup,
+        cost_max: usize,
+    ) -> SqlResult<()> {
+        for (condition, _) in &group.conditions {
+            let keys = match &condition.kind {
+                ExprKind::Exists(keys) => &*keys.0,
+                _ if let Some((keys, _)) =
+                    condition.operands.last().and_then(|it| it.as_probed()) =>
+                {
+                    keys
+                }
+                _ => continue,
+            };
+            let estimate = self.estimate_plan(frame, &keys.plan, cost_max)?;
+            if estimate.is_complete && estimate.cost < cost_max.min(LOADED_KEYS_MAX) {
+                self.try_buffering(frame, |it, frame| it.eval_subquery(frame, keys))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn estimate_inputs(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        group: &JoinGroup,
+        context: &mut EstimateContext,
+    ) -> SqlResult<(JoinGraph, Vec<RowEstimate>)> {
+        self.meter.spend(group.node_count * STEPS_PER_NODE)?;
+        self.poll_interrupt()?;
+        let graph = JoinGraph::new(group, |condition, slots| {
+            condition
+                .is_costly(&|slot| slots.contains(&slot), &|buffer| frame.buffers[buffer].is_some())
+        });
+        context.key_slots.extend(graph.list_key_slots());
+        let mut estimates = Vec::new();
+        for plan in graph.plan_inputs() {
+            let plan = Rc::new(plan);
+            frame.estimated_plans.push(plan.clone());
+            estimates.push(self.estimate_cardinality(frame, &plan, context)?);
+        }
+        Ok((graph, estimates))
+    }
+
+    /// Estimates a join inside an input of the join that is being planned.
+    pub(super) fn estimate_nested_join(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        group: &JoinGroup,
+        context: &mut EstimateContext,
+    ) -> SqlResult<RowEstimate> {
+        let (graph, inputs) = self.estimate_inputs(frame, group, context)?;
+        let mut costs = JoinCosts::new(&graph, inputs, &context.columns, &self.meter.limits);
+        let best = costs.search(&mut self.meter)?;
+        Ok(best.last().map(|all| RowEstimate::new(all.rows, all.cost)).unwrap_or_default())
+    }
+}

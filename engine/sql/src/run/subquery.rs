@@ -1,0 +1,224 @@
+//! Runs correlated subqueries, and shares work between their runs.
+//!
+//! A subquery first runs for each outer row. Once that has become costly, its results are memoized
+//! by the outer values. Once it has cost more than reading all its rows would, they are loaded into
+//! the partitions that `bind::decorrelation` has planned.
+
+use std::rc::Rc;
+
+use super::estimate::LookupCost;
+use super::row_table::KeyTable;
+use super::{QueryFrame, RowList, count_row_bytes};
+use crate::bind::is_call_of;
+use crate::plan::{
+    BoundExpr, BoundSubquery, DecorrelatedPlan, ExprKind, PartitionSource, SubqueryReuse,
+};
+use crate::{OperatorWork, SqlResult, SqlSession, SqlValue};
+
+/// The results that are memoized before any of them has been reused. Each reuse allows one more.
+const UNUSED_RESULTS_MAX: usize = 1_024;
+/// The size of a string by which a result is memoized.
+const MEMO_KEY_BYTES_MAX: usize = 256;
+/// The steps that count as one row read, for a subquery that reads buffers instead of tables.
+const STEPS_PER_ROW: u64 = 64;
+/// Reading this many buffered rows costs as much as reading one from a table.
+const BUFFERED_ROWS_PER_READ: usize = 16;
+/// The memory of a partition without its key and rows.
+const PARTITION_BYTES: usize = 128;
+
+/// What the runs of one subquery in a statement share.
+#[derive(Default)]
+pub(super) struct SubqueryState {
+    cost: LookupCost,
+    memo_keys: KeyTable,
+    /// The result for each of `memo_keys`.
+    results: Vec<SqlValue>,
+    reuse_count: usize,
+    partitions: Option<LoadedPartitions>,
+    /// The memory that is counted for all of this.
+    bytes: usize,
+}
+
+#[derive(Default)]
+struct LoadedPartitions {
+    keys: KeyTable,
+    /// The rows for each of `keys`.
+    rows: Vec<Rc<RowList>>,
+    /// The rows for any other key.
+    unmatched: Rc<RowList>,
+    bytes: usize,
+}
+
+/// Whether all values that equal `value` behave like it. `1.0` and `1.00` do not.
+fn can_memoize(value: &SqlValue) -> bool {
+    use SqlValue::*;
+    match value {
+        Text(text) => text.len() <= MEMO_KEY_BYTES_MAX,
+        Null | Bool(_) | Int(_) | Uuid(_) | Date(_) | Timestamp(_) | TimestampTz(_) | Enum(..) => {
+            true
+        }
+        _ => false,
+    }
+}
+
+impl SqlSession<'_> {
+    /// Drops what subqueries have shared, if the volatile `expr` can have changed a setting.
+    pub(super) fn forget_subqueries(&mut self, frame: &mut QueryFrame<'_>, expr: &BoundExpr) {
+        if !frame.subqueries.is_empty()
+            && (matches!(expr.kind, ExprKind::Call(..)) || is_call_of(expr, "set_config"))
+        {
+            self.meter.release(frame.subqueries.values().map(|state| state.bytes).sum());
+            frame.subqueries.clear();
+        }
+    }
+
+    /// The value of `subquery` for the current outer row.
+    pub(super) fn eval_correlated(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        subquery: &BoundSubquery,
+    ) -> SqlResult<SqlValue> {
+        if matches!(subquery.reuse, SubqueryReuse::Never) {
+            return self.run_subquery(frame, subquery, &subquery.plan);
+        }
+        let mut state = frame.subqueries.remove(&subquery.buffer).unwrap_or_default();
+        let value = self.eval_memoized(frame, subquery, &mut state);
+        frame.subqueries.insert(subquery.buffer, state);
+        value
+    }
+
+    fn eval_memoized(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        subquery: &BoundSubquery,
+        state: &mut SubqueryState,
+    ) -> SqlResult<SqlValue> {
+        if state.cost.is_small()
+            || !subquery.outer_slots.iter().all(|slot| can_memoize(&frame.slots[*slot]))
+        {
+            return self.run_cheaper_plan(frame, subquery, state);
+        }
+        let key = frame.save(subquery.outer_slots.iter().copied());
+        self.meter.spend(key.len())?;
+        if let Some(number) = state.memo_keys.find(&key) {
+            state.reuse_count += 1;
+            return Ok(state.results[number].clone());
+        }
+        let value = self.run_cheaper_plan(frame, subquery, state)?;
+        let bytes = count_row_bytes(&key) + SqlValue::count_bytes(std::slice::from_ref(&value));
+        if state.results.len() < UNUSED_RESULTS_MAX + state.reuse_count && self.can_cache_rows() {
+            self.meter.retain(bytes)?;
+            state.bytes += bytes;
+            state.memo_keys.insert(&key);
+            state.results.push(value.clone());
+        }
+        Ok(value)
+    }
+
+    fn run_cheaper_plan(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        subquery: &BoundSubquery,
+        state: &mut SubqueryState,
+    ) -> SqlResult<SqlValue> {
+        if let SubqueryReuse::Partitions(decorrelated) = &subquery.reuse
+            && let Some(rows) = self.find_partition(frame, decorrelated, state)?
+        {
+            frame.buffers[decorrelated.buffer] = Some(rows);
+            return self.run_subquery(frame, subquery, &decorrelated.plan);
+        }
+        let rows_before = self.meter.read_rows();
+        let steps_before = self.meter.steps();
+        let value = self.run_subquery(frame, subquery, &subquery.plan)?;
+        let rows_read = self.meter.read_rows() - rows_before;
+        let steps = self.meter.steps() - steps_before;
+        state.cost.add_lookup(if rows_read > 0 { rows_read } else { steps / STEPS_PER_ROW });
+        Ok(value)
+    }
+
+    /// The rows for the current outer row, unless the original plan is expected to cost less.
+    fn find_partition(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        decorrelated: &DecorrelatedPlan,
+        state: &mut SubqueryState,
+    ) -> SqlResult<Option<Rc<RowList>>> {
+        let source = &decorrelated.source;
+        if self.compare_with_lookups(frame, &source.rows, &mut state.cost)? {
+            state.cost.stop_comparing();
+            state.partitions = self.try_load_partitions(frame, source)?;
+            state.bytes += state.partitions.as_ref().map_or(0, |it| it.bytes);
+        }
+        let Some(partitions) = &state.partitions else { return Ok(None) };
+        let Some(key) =
+            self.speculate(frame, |it, frame| it.eval_all(frame, &source.outer_keys))?
+        else {
+            return Ok(None);
+        };
+        self.charge_lookup(&key)?;
+        let rows =
+            partitions.keys.find(&key).map_or(&partitions.unmatched, |it| &partitions.rows[it]);
+        // An index can find a few rows of a large partition, as for `ORDER BY ... LIMIT 1`.
+        let is_cheaper = rows.len() <= (state.cost.average_rows() + 1) * BUFFERED_ROWS_PER_READ;
+        Ok(is_cheaper.then(|| rows.clone()))
+    }
+
+    /// Returns `None` if the rows need too much memory, or if one of them raises an error: the
+    /// statement may never need that row.
+    fn try_load_partitions(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        source: &PartitionSource,
+    ) -> SqlResult<Option<LoadedPartitions>> {
+        let bytes_before = self.meter.statement_bytes;
+        let mut partitions = LoadedPartitions::default();
+        if self
+            .try_buffering(frame, |it, frame| it.load_partitions(frame, source, &mut partitions))?
+            == Some(true)
+        {
+            return Ok(Some(partitions));
+        }
+        self.meter.statement_bytes = bytes_before;
+        Ok(None)
+    }
+
+    /// Returns whether all rows were loaded.
+    fn load_partitions(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        source: &PartitionSource,
+        partitions: &mut LoadedPartitions,
+    ) -> SqlResult<bool> {
+        let mut work = OperatorWork { runs: 1, ..OperatorWork::default() };
+        frame.rows_wanted = None;
+        let is_complete = self.run_plan(frame, &source.rows, &mut |session, frame| {
+            work.rows_read += 1;
+            let key = session.eval_all(frame, &source.inner_keys)?;
+            if key.iter().any(SqlValue::is_null) {
+                return Ok(true);
+            }
+            session.charge_lookup(&key)?;
+            let row = frame.save(source.slots.iter().copied());
+            let mut bytes = count_row_bytes(&row);
+            if let Some(number) = partitions.keys.find(&key) {
+                Rc::make_mut(&mut partitions.rows[number]).push(row);
+            } else {
+                bytes += PARTITION_BYTES + SqlValue::count_bytes(&key);
+                partitions.keys.insert(&key);
+                partitions.rows.push(Rc::new(vec![row]));
+            }
+            session.meter.retain(bytes)?;
+            partitions.bytes += bytes;
+            Ok(session.can_cache_rows())
+        })?;
+        let unmatched = self.collect_rows(frame, &source.unmatched, |_, frame| {
+            Ok(frame.save(source.slots.iter().copied()))
+        })?;
+        partitions.unmatched = Rc::new(unmatched);
+        if let Some(profile) = self.host.profile() {
+            work.rows_returned = partitions.rows.len() as u64;
+            profile.record_operator(None, "hashed subquery", work);
+        }
+        Ok(is_complete)
+    }
+}

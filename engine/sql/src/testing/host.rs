@@ -45,8 +45,8 @@ pub struct MemoryHost {
     pub requests: Vec<HttpRequest>,
     /// The rows that scans have examined.
     pub examined_rows: usize,
-    /// Whether the planner gets estimates and samples.
-    pub has_statistics: bool,
+    /// The tables that have statistics, by name, with a factor that exaggerates their size.
+    pub size_factors: BTreeMap<String, usize>,
     pub(super) tables: Vec<Arc<SqlTable>>,
     pub(super) foreign_keys: Vec<ForeignKey>,
     rows: BTreeMap<(u32, Arc<str>), Vec<SqlValue>>,
@@ -70,7 +70,7 @@ impl Default for MemoryHost {
             policies: BTreeMap::new(),
             requests: Vec::new(),
             examined_rows: 0,
-            has_statistics: false,
+            size_factors: BTreeMap::new(),
             tables: Vec::new(),
             foreign_keys: Vec::new(),
             rows: BTreeMap::new(),
@@ -264,7 +264,8 @@ impl SqlHost for MemoryHost {
         let rows = self.list_rows(request.table.definition.id);
         let candidates =
             rows.filter(|(_, row)| is_candidate(request.table, row, request.conditions));
-        Ok(self.has_statistics.then(|| candidates.count()))
+        let factor = self.size_factors.get(&request.table.definition.name);
+Ok(factor.map(|factor| factor * candidates.count()))
     }
 
     fn sample_rows(
@@ -272,14 +273,12 @@ impl SqlHost for MemoryHost {
         request: &ScanRequest<'_>,
         _: &mut SqlMeter,
     ) -> SqlResult<Option<crate::TableSample>> {
-        if !self.has_statistics {
-            return Ok(None);
-        }
+        let Some(factor) = self.size_factors.get(&request.table.definition.name) else { return Ok(None) };
         let all: Vec<_> = self.list_rows(request.table.definition.id).map(|(_, row)| row).collect();
         let drawn_rows = request.rows_wanted.min(all.len());
         let drawn = (0..drawn_rows).map(|index| all[index * all.len() / drawn_rows]);
         let rows = drawn.filter(|row| self.allows(request.table, None, row)).cloned().collect();
-        Ok(Some(crate::TableSample { table_rows: all.len(), drawn_rows, rows }))
+        Ok(Some(crate::TableSample { table_rows: factor * all.len(), drawn_rows, rows }))
     }
 
     fn scan(&mut self, request: &ScanRequest<'_>, meter: &mut SqlMeter) -> SqlResult<ScanPage> {

@@ -10,6 +10,8 @@ mod manual;
 #[path = "../../../../cluster-tests/src/skip.rs"]
 #[allow(unreachable_pub)]
 mod skip;
+mod planning;
+mod prepared;
 mod views;
 
 use aerodb_sql::testing::MemoryDatabase;

@@ -1,0 +1,100 @@
+//! Prepared statements: inference of parameter types, and the cache.
+
+use std::sync::Arc;
+
+use aerodb_sql::testing::MemoryDatabase;
+use aerodb_sql::{SqlResult, SqlType, sqlstate};
+
+fn create_database() -> MemoryDatabase {
+    let mut database = MemoryDatabase::default();
+    let script = "create table t (id int primary key, price numeric(8,2), day date, tags text[]);
+        insert into t values (1, 2.5, '2026-01-01', '{a}');
+        create function twice(n bigint) returns bigint language sql stable as 'select 2 * n'";
+    database.run(script).unwrap();
+    database
+}
+
+fn run_with(database: &mut MemoryDatabase, source: &str, parameter: &str) -> SqlResult<String> {
+    let prepared = database.catalog.prepare(source, &[], None)?;
+    database.with_session(|session| {
+        let value = session.parse_parameter(&prepared, 0, parameter)?;
+        Ok(session.execute_prepared(&prepared, &[value])?.rows[0][0].to_string())
+    })
+}
+
+#[test]
+fn parameters_get_the_types_that_postgres_infers() {
+    let database = create_database();
+    let mut differences = Vec::new();
+    for (source, expected) in [
+        ("select $1", "text"),
+        ("select $1::int, $1", "integer"),
+        ("select * from t where id = $1 limit $2 offset $3", "integer,bigint,bigint"),
+        ("select * from t where id = any($1) and $2 = any(tags)", "integer[],text"),
+        ("select * from t where id in ($1, $2) or $3", "integer,integer,boolean"),
+        ("select * from t where day between $1 and $2", "date,date"),
+        ("select * from t where (day, id) > ($1, $2)", "date,integer"),
+        ("select * from t where (day, id) in (($1, $2))", "date,integer"),
+        ("select coalesce($1, price), twice($2), id + $3 from t", "numeric,bigint,integer"),
+        ("select case when $1 then $2 else day end from t", "boolean,date"),
+        ("select id from t union select $1", "integer"),
+        ("insert into t values ($1, $2), ($3, $4)", "integer,numeric,integer,numeric"),
+        ("insert into t (id, day) select $1, $2 where true", "integer,date"),
+        ("insert into t values ($1) on conflict (id) do update set day = $2", "integer,date"),
+        ("update t set tags = $1, (day, price) = ($2, $3)", "text[],date,numeric"),
+        ("select $2", sqlstate::INDETERMINATE_DATATYPE),
+        ("select missing from t where id = $1", sqlstate::UNDEFINED_COLUMN),
+    ] {
+        let prepared = database.catalog.prepare(source, &[], None).unwrap();
+        let types: Vec<_> = prepared.parameter_types().iter().map(ToString::to_string).collect();
+        let found = prepared.describe().map_or_else(|error| error.code.clone(), |_| types.join(","));
+        if found != expected {
+            differences.push((source, found));
+        }
+    }
+    assert!(differences.is_empty(), "{differences:#?}");
+}
+
+#[test]
+fn plans_are_shared_by_source_types_and_path_until_a_definition_changes() {
+    let mut database = create_database();
+    let source = "select twice($1)";
+    let first = database.catalog.prepare(source, &[], None).unwrap();
+    let is_shared = |types: &[SqlType], path: Option<&[String]>| {
+        Arc::ptr_eq(&first, &database.catalog.prepare(source, types, path).unwrap())
+    };
+    assert!(is_shared(&[], None));
+    assert!(!is_shared(&[SqlType::Int4], None));
+    assert!(!is_shared(&[], Some(&["other".to_owned()])));
+    let replacement = "create or replace function twice(n bigint) returns bigint language sql return -n";
+    database.run(replacement).unwrap();
+    assert_eq!(run_with(&mut database, source, "4").unwrap(), "-4");
+}
+
+#[test]
+fn a_cached_plan_costs_the_same_steps_and_checks_privileges() {
+    let mut database = create_database();
+    database.run("revoke execute on function twice from public, anon").unwrap();
+    let source = "select twice(id) from t where day = $1";
+    let steps = [(); 2].map(|()| {
+        assert_eq!(run_with(&mut database, source, "2026-01-01").unwrap(), "2");
+        database.last_steps
+    });
+    assert_eq!(steps[0], steps[1]);
+    database.host.caller.is_owner = false;
+    database.host.caller.role = "anon".to_owned();
+    let error = run_with(&mut database, source, "2026-01-01").unwrap_err();
+    assert_eq!(error.code, sqlstate::INSUFFICIENT_PRIVILEGE);
+}
+
+#[test]
+fn the_cache_is_bounded_and_keeps_what_is_used() {
+    let catalog = create_database().catalog;
+    let used = catalog.prepare("select 1", &[], None).unwrap();
+    let padding = "x".repeat(20_000);
+    for number in 0..80 {
+        catalog.prepare(&format!("select {number}, '{padding}'"), &[], None).unwrap();
+        assert!(Arc::ptr_eq(&used, &catalog.prepare("select 1", &[], None).unwrap()));
+    }
+    assert!((16 << 20..=32 << 20).contains(&catalog.count_prepared_bytes()));
+}

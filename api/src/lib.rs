@@ -59,7 +59,9 @@ pub use aerodb_wasm::{
 pub use openapi::openapi;
 pub use program_version::{ProgramBuild, ProgramVersion};
 pub use router::service;
-pub use routes::admin::{SqlBackupScripts, collection_files, list_project_schemas};
+pub use routes::admin::{
+    ConnectionDefinitions, SqlBackupScripts, collection_files, list_project_schemas,
+};
 pub use routes::manual::MANUAL_PAGE_MARKER;
 pub use service::ApiService;
 pub use starting::starting;

@@ -180,8 +180,44 @@ async fn run_on_view(
 
 /// Records the reads of collections whose reads are audited.
 pub fn note_audited_reads(state: &ApiState, caller: &Caller, outcome: &SqlReadOutcome) {
-    for reader in outcome.audited.iter().filter_map(|read| AuditedReader::of(caller, read)) {
+    note_collection_reads(state, caller, &outcome.audited);
+}
+
+/// Records that SQL has read `collections`, if their reads are audited.
+pub fn note_collection_reads(
+    state: &ApiState,
+    caller: &Caller,
+    collections: &[Arc<proto::Collection>],
+) {
+    for reader in collections.iter().filter_map(|read| AuditedReader::of(caller, read)) {
         reader.note_sql(state);
+    }
+}
+
+/// The results of SQL that the leader has run for a connection.
+///
+/// # Errors
+/// The leader's refusal. The audited reads that preceded it are recorded.
+pub fn read_sql_outcome(
+    state: &ApiState,
+    caller: &Caller,
+    outcome: proto::Outcome,
+) -> Result<proto::SqlResults, Problem> {
+    match outcome.result {
+        Some(proto::outcome::Result::Sql(results)) => {
+            for result in results.results.iter().filter_map(|set| set.connection.as_ref()) {
+                let collections = &result.audited_collections;
+                AuditedReader::note_uncommitted_sql(state, Some(caller), collections);
+            }
+            Ok(results)
+        }
+        Some(proto::outcome::Result::Refusal(refusal)) => {
+            let problem = refusal_problem(refusal, outcome.revision);
+            AuditedReader::note_failed_sql(state, Some(caller), &problem);
+            Err(problem)
+        }
+        None => Ok(proto::SqlResults::default()),
+        Some(_) => Err(Problem::internal("the leader has returned no SQL results")),
     }
 }
 

@@ -103,7 +103,18 @@ impl AuditedReader {
 
     /// Records what the SQL of a refused write has read, because its error can quote the data.
     pub(crate) fn note_failed_sql(state: &ApiState, caller: Option<&Caller>, problem: &Problem) {
-        for collection in problem.sql().iter().flat_map(|sql| &sql.audited_collections) {
+        if let Some(failure) = problem.sql() {
+            Self::note_uncommitted_sql(state, caller, &failure.audited_collections);
+        }
+    }
+
+    /// Records the reads of SQL on the leader that no commit has recorded.
+    pub(crate) fn note_uncommitted_sql(
+        state: &ApiState,
+        caller: Option<&Caller>,
+        collections: &[String],
+    ) {
+        for collection in collections {
             let caller = caller.map_or("system", Caller::id).into();
             Self { caller, collection: collection.as_str().into() }.note_sql(state);
         }

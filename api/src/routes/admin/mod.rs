@@ -32,6 +32,7 @@ pub use project::{collection_files, list_project_schemas};
 use proto::command::Op;
 use proto::outcome;
 use serde::{Deserialize, Serialize};
+pub use sql::connections::ConnectionDefinitions;
 pub use sql::restore::SqlBackupScripts;
 pub(super) use sql::snapshot_tables::plan_restored_tables;
 pub(super) use sql::stored::read_catalog;

@@ -55,7 +55,7 @@ pub const BUCKET_POLICY_FUNCTION: (&str, &str) = ("pg_constraints", "filter_buck
 pub const SQL_NOTIFICATIONS: SystemCollection = SystemCollection {
     name: "_sql_notifications",
     indexes: &[r#"{"name":"expiry","fields":["sent_at"],"ttl_seconds":10}"#],
-    history_seconds: 120,
+    history_seconds: 360,
 };
 
 /// The system collection that `storage.objects` shows.

@@ -129,6 +129,17 @@ fn find_statement(problem: &Problem, transaction: &ScriptTransaction) -> Option<
     transaction.statements.clone().nth(usize::try_from(index).ok()?)
 }
 
+/// Gives the refusal of a definition its SQLSTATE. Errors about the request stay as they are.
+pub(super) fn ensure_sqlstate(problem: Problem) -> Problem {
+    if problem.sql().is_some() || problem.status().is_server_error() || problem.status() == 401 {
+        return problem;
+    }
+    if problem.code() == Code::QueryTooExpensive {
+        return sql_problem(sqlstate::PROGRAM_LIMIT_EXCEEDED, problem.detail());
+    }
+    sql_problem(choose_sqlstate(&problem), problem.detail())
+}
+
 /// The SQLSTATE for an error that did not come from SQL.
 fn choose_sqlstate(problem: &Problem) -> &'static str {
     match (problem.code(), problem.status().as_u16()) {

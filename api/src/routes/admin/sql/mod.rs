@@ -10,6 +10,7 @@ mod block;
 mod builds;
 pub(super) mod changes;
 mod columns;
+pub(super) mod connections;
 pub(super) mod dump;
 mod errors;
 pub(super) mod guard;

@@ -1,5 +1,6 @@
 //! Checks a script before it runs, and divides it into transactions.
 
+use std::borrow::Borrow;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
@@ -23,7 +24,7 @@ use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::Problem;
 
 /// Statements in a script.
-const STATEMENTS_MAX: usize = 5_000;
+pub(super) const STATEMENTS_MAX: usize = 5_000;
 /// Transactions in a script. Each one that has definitions is planned against the whole catalog.
 const TRANSACTIONS_MAX: usize = 200;
 /// Statements that one audit entry lists.
@@ -296,7 +297,7 @@ impl CheckedScript {
     }
 }
 
-fn split_statements(sql: &str) -> Result<Vec<OwnedStatement>, Problem> {
+pub(super) fn split_statements(sql: &str) -> Result<Vec<OwnedStatement>, Problem> {
     let statements = classify_script(sql).map_err(|error| convert_error(&error))?;
     if statements.len() > STATEMENTS_MAX {
         let message = format!("a script can have at most {STATEMENTS_MAX} statements; split it");
@@ -412,7 +413,7 @@ fn writes_buckets(statement: &str) -> bool {
 }
 
 /// Admins who cannot read documents or secrets can read the audit log, so it gets no literals.
-fn describe_for_audit(statements: &[OwnedStatement]) -> Value {
+pub(super) fn describe_for_audit(statements: &[impl Borrow<OwnedStatement>]) -> Value {
     let describe = |statement: &OwnedStatement| {
         let values =
             if statement.is_definition() { RedactedValues::Strings } else { RedactedValues::All };
@@ -420,6 +421,7 @@ fn describe_for_audit(statements: &[OwnedStatement]) -> Value {
         let words: Vec<&str> = redacted.split_whitespace().collect();
         words.join(" ").chars().take(AUDITED_CHARACTERS_MAX).collect::<String>()
     };
-    let listed: Vec<_> = statements.iter().take(AUDITED_STATEMENTS_MAX).map(describe).collect();
+    let listed: Vec<_> =
+        statements.iter().take(AUDITED_STATEMENTS_MAX).map(|it| describe(it.borrow())).collect();
     json!({ "statements": listed, "count": statements.len() })
 }

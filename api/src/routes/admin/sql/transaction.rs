@@ -29,11 +29,11 @@ use aerodb_api_http::error::{Code, Problem};
 /// The command for a list of steps.
 #[derive(Default)]
 pub(super) struct PlannedTransaction {
-    operation: proto::SqlTransaction,
+    pub(super) operation: proto::SqlTransaction,
     /// The origin of each result that the leader returns.
     origins: Vec<ResultOrigin>,
     /// The indexes that enforce nothing. On a large table, they are built after the commit.
-    plain_indexes: Vec<Change>,
+    pub(super) plain_indexes: Vec<Change>,
 }
 
 /// The step that a result or an error belongs to.
@@ -68,6 +68,18 @@ struct TransactionBuilder<'a> {
 }
 
 impl<'a> TransactionBuilder<'a> {
+    fn build(
+        state: &'a ApiState,
+        preview: CatalogPreview,
+        steps: &'a [MigrationStep],
+    ) -> Result<Self, Problem> {
+        let mut planned = PlannedTransaction::default();
+        planned.operation.catalog_revision = preview.view().catalog_revision();
+        let mut builder = Self { state, planned, preview, latest: None, temporary: None };
+        steps.iter().try_for_each(|step| builder.add_step(step))?;
+        Ok(builder)
+    }
+
     fn add_step(&mut self, step: &'a MigrationStep) -> Result<(), Problem> {
         let run = match &step.action {
             StepAction::Define { statements, is_rewrite, temporary } => {
@@ -180,16 +192,24 @@ impl PlannedTransaction {
         view: &Arc<StateView>,
         steps: &[MigrationStep],
     ) -> Result<Self, Problem> {
-        let mut builder = TransactionBuilder {
-            state,
-            planned: Self::default(),
-            preview: state.handle().preview_catalog(view.clone()),
-            latest: None,
-            temporary: None,
-        };
-        builder.planned.operation.catalog_revision = view.catalog_revision();
-        steps.iter().try_for_each(|step| builder.add_step(step))?;
-        Ok(builder.planned)
+        let preview = state.handle().preview_catalog(view.clone());
+        Ok(TransactionBuilder::build(state, preview, steps)?.planned)
+    }
+
+    /// Builds steps that follow the changes of `preview`, and adds their own changes to it.
+    pub(super) fn build_after(
+        state: &ApiState,
+        preview: CatalogPreview,
+        steps: &[MigrationStep],
+    ) -> Result<(Self, CatalogPreview), Problem> {
+        let mut builder = TransactionBuilder::build(state, preview, steps)?;
+        builder.preview_latest()?;
+        Ok((builder.planned, builder.preview))
+    }
+
+    /// Attributes the leader's refusal to its step.
+    pub(super) fn explain_refusal(&self, problem: Problem) -> Problem {
+        locate(problem, &self.origins)
     }
 
     /// Commits the steps together with `record`. The error of a step has [`STEP_LINE`].
@@ -212,11 +232,7 @@ impl PlannedTransaction {
         let Some(proto::outcome::Result::Sql(sql)) = outcome.result else {
             return Err(Problem::internal("a transaction has returned no SQL results"));
         };
-        let built = StartedBuilds::of(&plain_indexes).wait(state, outcome.revision).await;
-        let build_warnings = built.unwrap_or_else(|problem| {
-            let message = format!("the transaction has committed, but {}", problem.detail());
-            vec![proto::SqlNotice { level: "warning".to_owned(), message }]
-        });
+        let build_warnings = wait_for_indexes(state, &plain_indexes, outcome.revision).await;
         let results = origins.iter().zip(sql.results).filter(|(origin, _)| !origin.is_internal);
         Ok(CommittedTransaction {
             revision: outcome.revision,
@@ -225,6 +241,18 @@ impl PlannedTransaction {
             build_warnings,
         })
     }
+}
+
+/// Waits for the builds that the commit at `revision` has started, and returns warnings.
+pub(super) async fn wait_for_indexes(
+    state: &ApiState,
+    indexes: &[Change],
+    revision: u64,
+) -> Vec<proto::SqlNotice> {
+    StartedBuilds::of(indexes).wait(state, revision).await.unwrap_or_else(|problem| {
+        let message = format!("the transaction has committed, but {}", problem.detail());
+        vec![proto::SqlNotice { level: "warning".to_owned(), message }]
+    })
 }
 
 /// Attributes the leader's refusal to its step. A deferred constraint fails in the last one.

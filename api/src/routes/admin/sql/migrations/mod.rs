@@ -19,6 +19,7 @@ mod records;
 mod runner;
 mod samples;
 mod simple_files;
+mod statements;
 mod vault_use;
 
 use aerodb_engine::StateView;
@@ -48,6 +49,7 @@ pub(super) use planning::read_inputs;
 use records::{AppliedMigration, MigrationLedger, MigrationProgress, compute_checksum};
 use runner::MigrationRunner;
 pub(super) use runner::exceeds_limit;
+pub(super) use statements::run_in_steps;
 
 /// The size of a request, which can contain all pending files.
 const BODY_BYTES_MAX: usize = 8 << 20;

@@ -21,7 +21,7 @@ const PROGRESS_ID: &str = "progress";
 /// The part of a plan that one document holds. Escaping can double it.
 const CHUNK_BYTES_MAX: usize = 256 << 10;
 /// The start of the versions of scripts that are not files.
-const SCRIPT_PREFIX: &str = "script-";
+pub(super) const SCRIPT_PREFIX: &str = "script-";
 /// The start of the versions of the parts in which a client applies a large file. They have the
 /// file's name, and are forgotten once the file itself is recorded.
 pub(super) const PART_PREFIX: &str = "part-";

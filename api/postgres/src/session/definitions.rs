@@ -1,0 +1,149 @@
+//! Runs DDL and `TRUNCATE`. This node plans each statement while its transaction holds the lock on
+//! the catalog, and the leader stages the plan.
+
+use std::sync::Arc;
+
+use aerodb_api_core::caller::Caller;
+use aerodb_api_core::state::ApiState;
+use aerodb_api_http::error::Problem;
+use aerodb_engine::StateView;
+use aerodb_proto::transaction_step::Action;
+use aerodb_proto::{SqlNotice, SqlTransaction, SystemWrite};
+use aerodb_sql::{SqlResult, sqlstate};
+use futures::future::BoxFuture;
+
+use super::DatabaseSession;
+use super::errors::advise;
+use super::interrupt::FailoverRetries;
+
+/// The schemas that can precede `public` without changing what the names of a definition mean.
+const NEUTRAL_SCHEMAS: [&str; 3] = ["pg_catalog", "pg_temp", "extensions"];
+
+/// The planner of definitions, which belongs to the admin API.
+pub trait DefinitionService: Send + Sync {
+    /// Starts the definitions of a transaction from the catalog of `view`.
+    fn begin(
+        &self,
+        state: &ApiState,
+        caller: &Caller,
+        view: Arc<StateView>,
+    ) -> Arc<dyn StagedDefinitions>;
+
+    /// Runs a statement that does not fit into a transaction, or `VACUUM FULL`.
+    fn run_without_transaction<'a>(
+        &self,
+        state: &'a ApiState,
+        caller: &'a Caller,
+        statement: &'a str,
+    ) -> BoxFuture<'a, Result<Vec<SqlNotice>, Problem>>;
+}
+
+/// The definitions of a transaction so far. A value never changes, so a savepoint can keep it.
+pub trait StagedDefinitions: Send + Sync {
+    /// The catalog that they leave, without the transaction's rows.
+    fn view(&self) -> Arc<StateView>;
+
+    /// Plans the next statement. If the transaction `has_written`, any table may have rows.
+    fn plan<'a>(
+        &'a self,
+        statement: &'a str,
+        has_written: bool,
+    ) -> BoxFuture<'a, Result<PlannedDefinition, Problem>>;
+
+    /// Rewords the leader's refusal of the latest statement for its author.
+    fn explain_refusal(&self, problem: Problem) -> Problem;
+
+    /// The audit entry that commits with the transaction.
+    fn build_audit_entry(&self) -> Result<SystemWrite, Problem>;
+
+    /// Waits for the index builds that the commit at `revision` has started. Returns warnings.
+    fn wait_for_builds(&self, revision: u64) -> BoxFuture<'_, Vec<SqlNotice>>;
+}
+
+/// The plan of one statement.
+pub struct PlannedDefinition {
+    /// The steps for the leader.
+    pub operation: SqlTransaction,
+    /// The planner's messages.
+    pub notices: Vec<SqlNotice>,
+    /// The definitions once the leader has run the steps.
+    pub staged: Arc<dyn StagedDefinitions>,
+}
+
+impl DatabaseSession {
+    /// The planner acts as the owner, and resolves names in `public`.
+    pub(super) fn authorize_definition(&self, tag: &str) -> SqlResult<()> {
+        if self.is_read_only() {
+            return Err(self.refuse_write(tag));
+        }
+        let settings = &self.variables.settings;
+        if let Some(role) = settings.assumed_role() {
+            let message = format!("permission denied for {tag} as role \"{role}\"");
+            return Err(advise(sqlstate::INSUFFICIENT_PRIVILEGE, message, "Run RESET ROLE first."));
+        }
+        let path = settings.search_path().unwrap_or_default();
+        let first = path.iter().find(|schema| !NEUTRAL_SCHEMAS.contains(&schema.as_str()));
+        let names_only_schemas = matches!(tag, "CREATE SCHEMA" | "DROP SCHEMA");
+        if first.is_some_and(|schema| schema != "public") && !names_only_schemas {
+            let message = format!("{tag} is supported only if search_path starts with public");
+            let hint = "Reset search_path, and qualify the names that are in other schemas.";
+            return Err(advise(sqlstate::FEATURE_NOT_SUPPORTED, message, hint));
+        }
+        Ok(())
+    }
+
+    pub(super) async fn run_definition(&mut self, text: &str, tag: &str) -> SqlResult<()> {
+        self.authorize_definition(tag)?;
+        if !self.transaction.is_autocommit {
+            return self.stage_definition(text).await;
+        }
+        let mut retries = FailoverRetries::default();
+        let notice_count = self.notices.len();
+        loop {
+            let mut result = self.stage_definition(text).await;
+            if result.is_ok() {
+                result = self.commit_on_leader().await;
+            }
+            let Err(error) = result else { return Ok(()) };
+            self.notices.truncate(notice_count);
+            let limits = [sqlstate::PROGRAM_LIMIT_EXCEEDED, sqlstate::OUT_OF_MEMORY];
+            // A block must stay atomic.
+            if limits.contains(&error.code.as_str()) && tag != "DO" && !self.is_closed {
+                self.roll_back_on_leader().await;
+                self.transaction.effects = Default::default();
+                return self.run_without_transaction(text).await;
+            }
+            self.prepare_repetition(error, &mut retries).await?;
+        }
+    }
+
+    pub(super) async fn run_without_transaction(&mut self, text: &str) -> SqlResult<()> {
+        let running = self.definitions.run_without_transaction(&self.state, &self.caller, text);
+        let result = running.await;
+        let notices = result.map_err(|problem| self.report_write_problem(&problem))?;
+        self.notices.extend(notices);
+        Ok(())
+    }
+
+    async fn stage_definition(&mut self, text: &str) -> SqlResult<()> {
+        // They refer to the current definitions of their tables.
+        self.fire_deferred_triggers().await?;
+        let earlier = match self.transaction.effects.definitions.clone() {
+            Some(earlier) => earlier,
+            None => {
+                self.run_step(Action::LockCatalog(true)).await?;
+                let view = self.read_current().await?;
+                self.definitions.begin(&self.state, &self.caller, view)
+            }
+        };
+        let planning = earlier.plan(text, self.transaction.effects.has_written);
+        let planned = self.interrupt.guard(planning).await?;
+        let PlannedDefinition { operation, notices, staged } =
+            planned.map_err(|problem| self.report_problem(&problem))?;
+        let results = self.attempt_step(Action::Define(operation)).await?;
+        let results = results.map_err(|it| self.report_problem(&staged.explain_refusal(it)))?;
+        self.notices.extend(notices.into_iter().chain(results.notices));
+        self.transaction.effects.definitions = Some(staged);
+        Ok(())
+    }
+}

@@ -1,0 +1,203 @@
+//! Describes and executes statements, by passing each to the module that implements it.
+
+use std::sync::Arc;
+
+use aerodb_sql::{
+    DeclaredType, RowType, SessionCommand, SqlError, SqlResult, SqlType, SqlValue, sqlstate,
+};
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+use super::interrupt::StatementInterrupt;
+use super::queries::{BoundQuery, returns_rows};
+use super::reads::{choose_explain_mode, describe_explain};
+use super::settings::describe_show;
+use super::statement::StatementAction;
+use super::{DatabaseSession, SessionStatement};
+
+/// The types of a statement's parameters and result.
+#[derive(Clone, Debug, Default)]
+pub struct StatementDescription {
+    /// The types of `$1`, `$2` and so on.
+    pub parameters: Vec<SqlType>,
+    /// What the declarations of their targets add to `parameters`.
+    pub declared_parameters: Vec<DeclaredType>,
+    /// `None` if it returns no rows.
+    pub columns: Option<Arc<RowType>>,
+}
+
+/// Receives the rows of a statement, possibly on a query thread.
+pub trait ResultSink: Send + 'static {
+    /// Receives the columns, if the statement returns rows.
+    fn begin(&mut self, columns: &Arc<RowType>) -> SqlResult<()>;
+
+    /// Receives a row.
+    fn push(&mut self, row: &[SqlValue]) -> SqlResult<()>;
+}
+
+/// A statement to execute.
+pub struct StatementRun<'a> {
+    /// The statement.
+    pub statement: &'a Arc<SessionStatement>,
+    /// What the client was told about it. `None` in a simple query.
+    pub description: Option<&'a StatementDescription>,
+    /// The values of the parameters.
+    pub parameters: Vec<SqlValue>,
+    /// Whether an implicit transaction ends with it.
+    pub is_last: bool,
+    /// Cancels it.
+    pub cancel: &'a CancellationToken,
+}
+
+/// A statement that has succeeded.
+pub struct StatementOutcome<S> {
+    /// The sink that has received its rows.
+    pub sink: S,
+    /// The command tag, such as `INSERT 0 1`.
+    pub tag: String,
+    /// The rows that it returned or wrote.
+    pub row_count: u64,
+}
+
+pub(super) fn send_rows(
+    sink: &mut impl ResultSink,
+    columns: &Arc<RowType>,
+    rows: &[Vec<SqlValue>],
+) -> SqlResult<u64> {
+    sink.begin(columns)?;
+    rows.iter().try_for_each(|row| sink.push(row))?;
+    Ok(rows.len() as u64)
+}
+
+impl DatabaseSession {
+    /// Binds a statement without running it. Parameters that are not `declared` are inferred.
+    pub async fn describe(
+        &mut self,
+        statement: &Arc<SessionStatement>,
+        declared: &[Option<SqlType>],
+    ) -> SqlResult<StatementDescription> {
+        if !statement.ends_failure() {
+            self.check_usable()?;
+        }
+        let mut description = StatementDescription {
+            parameters: declared.iter().map(|it| it.clone().unwrap_or(SqlType::Text)).collect(),
+            declared_parameters: vec![DeclaredType::default(); declared.len()],
+            columns: None,
+        };
+        let StatementAction::Command(command) = &statement.action else { return Ok(description) };
+        match command {
+            SessionCommand::Query(verb) => {
+                description = self.describe_query(statement.text(), declared).await?;
+                if !returns_rows(verb) {
+                    description.columns = None;
+                }
+            }
+            SessionCommand::Explain { is_analyzed, query_offset } => {
+                description =
+                    self.describe_query(&statement.text()[*query_offset..], declared).await?;
+                description.columns = Some(describe_explain(choose_explain_mode(*is_analyzed))?);
+            }
+            SessionCommand::Show(name) => {
+                description.columns = Some(describe_show(name.as_deref())?);
+            }
+            _ => {}
+        }
+        Ok(description)
+    }
+
+    /// Executes a statement. The future must not be dropped without the session.
+    pub async fn execute<S: ResultSink>(
+        &mut self,
+        run: StatementRun<'_>,
+        sink: S,
+    ) -> SqlResult<StatementOutcome<S>> {
+        let timeout = self.variables.settings.read_timeout("statement_timeout");
+        let deadline = timeout.map(|timeout| Instant::now() + timeout);
+        self.interrupt = StatementInterrupt { cancel: run.cancel.clone(), deadline };
+        // Boxed, so that an idle connection does not hold the memory of this future.
+        let result = Box::pin(self.execute_in_transaction(&run, sink)).await;
+        self.interrupt = StatementInterrupt::default();
+        self.idle_since = Instant::now();
+        if result.is_err() {
+            self.fail();
+        }
+        result
+    }
+
+    async fn execute_in_transaction<S: ResultSink>(
+        &mut self,
+        run: &StatementRun<'_>,
+        sink: S,
+    ) -> SqlResult<StatementOutcome<S>> {
+        if run.statement.ends_failure() {
+            self.check_login()?;
+        } else {
+            self.check_usable()?;
+        }
+        self.check_transaction_time()?;
+        self.begin_statement(run.is_last);
+        let outcome = match &run.statement.action {
+            StatementAction::Command(command) => self.run_command(command, run, sink).await?,
+            StatementAction::Definition(tag) => {
+                Box::pin(self.run_definition(run.statement.text(), tag)).await?;
+                StatementOutcome { sink, tag: tag.clone(), row_count: 0 }
+            }
+            StatementAction::Vacuum { is_full } => {
+                self.refuse_in_transaction("VACUUM")?;
+                if *is_full {
+                    self.authorize_definition("VACUUM")?;
+                    self.run_without_transaction(run.statement.text()).await?;
+                }
+                StatementOutcome { sink, tag: "VACUUM".to_owned(), row_count: 0 }
+            }
+            StatementAction::Analyze => {
+                StatementOutcome { sink, tag: "ANALYZE".to_owned(), row_count: 0 }
+            }
+        };
+        if run.is_last && !self.transaction.is_block {
+            self.commit().await?;
+        }
+        Ok(outcome)
+    }
+
+    async fn run_command<S: ResultSink>(
+        &mut self,
+        command: &SessionCommand,
+        run: &StatementRun<'_>,
+        mut sink: S,
+    ) -> SqlResult<StatementOutcome<S>> {
+        let mut row_count = 0;
+        let tag = match command {
+            SessionCommand::Query(verb) => {
+                return self.run_query(&BoundQuery::new(verb, run), sink).await;
+            }
+            SessionCommand::Explain { is_analyzed, query_offset } => {
+                let text = &run.statement.text()[*query_offset..];
+                let query = BoundQuery { text, columns: None, ..BoundQuery::new("EXPLAIN", run) };
+                return self.explain(&query, choose_explain_mode(*is_analyzed), sink).await;
+            }
+            SessionCommand::Transaction(command) => self.control_transaction(command).await?,
+            SessionCommand::Set(changes) => self.run_set(changes).await.map(|()| "SET")?,
+            SessionCommand::Reset(name) => {
+                self.run_reset(name.as_deref()).await.map(|()| "RESET")?
+            }
+            SessionCommand::Show(name) => {
+                let rows = self.list_shown_rows(name.as_deref())?;
+                row_count = send_rows(&mut sink, &describe_show(name.as_deref())?, &rows)?;
+                "SHOW"
+            }
+            SessionCommand::Discard(target) => self.discard(*target).await?,
+            SessionCommand::Listen(channel) => self.listen(channel).await.map(|()| "LISTEN")?,
+            SessionCommand::Unlisten(channel) => {
+                self.unlisten(channel.as_deref());
+                "UNLISTEN"
+            }
+            SessionCommand::Checkpoint => "CHECKPOINT",
+            SessionCommand::Planned | SessionCommand::Protocol => {
+                let message = "this statement cannot be part of another one";
+                return Err(SqlError::new(sqlstate::SYNTAX_ERROR, message));
+            }
+        };
+        Ok(StatementOutcome { sink, tag: tag.to_owned(), row_count })
+    }
+}

@@ -1,0 +1,101 @@
+//! What can happen to a session while it waits for its client: notifications, timeouts, and the
+//! loss of its login or its locks.
+
+use std::time::Duration;
+
+use aerodb_raft::{TRANSACTION_IDLE_MAX, TRANSACTION_TIME_MAX, TransactionError};
+use aerodb_sql::{SqlError, SqlResult, sqlstate};
+use tokio::time::{Instant, sleep_until};
+
+use super::{ChannelNotification, DatabaseSession};
+
+/// How soon an idle connection ends after its login has been revoked.
+const LOGIN_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A time at which the session ends.
+struct SessionDeadline {
+    since: Instant,
+    limit: Duration,
+    sqlstate: &'static str,
+    name: &'static str,
+}
+
+impl DatabaseSession {
+    /// Waits for a notification. An error ends the session. It is safe to drop the future.
+    pub async fn wait_idle(&mut self) -> SqlResult<ChannelNotification> {
+        let mut changed = self.state.changed();
+        let mut login_check = Instant::now() + LOGIN_CHECK_INTERVAL;
+        loop {
+            changed.mark_unchanged();
+            if let Some(notification) = self.take_notification()? {
+                return Ok(notification);
+            }
+            if Instant::now() >= login_check {
+                self.check_login()?;
+                login_check = Instant::now() + LOGIN_CHECK_INTERVAL;
+            }
+            let mut wakeup = login_check;
+            let deadlines = [self.find_idle_deadline(), self.find_transaction_deadline()];
+            for deadline in deadlines.iter().flatten() {
+                self.enforce_deadline(deadline)?;
+                wakeup = wakeup.min(deadline.since + deadline.limit);
+            }
+            let has_lost_locks = tokio::select! {
+                () = self.leader.wait_for_lock_loss() => true,
+                () = sleep_until(wakeup) => false,
+                Ok(()) = changed.changed(), if self.listener.is_listening() => false,
+            };
+            if has_lost_locks {
+                return Err(self.report_leader_error(&TransactionError::LocksLost));
+            }
+        }
+    }
+
+    pub(super) fn check_transaction_time(&mut self) -> SqlResult<()> {
+        self.find_transaction_deadline().map_or(Ok(()), |it| self.enforce_deadline(&it))
+    }
+
+    fn enforce_deadline(&mut self, deadline: &SessionDeadline) -> SqlResult<()> {
+        let SessionDeadline { since, limit, sqlstate, name } = deadline;
+        if since.elapsed() < *limit {
+            return Ok(());
+        }
+        self.is_closed = true;
+        let message = format!("terminating connection due to {name} timeout ({limit:?})");
+        Err(SqlError::new(sqlstate, message))
+    }
+
+    /// The built-in limits apply only to transactions that hold locks or a snapshot.
+    fn find_idle_deadline(&self) -> Option<SessionDeadline> {
+        let settings = &self.variables.settings;
+        if self.transaction.start.is_none() {
+            return Some(SessionDeadline {
+                since: self.idle_since,
+                limit: settings.read_timeout("idle_session_timeout")?,
+                sqlstate: sqlstate::IDLE_SESSION_TIMEOUT,
+                name: "idle-session",
+            });
+        }
+        let built_in = self.leader.is_in_transaction().then_some(TRANSACTION_IDLE_MAX);
+        let configured = settings.read_timeout("idle_in_transaction_session_timeout");
+        Some(SessionDeadline {
+            since: self.idle_since,
+            limit: built_in.into_iter().chain(configured).min()?,
+            sqlstate: sqlstate::IDLE_IN_TRANSACTION_SESSION_TIMEOUT,
+            name: "idle-in-transaction",
+        })
+    }
+
+    /// The leader limits the duration of its own transactions.
+    fn find_transaction_deadline(&self) -> Option<SessionDeadline> {
+        let since = self.transaction.start.as_ref()?.instant;
+        let built_in = self.transaction.view().map(|_| TRANSACTION_TIME_MAX);
+        let configured = self.variables.settings.read_timeout("transaction_timeout");
+        Some(SessionDeadline {
+            since,
+            limit: built_in.into_iter().chain(configured).min()?,
+            sqlstate: sqlstate::TRANSACTION_TIMEOUT,
+            name: "transaction",
+        })
+    }
+}

@@ -1,0 +1,55 @@
+//! Ends the waits of a statement when it is cancelled or times out, and paces its retries.
+
+use std::time::Duration;
+
+use aerodb_sql::{SqlError, SqlResult, sqlstate};
+use tokio::time::{Instant, sleep, timeout_at};
+use tokio_util::sync::CancellationToken;
+
+/// How long a statement is retried while the cluster has no leader.
+const FAILOVER_WAIT_MAX: Duration = Duration::from_secs(15);
+const RETRY_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The cancellation and the `statement_timeout` of one statement. The default never interrupts.
+#[derive(Clone, Default)]
+pub(super) struct StatementInterrupt {
+    pub(super) cancel: CancellationToken,
+    pub(super) deadline: Option<Instant>,
+}
+
+pub(super) fn report_timeout() -> SqlError {
+    SqlError::new(sqlstate::QUERY_CANCELED, "canceling statement due to statement timeout")
+}
+
+impl StatementInterrupt {
+    pub(super) fn time_left(&self) -> Option<Duration> {
+        self.deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()))
+    }
+
+    /// Awaits `work`, which must be safe to abandon.
+    pub(super) async fn guard<T>(&self, work: impl Future<Output = T>) -> SqlResult<T> {
+        let work = self.cancel.run_until_cancelled(work);
+        let finished = match self.deadline {
+            Some(deadline) => timeout_at(deadline, work).await.map_err(|_| report_timeout())?,
+            None => work.await,
+        };
+        let message = "canceling statement due to user request";
+        finished.ok_or_else(|| SqlError::new(sqlstate::QUERY_CANCELED, message))
+    }
+}
+
+/// Limits the time for which something that had no effect is tried again.
+#[derive(Default)]
+pub(super) struct FailoverRetries {
+    first_failure: Option<Instant>,
+}
+
+impl FailoverRetries {
+    /// Waits before the next attempt. Returns false if there must be none.
+    pub(super) async fn pause(&mut self, interrupt: &StatementInterrupt) -> SqlResult<bool> {
+        if self.first_failure.get_or_insert_with(Instant::now).elapsed() > FAILOVER_WAIT_MAX {
+            return Ok(false);
+        }
+        interrupt.guard(sleep(RETRY_INTERVAL)).await.map(|()| true)
+    }
+}

@@ -1,0 +1,217 @@
+//! The part of a transaction that is on the leader: its steps, savepoints and commit.
+
+use std::time::Duration;
+
+use aerodb_api_core::sql::read_sql_outcome;
+use aerodb_api_http::error::Problem;
+use aerodb_proto::savepoint_change::Change;
+use aerodb_proto::transaction_step::Action;
+use aerodb_proto::{Command, Outcome, SavepointChange, SqlResults, TransactionStep};
+use aerodb_raft::{StatementControl, TransactionError};
+use aerodb_sql::{SqlError, SqlResult, sqlstate};
+use tokio::time::Instant;
+
+use super::interrupt::FailoverRetries;
+use super::queries::BoundQuery;
+use super::{DatabaseSession, convert_problem};
+
+/// How often the leader hears of a transaction that is busy on this node, lest it seem idle.
+pub(super) const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(2);
+
+/// What the session knows of its transaction on the leader. Savepoints are sent only before a step.
+pub(super) struct LeaderTransaction {
+    /// The savepoints that the leader has.
+    sent_savepoints: usize,
+    /// How many of them the session has not released since.
+    kept_savepoints: usize,
+    last_step: Instant,
+}
+
+impl LeaderTransaction {
+    pub(super) fn release_savepoints(&mut self, depth: usize) {
+        self.kept_savepoints = self.kept_savepoints.min(depth);
+    }
+}
+
+impl DatabaseSession {
+    /// Runs `action` in the transaction, which starts on the leader if it has not yet. The inner
+    /// error is the leader's refusal.
+    pub(super) async fn attempt_step(
+        &mut self,
+        action: Action,
+    ) -> SqlResult<Result<SqlResults, Problem>> {
+        self.send_action(action).await.map_err(|error| self.report_leader_error(&error))
+    }
+
+    pub(super) async fn run_step(&mut self, action: Action) -> SqlResult<SqlResults> {
+        self.attempt_step(action).await?.map_err(|problem| self.report_problem(&problem))
+    }
+
+    async fn send_action(
+        &mut self,
+        action: Action,
+    ) -> Result<Result<SqlResults, Problem>, TransactionError> {
+        let depth = self.transaction.savepoints.len();
+        let leader = self.transaction.leader.as_ref();
+        let kept = leader.map_or(0, |leader| leader.kept_savepoints);
+        let has_released = leader.is_some_and(|leader| leader.sent_savepoints > kept);
+        let mut changes = Vec::from_iter(has_released.then_some(Change::Release(kept as u32)));
+        changes.extend((kept..depth).map(|_| Change::Create(true)));
+        // These are a step of their own, because a cancelled step may or may not have made them.
+        if !changes.is_empty()
+            && let Err(problem) = self.send_savepoints(changes, depth).await?
+        {
+            return Ok(Err(problem));
+        }
+        let step = TransactionStep { action: Some(action), ..TransactionStep::default() };
+        let control = self.build_control();
+        self.send_step(step, &control).await
+    }
+
+    /// Makes `changes`, after which the leader has `depth` savepoints.
+    async fn send_savepoints(
+        &mut self,
+        changes: Vec<Change>,
+        depth: usize,
+    ) -> Result<Result<SqlResults, Problem>, TransactionError> {
+        let savepoints = changes.into_iter().map(|it| SavepointChange { change: Some(it) });
+        let step = TransactionStep { savepoints: savepoints.collect(), ..Default::default() };
+        let had_begun = self.transaction.leader.is_some();
+        let result = self.send_step(step, &StatementControl::default()).await;
+        if let (Ok(Ok(_)), Some(leader)) = (&result, &mut self.transaction.leader) {
+            leader.sent_savepoints = depth;
+            leader.kept_savepoints = depth;
+        } else if had_begun && self.leader.is_in_transaction() {
+            // The leader's savepoints are unknown, so none can be trusted.
+            self.transaction.savepoints.clear();
+        } else if !had_begun {
+            self.roll_back_on_leader().await;
+        }
+        result
+    }
+
+    async fn send_step(
+        &mut self,
+        step: TransactionStep,
+        control: &StatementControl,
+    ) -> Result<Result<SqlResults, Problem>, TransactionError> {
+        let step = TransactionStep { caller: Some(self.caller.identity()), ..step };
+        let isolation = self.isolation();
+        let result = self.leader.step(step, isolation, control).await;
+        let last_step = Instant::now();
+        let begun = LeaderTransaction { sent_savepoints: 0, kept_savepoints: 0, last_step };
+        if self.leader.is_in_transaction() {
+            self.transaction.leader.get_or_insert(begun).last_step = last_step;
+        }
+        result.map(|outcome| self.read_outcome(outcome))
+    }
+
+    fn read_outcome(&self, outcome: Outcome) -> Result<SqlResults, Problem> {
+        read_sql_outcome(&self.state, &self.caller, outcome)
+    }
+
+    fn build_control(&self) -> StatementControl {
+        StatementControl {
+            cancel: self.interrupt.cancel.clone(),
+            statement_timeout: self.interrupt.time_left(),
+            lock_timeout: self.variables.settings.read_timeout("lock_timeout"),
+        }
+    }
+
+    /// Undoes what the leader has done since the savepoint at `depth`.
+    pub(super) async fn restore_leader_savepoint(&mut self, depth: usize) -> SqlResult<()> {
+        let Some(leader) = &self.transaction.leader else { return Ok(()) };
+        if !self.leader.is_in_transaction() {
+            return Err(self.report_leader_error(&TransactionError::Lost));
+        }
+        if depth >= leader.kept_savepoints {
+            return Ok(());
+        }
+        match self.send_savepoints(vec![Change::RollBackTo(depth as u32)], depth + 1).await {
+            Ok(result) => result.map(drop).map_err(|problem| self.report_problem(&problem)),
+            Err(error) => Err(self.report_leader_error(&error)),
+        }
+    }
+
+    /// Fails if the leader no longer has the transaction.
+    pub(super) async fn confirm_transaction(&mut self) -> SqlResult<()> {
+        match self.send_step(TransactionStep::default(), &StatementControl::default()).await {
+            Ok(Ok(_)) => Ok(()),
+            Ok(Err(problem)) => {
+                // The leader has rolled back to a savepoint that the session may have released.
+                self.transaction.savepoints.clear();
+                self.fail();
+                Err(self.report_problem(&problem))
+            }
+            Err(error) => Err(self.report_leader_error(&error)),
+        }
+    }
+
+    /// If this fails, the next step or the commit fails too, and reports why.
+    pub(super) async fn keep_transaction_alive(&mut self) {
+        let leader = self.transaction.leader.as_ref();
+        if leader.is_some_and(|leader| leader.last_step.elapsed() >= KEEPALIVE_INTERVAL) {
+            let _ = self.confirm_transaction().await;
+        }
+    }
+
+    pub(super) async fn fire_deferred_triggers(&mut self) -> SqlResult<()> {
+        if self.transaction.effects.has_deferred_triggers {
+            let mut request = self.build_request(&BoundQuery::default());
+            request.statements.clear();
+            let results = self.run_step(Action::Run(request)).await?;
+            self.accept_results(results).await?;
+            self.transaction.effects.has_deferred_triggers = false;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn commit_on_leader(&mut self) -> SqlResult<()> {
+        self.check_usable()?;
+        self.fire_deferred_triggers().await?;
+        let definitions = self.transaction.effects.definitions.clone();
+        let audit = definitions.as_ref().map(|staged| staged.build_audit_entry()).transpose();
+        let command = Command {
+            caller: Some(self.caller.identity()),
+            audit: audit.map_err(|problem| convert_problem(&problem))?,
+            snapshot_first: true,
+            ..Command::default()
+        };
+        let control = self.build_control();
+        let committed = self.leader.commit(command, &control).await;
+        let outcome = committed.map_err(|error| self.report_leader_error(&error))?;
+        let revision = outcome.revision;
+        self.read_outcome(outcome).map_err(|problem| self.report_problem(&problem))?;
+        self.transaction.leader = None;
+        if let Some(staged) = definitions {
+            // The transaction has committed, so an interrupt only ends the wait.
+            let warnings = self.interrupt.guard(staged.wait_for_builds(revision)).await;
+            self.notices.extend(warnings.unwrap_or_default());
+        }
+        self.wait_for_own_notifications(revision).await;
+        Ok(())
+    }
+
+    pub(super) async fn roll_back_on_leader(&mut self) {
+        if self.transaction.leader.take().is_some() {
+            self.leader.roll_back().await;
+        }
+    }
+
+    /// Undoes a failed autocommit statement if it can be repeated, and otherwise returns `error`.
+    pub(super) async fn prepare_repetition(
+        &mut self,
+        error: SqlError,
+        retries: &mut FailoverRetries,
+    ) -> SqlResult<()> {
+        // SQL can raise this code too, but that leaves the transaction open.
+        let is_lost =
+            error.code == sqlstate::SERIALIZATION_FAILURE && !self.leader.is_in_transaction();
+        if !is_lost || self.is_closed || !retries.pause(&self.interrupt).await? {
+            return Err(error);
+        }
+        self.roll_back_on_leader().await;
+        self.transaction.effects = Default::default();
+        Ok(())
+    }
+}

@@ -1,0 +1,154 @@
+//! The state and behavior of a connection, independent of the wire messages.
+//!
+//! A [`DatabaseSession`] lives on the client's node, so it survives a failover. Reads run there.
+//! A write outside a transaction is one command, and a transaction moves to the leader with its
+//! first write or lock.
+
+mod definitions;
+mod errors;
+mod execution;
+mod idle;
+mod interrupt;
+mod leader;
+mod notifications;
+mod queries;
+mod reads;
+mod settings;
+mod statement;
+mod transaction;
+
+use std::sync::Arc;
+
+use aerodb_api_core::caller::Caller;
+use aerodb_api_core::state::ApiState;
+use aerodb_engine::StateView;
+use aerodb_proto::SqlNotice;
+use aerodb_raft::LeaderConnection;
+use aerodb_sql::system::SystemCatalog;
+use aerodb_sql::{ConnectionSettings, ConnectionState, SqlError, SqlResult, sqlstate};
+use tokio::time::Instant;
+
+pub use definitions::{DefinitionService, PlannedDefinition, StagedDefinitions};
+pub use errors::convert_problem;
+pub use execution::{ResultSink, StatementDescription, StatementOutcome, StatementRun};
+use interrupt::StatementInterrupt;
+pub use notifications::ChannelNotification;
+use notifications::NotificationListener;
+pub use statement::SessionStatement;
+use transaction::SessionTransaction;
+pub use transaction::TransactionStatus;
+
+/// Provides the relations and functions about connections, such as `pg_stat_activity`.
+pub trait ActivitySource: Send + Sync {
+    /// Adds them to the catalog of one statement. It runs on a thread that can block.
+    fn wrap_catalog(&self, inner: Arc<dyn SystemCatalog>) -> Arc<dyn SystemCatalog>;
+}
+
+/// What a session starts with.
+pub struct SessionOptions {
+    /// The node.
+    pub state: ApiState,
+    /// The authenticated login.
+    pub caller: Caller,
+    /// Plans DDL.
+    pub definitions: Arc<dyn DefinitionService>,
+    /// Lists the connections.
+    pub activity: Arc<dyn ActivitySource>,
+    /// The value of `pg_backend_pid()`.
+    pub process_id: i32,
+    /// The settings of the startup message.
+    pub parameters: Vec<(String, String)>,
+}
+
+/// One connection to the database. Dropping it rolls back its transaction and releases its locks.
+pub struct DatabaseSession {
+    state: ApiState,
+    caller: Caller,
+    definitions: Arc<dyn DefinitionService>,
+    activity: Arc<dyn ActivitySource>,
+    process_id: i32,
+    leader: LeaderConnection,
+    variables: ConnectionState,
+    /// The values that `RESET` restores.
+    initial_settings: ConnectionSettings,
+    /// The settings that the client was last told about.
+    reported_settings: Option<ConnectionSettings>,
+    transaction: SessionTransaction,
+    ended_transactions: u64,
+    was_rolled_back: bool,
+    /// Ends the waits of the running statement.
+    interrupt: StatementInterrupt,
+    listener: NotificationListener,
+    notices: Vec<SqlNotice>,
+    idle_since: Instant,
+    is_closed: bool,
+}
+
+impl DatabaseSession {
+    /// Starts a session. Fails if a startup setting is invalid.
+    pub async fn open(options: SessionOptions) -> SqlResult<Self> {
+        let SessionOptions { state, caller, definitions, activity, process_id, parameters } =
+            options;
+        let mut session = Self {
+            leader: state.handle().open_connection(process_id.cast_unsigned()),
+            state,
+            caller,
+            definitions,
+            activity,
+            process_id,
+            variables: ConnectionState::default(),
+            initial_settings: ConnectionSettings::default(),
+            reported_settings: None,
+            transaction: SessionTransaction::default(),
+            ended_transactions: 0,
+            was_rolled_back: false,
+            interrupt: StatementInterrupt::default(),
+            listener: NotificationListener::default(),
+            notices: Vec::new(),
+            idle_since: Instant::now(),
+            is_closed: false,
+        };
+        session.apply_startup_settings(parameters).await?;
+        Ok(session)
+    }
+
+    /// Whether the last error has ended the session, so that it is fatal.
+    pub fn is_closed(&self) -> bool {
+        self.is_closed
+    }
+
+    /// Fails if the login has been revoked, or the transaction has failed.
+    pub fn check_usable(&mut self) -> SqlResult<()> {
+        self.idle_since = Instant::now();
+        self.check_login()?;
+        if self.transaction.is_failed {
+            let message =
+                "current transaction is aborted, commands ignored until end of transaction block";
+            return Err(SqlError::new(sqlstate::IN_FAILED_SQL_TRANSACTION, message));
+        }
+        Ok(())
+    }
+
+    /// The definitions that the session sees, including those of its transaction.
+    pub fn view(&self) -> SqlResult<Arc<StateView>> {
+        match self.transaction.view() {
+            Some(view) => Ok(view),
+            None => self.state.local().map_err(|problem| convert_problem(&problem)),
+        }
+    }
+
+    /// The system catalog of [`Self::view`].
+    pub fn system_catalog(&self) -> SqlResult<Arc<dyn SystemCatalog>> {
+        self.view()?.open_system_catalog()
+    }
+
+    /// Checks the login on this node. Reads and the leader check it again in their own state.
+    fn check_login(&mut self) -> SqlResult<()> {
+        let confirmed = self.state.local().and_then(|view| self.caller.confirm(&view));
+        confirmed.map_err(|problem| self.report_problem(&problem))
+    }
+
+    fn warn(&mut self, message: &str) {
+        self.notices.push(SqlNotice { level: "warning".to_owned(), message: message.to_owned() });
+    }
+}

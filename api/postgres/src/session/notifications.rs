@@ -1,0 +1,160 @@
+//! `LISTEN`: follows the change feed of the stored notifications. The feed is the same on every
+//! node, so a listener misses nothing in a failover.
+
+use std::collections::{BTreeMap, HashSet, VecDeque};
+use std::sync::Arc;
+
+use aerodb_api_http::error::Problem;
+use aerodb_engine::StateView;
+use aerodb_engine::prepare::SystemWrite;
+use aerodb_engine::sql::SQL_NOTIFICATIONS;
+use aerodb_engine::view::{EventImages, FeedCursor, QueryError};
+use aerodb_raft::ReadConsistency;
+use aerodb_sql::{SqlResult, sqlstate};
+use serde::Deserialize;
+
+use super::errors::advise;
+use super::transaction::truncate_name;
+use super::{DatabaseSession, convert_problem};
+
+/// The channels of one connection.
+const CHANNELS_MAX: usize = 1_000;
+/// What a listener reads from the feed at once.
+const PAGE_EVENTS_MAX: usize = 256;
+const PAGE_BYTES_MAX: usize = 128 << 10;
+
+/// The channels by name, each with the revision after which its notifications are delivered.
+pub(super) type ListenedChannels = Arc<BTreeMap<String, u64>>;
+
+/// A message of `NOTIFY`.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Deserialize)]
+pub struct ChannelNotification {
+    /// The connection that sent it, or 0 for a request.
+    pub process_id: i32,
+    /// The name of the channel.
+    pub channel: String,
+    /// The content.
+    pub payload: String,
+}
+
+#[derive(Default)]
+pub(super) struct NotificationListener {
+    channels: ListenedChannels,
+    /// Set while there are channels.
+    cursor: Option<FeedCursor>,
+    pending: VecDeque<ChannelNotification>,
+}
+
+impl NotificationListener {
+    pub(super) fn is_listening(&self) -> bool {
+        self.cursor.is_some()
+    }
+
+    pub(super) fn replace_channels(&mut self, channels: ListenedChannels) {
+        let earliest = channels.values().min().map(|revision| FeedCursor::after(*revision));
+        self.cursor = earliest.map(|start| self.cursor.map_or(start, |cursor| cursor.max(start)));
+        self.pending.retain(|notification| channels.contains_key(&notification.channel));
+        self.channels = channels;
+    }
+
+    /// Reads the feed up to the next page that has a notification for this listener.
+    fn read_feed(&mut self, view: &StateView) -> Result<(), QueryError> {
+        let Some(collection) = view.system_collection(SQL_NOTIFICATIONS.name) else {
+            return Ok(());
+        };
+        let Some(cursor) = &mut self.cursor else { return Ok(()) };
+        while self.pending.is_empty() && cursor.revision < view.revision() {
+            if !view.may_have_changed(&collection, cursor.revision) {
+                *cursor = FeedCursor::after(view.revision());
+                break;
+            }
+            let images = EventImages::After;
+            let (page, next) =
+                view.read_feed_part(images, &collection, *cursor, PAGE_EVENTS_MAX, PAGE_BYTES_MAX)?;
+            *cursor = next;
+            // As in PostgreSQL, equal notifications of one transaction are delivered once.
+            let mut seen = HashSet::new();
+            for event in &page.items {
+                if let Some(body) = &event.after
+                    && let Ok(found) = serde_json::from_slice::<ChannelNotification>(body)
+                    && self.channels.get(&found.channel).is_some_and(|it| *it < event.revision)
+                    && seen.insert((event.revision, found.clone()))
+                {
+                    self.pending.push_back(found);
+                }
+            }
+            if !page.more {
+                break;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl DatabaseSession {
+    /// The next notification that is due. There are none inside a transaction. An error ends the
+    /// session.
+    pub fn take_notification(&mut self) -> SqlResult<Option<ChannelNotification>> {
+        if !self.listener.is_listening() || self.transaction.start.is_some() {
+            return Ok(None);
+        }
+        let view = self.view()?;
+        self.check_login()?;
+        if let Err(error) = self.listener.read_feed(&view) {
+            self.is_closed = true;
+            let QueryError::Compacted { .. } = error else {
+                return Err(convert_problem(&error.into()));
+            };
+            let seconds = SQL_NOTIFICATIONS.history_seconds;
+            let message = format!("the connection is over {seconds} s behind its notifications");
+            let hint = "Read them promptly, and keep the transactions of a listener short.";
+            return Err(advise(sqlstate::PROGRAM_LIMIT_EXCEEDED, message, hint));
+        }
+        Ok(self.listener.pending.pop_front())
+    }
+
+    pub(super) async fn listen(&mut self, channel: &str) -> SqlResult<()> {
+        // Payloads can come from tables that a read-only key cannot read.
+        if !self.caller.is_developer() {
+            return Err(self.refuse_write("LISTEN"));
+        }
+        let mut view = self.read_current().await?;
+        if view.system_collection(SQL_NOTIFICATIONS.name).is_none() {
+            let created = Box::pin(self.create_notification_store()).await;
+            created.map_err(|problem| self.report_write_problem(&problem))?;
+            view = self.read_current().await?;
+        }
+        let channel = truncate_name(channel);
+        let channels = self.edit_channels();
+        if channels.len() >= CHANNELS_MAX && !channels.contains_key(channel) {
+            let message = format!("the connection exceeds channels_max ({CHANNELS_MAX})");
+            return Err(advise(sqlstate::PROGRAM_LIMIT_EXCEEDED, message, "Use fewer channels."));
+        }
+        channels.entry(channel.to_owned()).or_insert(view.revision());
+        Ok(())
+    }
+
+    async fn create_notification_store(&self) -> Result<(), Problem> {
+        let write = SystemWrite::new().create(&SQL_NOTIFICATIONS)?;
+        self.state.write_as_service(write, None).await.map(drop)
+    }
+
+    /// Stops listening to one channel, or to all, when the transaction commits.
+    pub(super) fn unlisten(&mut self, channel: Option<&str>) {
+        let channel = channel.map(truncate_name);
+        self.edit_channels().retain(|name, _| channel.is_some_and(|channel| channel != name));
+    }
+
+    fn edit_channels(&mut self) -> &mut BTreeMap<String, u64> {
+        let staged = &mut self.transaction.effects.channels;
+        Arc::make_mut(staged.get_or_insert_with(|| self.listener.channels.clone()))
+    }
+
+    /// Lets a listener receive the notifications of its own write before `ReadyForQuery`.
+    pub(super) async fn wait_for_own_notifications(&self, revision: u64) {
+        if self.listener.is_listening() || self.transaction.effects.channels.is_some() {
+            // If this fails, they only arrive later.
+            let _ = Box::pin(self.state.fresh(ReadConsistency::AtLeast { revision })).await;
+        }
+    }
+}

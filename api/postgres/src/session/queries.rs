@@ -1,0 +1,305 @@
+//! Routes the statements of the interpreter: to this node, to the leader as one command, or into
+//! the transaction on the leader.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use aerodb_api_core::sql::read_sql_outcome;
+use aerodb_engine::StateView;
+use aerodb_engine::sql::{
+    encode_connection_state, pack_columns, unpack_columns, update_connection_state,
+};
+use aerodb_proto::command::Op;
+use aerodb_proto::transaction_step::Action;
+use aerodb_proto::{IsolationLevel, RunSql, SqlConnectionCall, SqlResultSet, SqlResults};
+use aerodb_raft::TransactionError;
+use aerodb_sql::wire::{pack_types, pack_values, unpack_rows};
+use aerodb_sql::{PreparedStatement, RowType, SqlError, SqlResult, SqlType, SqlValue, sqlstate};
+use tokio::time::{Instant, sleep_until};
+
+use super::errors::is_transient;
+use super::execution::send_rows;
+use super::interrupt::FailoverRetries;
+use super::leader::KEEPALIVE_INTERVAL;
+use super::statement::INLINE_SOURCE_BYTES_MAX;
+use super::{DatabaseSession, ResultSink, StatementDescription, StatementOutcome, StatementRun};
+
+/// The statements that always write rows.
+const WRITE_VERBS: [&str; 4] = ["INSERT", "UPDATE", "DELETE", "MERGE"];
+
+/// A statement with the values of its parameters.
+#[derive(Clone, Copy, Default)]
+pub(super) struct BoundQuery<'a> {
+    /// The command tag without its row count.
+    pub(super) verb: &'static str,
+    pub(super) text: &'a str,
+    pub(super) types: &'a [SqlType],
+    pub(super) values: &'a [SqlValue],
+    /// The columns that the client expects.
+    pub(super) columns: Option<&'a Arc<RowType>>,
+}
+
+/// What a statement may do, judging by its call graph.
+#[derive(Clone, Copy, PartialEq)]
+enum QueryEffect {
+    Read,
+    Lock,
+    Write,
+}
+
+/// The interpreter runs statements such as `NOTIFY` as queries, whose rows the client must not get.
+pub(super) fn returns_rows(verb: &str) -> bool {
+    verb == "SELECT" || WRITE_VERBS.contains(&verb)
+}
+
+impl<'a> BoundQuery<'a> {
+    pub(super) fn new(verb: &'static str, run: &'a StatementRun<'_>) -> Self {
+        Self {
+            verb,
+            text: run.statement.text(),
+            types: run.description.map(|it| it.parameters.as_slice()).unwrap_or_default(),
+            values: &run.parameters,
+            columns: run.description.and_then(|description| description.columns.as_ref()),
+        }
+    }
+
+    pub(super) fn complete<S>(&self, sink: S, row_count: u64) -> StatementOutcome<S> {
+        let tag = match self.verb {
+            "INSERT" => format!("INSERT 0 {row_count}"),
+            verb if returns_rows(verb) => format!("{verb} {row_count}"),
+            verb => verb.to_owned(),
+        };
+        StatementOutcome { sink, tag, row_count }
+    }
+}
+
+impl DatabaseSession {
+    async fn prepare(
+        &self,
+        view: &StateView,
+        text: &str,
+        types: &[SqlType],
+    ) -> SqlResult<Arc<PreparedStatement>> {
+        let path = self.variables.settings.search_path();
+        if text.len() <= INLINE_SOURCE_BYTES_MAX {
+            return view.sql_schema().catalog().prepare(text, types, path.as_deref());
+        }
+        let schema = view.sql_schema().clone();
+        let text = text.to_owned();
+        let types = types.to_vec();
+        self.run_on_thread(move || schema.catalog().prepare(&text, &types, path.as_deref())).await
+    }
+
+    pub(super) async fn describe_query(
+        &mut self,
+        text: &str,
+        declared: &[Option<SqlType>],
+    ) -> SqlResult<StatementDescription> {
+        let types = declared.iter().map(|it| it.clone().unwrap_or(SqlType::Unknown));
+        let types: Vec<_> = types.collect();
+        let view = Box::pin(self.read_definitions()).await?;
+        let prepared = self.prepare(&view, text, &types).await?;
+        Ok(StatementDescription {
+            columns: prepared.describe()?,
+            parameters: prepared.parameter_types().to_vec(),
+            declared_parameters: prepared.declared_parameters().to_vec(),
+        })
+    }
+
+    /// Fails if the statement writes or locks although the session must not.
+    async fn classify(&self, view: &StateView, query: &BoundQuery<'_>) -> SqlResult<QueryEffect> {
+        let is_read_only = self.is_read_only();
+        let is_login_read_only = !self.caller.is_developer();
+        if matches!(query.verb, "NOTIFY" | "SET CONSTRAINTS") {
+            if is_login_read_only {
+                return Err(self.refuse_write(query.verb));
+            }
+            return Ok(QueryEffect::Write);
+        }
+        let mut effect = QueryEffect::Write;
+        if !WRITE_VERBS.contains(&query.verb) {
+            let prepared = self.prepare(view, query.text, query.types).await?;
+            if !prepared.can_write() {
+                let locks = view.sql_schema().catalog().can_statement_lock(prepared.statement());
+                effect = if locks { QueryEffect::Lock } else { QueryEffect::Read };
+            }
+        }
+        match effect {
+            QueryEffect::Write if is_read_only => Err(self.refuse_write(query.verb)),
+            QueryEffect::Lock if is_login_read_only => {
+                Err(self.refuse_write("a locking statement"))
+            }
+            _ => Ok(effect),
+        }
+    }
+
+    /// Whether reads need the transaction's writes, or the snapshot that its commit validates.
+    fn reads_on_leader(&self) -> bool {
+        let transaction = &self.transaction;
+        if transaction.effects.has_written || transaction.effects.definitions.is_some() {
+            return transaction.snapshot.is_none();
+        }
+        self.isolation() != IsolationLevel::ReadCommitted
+            && transaction.snapshot.is_none()
+            && !transaction.is_autocommit
+            && (transaction.leader.is_some() || self.may_write_later())
+    }
+
+    /// A rollback to a savepoint can end the read-only mode.
+    fn may_write_later(&self) -> bool {
+        let mut savepoints = self.transaction.savepoints.iter();
+        let was_writable =
+            savepoints.any(|it| it.settings.get("transaction_read_only") != Some("on"));
+        self.caller.is_developer() && (was_writable || !self.is_read_only())
+    }
+
+    pub(super) async fn run_query<S: ResultSink>(
+        &mut self,
+        query: &BoundQuery<'_>,
+        mut sink: S,
+    ) -> SqlResult<StatementOutcome<S>> {
+        self.transaction.has_queried |= !matches!(query.verb, "LOCK TABLE" | "SET CONSTRAINTS");
+        let is_on_leader = self.transaction.effects.has_written && !self.is_read_only();
+        // A function's definition decides where its call runs, so that must be current.
+        let view = if is_on_leader || WRITE_VERBS.contains(&query.verb) {
+            self.view()?
+        } else {
+            self.read_definitions().await?
+        };
+        let effect = self.classify(&view, query).await?;
+        if effect == QueryEffect::Read && !self.reads_on_leader() {
+            // The client relies on the transaction's locks to protect what it reads.
+            if self.transaction.leader.is_some() {
+                Box::pin(self.confirm_transaction()).await?;
+            }
+            let (sink, result) = self.run_read(view, query, None, sink).await?;
+            return Ok(query.complete(sink, result.row_count));
+        }
+        drop(view);
+        let result = Box::pin(self.run_on_leader(query, effect)).await?;
+        if let Some(typed) = &result.connection
+            && returns_rows(query.verb)
+            && let Some(columns) = unpack_columns(&typed.row_type)?
+        {
+            send_rows(&mut sink, &columns, &unpack_rows(&typed.rows)?)?;
+        }
+        Ok(query.complete(sink, result.row_count))
+    }
+
+    async fn run_on_leader(
+        &mut self,
+        query: &BoundQuery<'_>,
+        effect: QueryEffect,
+    ) -> SqlResult<SqlResultSet> {
+        if !self.transaction.is_autocommit {
+            self.transaction.effects.has_written |= effect == QueryEffect::Write;
+            let request = self.build_request(query);
+            let results = self.run_step(Action::Run(request)).await?;
+            return self.accept_results(results).await;
+        }
+        if query.verb == "LOCK TABLE" {
+            let message = "LOCK TABLE can only be used in transaction blocks";
+            return Err(SqlError::new(sqlstate::NO_ACTIVE_SQL_TRANSACTION, message));
+        }
+        if effect == QueryEffect::Write && !self.leader.holds_session_locks() {
+            match self.submit_autocommit(query).await {
+                // It has to wait, or is too large for the leader's decide task.
+                Err(error) if error.code == sqlstate::NO_ACTIVE_SQL_TRANSACTION => {}
+                results => return self.accept_results(results?).await,
+            }
+        }
+        let variables = self.variables.clone();
+        let mut retries = FailoverRetries::default();
+        loop {
+            match self.run_as_transaction(query).await {
+                Ok(result) => return Ok(result),
+                Err(error) => self.prepare_repetition(error, &mut retries).await?,
+            }
+            self.variables = variables.clone();
+        }
+    }
+
+    /// Submits a write as one command. The cluster resends it across a failover, exactly once.
+    async fn submit_autocommit(&mut self, query: &BoundQuery<'_>) -> SqlResult<SqlResults> {
+        let mut retries = FailoverRetries::default();
+        loop {
+            let op = Op::RunSql(self.build_request(query));
+            let problem = match self.state.write(&self.caller, None, op).await {
+                Ok(outcome) => {
+                    self.wait_for_own_notifications(outcome.revision).await;
+                    let results = read_sql_outcome(&self.state, &self.caller, outcome);
+                    return results.map_err(|problem| self.report_write_problem(&problem));
+                }
+                Err(problem) => problem,
+            };
+            if !is_transient(&problem) || !retries.pause(&self.interrupt).await? {
+                return Err(self.report_write_problem(&problem));
+            }
+        }
+    }
+
+    async fn run_as_transaction(&mut self, query: &BoundQuery<'_>) -> SqlResult<SqlResultSet> {
+        let request = self.build_request(query);
+        let results = self.run_step(Action::Run(request)).await?;
+        let result = self.accept_results(results).await?;
+        self.commit_on_leader().await.map(|()| result)
+    }
+
+    pub(super) fn build_request(&self, query: &BoundQuery<'_>) -> RunSql {
+        let mut types = Vec::new();
+        pack_types(query.types, &mut types);
+        let mut values = Vec::new();
+        pack_values(query.values, &mut values);
+        let mut call = SqlConnectionCall {
+            parameter_types: types.into(),
+            parameters: values.into(),
+            state: Some(encode_connection_state(&self.variables)),
+            process_id: self.process_id,
+            row_type: query.columns.map(pack_columns).unwrap_or_default(),
+            ..SqlConnectionCall::default()
+        };
+        if let Some(start) = &self.transaction.start
+            && !self.transaction.is_autocommit
+        {
+            let elapsed_micros = start.instant.elapsed().as_micros() as i64;
+            call.transaction_start_micros = start.time_ms.cast_signed() * 1_000;
+            call.statement_start_micros = call.transaction_start_micros + elapsed_micros;
+        }
+        let statements = vec![query.text.to_owned()];
+        RunSql { statements, connection: Some(Box::new(call)), ..RunSql::default() }
+    }
+
+    /// Takes over the state and the notices of a statement, and waits for its `pg_sleep` calls.
+    pub(super) async fn accept_results(
+        &mut self,
+        mut results: SqlResults,
+    ) -> SqlResult<SqlResultSet> {
+        self.notices.append(&mut results.notices);
+        let result = results.results.pop().unwrap_or_default();
+        if let Some(typed) = &result.connection {
+            if let Some(changes) = &typed.state {
+                update_connection_state(&mut self.variables, changes);
+            }
+            self.transaction.effects.has_deferred_triggers |= typed.has_deferred_triggers;
+            if typed.sleep_micros > 0 {
+                Box::pin(self.sleep(Duration::from_micros(typed.sleep_micros))).await?;
+            }
+        }
+        Ok(result)
+    }
+
+    async fn sleep(&mut self, duration: Duration) -> SqlResult<()> {
+        let end = Instant::now() + duration;
+        while Instant::now() < end {
+            let wakeup = end.min(Instant::now() + KEEPALIVE_INTERVAL);
+            self.interrupt.guard(sleep_until(wakeup)).await?;
+            self.keep_transaction_alive().await;
+            self.check_usable()?;
+            self.check_transaction_time()?;
+            if self.transaction.leader.is_some() && !self.leader.is_in_transaction() {
+                return Err(self.report_leader_error(&TransactionError::Lost));
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,139 @@
+//! Runs reads and `EXPLAIN` on this node, and streams their rows.
+
+use std::sync::Arc;
+
+use aerodb_api_core::sql::note_collection_reads;
+use aerodb_engine::StateView;
+use aerodb_engine::sql::{
+    ConnectionRead, ExplainMode, SqlInspection, SqlReadContext, from_refusal,
+};
+use aerodb_engine::view::QueryError;
+use aerodb_proto::{IsolationLevel, SqlResultSet};
+use aerodb_raft::{ReadConsistency, TRANSACTION_TIME_MAX};
+use aerodb_sql::{RowType, SqlError, SqlMeter, SqlResult, SqlType, SqlValue, sqlstate};
+use serde_json::Value;
+
+use super::errors::{advise, is_transient};
+use super::execution::send_rows;
+use super::interrupt::{FailoverRetries, report_timeout};
+use super::queries::{BoundQuery, returns_rows};
+use super::{DatabaseSession, ResultSink, StatementOutcome};
+
+/// Passes the interpreter's rows on, unless the client must not get them.
+struct ForwardingSink<'a>(Option<&'a mut dyn ResultSink>);
+
+impl aerodb_sql::ResultSink for ForwardingSink<'_> {
+    fn begin_result(&mut self, row_type: &Arc<RowType>) -> SqlResult<()> {
+        self.0.as_mut().map_or(Ok(()), |sink| sink.begin(row_type))
+    }
+
+    fn push_row(&mut self, row: &[SqlValue], _: &mut SqlMeter) -> SqlResult<bool> {
+        self.0.as_mut().map_or(Ok(()), |sink| sink.push(row)).map(|()| true)
+    }
+}
+
+pub(super) fn choose_explain_mode(is_analyzed: bool) -> ExplainMode {
+    if is_analyzed { ExplainMode::Analyze } else { ExplainMode::Plan }
+}
+
+pub(super) fn describe_explain(mode: ExplainMode) -> SqlResult<Arc<RowType>> {
+    let columns = mode.list_columns().iter().map(|(name, type_name)| {
+        ((*name).to_owned(), if *type_name == "text" { SqlType::Text } else { SqlType::Int8 })
+    });
+    RowType::new(columns.collect())
+}
+
+fn parse_report(json: &[u8]) -> SqlResult<Vec<Vec<SqlValue>>> {
+    let rows: Vec<Vec<Value>> = serde_json::from_slice(json)
+        .map_err(|error| SqlError::new(sqlstate::INTERNAL_ERROR, error.to_string()))?;
+    let convert = |cell: Value| match cell {
+        Value::String(text) => SqlValue::text(text),
+        other => other.as_i64().map_or(SqlValue::Null, SqlValue::Int),
+    };
+    Ok(rows.into_iter().map(|row| row.into_iter().map(convert).collect()).collect())
+}
+
+impl DatabaseSession {
+    /// A linearizable snapshot in which the login is valid. It waits through an election.
+    pub(super) async fn read_current(&mut self) -> SqlResult<Arc<StateView>> {
+        let mut retries = FailoverRetries::default();
+        loop {
+            let reading = self.state.read(&self.caller, ReadConsistency::Linearizable);
+            let problem = match self.interrupt.guard(reading).await? {
+                Ok((view, _)) => return Ok(view),
+                Err(problem) => problem,
+            };
+            if !is_transient(&problem) || !retries.pause(&self.interrupt).await? {
+                return Err(self.report_problem(&problem));
+            }
+        }
+    }
+
+    /// Like [`Self::view`], but never stale.
+    pub(super) async fn read_definitions(&mut self) -> SqlResult<Arc<StateView>> {
+        // Even a transaction with a snapshot must notice that its login has been revoked.
+        let current = self.read_current().await?;
+        Ok(self.transaction.view().unwrap_or(current))
+    }
+
+    /// Runs `query` on `view`, which comes from [`Self::read_definitions`].
+    pub(super) async fn run_read<S: ResultSink>(
+        &mut self,
+        view: Arc<StateView>,
+        query: &BoundQuery<'_>,
+        explain: Option<ExplainMode>,
+        mut sink: S,
+    ) -> SqlResult<(S, SqlResultSet)> {
+        if explain.is_none() && self.isolation() != IsolationLevel::ReadCommitted {
+            self.transaction.snapshot = Some(view.clone());
+        }
+        let who = self.caller.who(&view).map_err(|problem| self.report_problem(&problem))?;
+        let request = self.build_request(query);
+        let start = self.transaction.start.as_ref();
+        let now_ms = start.map_or_else(|| self.state.now_ms(), |start| start.time_ms);
+        let has_rows = returns_rows(query.verb);
+        let state = self.state.clone();
+        let caller = self.caller.clone();
+        let activity = self.activity.clone();
+        let work = move |is_cancelled: &(dyn Fn() -> bool + Sync)| {
+            let context = SqlReadContext { who: &who, now_ms, seed: rand::random(), is_cancelled };
+            let inspection = SqlInspection { assumed: None, explain };
+            let mut read = ConnectionRead {
+                sink: &mut ForwardingSink(if has_rows { Some(&mut sink) } else { None }),
+                wrap_catalog: &|inner| activity.wrap_catalog(inner),
+                audited: Vec::new(),
+            };
+            let outcome = view.stream_sql(&request, &context, &inspection, Some(&mut read));
+            note_collection_reads(&state, &caller, &read.audited);
+            let results = match outcome {
+                Err(QueryError::OutOfTime { .. }) => Err(report_timeout()),
+                other => other?.result.map_err(|refusal| from_refusal(&refusal)),
+            };
+            Ok((sink, results))
+        };
+        let running = self.state.blocking_for(Some(&self.caller), TRANSACTION_TIME_MAX, work);
+        let finished = self.interrupt.guard(running).await?;
+        let (sink, results) = finished.map_err(|problem| self.report_problem(&problem))?;
+        Ok((sink, self.accept_results(results?).await?))
+    }
+
+    /// Reports how the query reads the committed rows.
+    pub(super) async fn explain<S: ResultSink>(
+        &mut self,
+        query: &BoundQuery<'_>,
+        mode: ExplainMode,
+        sink: S,
+    ) -> SqlResult<StatementOutcome<S>> {
+        if self.transaction.effects.definitions.is_some() {
+            let message = "EXPLAIN after a definition in the same transaction is not supported";
+            return Err(advise(sqlstate::FEATURE_NOT_SUPPORTED, message, "Commit first."));
+        }
+        if self.transaction.effects.has_written {
+            self.warn("EXPLAIN does not see the uncommitted writes of this transaction");
+        }
+        let view = self.read_definitions().await?;
+        let (mut sink, report) = self.run_read(view, query, Some(mode), sink).await?;
+        let count = send_rows(&mut sink, &describe_explain(mode)?, &parse_report(&report.json)?)?;
+        Ok(query.complete(sink, count))
+    }
+}

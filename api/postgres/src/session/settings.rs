@@ -1,0 +1,211 @@
+//! `SET`, `RESET`, `SHOW` and `DISCARD`, and the parameters that the client is told about.
+
+use std::sync::Arc;
+
+use aerodb_proto::SqlNotice;
+use aerodb_sql::{
+    ConnectionSettings, ConnectionState, DiscardTarget, RowType, SessionZone, SettingChange,
+    SettingLifetime, SqlError, SqlResult, SqlType, SqlValue, sqlstate,
+};
+
+use super::DatabaseSession;
+
+/// The parameters whose changes are sent to the client.
+const REPORTED_PARAMETERS: [&str; 13] = [
+    "application_name",
+    "client_encoding",
+    "DateStyle",
+    "default_transaction_read_only",
+    "in_hot_standby",
+    "integer_datetimes",
+    "IntervalStyle",
+    "is_superuser",
+    "server_encoding",
+    "server_version",
+    "session_authorization",
+    "standard_conforming_strings",
+    "TimeZone",
+];
+/// The levels of `client_min_messages` in ascending order. `INFO` is always sent.
+const MESSAGE_LEVELS: [&str; 5] = ["debug", "log", "notice", "warning", "error"];
+const READ_ONLY: &str = "transaction_read_only";
+const DEFAULT_READ_ONLY: &str = "default_transaction_read_only";
+
+/// The columns of `SHOW name`, or of `SHOW ALL`.
+pub(super) fn describe_show(name: Option<&str>) -> SqlResult<Arc<RowType>> {
+    let names = match name {
+        Some(name) => {
+            let known = ConnectionSettings::list_names().find(|it| it.eq_ignore_ascii_case(name));
+            vec![known.unwrap_or(name)]
+        }
+        None => vec!["name", "setting", "description"],
+    };
+    RowType::new(names.into_iter().map(|name| (name.to_owned(), SqlType::Text)).collect())
+}
+
+impl DatabaseSession {
+    /// The time zone in which values are sent and received.
+    pub fn zone(&self) -> SessionZone {
+        self.variables.settings.zone()
+    }
+
+    /// The value of a configuration parameter.
+    pub fn read_setting(&self, name: &str) -> Option<String> {
+        self.variables.settings.show(&name.to_ascii_lowercase())
+    }
+
+    /// The reported parameters that have changed since the last call; at first, all of them.
+    pub fn take_changed_parameters(&mut self) -> Vec<(&'static str, String)> {
+        let current = &self.variables.settings;
+        let reported = self.reported_settings.replace(current.clone());
+        if reported.as_ref() == Some(current) {
+            return Vec::new();
+        }
+        let changed = REPORTED_PARAMETERS.into_iter().filter_map(|name| {
+            let key = name.to_ascii_lowercase();
+            if reported.as_ref().is_some_and(|reported| reported.get(&key) == current.get(&key)) {
+                return None;
+            }
+            Some((name, current.show(&key)?))
+        });
+        changed.collect()
+    }
+
+    /// The pending notices that `client_min_messages` admits.
+    pub fn take_notices(&mut self) -> Vec<SqlNotice> {
+        let rank = |level: &str| MESSAGE_LEVELS.iter().position(|known| level.starts_with(known));
+        let mut notices = std::mem::take(&mut self.notices);
+        notices.retain(|notice| {
+            let minimum = self.variables.settings.get("client_min_messages").and_then(rank);
+            rank(&notice.level).is_none_or(|rank| Some(rank) >= minimum)
+        });
+        notices
+    }
+
+    pub(super) async fn apply_startup_settings(
+        &mut self,
+        parameters: Vec<(String, String)>,
+    ) -> SqlResult<()> {
+        if !self.caller.is_developer() {
+            self.variables.settings.set(DEFAULT_READ_ONLY, Some("on"), SettingLifetime::Session)?;
+            self.variables.settings.end_transaction();
+        }
+        for (name, value) in parameters {
+            let name = name.to_ascii_lowercase();
+            let lifetime = SettingLifetime::Session;
+            self.change_setting(&SettingChange { name, value: Some(value), lifetime }).await?;
+        }
+        self.variables.settings.end_transaction();
+        self.initial_settings = self.variables.settings.clone();
+        Ok(())
+    }
+
+    pub(super) async fn run_set(&mut self, changes: &[SettingChange]) -> SqlResult<()> {
+        let is_local = changes.iter().any(|it| it.lifetime == SettingLifetime::Transaction);
+        if is_local && self.transaction.is_autocommit {
+            self.warn("SET LOCAL and SET TRANSACTION can only be used in transaction blocks");
+        }
+        for change in changes {
+            self.change_setting(change).await?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn run_reset(&mut self, name: Option<&str>) -> SqlResult<()> {
+        let Some(name) = name.map(str::to_owned) else {
+            return self.variables.settings.reset_all(&self.initial_settings);
+        };
+        let change = SettingChange { name, value: None, lifetime: SettingLifetime::Session };
+        self.change_setting(&change).await
+    }
+
+    async fn change_setting(&mut self, change: &SettingChange) -> SqlResult<()> {
+        let name = change.name.as_str();
+        let mut settings = self.variables.settings.clone();
+        let value = change.value.as_deref().or_else(|| self.initial_settings.get(name));
+        settings.set(name, value, change.lifetime)?;
+        if !self.caller.is_developer() && change.value.is_some() {
+            check_read_only_login(name, &settings)?;
+        }
+        if settings.get(name) != self.variables.settings.get(name) {
+            self.check_mode_change(name, &settings)?;
+        }
+        // Only a role that this node does not know yet needs the current definitions.
+        if settings.assumed_role() != self.variables.settings.assumed_role()
+            && settings.check_role(self.view()?.sql_schema().catalog()).is_err()
+        {
+            let view = Box::pin(self.read_definitions()).await?;
+            settings.check_role(view.sql_schema().catalog())?;
+        }
+        self.variables.settings = settings;
+        Ok(())
+    }
+
+    /// A transaction that has begun to work can only become read-only.
+    fn check_mode_change(&self, name: &str, changed: &ConnectionSettings) -> SqlResult<()> {
+        let transaction = &self.transaction;
+        let has_begun = transaction.has_queried
+            || transaction.leader.is_some()
+            || !transaction.savepoints.is_empty();
+        let is_restriction = name == READ_ONLY && changed.get(name) == Some("on");
+        if has_begun && ConnectionSettings::is_transaction_mode(name) && !is_restriction {
+            let message = format!("{name} must be set before any query or savepoint");
+            return Err(SqlError::new(sqlstate::ACTIVE_SQL_TRANSACTION, message));
+        }
+        Ok(())
+    }
+
+    pub(super) fn list_shown_rows(&self, name: Option<&str>) -> SqlResult<Vec<Vec<SqlValue>>> {
+        let Some(name) = name else {
+            let rows = ConnectionSettings::list_names().map(|name| {
+                let value = self.read_setting(name).unwrap_or_default();
+                Vec::from([name, value.as_str(), ""].map(SqlValue::text))
+            });
+            return Ok(rows.collect());
+        };
+        let mut value = self.read_setting(name);
+        if name == "aerodb.postgres_rules" {
+            let is_on = self.view()?.sql_definitions().postgres_rules;
+            value = Some(if is_on { "on" } else { "off" }.to_owned());
+        }
+        let value = value.ok_or_else(|| {
+            let message = format!("unrecognized configuration parameter \"{name}\"");
+            SqlError::new(sqlstate::UNDEFINED_OBJECT, message)
+        })?;
+        Ok(vec![vec![SqlValue::text(value)]])
+    }
+
+    /// Returns the command tag.
+    pub(super) async fn discard(&mut self, target: DiscardTarget) -> SqlResult<&'static str> {
+        Ok(match target {
+            DiscardTarget::All => {
+                self.refuse_in_transaction("DISCARD ALL")?;
+                self.leader.release_session_locks().await;
+                let settings = self.initial_settings.clone();
+                self.variables = ConnectionState { settings, ..ConnectionState::default() };
+                self.unlisten(None);
+                // An error later in the pipeline must not bring the former role back.
+                self.commit().await.map(|()| "DISCARD ALL")?
+            }
+            DiscardTarget::Sequences => {
+                self.variables.sequence_values.clear();
+                self.variables.latest_sequence = None;
+                "DISCARD SEQUENCES"
+            }
+            DiscardTarget::Plans => "DISCARD PLANS",
+            DiscardTarget::Temp => "DISCARD TEMP",
+        })
+    }
+}
+
+/// A read-only login keeps its identity. It stays read-only whatever mode it sets.
+fn check_read_only_login(name: &str, changed: &ConnectionSettings) -> SqlResult<()> {
+    let is_identity = name == "session_authorization"
+        || name.starts_with("request.")
+        || (name == "role" && changed.get(name) != Some("none"));
+    if is_identity {
+        let message = format!("permission denied to set \"{name}\" with a read-only login");
+        return Err(SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, message));
+    }
+    Ok(())
+}

@@ -1,0 +1,147 @@
+//! Splits a query string into statements, and decides what runs each.
+
+use std::sync::Arc;
+
+use aerodb_ddl::{StatementKind, classify_script, read_full_vacuum, split_mixed_statement};
+use aerodb_sql::{
+    CodeFacts, CodeFeature, DiscardTarget, SessionCommand, SqlError, SqlResult, SqlStatement,
+    TransactionCommand, parse_session_script, sqlstate,
+};
+
+use super::errors::advise;
+use super::{DatabaseSession, convert_problem};
+
+/// Longer SQL is parsed on a query thread, so that it does not delay other connections.
+pub(super) const INLINE_SOURCE_BYTES_MAX: usize = 4 << 10;
+/// The statements of one query string.
+const STATEMENTS_MAX: usize = 50_000;
+
+/// One statement of a query string.
+#[derive(Debug)]
+pub struct SessionStatement {
+    text: String,
+    /// The characters of the query string before it.
+    preceding_characters: usize,
+    pub(super) action: StatementAction,
+}
+
+#[derive(Debug)]
+pub(super) enum StatementAction {
+    /// Never [`SessionCommand::Planned`].
+    Command(SessionCommand),
+    /// DDL or `TRUNCATE`, with its command tag.
+    Definition(String),
+    Vacuum {
+        is_full: bool,
+    },
+    /// `ANALYZE`, which has nothing to do.
+    Analyze,
+}
+
+impl SessionStatement {
+    /// The source, without the semicolon.
+    pub fn text(&self) -> &str {
+        &self.text
+    }
+
+    /// Whether it is `COPY`, or a statement about cursors or prepared statements.
+    pub fn is_for_protocol(&self) -> bool {
+        matches!(self.action, StatementAction::Command(SessionCommand::Protocol))
+    }
+
+    /// Whether it can run in a failed transaction.
+    pub fn ends_failure(&self) -> bool {
+        matches!(
+            self.action,
+            StatementAction::Command(SessionCommand::Transaction(
+                TransactionCommand::End { .. } | TransactionCommand::RollBackTo(_)
+            ))
+        )
+    }
+
+    /// Whether it is `DISCARD ALL`.
+    pub fn discards_all(&self) -> bool {
+        matches!(self.action, StatementAction::Command(SessionCommand::Discard(DiscardTarget::All)))
+    }
+
+    /// The position of an error of this statement in the query string, in characters from 1.
+    pub fn locate_error(&self, error: &SqlError) -> Option<usize> {
+        let position = error.position?;
+        let mut lengths = self.text.split_inclusive('\n').map(|line| line.chars().count());
+        let lines_before = usize::try_from(position.line).ok()?.checked_sub(1)?;
+        let before: usize = lengths.by_ref().take(lines_before).sum();
+        let column = usize::try_from(position.column).ok()?;
+        (column <= lengths.next()? + 1).then_some(self.preceding_characters + before + column)
+    }
+}
+
+/// The interpreter runs a block without definitions, even if it reads the catalog.
+fn is_plain_block(text: &str) -> bool {
+    !CodeFacts::of_script(text).has(CodeFeature::Definition) && SqlStatement::parse(text).is_ok()
+}
+
+fn classify_planned(text: &str) -> SqlResult<StatementAction> {
+    let query = |tag| StatementAction::Command(SessionCommand::Query(tag));
+    let statement = classify_script(text)?.pop();
+    let Some(statement) = statement else { return Ok(query("SELECT")) };
+    let is_definition = statement.kind == StatementKind::Definition;
+    Ok(match statement.command.as_str() {
+        "VACUUM" => StatementAction::Vacuum { is_full: read_full_vacuum(text)?.is_some() },
+        "ANALYZE" => StatementAction::Analyze,
+        "DO" if !is_definition || is_plain_block(text) => query("DO"),
+        "TRUNCATE" => StatementAction::Definition("TRUNCATE TABLE".to_owned()),
+        "SELECT" if split_mixed_statement(text).is_some() => {
+            StatementAction::Definition("SELECT 0".to_owned())
+        }
+        tag @ ("CREATE MATERIALIZED" | "ALTER MATERIALIZED" | "DROP MATERIALIZED") => {
+            StatementAction::Definition(format!("{tag} VIEW"))
+        }
+        tag if is_definition || statement.is_planned_write() => {
+            StatementAction::Definition(tag.to_owned())
+        }
+        // The interpreter runs it, or says why it is not supported.
+        _ => query("SELECT"),
+    })
+}
+
+fn split_statements(script: &str) -> SqlResult<Vec<Arc<SessionStatement>>> {
+    let commands = parse_session_script(script)?;
+    if commands.len() > STATEMENTS_MAX {
+        let message = format!("the query string exceeds statements_max ({STATEMENTS_MAX})");
+        return Err(advise(sqlstate::PROGRAM_LIMIT_EXCEEDED, message, "Split it."));
+    }
+    let mut statements = Vec::with_capacity(commands.len());
+    let mut offset = 0;
+    let mut preceding_characters = 0;
+    for (text, command) in commands {
+        let start = text.as_ptr().addr() - script.as_ptr().addr();
+        preceding_characters += script[offset..start].chars().count();
+        offset = start;
+        let action = match command {
+            SessionCommand::Planned => classify_planned(text)?,
+            other => StatementAction::Command(other),
+        };
+        let text = text.to_owned();
+        statements.push(Arc::new(SessionStatement { text, preceding_characters, action }));
+    }
+    Ok(statements)
+}
+
+impl DatabaseSession {
+    /// Splits a query string into its statements.
+    pub async fn parse(&self, text: &str) -> SqlResult<Vec<Arc<SessionStatement>>> {
+        if text.len() <= INLINE_SOURCE_BYTES_MAX {
+            return split_statements(text);
+        }
+        let text = text.to_owned();
+        self.run_on_thread(move || split_statements(&text)).await
+    }
+
+    pub(super) async fn run_on_thread<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> SqlResult<T> + Send + 'static,
+    ) -> SqlResult<T> {
+        let done = self.state.blocking_of(Some(&self.caller), move |_| Ok(work())).await;
+        done.map_err(|problem| convert_problem(&problem))?
+    }
+}

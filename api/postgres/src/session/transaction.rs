@@ -1,0 +1,310 @@
+//! The transaction of a session: implicit transactions, blocks, savepoints and the failed state.
+
+use std::sync::Arc;
+
+use aerodb_engine::StateView;
+use aerodb_proto::IsolationLevel;
+use aerodb_sql::{
+    ConnectionSettings, SettingLifetime, SqlError, SqlResult, TransactionCommand, sqlstate,
+};
+use tokio::time::Instant;
+
+use super::errors::advise;
+use super::leader::LeaderTransaction;
+use super::notifications::ListenedChannels;
+use super::{DatabaseSession, StagedDefinitions};
+
+/// The open savepoints of one transaction.
+const SAVEPOINTS_MAX: usize = 1_000;
+/// Longer names are truncated, as in PostgreSQL.
+const NAME_BYTES_MAX: usize = 63;
+
+/// The state that `ReadyForQuery` reports.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TransactionStatus {
+    /// No transaction block is open.
+    Idle,
+    /// A block is open.
+    InBlock,
+    /// The open block has failed.
+    Failed,
+}
+
+/// The current transaction. The default stands for none.
+#[derive(Default)]
+pub(super) struct SessionTransaction {
+    /// Set by its first statement.
+    pub(super) start: Option<TransactionStart>,
+    /// Whether it ends only with `COMMIT` or `ROLLBACK`.
+    pub(super) is_block: bool,
+    /// Whether the running statement is its first one.
+    is_at_first: bool,
+    /// Whether the running statement is its only one, so that it can be repeated unnoticed.
+    pub(super) is_autocommit: bool,
+    pub(super) is_failed: bool,
+    /// Whether it has read data, after which its isolation level is fixed.
+    pub(super) has_queried: bool,
+    /// What a read-only transaction reads at a stricter level than `READ COMMITTED`.
+    pub(super) snapshot: Option<Arc<StateView>>,
+    pub(super) leader: Option<LeaderTransaction>,
+    pub(super) effects: TransactionEffects,
+    pub(super) savepoints: Vec<SessionSavepoint>,
+}
+
+pub(super) struct TransactionStart {
+    pub(super) instant: Instant,
+    /// The value of `now()`.
+    pub(super) time_ms: u64,
+    /// What a rollback restores.
+    settings: ConnectionSettings,
+}
+
+/// What the session knows of a transaction's changes. A rollback to a savepoint restores it.
+#[derive(Clone, Default)]
+pub(super) struct TransactionEffects {
+    /// Whether the leader has run a statement that can write rows.
+    pub(super) has_written: bool,
+    pub(super) has_deferred_triggers: bool,
+    pub(super) definitions: Option<Arc<dyn StagedDefinitions>>,
+    /// The channels after the commit, if `LISTEN` or `UNLISTEN` has changed them.
+    pub(super) channels: Option<ListenedChannels>,
+}
+
+pub(super) struct SessionSavepoint {
+    name: String,
+    pub(super) settings: ConnectionSettings,
+    effects: TransactionEffects,
+}
+
+impl SessionTransaction {
+    /// The definitions that replace the current ones for this transaction.
+    pub(super) fn view(&self) -> Option<Arc<StateView>> {
+        let staged = self.effects.definitions.as_ref().map(|staged| staged.view());
+        staged.or_else(|| self.snapshot.clone())
+    }
+
+    fn require_block(&self, command: &str) -> SqlResult<()> {
+        if self.is_block {
+            return Ok(());
+        }
+        let message = format!("{command} can only be used in transaction blocks");
+        Err(SqlError::new(sqlstate::NO_ACTIVE_SQL_TRANSACTION, message))
+    }
+
+    fn find_savepoint(&self, name: &str) -> SqlResult<usize> {
+        let name = truncate_name(name);
+        self.savepoints.iter().rposition(|savepoint| savepoint.name == name).ok_or_else(|| {
+            let message = format!("savepoint \"{name}\" does not exist");
+            SqlError::new(sqlstate::INVALID_SAVEPOINT_SPECIFICATION, message)
+        })
+    }
+}
+
+pub(super) fn truncate_name(name: &str) -> &str {
+    &name[..name.floor_char_boundary(NAME_BYTES_MAX)]
+}
+
+impl DatabaseSession {
+    /// The state of the transaction block.
+    pub fn status(&self) -> TransactionStatus {
+        match (self.transaction.is_block, self.transaction.is_failed) {
+            (false, _) => TransactionStatus::Idle,
+            (true, false) => TransactionStatus::InBlock,
+            (true, true) => TransactionStatus::Failed,
+        }
+    }
+
+    /// A number that changes whenever a transaction ends.
+    pub fn count_ended_transactions(&self) -> u64 {
+        self.ended_transactions
+    }
+
+    /// Whether the latest transaction that ended was rolled back.
+    pub fn was_rolled_back(&self) -> bool {
+        self.was_rolled_back
+    }
+
+    /// Records that the client has been sent an error.
+    pub fn fail(&mut self) {
+        self.transaction.is_failed = self.transaction.start.is_some();
+    }
+
+    /// Ends an implicit transaction. Call it before every `ReadyForQuery`.
+    pub async fn sync(&mut self) -> SqlResult<()> {
+        let transaction = &self.transaction;
+        let mut result = Ok(());
+        if transaction.is_block && transaction.is_failed && transaction.savepoints.is_empty() {
+            // Nothing can rescue the transaction, so others need not wait for its `ROLLBACK`.
+            self.roll_back_on_leader().await;
+        } else if transaction.is_block {
+            Box::pin(self.keep_transaction_alive()).await;
+        } else if transaction.is_failed {
+            self.roll_back().await;
+        } else if transaction.start.is_some() {
+            result = Box::pin(self.commit()).await;
+        }
+        self.idle_since = Instant::now();
+        result
+    }
+
+    /// Starts an implicit transaction, unless one is open.
+    pub(super) fn begin_statement(&mut self, is_last: bool) {
+        let transaction = &mut self.transaction;
+        transaction.is_at_first = transaction.start.is_none();
+        transaction.is_autocommit = transaction.is_at_first && is_last;
+        transaction.start.get_or_insert_with(|| TransactionStart {
+            instant: Instant::now(),
+            time_ms: self.state.now_ms(),
+            settings: self.variables.settings.clone(),
+        });
+    }
+
+    pub(super) fn isolation(&self) -> IsolationLevel {
+        match self.variables.settings.get("transaction_isolation") {
+            Some("serializable") => IsolationLevel::Serializable,
+            Some("repeatable read") => IsolationLevel::RepeatableRead,
+            _ => IsolationLevel::ReadCommitted,
+        }
+    }
+
+    pub(super) fn is_read_only(&self) -> bool {
+        !self.caller.is_developer()
+            || self.variables.settings.get("transaction_read_only") == Some("on")
+    }
+
+    pub(super) fn refuse_write(&self, command: &str) -> SqlError {
+        let message = format!("cannot execute {command} in a read-only transaction");
+        let mut error = SqlError::new(sqlstate::READ_ONLY_SQL_TRANSACTION, message);
+        if !self.caller.is_developer() {
+            error.hint = Some("This login is read-only. Connect with a service key.".to_owned());
+        }
+        error
+    }
+
+    /// Refuses a command that cannot be rolled back, unless nothing precedes it.
+    pub(super) fn refuse_in_transaction(&self, command: &str) -> SqlResult<()> {
+        if self.transaction.is_at_first {
+            return Ok(());
+        }
+        let message = format!("{command} cannot run inside a transaction block");
+        Err(SqlError::new(sqlstate::ACTIVE_SQL_TRANSACTION, message))
+    }
+
+    /// Returns the command tag.
+    pub(super) async fn control_transaction(
+        &mut self,
+        command: &TransactionCommand,
+    ) -> SqlResult<&'static str> {
+        match command {
+            TransactionCommand::Begin { tag, modes } => {
+                if self.transaction.is_block {
+                    self.warn("there is already a transaction in progress");
+                }
+                self.transaction.is_autocommit = false;
+                self.run_set(modes).await?;
+                self.transaction.is_block = true;
+                Ok(tag)
+            }
+            TransactionCommand::End { commits, chains } => {
+                let ended = self.variables.settings.clone();
+                if *chains {
+                    self.transaction.require_block("AND CHAIN")?;
+                } else if !self.transaction.is_block {
+                    self.warn("there is no transaction in progress");
+                }
+                let tag = if *commits && !self.transaction.is_failed {
+                    self.commit().await.map(|()| "COMMIT")?
+                } else {
+                    self.roll_back().await;
+                    "ROLLBACK"
+                };
+                if *chains {
+                    self.begin_chained(&ended)?;
+                }
+                Ok(tag)
+            }
+            TransactionCommand::Savepoint(name) => {
+                self.create_savepoint(name).map(|()| "SAVEPOINT")
+            }
+            TransactionCommand::Release(name) => {
+                self.transaction.require_block("RELEASE SAVEPOINT")?;
+                let depth = self.transaction.find_savepoint(name)?;
+                self.transaction.savepoints.truncate(depth);
+                if let Some(leader) = &mut self.transaction.leader {
+                    leader.release_savepoints(depth);
+                }
+                Ok("RELEASE")
+            }
+            TransactionCommand::RollBackTo(name) => {
+                self.roll_back_to(name).await.map(|()| "ROLLBACK")
+            }
+        }
+    }
+
+    /// Starts a block with the modes of the transaction that has `ended`.
+    fn begin_chained(&mut self, ended: &ConnectionSettings) -> SqlResult<()> {
+        self.begin_statement(false);
+        self.transaction.is_block = true;
+        let names = ConnectionSettings::list_names();
+        for name in names.filter(|name| ConnectionSettings::is_transaction_mode(name)) {
+            self.variables.settings.set(name, ended.get(name), SettingLifetime::Transaction)?;
+        }
+        Ok(())
+    }
+
+    fn create_savepoint(&mut self, name: &str) -> SqlResult<()> {
+        self.transaction.require_block("SAVEPOINT")?;
+        if self.transaction.savepoints.len() >= SAVEPOINTS_MAX {
+            let message = format!("the transaction exceeds savepoints_max ({SAVEPOINTS_MAX})");
+            return Err(advise(sqlstate::PROGRAM_LIMIT_EXCEEDED, message, "Release savepoints."));
+        }
+        self.transaction.savepoints.push(SessionSavepoint {
+            name: truncate_name(name).to_owned(),
+            settings: self.variables.settings.clone(),
+            effects: self.transaction.effects.clone(),
+        });
+        Ok(())
+    }
+
+    async fn roll_back_to(&mut self, name: &str) -> SqlResult<()> {
+        self.transaction.require_block("ROLLBACK TO SAVEPOINT")?;
+        let depth = self.transaction.find_savepoint(name)?;
+        self.restore_leader_savepoint(depth).await?;
+        self.transaction.savepoints.truncate(depth + 1);
+        let savepoint = &self.transaction.savepoints[depth];
+        self.variables.settings = savepoint.settings.clone();
+        self.transaction.effects = savepoint.effects.clone();
+        self.transaction.is_failed = false;
+        Ok(())
+    }
+
+    /// Ends the transaction, also if the commit fails.
+    pub(super) async fn commit(&mut self) -> SqlResult<()> {
+        if self.transaction.leader.is_some()
+            && let Err(error) = Box::pin(self.commit_on_leader()).await
+        {
+            self.roll_back().await;
+            return Err(error);
+        }
+        let ended = std::mem::take(&mut self.transaction);
+        if ended.start.is_none() {
+            return Ok(());
+        }
+        self.variables.settings.end_transaction();
+        if let Some(channels) = ended.effects.channels {
+            self.listener.replace_channels(channels);
+        }
+        self.ended_transactions += 1;
+        self.was_rolled_back = false;
+        Ok(())
+    }
+
+    async fn roll_back(&mut self) {
+        self.roll_back_on_leader().await;
+        if let Some(start) = std::mem::take(&mut self.transaction).start {
+            self.variables.settings = start.settings;
+        }
+        self.ended_transactions += 1;
+        self.was_rolled_back = true;
+    }
+}

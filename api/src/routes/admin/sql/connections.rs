@@ -1,0 +1,213 @@
+//! Plans the definitions of PostgreSQL connections. A transaction is planned like a `BEGIN` block,
+//! but one statement at a time.
+
+use std::sync::Arc;
+
+use aerodb_api_postgres::session::{DefinitionService, PlannedDefinition, StagedDefinitions};
+use aerodb_ddl::StepAction;
+use aerodb_engine::StateView;
+use aerodb_engine::decide::CatalogPreview;
+use aerodb_engine::prepare::SystemWrite;
+use aerodb_engine::sql::SqlInspection;
+use aerodb_engine::sql::interpreter::sqlstate;
+use aerodb_engine::view::QueryError;
+use aerodb_proto as proto;
+use aerodb_raft::ReadConsistency;
+use futures::future::BoxFuture;
+use parking_lot::Mutex;
+use proto::SqlNotice;
+use proto::sql_transaction_step::Action;
+
+use super::block::BlockScript;
+use super::errors::{ensure_sqlstate, sql_problem};
+use super::script::{self, CheckedScript, OwnedStatement, STATEMENTS_MAX, TransactionKind};
+use super::transaction::{PlannedTransaction, wait_for_indexes};
+use super::{ScriptRunner, SqlScriptResults, migrations, run_planner, stored};
+use aerodb_api_core::audit::with_audit_entry;
+use aerodb_api_core::caller::Caller;
+use aerodb_api_core::sql::SqlMode;
+use aerodb_api_core::state::ApiState;
+use aerodb_api_http::error::Problem;
+use aerodb_api_http::error::convert::refusal_problem;
+
+/// The total size of the plans that one transaction keeps.
+const PLAN_BYTES_MAX: usize = 256 << 20;
+
+/// The planner of `/admin/sql`, for PostgreSQL connections.
+pub struct ConnectionDefinitions;
+
+/// The definitions of one transaction so far.
+#[derive(Clone)]
+struct TransactionDefinitions {
+    state: ApiState,
+    caller: Caller,
+    /// The state before the first definition.
+    base: Arc<StateView>,
+    /// `base` with the catalog that `plans` leave.
+    view: Arc<StateView>,
+    statements: Vec<Arc<OwnedStatement>>,
+    plans: Vec<Arc<PlannedTransaction>>,
+    plan_bytes: usize,
+    /// Whether a plan has data statements, which can fill any table.
+    has_written: bool,
+    /// The result of `plans`. The next statement takes it, so it is absent after a rollback.
+    preview: Arc<Mutex<Option<CatalogPreview>>>,
+}
+
+impl TransactionDefinitions {
+    fn take_preview(&self) -> Result<CatalogPreview, Problem> {
+        if let Some(preview) = self.preview.lock().take() {
+            return Ok(preview);
+        }
+        let mut preview = self.state.handle().preview_catalog(self.base.clone());
+        for step in self.plans.iter().flat_map(|plan| &plan.operation.steps) {
+            if let Some(Action::Define(change)) = &step.action {
+                let applied = preview.apply(change).map_err(QueryError::from)?;
+                applied.map_err(|refusal| refusal_problem(refusal, self.base.revision()))?;
+            }
+        }
+        Ok(preview)
+    }
+
+    fn check_size(&self) -> Result<(), Problem> {
+        if self.statements.len() < STATEMENTS_MAX && self.plan_bytes <= PLAN_BYTES_MAX {
+            return Ok(());
+        }
+        let message = format!(
+            "a transaction can have at most {STATEMENTS_MAX} definitions, with {PLAN_BYTES_MAX} \
+             bytes of plans; split it"
+        );
+        Err(sql_problem(sqlstate::PROGRAM_LIMIT_EXCEEDED, message))
+    }
+
+    fn add_statement(mut self, text: &str) -> Result<PlannedDefinition, Problem> {
+        self.check_size()?;
+        migrations::check_idle(&self.base)?;
+        let mut block = BlockScript::default();
+        for statement in script::split_statements(text)? {
+            block.push(&statement.text, 0);
+            self.statements.push(Arc::new(statement));
+        }
+        let mut catalog = stored::read_catalog(&self.view);
+        let mut inputs = migrations::read_inputs(&self.state, &self.caller, &self.view)?;
+        if self.has_written {
+            inputs.populated.extend(catalog.collections.iter().map(|it| it.name.clone()));
+        }
+        // Only the leader knows whether a table is empty by now.
+        inputs.uncertain.clone_from(&inputs.populated);
+        let plan = block.plan(&self.state, &self.view, &mut catalog, inputs)?;
+        let (planned, preview) =
+            PlannedTransaction::build_after(&self.state, self.take_preview()?, &plan.steps)?;
+        let operation = planned.operation.clone();
+        self.has_written |= plan.steps.iter().any(|it| matches!(it.action, StepAction::Run(_)));
+        self.plan_bytes += prost::Message::encoded_len(&operation);
+        self.plans.push(Arc::new(planned));
+        self.view = Arc::new(preview.view());
+        self.preview = Arc::new(Mutex::new(Some(preview)));
+        Ok(PlannedDefinition { operation, notices: plan.summary.notices, staged: Arc::new(self) })
+    }
+}
+
+impl StagedDefinitions for TransactionDefinitions {
+    fn view(&self) -> Arc<StateView> {
+        self.view.clone()
+    }
+
+    fn plan<'a>(
+        &'a self,
+        statement: &'a str,
+        has_written: bool,
+    ) -> BoxFuture<'a, Result<PlannedDefinition, Problem>> {
+        let next = Self { has_written: self.has_written || has_written, ..self.clone() };
+        let text = statement.to_owned();
+        let plan = move || next.add_statement(&text).map_err(ensure_sqlstate);
+        Box::pin(run_planner(&self.state, &self.caller, plan))
+    }
+
+    fn explain_refusal(&self, problem: Problem) -> Problem {
+        let Some(latest) = self.plans.last() else { return problem };
+        ensure_sqlstate(latest.explain_refusal(problem))
+    }
+
+    fn build_audit_entry(&self) -> Result<proto::SystemWrite, Problem> {
+        let defines = self.statements.iter().any(|statement| statement.is_definition());
+        let action = if defines { "sql_defined" } else { "sql_executed" };
+        let detail = script::describe_for_audit(&self.statements);
+        Ok(with_audit_entry(SystemWrite::new(), &self.caller, action, "sql", detail)?.message())
+    }
+
+    fn wait_for_builds(&self, revision: u64) -> BoxFuture<'_, Vec<SqlNotice>> {
+        let indexes: Vec<_> = self.plans.iter().flat_map(|it| it.plain_indexes.clone()).collect();
+        Box::pin(async move { wait_for_indexes(&self.state, &indexes, revision).await })
+    }
+}
+
+impl DefinitionService for ConnectionDefinitions {
+    fn begin(
+        &self,
+        state: &ApiState,
+        caller: &Caller,
+        view: Arc<StateView>,
+    ) -> Arc<dyn StagedDefinitions> {
+        Arc::new(TransactionDefinitions {
+            state: state.clone(),
+            caller: caller.clone(),
+            base: view.clone(),
+            view,
+            statements: Vec::new(),
+            plans: Vec::new(),
+            plan_bytes: 0,
+            has_written: false,
+            preview: Arc::default(),
+        })
+    }
+
+    fn run_without_transaction<'a>(
+        &self,
+        state: &'a ApiState,
+        caller: &'a Caller,
+        statement: &'a str,
+    ) -> BoxFuture<'a, Result<Vec<SqlNotice>, Problem>> {
+        // The change must not stop halfway if the client disconnects.
+        let task = tokio::spawn(run_alone(state.clone(), caller.clone(), statement.to_owned()));
+        Box::pin(async { task.await.map_err(Problem::from_join_error)?.map_err(ensure_sqlstate) })
+    }
+}
+
+/// Runs `text` as a script, which validates rows in the background. If it has to write rows, it
+/// runs as a migration.
+async fn run_alone(
+    state: ApiState,
+    caller: Caller,
+    text: String,
+) -> Result<Vec<SqlNotice>, Problem> {
+    let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
+    let planning = state.clone();
+    let author = caller.clone();
+    let source = text.clone();
+    let check = move || CheckedScript::check(&source, false, &planning, &author, &view);
+    let script = match run_planner(&state, &caller, check).await {
+        Ok((script, _)) => Arc::new(script),
+        Err(problem) if problem.sql().is_none() => return Err(problem),
+        Err(_) => return migrations::run_in_steps(&state, &caller, &text).await,
+    };
+    let transaction = match &script.transactions[..] {
+        [only] if only.kind != TransactionKind::Steps => only,
+        _ => return migrations::run_in_steps(&state, &caller, &text).await,
+    };
+    let runner = ScriptRunner {
+        state: &state,
+        caller: &caller,
+        script: &script,
+        parameters: Vec::new(),
+        mode: SqlMode::Inferred,
+        key: None,
+        inspection: SqlInspection::default(),
+    };
+    let mut sets = vec![proto::SqlResultSet::default(); script.statements.len()];
+    let mut response = SqlScriptResults::default();
+    let ran = runner.run_transaction(transaction, &mut sets, &mut response).await;
+    ran.map_err(|failure| failure.into_problem(&script.statements))?;
+    let notices = response.notices.into_iter();
+    Ok(notices.map(|it| SqlNotice { level: it.level, message: it.message }).collect())
+}

@@ -205,10 +205,8 @@ pub fn read_sql_outcome(
 ) -> Result<proto::SqlResults, Problem> {
     match outcome.result {
         Some(proto::outcome::Result::Sql(results)) => {
-            for result in results.results.iter().filter_map(|set| set.connection.as_ref()) {
-                let collections = &result.audited_collections;
-                AuditedReader::note_uncommitted_sql(state, Some(caller), collections);
-            }
+            // The transaction may never commit.
+            AuditedReader::note_uncommitted_sql(state, Some(caller), &results.audited_collections);
             Ok(results)
         }
         Some(proto::outcome::Result::Refusal(refusal)) => {

@@ -306,7 +306,7 @@ fn run_request(
     let guards: Vec<_> = slots.map(|_| OnceCell::new()).collect();
     let assumed = AssumedCallers { original: writer.principal, callers: &callers, guards: &guards };
     let mut inner = OverlayWriter { overlay: &mut *writer.overlay, ..*writer };
-    let mut results = with_host(&mut inner, Some(request), |schema, host, limits| {
+    let results = with_host(&mut inner, Some(request), |schema, host, limits| {
         host.assumed = is_script.then_some(assumed);
         host.notices = std::mem::take(notices);
         let SqlOutput { result, steps, failed_statement } =
@@ -316,11 +316,6 @@ fn run_request(
         index = failed_statement;
         (result, steps)
     });
-    if writer.overlay.detached.is_some() {
-        for result in results.iter_mut().flatten().filter_map(|set| set.connection.as_mut()) {
-            result.audited_collections = writer.overlay.sql.audited_reads.keys().cloned().collect();
-        }
-    }
     results.map_err(|error| match index {
         Some(index) => error.with_index(index as usize),
         None => error,

@@ -21,6 +21,7 @@ use crate::catalog::Catalog;
 use crate::catalog::credential::assumed::assume_claims;
 use crate::catalog::credential::{AccessOperation, Principal};
 use crate::catalog::policy::{AccessPath, DocumentAccess, PolicySide};
+use crate::catalog::sql::errors::unsupported;
 use crate::catalog::sql::{MappedTable, SQL_COLLECTION, SqlSchema};
 use crate::document::json::{self, Value};
 use crate::query::index_usage::IndexUsage;
@@ -465,6 +466,15 @@ impl SqlHost for ReadingHost<'_> {
         let catalog = self.view.open_system_catalog()?;
         let Some(wrap) = self.wrap_catalog else { return Ok(catalog) };
         Ok(self.wrapped_catalog.get_or_insert_with(|| wrap(catalog)).clone())
+    }
+
+    /// A connection runs the locks that it foresees on the leader. Others must not seem granted.
+    fn lock(&mut self, _: aerodb_sql::LockCall<'_>) -> SqlResult<bool> {
+        if self.run.connection.is_some() && self.report.is_none() {
+            let message = "a lock inside a view is not supported";
+            return Err(unsupported(message, "Lock the rows in the statement itself."));
+        }
+        Ok(true)
     }
 
     fn assume_caller(&mut self, claims: Option<&str>) -> SqlResult<()> {

@@ -21,6 +21,7 @@ mod commands;
 mod connections;
 mod corruption;
 mod data;
+mod database_sessions;
 mod db_commands;
 mod delayed_jobs;
 mod dev_projects;

@@ -1,0 +1,110 @@
+//! What a login can do, and what the audit log records of it.
+
+use anyhow::{Result, ensure};
+use serde_json::json;
+
+use super::{OK, SOON, expect, start_cluster, wait_until_closed};
+
+#[tokio::test]
+async fn a_read_only_login_cannot_write_lock_or_change_its_role() -> Result<()> {
+    let (cluster, login) = start_cluster(1).await?;
+    let owner = login.connect(cluster.node(1)).await?;
+    let definitions = "create sequence numbers;
+        create function wipe() returns void language sql as 'delete from test';
+        create function peek() returns int language sql security definer as 'select 1'";
+    expect(&owner, definitions, OK).await?;
+    let read_only = cluster.create_login("reader", "read_only").await?;
+    let reader = read_only.connect(cluster.node(1)).await?;
+    for (script, expected) in [
+        ("delete from test", "25006"),
+        ("begin read write; delete from test", "25006"),
+        ("with gone as (delete from test returning 1) select * from gone", "25006"),
+        ("do $$ begin execute 'delete from test'; end $$", "25006"),
+        ("select wipe()", "25006"),
+        ("select nextval('numbers')", "25006"),
+        ("truncate test", "25006"),
+        ("drop table test", "25006"),
+        ("vacuum full", "25006"),
+        ("notify jobs", "25006"),
+        ("listen jobs", "25006"),
+        ("select * from test for share", "25006"),
+        ("begin; lock table test", "25006"),
+        ("select pg_try_advisory_lock(1)", "25006"),
+        ("set role service_role", "42501"),
+        ("set role postgres", "42501"),
+        ("set session authorization authenticated", "42501"),
+        ("set request.jwt.claims = '{}'", "42501"),
+        ("select set_config('ROLE', 'service_role', false)", "42501"),
+        ("select peek()", "42501"),
+        ("select * from auth.users", "42501"),
+        ("begin isolation level serializable; select sum(value) from test", "30"),
+    ] {
+        expect(&reader, script, expected).await?;
+        expect(&reader, "rollback", OK).await?;
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn revocation_ends_connections_and_their_transactions_on_every_node() -> Result<()> {
+    let (cluster, login) = start_cluster(3).await?;
+    let idle = login.connect(cluster.node(1)).await?;
+    let reader = login.connect(cluster.node(2)).await?;
+    let writer = login.connect(cluster.node(3)).await?;
+    expect(&reader, "begin isolation level repeatable read read only; select 1", "1").await?;
+    expect(&writer, "begin; delete from test", OK).await?;
+    let service = cluster.client(1);
+    service.delete(&format!("/admin/api-keys/{}", login.key_id)).await?.ok()?;
+    ensure!(reader.simple_query("table test").await.is_err());
+    ensure!(writer.simple_query("commit").await.is_err());
+    for client in [&idle, &reader, &writer] {
+        wait_until_closed(&cluster, client).await?;
+    }
+    let rows = service.query_rows("delete from test where id = 1 returning value").await?;
+    ensure!(rows == json!([[10]]), "{rows}");
+    Ok(())
+}
+
+#[tokio::test]
+async fn assumed_claims_apply_unless_the_email_address_is_unverified() -> Result<()> {
+    let (cluster, login) = start_cluster(1).await?;
+    let client = login.connect(cluster.node(1)).await?;
+    let definitions = "alter table test enable row level security;
+        grant select on test to authenticated;
+        create policy invited on test using (id = 1 and auth.email() = 'a@example.com');
+        create policy signed_in on test using (id = 2 and auth.jwt() ->> 'sub' = 'ann')";
+    expect(&client, definitions, OK).await?;
+    for (name, value, expected) in [
+        ("claims", r#"{"email": "a@example.com"}"#, "1"),
+        ("claims", r#"{"email": "a@example.com", "email_verified": false}"#, OK),
+        ("claims", r#"{"role": "service_role"}"#, OK),
+        ("claim.sub", "ann", "2"),
+    ] {
+        let identity = format!("set local role authenticated; set local request.jwt.{name}");
+        expect(&client, &format!("{identity} = '{value}'; select id from test"), expected).await?;
+    }
+    let roles = cluster.client(1).query_rows("select current_user, session_user").await?;
+    ensure!(roles == json!([["postgres", "postgres"]]), "{roles}");
+    Ok(())
+}
+
+#[tokio::test]
+async fn definitions_and_rolled_back_reads_of_documents_are_audited() -> Result<()> {
+    let (cluster, login) = start_cluster(1).await?;
+    let service = cluster.client(1);
+    let collection = json!({ "name": "patients", "audit": "reads_and_writes" });
+    service.post("/admin/collections", &collection).await?.ok()?;
+    let client = login.connect(cluster.node(1)).await?;
+    expect(&client, "alter table test add note text default 'confidential'", OK).await?;
+    let script = "begin; insert into patients (id, age) values ('a', 7);
+        select id, age from patients; rollback";
+    expect(&client, script, "a,7").await?;
+    let has_entries = || async {
+        let log = service.get("/admin/audit").await?.ok()?.body.to_string();
+        ensure!(log.contains("add note text") && log.contains("documents_read"), "{log}");
+        Ok(log)
+    };
+    let log = cluster.wait_until(SOON, "the audit entries", has_entries).await?;
+    ensure!(!log.contains("confidential") && !log.contains("sql_executed"), "{log}");
+    Ok(())
+}

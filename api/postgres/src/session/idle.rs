@@ -51,6 +51,12 @@ impl DatabaseSession {
         }
     }
 
+    /// Records that the client is sending or reading data, so that its transaction is not idle.
+    pub async fn note_activity(&mut self) {
+        self.keep_transaction_alive().await;
+        self.idle_since = Instant::now();
+    }
+
     pub(super) fn check_transaction_time(&mut self) -> SqlResult<()> {
         self.find_transaction_deadline().map_or(Ok(()), |it| self.enforce_deadline(&it))
     }

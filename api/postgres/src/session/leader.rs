@@ -151,7 +151,7 @@ impl DatabaseSession {
     pub(super) async fn keep_transaction_alive(&mut self) {
         let leader = self.transaction.leader.as_ref();
         if leader.is_some_and(|leader| leader.last_step.elapsed() >= KEEPALIVE_INTERVAL) {
-            let _ = self.confirm_transaction().await;
+            let _ = Box::pin(self.confirm_transaction()).await;
         }
     }
 
@@ -211,7 +211,8 @@ impl DatabaseSession {
             return Err(error);
         }
         self.roll_back_on_leader().await;
-        self.transaction.effects = Default::default();
+        self.transaction.effects.definitions = None;
+        self.transaction.effects.has_deferred_triggers = false;
         Ok(())
     }
 }

@@ -52,6 +52,15 @@ pub(super) fn returns_rows(verb: &str) -> bool {
     verb == "SELECT" || WRITE_VERBS.contains(&verb)
 }
 
+fn send_result(sink: &mut impl ResultSink, result: &SqlResultSet) -> SqlResult<()> {
+    if let Some(typed) = &result.connection
+        && let Some(columns) = unpack_columns(&typed.row_type)?
+    {
+        send_rows(sink, &columns, &unpack_rows(&typed.rows)?)?;
+    }
+    Ok(())
+}
+
 impl<'a> BoundQuery<'a> {
     pub(super) fn new(verb: &'static str, run: &'a StatementRun<'_>) -> Self {
         Self {
@@ -141,7 +150,7 @@ impl DatabaseSession {
         }
         self.isolation() != IsolationLevel::ReadCommitted
             && transaction.snapshot.is_none()
-            && !transaction.is_autocommit
+            && !self.commits_alone()
             && (transaction.leader.is_some() || self.may_write_later())
     }
 
@@ -177,11 +186,15 @@ impl DatabaseSession {
         }
         drop(view);
         let result = Box::pin(self.run_on_leader(query, effect)).await?;
-        if let Some(typed) = &result.connection
-            && returns_rows(query.verb)
-            && let Some(columns) = unpack_columns(&typed.row_type)?
+        if returns_rows(query.verb)
+            && let Err(mut error) = send_result(&mut sink, &result)
         {
-            send_rows(&mut sink, &columns, &unpack_rows(&typed.rows)?)?;
+            // An ordinary error would tell the client that the write had no effect.
+            if self.transaction.leader.is_none() {
+                self.is_closed = true;
+                error.detail = Some("The statement has been committed.".to_owned());
+            }
+            return Err(error);
         }
         Ok(query.complete(sink, result.row_count))
     }
@@ -191,13 +204,13 @@ impl DatabaseSession {
         query: &BoundQuery<'_>,
         effect: QueryEffect,
     ) -> SqlResult<SqlResultSet> {
-        if !self.transaction.is_autocommit {
+        if !self.commits_alone() {
             self.transaction.effects.has_written |= effect == QueryEffect::Write;
             let request = self.build_request(query);
             let results = self.run_step(Action::Run(request)).await?;
             return self.accept_results(results).await;
         }
-        if query.verb == "LOCK TABLE" {
+        if query.verb == "LOCK TABLE" && self.transaction.is_autocommit {
             let message = "LOCK TABLE can only be used in transaction blocks";
             return Err(SqlError::new(sqlstate::NO_ACTIVE_SQL_TRANSACTION, message));
         }

@@ -49,6 +49,11 @@ impl DatabaseSession {
         self.variables.settings.zone()
     }
 
+    /// The schemas of the search path, unless it is the default.
+    pub fn search_path(&self) -> Option<Vec<String>> {
+        self.variables.settings.search_path()
+    }
+
     /// The value of a configuration parameter.
     pub fn read_setting(&self, name: &str) -> Option<String> {
         self.variables.settings.show(&name.to_ascii_lowercase())

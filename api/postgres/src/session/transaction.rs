@@ -41,6 +41,8 @@ pub(super) struct SessionTransaction {
     is_at_first: bool,
     /// Whether the running statement is its only one, so that it can be repeated unnoticed.
     pub(super) is_autocommit: bool,
+    /// Whether the running statement ends it, unless it is a block.
+    is_at_last: bool,
     pub(super) is_failed: bool,
     /// Whether it has read data, after which its isolation level is fixed.
     pub(super) has_queried: bool,
@@ -137,7 +139,7 @@ impl DatabaseSession {
             // Nothing can rescue the transaction, so others need not wait for its `ROLLBACK`.
             self.roll_back_on_leader().await;
         } else if transaction.is_block {
-            Box::pin(self.keep_transaction_alive()).await;
+            self.keep_transaction_alive().await;
         } else if transaction.is_failed {
             self.roll_back().await;
         } else if transaction.start.is_some() {
@@ -151,12 +153,19 @@ impl DatabaseSession {
     pub(super) fn begin_statement(&mut self, is_last: bool) {
         let transaction = &mut self.transaction;
         transaction.is_at_first = transaction.start.is_none();
+        transaction.is_at_last = is_last;
         transaction.is_autocommit = transaction.is_at_first && is_last;
         transaction.start.get_or_insert_with(|| TransactionStart {
             instant: Instant::now(),
             time_ms: self.state.now_ms(),
             settings: self.variables.settings.clone(),
         });
+    }
+
+    /// Whether the running statement is all that the leader sees of the transaction.
+    pub(super) fn commits_alone(&self) -> bool {
+        let transaction = &self.transaction;
+        transaction.is_at_last && !transaction.is_block && transaction.leader.is_none()
     }
 
     pub(super) fn isolation(&self) -> IsolationLevel {

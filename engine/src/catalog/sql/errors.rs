@@ -72,7 +72,7 @@ pub fn from_refusal(refusal: &Refusal) -> SqlError {
         error.detail = optional(&failure.detail);
         error.hint = optional(&failure.hint);
         error.constraint = optional(&failure.constraint);
-        for kind in ["schema", "table", "column", "datatype"] {
+        for kind in ["schema", "table", "column", "datatype", "routine"] {
             error.object_names.extend(failure.object_names.get(kind).map(|it| (kind, it.clone())));
         }
         if error.constraint.is_some() && !failure.is_constraint_declared {

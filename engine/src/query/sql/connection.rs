@@ -196,7 +196,10 @@ impl ConnectionStatement<'_> {
             && !columns.clone().is_some_and(|it| is_same_wire_type(&expected, &SqlType::Row(it)))
         {
             let message = "cached plan must not change result type";
-            return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, message));
+            let mut error = SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, message);
+            // Drivers recognize the error by this name, and prepare the statement again.
+            error.object_names.push(("routine", "RevalidateCachedQuery".to_owned()));
+            return Err(error);
         }
         session.resolve_parameters(&mut values, &types)?;
         if let StatementMode::Read(sink) = mode {

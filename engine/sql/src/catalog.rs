@@ -313,6 +313,18 @@ impl SqlCatalog {
         self.tables.get(&(schema.to_owned(), name.to_owned()))
     }
 
+    /// The generated columns of the table that `name` means on `path`, if it is one.
+    pub fn list_generated_columns(
+        &self,
+        name: &crate::QualifiedName,
+        path: Option<&[String]>,
+    ) -> Vec<String> {
+        let Ok(table) = self.find_table(name, path) else { return Vec::new() };
+        let columns = table.definition.columns.iter();
+        let generated = columns.filter(|it| matches!(it.source, crate::ColumnSource::Generated(_)));
+        generated.map(|column| column.name.clone()).collect()
+    }
+
     /// All functions.
     pub fn functions(&self) -> impl Iterator<Item = &Arc<SqlFunction>> {
         self.functions.values().flatten()

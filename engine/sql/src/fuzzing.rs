@@ -1,7 +1,11 @@
 //! Entry points for fuzz targets. Each panics if the interpreter did.
 
 use crate::testing::MemoryDatabase;
-use crate::{ErrorKind, SqlLimits, SqlResult, SqlStatement, split_script};
+use crate::wire::{ValueDecoder, ValueEncoder, WireFormat, WireType, pack_values, unpack_values};
+use crate::{
+    DeclaredType, ErrorKind, RowType, SessionZone, SqlLimits, SqlResult, SqlStatement, SqlType,
+    SqlValue, limit_conversion, split_script,
+};
 
 const SCHEMA: &str = "
     create type mood as enum ('low', 'high');
@@ -33,4 +37,48 @@ pub fn fuzz_interpreter(data: &[u8]) {
     for source in split_script(&String::from_utf8_lossy(data)).unwrap_or_default() {
         assert_no_panic(database.run(source));
     }
+}
+
+const WIRE_TYPES: &str = "bool int2 int4 int8 numeric float4 float8 text citext bytea uuid date \
+    time timestamp timestamptz interval json jsonb vector bit bpchar inet cidr macaddr timetz \
+    point jsonpath oid tsquery tsvector int4range int8range numrange daterange tsrange tstzrange";
+
+/// Reads `data` in both formats as a value of each type, and as an array and a row of that type.
+/// Whatever is accepted must survive the binary format and the format between nodes.
+pub fn fuzz_wire_formats(data: &[u8]) {
+    let decoder = ValueDecoder { zone: SessionZone::default(), now_micros: 0 };
+    for scalar in WIRE_TYPES.split(' ').filter_map(SqlType::from_name) {
+        let row = RowType::new(vec![("field".to_owned(), scalar.clone())]).expect("a small row");
+        for value_type in [scalar.to_array(), SqlType::Row(row), scalar] {
+            for format in [WireFormat::Text, WireFormat::Binary] {
+                match decoder.decode(Some(data), &value_type, format, &mut limit_conversion()) {
+                    Ok(value) => check_round_trips(&decoder, &value, &value_type),
+                    failure => assert_no_panic(failure),
+                }
+            }
+        }
+    }
+}
+
+fn check_round_trips(decoder: &ValueDecoder, value: &SqlValue, value_type: &SqlType) {
+    let codec = ValueEncoder {
+        value_type,
+        declared: &DeclaredType::default(),
+        wire_type: WireType::UNKNOWN,
+        format: WireFormat::Binary,
+        zone: &decoder.zone,
+        identify: &|_, _| WireType::UNKNOWN,
+    };
+    let mut bytes = Vec::new();
+    codec.encode(value, &mut bytes).expect("every value has a binary form");
+    match decoder.decode(Some(&bytes[..]), value_type, WireFormat::Binary, &mut limit_conversion())
+    {
+        Ok(decoded) => assert_eq!(decoded.to_string(), value.to_string(), "{value_type}"),
+        // A `tsquery` can be too deep for the binary format.
+        failure => assert_no_panic(failure),
+    }
+    bytes.clear();
+    pack_values(std::slice::from_ref(value), &mut bytes);
+    let unpacked = unpack_values(&bytes).expect("packed values are valid");
+    assert_eq!(unpacked[0].to_string(), value.to_string(), "{value_type}");
 }

@@ -80,6 +80,7 @@ pub use syntax::dialect::MeteredDialect;
 pub use syntax::facts::{CodeFacts, CodeFeature};
 pub use syntax::jobs::split_job_command;
 pub use syntax::plpgsql::outline::{BodySignature, OutlineKind, StatementOutline};
+pub use syntax::protocol_commands;
 pub use syntax::session_commands::{
     DiscardTarget, SessionCommand, SettingChange, TransactionCommand, parse_session_script,
 };

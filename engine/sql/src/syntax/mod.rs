@@ -19,6 +19,7 @@ pub(crate) mod lower_window;
 pub(crate) mod normalize;
 pub(crate) mod plpgsql;
 pub(crate) mod program;
+pub mod protocol_commands;
 pub(crate) mod rewrite;
 mod rewrite_calls;
 mod rewrite_from;

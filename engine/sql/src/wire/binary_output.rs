@@ -7,12 +7,12 @@ use super::reader::report_invalid_format;
 use super::text_search::{write_text_query, write_text_vector};
 use super::{
     EPOCH_DAYS, IPV4_FAMILY, IPV6_FAMILY, JSON_VERSION, RANGE_INCLUDES_LOWER, RANGE_INCLUDES_UPPER,
-    RANGE_IS_EMPTY, RANGE_LACKS_LOWER, RANGE_LACKS_UPPER, ValueCodec, append_text,
+    RANGE_IS_EMPTY, RANGE_LACKS_LOWER, RANGE_LACKS_UPPER, ValueEncoder, append_text,
 };
 use crate::value::range::{ValueRange, find_element_type};
 use crate::value::structured::NetworkAddress;
 use crate::value::time::{DAY, SECOND, find_infinity};
-use crate::{SqlResult, SqlType, SqlValue, StructuredType, StructuredValue};
+use crate::{SqlResult, SqlType, SqlValue, StringType, StructuredType, StructuredValue};
 
 /// Counts from `epoch`. The extreme values stand for the infinities.
 fn shift_epoch(value: i64, epoch: i64) -> i64 {
@@ -23,7 +23,7 @@ fn shift_epoch(value: i64, epoch: i64) -> i64 {
     }
 }
 
-impl ValueCodec<'_> {
+impl ValueEncoder<'_> {
     pub(super) fn write_binary(&self, value: &SqlValue, output: &mut Vec<u8>) -> SqlResult<()> {
         match value {
             SqlValue::Null => {}
@@ -37,7 +37,7 @@ impl ValueCodec<'_> {
             SqlValue::Float(number) => output.extend(number.to_be_bytes()),
             SqlValue::Numeric(number) => write_numeric(number, output),
             // A `"char"` always has one byte.
-            SqlValue::Text(text) if self.wire_type.length == 1 => {
+            SqlValue::Text(text) if self.declared.string_type == Some(StringType::Char) => {
                 output.push(text.bytes().next().unwrap_or(0));
             }
             SqlValue::Text(_)
@@ -77,7 +77,8 @@ impl ValueCodec<'_> {
                 for (((_, value_type), declared), field) in types.zip(fields.iter()) {
                     let wire_type = (self.identify)(value_type, declared);
                     output.extend(wire_type.oid.to_be_bytes());
-                    ValueCodec { value_type, wire_type, ..*self }.encode_field(field, output)?;
+                    ValueEncoder { value_type, declared, wire_type, ..*self }
+                        .encode_field(field, output)?;
                 }
             }
         }
@@ -95,7 +96,7 @@ impl ValueCodec<'_> {
             output.extend(((range.end() - range.start() + 1) as i32).to_be_bytes());
             output.extend((*range.start() as i32).to_be_bytes());
         }
-        let elements = ValueCodec { value_type, ..*self };
+        let elements = ValueEncoder { value_type, ..*self };
         flat.items().iter().try_for_each(|item| elements.encode_field(item, output))
     }
 
@@ -139,7 +140,7 @@ impl ValueCodec<'_> {
             | StructuredType::TimestampRange
             | StructuredType::TimestampTzRange => {
                 let value_type = &find_element_type(content.kind);
-                ValueCodec { value_type, ..*self }.write_bounds(value, output)?;
+                ValueEncoder { value_type, ..*self }.write_bounds(value, output)?;
             }
         }
         Ok(())

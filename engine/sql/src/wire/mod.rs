@@ -10,6 +10,7 @@ mod reader;
 mod tests;
 mod text_search;
 
+use std::borrow::Cow;
 use std::io::Write;
 
 pub use packed::{pack_rows, pack_types, pack_values, unpack_rows, unpack_types, unpack_values};
@@ -17,17 +18,16 @@ pub use reader::{ByteReader, decode_utf8};
 
 use crate::value::cast::charge_formatting;
 use crate::value::relative_times::replace_relative_words;
+use crate::value::types::CastContext;
 use crate::{
     ConversionCharge, DeclaredType, SessionZone, SqlLimits, SqlMeter, SqlResult, SqlType, SqlValue,
-    contain_panics,
+    contain_panics, limit_conversion,
 };
 
 /// The days from 1970 to 2000, where the binary formats of dates and timestamps start.
 const EPOCH_DAYS: i64 = 10_957;
 /// The first byte of a binary `jsonb` or `jsonpath`.
 const JSON_VERSION: u8 = 1;
-/// `int2vector` and `oidvector`.
-const CATALOG_VECTOR_OIDS: [u32; 2] = [22, 30];
 const IPV4_FAMILY: u8 = 2;
 const IPV6_FAMILY: u8 = 3;
 const RANGE_IS_EMPTY: u8 = 1;
@@ -63,12 +63,14 @@ impl WireType {
     pub const UNKNOWN: Self = Self { oid: 705, element_oid: 0, modifier: -1, length: -2 };
 }
 
-/// Converts the values of one column or parameter to and from a client's format.
+/// Writes the values of one column in a client's format.
 #[derive(Clone, Copy)]
-pub struct ValueCodec<'a> {
+pub struct ValueEncoder<'a> {
     /// The type of the values.
     pub value_type: &'a SqlType,
-    /// The type that the client expects.
+    /// The rest of that type.
+    pub declared: &'a DeclaredType,
+    /// Its OIDs, which only the binary format needs.
     pub wire_type: WireType,
     /// The format.
     pub format: WireFormat,
@@ -78,7 +80,7 @@ pub struct ValueCodec<'a> {
     pub identify: &'a dyn Fn(&SqlType, &DeclaredType) -> WireType,
 }
 
-impl ValueCodec<'_> {
+impl ValueEncoder<'_> {
     /// Appends the length of `value`, which is -1 for a null, and then its bytes.
     pub fn encode_field(&self, value: &SqlValue, output: &mut Vec<u8>) -> SqlResult<()> {
         let start = output.len();
@@ -99,7 +101,7 @@ impl ValueCodec<'_> {
         match value {
             SqlValue::Text(text) => output.extend_from_slice(text.as_bytes()),
             SqlValue::Array(items) if value.is_catalog_vector() => {
-                if CATALOG_VECTOR_OIDS.contains(&self.wire_type.oid) {
+                if self.declared.is_catalog_vector {
                     append_text(value, output);
                 } else {
                     append_text(&value.with_items(items.to_vec()), output);
@@ -119,37 +121,75 @@ impl ValueCodec<'_> {
         }
         Ok(())
     }
+}
 
-    /// Reads a value that is not null. `now_micros` gives words such as `today` their meaning.
-    ///
-    /// A value of a type such as `regclass` is returned as `text`, for the statement to look up.
+/// Reads values in a client's formats.
+pub struct ValueDecoder {
+    /// The session's time zone.
+    pub zone: SessionZone,
+    /// The time that words such as `today` refer to.
+    pub now_micros: i64,
+}
+
+impl ValueDecoder {
+    /// Reads a value, which is null without `bytes`. A value of a type such as `regclass` is
+    /// returned as `text`, for the statement to look up.
     pub fn decode(
         &self,
-        bytes: &[u8],
-        now_micros: i64,
+        bytes: Option<&[u8]>,
+        value_type: &SqlType,
+        format: WireFormat,
         charge: ConversionCharge<'_>,
     ) -> SqlResult<SqlValue> {
+        let Some(bytes) = bytes else { return Ok(SqlValue::Null) };
         contain_panics(|| {
-            if self.format == WireFormat::Binary {
-                return binary_input::decode_binary(bytes, self.value_type, charge);
+            if format == WireFormat::Binary {
+                return binary_input::decode_binary(bytes, value_type, charge);
             }
-            let target = self.value_type.to_input_type();
-            let mut text = decode_utf8(bytes)?;
-            let absolute;
-            if target.is_relative_literal(text) {
-                absolute =
-                    replace_relative_words(text, now_micros, self.zone.find_offset(now_micros));
-                text = &absolute;
-            }
-            SqlValue::parse_within(&self.zone.resolve_literal(text, &target)?, &target, charge)
+            let target = value_type.to_input_type();
+            let text = self.resolve_relative_words(decode_utf8(bytes)?, &target);
+            SqlValue::parse_within(&self.zone.resolve_literal(&text, &target)?, &target, charge)
         })
+    }
+
+    fn resolve_relative_words<'t>(&self, text: &'t str, target: &SqlType) -> Cow<'t, str> {
+        if !target.is_relative_literal(text) {
+            return Cow::Borrowed(text);
+        }
+        let offset = self.zone.find_offset(self.now_micros);
+        Cow::Owned(replace_relative_words(text, self.now_micros, offset))
+    }
+
+    /// Assigns an argument of `EXECUTE` to its parameter. A string is read as a literal.
+    pub fn convert_argument(
+        &self,
+        value: SqlValue,
+        source: &SqlType,
+        target: &SqlType,
+    ) -> SqlResult<SqlValue> {
+        if let SqlValue::Text(text) = &value {
+            return self.decode(
+                Some(text.as_bytes()),
+                target,
+                WireFormat::Text,
+                &mut limit_conversion(),
+            );
+        }
+        if !value.is_null() && !source.casts_to(target, CastContext::Assignment) {
+            bail!(
+                crate::sqlstate::DATATYPE_MISMATCH,
+                "a parameter of type {source} cannot be coerced to the expected type {target}"
+            );
+        }
+        let mut meter = SqlMeter::new(SqlLimits::READING);
+        meter.zone = self.zone.clone();
+        contain_panics(|| value.cast(source, &target.to_input_type(), &mut meter))
     }
 }
 
 impl SqlType {
-    /// The type of what [`ValueCodec::decode`] returns for this type.
-    #[must_use]
-    pub fn to_input_type(&self) -> Self {
+    /// The type of what [`ValueDecoder::decode`] returns for this type.
+    fn to_input_type(&self) -> Self {
         match self {
             Self::Dynamic => Self::Jsonb,
             _ if self.is_object_name() => Self::Text,

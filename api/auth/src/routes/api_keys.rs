@@ -5,8 +5,8 @@ use aerodb_engine::credential::{AccessOperation, CLIENT_KEYS, SERVICE_KEYS};
 use aerodb_engine::prepare::{SystemCollection, SystemWrite, check_collection_name};
 use aerodb_engine::view::{ListQuery, api_key_id};
 use aerodb_engine::{StateView, levels, rfc3339};
-use aerodb_proto::FEATURE_LEVEL_8;
 use aerodb_proto::precondition::Kind as Condition;
+use aerodb_proto::{FEATURE_LEVEL_8, FEATURE_LEVEL_10};
 use aerodb_raft::ReadConsistency;
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
@@ -19,7 +19,7 @@ use utoipa::ToSchema;
 
 use aerodb_api_core::access::TypedCollection;
 use aerodb_api_core::audit::{with_audit_entry, with_audit_entry_by};
-use aerodb_api_core::caller::Caller;
+use aerodb_api_core::caller::{Caller, DATABASE_LOGINS, DatabaseLogin};
 use aerodb_api_core::request::body::BoundedBody;
 use aerodb_api_core::request::params::NoQuery;
 use aerodb_api_core::state::ApiState;
@@ -62,6 +62,9 @@ pub(crate) struct NewApiKey {
     operations: Option<Vec<String>>,
     /// The expiration time (RFC 3339). Not allowed for service keys.
     expires_at: Option<String>,
+    /// For service and read-only keys: the user name under which the key opens PostgreSQL
+    /// connections. The key is the password.
+    database_user: Option<String>,
 }
 
 /// An API key. The values of secret keys are omitted.
@@ -82,6 +85,9 @@ pub(crate) struct ApiKeyInfo {
     expires_at: Option<String>,
     /// When the key was last used. Only the first use in each clock hour is recorded.
     last_used_at: Option<String>,
+    /// The user name of its PostgreSQL connections.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    database_user: Option<String>,
 }
 
 /// A newly created API key.
@@ -128,6 +134,8 @@ struct ApiKeyDocument {
     expires_at: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     last_used_ms: Option<u64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    database_user: Option<String>,
 }
 
 impl ApiKeyType {
@@ -194,9 +202,16 @@ pub(crate) async fn create(
         operations: new.operations,
         expires_at: new.expires_at,
         last_used_ms: None,
+        database_user: new.database_user,
     };
-    let write = SystemWrite::new().insert(new.kind.collection(), &id, &document)?;
-    let detail = json!({ "name": document.name, "kind": document.kind });
+    let mut write = SystemWrite::new().insert(new.kind.collection(), &id, &document)?;
+    let mut detail = json!({ "name": document.name, "kind": document.kind });
+    if let Some(user) = &document.database_user {
+        let is_read_only = document.kind == ApiKeyType::ReadOnly;
+        let login = DatabaseLogin { is_read_only, ..DatabaseLogin::new(user, &key) };
+        write = add_login(write, &view, user, &login)?;
+        detail["database_user"] = user.as_str().into();
+    }
     state
         .write_as_service(
             with_audit_entry(write, &caller, "api_key_created", &id, detail)?,
@@ -207,6 +222,34 @@ pub(crate) async fn create(
     let mut answer = serialized(StatusCode::CREATED, &made)?;
     answer.headers_mut().insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
     Ok(answer)
+}
+
+/// Stores `login` unless another key has its user name. The name of an expired key is free.
+fn add_login(
+    write: SystemWrite,
+    view: &StateView,
+    user: &str,
+    login: &DatabaseLogin,
+) -> Result<SystemWrite, Problem> {
+    levels::check(view.feature_level(), FEATURE_LEVEL_10, "A database login")
+        .map_err(|detail| Problem::new(Code::UpgradeUnfinished, detail))?;
+    let Some(former) = DatabaseLogin::find(view, user)? else {
+        return Ok(write.insert(&DATABASE_LOGINS, user, login)?);
+    };
+    if find_key(view, &former.key_id)?.is_some() {
+        let detail = format!(
+            "another API key has the database user {user:?}: revoke it, or choose another name"
+        );
+        return Err(Problem::new(Code::AlreadyExists, detail));
+    }
+    Ok(write.put(&DATABASE_LOGINS, user, login)?.when(Condition::IfRevision(former.revision)))
+}
+
+fn find_key(view: &StateView, id: &str) -> Result<Option<ApiKeyDocument>, Problem> {
+    match SERVICE_KEYS.get(view, id)? {
+        None => CLIENT_KEYS.get(view, id),
+        found => Ok(found),
+    }
 }
 
 /// Adds a service key of which only the id is known here: the operator of this node's machine has
@@ -253,6 +296,7 @@ pub(crate) async fn list(
         last_used_at: key.last_used_ms.map(|used_ms| rfc3339(used_ms).max(key.created_at.clone())),
         created_at: key.created_at,
         expires_at: key.expires_at,
+        database_user: key.database_user,
     };
     let keys = ApiKeyList {
         items: all.map(shown).collect(),
@@ -275,7 +319,7 @@ pub(crate) async fn revoke(
 ) -> Result<Response, Problem> {
     let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
     let service = stored(&view, &SERVICE_KEYS)?;
-    let write = match service.iter().any(|key| key.id == id) {
+    let mut write = match service.iter().any(|key| key.id == id) {
         false => SystemWrite::new().delete(&CLIENT_KEYS, &id)?,
         true => {
             // Another service key has to stay, even if a concurrent request revokes that one.
@@ -290,6 +334,11 @@ pub(crate) async fn revoke(
             write.delete(&SERVICE_KEYS, &id)?
         }
     };
+    if let Some(user) = find_key(&view, &id)?.and_then(|key| key.database_user)
+        && DatabaseLogin::find(&view, &user)?.is_some_and(|login| login.key_id == id)
+    {
+        write = write.delete(&DATABASE_LOGINS, &user)?;
+    }
     match state
         .write_as_service(
             with_audit_entry(write, &caller, "api_key_revoked", &id, Value::Null)?,
@@ -325,6 +374,16 @@ fn check(new: &NewApiKey) -> Result<(), Problem> {
             "kind",
             "collections and operations can be set only for `scoped` keys".to_owned(),
         );
+    }
+    if let Some(user) = &new.database_user {
+        if !matches!(new.kind, ApiKeyType::Service | ApiKeyType::ReadOnly) {
+            let message = "only `service` and `read_only` keys can open connections";
+            return refused("database_user", message.to_owned());
+        }
+        if !DatabaseLogin::is_valid_user(user) {
+            let message = "expected a letter and up to 62 more letters, digits, `_`, `-` or `.`";
+            return refused("database_user", message.to_owned());
+        }
     }
     for name in new.collections.iter().flatten() {
         check_collection_name(name)?;

@@ -5,6 +5,7 @@
 //! view that serves a read ([`Caller::confirm`]); and when the leader decides a write.
 
 mod access;
+mod database_logins;
 pub(crate) mod invocation_tokens;
 mod keys;
 mod operators;
@@ -34,6 +35,7 @@ use aerodb_api_http::budget::{self, BudgetCaller};
 use aerodb_api_http::error::{Code, Problem};
 
 pub use access::{AccessTable, RouteAccess};
+pub use database_logins::{DATABASE_LOGINS, DatabaseLogin, ScramVerifier};
 pub use invocation_tokens::{
     InvocationGrant, InvocationToken, NODE_CLAIM, opaque_token_issuer, serve_token_lookups,
 };

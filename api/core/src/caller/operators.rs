@@ -29,6 +29,7 @@ const ROUTES: &[(&str, &[OperatorRole], &[OperatorRole])] = &[
     ("/admin/restores", &[Developer], &[]),
     ("/admin/backups/documents", &[], &[Developer]),
     ("/admin/sql", &[Developer, Support, Viewer], &[Developer]),
+    ("/admin/connections", &[Developer], &[]),
     ("/admin/saved-queries", &[Developer, Support], &[Developer]),
     ("/admin/queries", &[Developer, Support], &[Developer]),
     ("/api/{collection}/explain", &[Developer, Support], &[Developer, Support]),

@@ -46,6 +46,10 @@ pub(crate) struct ApiKeyCreateCommand {
     /// Expiration time, such as 2027-01-31T12:00:00Z
     #[arg(long, value_name = "TIME")]
     expires_at: Option<String>,
+    /// User name with which a service or read-only key opens PostgreSQL connections. The key is the
+    /// password
+    #[arg(long, value_name = "NAME")]
+    database_user: Option<String>,
     #[command(flatten)]
     connect: ConnectArgs,
 }
@@ -107,6 +111,9 @@ fn call(command: &ApiKeyCreateCommand) -> serde_json::Result<ApiRequest> {
     if let Some(time) = &command.expires_at {
         body["expires_at"] = time.as_str().into();
     }
+    if let Some(user) = &command.database_user {
+        body["database_user"] = user.as_str().into();
+    }
     ApiRequest::post(KEYS).json(&body)
 }
 
@@ -122,8 +129,12 @@ fn table(keys: &[Value]) -> TextTable {
         })
     };
     for key in keys {
+        let mut name = cell(key.get("name"));
+        if let Some(user) = key["database_user"].as_str() {
+            name = format!("{name} (database user {user})");
+        }
         table.row([
-            cell(key.get("name")),
+            name,
             cell(key.get("kind")),
             list(&key["collections"]),
             list(&key["operations"]),

@@ -1,0 +1,109 @@
+//! Database logins: the user names under which API keys open PostgreSQL connections. The key is
+//! the password. A login is valid as long as its key is.
+
+use aerodb_engine::StateView;
+use aerodb_engine::prepare::SystemCollection;
+use aerodb_engine::view::api_key_id;
+use aerodb_proto as proto;
+use hmac::{Hmac, Mac};
+use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
+
+use crate::access::TypedCollection;
+use aerodb_api_http::error::Problem;
+
+/// Logins by user name.
+pub const DATABASE_LOGINS: SystemCollection =
+    SystemCollection { name: "_database_logins", indexes: &[], history_seconds: 0 };
+
+/// PostgreSQL's default, which is also the least that some drivers accept.
+const SCRAM_ITERATIONS: usize = 4_096;
+const SALT_BYTES: usize = 16;
+
+/// A stored login.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct DatabaseLogin {
+    /// The ID of its API key.
+    pub key_id: String,
+    /// Whether that is a read-only key instead of a service key.
+    pub is_read_only: bool,
+    /// Verifies the password.
+    pub verifier: ScramVerifier,
+    /// The revision of the document.
+    #[serde(rename = "_revision", default, skip_serializing)]
+    pub revision: u64,
+}
+
+impl DatabaseLogin {
+    /// A login with the service key `key` as its password.
+    pub fn new(user: &str, key: &str) -> Self {
+        let verifier = ScramVerifier::new(user, key);
+        Self { key_id: api_key_id(key), is_read_only: false, verifier, revision: 0 }
+    }
+
+    /// The login of `user`, whose key may have expired.
+    pub fn find(view: &StateView, user: &str) -> Result<Option<Self>, Problem> {
+        if Self::is_valid_user(user) { DATABASE_LOGINS.get(view, user) } else { Ok(None) }
+    }
+
+    /// Whether `user` can name a login. Such a name needs no escaping in a connection string.
+    pub fn is_valid_user(user: &str) -> bool {
+        user.len() <= 63
+            && user.starts_with(|first: char| first.is_ascii_alphabetic())
+            && user.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-.".contains(&byte))
+    }
+
+    /// The caller as recorded in commands.
+    pub fn to_caller(&self) -> proto::Caller {
+        if self.is_read_only {
+            proto::Caller { client_key_id: self.key_id.clone(), ..Default::default() }
+        } else {
+            proto::Caller { key_id: self.key_id.clone(), ..Default::default() }
+        }
+    }
+}
+
+/// A SCRAM-SHA-256 verifier (RFC 5802).
+#[derive(Clone, Serialize, Deserialize)]
+pub struct ScramVerifier {
+    /// It is derived from the user name, so it does not reveal whether a login exists. Passwords
+    /// have 256 random bits, so they need no random salt.
+    pub salt: Vec<u8>,
+    /// The number of PBKDF2 rounds.
+    pub iterations: usize,
+    /// Checks the client's proof.
+    pub stored_key: [u8; 32],
+    /// Signs the server's response.
+    pub server_key: [u8; 32],
+}
+
+impl ScramVerifier {
+    /// A verifier that accepts no password.
+    pub fn for_unknown_user(user: &str) -> Self {
+        Self {
+            salt: Sha256::digest(user)[..SALT_BYTES].to_vec(),
+            iterations: SCRAM_ITERATIONS,
+            stored_key: rand::random(),
+            server_key: rand::random(),
+        }
+    }
+
+    /// A verifier for `password`, which must be ASCII.
+    pub fn new(user: &str, password: &str) -> Self {
+        let Self { salt, iterations, .. } = Self::for_unknown_user(user);
+        let mut round = sign(password.as_bytes(), &[&salt[..], &1_u32.to_be_bytes()[..]].concat());
+        let mut salted = round;
+        for _ in 1..iterations {
+            round = sign(password.as_bytes(), &round);
+            salted.iter_mut().zip(round).for_each(|(sum, byte)| *sum ^= byte);
+        }
+        let stored_key = Sha256::digest(sign(&salted, b"Client Key")).into();
+        Self { salt, iterations, stored_key, server_key: sign(&salted, b"Server Key") }
+    }
+}
+
+fn sign(key: &[u8], message: &[u8]) -> [u8; 32] {
+    let mut mac = Hmac::<Sha256>::new_from_slice(key).expect("HMAC accepts keys of any length");
+    Mac::update(&mut mac, message);
+    mac.finalize().into_bytes().into()
+}

@@ -51,6 +51,7 @@ pub use aerodb_api_http::https::ClientListener;
 pub use aerodb_api_http::outgoing::OwnFunctions;
 pub use aerodb_api_http::panics::{ContainedPanic, contained_panic};
 pub use aerodb_api_http::path_prefix::is_path_prefix;
+pub use aerodb_api_postgres as postgres;
 pub use aerodb_telemetry as telemetry;
 /// Where functions are compiled, and by what.
 pub use aerodb_wasm::{

@@ -70,6 +70,7 @@ pub fn service(state: ApiState) -> ApiService {
             .collect(),
     );
     let service = service_with_fast_path(routes(&state), state.clone());
+    aerodb_api_postgres::start(&state, Arc::new(crate::ConnectionDefinitions));
     functions::start(&state, in_process(&service));
     storage::start(&state);
     telemetry::start(&state);
@@ -206,7 +207,7 @@ fn reachable<S: Clone + Send + Sync + 'static>(
 type RoutesBuilder = fn() -> OpenApiRouter<ApiState>;
 
 /// The routes that need a key.
-static CLOSED: [RoutesBuilder; 13] = [
+static CLOSED: [RoutesBuilder; 14] = [
     documents::routes,
     admin::routes,
     cluster::routes,
@@ -220,6 +221,7 @@ static CLOSED: [RoutesBuilder; 13] = [
     storage::admin_routes,
     functions::admin_routes,
     postgrest::admin_routes,
+    aerodb_api_postgres::admin_routes,
 ];
 
 /// All others that are described.

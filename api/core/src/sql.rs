@@ -1,10 +1,13 @@
 //! Runs SQL for a caller: on this node if it cannot write, and otherwise on the leader.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use aerodb_engine::credential::Principal;
 use aerodb_engine::prepare::SystemWrite;
-use aerodb_engine::sql::{SqlInspection, SqlReadContext, SqlReadOutcome, SqlSchema};
+use aerodb_engine::sql::interpreter::system::SystemCatalog;
+use aerodb_engine::sql::{
+    ConnectionRead, SqlInspection, SqlReadContext, SqlReadOutcome, SqlSchema,
+};
 use aerodb_engine::{StateView, levels};
 use aerodb_proto as proto;
 use serde_json::Value;
@@ -18,6 +21,20 @@ use aerodb_api_http::headers::ReadRevision;
 
 /// The schema that `/rest/v1` always exposes, and uses unless a request selects another one.
 pub const EXPOSED_SCHEMA: &str = "public";
+
+/// Adds the relations about connections, such as `pg_stat_activity`, to an operator's queries.
+pub trait CatalogExtension: Send + Sync {
+    /// Extends the catalog of one request. It runs on a query thread.
+    fn extend(
+        &self,
+        state: &ApiState,
+        caller: &Caller,
+        inner: Arc<dyn SystemCatalog>,
+    ) -> Arc<dyn SystemCatalog>;
+}
+
+/// Holds the node's [`CatalogExtension`], as the state of a service.
+pub type CatalogExtensionCell = OnceLock<Box<dyn CatalogExtension>>;
 
 /// A call or statements, and how to run them.
 pub struct SqlRequest {
@@ -164,6 +181,8 @@ async fn run_on_view(
 ) -> Result<Option<proto::SqlResults>, Problem> {
     let (who, now_ms, revision) = (caller.who(view)?, state.now_ms(), view.revision());
     let (view, sql, inspection) = (view.clone(), sql.clone(), inspection.clone());
+    let is_script = sql.call.is_none() && !sql.is_generated;
+    let operator = is_script.then(|| (state.clone(), caller.clone()));
     let run = move |is_cancelled: &(dyn Fn() -> bool + Sync)| {
         // `can_write` parses the statements, so it belongs on the query thread too. SQL that does
         // not parse is run anyway, to report the error with the position of its statement.
@@ -171,7 +190,16 @@ async fn run_on_view(
             return Ok(None);
         }
         let context = SqlReadContext { who: &who, now_ms, seed: rand::random(), is_cancelled };
-        view.inspect_sql(&sql, &context, &inspection).map(Some)
+        let Some((state, caller)) = &operator else {
+            return view.inspect_sql(&sql, &context, &inspection).map(Some);
+        };
+        let extension = state.service::<CatalogExtensionCell>();
+        let extend = |inner: Arc<dyn SystemCatalog>| match extension.get() {
+            Some(extension) => extension.extend(state, caller, inner),
+            None => inner,
+        };
+        let mut read = ConnectionRead { sink: None, wrap_catalog: &extend, audited: Vec::new() };
+        view.stream_sql(&sql, &context, &inspection, Some(&mut read)).map(Some)
     };
     let Some(outcome) = state.blocking_of(Some(caller), run).await? else { return Ok(None) };
     note_audited_reads(state, caller, &outcome);

@@ -19,7 +19,7 @@ const FEW_CONNECTIONS: usize = 64;
 
 /// The open connections of a listener. Cheap to clone.
 #[derive(Clone, Default)]
-pub(crate) struct ConnectionSlots(Arc<Mutex<SlotUsage>>);
+pub struct ConnectionSlots(Arc<Mutex<SlotUsage>>);
 
 #[derive(Default)]
 struct SlotUsage {
@@ -28,14 +28,14 @@ struct SlotUsage {
 }
 
 /// The slot of one connection, until it is dropped.
-pub(crate) struct ConnectionSlot {
+pub struct ConnectionSlot {
     slots: ConnectionSlots,
     network: IpAddr,
 }
 
 impl ConnectionSlots {
     /// A slot for a connection from `address`, if there is one.
-    pub(crate) fn take(&self, address: IpAddr) -> Option<ConnectionSlot> {
+    pub fn take(&self, address: IpAddr) -> Option<ConnectionSlot> {
         let network = client_network(address.to_canonical());
         let mut usage = self.0.lock();
         let has_few = usage.by_network.get(&network).is_none_or(|open| *open < FEW_CONNECTIONS);

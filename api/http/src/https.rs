@@ -15,7 +15,7 @@ use tokio_rustls::server::TlsStream;
 use crate::small_writes::SmallWrites;
 
 /// How every TLS connection begins, and no HTTP request: a record of a handshake.
-const TLS_FIRST: u8 = 0x16;
+pub const TLS_FIRST: u8 = 0x16;
 /// Bytes of a plain request that are read before it is refused.
 const PLAIN_REQUEST_BYTES: usize = 16 << 10;
 

@@ -9,7 +9,7 @@ pub mod budget;
 pub mod client;
 pub mod clock;
 pub mod compression;
-mod connection_slots;
+pub mod connection_slots;
 pub mod draining_body;
 pub mod error;
 pub mod headers;

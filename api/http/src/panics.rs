@@ -73,7 +73,7 @@ pub fn of_request<F: Future>(id: RequestId, work: F) -> impl Future<Output = F::
 }
 
 /// `work` serves a connection, on a task of its own.
-pub(crate) fn of_connection<F: Future>(work: F) -> impl Future<Output = F::Output> {
+pub fn of_connection<F: Future>(work: F) -> impl Future<Output = F::Output> {
     WORK.scope(PanicScope::Connection, work)
 }
 

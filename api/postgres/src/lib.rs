@@ -1,1 +1,28 @@
 //! Serves connections that use PostgreSQL's wire protocol.
+//!
+//! `listener` accepts a client, `startup` authenticates it, and `connection` handles its messages.
+//! Statements run in a [`session`], which owns transactions and settings. Their results wait in a
+//! spool (`wire`) until the client has read them. `activity` lists the connections of all nodes.
+
+// Connections are outside the replicated state machine, so they can use the clock and randomness.
+#![allow(clippy::disallowed_methods)]
+
+mod activity;
+mod connection;
+mod copy;
+pub mod fuzzing;
+mod limits;
+mod listener;
+mod logins;
+mod metrics;
+mod quota;
+mod routes;
+mod service;
+pub mod session;
+mod startup;
+mod wire;
+
+pub use listener::{PostgresListener, serve, serve_stream};
+pub use logins::build_local_url;
+pub use routes::admin_routes;
+pub use service::{close_connections, set_paused, start};

@@ -94,7 +94,7 @@ impl ApiState {
     }
 
     /// Updates an API key's last-used time, at most once per hour and in the background.
-    pub(crate) fn note_use(&self, identity: &proto::Caller) {
+    pub fn note_use(&self, identity: &proto::Caller) {
         let (collection, id) = match (&*identity.key_id, &*identity.client_key_id) {
             ("", "") => return,
             ("", id) => (&CLIENT_KEYS, id.to_owned()),

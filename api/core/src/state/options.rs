@@ -93,6 +93,8 @@ pub struct ApiOptions {
     pub local_mode: Option<LocalMode>,
     /// Where a development node saves the migrations that the dashboard creates.
     pub migrations_dir: Option<PathBuf>,
+    /// Where large results of PostgreSQL connections wait in temporary files.
+    pub spool_dir: PathBuf,
     /// The maximum history retention of a collection, in seconds.
     pub history_seconds_max: u64,
     /// How long unreferenced file content is kept.
@@ -153,6 +155,7 @@ impl Default for ApiOptions {
             private_networks: Vec::new(),
             local_mode: None,
             migrations_dir: None,
+            spool_dir: std::env::temp_dir(),
             history_seconds_max: 366 * 86_400,
             unused_content: Duration::from_secs(60),
             is_fork: false,

@@ -1,5 +1,6 @@
 //! The functions of the system catalog. Each submodule has a table of names, signatures and bodies.
 
+pub(super) mod connections;
 mod definitions;
 mod keywords;
 mod names;
@@ -121,6 +122,7 @@ impl FunctionTable {
 
 static FUNCTIONS: LazyLock<FunctionTable> = LazyLock::new(|| {
     let mut table = FunctionTable::default();
+    connections::register(&mut table);
     definitions::register(&mut table);
     keywords::register(&mut table);
     names::register(&mut table);

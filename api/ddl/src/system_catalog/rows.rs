@@ -29,6 +29,7 @@ mod triggers;
 mod types;
 
 use super::declarations::SystemRelation;
+use super::functions::connections::CONNECTION_RELATIONS;
 use super::objects::RelationEntry;
 use super::row_set::{RowSet, RowSubject};
 use super::snapshot::CatalogSnapshot;
@@ -109,6 +110,7 @@ fn find_builder(name: &str) -> RowBuilder {
         "foreign_servers" => Whole(servers::add_standard_servers),
         // `CREATE STATISTICS` is skipped with a warning.
         "pg_statistic_ext" => Whole(|_, _| {}),
+        _ if CONNECTION_RELATIONS.contains(&name) => Whole(|_, _| {}),
         other => unreachable!("the system relation {other} has no rows"),
     }
 }

@@ -11,6 +11,7 @@ use aerodb_sql::{
 };
 
 use super::declarations::{INFORMATION_SCHEMA, SystemRelation, find_declaration};
+use super::functions::connections::{CONNECTION_RELATIONS, refuse_connection_state};
 use super::objects::RelationEntry;
 use super::printing::REDACTED_MARK;
 use super::row_set::{CatalogRow, RowSet};
@@ -166,6 +167,9 @@ pub(super) fn read_page(
     context: &mut SystemContext<'_, '_>,
 ) -> SqlResult<ScanPage> {
     let relation = find_scanned(request);
+    if CONNECTION_RELATIONS.contains(&relation.name) {
+        return Err(refuse_connection_state());
+    }
     let access = context.source_access();
     for (position, column) in relation.columns.iter().enumerate() {
         if column.is_source && is_read(request, position) {

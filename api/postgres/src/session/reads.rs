@@ -98,8 +98,9 @@ impl DatabaseSession {
         let work = move |is_cancelled: &(dyn Fn() -> bool + Sync)| {
             let context = SqlReadContext { who: &who, now_ms, seed: rand::random(), is_cancelled };
             let inspection = SqlInspection { assumed: None, explain };
+            let mut forwarder = ForwardingSink(if has_rows { Some(&mut sink) } else { None });
             let mut read = ConnectionRead {
-                sink: &mut ForwardingSink(if has_rows { Some(&mut sink) } else { None }),
+                sink: Some(&mut forwarder),
                 wrap_catalog: &|inner| activity.wrap_catalog(inner),
                 audited: Vec::new(),
             };

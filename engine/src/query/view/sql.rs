@@ -44,8 +44,8 @@ pub struct SqlReadContext<'a> {
 
 /// What a read of a PostgreSQL connection needs besides its request.
 pub struct ConnectionRead<'a> {
-    /// Receives the rows.
-    pub sink: &'a mut dyn aerodb_sql::ResultSink,
+    /// Receives the rows. Without it, they are returned as JSON.
+    pub sink: Option<&'a mut dyn aerodb_sql::ResultSink>,
     /// Adds the relations about connections to the system catalog.
     pub wrap_catalog: CatalogWrapper<'a>,
     /// Receives the audited collections, even if the read is cancelled after it has sent rows.
@@ -193,12 +193,13 @@ impl StateView {
         let mut trace = observer.map(SqlTrace::begin);
         let mut output = sql::run_traced(&mut trace, || {
             let result_bytes_max = READ_RESULT_BYTES_MAX;
-            let (Some(read), Some(call)) = (&mut connection, &run.connection) else {
+            let sink = connection.as_mut().and_then(|read| read.sink.as_mut());
+            let (Some(sink), Some(call)) = (sink, &run.connection) else {
                 return sql::execute(schema, &mut host, run, requester, limits, result_bytes_max);
             };
             let statement =
                 sql::ConnectionStatement { schema, run, call, who: requester, result_bytes_max };
-            statement.execute(&mut host, limits, sql::StatementMode::Read(&mut *read.sink))
+            statement.execute(&mut host, limits, sql::StatementMode::Read(&mut **sink))
         });
         if let Some(read) = connection {
             read.audited.extend(host.audited.values().cloned());

@@ -1,0 +1,14 @@
+//! What the connections of all nodes are doing, and how to interrupt them.
+
+mod catalog;
+mod peers;
+mod registry;
+
+pub(crate) use catalog::{ActivityExtension, ActivityViewer};
+pub(crate) use peers::{
+    ConnectionList, list_connections, list_locks, serve_peer_requests, signal_connection,
+};
+pub(crate) use registry::{
+    ConnectionActivity, ConnectionEntry, ConnectionRegistry, ConnectionSignal, ConnectionState,
+    ListedRow,
+};

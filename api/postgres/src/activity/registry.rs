@@ -1,0 +1,249 @@
+//! The open connections of this node.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
+
+use aerodb_api_core::state::ApiState;
+use aerodb_sql::redaction::{RedactedValues, redact_literals};
+use aerodb_sql::{SqlError, SqlResult, SqlValue, sqlstate};
+use parking_lot::Mutex;
+use prometheus::{IntGauge, IntGaugeVec};
+use serde::{Deserialize, Serialize};
+use tokio_util::sync::CancellationToken;
+use utoipa::ToSchema;
+
+use crate::limits::{ACTIVITY_QUERY_BYTES_MAX, CONNECTIONS_MAX};
+
+/// A process ID is the node's ID, followed by six random digits.
+const PROCESS_IDS_PER_NODE: i32 = 1_000_000;
+/// Node IDs are reduced modulo this, so that process IDs fit into 31 bits.
+const NODE_PREFIXES: u64 = 2_000;
+
+/// The process IDs that `node` assigns.
+pub(super) fn list_process_ids(node: u64) -> std::ops::Range<i32> {
+    let start = (node % NODE_PREFIXES) as i32 * PROCESS_IDS_PER_NODE;
+    start + 1..start + PROCESS_IDS_PER_NODE
+}
+
+/// The state of a connection, as in `pg_stat_activity`.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub(crate) enum ConnectionState {
+    #[serde(rename = "active")]
+    Active,
+    #[default]
+    #[serde(rename = "idle")]
+    Idle,
+    #[serde(rename = "idle in transaction")]
+    InTransaction,
+    #[serde(rename = "idle in transaction (aborted)")]
+    InFailedTransaction,
+}
+
+impl ConnectionState {
+    const NAMES: [&str; 4] =
+        ["active", "idle", "idle in transaction", "idle in transaction (aborted)"];
+
+    pub(super) fn name(self) -> &'static str {
+        Self::NAMES[self as usize]
+    }
+}
+
+/// A PostgreSQL connection. Times are milliseconds since the Unix epoch.
+#[derive(Clone, Default, Serialize, Deserialize, ToSchema)]
+pub(crate) struct ConnectionActivity {
+    /// Its process ID, which identifies it in the cluster.
+    pub(crate) pid: i32,
+    pub(crate) node: u64,
+    pub(crate) user: String,
+    pub(crate) application_name: String,
+    /// Null for a connection from a function.
+    pub(crate) client_address: Option<String>,
+    pub(crate) client_port: Option<u16>,
+    pub(crate) state: ConnectionState,
+    /// The start of its current or last statement. Only owners see the literals.
+    pub(crate) query: String,
+    pub(crate) connected_ms: u64,
+    pub(crate) transaction_started_ms: Option<u64>,
+    pub(crate) query_started_ms: Option<u64>,
+    pub(crate) state_changed_ms: u64,
+    /// The process IDs of the connections whose locks it waits for.
+    pub(crate) blocked_by: Vec<u32>,
+}
+
+impl ConnectionActivity {
+    pub(crate) fn redact(&mut self) {
+        self.query = redact_literals(&self.query, RedactedValues::All);
+    }
+}
+
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(crate) enum ConnectionSignal {
+    /// The protocol's cancel request, which anyone can send.
+    CancelWithSecret(i32),
+    Cancel,
+    Terminate,
+}
+
+/// The values of a row of a system relation, by column.
+pub(crate) type NamedValues = Vec<(&'static str, SqlValue)>;
+
+/// The part of a connection that other tasks can see.
+pub(crate) struct SharedConnection {
+    pub(crate) process_id: i32,
+    pub(crate) secret: i32,
+    /// Ends the connection at once.
+    pub(crate) terminated: CancellationToken,
+    /// Ends the connection after its transaction.
+    pub(crate) draining: CancellationToken,
+    /// Cancels the current statement.
+    statement: Mutex<CancellationToken>,
+    activity: Mutex<ConnectionActivity>,
+    /// Its prepared statements and cursors, by system relation and name.
+    pub(super) listed_rows: Mutex<BTreeMap<(&'static str, String), NamedValues>>,
+}
+
+#[derive(Default)]
+pub(crate) struct ConnectionRegistry {
+    /// Where clients reach the port, if it is open.
+    pub(crate) address: OnceLock<String>,
+    connections: Mutex<BTreeMap<i32, Arc<SharedConnection>>>,
+}
+
+impl ConnectionRegistry {
+    pub(super) fn list(&self) -> Vec<ConnectionActivity> {
+        self.connections.lock().values().map(|it| it.activity.lock().clone()).collect()
+    }
+
+    /// Returns whether the connection exists.
+    pub(super) fn signal(&self, process_id: i32, signal: ConnectionSignal) -> bool {
+        let Some(connection) = self.connections.lock().get(&process_id).cloned() else {
+            return false;
+        };
+        match signal {
+            ConnectionSignal::CancelWithSecret(secret) if secret != connection.secret => {}
+            ConnectionSignal::CancelWithSecret(_) | ConnectionSignal::Cancel => {
+                connection.statement.lock().cancel();
+            }
+            ConnectionSignal::Terminate => connection.terminated.cancel(),
+        }
+        true
+    }
+
+    /// The connections of functions are left to end with their invocations.
+    pub(crate) fn drain(&self) {
+        for connection in self.connections.lock().values() {
+            if connection.activity.lock().client_address.is_some() {
+                connection.draining.cancel();
+            }
+        }
+    }
+}
+
+/// Keeps a connection in the registry until it is dropped.
+pub(crate) struct ConnectionEntry {
+    pub(crate) shared: Arc<SharedConnection>,
+    registry: Arc<ConnectionRegistry>,
+    /// The number of connections in each state.
+    gauges: [IntGauge; 4],
+}
+
+impl ConnectionEntry {
+    /// Assigns the process ID.
+    pub(crate) fn register(
+        state: &ApiState,
+        gauges: &IntGaugeVec,
+        mut activity: ConnectionActivity,
+    ) -> SqlResult<Self> {
+        let registry = state.service::<ConnectionRegistry>();
+        let mut connections = registry.connections.lock();
+        if connections.len() >= CONNECTIONS_MAX {
+            let message = format!(
+                "sorry, too many clients already: this node has connections_max ({CONNECTIONS_MAX})"
+            );
+            return Err(SqlError::new(sqlstate::TOO_MANY_CONNECTIONS, message));
+        }
+        while activity.pid == 0 || connections.contains_key(&activity.pid) {
+            activity.pid = rand::random_range(list_process_ids(activity.node));
+        }
+        let gauges = ConnectionState::NAMES.map(|name| gauges.with_label_values(&[name]));
+        gauges[activity.state as usize].inc();
+        let shared = Arc::new(SharedConnection {
+            process_id: activity.pid,
+            secret: rand::random(),
+            terminated: CancellationToken::new(),
+            draining: CancellationToken::new(),
+            statement: Mutex::default(),
+            activity: Mutex::new(activity),
+            listed_rows: Mutex::default(),
+        });
+        connections.insert(shared.process_id, shared.clone());
+        drop(connections);
+        Ok(Self { shared, registry, gauges })
+    }
+
+    pub(crate) fn set_state(&self, state: ConnectionState, now_ms: u64) {
+        let mut activity = self.shared.activity.lock();
+        self.gauges[activity.state as usize].dec();
+        self.gauges[state as usize].inc();
+        activity.state = state;
+        activity.state_changed_ms = now_ms;
+        if state == ConnectionState::Idle {
+            activity.transaction_started_ms = None;
+        }
+    }
+
+    pub(crate) fn begin_statement(&self, query: &str, now_ms: u64) {
+        self.set_state(ConnectionState::Active, now_ms);
+        let mut activity = self.shared.activity.lock();
+        query[..query.floor_char_boundary(ACTIVITY_QUERY_BYTES_MAX)]
+            .clone_into(&mut activity.query);
+        activity.query_started_ms = Some(now_ms);
+        activity.transaction_started_ms.get_or_insert(now_ms);
+    }
+
+    /// Returns the token that cancel requests trigger from now on.
+    pub(crate) fn renew_cancellation(&self) -> CancellationToken {
+        let token = CancellationToken::new();
+        *self.shared.statement.lock() = token.clone();
+        token
+    }
+
+    pub(crate) fn set_application_name(&self, name: &str) {
+        const NAME_BYTES_MAX: usize = 63;
+        let name = &name[..name.floor_char_boundary(NAME_BYTES_MAX)];
+        name.clone_into(&mut self.shared.activity.lock().application_name);
+    }
+
+    /// Shows a row in this connection's view of `relation`.
+    pub(crate) fn list_row(
+        &self,
+        relation: &'static str,
+        name: &str,
+        mut row: NamedValues,
+    ) -> ListedRow {
+        let key = (relation, name.to_owned());
+        row.push(("name", SqlValue::text(name)));
+        self.shared.listed_rows.lock().insert(key.clone(), row);
+        ListedRow { connection: self.shared.clone(), key }
+    }
+}
+
+impl Drop for ConnectionEntry {
+    fn drop(&mut self) {
+        self.registry.connections.lock().remove(&self.shared.process_id);
+        self.shared.statement.lock().cancel();
+        self.gauges[self.shared.activity.lock().state as usize].dec();
+    }
+}
+
+/// Keeps a row listed until it is dropped.
+pub(crate) struct ListedRow {
+    connection: Arc<SharedConnection>,
+    key: (&'static str, String),
+}
+
+impl Drop for ListedRow {
+    fn drop(&mut self) {
+        self.connection.listed_rows.lock().remove(&self.key);
+    }
+}

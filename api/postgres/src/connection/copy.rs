@@ -1,0 +1,233 @@
+//! Runs `COPY`. `COPY TO` is a query, and `COPY FROM` inserts batches of rows in one transaction.
+
+use std::sync::Arc;
+
+use aerodb_sql::names::quote_always;
+use aerodb_sql::protocol_commands::{CopiedTable, CopyOption, CopySource};
+use aerodb_sql::wire::{ValueDecoder, WireFormat};
+use aerodb_sql::{RowType, SqlError, SqlResult, SqlType, SqlValue, limit_conversion, sqlstate};
+use pgwire::messages::copy::{CopyData, CopyDone, CopyInResponse, CopyOutResponse};
+
+use super::ClientConnection;
+use super::execution::StatementInput;
+use super::sink::RowOutput;
+use super::statements::ClientStatement;
+use crate::copy::{CopyDirection, CopyFormat, CopyReader};
+use crate::limits::{COPY_BATCH_BYTES_MAX, COPY_BATCH_ROWS_MAX, MESSAGE_BYTES_MAX};
+use crate::wire::errors::{ConnectionError, ConnectionResult, report_violation};
+use crate::wire::messages::ClientMessage;
+use crate::wire::rows::{FormatList, ResultColumns};
+
+/// The rows of `COPY FROM` that have not been inserted yet.
+struct CopyBatch {
+    reader: CopyReader,
+    decoder: ValueDecoder,
+    format: WireFormat,
+    row_type: Arc<RowType>,
+    rows: Vec<SqlValue>,
+    bytes: usize,
+    /// The rows of all batches so far.
+    decoded_rows: u64,
+}
+
+impl CopyBatch {
+    fn is_full(&self) -> bool {
+        self.rows.len() >= COPY_BATCH_ROWS_MAX || self.bytes >= COPY_BATCH_BYTES_MAX
+    }
+
+    /// Decodes the rows that have arrived, until the batch is full.
+    fn fill(&mut self) -> SqlResult<()> {
+        while !self.is_full() {
+            let number = self.decoded_rows + 1;
+            let locate = |error| add_location(error, format!("In row {number} of the data."));
+            let Some(fields) = self.reader.read_row().map_err(locate)? else { break };
+            let mut charge = limit_conversion();
+            let mut values = Vec::with_capacity(fields.len());
+            for ((name, value_type), field) in self.row_type.fields().iter().zip(fields) {
+                let locate =
+                    |error| add_location(error, format!("In row {number}, column {name}."));
+                let value =
+                    self.decoder.decode(field.as_deref(), value_type, self.format, &mut charge);
+                values.push(value.map_err(locate)?);
+            }
+            self.bytes += SqlValue::count_bytes(&values);
+            self.rows.push(SqlValue::row(&self.row_type, values));
+            self.decoded_rows = number;
+        }
+        Ok(())
+    }
+}
+
+fn add_location(mut error: SqlError, location: String) -> SqlError {
+    error.detail.get_or_insert(location);
+    error
+}
+
+fn recommend_import(mut failure: ConnectionError) -> ConnectionError {
+    if let ConnectionError::Statement(error) = &mut failure
+        && [sqlstate::PROGRAM_LIMIT_EXCEEDED, sqlstate::OUT_OF_MEMORY]
+            .contains(&error.code.as_str())
+    {
+        error.hint =
+            Some("COPY is one transaction. Split the data, or use `aerodb import`.".to_owned());
+    }
+    failure
+}
+
+fn quote_table(table: &CopiedTable) -> String {
+    let parts = table.name.schema.iter().chain([&table.name.name]);
+    parts.map(|part| quote_always(part)).collect::<Vec<_>>().join(".")
+}
+
+fn require_columns(query: &ClientStatement) -> SqlResult<Arc<ResultColumns>> {
+    query.columns.clone().ok_or_else(|| {
+        SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "COPY query must have a RETURNING clause")
+    })
+}
+
+impl ClientConnection<'_> {
+    /// The copied columns, as a list in SQL.
+    async fn list_copied_columns(&mut self, table: &CopiedTable) -> SqlResult<String> {
+        let mut names = table.columns.clone();
+        if names.is_empty() {
+            let query =
+                self.prepare_text(&format!("select * from {}", quote_table(table)), &[]).await?;
+            let view = self.session.view()?;
+            let path = self.session.search_path();
+            let generated =
+                view.sql_schema().catalog().list_generated_columns(&table.name, path.as_deref());
+            names.extend(require_columns(&query)?.row_type.fields().iter().map(|it| it.0.clone()));
+            names.retain(|name| !generated.contains(name));
+        }
+        Ok(names.iter().map(|name| quote_always(name)).collect::<Vec<_>>().join(", "))
+    }
+
+    /// Returns the number of rows.
+    pub(super) async fn copy_to_client(
+        &mut self,
+        source: &CopySource,
+        options: &[CopyOption],
+        is_last: bool,
+    ) -> ConnectionResult<u64> {
+        let text = match source {
+            CopySource::Query(query) => query.clone(),
+            CopySource::Table(table) => {
+                let names = self.list_copied_columns(table).await?;
+                format!("select {names} from {}", quote_table(table))
+            }
+        };
+        let query = self.prepare_text(&text, &[]).await?;
+        let columns = require_columns(&query)?;
+        let format = CopyFormat::new(options, &columns.row_type, CopyDirection::ToClient)?;
+        let encoder =
+            self.build_encoder(Some(&columns), &FormatList::for_all(format.value_format()))?;
+        let output = RowOutput::Copy(encoder, format.clone());
+        let input = StatementInput { parameters: Vec::new(), output, is_last };
+        let rows = self.run_in_session(&query, input).await?.rows;
+
+        let codes = vec![format.value_format() as i16; columns.wire_types.len()];
+        self.transport.send(&CopyOutResponse::new(
+            format.value_format() as i8,
+            codes.len() as i16,
+            codes,
+        ));
+        if let Some(header) = format.build_header_line() {
+            self.transport.send(&CopyData::new(header.into()));
+        }
+        self.send_rows(rows.spool).await?;
+        if let Some(trailer) = format.build_trailer(rows.row_count) {
+            self.transport.send(&CopyData::new(trailer.into()));
+        }
+        self.transport.send(&CopyDone::new());
+        Ok(rows.row_count)
+    }
+
+    /// Prepares a statement that inserts an array of rows, and returns it with their type.
+    async fn prepare_insert(
+        &mut self,
+        table: &CopiedTable,
+        condition: Option<&str>,
+    ) -> SqlResult<(ClientStatement, Arc<RowType>)> {
+        let target = quote_table(table);
+        let names = self.list_copied_columns(table).await?;
+        let query = self.prepare_text(&format!("select {names} from {target}"), &[]).await?;
+        let row_type = require_columns(&query)?.row_type.clone();
+        let text = format!(
+            "insert into {target} ({names}) overriding system value \
+             select {names} from pg_catalog.unnest($1) as {} where ({})",
+            quote_always(&table.name.name),
+            condition.unwrap_or("true")
+        );
+        let declared = [Some(SqlType::Row(row_type.clone()).to_array())];
+        Ok((self.prepare_text(&text, &declared).await?, row_type))
+    }
+
+    /// Returns the number of inserted rows.
+    pub(super) async fn copy_from_client(
+        &mut self,
+        table: &CopiedTable,
+        options: &[CopyOption],
+        condition: Option<&str>,
+    ) -> ConnectionResult<u64> {
+        let (insert, row_type) = self.prepare_insert(table, condition).await?;
+        let format = CopyFormat::new(options, &row_type, CopyDirection::FromClient)?;
+        let _memory = self.storage.memory.lease(MESSAGE_BYTES_MAX + COPY_BATCH_BYTES_MAX)?;
+        let codes = vec![format.value_format() as i16; row_type.fields().len()];
+        self.transport.send(&CopyInResponse::new(
+            format.value_format() as i8,
+            codes.len() as i16,
+            codes,
+        ));
+        let mut batch = CopyBatch {
+            format: format.value_format(),
+            reader: CopyReader::new(format),
+            decoder: self.build_decoder(),
+            row_type,
+            rows: Vec::new(),
+            bytes: 0,
+            decoded_rows: 0,
+        };
+        let mut inserted = 0;
+        loop {
+            batch.fill()?;
+            let is_full = batch.is_full();
+            if !is_full && !batch.reader.is_complete() {
+                self.receive_copy_data(&mut batch.reader).await?;
+                continue;
+            }
+            batch.bytes = 0;
+            let parameters = vec![SqlValue::array(std::mem::take(&mut batch.rows))];
+            let input = StatementInput { parameters, output: RowOutput::Packed, is_last: false };
+            inserted +=
+                self.run_in_session(&insert, input).await.map_err(recommend_import)?.row_count;
+            if !is_full {
+                return Ok(inserted);
+            }
+        }
+    }
+
+    async fn receive_copy_data(&mut self, reader: &mut CopyReader) -> ConnectionResult<()> {
+        let cancel = self.cancel.clone();
+        let Some(frame) = cancel.run_until_cancelled(self.receive()).await else {
+            let message = "canceling statement due to user request";
+            return Err(SqlError::new(sqlstate::QUERY_CANCELED, message).into());
+        };
+        let frame = frame?;
+        self.session.note_activity().await;
+        match frame.decode()? {
+            ClientMessage::CopyData(data) => reader.push(&data)?,
+            ClientMessage::CopyDone => reader.mark_complete(),
+            ClientMessage::CopyFail(reason) => {
+                let message = format!("COPY from stdin failed: {reason}");
+                return Err(SqlError::new(sqlstate::QUERY_CANCELED, message).into());
+            }
+            // A driver sends these after `Execute` without knowing that it started a `COPY`.
+            ClientMessage::Flush | ClientMessage::Sync => {}
+            _ => {
+                let error = report_violation("unexpected message during COPY from stdin");
+                return Err(ConnectionError::Fatal(error));
+            }
+        }
+        Ok(())
+    }
+}

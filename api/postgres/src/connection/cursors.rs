@@ -1,0 +1,133 @@
+//! SQL's `DECLARE`, `FETCH`, `MOVE` and `CLOSE`. A cursor is a portal that runs when it is declared.
+
+use std::sync::Arc;
+
+use aerodb_sql::protocol_commands::{CursorDeclaration, CursorFetch, FetchDirection};
+use aerodb_sql::wire::WireFormat;
+use aerodb_sql::{SqlError, SqlResult, SqlValue, sqlstate};
+
+use super::ClientConnection;
+use super::execution::{StatementInput, StatementResult};
+use super::portals::{ClientPortal, PortalLifetime, report_missing};
+use super::sink::{RowOutput, SpoolingSink};
+use super::statements::ClientStatement;
+use crate::wire::errors::ConnectionResult;
+use crate::wire::rows::FormatList;
+
+/// The rows that a fetch skips, and the most that it then reads.
+struct FetchedRange {
+    skipped: u64,
+    rows_max: u64,
+}
+
+impl FetchedRange {
+    fn new(fetch: &CursorFetch, position: u64) -> SqlResult<Self> {
+        use FetchDirection::{Absolute, Forward, Relative};
+        Ok(match fetch.direction {
+            // Fetching the current row again would need to go back.
+            Forward(0) | Relative(0) if position == 0 || fetch.is_move => {
+                Self { skipped: 0, rows_max: 0 }
+            }
+            Absolute(0) if position == 0 => Self { skipped: 0, rows_max: 0 },
+            Forward(rows_max @ 1..) => Self { skipped: 0, rows_max },
+            Relative(distance @ 1..) => Self { skipped: distance - 1, rows_max: 1 },
+            Absolute(number) if number > position => {
+                Self { skipped: number - position - 1, rows_max: 1 }
+            }
+            _ => {
+                let message = "cursor can only scan forward";
+                return Err(SqlError::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+            }
+        })
+    }
+}
+
+impl ClientConnection<'_> {
+    pub(super) async fn declare_cursor(
+        &mut self,
+        statement: &ClientStatement,
+        cursor: &CursorDeclaration,
+        input: StatementInput,
+    ) -> ConnectionResult<()> {
+        if !cursor.is_holdable && input.is_last && !self.is_in_block() {
+            let message = "DECLARE CURSOR can only be used in transaction blocks";
+            return Err(SqlError::new(sqlstate::NO_ACTIVE_SQL_TRANSACTION, message).into());
+        }
+        let declared: Vec<_> =
+            statement.parameters.iter().map(|it| Some(it.value_type.clone())).collect();
+        let query = self.prepare_text(&cursor.query, &declared).await?;
+        let mut portal = self.create_portal(&cursor.name, Arc::new(query), input.parameters)?;
+        self.open_cursor(&mut portal).await?;
+        if cursor.is_holdable {
+            portal.lifetime = PortalLifetime::HeldAfterCommit;
+        }
+        if cursor.is_binary {
+            portal.formats = FormatList::for_all(WireFormat::Binary);
+        }
+        let row = vec![
+            ("statement", SqlValue::text(statement.text())),
+            ("is_holdable", SqlValue::Bool(cursor.is_holdable)),
+            ("is_binary", SqlValue::Bool(cursor.is_binary)),
+            ("is_scrollable", SqlValue::Bool(false)),
+            ("creation_time", self.now_value()),
+        ];
+        portal.memory.grow(statement.text().len())?;
+        portal.listed = Some(self.entry.list_row("pg_cursors", &cursor.name, row));
+        self.portals.insert(cursor.name.clone(), portal);
+        Ok(())
+    }
+
+    /// Runs the portal, unless it has run.
+    async fn open_cursor(&mut self, portal: &mut ClientPortal) -> ConnectionResult<()> {
+        if portal.columns.is_none() {
+            let message = "a cursor needs a statement that returns rows";
+            return Err(SqlError::new(sqlstate::INVALID_CURSOR_DEFINITION, message).into());
+        }
+        if let Some(parameters) = portal.parameters.take() {
+            let input = StatementInput { parameters, output: RowOutput::Packed, is_last: false };
+            let result = self.run_in_session(&portal.statement, input).await?;
+            portal.keep_result(result);
+        }
+        Ok(())
+    }
+
+    pub(super) async fn fetch_from_cursor(
+        &mut self,
+        fetch: &CursorFetch,
+        output: RowOutput,
+    ) -> ConnectionResult<StatementResult> {
+        let missing = || report_missing("cursor", &fetch.name);
+        let range =
+            FetchedRange::new(fetch, self.portals.get(&fetch.name).ok_or_else(missing)?.position)?;
+        let mut portal = self.portals.remove(&fetch.name).ok_or_else(missing)?;
+        self.open_cursor(&mut portal).await?;
+        portal.skip_rows(range.skipped).await?;
+        let result = if fetch.is_move {
+            let count = portal.skip_rows(range.rows_max).await?;
+            StatementResult {
+                tag: format!("MOVE {count}"),
+                row_count: count,
+                rows: SpoolingSink::new(&self.storage, output),
+            }
+        } else {
+            let rows = self.read_part(&mut portal, range.rows_max, output).await?;
+            StatementResult {
+                tag: format!("FETCH {}", rows.row_count),
+                row_count: rows.row_count,
+                rows,
+            }
+        };
+        self.portals.insert(fetch.name.clone(), portal);
+        Ok(result)
+    }
+
+    /// `CLOSE`. Returns the command tag.
+    pub(super) fn close_cursor(&mut self, name: Option<&str>) -> SqlResult<&'static str> {
+        let Some(name) = name else {
+            self.portals.clear();
+            return Ok("CLOSE CURSOR ALL");
+        };
+        self.portals.remove(name).ok_or_else(|| report_missing("cursor", name))?;
+        Ok("CLOSE CURSOR")
+    }
+}

@@ -1,0 +1,208 @@
+//! Runs statements, and sends their results.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use aerodb_sql::protocol_commands::ProtocolCommand;
+use aerodb_sql::{SqlError, SqlResult, SqlValue, sqlstate};
+use pgwire::messages::response::{CommandComplete, EmptyQueryResponse};
+
+use super::sink::{RowOutput, SpoolingSink};
+use super::statements::ClientStatement;
+use super::{ClientConnection, ExchangePhase};
+use crate::session::StatementRun;
+use crate::wire::errors::{ConnectionError, ConnectionResult};
+use crate::wire::rows::{FormatList, ResultColumns, RowEncoder};
+use crate::wire::spool::ResultSpool;
+
+/// A statement that runs longer than this stops when its client leaves. A shorter one finishes,
+/// because some clients close the connection without waiting for the result.
+const DISCONNECT_GRACE: Duration = Duration::from_secs(1);
+
+/// What one run of a statement needs.
+pub(super) struct StatementInput {
+    pub(super) parameters: Vec<SqlValue>,
+    pub(super) output: RowOutput,
+    /// Whether it ends an implicit transaction.
+    pub(super) is_last: bool,
+}
+
+pub(super) struct StatementResult {
+    /// The command tag, such as `INSERT 0 1`.
+    pub(super) tag: String,
+    /// The rows that it returned or wrote.
+    pub(super) row_count: u64,
+    pub(super) rows: SpoolingSink,
+}
+
+impl ClientConnection<'_> {
+    pub(super) async fn run_simple_query(&mut self, text: &str) -> ConnectionResult<()> {
+        self.statements.remove("");
+        self.portals.remove("");
+        self.entry.begin_statement(text, self.state.now_ms());
+        let sources = self.session.parse(text).await?;
+        let statements: Vec<_> =
+            sources.into_iter().map(ClientStatement::new).collect::<SqlResult<_>>()?;
+        if statements.is_empty() {
+            self.transport.send(&EmptyQueryResponse::new());
+        }
+        for (position, statement) in statements.iter().enumerate() {
+            let formats = match &statement.command {
+                Some(ProtocolCommand::Fetch(fetch))
+                    if let Some(portal) = self.portals.get(&fetch.name) =>
+                {
+                    portal.formats.clone()
+                }
+                _ => FormatList::default(),
+            };
+            let encoder = self.build_encoder(self.find_columns(statement).as_ref(), &formats)?;
+            let input = StatementInput {
+                parameters: Vec::new(),
+                output: RowOutput::Messages(encoder),
+                is_last: position + 1 == statements.len(),
+            };
+            let StatementResult { tag, rows, .. } = self.run_statement(statement, input).await?;
+            if let Some(row_type) = &rows.row_type {
+                let columns = ResultColumns::identify(row_type, &*self.session.system_catalog()?);
+                self.transport.send(&columns.describe(&formats));
+            }
+            self.send_rows(rows.spool).await?;
+            self.transport.send(&CommandComplete::new(tag));
+            self.close_ended_portals();
+            self.transport.flush_if_full().await?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn build_encoder(
+        &self,
+        columns: Option<&Arc<ResultColumns>>,
+        formats: &FormatList,
+    ) -> SqlResult<RowEncoder> {
+        let binary_types = match columns {
+            Some(columns) if formats.has_binary() => {
+                Some((columns.clone(), self.session.system_catalog()?))
+            }
+            _ => None,
+        };
+        Ok(RowEncoder { formats: formats.clone(), zone: self.session.zone(), binary_types })
+    }
+
+    pub(super) async fn run_statement(
+        &mut self,
+        statement: &ClientStatement,
+        input: StatementInput,
+    ) -> ConnectionResult<StatementResult> {
+        let _timer = self.service.metrics.statement_seconds.start_timer();
+        let result = match &statement.command {
+            Some(command) => Box::pin(self.run_command(statement, command, input)).await,
+            None => self.run_in_session(statement, input).await.inspect_err(|failure| {
+                if let (ConnectionError::Statement(error), Some(source)) =
+                    (failure, &statement.source)
+                {
+                    self.error_position = source.locate_error(error);
+                }
+            }),
+        };
+        self.send_notices();
+        result
+    }
+
+    async fn run_command(
+        &mut self,
+        statement: &ClientStatement,
+        command: &ProtocolCommand,
+        input: StatementInput,
+    ) -> ConnectionResult<StatementResult> {
+        self.session.check_usable()?;
+        let is_last = input.is_last;
+        let tag = match command {
+            ProtocolCommand::Execute { name, arguments } => {
+                return self.execute_prepared(name, arguments, input).await;
+            }
+            ProtocolCommand::Fetch(fetch) => {
+                return self.fetch_from_cursor(fetch, input.output).await;
+            }
+            ProtocolCommand::Prepare { name, types, query } => {
+                self.prepare_named(name, types, query, statement.text()).await?;
+                "PREPARE".to_owned()
+            }
+            ProtocolCommand::Deallocate(name) => self.deallocate(name.as_deref())?.to_owned(),
+            ProtocolCommand::Declare(declaration) => {
+                self.declare_cursor(statement, declaration, input).await?;
+                "DECLARE CURSOR".to_owned()
+            }
+            ProtocolCommand::Close(name) => self.close_cursor(name.as_deref())?.to_owned(),
+            ProtocolCommand::CopyFrom { table, options, condition } => {
+                format!(
+                    "COPY {}",
+                    self.copy_from_client(table, options, condition.as_deref()).await?
+                )
+            }
+            ProtocolCommand::CopyTo { source, options } => {
+                format!("COPY {}", self.copy_to_client(source, options, is_last).await?)
+            }
+        };
+        // The client must see a failed commit instead of the tag.
+        if is_last {
+            self.session.sync().await?;
+        }
+        Ok(StatementResult {
+            tag,
+            row_count: 0,
+            rows: SpoolingSink::new(&self.storage, RowOutput::Packed),
+        })
+    }
+
+    /// Runs a statement that is not a [`ProtocolCommand`].
+    pub(super) async fn run_in_session(
+        &mut self,
+        statement: &ClientStatement,
+        input: StatementInput,
+    ) -> ConnectionResult<StatementResult> {
+        let (Some(source), None) = (&statement.source, &statement.command) else {
+            let message = "this statement can be run only with an Execute message";
+            return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, message).into());
+        };
+        let cancel = self.cancel.child_token();
+        let run = StatementRun {
+            statement: source,
+            description: statement.description.as_ref(),
+            parameters: input.parameters,
+            is_last: input.is_last,
+            cancel: &cancel,
+        };
+        let sink = SpoolingSink::new(&self.storage, input.output);
+        let transport = &mut *self.transport;
+        let disconnected = async {
+            tokio::time::sleep(DISCONNECT_GRACE).await;
+            transport.wait_for_disconnect().await;
+        };
+        let mut outcome = tokio::select! {
+            biased;
+            outcome = Box::pin(self.session.execute(run, sink)) => outcome?,
+            () = disconnected => return Err(ConnectionError::Disconnected),
+        };
+        if input.is_last && !self.is_in_block() && !outcome.tag.starts_with("SELECT") {
+            self.phase = ExchangePhase::Committed;
+        }
+        if source.discards_all() {
+            self.deallocate(None)?;
+            self.close_cursor(None)?;
+        }
+        outcome.sink.spool.finish()?;
+        Ok(StatementResult { tag: outcome.tag, row_count: outcome.row_count, rows: outcome.sink })
+    }
+
+    /// A cancel request does not interrupt this, because the statement may have committed.
+    pub(super) async fn send_rows(&mut self, mut spool: ResultSpool) -> ConnectionResult<()> {
+        while let Some(message) = spool.read_message().await? {
+            self.transport.send_encoded(message);
+            if self.transport.is_full() {
+                self.transport.flush().await?;
+                self.session.note_activity().await;
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,297 @@
+//! The message loop of an authenticated connection.
+
+mod copy;
+mod cursors;
+mod execution;
+mod portals;
+mod sink;
+mod statements;
+
+use std::collections::HashMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use aerodb_api_core::caller::Caller;
+use aerodb_api_core::state::ApiState;
+use aerodb_sql::{SqlError, SqlResult, SqlValue, sqlstate};
+use pgwire::messages::extendedquery::CloseComplete;
+use pgwire::messages::response::{
+    NotificationResponse, ReadyForQuery, TransactionStatus as ReadyStatus,
+};
+use pgwire::messages::startup::{BackendKeyData, ParameterStatus, SecretKey};
+use tokio_util::sync::CancellationToken;
+
+use self::portals::ClientPortal;
+use self::statements::StoredStatement;
+use crate::activity::{ActivityViewer, ConnectionActivity, ConnectionEntry, ConnectionState};
+use crate::service::PostgresService;
+use crate::session::{ChannelNotification, DatabaseSession, SessionOptions, TransactionStatus};
+use crate::wire::errors::{ConnectionError, ConnectionResult, build_error, build_notice};
+use crate::wire::messages::{ClientMessage, MessageFrame, MessageTarget, tag};
+use crate::wire::spool::ConnectionStorage;
+use crate::wire::transport::ClientTransport;
+
+pub(crate) struct AuthenticatedClient {
+    pub(crate) caller: Caller,
+    pub(crate) user: String,
+    /// `None` within this process.
+    pub(crate) address: Option<SocketAddr>,
+    pub(crate) settings: Vec<(String, String)>,
+}
+
+/// Where a connection is between two `ReadyForQuery` messages.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ExchangePhase {
+    Ready,
+    Busy,
+    /// A write has committed. A client must not repeat it if its result cannot be sent.
+    Committed,
+    /// An extended query has failed, so messages are ignored up to `Sync`.
+    Failed,
+}
+
+pub(crate) struct ClientConnection<'a> {
+    state: &'a ApiState,
+    service: &'a PostgresService,
+    transport: &'a mut ClientTransport,
+    session: DatabaseSession,
+    entry: ConnectionEntry,
+    storage: Arc<ConnectionStorage>,
+    /// By name. The unnamed statement and portal have the empty name.
+    statements: HashMap<String, StoredStatement>,
+    portals: HashMap<String, ClientPortal>,
+    /// The number of transactions whose portals have been closed.
+    ended_transactions: u64,
+    phase: ExchangePhase,
+    cancel: CancellationToken,
+    /// Where in its query the error is that is about to be reported.
+    error_position: Option<usize>,
+}
+
+fn report_shutdown(cause: &str) -> ConnectionError {
+    let message = format!("terminating connection due to {cause}");
+    ConnectionError::Fatal(SqlError::new(sqlstate::ADMIN_SHUTDOWN, message))
+}
+
+impl<'a> ClientConnection<'a> {
+    pub(crate) async fn open(
+        state: &'a ApiState,
+        service: &'a PostgresService,
+        transport: &'a mut ClientTransport,
+        client: AuthenticatedClient,
+    ) -> SqlResult<Self> {
+        let activity = ConnectionActivity {
+            node: state.node_id(),
+            user: client.user,
+            client_address: client.address.map(|address| address.ip().to_string()),
+            client_port: client.address.map(|address| address.port()),
+            connected_ms: state.now_ms(),
+            ..ConnectionActivity::default()
+        };
+        let entry = ConnectionEntry::register(state, &service.metrics.connections, activity)?;
+        let viewer = ActivityViewer {
+            state: state.clone(),
+            caller: client.caller.clone(),
+            connection: Some(entry.shared.clone()),
+            runtime: tokio::runtime::Handle::current(),
+        };
+        let options = SessionOptions {
+            state: state.clone(),
+            caller: client.caller,
+            definitions: service.definitions.clone(),
+            activity: Arc::new(viewer),
+            process_id: entry.shared.process_id,
+            parameters: client.settings,
+        };
+        let session = DatabaseSession::open(options).await?;
+        let storage = service.open_storage(state);
+        transport.allow_large_messages(storage.memory.clone());
+        Ok(Self {
+            state,
+            service,
+            transport,
+            ended_transactions: session.count_ended_transactions(),
+            session,
+            entry,
+            storage,
+            statements: HashMap::new(),
+            portals: HashMap::new(),
+            phase: ExchangePhase::Ready,
+            cancel: CancellationToken::new(),
+            error_position: None,
+        })
+    }
+
+    /// Returns why the connection ended.
+    pub(crate) async fn serve(mut self) -> ConnectionError {
+        let shared = self.entry.shared.clone();
+        self.send_changed_parameters();
+        self.transport.send(&BackendKeyData::new(shared.process_id, SecretKey::I32(shared.secret)));
+        self.send_ready();
+        let reason = tokio::select! {
+            biased;
+            () = shared.terminated.cancelled() => report_shutdown("administrator command"),
+            Err(reason) = self.handle_messages() => reason,
+        };
+        if let ConnectionError::Fatal(error) = &reason {
+            self.service.metrics.count_error(error);
+            let code = error.code.as_str();
+            tracing::info!(pid = shared.process_id, code, "closed a PostgreSQL connection");
+        }
+        reason
+    }
+
+    async fn handle_messages(&mut self) -> ConnectionResult<()> {
+        loop {
+            let frame = self.receive().await?;
+            // Boxed, so that an idle connection does not keep the memory of a running statement.
+            Box::pin(self.handle_frame(frame)).await?;
+        }
+    }
+
+    /// Waits for a message, and delivers notifications in the meantime.
+    async fn receive(&mut self) -> ConnectionResult<MessageFrame> {
+        let is_idle = self.phase == ExchangePhase::Ready && !self.is_in_block();
+        loop {
+            self.transport.flush_if_full().await?;
+            let notification = tokio::select! {
+                biased;
+                () = self.entry.shared.draining.cancelled(), if is_idle => {
+                    return Err(report_shutdown("maintenance of this node: connect to another one"));
+                }
+                frame = self.transport.read_frame() => return frame,
+                event = self.session.wait_idle() => event.map_err(ConnectionError::Fatal)?,
+            };
+            self.send_notification(notification);
+        }
+    }
+
+    fn send_notification(&mut self, notification: ChannelNotification) {
+        let ChannelNotification { process_id, channel, payload } = notification;
+        self.transport.send(&NotificationResponse::new(process_id, channel, payload));
+    }
+
+    async fn handle_frame(&mut self, frame: MessageFrame) -> ConnectionResult<()> {
+        // A client keeps sending the data of a `COPY` until it sees the error.
+        let is_stray = matches!(frame.tag, tag::COPY_DATA | tag::COPY_DONE | tag::COPY_FAIL);
+        let is_skipped =
+            self.phase == ExchangePhase::Failed && !matches!(frame.tag, tag::SYNC | tag::TERMINATE);
+        if is_stray || is_skipped {
+            return Ok(());
+        }
+        if self.phase == ExchangePhase::Ready && frame.tag != tag::FLUSH {
+            self.phase = ExchangePhase::Busy;
+            self.cancel = self.entry.renew_cancellation();
+        }
+        let ends_exchange = matches!(frame.tag, tag::QUERY | tag::SYNC | tag::FUNCTION_CALL);
+        match self.dispatch(frame).await {
+            Err(ConnectionError::Statement(error)) => self.report_error(error)?,
+            other => other?,
+        }
+        if ends_exchange {
+            if let Err(error) = Box::pin(self.session.sync()).await {
+                self.report_error(error)?;
+            }
+            self.close_portals_at_sync();
+            while let Some(notification) =
+                self.session.take_notification().map_err(ConnectionError::Fatal)?
+            {
+                self.send_notification(notification);
+                self.transport.flush_if_full().await?;
+            }
+            self.send_ready();
+            self.transport.flush().await?;
+        }
+        Ok(())
+    }
+
+    /// The large futures are boxed, so that a cheap message does not pay for their size.
+    async fn dispatch(&mut self, frame: MessageFrame) -> ConnectionResult<()> {
+        match frame.decode()? {
+            ClientMessage::Query(text) => Box::pin(self.run_simple_query(&text)).await?,
+            ClientMessage::Parse(message) => Box::pin(self.parse_statement(message)).await?,
+            ClientMessage::Bind(message) => self.bind_portal(message)?,
+            ClientMessage::Describe(MessageTarget::Statement(name)) => {
+                self.describe_statement(&name)?
+            }
+            ClientMessage::Describe(MessageTarget::Portal(name)) => self.describe_portal(&name)?,
+            ClientMessage::Execute(message) => Box::pin(self.execute_portal(message)).await?,
+            ClientMessage::Close(target) => {
+                match target {
+                    MessageTarget::Statement(name) => drop(self.statements.remove(&name)),
+                    MessageTarget::Portal(name) => drop(self.portals.remove(&name)),
+                }
+                self.transport.send(&CloseComplete::new());
+            }
+            ClientMessage::Flush => self.transport.flush().await?,
+            ClientMessage::Sync
+            | ClientMessage::CopyData(_)
+            | ClientMessage::CopyDone
+            | ClientMessage::CopyFail(_) => {}
+        }
+        Ok(())
+    }
+
+    fn report_error(&mut self, error: SqlError) -> ConnectionResult<()> {
+        self.session.fail();
+        self.send_notices();
+        if self.session.is_closed() {
+            return Err(ConnectionError::Fatal(error));
+        }
+        if self.phase == ExchangePhase::Committed {
+            let message =
+                format!("the statement committed, but its result was lost: {}", error.message);
+            return Err(ConnectionError::Fatal(SqlError::new(
+                sqlstate::STATEMENT_COMPLETION_UNKNOWN,
+                message,
+            )));
+        }
+        self.service.metrics.count_error(&error);
+        self.transport.send(&build_error("ERROR", &error, self.error_position.take()));
+        self.phase = ExchangePhase::Failed;
+        self.close_ended_portals();
+        Ok(())
+    }
+
+    fn is_in_block(&self) -> bool {
+        !matches!(self.session.status(), TransactionStatus::Idle)
+    }
+
+    fn now_micros(&self) -> i64 {
+        self.state.now_ms() as i64 * 1_000
+    }
+
+    fn now_value(&self) -> SqlValue {
+        SqlValue::TimestampTz(self.now_micros())
+    }
+
+    fn send_notices(&mut self) {
+        for notice in self.session.take_notices() {
+            self.transport.send(&build_notice(&notice));
+        }
+    }
+
+    fn send_changed_parameters(&mut self) {
+        for (name, value) in self.session.take_changed_parameters() {
+            if name == "application_name" {
+                self.entry.set_application_name(&value);
+            }
+            self.transport.send(&ParameterStatus::new(name.to_owned(), value));
+        }
+    }
+
+    fn send_ready(&mut self) {
+        self.send_notices();
+        self.send_changed_parameters();
+        let (status, state) = match self.session.status() {
+            TransactionStatus::Idle => (ReadyStatus::Idle, ConnectionState::Idle),
+            TransactionStatus::InBlock => {
+                (ReadyStatus::Transaction, ConnectionState::InTransaction)
+            }
+            TransactionStatus::Failed => (ReadyStatus::Error, ConnectionState::InFailedTransaction),
+        };
+        self.entry.set_state(state, self.state.now_ms());
+        self.transport.send(&ReadyForQuery::new(status));
+        self.phase = ExchangePhase::Ready;
+    }
+}

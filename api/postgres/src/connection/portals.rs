@@ -1,0 +1,293 @@
+//! Portals: statements with their parameters, whose rows a client can read in parts. The executor
+//! cannot pause, so a portal runs completely when it is first read.
+
+use std::sync::Arc;
+
+use aerodb_sql::wire::ValueDecoder;
+use aerodb_sql::{SqlError, SqlResult, SqlValue, limit_conversion, sqlstate};
+use pgwire::messages::data::NoData;
+use pgwire::messages::extendedquery::{Bind, BindComplete, Execute, PortalSuspended};
+use pgwire::messages::response::{CommandComplete, EmptyQueryResponse};
+
+use super::ClientConnection;
+use super::execution::{StatementInput, StatementResult};
+use super::sink::{RowOutput, SpoolingSink, read_packed_row};
+use super::statements::ClientStatement;
+use crate::activity::ListedRow;
+use crate::quota::QuotaLease;
+use crate::session::ResultSink;
+use crate::wire::errors::{ConnectionResult, report_violation};
+use crate::wire::rows::{FormatList, ResultColumns};
+use crate::wire::spool::ResultSpool;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum PortalLifetime {
+    Transaction,
+    /// `WITH HOLD`, in the transaction that declared it.
+    HeldAfterCommit,
+    Session,
+}
+
+pub(super) struct ClientPortal {
+    pub(super) statement: Arc<ClientStatement>,
+    pub(super) columns: Option<Arc<ResultColumns>>,
+    pub(super) formats: FormatList,
+    /// `None` once it has run.
+    pub(super) parameters: Option<Vec<SqlValue>>,
+    /// The unread rows, packed.
+    rows: Option<ResultSpool>,
+    /// The number of rows that have been read.
+    pub(super) position: u64,
+    tag: String,
+    pub(super) lifetime: PortalLifetime,
+    pub(super) listed: Option<ListedRow>,
+    pub(super) memory: QuotaLease,
+}
+
+impl ClientPortal {
+    pub(super) fn keep_result(&mut self, result: StatementResult) {
+        self.tag = result.tag;
+        self.rows = Some(result.rows.spool);
+    }
+
+    async fn read_row(&mut self) -> SqlResult<Option<Vec<SqlValue>>> {
+        let Some(spool) = &mut self.rows else { return Ok(None) };
+        let row = read_packed_row(spool).await?;
+        if row.is_some() {
+            self.position += 1;
+        } else {
+            self.rows = None;
+        }
+        Ok(row)
+    }
+
+    /// Returns how many rows there were to skip.
+    pub(super) async fn skip_rows(&mut self, rows_max: u64) -> SqlResult<u64> {
+        let start = self.position;
+        while self.position - start < rows_max && self.read_row().await?.is_some() {}
+        Ok(self.position - start)
+    }
+
+    /// The tag of a query counts the rows of its last part.
+    fn build_tag(&self, row_count: u64) -> String {
+        if self.tag.starts_with("SELECT ") {
+            format!("SELECT {row_count}")
+        } else {
+            self.tag.clone()
+        }
+    }
+}
+
+pub(super) fn report_missing(kind: &str, name: &str) -> SqlError {
+    SqlError::new(sqlstate::INVALID_CURSOR_NAME, format!("{kind} \"{name}\" does not exist"))
+}
+
+impl ClientConnection<'_> {
+    pub(super) fn create_portal(
+        &self,
+        name: &str,
+        statement: Arc<ClientStatement>,
+        parameters: Vec<SqlValue>,
+    ) -> SqlResult<ClientPortal> {
+        if self.portals.contains_key(name) {
+            let message = format!("cursor \"{name}\" already exists");
+            return Err(SqlError::new(sqlstate::DUPLICATE_CURSOR, message));
+        }
+        let bytes =
+            statement.estimate_bytes() + 4 * name.len() + SqlValue::count_bytes(&parameters);
+        Ok(ClientPortal {
+            columns: self.find_columns(&statement),
+            statement,
+            formats: FormatList::default(),
+            parameters: Some(parameters),
+            rows: None,
+            position: 0,
+            tag: String::new(),
+            lifetime: PortalLifetime::Transaction,
+            listed: None,
+            memory: self.storage.memory.lease(bytes)?,
+        })
+    }
+
+    pub(super) fn bind_portal(&mut self, message: Bind) -> SqlResult<()> {
+        let statement =
+            self.find_statement(message.statement_name.as_deref().unwrap_or_default())?;
+        if statement.source.as_ref().is_some_and(|source| !source.ends_failure()) {
+            self.session.check_usable()?;
+        }
+        let parameters = self.decode_parameters(&statement, &message)?;
+        let name = message.portal_name.unwrap_or_default();
+        if name.is_empty() {
+            self.portals.remove("");
+        }
+        let mut portal = self.create_portal(&name, statement, parameters)?;
+        if let Some(columns) = &portal.columns {
+            portal.formats =
+                FormatList::parse(&message.result_column_format_codes, columns.wire_types.len())?;
+        }
+        self.portals.insert(name, portal);
+        self.transport.send(&BindComplete::new());
+        Ok(())
+    }
+
+    fn decode_parameters(
+        &self,
+        statement: &ClientStatement,
+        message: &Bind,
+    ) -> SqlResult<Vec<SqlValue>> {
+        let supplied = message.parameters.len();
+        let required = statement.parameters.len();
+        if supplied != required {
+            let name = message.statement_name.as_deref().unwrap_or_default();
+            return Err(report_violation(format!(
+                "bind message supplies {supplied} parameters, but prepared statement \"{name}\" \
+                 requires {required}"
+            )));
+        }
+        let formats = FormatList::parse(&message.parameter_format_codes, supplied)?;
+        let decoder = self.build_decoder();
+        let mut charge = limit_conversion();
+        let pairs = statement.parameters.iter().zip(&message.parameters).enumerate();
+        let values = pairs.map(|(position, (parameter, bytes))| {
+            decoder.decode(
+                bytes.as_deref(),
+                &parameter.value_type,
+                formats.get(position),
+                &mut charge,
+            )
+        });
+        values.collect()
+    }
+
+    pub(super) fn build_decoder(&self) -> ValueDecoder {
+        ValueDecoder { zone: self.session.zone(), now_micros: self.now_micros() }
+    }
+
+    pub(super) fn describe_portal(&mut self, name: &str) -> SqlResult<()> {
+        let portal = self.portals.get(name).ok_or_else(|| report_missing("portal", name))?;
+        match &portal.columns {
+            Some(columns) => self.transport.send(&columns.describe(&portal.formats)),
+            None => self.transport.send(&NoData::new()),
+        }
+        Ok(())
+    }
+
+    /// A portal that fails is closed.
+    pub(super) async fn execute_portal(&mut self, message: Execute) -> ConnectionResult<()> {
+        let name = message.name.unwrap_or_default();
+        let mut portal =
+            self.portals.remove(&name).ok_or_else(|| report_missing("portal", &name))?;
+        self.entry.begin_statement(portal.statement.text(), self.state.now_ms());
+        let has_limit = message.max_rows > 0 && portal.columns.is_some();
+        let rows_max = if has_limit { message.max_rows as u64 } else { u64::MAX };
+        let output =
+            RowOutput::Messages(self.build_encoder(portal.columns.as_ref(), &portal.formats)?);
+        match portal.parameters.take() {
+            _ if portal.statement.source.is_none() => {
+                self.transport.send(&EmptyQueryResponse::new())
+            }
+            Some(parameters) if has_limit => {
+                let result = self.run_portal(&portal, parameters, RowOutput::Packed).await?;
+                portal.keep_result(result);
+                self.send_part(&mut portal, rows_max, output).await?;
+            }
+            Some(parameters) => {
+                let result = self.run_portal(&portal, parameters, output).await?;
+                self.send_rows(result.rows.spool).await?;
+                self.transport.send(&CommandComplete::new(result.tag.clone()));
+                portal.tag = result.tag;
+            }
+            None if portal.columns.is_some() => {
+                self.session.check_usable()?;
+                self.send_part(&mut portal, rows_max, output).await?;
+            }
+            None => {
+                let message = format!("portal \"{name}\" cannot be run");
+                return Err(
+                    SqlError::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message).into()
+                );
+            }
+        }
+        self.portals.entry(name).or_insert(portal);
+        self.close_ended_portals();
+        Ok(())
+    }
+
+    async fn run_portal(
+        &mut self,
+        portal: &ClientPortal,
+        parameters: Vec<SqlValue>,
+        output: RowOutput,
+    ) -> ConnectionResult<StatementResult> {
+        // The cursor or statement that it names may have been replaced since it was bound.
+        if let Some(current) = self.find_columns(&portal.statement)
+            && portal.columns.as_ref().is_none_or(|bound| bound.row_type != current.row_type)
+        {
+            let message = "the result type has changed since the portal was bound";
+            return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, message).into());
+        }
+        let input = StatementInput { parameters, output, is_last: self.transport.is_sync_next() };
+        self.run_statement(&portal.statement, input).await
+    }
+
+    async fn send_part(
+        &mut self,
+        portal: &mut ClientPortal,
+        rows_max: u64,
+        output: RowOutput,
+    ) -> ConnectionResult<()> {
+        let part = self.read_part(portal, rows_max, output).await?;
+        self.send_rows(part.spool).await?;
+        if part.row_count == rows_max {
+            self.transport.send(&PortalSuspended::new());
+        } else {
+            self.transport.send(&CommandComplete::new(portal.build_tag(part.row_count)));
+        }
+        Ok(())
+    }
+
+    /// Converts the next rows of a portal that has run.
+    pub(super) async fn read_part(
+        &mut self,
+        portal: &mut ClientPortal,
+        rows_max: u64,
+        output: RowOutput,
+    ) -> SqlResult<SpoolingSink> {
+        let mut part = SpoolingSink::new(&self.storage, output);
+        if let Some(columns) = &portal.columns {
+            part.begin(&columns.row_type)?;
+        }
+        while part.row_count < rows_max
+            && let Some(row) = portal.read_row().await?
+        {
+            part.push(&row)?;
+        }
+        part.spool.finish()?;
+        Ok(part)
+    }
+
+    /// Closes the portals of a transaction that has just ended.
+    pub(super) fn close_ended_portals(&mut self) {
+        let ended = self.session.count_ended_transactions();
+        if std::mem::replace(&mut self.ended_transactions, ended) == ended {
+            return;
+        }
+        if self.session.was_rolled_back() {
+            self.portals.retain(|_, portal| portal.lifetime == PortalLifetime::Session);
+        }
+        self.keep_held_portals();
+    }
+
+    /// A portal that never ran has not started a transaction, but ends like one.
+    pub(super) fn close_portals_at_sync(&mut self) {
+        self.close_ended_portals();
+        if !self.is_in_block() {
+            self.keep_held_portals();
+        }
+    }
+
+    fn keep_held_portals(&mut self) {
+        self.portals.retain(|_, portal| portal.lifetime != PortalLifetime::Transaction);
+        self.portals.values_mut().for_each(|portal| portal.lifetime = PortalLifetime::Session);
+    }
+}

@@ -1,0 +1,72 @@
+//! Receives the rows of a statement, and writes them to a spool.
+
+use std::sync::Arc;
+
+use aerodb_sql::wire::{pack_values, unpack_values};
+use aerodb_sql::{RowType, SqlResult, SqlValue};
+use pgwire::messages::data::MESSAGE_TYPE_BYTE_DATA_ROW;
+
+use crate::copy::CopyFormat;
+use crate::session::ResultSink;
+use crate::wire::messages::{HEADER_BYTES, tag};
+use crate::wire::rows::{RowEncoder, check_row_size};
+use crate::wire::spool::{ConnectionStorage, ResultSpool};
+
+/// The form in which rows are spooled.
+pub(super) enum RowOutput {
+    /// `DataRow` messages.
+    Messages(RowEncoder),
+    /// `CopyData` messages.
+    Copy(RowEncoder, CopyFormat),
+    /// Packed values, for a cursor. Each fetch chooses its own formats.
+    Packed,
+}
+
+pub(super) struct SpoolingSink {
+    output: RowOutput,
+    storage: Arc<ConnectionStorage>,
+    pub(super) spool: ResultSpool,
+    /// `None` if the statement returns no rows.
+    pub(super) row_type: Option<Arc<RowType>>,
+    pub(super) row_count: u64,
+}
+
+impl SpoolingSink {
+    pub(super) fn new(storage: &Arc<ConnectionStorage>, output: RowOutput) -> Self {
+        let spool = ResultSpool::new(storage);
+        Self { output, storage: storage.clone(), spool, row_type: None, row_count: 0 }
+    }
+}
+
+impl ResultSink for SpoolingSink {
+    fn begin(&mut self, columns: &Arc<RowType>) -> SqlResult<()> {
+        // A statement that runs again starts a new result.
+        if self.row_type.replace(columns.clone()).is_some() {
+            self.spool = ResultSpool::new(&self.storage);
+            self.row_count = 0;
+        }
+        Ok(())
+    }
+
+    fn push(&mut self, row: &[SqlValue]) -> SqlResult<()> {
+        let row_type = self.row_type.as_deref().expect("the columns precede the rows");
+        let earlier_rows = self.row_count;
+        self.row_count += 1;
+        match &self.output {
+            RowOutput::Messages(encoder) => self
+                .spool
+                .append(MESSAGE_TYPE_BYTE_DATA_ROW, |body| encoder.encode(row_type, row, body)),
+            RowOutput::Copy(encoder, format) => self.spool.append(tag::COPY_DATA, |body| {
+                format.write_row(encoder, row_type, row, earlier_rows, body)
+            }),
+            RowOutput::Packed => self.spool.append(MESSAGE_TYPE_BYTE_DATA_ROW, |body| {
+                check_row_size(SqlValue::count_bytes(row)).map(|()| pack_values(row, body))
+            }),
+        }
+    }
+}
+
+/// Reads a row that was spooled as [`RowOutput::Packed`].
+pub(super) async fn read_packed_row(spool: &mut ResultSpool) -> SqlResult<Option<Vec<SqlValue>>> {
+    spool.read_message().await?.map(|message| unpack_values(&message[HEADER_BYTES..])).transpose()
+}

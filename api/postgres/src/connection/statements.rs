@@ -1,0 +1,324 @@
+//! Prepared statements: `Parse` and `Describe`, and SQL's `PREPARE`, `EXECUTE` and `DEALLOCATE`.
+
+use std::sync::Arc;
+
+use aerodb_api_core::sql::wait_for_definitions;
+use aerodb_sql::protocol_commands::ProtocolCommand;
+use aerodb_sql::wire::WireType;
+use aerodb_sql::{DeclaredType, ObjectClass, SqlError, SqlResult, SqlType, SqlValue, sqlstate};
+use pgwire::messages::data::{NoData, ParameterDescription};
+use pgwire::messages::extendedquery::{Parse, ParseComplete};
+
+use super::ClientConnection;
+use super::execution::{StatementInput, StatementResult};
+use super::sink::{RowOutput, read_packed_row};
+use crate::activity::ListedRow;
+use crate::quota::QuotaLease;
+use crate::session::{SessionStatement, StatementDescription, convert_problem};
+use crate::wire::errors::ConnectionResult;
+use crate::wire::rows::{FormatList, ResultColumns};
+
+/// The estimated memory of a statement or portal, apart from its text, columns and parameters.
+const STATEMENT_BYTES: usize = 1_024;
+/// The estimated memory of a column or parameter.
+const FIELD_BYTES: usize = 192;
+
+#[derive(Default)]
+pub(super) struct ClientStatement {
+    /// `None` for an empty query.
+    pub(super) source: Option<Arc<SessionStatement>>,
+    pub(super) command: Option<ProtocolCommand>,
+    /// For `DECLARE`, that of its query. A simple query has none, nor the fields below.
+    pub(super) description: Option<StatementDescription>,
+    pub(super) parameters: Vec<StatementParameter>,
+    pub(super) columns: Option<Arc<ResultColumns>>,
+}
+
+/// A parameter as the client sends it.
+pub(super) struct StatementParameter {
+    pub(super) value_type: SqlType,
+    oid: u32,
+}
+
+pub(super) struct StoredStatement {
+    statement: Arc<ClientStatement>,
+    _memory: QuotaLease,
+    _listed: Option<ListedRow>,
+}
+
+impl ClientStatement {
+    pub(super) fn new(source: Arc<SessionStatement>) -> SqlResult<Self> {
+        let command = if source.is_for_protocol() {
+            Some(ProtocolCommand::parse(source.text())?)
+        } else {
+            None
+        };
+        Ok(Self { source: Some(source), command, ..Self::default() })
+    }
+
+    pub(super) fn text(&self) -> &str {
+        self.source.as_ref().map_or("", |source| source.text())
+    }
+
+    pub(super) fn estimate_bytes(&self) -> usize {
+        let columns = self.columns.as_ref().map_or(0, |columns| columns.wire_types.len());
+        STATEMENT_BYTES + 2 * self.text().len() + FIELD_BYTES * (columns + self.parameters.len())
+    }
+}
+
+impl ClientConnection<'_> {
+    pub(super) async fn parse_statement(&mut self, message: Parse) -> SqlResult<()> {
+        let name = message.name.unwrap_or_default();
+        if name.is_empty() {
+            self.statements.remove("");
+        }
+        let declared = self.resolve_oids(&message.type_oids).await?;
+        let mut statement = self.parse_single(&message.query).await?;
+        if let Err(error) = self.describe_types(&mut statement, &declared).await {
+            if let (Some(source), None) = (&statement.source, &statement.command) {
+                self.error_position = source.locate_error(&error);
+            }
+            return Err(error);
+        }
+        for (parameter, oid) in statement.parameters.iter_mut().zip(message.type_oids) {
+            if is_declared(oid) {
+                parameter.oid = oid;
+            }
+        }
+        self.store_statement(name, statement, StatementOrigin::Message(&message.query))?;
+        self.transport.send(&ParseComplete::new());
+        Ok(())
+    }
+
+    async fn resolve_oids(&mut self, oids: &[u32]) -> SqlResult<Vec<Option<SqlType>>> {
+        let mut types = vec![None; oids.len()];
+        for (position, oid) in oids.iter().enumerate() {
+            if !is_declared(*oid) {
+                continue;
+            }
+            let mut found = self.session.system_catalog()?.find_type(*oid);
+            if found.is_err() {
+                // The type may have just been created through another node.
+                wait_for_definitions(self.state).await.map_err(|it| convert_problem(&it))?;
+                found = self.session.system_catalog()?.find_type(*oid);
+            }
+            types[position] = Some(found?);
+        }
+        Ok(types)
+    }
+
+    pub(super) async fn parse_single(&mut self, text: &str) -> SqlResult<ClientStatement> {
+        let mut sources = self.session.parse(text).await?;
+        if sources.len() > 1 {
+            let message = "cannot insert multiple commands into a prepared statement";
+            return Err(SqlError::new(sqlstate::SYNTAX_ERROR, message));
+        }
+        sources.pop().map_or_else(|| Ok(ClientStatement::default()), ClientStatement::new)
+    }
+
+    pub(super) async fn prepare_text(
+        &mut self,
+        text: &str,
+        declared: &[Option<SqlType>],
+    ) -> SqlResult<ClientStatement> {
+        let mut statement = self.parse_single(text).await?;
+        Box::pin(self.describe_types(&mut statement, declared)).await?;
+        Ok(statement)
+    }
+
+    /// Determines the parameters and columns of `statement`.
+    async fn describe_types(
+        &mut self,
+        statement: &mut ClientStatement,
+        declared: &[Option<SqlType>],
+    ) -> SqlResult<()> {
+        let source = match &statement.command {
+            None => statement.source.clone(),
+            Some(ProtocolCommand::Declare(cursor)) => {
+                self.parse_single(&cursor.query).await?.source
+            }
+            Some(_) => None,
+        };
+        let Some(source) = source else { return Ok(()) };
+        let mut description = self.session.describe(&source, declared).await?;
+        statement.parameters = self.identify_parameters(&description)?;
+        let inputs: Vec<_> = statement.parameters.iter().map(|it| it.value_type.clone()).collect();
+        if inputs != description.parameters {
+            let declared: Vec<_> = inputs.into_iter().map(Some).collect();
+            description = self.session.describe(&source, &declared).await?;
+        }
+        if let Some(row_type) = &description.columns {
+            statement.columns =
+                Some(ResultColumns::identify(row_type, &*self.session.system_catalog()?));
+        }
+        statement.description = Some(description);
+        Ok(())
+    }
+
+    fn identify_parameters(
+        &self,
+        description: &StatementDescription,
+    ) -> SqlResult<Vec<StatementParameter>> {
+        if description.parameters.is_empty() {
+            return Ok(Vec::new());
+        }
+        let catalog = self.session.system_catalog()?;
+        let plain = DeclaredType::default();
+        let parameters = description.parameters.iter().enumerate().map(|(position, inferred)| {
+            // Like an untyped literal, the parameter is a string for a schemaless field.
+            let value_type =
+                if *inferred == SqlType::Dynamic { SqlType::Text } else { inferred.clone() };
+            let declared = description.declared_parameters.get(position).unwrap_or(&plain);
+            StatementParameter { oid: catalog.identify_type(&value_type, declared).oid, value_type }
+        });
+        Ok(parameters.collect())
+    }
+
+    fn store_statement(
+        &mut self,
+        name: String,
+        statement: ClientStatement,
+        origin: StatementOrigin<'_>,
+    ) -> SqlResult<()> {
+        if self.statements.contains_key(&name) {
+            let message = format!("prepared statement \"{name}\" already exists");
+            return Err(SqlError::new(sqlstate::DUPLICATE_PREPARED_STATEMENT, message));
+        }
+        let (StatementOrigin::Message(text) | StatementOrigin::Sql(text)) = origin;
+        let memory =
+            self.storage.memory.lease(statement.estimate_bytes() + text.len() + 4 * name.len())?;
+        let listed = (!name.is_empty()).then(|| {
+            let types = statement.parameters.iter().map(|parameter| {
+                SqlValue::object_name(
+                    ObjectClass::Type,
+                    parameter.oid,
+                    parameter.value_type.to_string(),
+                )
+            });
+            let row = vec![
+                ("statement", SqlValue::text(text)),
+                ("prepare_time", self.now_value()),
+                ("parameter_types", SqlValue::array(types.collect())),
+                ("from_sql", SqlValue::Bool(matches!(origin, StatementOrigin::Sql(_)))),
+            ];
+            self.entry.list_row("pg_prepared_statements", &name, row)
+        });
+        let statement = Arc::new(statement);
+        self.statements
+            .insert(name, StoredStatement { statement, _memory: memory, _listed: listed });
+        Ok(())
+    }
+
+    pub(super) fn find_statement(&self, name: &str) -> SqlResult<Arc<ClientStatement>> {
+        self.statements.get(name).map(|stored| stored.statement.clone()).ok_or_else(|| {
+            let message = format!("prepared statement \"{name}\" does not exist");
+            SqlError::new(sqlstate::INVALID_SQL_STATEMENT_NAME, message)
+        })
+    }
+
+    /// The columns that `statement` would return now, if they are known before it runs.
+    pub(super) fn find_columns(&self, statement: &ClientStatement) -> Option<Arc<ResultColumns>> {
+        match &statement.command {
+            None => statement.columns.clone(),
+            Some(ProtocolCommand::Execute { name, .. }) => {
+                self.statements.get(name)?.statement.columns.clone()
+            }
+            Some(ProtocolCommand::Fetch(fetch)) if !fetch.is_move => {
+                self.portals.get(&fetch.name)?.columns.clone()
+            }
+            Some(_) => None,
+        }
+    }
+
+    pub(super) fn describe_statement(&mut self, name: &str) -> SqlResult<()> {
+        let statement = self.find_statement(name)?;
+        let oids = statement.parameters.iter().map(|parameter| parameter.oid);
+        self.transport.send(&ParameterDescription::new(oids.collect()));
+        match self.find_columns(&statement) {
+            Some(columns) => self.transport.send(&columns.describe(&FormatList::default())),
+            None => self.transport.send(&NoData::new()),
+        }
+        Ok(())
+    }
+
+    /// `PREPARE`. `text` is the whole statement.
+    pub(super) async fn prepare_named(
+        &mut self,
+        name: &str,
+        types: &[String],
+        query: &str,
+        text: &str,
+    ) -> SqlResult<()> {
+        let mut declared = Vec::new();
+        for written in types {
+            if written.eq_ignore_ascii_case("unknown") {
+                declared.push(None);
+                continue;
+            }
+            // A query resolves the name on the session's search path.
+            let cast = self.prepare_text(&format!("select cast(null as {written})"), &[]).await?;
+            declared.push(cast.columns.and_then(|it| Some(it.row_type.fields().first()?.1.base())));
+        }
+        let statement = self.prepare_text(query, &declared).await?;
+        self.store_statement(name.to_owned(), statement, StatementOrigin::Sql(text))
+    }
+
+    /// `EXECUTE`.
+    pub(super) async fn execute_prepared(
+        &mut self,
+        name: &str,
+        arguments: &[String],
+        mut input: StatementInput,
+    ) -> ConnectionResult<StatementResult> {
+        let statement = self.find_statement(name)?;
+        if arguments.len() != statement.parameters.len() {
+            let message = format!("wrong number of parameters for prepared statement \"{name}\"");
+            return Err(SqlError::new(sqlstate::SYNTAX_ERROR, message).into());
+        }
+        if !arguments.is_empty() {
+            let query = self.parse_single(&format!("select ({})", arguments.join("), ("))).await?;
+            let evaluation = StatementInput {
+                parameters: Vec::new(),
+                output: RowOutput::Packed,
+                is_last: false,
+            };
+            let mut rows = self.run_in_session(&query, evaluation).await?.rows;
+            let values = read_packed_row(&mut rows.spool).await?.unwrap_or_default();
+            let fields = rows.row_type.as_ref().map(|it| it.fields()).unwrap_or_default();
+            let decoder = self.build_decoder();
+            for ((value, (_, source)), parameter) in
+                values.into_iter().zip(fields).zip(&statement.parameters)
+            {
+                input.parameters.push(decoder.convert_argument(
+                    value,
+                    source,
+                    &parameter.value_type,
+                )?);
+            }
+        }
+        self.run_in_session(&statement, input).await
+    }
+
+    /// `DEALLOCATE`. Returns the command tag.
+    pub(super) fn deallocate(&mut self, name: Option<&str>) -> SqlResult<&'static str> {
+        let Some(name) = name else {
+            self.statements.retain(|name, _| name.is_empty());
+            return Ok("DEALLOCATE ALL");
+        };
+        self.find_statement(name)?;
+        self.statements.remove(name);
+        Ok("DEALLOCATE")
+    }
+}
+
+/// How a statement was prepared, with the text that the client sent.
+#[derive(Clone, Copy)]
+enum StatementOrigin<'t> {
+    Message(&'t str),
+    Sql(&'t str),
+}
+
+/// Whether a `Parse` message names a type with this OID, instead of leaving it to be inferred.
+fn is_declared(oid: u32) -> bool {
+    oid != 0 && oid != WireType::UNKNOWN.oid
+}

@@ -1,0 +1,15 @@
+//! The text, CSV and binary formats of `COPY`.
+
+mod format;
+mod reader;
+mod writer;
+
+pub(crate) use format::{CopyDirection, CopyFormat};
+pub(crate) use reader::CopyReader;
+
+/// The start of the binary format. Flags and the length of a header extension follow.
+const BINARY_SIGNATURE: &[u8] = b"PGCOPY\n\xff\r\n\0";
+/// The field count that ends the binary format.
+const BINARY_TRAILER: u16 = u16::MAX;
+/// The line that ends the text format.
+const END_MARKER: &[u8] = b"\\.";

@@ -1,0 +1,112 @@
+//! Writes the rows of `COPY TO`.
+
+use aerodb_sql::{RowType, SqlResult, SqlValue};
+
+use super::format::{CopyFormat, CopySyntax, HeaderLine};
+use super::{BINARY_SIGNATURE, BINARY_TRAILER, END_MARKER};
+use crate::wire::rows::RowEncoder;
+
+/// The letters that stand for the control characters from backspace to carriage return.
+const ESCAPE_LETTERS: &[u8; 6] = b"btnvfr";
+const BACKSPACE: u8 = 8;
+
+impl CopyFormat {
+    /// The line with the names of the columns, if there is one.
+    pub(crate) fn build_header_line(&self) -> Option<Vec<u8>> {
+        if self.header == HeaderLine::Absent {
+            return None;
+        }
+        let mut line = Vec::new();
+        for (position, column) in self.columns.iter().enumerate() {
+            line.extend((position > 0).then_some(self.delimiter));
+            self.write_field(column.name.as_bytes(), &mut line);
+        }
+        line.push(b'\n');
+        Some(line)
+    }
+
+    /// Drivers expect the header of the binary format in the same message as the first row.
+    fn write_binary_header(earlier_rows: u64, output: &mut Vec<u8>) {
+        if earlier_rows == 0 {
+            output.extend_from_slice(BINARY_SIGNATURE);
+            output.extend_from_slice(&[0; 2 * size_of::<u32>()]);
+        }
+    }
+
+    /// What follows the last row, if anything.
+    pub(crate) fn build_trailer(&self, row_count: u64) -> Option<Vec<u8>> {
+        if self.syntax != CopySyntax::Binary {
+            return None;
+        }
+        let mut trailer = Vec::new();
+        Self::write_binary_header(row_count, &mut trailer);
+        trailer.extend(BINARY_TRAILER.to_be_bytes());
+        Some(trailer)
+    }
+
+    pub(crate) fn write_row(
+        &self,
+        encoder: &RowEncoder,
+        row_type: &RowType,
+        row: &[SqlValue],
+        earlier_rows: u64,
+        output: &mut Vec<u8>,
+    ) -> SqlResult<()> {
+        if self.syntax == CopySyntax::Binary {
+            Self::write_binary_header(earlier_rows, output);
+            return encoder.encode(row_type, row, output);
+        }
+        let mut text = Vec::new();
+        encoder.encode_each(row_type, row, output, |position, codec, value, output| {
+            output.extend((position > 0).then_some(self.delimiter));
+            text.clear();
+            codec.encode(value, &mut text)?;
+            if value.is_null() {
+                output.extend_from_slice(&self.null);
+            } else if self.columns[position].is_always_quoted {
+                self.write_quoted(&text, output);
+            } else {
+                self.write_field(&text, output);
+            }
+            Ok(())
+        })?;
+        output.push(b'\n');
+        Ok(())
+    }
+
+    fn write_field(&self, text: &[u8], output: &mut Vec<u8>) {
+        if self.syntax == CopySyntax::Text {
+            return self.write_escaped(text, output);
+        }
+        let has_special =
+            [self.delimiter, self.quote, b'\n', b'\r'].iter().any(|it| text.contains(it));
+        if has_special || text == self.null || (self.columns.len() == 1 && text == END_MARKER) {
+            self.write_quoted(text, output);
+        } else {
+            output.extend_from_slice(text);
+        }
+    }
+
+    fn write_escaped(&self, text: &[u8], output: &mut Vec<u8>) {
+        for &byte in text {
+            match byte {
+                BACKSPACE..=b'\r' => {
+                    output.extend([b'\\', ESCAPE_LETTERS[usize::from(byte - BACKSPACE)]]);
+                }
+                _ if byte == b'\\' || byte == self.delimiter => output.extend([b'\\', byte]),
+                _ => output.push(byte),
+            }
+        }
+    }
+
+    fn write_quoted(&self, text: &[u8], output: &mut Vec<u8>) {
+        output.push(self.quote);
+        for &byte in text {
+            if byte == self.quote || byte == self.escape {
+                output.push(self.escape);
+            }
+            output.push(byte);
+        }
+        output.push(self.quote);
+    }
+}

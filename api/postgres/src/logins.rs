@@ -1,0 +1,123 @@
+//! Finds logins, throttles failed attempts, and audits successful ones.
+
+use std::net::IpAddr;
+use std::sync::LazyLock;
+use std::time::Duration;
+
+use aerodb_api_core::audit::record_action;
+use aerodb_api_core::caller::{Caller, DatabaseLogin};
+use aerodb_api_core::rate_limits::{BucketCost, LeakyBuckets};
+use aerodb_api_core::state::ApiState;
+use aerodb_api_http::address::client_network;
+use aerodb_api_http::error::Problem;
+use aerodb_engine::StateView;
+use aerodb_engine::view::api_key_id;
+use parking_lot::Mutex;
+use serde_json::json;
+
+/// The name of the only database.
+pub(crate) const DATABASE_NAME: &str = "postgres";
+/// The well-known user name and password of the Supabase CLI.
+const LOCAL_CREDENTIAL: &str = "postgres";
+
+/// The failed attempts after which a network is throttled.
+const FAILURES_MAX: u64 = 10;
+/// One failure is forgiven in this time.
+const FAILURE_MS: u64 = 30_000;
+/// The wait before each attempt of a throttled network. Its valid logins still succeed, because
+/// the address can be a load balancer's.
+pub(crate) const THROTTLE_DELAY: Duration = Duration::from_secs(1);
+/// Pools reconnect constantly, so a node audits a key and network once in this time.
+const AUDIT_INTERVAL_MS: u64 = 3_600_000;
+
+/// The connection string of a local development node that listens on `address`.
+pub fn build_local_url(address: &str) -> String {
+    format!("postgresql://{LOCAL_CREDENTIAL}:{LOCAL_CREDENTIAL}@{address}/{DATABASE_NAME}")
+}
+
+/// The service key that the well-known login stands for, if this node accepts it.
+pub(crate) fn find_local_key(state: &ApiState) -> Option<&str> {
+    let mode = state.options().local_mode.as_ref()?;
+    mode.keys.is_some().then_some(mode.service_key.as_str())
+}
+
+pub(crate) fn find_login(
+    state: &ApiState,
+    view: &StateView,
+    user: &str,
+    address: IpAddr,
+) -> Result<Option<DatabaseLogin>, Problem> {
+    static LOCAL_LOGIN: LazyLock<DatabaseLogin> =
+        LazyLock::new(|| DatabaseLogin::new(LOCAL_CREDENTIAL, LOCAL_CREDENTIAL));
+    match find_local_key(state) {
+        Some(key) if user == LOCAL_CREDENTIAL && address.is_loopback() => {
+            Ok(Some(DatabaseLogin { key_id: api_key_id(key), ..LOCAL_LOGIN.clone() }))
+        }
+        _ => DatabaseLogin::find(view, user),
+    }
+}
+
+#[derive(Clone, PartialEq, Eq, Hash)]
+enum LoginEvent {
+    Failure { network: IpAddr },
+    Audit { network: IpAddr, key_id: String },
+}
+
+impl BucketCost for LoginEvent {
+    type Key = Self;
+
+    fn key(&self) -> &Self {
+        self
+    }
+
+    fn amount(&self) -> u64 {
+        match self {
+            Self::Failure { .. } => FAILURE_MS,
+            Self::Audit { .. } => AUDIT_INTERVAL_MS,
+        }
+    }
+
+    fn capacity(&self) -> u64 {
+        match self {
+            Self::Failure { .. } => FAILURES_MAX * FAILURE_MS,
+            Self::Audit { .. } => AUDIT_INTERVAL_MS,
+        }
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct LoginGuard(Mutex<LeakyBuckets<LoginEvent>>);
+
+impl LoginGuard {
+    pub(crate) fn is_throttled(&self, address: IpAddr, now_ms: u64) -> bool {
+        let failure = [LoginEvent::Failure { network: client_network(address) }];
+        let mut buckets = self.0.lock();
+        buckets.take(&failure, now_ms).map(|()| buckets.give_back(&failure)).is_err()
+    }
+
+    pub(crate) fn record_failure(&self, address: IpAddr, now_ms: u64) {
+        let failure = LoginEvent::Failure { network: client_network(address) };
+        if self.0.lock().take(&[failure], now_ms).is_ok() {
+            tracing::warn!(%address, "password authentication failed on the PostgreSQL port");
+        }
+    }
+
+    pub(crate) fn record_success(
+        &self,
+        state: &ApiState,
+        caller: Caller,
+        user: String,
+        address: IpAddr,
+    ) {
+        state.note_use(&caller.identity());
+        let audit =
+            LoginEvent::Audit { network: client_network(address), key_id: caller.id().to_owned() };
+        if self.0.lock().take(&[audit], state.now_ms()).is_ok() {
+            let state = state.clone();
+            let detail = json!({ "address": address, "node": state.node_id() });
+            tokio::spawn(async move {
+                record_action(&state, &caller, "database_login", &user, detail).await;
+            });
+        }
+    }
+}

@@ -1,0 +1,70 @@
+//! Accounts for the memory and disk space of connections.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use aerodb_sql::{SqlError, SqlResult, sqlstate};
+use prometheus::IntGauge;
+
+/// The name and value of a limit.
+#[derive(Clone, Copy)]
+pub(crate) struct ByteLimit {
+    pub(crate) name: &'static str,
+    pub(crate) bytes: usize,
+}
+
+impl ByteLimit {
+    fn check(self, used: usize) -> SqlResult<()> {
+        if used <= self.bytes {
+            return Ok(());
+        }
+        let message = format!("the statement exceeds {} ({})", self.name, self.bytes);
+        let mut error = SqlError::new(sqlstate::CONFIGURATION_LIMIT_EXCEEDED, message);
+        error.hint = Some("Close cursors and prepared statements, or read fewer rows.".to_owned());
+        Err(error)
+    }
+}
+
+/// One connection's use of a resource of the node.
+pub(crate) struct ByteQuota {
+    pub(crate) used: AtomicUsize,
+    pub(crate) limit: ByteLimit,
+    pub(crate) used_on_node: IntGauge,
+    pub(crate) node_limit: ByteLimit,
+}
+
+impl ByteQuota {
+    pub(crate) fn open_lease(self: &Arc<Self>) -> QuotaLease {
+        QuotaLease { quota: self.clone(), bytes: 0 }
+    }
+
+    pub(crate) fn lease(self: &Arc<Self>, bytes: usize) -> SqlResult<QuotaLease> {
+        let mut lease = self.open_lease();
+        lease.grow(bytes)?;
+        Ok(lease)
+    }
+}
+
+/// Bytes that count against a quota until this is dropped.
+pub(crate) struct QuotaLease {
+    quota: Arc<ByteQuota>,
+    bytes: usize,
+}
+
+impl QuotaLease {
+    /// After an error the bytes still count, so the caller must drop the lease.
+    pub(crate) fn grow(&mut self, bytes: usize) -> SqlResult<()> {
+        let quota = &self.quota;
+        self.bytes += bytes;
+        quota.used_on_node.add(bytes as i64);
+        quota.limit.check(quota.used.fetch_add(bytes, Ordering::Relaxed) + bytes)?;
+        quota.node_limit.check(quota.used_on_node.get() as usize)
+    }
+}
+
+impl Drop for QuotaLease {
+    fn drop(&mut self) {
+        self.quota.used.fetch_sub(self.bytes, Ordering::Relaxed);
+        self.quota.used_on_node.sub(self.bytes as i64);
+    }
+}

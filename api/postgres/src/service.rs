@@ -1,0 +1,91 @@
+//! The state that the connections of a node share.
+
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
+
+use aerodb_api_core::sql::CatalogExtensionCell;
+use aerodb_api_core::state::ApiState;
+use prometheus::Registry;
+
+use crate::activity::{ActivityExtension, ConnectionRegistry, serve_peer_requests};
+use crate::limits::{
+    CONNECTION_MEMORY_BYTES_MAX, CONNECTION_SPOOL_BYTES_MAX, NODE_MEMORY_BYTES_MAX,
+    NODE_SPOOL_BYTES_MAX,
+};
+use crate::logins::LoginGuard;
+use crate::metrics::ConnectionMetrics;
+use crate::quota::{ByteLimit, ByteQuota};
+use crate::session::DefinitionService;
+use crate::wire::spool::ConnectionStorage;
+
+pub(crate) struct PostgresService {
+    pub(crate) definitions: Arc<dyn DefinitionService>,
+    pub(crate) metrics: ConnectionMetrics,
+    pub(crate) logins: LoginGuard,
+    pub(crate) is_paused: AtomicBool,
+}
+
+type ServiceCell = OnceLock<Arc<PostgresService>>;
+
+/// Prepares this node for connections. It opens no port.
+pub fn start(state: &ApiState, definitions: Arc<dyn DefinitionService>) {
+    state.service::<ServiceCell>().get_or_init(|| {
+        let metrics = ConnectionMetrics::new(state.front().registry()).unwrap_or_else(|error| {
+            tracing::warn!(%error, "cannot register the metrics of PostgreSQL connections");
+            ConnectionMetrics::new(&Registry::new()).expect("the metrics are valid")
+        });
+        let extension = ActivityExtension(tokio::runtime::Handle::current());
+        state.service::<CatalogExtensionCell>().get_or_init(|| Box::new(extension));
+        tokio::spawn(serve_peer_requests(state.clone()));
+        Arc::new(PostgresService {
+            definitions,
+            metrics,
+            logins: LoginGuard::default(),
+            is_paused: AtomicBool::new(false),
+        })
+    });
+}
+
+/// Refuses new connections on the port, or accepts them again.
+pub fn set_paused(state: &ApiState, is_paused: bool) {
+    if let Some(service) = PostgresService::find(state) {
+        service.is_paused.store(is_paused, Ordering::Relaxed);
+    }
+}
+
+/// Closes each connection on the port as soon as it is outside a transaction.
+pub fn close_connections(state: &ApiState) {
+    state.service::<ConnectionRegistry>().drain();
+}
+
+impl PostgresService {
+    pub(crate) fn find(state: &ApiState) -> Option<Arc<Self>> {
+        state.service::<ServiceCell>().get().cloned()
+    }
+
+    pub(crate) fn open_storage(&self, state: &ApiState) -> Arc<ConnectionStorage> {
+        let memory = ByteQuota {
+            used: AtomicUsize::new(0),
+            limit: ByteLimit {
+                name: "connection_memory_bytes_max",
+                bytes: CONNECTION_MEMORY_BYTES_MAX,
+            },
+            used_on_node: self.metrics.memory_bytes.clone(),
+            node_limit: ByteLimit { name: "node_memory_bytes_max", bytes: NODE_MEMORY_BYTES_MAX },
+        };
+        let disk = ByteQuota {
+            used: AtomicUsize::new(0),
+            limit: ByteLimit {
+                name: "connection_spool_bytes_max",
+                bytes: CONNECTION_SPOOL_BYTES_MAX,
+            },
+            used_on_node: self.metrics.spool_bytes.clone(),
+            node_limit: ByteLimit { name: "node_spool_bytes_max", bytes: NODE_SPOOL_BYTES_MAX },
+        };
+        Arc::new(ConnectionStorage {
+            memory: Arc::new(memory),
+            disk: Arc::new(disk),
+            directory: state.options().spool_dir.as_path().into(),
+        })
+    }
+}

@@ -1,0 +1,79 @@
+//! The failures of a connection, and their messages.
+
+use aerodb_proto as proto;
+use aerodb_sql::{SqlError, sqlstate};
+use pgwire::messages::response::{ErrorResponse, NoticeResponse};
+
+/// The SQLSTATE of a notice that is not a warning.
+const SUCCESSFUL_COMPLETION: &str = "00000";
+
+pub(crate) type ConnectionResult<T> = Result<T, ConnectionError>;
+
+#[derive(Debug)]
+pub(crate) enum ConnectionError {
+    /// The statement fails, and the connection stays open.
+    Statement(SqlError),
+    /// The connection closes after the client has been told why.
+    Fatal(SqlError),
+    /// The client has left.
+    Disconnected,
+}
+
+impl From<SqlError> for ConnectionError {
+    fn from(error: SqlError) -> Self {
+        Self::Statement(error)
+    }
+}
+
+impl From<std::io::Error> for ConnectionError {
+    fn from(_: std::io::Error) -> Self {
+        Self::Disconnected
+    }
+}
+
+pub(crate) fn report_violation(message: impl Into<String>) -> SqlError {
+    SqlError::new(sqlstate::PROTOCOL_VIOLATION, message)
+}
+
+fn build_fields(severity: &str, code: &str, message: &str) -> Vec<(u8, String)> {
+    let fields = [(b'S', severity), (b'V', severity), (b'C', code), (b'M', message)];
+    fields.into_iter().map(build_field).collect()
+}
+
+/// Documents can contain null characters, which would end the field.
+fn build_field((tag, text): (u8, &str)) -> (u8, String) {
+    (tag, text.replace('\0', "\u{fffd}"))
+}
+
+/// `position` counts the characters of the query from 1.
+pub(crate) fn build_error(
+    severity: &str,
+    error: &SqlError,
+    position: Option<usize>,
+) -> ErrorResponse {
+    let mut fields = build_fields(severity, &error.code, &error.message);
+    let position = position.map(|position| position.to_string());
+    let optional =
+        [(b'D', &error.detail), (b'H', &error.hint), (b'P', &position), (b'n', &error.constraint)];
+    for (tag, text) in optional {
+        fields.extend(text.as_deref().map(|text| build_field((tag, text))));
+    }
+    for (kind, name) in &error.object_names {
+        let tag = match *kind {
+            "schema" => b's',
+            "table" => b't',
+            "column" => b'c',
+            "datatype" => b'd',
+            "routine" => b'R',
+            _ => continue,
+        };
+        fields.push(build_field((tag, name.as_str())));
+    }
+    ErrorResponse::new(fields)
+}
+
+pub(crate) fn build_notice(notice: &proto::SqlNotice) -> NoticeResponse {
+    let severity = notice.level.to_ascii_uppercase();
+    let code = if severity == "WARNING" { sqlstate::WARNING } else { SUCCESSFUL_COMPLETION };
+    NoticeResponse::new(build_fields(&severity, code, &notice.message))
+}

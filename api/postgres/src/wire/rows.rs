@@ -1,0 +1,134 @@
+//! Describes the columns of a result, and converts its values.
+
+use std::sync::Arc;
+
+use aerodb_sql::system::SystemCatalog;
+use aerodb_sql::wire::{ValueEncoder, WireFormat, WireType};
+use aerodb_sql::{
+    DeclaredType, RowType, SessionZone, SqlError, SqlResult, SqlType, SqlValue, sqlstate,
+};
+use pgwire::messages::data::{FieldDescription, RowDescription};
+
+use super::errors::report_violation;
+use crate::limits::CONNECTION_MEMORY_BYTES_MAX;
+
+/// The formats of columns or parameters: none for text, one for all, or one for each.
+#[derive(Clone, Default)]
+pub(crate) struct FormatList(Vec<WireFormat>);
+
+impl FormatList {
+    pub(crate) fn for_all(format: WireFormat) -> Self {
+        Self(vec![format])
+    }
+
+    /// Reads the format codes for `count` values.
+    pub(crate) fn parse(codes: &[i16], count: usize) -> SqlResult<Self> {
+        if codes.len() > 1 && codes.len() != count {
+            let message = format!("bind message has {} formats for {count} values", codes.len());
+            return Err(report_violation(message));
+        }
+        let formats = codes.iter().map(|code| match code {
+            0 => Ok(WireFormat::Text),
+            1 => Ok(WireFormat::Binary),
+            _ => Err(SqlError::new(
+                sqlstate::INVALID_PARAMETER_VALUE,
+                format!("unsupported format code: {code}"),
+            )),
+        });
+        formats.collect::<SqlResult<_>>().map(Self)
+    }
+
+    pub(crate) fn get(&self, position: usize) -> WireFormat {
+        self.0.get(position).or(self.0.first()).copied().unwrap_or(WireFormat::Text)
+    }
+
+    pub(crate) fn has_binary(&self) -> bool {
+        self.0.contains(&WireFormat::Binary)
+    }
+}
+
+/// The columns of a result.
+pub(crate) struct ResultColumns {
+    pub(crate) row_type: Arc<RowType>,
+    pub(crate) wire_types: Vec<WireType>,
+}
+
+impl ResultColumns {
+    pub(crate) fn identify(row_type: &Arc<RowType>, catalog: &dyn SystemCatalog) -> Arc<Self> {
+        let types = row_type.fields().iter().zip(row_type.declared_types());
+        let wire_types =
+            types.map(|((_, resolved), declared)| catalog.identify_type(resolved, declared));
+        Arc::new(Self { row_type: row_type.clone(), wire_types: wire_types.collect() })
+    }
+
+    pub(crate) fn describe(&self, formats: &FormatList) -> RowDescription {
+        let columns = self.row_type.fields().iter().zip(&self.wire_types).enumerate();
+        let fields = columns.map(|(position, ((name, _), wire_type))| {
+            let WireType { oid, length, modifier, .. } = *wire_type;
+            let format = formats.get(position) as i16;
+            // The zeros say that the column's table is unknown.
+            FieldDescription::new(name.clone(), 0, 0, oid, length, modifier, format)
+        });
+        RowDescription::new(fields.collect())
+    }
+}
+
+/// Encodes the values of a result.
+pub(crate) struct RowEncoder {
+    pub(crate) formats: FormatList,
+    pub(crate) zone: SessionZone,
+    /// The binary formats of arrays and rows contain OIDs. The text format needs neither of these.
+    pub(crate) binary_types: Option<(Arc<ResultColumns>, Arc<dyn SystemCatalog>)>,
+}
+
+impl RowEncoder {
+    /// Calls `write` with the position, the codec and the value of each column.
+    pub(crate) fn encode_each(
+        &self,
+        row_type: &RowType,
+        row: &[SqlValue],
+        output: &mut Vec<u8>,
+        mut write: impl FnMut(usize, &ValueEncoder<'_>, &SqlValue, &mut Vec<u8>) -> SqlResult<()>,
+    ) -> SqlResult<()> {
+        let binary_types = self.binary_types.as_ref();
+        let identify = |resolved: &SqlType, declared: &DeclaredType| {
+            binary_types.map_or(WireType::UNKNOWN, |it| it.1.identify_type(resolved, declared))
+        };
+        for (position, ((_, value_type), value)) in row_type.fields().iter().zip(row).enumerate() {
+            let codec = ValueEncoder {
+                value_type,
+                declared: &row_type.declared_types()[position],
+                wire_type: binary_types.map_or(WireType::UNKNOWN, |it| it.0.wire_types[position]),
+                format: self.formats.get(position),
+                zone: &self.zone,
+                identify: &identify,
+            };
+            write(position, &codec, value, output)?;
+            check_row_size(output.len())?;
+        }
+        Ok(())
+    }
+
+    /// Appends the body of a `DataRow`, which is also a row of binary `COPY`.
+    pub(crate) fn encode(
+        &self,
+        row_type: &RowType,
+        row: &[SqlValue],
+        output: &mut Vec<u8>,
+    ) -> SqlResult<()> {
+        output.extend_from_slice(&(row_type.fields().len() as u16).to_be_bytes());
+        self.encode_each(row_type, row, output, |_, codec, value, output| {
+            codec.encode_field(value, output)
+        })
+    }
+}
+
+/// Columns can share one large value, so a row can be far larger than the memory of its query.
+pub(crate) fn check_row_size(bytes: usize) -> SqlResult<()> {
+    const ROW_BYTES_MAX: usize = CONNECTION_MEMORY_BYTES_MAX / 2;
+    if bytes > ROW_BYTES_MAX {
+        let message = format!("a row of the result exceeds row_bytes_max ({ROW_BYTES_MAX})");
+        return Err(SqlError::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, message));
+    }
+    Ok(())
+}

@@ -1,0 +1,132 @@
+//! Holds a result until the client has read it, so that a slow client occupies no query thread.
+//! A large result goes to a temporary file without a name, which a crash cannot leave behind.
+
+use std::fs::File;
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+use std::sync::Arc;
+
+use aerodb_api_http::panics;
+use aerodb_sql::wire::ByteReader;
+use aerodb_sql::{SqlError, SqlResult, sqlstate};
+
+use super::messages::{HEADER_BYTES, LENGTH_BYTES};
+use crate::limits::SPOOL_MEMORY_BYTES_MAX;
+use crate::quota::{ByteQuota, QuotaLease};
+
+/// The least that is read from the file at a time.
+const READ_BYTES: usize = 256 << 10;
+
+/// The memory and disk space of one connection.
+pub(crate) struct ConnectionStorage {
+    pub(crate) memory: Arc<ByteQuota>,
+    pub(crate) disk: Arc<ByteQuota>,
+    pub(crate) directory: Arc<Path>,
+}
+
+/// A queue of messages that is written completely, and then read.
+pub(crate) struct ResultSpool {
+    directory: Arc<Path>,
+    buffer: Vec<u8>,
+    /// The bytes of `buffer` that have been read.
+    consumed: usize,
+    file: Option<Arc<File>>,
+    /// The unread part of the file.
+    unread: std::ops::Range<usize>,
+    largest_message_bytes: usize,
+    memory: QuotaLease,
+    disk: QuotaLease,
+}
+
+fn report_io_error(error: impl std::fmt::Display) -> SqlError {
+    SqlError::new(
+        sqlstate::IO_ERROR,
+        format!("cannot use a temporary file for the result: {error}"),
+    )
+}
+
+impl ResultSpool {
+    pub(crate) fn new(storage: &ConnectionStorage) -> Self {
+        Self {
+            directory: storage.directory.clone(),
+            buffer: Vec::new(),
+            consumed: 0,
+            file: None,
+            unread: 0..0,
+            largest_message_bytes: 0,
+            memory: storage.memory.open_lease(),
+            disk: storage.disk.open_lease(),
+        }
+    }
+
+    /// Adds a message, whose body `write` appends to its argument.
+    pub(crate) fn append(
+        &mut self,
+        tag: u8,
+        write: impl FnOnce(&mut Vec<u8>) -> SqlResult<()>,
+    ) -> SqlResult<()> {
+        let start = self.buffer.len();
+        self.buffer.extend_from_slice(&[tag, 0, 0, 0, 0]);
+        write(&mut self.buffer)?;
+        let length = self.buffer.len() - start - 1;
+        self.buffer[start + 1..][..LENGTH_BYTES].copy_from_slice(&(length as u32).to_be_bytes());
+        self.largest_message_bytes = self.largest_message_bytes.max(length);
+        if self.buffer.len() > SPOOL_MEMORY_BYTES_MAX { self.spill() } else { Ok(()) }
+    }
+
+    fn spill(&mut self) -> SqlResult<()> {
+        self.disk.grow(self.buffer.len())?;
+        let file = match self.file.take() {
+            Some(file) => file,
+            None => Arc::new(tempfile::tempfile_in(&self.directory).map_err(report_io_error)?),
+        };
+        file.write_all_at(&self.buffer, self.unread.end as u64).map_err(report_io_error)?;
+        self.file = Some(file);
+        self.unread.end += self.buffer.len();
+        self.buffer.clear();
+        Ok(())
+    }
+
+    /// Ends writing, and reserves the memory for reading.
+    pub(crate) fn finish(&mut self) -> SqlResult<()> {
+        if self.file.is_none() {
+            return self.memory.grow(self.buffer.capacity());
+        }
+        self.spill()?;
+        self.buffer = Vec::new();
+        // A message is copied once more when it is sent.
+        self.memory.grow(READ_BYTES + 2 * self.largest_message_bytes)
+    }
+
+    /// The next message, with its header.
+    pub(crate) async fn read_message(&mut self) -> SqlResult<Option<&[u8]>> {
+        if self.consumed == self.buffer.len() && self.unread.is_empty() {
+            return Ok(None);
+        }
+        self.fill(HEADER_BYTES).await?;
+        let length = 1 + ByteReader(&self.buffer[self.consumed + 1..]).read_u32()? as usize;
+        self.fill(length).await?;
+        let message = ByteReader(&self.buffer[self.consumed..]).read_bytes(length)?;
+        self.consumed += length;
+        Ok(Some(message))
+    }
+
+    async fn fill(&mut self, length: usize) -> SqlResult<()> {
+        let available = self.buffer.len() - self.consumed;
+        if available >= length {
+            return Ok(());
+        }
+        let file = self.file.clone().ok_or_else(|| report_io_error("it is truncated"))?;
+        let count = (length - available).max(READ_BYTES).min(self.unread.len());
+        let offset = self.unread.start as u64;
+        let mut buffer = vec![0; available + count];
+        buffer[..available].copy_from_slice(&self.buffer[self.consumed..]);
+        let reading = panics::spawn_blocking(move || {
+            file.read_exact_at(&mut buffer[available..], offset).map(|()| buffer)
+        });
+        self.buffer = reading.await.map_err(report_io_error)?.map_err(report_io_error)?;
+        self.consumed = 0;
+        self.unread.start += count;
+        Ok(())
+    }
+}

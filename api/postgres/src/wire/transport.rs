@@ -1,0 +1,223 @@
+//! Buffers the stream of a client, and splits it into messages. Reading and flushing are
+//! cancel-safe.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use aerodb_sql::wire::ByteReader;
+use aerodb_sql::{SqlError, sqlstate};
+use bytes::{Buf, BytesMut};
+use pgwire::messages::Message;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::time::timeout;
+use tokio_rustls::TlsAcceptor;
+
+use super::errors::{ConnectionError, ConnectionResult, build_error, report_violation};
+use super::messages::{HEADER_BYTES, LENGTH_BYTES, MessageFrame, reject_tag, tag};
+use crate::limits::{MESSAGE_BYTES_MAX, STALL_TIME_MAX, STARTUP_MESSAGE_BYTES_MAX};
+use crate::quota::{ByteQuota, QuotaLease};
+
+/// The least free space for a read.
+const READ_BYTES: usize = 4 << 10;
+/// Buffers up to this size are kept, and do not count against the connection's memory.
+const BUFFER_BYTES: usize = 32 << 10;
+/// How long a closing connection tries to deliver its last error.
+const CLOSE_TIME_MAX: Duration = Duration::from_secs(2);
+
+pub(crate) trait ByteStream: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
+
+impl<S: AsyncRead + AsyncWrite + Send + Sync + Unpin> ByteStream for S {}
+
+pub(crate) struct ClientTransport {
+    stream: Box<dyn ByteStream>,
+    input: BytesMut,
+    output: BytesMut,
+    /// Set once the client is authenticated, which allows large messages.
+    memory: Option<Arc<ByteQuota>>,
+    /// The memory of the large message that is being read or handled.
+    message_lease: Option<QuotaLease>,
+    is_encrypted: bool,
+}
+
+fn report_stall(activity: &str) -> ConnectionError {
+    let message = format!(
+        "terminating connection because the client stopped {activity} for {} seconds",
+        STALL_TIME_MAX.as_secs()
+    );
+    ConnectionError::Fatal(SqlError::new(sqlstate::CONNECTION_FAILURE, message))
+}
+
+impl ClientTransport {
+    pub(crate) fn new(stream: impl ByteStream + 'static) -> Self {
+        Self {
+            stream: Box::new(stream),
+            input: BytesMut::new(),
+            output: BytesMut::new(),
+            memory: None,
+            message_lease: None,
+            is_encrypted: false,
+        }
+    }
+
+    pub(crate) fn is_encrypted(&self) -> bool {
+        self.is_encrypted
+    }
+
+    pub(crate) fn allow_large_messages(&mut self, memory: Arc<ByteQuota>) {
+        self.memory = Some(memory);
+    }
+
+    /// Sends the buffered output in plaintext, and then performs the TLS handshake.
+    pub(crate) async fn start_tls(&mut self, acceptor: &TlsAcceptor) -> ConnectionResult<()> {
+        // A man in the middle could have injected these bytes.
+        if !self.input.is_empty() {
+            self.output.clear();
+            let error = report_violation("received unencrypted data after SSL request");
+            return Err(ConnectionError::Fatal(error));
+        }
+        self.flush().await?;
+        let plain = std::mem::replace(&mut self.stream, Box::new(tokio::io::empty()));
+        self.stream = Box::new(Box::pin(acceptor.accept(plain)).await?);
+        self.is_encrypted = true;
+        Ok(())
+    }
+
+    async fn read_more(&mut self) -> ConnectionResult<()> {
+        self.input.reserve(READ_BYTES);
+        match self.stream.read_buf(&mut self.input).await? {
+            0 => Err(ConnectionError::Disconnected),
+            _ => Ok(()),
+        }
+    }
+
+    /// Reads until `length` bytes of a message are buffered.
+    async fn fill(&mut self, length: usize) -> ConnectionResult<()> {
+        while self.input.len() < length {
+            self.flush().await?;
+            if self.input.is_empty() {
+                self.read_more().await?;
+            } else {
+                self.input.reserve(length - self.input.len() + READ_BYTES);
+                let read = timeout(STALL_TIME_MAX, self.read_more()).await;
+                read.map_err(|_| report_stall("sending a message"))??;
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads the body of a message whose length starts at `offset`.
+    async fn read_body(&mut self, offset: usize) -> ConnectionResult<BytesMut> {
+        self.fill(offset + LENGTH_BYTES).await?;
+        let length = ByteReader(&self.input[offset..]).read_u32()? as usize;
+        let limit =
+            if self.memory.is_some() { MESSAGE_BYTES_MAX } else { STARTUP_MESSAGE_BYTES_MAX };
+        if !(LENGTH_BYTES..=limit).contains(&length) {
+            return Err(ConnectionError::Fatal(report_violation(format!(
+                "invalid message length {length}: expected {LENGTH_BYTES} to {limit} bytes \
+                 (message_bytes_max)"
+            ))));
+        }
+        if length > BUFFER_BYTES
+            && let Some(memory) = &self.memory
+        {
+            // Decoding copies the message.
+            self.message_lease = Some(memory.lease(2 * length).map_err(ConnectionError::Fatal)?);
+        }
+        self.fill(offset + length).await?;
+        self.input.advance(offset + LENGTH_BYTES);
+        let body = self.input.split_to(length - LENGTH_BYTES);
+        if length > BUFFER_BYTES {
+            self.input = BytesMut::from(&self.input[..]);
+        }
+        Ok(body)
+    }
+
+    pub(crate) async fn read_startup(&mut self) -> ConnectionResult<BytesMut> {
+        self.read_body(0).await
+    }
+
+    /// Reads the next message. Flushes the output before it waits.
+    pub(crate) async fn read_frame(&mut self) -> ConnectionResult<MessageFrame> {
+        self.message_lease = None;
+        self.fill(1).await?;
+        let tag = self.input[0];
+        if !tag::ALL.contains(&tag) {
+            return Err(reject_tag(tag));
+        }
+        Ok(MessageFrame { tag, body: self.read_body(1).await? })
+    }
+
+    /// Whether a `Sync` has arrived that no further statement precedes.
+    pub(crate) fn is_sync_next(&self) -> bool {
+        let mut rest = &self.input[..];
+        while let Some(&[tag::FLUSH | tag::CLOSE, a, b, c, d]) = rest.first_chunk::<HEADER_BYTES>()
+        {
+            rest = rest.get(1 + u32::from_be_bytes([a, b, c, d]) as usize..).unwrap_or_default();
+        }
+        rest.starts_with(&[tag::SYNC, 0, 0, 0, LENGTH_BYTES as u8])
+    }
+
+    /// Returns when the client has left. Messages that arrive in the meantime stay buffered.
+    pub(crate) async fn wait_for_disconnect(&mut self) {
+        while self.input.len() < BUFFER_BYTES {
+            if self.read_more().await.is_err() {
+                return;
+            }
+        }
+        std::future::pending().await
+    }
+
+    /// Buffers a message. One that exceeds the protocol's limits, such as a `ParameterStatus` with
+    /// an enormous value, is dropped.
+    pub(crate) fn send(&mut self, message: &impl Message) {
+        let start = self.output.len();
+        if let Err(error) = message.encode(&mut self.output) {
+            self.output.truncate(start);
+            tracing::warn!(%error, "cannot encode a message for a PostgreSQL client");
+        }
+    }
+
+    pub(crate) fn send_encoded(&mut self, bytes: &[u8]) {
+        self.output.extend_from_slice(bytes);
+    }
+
+    pub(crate) fn is_full(&self) -> bool {
+        self.output.len() > BUFFER_BYTES
+    }
+
+    pub(crate) async fn flush_if_full(&mut self) -> ConnectionResult<()> {
+        if self.is_full() { self.flush().await } else { Ok(()) }
+    }
+
+    pub(crate) async fn flush(&mut self) -> ConnectionResult<()> {
+        let is_large = self.is_full();
+        while !self.output.is_empty() {
+            let written = timeout(STALL_TIME_MAX, self.stream.write_buf(&mut self.output)).await;
+            if written.map_err(|_| report_stall("reading"))?? == 0 {
+                return Err(ConnectionError::Disconnected);
+            }
+        }
+        if is_large {
+            self.output = BytesMut::new();
+        }
+        timeout(STALL_TIME_MAX, self.stream.flush())
+            .await
+            .map_err(|_| report_stall("reading"))??;
+        Ok(())
+    }
+
+    /// Tells the client why the connection ends, and closes it.
+    pub(crate) async fn close(mut self, reason: ConnectionError) {
+        if let ConnectionError::Fatal(error) | ConnectionError::Statement(error) = &reason {
+            self.send(&build_error("FATAL", error, None));
+        }
+        let closing = async {
+            self.flush().await?;
+            self.stream.shutdown().await?;
+            // Closing a socket with unread data resets it, and the client would lose the error.
+            tokio::io::copy(&mut self.stream, &mut tokio::io::sink()).await?;
+            ConnectionResult::Ok(())
+        };
+        let _ = timeout(CLOSE_TIME_MAX, closing).await;
+    }
+}

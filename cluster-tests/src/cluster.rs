@@ -45,6 +45,8 @@ pub struct Options {
     pub proxy: bool,
     /// Whether nodes know each other by certificates. Then each has an address of its own.
     pub tls: bool,
+    /// Whether the initial nodes accept PostgreSQL connections.
+    pub postgres: bool,
     /// More arguments for `aerodb server`.
     pub args: Vec<String>,
     /// More environment.
@@ -66,6 +68,7 @@ impl Default for Options {
         Self {
             proxy: true,
             tls: false,
+            postgres: false,
             args: Vec::new(),
             env: Vec::new(),
             ready_within: Some(Duration::from_secs(60)),
@@ -154,6 +157,10 @@ impl Cluster {
             let mut args = vec!["server".to_owned()];
             args.extend(trust(*id, options.tls.then_some(&certificates)));
             args.extend(flags.into_iter().flat_map(|(flag, value)| [flag.to_owned(), value]));
+            let postgres = options.postgres.then(PortLease::take).transpose()?;
+            args.extend(
+                postgres.iter().flat_map(|port| ["--postgres-addr".to_owned(), port.addr()]),
+            );
             args.extend(options.args.iter().cloned());
             let mut env = vec![("AERODB_SERVICE_KEY".to_owned(), SERVICE_KEY.to_owned())];
             env.extend(options.env.iter().cloned());
@@ -169,6 +176,7 @@ impl Cluster {
                     log,
                     http,
                     _peer: peer,
+                    postgres,
                     listen: *listening,
                     network,
                 },
@@ -227,6 +235,7 @@ impl Cluster {
             log,
             http,
             _peer: peer,
+            postgres: None,
             listen,
             network: None,
         };

@@ -40,6 +40,7 @@ mod cluster;
 mod damage;
 mod dice;
 mod figures;
+mod logins;
 mod network;
 mod node;
 mod owner;
@@ -66,6 +67,7 @@ pub use cluster::{
 pub use damage::{DataFileClass, FileDamage};
 pub use dice::SeededDice;
 pub use figures::{figure, longest, median, rounds};
+pub use logins::DatabaseLogin;
 pub use network::{
     BlockedTraffic, LinkTreatment, ProxyCounts, ProxyOptions, ProxyRoute, TestNetwork,
     TrafficSource,

@@ -43,6 +43,8 @@ pub(crate) struct TestNodeSettings {
     pub(crate) log: PathBuf,
     /// The port for clients.
     pub(crate) http: PortLease,
+    /// The port for PostgreSQL connections.
+    pub(crate) postgres: Option<PortLease>,
     /// The port for members, behind the proxy if there is one.
     pub(crate) _peer: PortLease,
     /// Where it listens on that port.
@@ -80,6 +82,14 @@ impl TestNode {
     /// Where clients reach it: `http://127.0.0.1:port`.
     pub fn url(&self) -> String {
         format!("http://{}", self.setup.http.addr())
+    }
+
+    /// Where it accepts PostgreSQL connections: `127.0.0.1:port`.
+    ///
+    /// # Panics
+    /// If the cluster was started without [`crate::Options::postgres`].
+    pub fn postgres_addr(&self) -> String {
+        self.setup.postgres.as_ref().expect("start the cluster with Options::postgres").addr()
     }
 
     /// Where members reach it: the proxy's address if there is one.

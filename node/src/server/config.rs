@@ -46,6 +46,9 @@ pub(crate) struct ServerConfig {
     pub(crate) data_dir: PathBuf,
     /// Where it listens for clients.
     pub(crate) http_addr: SocketAddr,
+    /// Where it listens for PostgreSQL connections.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) postgres_addr: Option<SocketAddr>,
     /// Where it listens for the other nodes.
     pub(crate) peer_addr: SocketAddr,
     /// Where clients find it.
@@ -197,6 +200,8 @@ pub(crate) fn resolve(
 
 fn fill(layer: ConfigLayer) -> Result<ServerConfig, UserError> {
     let http_addr = bind("http_addr", layer.http_addr.as_deref().unwrap_or("127.0.0.1:7400"))?;
+    let postgres_addr = layer.postgres_addr.as_deref().filter(|addr| !addr.is_empty());
+    let postgres_addr = postgres_addr.map(|addr| bind("postgres_addr", addr)).transpose()?;
     let acme = AcmeConfig::of(&layer, http_addr)?;
     let data_dir = layer.data_dir.clone().unwrap_or_else(|| "./aerodb-data".into());
     // An upgraded node must still start. It warns that it has no TLS.
@@ -260,6 +265,7 @@ fn fill(layer: ConfigLayer) -> Result<ServerConfig, UserError> {
         node_id,
         data_dir,
         http_addr,
+        postgres_addr,
         peer_addr,
         join,
         learner: layer.learner.unwrap_or(false),
@@ -485,6 +491,7 @@ mod tests {
             "",
             &["cors_origins", "https://app.example/"],
         );
+        refused(&["--postgres-addr=0.0.0.0:5432"], "", &["postgres_addr", "https_cert"]);
         refused(&["--http-addr=nowhere"], "", &["http_addr", "host:port"]);
         refused(
             &["--trusted-proxies=10.0.0.7,proxy.example"],

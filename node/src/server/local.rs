@@ -25,6 +25,7 @@ pub(crate) async fn run_local_node(output: CommandOutput) -> anyhow::Result<()> 
     let layer = ConfigLayer {
         log: spec.log.or_else(|| Some(DEFAULT_LOG.to_owned())),
         log_format: spec.log_format.or(Some(LogFormat::Human)),
+        postgres_addr: spec.postgres_port.map(|port| format!("127.0.0.1:{port}")),
         cors_origins: Some(spec.origins),
         private_networks: Some(spec.private_networks),
         ..build_single_node_layer(spec.data_dir, spec.http_port, spec.peer_port)?

@@ -96,6 +96,9 @@ pub(crate) struct DevCommand {
     /// Peer port on the loopback interface (unused with a single node)
     #[arg(long, env = "AERODB_PEER_PORT", value_name = "PORT", default_value_t = 7500)]
     peer_port: u16,
+    /// Loopback address to listen on for PostgreSQL connections [default: none]
+    #[arg(long, env = "AERODB_POSTGRES_ADDR", value_name = "HOST:PORT", conflicts_with_all = ["ephemeral", "from"])]
+    postgres_addr: Option<String>,
     /// Allowed CORS origins, such as http://localhost:3000, or * for all
     #[arg(long, env = "AERODB_CORS_ORIGINS", value_name = "ORIGIN", value_delimiter = ',')]
     pub(crate) cors_origins: Option<Vec<String>>,
@@ -160,6 +163,7 @@ pub(crate) async fn dev(
     let layer = ConfigLayer {
         log: choose_dev_log(log, project.is_some(), logs::is_terminal()),
         log_format,
+        postgres_addr: command.postgres_addr.clone(),
         cors_origins: command.cors_origins.clone(),
         private_networks: command.private_networks.clone(),
         ..build_single_node_layer(command.choose_data_dir(), command.http_port, command.peer_port)?

@@ -4,6 +4,7 @@ use std::path::Path;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use aerodb_api::postgres::{self, PostgresListener};
 use aerodb_api::telemetry::Telemetry;
 use aerodb_api::telemetry::metrics::{MetricHistory, MetricLimits, ProcessorTime};
 use aerodb_api::{
@@ -101,6 +102,7 @@ pub(super) async fn run(
     processor.context("registering the CPU time metric")?;
     let certificates = Certificates::load(&config, &registry)?;
     let https = certificates.clients.as_ref().map(ClientCertificate::server).transpose()?;
+    let postgres_listener = listen_for_postgres(&config, https.clone()).await?;
     let acme = match (&config.acme, challenges, &certificates.clients) {
         (Some(acme), Some(listener), Some(ClientCertificate::Ordered(tls))) => {
             let (tls, stop) = (tls.clone(), stop.clone());
@@ -162,12 +164,14 @@ pub(super) async fn run(
         acme.start(state.clone());
     }
     door.open(aerodb_api::service(state.clone()));
+    let postgres_task = postgres_listener
+        .map(|listener| tokio::spawn(postgres::serve(listener, state.clone(), drain)));
     handle.set_serving(true);
     tokio::spawn(announce(config.clone(), handle.clone(), key, generated, project_ready));
 
     let wait = Duration::from_millis(config.drain_wait_ms);
     let mut outcome = tokio::select! {
-        ended = until_it_ends(&handle, &door, wait) => Ok(ended),
+        ended = until_it_ends(&state, &door, wait) => Ok(ended),
         reason = fence.fenced() => Err(ended(reason)),
     };
     if outcome.is_ok() {
@@ -178,6 +182,9 @@ pub(super) async fn run(
     if outcome.is_ok() {
         // The drain comes first: requests under way still need replication.
         serving.await.context("serving clients")??;
+        if let Some(task) = postgres_task {
+            task.await.context("serving PostgreSQL connections")?;
+        }
         handle.set_serving(false);
         if matches!(outcome, Ok(ShutdownReason::Removed)) {
             tracing::info!(
@@ -194,6 +201,22 @@ pub(super) async fn run(
     }
     tracing::info!(event = "node_stopped", "stopped");
     outcome
+}
+
+async fn listen_for_postgres(
+    config: &ServerConfig,
+    https: Option<Arc<rustls::ServerConfig>>,
+) -> Result<Option<PostgresListener>, UserError> {
+    let Some(addr) = config.postgres_addr else { return Ok(None) };
+    let tcp = TcpListener::bind(addr).await.map_err(|error| {
+        let what = format!("cannot listen for PostgreSQL connections on {addr}");
+        cannot_listen(what, &error, "--postgres-addr")
+    })?;
+    let advertised_address = match config.advertise_http.rsplit_once(':') {
+        Some((host, _)) if !addr.ip().is_loopback() => format!("{host}:{}", addr.port()),
+        _ => addr.to_string(),
+    };
+    Ok(Some(PostgresListener { tcp, https, advertised_address }))
 }
 
 /// The error of a port that cannot be had. `setting` chooses another one.
@@ -222,7 +245,8 @@ fn ended(reason: Arc<str>) -> anyhow::Error {
 
 /// Serves, and does what is planned, until the node is told to stop or restart. No client needs it
 /// then.
-async fn until_it_ends(handle: &Handle, door: &SwitchService, wait: Duration) -> ShutdownReason {
+async fn until_it_ends(state: &ApiState, door: &SwitchService, wait: Duration) -> ShutdownReason {
+    let handle = state.handle();
     let mut drained = false;
     loop {
         let planned = tokio::select! {
@@ -230,7 +254,7 @@ async fn until_it_ends(handle: &Handle, door: &SwitchService, wait: Duration) ->
             planned = handle.wait_for_maintenance() => Some(planned),
         };
         if let Some(MaintenanceKind::Pause | MaintenanceKind::Resume) = planned {
-            pause(handle, door, wait, planned == Some(MaintenanceKind::Pause)).await;
+            pause(state, door, wait, planned == Some(MaintenanceKind::Pause)).await;
             continue;
         }
         if !drained {
@@ -250,6 +274,7 @@ async fn until_it_ends(handle: &Handle, door: &SwitchService, wait: Duration) ->
             Some(MaintenanceKind::Leave) => return ShutdownReason::Removed,
             Some(MaintenanceKind::Drain) => {
                 door.close_connections();
+                postgres::close_connections(state);
                 drained = true;
                 tracing::info!("this node is drained: it reports not ready until it is stopped");
             }
@@ -261,10 +286,11 @@ async fn until_it_ends(handle: &Handle, door: &SwitchService, wait: Duration) ->
 
 /// Refuses requests of apps from now on, or takes them again. As before a drain, proxies see for
 /// `wait` that the node is not ready.
-async fn pause(handle: &Handle, door: &SwitchService, wait: Duration, is_paused: bool) {
-    handle.set_paused(is_paused);
+async fn pause(state: &ApiState, door: &SwitchService, wait: Duration, is_paused: bool) {
+    state.handle().set_paused(is_paused);
     if !is_paused {
         door.set_paused(false);
+        postgres::set_paused(state, false);
         tracing::info!(event = "node_resumed", "node resumed: serving application traffic");
         return;
     }
@@ -274,7 +300,9 @@ async fn pause(handle: &Handle, door: &SwitchService, wait: Duration, is_paused:
     );
     tokio::time::sleep(wait).await;
     door.set_paused(true);
+    postgres::set_paused(state, true);
     door.close_connections();
+    postgres::close_connections(state);
 }
 
 fn engine_limits(config: &ServerConfig) -> EngineLimits {
@@ -343,6 +371,7 @@ fn api_options(config: &ServerConfig) -> ApiOptions {
         },
         local_mode: config.local_mode.clone(),
         migrations_dir: config.migrations_dir.clone(),
+        spool_dir: config.data_dir.clone(),
         https: config.acme.is_some() || config.https_cert.is_some(),
         // They have been checked, as private_networks have.
         trusted_proxies: config

@@ -120,6 +120,15 @@ fn check_identity(config: &ServerConfig) -> Result<(), UserError> {
 }
 
 fn check_addresses(config: &ServerConfig) -> Result<(), UserError> {
+    if let Some(addr) = config.postgres_addr
+        && !addr.ip().is_loopback()
+        && config.https_cert.is_none()
+        && config.acme.is_none()
+    {
+        return Err(UserError::usage(format!("postgres_addr {addr} is not a loopback address"))
+            .why("connections from other hosts require TLS, and this node has no certificate")
+            .remedy("set https_domain, or https_cert and https_key, or listen on 127.0.0.1"));
+    }
     if config.http_addr == config.peer_addr {
         return Err(UserError::usage(format!(
             "http_addr and peer_addr are both {}",

@@ -31,6 +31,8 @@ pub(crate) struct LocalNodeSpec {
     pub(crate) migrations_dir: Option<PathBuf>,
     pub(crate) http_port: u16,
     pub(crate) peer_port: u16,
+    /// The port for PostgreSQL connections, if the node accepts them.
+    pub(crate) postgres_port: Option<u16>,
     /// The port at which the project's triggers expect the node.
     pub(crate) configured_port: u16,
     pub(crate) service_key: String,
@@ -49,6 +51,9 @@ pub(crate) struct LocalNodeSpec {
 #[derive(Serialize, Deserialize)]
 pub(crate) struct RunningProject {
     pub(crate) url: String,
+    /// Empty if an earlier version started the project.
+    #[serde(default)]
+    pub(crate) database_url: String,
     pub(crate) service_key: String,
     pub(crate) keys: LocalKeys,
 }

@@ -31,6 +31,10 @@ pub(crate) struct ConfigLayer {
     /// Address to listen on for client traffic [default: 127.0.0.1:7400]
     #[arg(long, env = "AERODB_HTTP_ADDR", value_name = "HOST:PORT")]
     pub(crate) http_addr: Option<String>,
+    /// Address to listen on for PostgreSQL connections. Beyond loopback, it requires the HTTPS
+    /// certificate [default: none]
+    #[arg(long, env = "AERODB_POSTGRES_ADDR", value_name = "HOST:PORT")]
+    pub(crate) postgres_addr: Option<String>,
     /// Address to listen on for peer traffic [default: 127.0.0.1:7500]
     #[arg(long, env = "AERODB_PEER_ADDR", value_name = "HOST:PORT")]
     pub(crate) peer_addr: Option<String>,
@@ -176,6 +180,7 @@ impl ConfigLayer {
             node_id: self.node_id.or(lower.node_id),
             data_dir: self.data_dir.or(lower.data_dir),
             http_addr: self.http_addr.or(lower.http_addr),
+            postgres_addr: self.postgres_addr.or(lower.postgres_addr),
             peer_addr: self.peer_addr.or(lower.peer_addr),
             advertise_http: self.advertise_http.or(lower.advertise_http),
             advertise_peer: self.advertise_peer.or(lower.advertise_peer),

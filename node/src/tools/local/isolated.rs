@@ -32,6 +32,7 @@ impl IsolatedNode {
             project_name: String::new(),
             http_port: 0,
             peer_port: 0,
+            postgres_port: None,
             configured_port: 0,
             service_key: service_key.expose().to_owned(),
             keys: None,

@@ -55,17 +55,27 @@ impl Drop for NodeProcess {
 pub(super) struct RunningNode {
     process: NodeProcess,
     pub(super) url: String,
+    pub(super) postgres_port: Option<u16>,
     pub(super) client: ClusterClient,
 }
 
 impl RunningNode {
-    /// Starts a node on `port`, or on a free one. The ports of `spec` are ignored.
+    /// Starts a node on `port`, or on a free one. The HTTP and peer ports of `spec` are ignored.
+    /// Its PostgreSQL port is replaced with a free one if it is 0 or in use.
     pub(super) async fn start(spec: &LocalNodeSpec, port: Option<u16>) -> anyhow::Result<Self> {
         for _ in 0..START_ATTEMPTS_MAX {
-            let [free, peer_port] = find_free_ports()?;
+            let [free, peer_port, spare] = find_free_ports()?;
+            let is_usable =
+                |wanted| wanted != 0 && Some(wanted) != port && check_port(wanted).is_ok();
+            let postgres_port =
+                spec.postgres_port.map(|wanted| if is_usable(wanted) { wanted } else { spare });
             let http_port = port.unwrap_or(free);
-            let mut process =
-                NodeProcess::spawn(&LocalNodeSpec { http_port, peer_port, ..spec.clone() })?;
+            let mut process = NodeProcess::spawn(&LocalNodeSpec {
+                http_port,
+                peer_port,
+                postgres_port,
+                ..spec.clone()
+            })?;
             if process.lines.next_line().await?.is_none() {
                 if process.child.wait()?.code() == Some(Exit::Usage as i32) {
                     return Err(UserError::usage("the node did not start").into());
@@ -80,11 +90,16 @@ impl RunningNode {
             client
                 .send(&ApiRequest::patch(AUTH_SETTINGS).json(&json!({ "public_url": url }))?)
                 .await?;
-            return Ok(Self { process, url, client });
+            return Ok(Self { process, url, postgres_port, client });
         }
         Err(UserError::failed("the node did not start")
             .remedy("fix the error above, or delete the local data with `aerodb stop --no-backup`")
             .into())
+    }
+
+    /// The connection string with the well-known login.
+    pub(super) fn database_url(&self) -> Option<String> {
+        Some(aerodb_api::postgres::build_local_url(&format!("127.0.0.1:{}", self.postgres_port?)))
     }
 
     /// Makes a new node capture emails.
@@ -105,10 +120,12 @@ impl RunningNode {
     }
 }
 
-fn find_free_ports() -> io::Result<[u16; 2]> {
+fn find_free_ports() -> io::Result<[u16; 3]> {
     let listen = || TcpListener::bind((Ipv4Addr::LOCALHOST, 0));
-    let (first, second) = (listen()?, listen()?);
-    Ok([first.local_addr()?.port(), second.local_addr()?.port()])
+    let first = listen()?;
+    let second = listen()?;
+    let third = listen()?;
+    Ok([first.local_addr()?.port(), second.local_addr()?.port(), third.local_addr()?.port()])
 }
 
 /// Fails early if another process has the port.

@@ -100,18 +100,27 @@ impl LocalSession {
         let (config, spec) = self.read_settings().await?;
         let NewState { scratch, applied } = self.create_state(&config, &spec, false).await?;
         applied.transpose()?;
-        let spec = LocalNodeSpec { data_dir: self.scratch.insert(scratch).data_dir(), ..spec };
+        let postgres_port = spec.keys.is_some().then_some(0);
+        let spec = LocalNodeSpec {
+            data_dir: self.scratch.insert(scratch).data_dir(),
+            postgres_port,
+            ..spec
+        };
         let node = self.node.insert(RunningNode::start(&spec, None).await?);
         let publishable_key = match spec.keys {
             Some(keys) => keys.publishable_key,
             None => ensure_publishable_key(&node.client).await?,
         };
-        self.output.line(json!({
+        let mut settings = json!({
             "url": node.url,
             "publishable_key": publishable_key,
             "service_key": spec.service_key,
             "pid": std::process::id(),
-        }))?;
+        });
+        if let Some(url) = node.database_url() {
+            settings["db_url"] = url.into();
+        }
+        self.output.line(settings)?;
         node.wait_for_exit().await;
         Err(UserError::failed("the node has exited").into())
     }
@@ -169,6 +178,7 @@ impl LocalSession {
             migrations_dir: None,
             http_port: 0,
             peer_port: 0,
+            postgres_port: None,
             configured_port: config.read_port()?,
             service_key: load_service_key(self.state.path(), None)?.0.expose().to_owned(),
             keys: self.options.has_local_keys.then(|| config.read_keys()).transpose()?,
@@ -193,6 +203,9 @@ impl LocalSession {
         if !is_reset {
             check_port(port)?;
         }
+        // A reset keeps the port.
+        let former_port = self.node.as_ref().and_then(|node| node.postgres_port);
+        let postgres_port = former_port.unwrap_or(config.read_database_port()?);
         if is_reset || !spec.data_dir.exists() {
             let new = self.create_state(config, &spec, true).await?;
             applied = match new.applied {
@@ -208,10 +221,17 @@ impl LocalSession {
         }
         let migrations_dir =
             ProjectLayout::detect(&self.directory)?.find_migrations_dir(&self.directory);
-        let spec = LocalNodeSpec { migrations_dir, ..spec };
-        let url = self.node.insert(RunningNode::start(&spec, Some(port)).await?).url.clone();
+        let spec = LocalNodeSpec { migrations_dir, postgres_port: Some(postgres_port), ..spec };
+        let node = self.node.insert(RunningNode::start(&spec, Some(port)).await?);
+        let url = node.url.clone();
+        let database_url = node.database_url().unwrap_or_default();
+        if node.postgres_port != spec.postgres_port {
+            self.output.note(format!(
+                "port {postgres_port} is in use, so the database is at {database_url}"
+            ));
+        }
         let keys = spec.keys.context("a started project has local keys")?;
-        Ok((RunningProject { url, service_key: spec.service_key, keys }, applied))
+        Ok((RunningProject { url, database_url, service_key: spec.service_key, keys }, applied))
     }
 
     /// Copies the cached state, or builds it on a port that no app knows and caches it.

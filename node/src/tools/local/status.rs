@@ -44,13 +44,14 @@ pub(crate) async fn status(command: StatusCommand, output: CommandOutput) -> any
 }
 
 fn list_variables(
-    RunningProject { url, keys, .. }: &RunningProject,
+    RunningProject { url, database_url, keys, .. }: &RunningProject,
     renames: &[String],
 ) -> Result<BTreeMap<String, String>, UserError> {
     let mut variables = [
         ("api.url", "API_URL", url.clone()),
         ("api.rest_url", "REST_URL", format!("{url}/rest/v1")),
         ("api.functions_url", "FUNCTIONS_URL", format!("{url}/functions/v1")),
+        ("db.url", "DB_URL", database_url.clone()),
         ("studio.url", "STUDIO_URL", format!("{url}/_/")),
         ("inbox.url", "INBOX_URL", format!("{url}/_/{INBOX_PAGE}")),
         ("auth.publishable_key", "PUBLISHABLE_KEY", keys.publishable_key.clone()),
@@ -79,11 +80,12 @@ pub(super) async fn print_status(
     if output.is_json() {
         return Ok(output.json(&list_variables(running, &[])?)?);
     }
-    let RunningProject { url, service_key, keys } = running;
+    let RunningProject { url, database_url, service_key, keys } = running;
     let options = Options::plain(vec![url.clone()], Some(Secret::new(service_key)), TIME);
     let client = ClusterClient::new(options)?;
     let rows = [
         ("API", url),
+        ("DB_URL", database_url),
         ("dashboard", &dashboard::link(&client, "").await?),
         ("email inbox", &dashboard::link(&client, INBOX_PAGE).await?),
         ("publishable key", &keys.publishable_key),

@@ -11,6 +11,7 @@ use crate::shared::local_keys::{LocalKeys, PublicJwk};
 use crate::tools::commands::sql::read_text_file;
 
 const DEFAULT_PORT: u16 = 54_321;
+const DEFAULT_DATABASE_PORT: u16 = 54_322;
 const DEFAULT_SEED: &str = "seed.sql";
 /// The highest value of an hourly auth limit. Test suites sign up many users from one address.
 const HOURLY_LIMIT_MAX: u64 = 1_000_000;
@@ -26,9 +27,17 @@ pub(crate) struct SeedFiles {
 
 impl SupabaseConfig {
     pub(crate) fn read_port(&self) -> Result<u16, UserError> {
+        self.read_port_or("api.port", DEFAULT_PORT)
+    }
+
+    pub(crate) fn read_database_port(&self) -> Result<u16, UserError> {
+        self.read_port_or("db.port", DEFAULT_DATABASE_PORT)
+    }
+
+    fn read_port_or(&self, key: &str, default: u16) -> Result<u16, UserError> {
         let parse = |text: &str| text.parse().ok().filter(|port| *port > 0);
-        let port = self.values.read("api.port", "a port from 1 to 65535", parse);
-        Ok(port.map_err(|why| self.describe_invalid(why))?.unwrap_or(DEFAULT_PORT))
+        let port = self.values.read(key, "a port from 1 to 65535", parse);
+        Ok(port.map_err(|why| self.describe_invalid(why))?.unwrap_or(default))
     }
 
     pub(crate) fn read_keys(&self) -> Result<LocalKeys, UserError> {

@@ -26,7 +26,7 @@ mod webauthn;
 pub type FuzzTarget = fn(&[u8]);
 
 /// All targets, by name.
-pub const TARGETS: [(&str, FuzzTarget); 15] = [
+pub const TARGETS: [(&str, FuzzTarget); 16] = [
     ("bson", dumps::run_bson),
     ("command", command::run),
     ("filter", filter::run),
@@ -35,6 +35,7 @@ pub const TARGETS: [(&str, FuzzTarget); 15] = [
     ("path", path::run),
     ("pg_archive", dumps::run_postgres),
     ("pg_dump", dumps::run_postgres),
+    ("postgres_wire", aerodb_api_postgres::fuzzing::fuzz_protocol),
     ("postgrest", postgrest::run),
     ("realtime", realtime::run),
     ("sql_ddl", sql_definitions::run),

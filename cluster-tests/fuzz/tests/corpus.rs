@@ -63,6 +63,11 @@ fn pg_dump() {
 }
 
 #[test]
+fn postgres_wire() {
+    check("postgres_wire");
+}
+
+#[test]
 fn postgrest() {
     check("postgrest");
 }

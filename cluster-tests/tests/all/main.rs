@@ -83,4 +83,5 @@ mod transactions;
 mod trigger_backlog;
 mod upgrade;
 mod vector_search;
+mod wire_protocol;
 mod zones;

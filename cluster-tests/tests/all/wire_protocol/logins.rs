@@ -1,0 +1,62 @@
+//! Who can connect, and from where.
+
+use std::net::Ipv4Addr;
+
+use anyhow::{Result, ensure};
+use cluster_tests::DatabaseLogin;
+use serde_json::json;
+use tokio::net::TcpSocket;
+use tokio::process::Command;
+use tokio_postgres::{Config, NoTls};
+
+use super::{read_sqlstate, start_cluster};
+
+async fn try_login(url: String) -> String {
+    read_sqlstate(tokio_postgres::connect(&url, NoTls).await)
+}
+
+#[tokio::test]
+async fn only_a_login_with_its_own_key_connects() -> Result<()> {
+    let (cluster, login) = start_cluster(1).await?;
+    let node = cluster.node(1);
+    for (user, password) in [
+        ("postgres", "postgres"),
+        ("app", cluster_tests::SERVICE_KEY),
+        ("other", login.password.as_str()),
+    ] {
+        let wrong = DatabaseLogin { user: user.into(), password: password.into(), ..login.clone() };
+        assert_eq!(try_login(wrong.url(node)).await, "28P01", "{user}");
+    }
+    assert_eq!(try_login(login.url(node) + "_test").await, "3D000");
+
+    let owner = cluster.client(1);
+    for (kind, user, status) in
+        [("read_only", "app", 409), ("scoped", "job", 400), ("service", "a b", 400)]
+    {
+        let key = json!({ "name": "test", "kind": kind, "database_user": user });
+        owner.post("/admin/api-keys", &key).await?.expect_status(status)?;
+    }
+    owner.delete(&format!("/admin/api-keys/{}", login.key_id)).await?.ok()?;
+    let replacement = cluster.create_login("app", "read_only").await?;
+    for _ in 0..7 {
+        assert_eq!(try_login(login.url(node)).await, "28P01");
+    }
+    let (throttled, valid) = tokio::join!(login.connect(node), replacement.connect(node));
+    ensure!(format!("{:?}", throttled.err()).contains("Too many failures"));
+    valid.map(drop)
+}
+
+#[tokio::test]
+async fn plaintext_is_refused_unless_it_comes_from_loopback() -> Result<()> {
+    let addresses = String::from_utf8(Command::new("hostname").arg("-I").output().await?.stdout)?;
+    let own = addresses.split_whitespace().find_map(|address| address.parse::<Ipv4Addr>().ok());
+    // A machine without a network has no other source address.
+    let Some(own) = own else { return Ok(()) };
+    let (cluster, login) = start_cluster(1).await?;
+    let socket = TcpSocket::new_v4()?;
+    socket.bind((own, 0).into())?;
+    let stream = socket.connect(cluster.node(1).postgres_addr().parse()?).await?;
+    let config: Config = login.url(cluster.node(1)).parse()?;
+    assert_eq!(read_sqlstate(config.connect_raw(stream, NoTls).await), "28000");
+    Ok(())
+}

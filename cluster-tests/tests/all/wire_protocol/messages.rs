@@ -1,0 +1,109 @@
+//! Malformed and oversized messages, and clients that stop reading.
+
+use anyhow::{Result, ensure};
+use cluster_tests::{DatabaseLogin, TestNode};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+use tokio_postgres::{Config, NoTls};
+
+use super::{SOON, start_cluster};
+
+async fn open_raw(login: &DatabaseLogin, node: &TestNode) -> Result<TcpStream> {
+    let mut stream = TcpStream::connect(node.postgres_addr()).await?;
+    drop(login.url(node).parse::<Config>()?.connect_raw(&mut stream, NoTls).await?);
+    Ok(stream)
+}
+
+fn build_message(tag: u8, body: &[u8]) -> Vec<u8> {
+    [&[tag][..], &(body.len() as u32 + 4).to_be_bytes()[..], body].concat()
+}
+
+/// The tags of the responses up to `ReadyForQuery` or the end, with the SQLSTATE for an error.
+async fn read_responses(stream: &mut TcpStream) -> Result<Vec<String>> {
+    let mut responses = Vec::new();
+    while let Ok(tag) = timeout(SOON, stream.read_u8()).await? {
+        let mut body = vec![0_u8; stream.read_u32().await? as usize - 4];
+        stream.read_exact(&mut body).await?;
+        if tag == b'E' {
+            let fields = str::from_utf8(&body)?.split('\0');
+            responses.extend(fields.filter_map(|it| it.strip_prefix('C')).map(str::to_owned));
+        } else {
+            responses.push(char::from(tag).to_string());
+        }
+        if tag == b'Z' {
+            break;
+        }
+    }
+    Ok(responses)
+}
+
+#[tokio::test]
+async fn a_bad_message_affects_only_its_connection() -> Result<()> {
+    let (cluster, login) = start_cluster(1).await?;
+    let node = cluster.node(1);
+    let bystander = login.connect(node).await?;
+    for (bytes, expected) in [
+        (&b"GET / HTTP/1.1\r\n\r\n"[..], "08P01"),
+        (&b"\0\0\0\x08\0\x02\0\0"[..], "0A000"),
+        (&b"\0\0\0\x0c\0\x03\0\0user"[..], "08P01"),
+        (&b"\0\0\0\x10\0\x03\0\0user\0a\0\0Q\0\0\0\x05\0"[..], "R 08P01"),
+    ] {
+        let mut stream = TcpStream::connect(node.postgres_addr()).await?;
+        stream.write_all(bytes).await?;
+        assert_eq!(read_responses(&mut stream).await?.join(" "), expected, "{bytes:?}");
+    }
+    let bind = |body: &[u8]| {
+        let parse = build_message(b'P', b"\0select $1::int2\0\0\0");
+        let execute = build_message(b'E', &[0; 5]);
+        [parse, build_message(b'B', body), execute, build_message(b'S', b"")].concat()
+    };
+    for (bytes, expected) in [
+        (b"Q\0\0\0\x03".to_vec(), "08P01"),
+        (b"Q\xff\xff\xff\xff".to_vec(), "08P01"),
+        (build_message(b'Q', &vec![b' '; 9 << 20]), "08P01"),
+        (build_message(b'?', b""), "08P01"),
+        (build_message(b'Q', b"select 1"), "08P01 Z"),
+        (build_message(b'Q', b"select '\xff'\0"), "22021 Z"),
+        (bind(b"\0\0\xff\xff"), "1 08P01 Z"),
+        (bind(b"\0\0\0\0\0\0\0\0"), "1 08P01 Z"),
+        (bind(b"\0\0\0\x01\0\x01\0\x01\0\0\0\x03abc\0\0"), "1 22P03 Z"),
+        (bind(b"\0\0\0\x01\0\x01\0\x01\0\0\0\x02ab\0\0"), "1 2 D C Z"),
+    ] {
+        let mut stream = open_raw(&login, node).await?;
+        stream.write_all(&bytes).await?;
+        assert_eq!(read_responses(&mut stream).await?.join(" "), expected);
+    }
+    Ok(bystander.batch_execute("select 1").await?)
+}
+
+#[tokio::test]
+async fn the_result_of_a_client_that_stops_reading_waits_on_disk() -> Result<()> {
+    const ROWS: usize = 5_000;
+    let (cluster, login) = start_cluster(1).await?;
+    let node = cluster.node(1);
+    let read_gauge = async |name: &str| {
+        let response = cluster_tests::http().build()?.get(node.url() + "/metrics").send().await?;
+        let text = response.text().await?;
+        let value = text.lines().find_map(|line| line.strip_prefix(name)).unwrap_or_default();
+        anyhow::Ok(value.trim().parse::<u64>()?)
+    };
+    let query = format!("select repeat('x', 10000) from generate_series(1, {ROWS})\0");
+    let mut resuming = open_raw(&login, node).await?;
+    let mut leaving = open_raw(&login, node).await?;
+    for stream in [&mut resuming, &mut leaving] {
+        stream.write_all(&build_message(b'Q', query.as_bytes())).await?;
+        timeout(SOON, stream.peek(&mut [0])).await??;
+    }
+    ensure!(read_gauge("aerodb_postgres_spool_bytes").await? > 100_000_000);
+    ensure!(read_gauge("aerodb_postgres_memory_bytes").await? < 1_000_000);
+    login.connect(node).await?.batch_execute("select 1").await?;
+
+    drop(leaving);
+    assert_eq!(read_responses(&mut resuming).await?.concat(), format!("T{}CZ", "D".repeat(ROWS)));
+    let is_released = || async {
+        ensure!(read_gauge("aerodb_postgres_spool_bytes").await? == 0);
+        Ok(())
+    };
+    cluster.wait_until(SOON, "the spools to be released", is_released).await
+}

@@ -42,6 +42,8 @@ pub(super) struct BoundQuery<'a> {
 /// What a statement may do, judging by its call graph.
 #[derive(Clone, Copy, PartialEq)]
 enum QueryEffect {
+    /// It reads relations such as `pg_locks`, and no tables.
+    Inspect,
     Read,
     Lock,
     Write,
@@ -129,8 +131,14 @@ impl DatabaseSession {
         if !WRITE_VERBS.contains(&query.verb) {
             let prepared = self.prepare(view, query.text, query.types).await?;
             if !prepared.can_write() {
-                let locks = view.sql_schema().catalog().can_statement_lock(prepared.statement());
-                effect = if locks { QueryEffect::Lock } else { QueryEffect::Read };
+                let catalog = view.sql_schema().catalog();
+                effect = if catalog.can_statement_lock(prepared.statement()) {
+                    QueryEffect::Lock
+                } else if catalog.only_inspects_connections(prepared.statement()) {
+                    QueryEffect::Inspect
+                } else {
+                    QueryEffect::Read
+                };
             }
         }
         match effect {
@@ -176,7 +184,11 @@ impl DatabaseSession {
             self.read_definitions().await?
         };
         let effect = self.classify(&view, query).await?;
-        if effect == QueryEffect::Read && !self.reads_on_leader() {
+        let is_local_read = effect == QueryEffect::Read && !self.reads_on_leader();
+        if is_local_read && self.isolation() != IsolationLevel::ReadCommitted {
+            self.transaction.snapshot = Some(view.clone());
+        }
+        if is_local_read || effect == QueryEffect::Inspect {
             // The client relies on the transaction's locks to protect what it reads.
             if self.transaction.leader.is_some() {
                 Box::pin(self.confirm_transaction()).await?;

@@ -8,7 +8,7 @@ use aerodb_engine::sql::{
     ConnectionRead, ExplainMode, SqlInspection, SqlReadContext, from_refusal,
 };
 use aerodb_engine::view::QueryError;
-use aerodb_proto::{IsolationLevel, SqlResultSet};
+use aerodb_proto::SqlResultSet;
 use aerodb_raft::{ReadConsistency, TRANSACTION_TIME_MAX};
 use aerodb_sql::{RowType, SqlError, SqlMeter, SqlResult, SqlType, SqlValue, sqlstate};
 use serde_json::Value;
@@ -84,9 +84,6 @@ impl DatabaseSession {
         explain: Option<ExplainMode>,
         mut sink: S,
     ) -> SqlResult<(S, SqlResultSet)> {
-        if explain.is_none() && self.isolation() != IsolationLevel::ReadCommitted {
-            self.transaction.snapshot = Some(view.clone());
-        }
         let who = self.caller.who(&view).map_err(|problem| self.report_problem(&problem))?;
         let request = self.build_request(query);
         let start = self.transaction.start.as_ref();

@@ -9,6 +9,17 @@ use crate::syntax::definitions::{FunctionSyntax, TopLevelSyntax};
 use crate::syntax::tree::{QualifiedName, SyntaxSummary};
 use crate::{SqlStatement, SqlType};
 
+/// The relations and functions that only the node of a connection can serve.
+const CONNECTION_OBJECTS: [&str; 7] = [
+    "pg_blocking_pids",
+    "pg_cancel_backend",
+    "pg_cursors",
+    "pg_locks",
+    "pg_prepared_statements",
+    "pg_stat_activity",
+    "pg_terminate_backend",
+];
+
 /// The summaries of a function's body and defaults.
 pub(super) fn summarize(function: &FunctionSyntax) -> impl Iterator<Item = &SyntaxSummary> {
     let defaults = function.parameters.iter().filter_map(|parameter| parameter.default.as_ref());
@@ -47,6 +58,16 @@ impl SqlCatalog {
             }
             _ => false,
         }
+    }
+
+    /// Whether `statement` inspects connections, and cannot read a table.
+    pub fn only_inspects_connections(&self, statement: &SqlStatement) -> bool {
+        let TopLevelSyntax::Query(program) = &statement.0 else { return false };
+        let SyntaxSummary { relations, calls, .. } = &program.summary;
+        let is_system = |name| matches!(crate::system::find_relation(name, None), Ok(Some(_)));
+        relations.iter().chain(calls).any(|name| CONNECTION_OBJECTS.contains(&name.name.as_str()))
+            && relations.iter().all(is_system)
+            && calls.iter().all(|call| self.functions.keys().all(|key| key.1 != call.name))
     }
 
     /// Lists the unavailable things that `function` uses: unknown functions, pgsodium tables and

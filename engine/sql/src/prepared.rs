@@ -15,8 +15,8 @@ use crate::run::QueryContext;
 use crate::syntax::definitions::TopLevelSyntax;
 use crate::syntax::program::{ProgramSyntax, VariableSyntax};
 use crate::{
-    QueryResult, RowType, SqlCatalog, SqlResult, SqlSession, SqlStatement, SqlType, SqlValue,
-    contain_panics, sqlstate,
+    DeclaredType, QueryResult, RowType, SqlCatalog, SqlResult, SqlSession, SqlStatement, SqlType,
+    SqlValue, contain_panics, sqlstate,
 };
 
 /// The estimated size of a syntax tree, for each byte of its source.
@@ -29,6 +29,7 @@ pub struct PreparedStatement {
     search_path: Option<Vec<String>>,
     /// The types of the parameters, and the plan. Without a plan, each run binds the statement.
     program_cache: ProgramCache,
+    declared_parameters: Vec<DeclaredType>,
     /// The columns of the result, or why the statement does not bind.
     columns: SqlResult<Option<Arc<RowType>>>,
     can_write: bool,
@@ -51,6 +52,11 @@ impl PreparedStatement {
     /// statement does not use stays [`SqlType::Unknown`].
     pub fn parameter_types(&self) -> &[SqlType] {
         &self.program_cache.variable_types
+    }
+
+    /// Completes [`Self::parameter_types`]. It is empty if no type was inferred.
+    pub fn declared_parameters(&self) -> &[DeclaredType] {
+        &self.declared_parameters
     }
 
     /// The columns of the result, or `None` if the statement returns no rows.
@@ -77,8 +83,10 @@ impl PreparedStatement {
         let types = &mut self.program_cache.variable_types;
         types.resize(types.len().max(program.positional.len()), SqlType::Unknown);
         self.bytes += types.len() * (size_of::<VariableSyntax>() + 2 * size_of::<SqlType>());
-        let bound = infer_parameter_types(catalog, path, program, types)
-            .and_then(|()| bind_query(catalog, path, program, 0, types, &[]).0);
+        let bound = infer_parameter_types(catalog, path, program, types).and_then(|declared| {
+            self.declared_parameters = declared;
+            bind_query(catalog, path, program, 0, types, &[]).0
+        });
         match bound {
             Ok(query) => {
                 self.columns = Ok(query.returns_rows.then(|| query.row_type.clone()));
@@ -136,6 +144,7 @@ impl SqlCatalog {
                 statement,
                 search_path: search_path.map(<[String]>::to_vec),
                 program_cache: ProgramCache { variable_types, plans: Vec::new() },
+                declared_parameters: Vec::new(),
                 columns: Ok(None),
                 bytes: size_of::<PreparedStatement>()
                     + source.len() * SYNTAX_BYTES_PER_SOURCE_BYTE

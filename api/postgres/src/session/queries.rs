@@ -113,7 +113,7 @@ impl DatabaseSession {
         Ok(StatementDescription {
             columns: prepared.describe()?,
             parameters: prepared.parameter_types().to_vec(),
-            declared_parameters: Vec::new(),
+            declared_parameters: prepared.declared_parameters().to_vec(),
         })
     }
 

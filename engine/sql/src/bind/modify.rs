@@ -30,6 +30,8 @@ fn assign_field(
         };
         let column = &table.definition.columns[*at];
         table.check_assignable(field, overrides_identity)?;
+        let declared = &table.row_type.declared[*at];
+        super::parameters::note_assignment(&value, &column.column_type, declared);
         assign_whole(value, &column.column_type, &format!("column \"{}\"", column.name))
     });
     Ok((field.clone(), value.transpose()?))

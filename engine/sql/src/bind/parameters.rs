@@ -7,17 +7,18 @@ use super::QueryBinder;
 use crate::catalog::SearchPath;
 use crate::plan::{BoundExpr, ExprKind};
 use crate::syntax::program::ProgramSyntax;
-use crate::{SqlCatalog, SqlResult, SqlType};
+use crate::{DeclaredType, SqlCatalog, SqlResult, SqlType, StringType};
 
 /// Replaces each [`SqlType::Unknown`] in `types` that the statement uses. The default is `text`.
+/// Returns what their targets declare beyond those types.
 pub(crate) fn infer_parameter_types(
     catalog: &SqlCatalog,
     path: SearchPath<'_>,
     program: &ProgramSyntax,
     types: &mut [SqlType],
-) -> SqlResult<()> {
+) -> SqlResult<Vec<DeclaredType>> {
     if !types.contains(&SqlType::Unknown) {
-        return Ok(());
+        return Ok(Vec::new());
     }
     let declared_types = types.to_vec();
     let mut binder = QueryBinder::new(catalog, path, program, &declared_types);
@@ -30,7 +31,19 @@ pub(crate) fn infer_parameter_types(
             _ => {}
         }
     }
-    outcome.map(drop)
+    outcome?;
+    let targets = binder.inferred_parameters.iter().map(|cell| cell.as_ref()?.get());
+    Ok(targets.map(|it| DeclaredType::default().fit(it.unwrap_or(&SqlType::Text))).collect())
+}
+
+/// Records that `expr` is assigned to a column, in case that is a `varchar` without a length.
+pub(super) fn note_assignment(expr: &BoundExpr, target: &SqlType, declared: &DeclaredType) {
+    if let Some(inferred_type) = &expr.inferred_type
+        && *target == SqlType::Text
+        && declared.string_type == Some(StringType::Varchar)
+    {
+        inferred_type.get_or_init(|| SqlType::Varchar(u32::MAX));
+    }
 }
 
 /// Records that `expr`, or each field of a row constructor, is converted to `target`.

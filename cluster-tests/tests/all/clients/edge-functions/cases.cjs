@@ -133,6 +133,11 @@ exports.cases = (url, { key, token }) => [
     assert.equal(headers.get("x-ratelimit-remaining"), "1")
     assert.deepEqual([(await call("rate-limit", [""])).status, (await call("rate-limit", [""])).status], [200, 429])
   }],
+  ["direct-sql", [""], async ({ text, call }) => {
+    assert.equal(text, '[1,"connected","ConnectionRefused","NotSupported"]')
+    // The same key can be inserted again, because the first transaction was rolled back.
+    assert.equal((await call("direct-sql", [""])).text, text)
+  }],
   ["nearby", ["", post({ at: [10.75, 59.91], km: 500 })], [{ name: "Oslo", km: 0 }, { name: "Bergen", km: 305 }]],
   ["csv-import", ["", post('city,amount\nOslo,2\n"Bergen",1.5\nOslo,3\n')],
     { sums: { Oslo: 500, Bergen: 150 }, errors: [], id: "2fb4eb80-57e3-57bf-8c93-9cbeadf8ca32" }],

@@ -71,6 +71,9 @@ pub fn service(state: ApiState) -> ApiService {
     );
     let service = service_with_fast_path(routes(&state), state.clone());
     aerodb_api_postgres::start(&state, Arc::new(crate::ConnectionDefinitions));
+    functions::enable_database_connections(&state, |state, caller, stream| {
+        aerodb_api_postgres::serve_stream(state, caller, stream).boxed()
+    });
     functions::start(&state, in_process(&service));
     storage::start(&state);
     telemetry::start(&state);

@@ -5,9 +5,9 @@
 //! returns the server's bytes. A POST to that response's `Location` carries the client's bytes.
 
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::sync::OnceLock;
 
-use aerodb_api_core::caller::Identity;
+use aerodb_api_core::caller::Caller;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_wasm::BoxedBody;
@@ -30,11 +30,11 @@ const CONNECTIONS_MAX: usize = 32;
 const BUFFER_BYTES_MAX: usize = 64 << 10;
 
 /// Serves PostgreSQL's protocol on a stream, to a caller that is already authenticated.
-pub type ServeConnection = fn(ApiState, Arc<Identity>, DuplexStream) -> BoxFuture<'static, ()>;
+pub type ServeConnection = fn(ApiState, Caller, DuplexStream) -> BoxFuture<'static, ()>;
 
 /// The node's implementation, which `api` provides because services do not import each other.
 #[derive(Default)]
-struct ConnectionServer(std::sync::OnceLock<ServeConnection>);
+struct ConnectionServer(OnceLock<ServeConnection>);
 
 /// Lets functions connect to `SUPABASE_DB_URL`.
 pub fn enable_database_connections(state: &ApiState, serve: ServeConnection) {
@@ -83,7 +83,7 @@ impl DatabaseSockets {
     pub(super) fn open(
         &self,
         state: &ApiState,
-        identity: Arc<Identity>,
+        caller: Caller,
         threads: &Handle,
     ) -> Result<Response, Problem> {
         let serve = state.service::<ConnectionServer>().0.get().copied();
@@ -98,7 +98,7 @@ impl DatabaseSockets {
         }
         let (client, server) = tokio::io::duplex(BUFFER_BYTES_MAX);
         let (output, input) = tokio::io::split(client);
-        let server = AbortOnDropHandle::new(threads.spawn(serve(state.clone(), identity, server)));
+        let server = AbortOnDropHandle::new(threads.spawn(serve(state.clone(), caller, server)));
         let path = format!("/{}", uuid::Uuid::now_v7());
         connections.insert(path.clone(), OpenConnection { server, input: Some(input) });
         let body = Body::from_stream(ReaderStream::with_capacity(output, BUFFER_BYTES_MAX));

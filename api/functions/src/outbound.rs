@@ -17,7 +17,7 @@ use super::database_socket::{DatabaseSockets, is_database_host};
 use super::node::HostServices;
 use super::own_url::OwnUrl;
 use super::run::CallDepth;
-use aerodb_api_core::caller::Preauthenticated;
+use aerodb_api_core::caller::{Caller, Preauthenticated, RouteAccess};
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::Problem;
 use aerodb_api_http::outgoing::OutgoingError;
@@ -76,7 +76,8 @@ impl OutboundGateway {
             return Ok(self.sockets.forward(parts.uri.path(), body));
         }
         let identity = self.keys.identify_service(&self.state)?;
-        let response = self.sockets.open(&self.state, identity, &self.serving.threads)?;
+        let caller = Caller::authorized(identity, RouteAccess::OPEN)?;
+        let response = self.sockets.open(&self.state, caller, &self.serving.threads)?;
         Ok(ready(response).boxed())
     }
 

@@ -93,6 +93,7 @@ pub use table::{
 pub use value::collation::{build_sort_key, collate_text};
 pub use value::decimal::ExactDecimal;
 pub use value::declared::{DeclaredType, StringType};
+pub use value::decoder::ValueDecoder;
 pub use value::interval::TimeInterval;
 pub use value::json::JsonValue;
 pub use value::json_text::JsonText;

@@ -1,7 +1,8 @@
 //! Fast parsers for the forms in which tables store UUIDs, dates and times. Scans call them
 //! for every row. Other input, including all invalid input, is left to the general parser.
 
-use super::time::{DAY, join_date};
+use super::calendar::{count_days, count_month_days};
+use super::time::DAY;
 use crate::{SqlType, SqlValue};
 
 /// Where the two digits of each byte of a UUID start.
@@ -16,8 +17,7 @@ static HEX_VALUES: [u8; 256] = {
     values
 };
 
-pub(super) fn parse_canonical(text: &str, target: &SqlType) -> Option<SqlValue> {
-    let text = text.as_bytes();
+pub(super) fn parse_canonical(text: &[u8], target: &SqlType) -> Option<SqlValue> {
     match target {
         SqlType::Uuid => parse_uuid(text.try_into().ok()?).map(SqlValue::Uuid),
         SqlType::Date => parse_date(text).map(SqlValue::Date),
@@ -43,17 +43,24 @@ fn parse_uuid(text: &[u8; 36]) -> Option<[u8; 16]> {
     (all_bits < 16 && [text[8], text[13], text[18], text[23]] == *b"----").then_some(bytes)
 }
 
-fn parse_number(digits: &[u8]) -> Option<i64> {
-    digits.iter().try_fold(0_i64, |number, digit| {
-        digit.is_ascii_digit().then(|| number * 10 + i64::from(digit - b'0'))
-    })
+fn parse_number(mut digits: &[u8]) -> Option<i64> {
+    let mut number = 0;
+    while let [digit @ b'0'..=b'9', rest @ ..] = digits {
+        number = number * 10 + (*digit - b'0') as i64;
+        digits = rest;
+    }
+    if digits.is_empty() { Some(number) } else { None }
 }
 
 fn parse_date(text: &[u8]) -> Option<i64> {
-    if text.len() != 10 || [text[4], text[7]] != *b"--" || text.starts_with(b"0000") {
-        return None;
+    let [y0, y1, y2, y3, b'-', m0, m1, b'-', d0, d1] = *text else { return None };
+    let digits = parse_number(&[y0, y1, y2, y3, m0, m1, d0, d1])?;
+    match (digits / 10_000, digits / 100 % 100, digits % 100) {
+        (year @ 1.., month @ 1..=12, day @ 1..) if day <= count_month_days(year, month) => {
+            Some(count_days(year, month, day))
+        }
+        _ => None,
     }
-    join_date(parse_number(&text[..4])?, parse_number(&text[5..7])?, parse_number(&text[8..])?).ok()
 }
 
 fn parse_time(text: &[u8]) -> Option<i64> {
@@ -88,7 +95,7 @@ mod tests {
             ("1969-12-31T23:59:59", SqlType::Timestamp),
             ("2026-03-01T10:20:30.0456Z", SqlType::TimestampTz),
         ] {
-            assert!(parse_canonical(text, &target).is_some(), "{text}");
+            assert!(parse_canonical(text.as_bytes(), &target).is_some(), "{text}");
             for (at, other) in (0..text.len()).flat_map(|at| ["", "0", "9", "g"].map(|it| (at, it)))
             {
                 let text = [&text[..at], other, &text[at + 1..]].concat();
@@ -98,7 +105,7 @@ mod tests {
                 } else {
                     format!(" {text}")
                 };
-                if let Some(value) = parse_canonical(&text, &target) {
+                if let Some(value) = parse_canonical(text.as_bytes(), &target) {
                     assert_eq!(SqlValue::parse(&wrapped, &target).unwrap(), value, "{text}");
                 }
             }

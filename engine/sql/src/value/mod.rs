@@ -9,6 +9,7 @@ mod date_input;
 pub(crate) mod decimal;
 pub(crate) mod decimal_powers;
 pub(crate) mod declared;
+pub(crate) mod decoder;
 pub(crate) mod dimensions;
 mod hashing;
 pub(crate) mod interval;
@@ -182,7 +183,16 @@ impl SqlValue {
 
     /// The approximate memory of `values`, for [`crate::SqlMeter::count_read`].
     pub fn count_bytes(values: &[Self]) -> usize {
-        values.iter().map(|value| size_of::<Self>() + value.measure().0).sum()
+        let mut bytes = size_of_val(values);
+        let mut unread = values;
+        while let [value, rest @ ..] = unread {
+            // Most values of a scanned row are unused, and so null.
+            if !matches!(value, Self::Null) {
+                bytes += value.measure().0;
+            }
+            unread = rest;
+        }
+        bytes
     }
 
     /// Like [`Self::count_bytes`], without the weight of numbers that are machine integers. That

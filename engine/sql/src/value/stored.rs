@@ -132,6 +132,11 @@ impl SqlValue {
                 Self::row(row, row.read_document(json, charge)?)
             }
             (JsonValue::Number(number), SqlType::Numeric(None)) => Self::Numeric(number.clone()),
+            (JsonValue::Number(number), SqlType::Numeric(Some((precision, scale)))) => {
+                let number = number.constrain(*precision, *scale)?;
+                charge(number.weight())?;
+                Self::Numeric(number)
+            }
             _ => Self::parse_within(&json.to_string(), target, charge)?,
         })
     }

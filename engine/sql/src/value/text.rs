@@ -303,7 +303,7 @@ impl SqlValue {
         target: &SqlType,
         charge: ConversionCharge<'_>,
     ) -> SqlResult<Self> {
-        if let Some(value) = super::canonical::parse_canonical(text, target) {
+        if let Some(value) = super::canonical::parse_canonical(text.as_bytes(), target) {
             return Ok(value);
         }
         let invalid = || error!("22P02", "invalid input syntax for type {target}: \"{text}\"");

@@ -26,6 +26,7 @@ pub use members::{MemberNames, MembersReader, parse_members};
 pub use parse::{DEPTH_CEILING, EXACT, Error, JsonErrorKind, Limits, STORED, parse};
 pub use path::{FieldPath, PATH_BYTES_MAX, PATH_SEGMENTS_MAX, PathError, PathMatch, PathSegment};
 pub use stored::{RawMember, each_member, member_as_text, members_as_text};
+pub(crate) use stored::{locate_expected, parse_into};
 pub use value::{JsonType, Value};
 pub use verbatim::VerbatimJson;
 

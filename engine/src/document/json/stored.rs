@@ -4,6 +4,8 @@
 //!
 //! Input in another form is not an error: [`FastPathMiss`] makes the caller use the parser.
 
+use std::ops::Range;
+
 use memchr::{memchr, memchr2, memchr3};
 
 use super::parse::{STORED, parse, parse_row};
@@ -24,16 +26,15 @@ pub struct RawMember<'b> {
     pub text: &'b [u8],
 }
 
-impl RawMember<'_> {
-    /// Parses its value into `target`, whose memory a string reuses. `None` if it is invalid.
-    pub(crate) fn parse_into(&self, target: &mut Value) -> Option<()> {
-        match plain_text(self.value) {
-            Some(text) => target.set_string(text),
-            None if memchr(b'\t', self.value).is_some() => *target = parse_row(self.value).ok()?,
-            None => *target = value(self.value).ok()?,
-        }
-        Some(())
+/// Parses the value of a member into `target`, whose memory a string reuses. `None` if it is
+/// invalid.
+pub(crate) fn parse_into(json: &[u8], target: &mut Value) -> Option<()> {
+    match plain_text(json) {
+        Some(text) => target.set_string(text),
+        None if memchr(b'\t', json).is_some() => *target = parse_row(json).ok()?,
+        None => *target = value(json).ok()?,
     }
+    Some(())
 }
 
 /// The name and JSON value of each member of a stored document. Returns `None` if a name has an
@@ -78,6 +79,20 @@ pub fn member_as_text<'b>(
         }
     }
     Some(None)
+}
+
+/// The value of the member that follows position `at`, if that member is called `name`. Confirming
+/// a name is faster than finding its end.
+pub(crate) fn locate_expected(document: &[u8], at: usize, name: &[u8]) -> Option<Range<usize>> {
+    let start = at + name.len() + 4;
+    if start < document.len()
+        && let [b',', b'"', found @ .., b'"', b':'] = &document[at..start]
+        && found == name
+        && let Ok(end) = value_end(document, start)
+    {
+        return Some(start..end);
+    }
+    None
 }
 
 /// Iterates over the members of an object, reading each name and value separately or together.
@@ -187,12 +202,14 @@ fn value_end(bytes: &[u8], at: usize) -> Result<usize, FastPathMiss> {
             Ok(VerbatimJson::find_end(bytes, value_end(bytes, first_token)?))
         }
         Some(_) => {
-            let rest = &bytes[at..];
-            let length = rest
-                .iter()
-                .position(|byte| matches!(byte, b',' | b'}' | b']'))
-                .ok_or(FastPathMiss)?;
-            Ok(at + length)
+            let mut end = at;
+            while end < bytes.len() {
+                if matches!(bytes[end], b',' | b'}' | b']') {
+                    return Ok(end);
+                }
+                end += 1;
+            }
+            Err(FastPathMiss)
         }
         None => Err(FastPathMiss),
     }
@@ -201,7 +218,11 @@ fn value_end(bytes: &[u8], at: usize) -> Result<usize, FastPathMiss> {
 /// The position after the closing quote of the string whose content starts at `at`.
 fn string_end(bytes: &[u8], mut at: usize) -> Result<usize, FastPathMiss> {
     loop {
-        at += memchr2(b'"', b'\\', bytes.get(at..).ok_or(FastPathMiss)?).ok_or(FastPathMiss)?;
+        if at >= bytes.len() {
+            return Err(FastPathMiss);
+        }
+        let Some(length) = memchr2(b'"', b'\\', &bytes[at..]) else { return Err(FastPathMiss) };
+        at += length;
         match bytes[at] {
             b'"' => return Ok(at + 1),
             // An escaped character cannot end the string.

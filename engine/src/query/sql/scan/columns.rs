@@ -3,17 +3,26 @@
 //! Decoding counts against the interpreter's budget of *SQL steps*. A `charge` is a callback that
 //! receives the bytes that a conversion builds, and fails if they exceed the budget.
 
-use aerodb_sql::{ConversionCharge, SqlMeter, SqlResult, SqlType, SqlValue, StoredRow, TableField};
+use aerodb_sql::{
+    ConversionCharge, SqlMeter, SqlResult, SqlType, SqlValue, StoredRow, TableField, ValueDecoder,
+};
 
+use super::column_tests::ColumnTest;
+use super::members::ColumnLocator;
 use crate::base::time::RFC3339_BYTES;
 use crate::catalog::sql::tables::{ID_FIELD, MappedTable, TableKind};
-use crate::document::body::BodyHeader;
 use crate::document::index::{CompiledIndex, IndexedField};
-use crate::document::json::{self, Value};
+use crate::document::json::{Value, parse_into};
 use crate::document::sql_values::read_value_within;
 
 /// The bytes of a document that are converted to a row in one SQL step.
 pub(super) const DECODED_BYTES_PER_STEP: usize = 8;
+/// The fixed cost of a row covers stored values up to this size.
+const PREPAID_VALUE_BYTES_MAX: usize = 64;
+/// The number of unused rows that a scan keeps, which is a little more than a page has.
+const SPARE_ROWS_MAX: usize = 320;
+/// A larger unused row is kept for one page only.
+const SPARE_ROW_BYTES_MAX: usize = 2 << 10;
 
 /// Converts a whole document to a row, and counts the work against the step budget in `meter`.
 pub(crate) fn decode_row(
@@ -44,7 +53,7 @@ pub(super) fn has_exact_types(table: &MappedTable, index: &CompiledIndex) -> boo
     !table.table.definition.is_schemaless && index.fields.iter().all(is_exact)
 }
 
-/// Decodes some declared columns, and leaves the others `NULL`.
+/// Decodes some declared columns into reused rows.
 pub(super) struct ColumnDecoder {
     /// The column that holds the ID, if it is needed.
     id_column: Option<usize>,
@@ -52,6 +61,14 @@ pub(super) struct ColumnDecoder {
     columns: Vec<usize>,
     /// The stored value that is being converted. Strings reuse its memory.
     stored: Value,
+    locator: ColumnLocator,
+    values: ValueDecoder,
+    /// Rows that the interpreter has used.
+    spare_rows: Vec<StoredRow>,
+    /// The conditions that [`Self::test_document`] checks.
+    pub(super) tests: Vec<ColumnTest>,
+    /// The latest value of the column of each test.
+    tested_values: Vec<SqlValue>,
 }
 
 impl ColumnDecoder {
@@ -67,7 +84,71 @@ impl ColumnDecoder {
         }
         let id_column = table.id_column().filter(is_needed);
         let columns = (0..declared).filter(|at| is_needed(at) && Some(*at) != id_column).collect();
-        Some(Self { id_column, columns, stored: Value::Null })
+        Some(Self {
+            id_column,
+            columns,
+            stored: Value::Null,
+            locator: ColumnLocator::default(),
+            values: ValueDecoder::default(),
+            spare_rows: Vec::new(),
+            tests: Vec::new(),
+            tested_values: Vec::new(),
+        })
+    }
+
+    /// Takes the rows of the previous page, to decode the next ones into.
+    pub(super) fn reuse_rows(&mut self, mut rows: Vec<StoredRow>) {
+        // Rows that a short page left over are kept too, unless they hold much memory.
+        self.spare_rows.retain(|row| SqlValue::count_bytes(&row.values) <= SPARE_ROW_BYTES_MAX);
+        self.spare_rows.append(&mut rows);
+        self.spare_rows.truncate(SPARE_ROWS_MAX);
+    }
+
+    /// Must be called before each document is tested or decoded.
+    pub(super) fn begin_document(&mut self) {
+        self.locator.begin_document();
+    }
+
+    /// Whether the document passes the tests. Returns `None` if there are none, or if a stored value
+    /// has an unusual form. The document filter then decides.
+    pub(super) fn test_document(
+        &mut self,
+        table: &MappedTable,
+        id: &str,
+        body: &[u8],
+    ) -> Option<bool> {
+        if self.tests.is_empty() {
+            return None;
+        }
+        if self.tested_values.is_empty() {
+            self.tested_values.resize(self.tests.len(), SqlValue::Null);
+        }
+        let mut first = 0;
+        for (position, test) in self.tests.iter().enumerate() {
+            // Both bounds of a range share one decoded value.
+            if position == 0 || self.tests[first].column != test.column {
+                first = position;
+                let column_type = &table.table.definition.columns[test.column].column_type;
+                let target = &mut self.tested_values[first];
+                let is_decoded = if test.is_id {
+                    self.values.decode_string(id.as_bytes(), column_type, target)
+                } else {
+                    let json = self.locator.find_value(table, body, test.column)?;
+                    self.values.decode_json(
+                        if json.is_empty() { b"null" } else { json },
+                        column_type,
+                        target,
+                    )
+                };
+                if !is_decoded {
+                    return None;
+                }
+            }
+            if !test.accepts(&self.tested_values[first])? {
+                return Some(false);
+            }
+        }
+        Some(true)
     }
 
     pub(super) fn list_fields<'t>(&self, table: &'t MappedTable) -> Vec<&'t str> {
@@ -112,26 +193,43 @@ impl ColumnDecoder {
                 self.stored = Value::String([start, finer, "Z"].concat());
                 stored = &self.stored;
             }
-            row.values[at] = convert_value(table, at, stored, &mut charge)?;
+            let column_type = &table.table.definition.columns[at].column_type;
+            let target = &mut row.values[at];
+            if !stored
+                .as_str()
+                .is_some_and(|it| self.values.decode_string(it.as_bytes(), column_type, target))
+            {
+                *target = convert_value(table, at, stored, &mut charge)?;
+            }
         }
         Some(row)
     }
 
-    /// Creates a row of nulls, and fills in the ID column if it is needed.
+    /// Takes a spare row or creates one, and fills in its key and its ID column.
     fn begin_row(
         &mut self,
         table: &MappedTable,
         id: &str,
         charge: ConversionCharge<'_>,
     ) -> Option<StoredRow> {
-        let width = table.layout.columns.len() + usize::from(table.table.definition.is_schemaless);
-        let mut values = Vec::with_capacity(width);
-        values.resize_with(width, || SqlValue::Null);
+        let mut row = if let Some(mut row) = self.spare_rows.pop() {
+            self.values.set_string(&mut row.key, id);
+            row
+        } else {
+            let width =
+                table.layout.columns.len() + usize::from(table.table.definition.is_schemaless);
+            let mut values = Vec::with_capacity(width);
+            values.resize_with(width, || SqlValue::Null);
+            StoredRow { key: id.into(), values }
+        };
         if let Some(at) = self.id_column {
-            self.stored.set_string(id);
-            values[at] = convert_value(table, at, &self.stored, charge)?;
+            let column_type = &table.table.definition.columns[at].column_type;
+            if !self.values.decode_string(id.as_bytes(), column_type, &mut row.values[at]) {
+                self.stored.set_string(id);
+                row.values[at] = convert_value(table, at, &self.stored, charge)?;
+            }
         }
-        Some(StoredRow { key: id.into(), values })
+        Some(row)
     }
 
     /// The fast path of [`Self::decode_document`], which parses only the needed members.
@@ -143,27 +241,20 @@ impl ColumnDecoder {
         charge: ConversionCharge<'_>,
     ) -> Option<StoredRow> {
         let mut row = self.begin_row(table, id, charge)?;
-        let Self { columns, stored, .. } = self;
-        if columns.is_empty() {
-            return Some(row);
-        }
-        let (mut found, mut is_valid) = (0, true);
-        json::each_member(body, BodyHeader::of(body)?.end, |member| {
-            let is_named = |at: &usize| table.layout.columns[*at].field.as_bytes() == member.name;
-            let Some(offset) = columns[found..].iter().position(is_named) else { return true };
-            // Move the column to the prefix of those already found. This also speeds up the next
-            // document, which probably has its members in the same order.
-            columns.swap(found, found + offset);
-            let at = columns[found];
-            found += 1;
-            match member.parse_into(stored).and_then(|()| convert_value(table, at, stored, charge))
-            {
-                Some(value) => row.values[at] = value,
-                None => is_valid = false,
+        let definitions = &table.table.definition.columns[..];
+        for &at in &self.columns {
+            let json = self.locator.find_value(table, body, at)?;
+            let target = &mut row.values[at];
+            if json.is_empty() {
+                self.values.replace_value(target, SqlValue::Null);
+            } else if !self.values.decode_json(json, &definitions[at].column_type, target) {
+                parse_into(json, &mut self.stored)?;
+                *target = convert_value(table, at, &self.stored, charge)?;
+            } else if json.len() > PREPAID_VALUE_BYTES_MAX {
+                charge(json.len()).ok()?;
             }
-            is_valid && found < columns.len()
-        })?;
-        is_valid.then_some(row)
+        }
+        Some(row)
     }
 }
 

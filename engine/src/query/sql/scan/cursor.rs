@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use aerodb_sql::{ErrorKind, MemoryLease, ScanPath, ScanRequest, SqlError, SqlMeter, StoredRow};
 
 use super::ScanError;
+use super::column_tests::ColumnTest;
 use super::columns::ColumnDecoder;
 use super::gather::IdCollector;
 use super::key_walk::KeyWalk;
@@ -70,7 +71,7 @@ impl TableScan {
         if order_by_len == 0 || !query.order.keys().is_empty() {
             query.limit = request.limit.map_or(ALL, |limit| limit.min(ALL));
         }
-        let decoder = ColumnDecoder::new(table, request.columns);
+        let mut decoder = ColumnDecoder::new(table, request.columns);
         // Naming the needed fields lets the planner choose an index-only scan. A scan that finds
         // rows for a write (its `purpose`) always reads documents.
         let columns =
@@ -117,6 +118,12 @@ impl TableScan {
             PlannedAccess::Ids(_) => (remove_id_lookups(&filter), ordered_by_id_len),
             PlannedAccess::Merged(_) => (filter.clone(), ordered_by_id_len),
         };
+        if matches!(policies, DocumentAccess::Open)
+            && let Some(decoder) = &mut decoder
+            && let Some(tests) = ColumnTest::replace_filter(table, &residual, request.conditions)
+        {
+            decoder.tests = tests;
+        }
         // A small limit ends the scan early if every row matches and no full sort is needed.
         let stops_early = residual.conditions.is_empty()
             && query.limit <= LIMITED_ROWS_MAX
@@ -155,6 +162,7 @@ impl TableScan {
         &mut self,
         scanned: ScannedTable<'_>,
         rows_wanted: usize,
+        spare_rows: Vec<StoredRow>,
         meter: &mut SqlMeter,
     ) -> Result<(Vec<StoredRow>, bool), ScanError> {
         meter.report_path(self.path.clone());
@@ -165,6 +173,9 @@ impl TableScan {
             let error = SqlError::new("54000", message).with_kind(ErrorKind::Limit);
             let hint = "Create an index on a filtered column, or allow full_scans.";
             return Err(with_hint(error, hint).into());
+        }
+        if let Some(decoder) = &mut self.selection.decoder {
+            decoder.reuse_rows(spare_rows);
         }
         let mut page = PageReader::new(scanned, &mut self.selection, rows_wanted, meter);
         let is_complete = match &mut self.keys {

@@ -7,10 +7,12 @@
 //! On the leader, a scan also sees *changed* documents, which are not applied yet: *pending* ones
 //! from earlier commands, and *staged* ones from the running command.
 
+mod column_tests;
 mod columns;
 mod cursor;
 mod gather;
 mod key_walk;
+mod members;
 mod page;
 mod planning;
 mod sample;
@@ -204,7 +206,8 @@ pub(crate) fn scan_page(
     // that tie on that prefix. It needs one more row to see that the last group has ended.
     let sorts_ties = request.order.is_some_and(|it| (1..it.keys.len()).contains(&ordered_keys));
     let rows_wanted = request.rows_wanted.saturating_add(usize::from(sorts_ties));
-    let (mut rows, is_complete) = scan.borrow_mut().read_page(scanned, rows_wanted, meter)?;
+    let (mut rows, is_complete) =
+        scan.borrow_mut().read_page(scanned, rows_wanted, request.spare_rows.take(), meter)?;
     if table.kind == TableKind::DecryptedSecrets
         && request.columns.is_none_or(|it| it[vault::PLAINTEXT_COLUMN])
     {

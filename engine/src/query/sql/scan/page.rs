@@ -36,6 +36,8 @@ const BATCH_DOCUMENTS_MAX: usize = 64;
 const FIRST_BATCH_DOCUMENTS_MAX: usize = 8;
 /// The steps of filter evaluation that count as one SQL step.
 const FILTER_STEPS_PER_STEP: u64 = 32;
+/// The bytes of a document that are searched for tested columns in one SQL step.
+const TESTED_BYTES_PER_STEP: usize = 64;
 
 /// The filters and decoding state that all pages of a scan share.
 pub(super) struct RowSelection {
@@ -215,14 +217,26 @@ impl<'a> PageReader<'a> {
     ) -> Result<(), ScanError> {
         self.meter.count_read(body.len())?;
         let filter = if uses_full_filter { self.filter } else { self.residual };
-        if !filter.conditions.is_empty() {
+        let table = self.scanned.table;
+        let mut is_match = None;
+        if let Some(decoder) = &mut self.decoder {
+            decoder.begin_document();
+            if !uses_full_filter {
+                is_match = decoder.test_document(table, id, body);
+            }
+        }
+        if let Some(is_match) = is_match {
+            self.meter.spend(body.len() / TESTED_BYTES_PER_STEP)?;
+            if !is_match {
+                return Ok(());
+            }
+        } else if !filter.conditions.is_empty() {
             let matcher = &mut self.matchers[usize::from(uses_full_filter)];
             let matcher = matcher.get_or_insert_with(|| FilterMatcher::new(filter));
             if !run_filter(self.meter, |work| matcher.matches_within(body, work))? {
                 return Ok(());
             }
         }
-        let table = self.scanned.table;
         if matches!(
             table.kind,
             TableKind::AuthUsers | TableKind::AuthIdentities | TableKind::AuthFactors

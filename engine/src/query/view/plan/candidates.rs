@@ -149,6 +149,9 @@ impl QueryPlanner<'_> {
         if index.path() == "id" {
             return Ok(Err("lookups and sorting by `id` need no index"));
         }
+        if self.is_unrelated(index, filter) {
+            return Ok(Err(UNUSABLE_REASON));
+        }
         let find = |roles: EntryRoles| {
             let mut scan = IndexScan::find(index, filter, roles, revision)?;
             self.fit_scan(&mut scan, filter);
@@ -172,6 +175,20 @@ impl QueryPlanner<'_> {
                 scan.find_full_ordered_scan(&self.query.order).filter(|_| !self.is_for_sql());
             full_scan.into_iter().chain([scan]).collect()
         }))
+    }
+
+    /// Whether a SQL scan has no order, and plainly no condition on the first field of `index`. A
+    /// join plans a scan for each lookup, and this test is much cheaper than building key ranges.
+    fn is_unrelated(&self, index: &CompiledIndex, filter: Option<&Filter>) -> bool {
+        let (Some(filter), [first, ..]) = (filter, &index.fields[..]) else { return false };
+        let is_on_other_field = |condition: &FilterCondition| {
+            matches!(condition, FilterCondition::Field { path, .. }
+                if path.segments()[0].name() != first.path.segments()[0].name())
+        };
+        self.is_for_sql()
+            && index.filter.is_none()
+            && self.query.order.keys().is_empty()
+            && filter.conditions.iter().all(is_on_other_field)
     }
 
     /// Records in `scan` how much of the requested order it provides, and whether it can be an

@@ -1,0 +1,244 @@
+//! Decodes the stored JSON of a column straight into a value, whose memory it reuses. Scans call it
+//! for every row. It accepts only the forms that tables write, and leaves other input, including
+//! all invalid input, to the general conversion.
+
+use std::sync::Arc;
+
+use super::canonical::parse_canonical;
+use crate::{ExactDecimal, SqlType, SqlValue, StructuredType};
+
+/// Longer strings are not reused. Allocating them costs little beside copying them.
+const SPARE_STRING_BYTES_MAX: usize = 512;
+/// The memory of the unused strings that one decoder keeps.
+const SPARE_BYTES_MAX: usize = 128 << 10;
+/// The memory of a spare string besides its content.
+const STRING_OVERHEAD_BYTES: usize = 32;
+/// Every integer with this many digits fits into an `i64`.
+const INTEGER_DIGITS_MAX: usize = 18;
+/// A longer fraction can be a float whose stored digits are not its shortest form.
+const FRACTION_BYTES_MAX: usize = 16;
+/// Searching a larger enum takes enough work to be charged for.
+const ENUM_LABELS_MAX: usize = 64;
+
+/// Decodes the values of one scan.
+#[derive(Default)]
+pub struct ValueDecoder {
+    /// Strings that nothing else refers to, by their length.
+    spare_strings: Vec<Vec<Arc<str>>>,
+    spare_bytes: usize,
+}
+
+/// The number `units / 10^scale`.
+struct PlainNumber {
+    units: i64,
+    scale: u32,
+}
+
+/// Parses a short number without an exponent. Negative zero is not accepted.
+fn parse_number(text: &[u8]) -> Option<PlainNumber> {
+    let digits = if let [b'-', digits @ ..] = text { digits } else { text };
+    if digits.is_empty() || digits.len() > INTEGER_DIGITS_MAX {
+        return None;
+    }
+    let mut units = 0;
+    let mut scale = 0;
+    let mut unread = digits;
+    while let [byte, rest @ ..] = unread {
+        match *byte {
+            b'0'..=b'9' => units = units * 10 + (*byte - b'0') as i64,
+            b'.' if scale == 0 && !rest.is_empty() && digits.len() <= FRACTION_BYTES_MAX => {
+                scale = rest.len() as u32
+            }
+            _ => return None,
+        }
+        unread = rest;
+    }
+    match units {
+        _ if digits.len() == text.len() => Some(PlainNumber { units, scale }),
+        0 => None,
+        _ => Some(PlainNumber { units: -units, scale }),
+    }
+}
+
+fn decode_number(text: &[u8], column: &SqlType) -> Option<SqlValue> {
+    let integer_max = match column {
+        SqlType::Int2 => i16::MAX as i64,
+        SqlType::Int4 => i32::MAX as i64,
+        SqlType::Int8 => i64::MAX,
+        SqlType::Numeric(declared) => {
+            let PlainNumber { units, scale } = parse_number(text)?;
+            return ExactDecimal::fit_small(units, scale, *declared).map(SqlValue::Numeric);
+        }
+        SqlType::Float8 => {
+            let number: f64 = str::from_utf8(text).ok()?.parse().ok()?;
+            return (number.is_normal() || matches!(text, b"0" | b"0.0"))
+                .then_some(SqlValue::Float(number));
+        }
+        SqlType::Float4 => {
+            let number: f32 = str::from_utf8(text).ok()?.parse().ok()?;
+            return (number.is_normal() || matches!(text, b"0" | b"0.0"))
+                .then_some(SqlValue::Real(number));
+        }
+        _ => return None,
+    };
+    match parse_number(text) {
+        Some(PlainNumber { units, scale: 0 }) if units.abs() <= integer_max => {
+            Some(SqlValue::Int(units))
+        }
+        _ => None,
+    }
+}
+
+/// Replaces the content of `target`, if it has the same length and no other owner.
+#[allow(unsafe_code, reason = "the standard library cannot copy one `str` over another")]
+fn overwrite_string(target: &mut Arc<str>, text: &str) -> bool {
+    if target.len() == text.len()
+        && let Some(owned) = Arc::get_mut(target)
+    {
+        // SAFETY: all its bytes are replaced by those of a `str`, so it remains valid UTF-8.
+        unsafe { owned.as_bytes_mut() }.copy_from_slice(text.as_bytes());
+        return true;
+    }
+    false
+}
+
+impl ValueDecoder {
+    /// Decodes the JSON value `json` into `target`. Returns false if it needs the general conversion.
+    pub fn decode_json(&mut self, json: &[u8], column: &SqlType, target: &mut SqlValue) -> bool {
+        let value = match (json, column) {
+            ([b'"', content @ .., b'"'], _) => return self.decode_string(content, column, target),
+            ([b'-' | b'0'..=b'9', ..], _) => decode_number(json, column),
+            (b"true", SqlType::Bool) => Some(SqlValue::Bool(true)),
+            (b"false", SqlType::Bool) => Some(SqlValue::Bool(false)),
+            (_, SqlType::Json | SqlType::Jsonb) => None,
+            (b"null", _) => Some(SqlValue::Null),
+            _ => None,
+        };
+        let Some(value) = value else { return false };
+        self.replace_value(target, value);
+        true
+    }
+
+    /// Like [`Self::decode_json`], for the content of a string. It accepts no backslash.
+    pub fn decode_string(
+        &mut self,
+        content: &[u8],
+        column: &SqlType,
+        target: &mut SqlValue,
+    ) -> bool {
+        let value = match (column, content) {
+            // An integer key is stored as a string with leading zeros.
+            (SqlType::Int2 | SqlType::Int4 | SqlType::Int8, [b'0', ..]) => {
+                decode_number(content, column)
+            }
+            (
+                SqlType::Text
+                | SqlType::Varchar(_)
+                | SqlType::Enum(_)
+                | SqlType::Structured(StructuredType::Char(_)),
+                _,
+            ) => {
+                return !content.contains(&b'\\')
+                    && str::from_utf8(content)
+                        .is_ok_and(|text| self.decode_text(text, column, target));
+            }
+            _ => parse_canonical(content, column),
+        };
+        let Some(value) = value else { return false };
+        *target = value;
+        true
+    }
+
+    fn decode_text(&mut self, text: &str, column: &SqlType, target: &mut SqlValue) -> bool {
+        match column {
+            SqlType::Text => self.set_text(target, text),
+            SqlType::Varchar(length) if text.len() <= *length as usize => {
+                self.set_text(target, text)
+            }
+            SqlType::Structured(StructuredType::Char(Some(length)))
+                if text.len() == *length as usize && text.is_ascii() =>
+            {
+                self.set_padded_text(target, text);
+            }
+            SqlType::Enum(enum_type) if enum_type.labels.len() <= ENUM_LABELS_MAX => {
+                let Some(at) = enum_type.labels.iter().position(|it| it == text) else {
+                    return false;
+                };
+                *target = SqlValue::Enum(enum_type.clone(), at);
+            }
+            _ => return false,
+        }
+        true
+    }
+
+    fn set_padded_text(&mut self, target: &mut SqlValue, padded: &str) {
+        let mut content = padded.as_bytes();
+        while let [rest @ .., b' '] = content {
+            content = rest;
+        }
+        let content = &padded[..content.len()];
+        if let SqlValue::Structured(shared) = target
+            && matches!(shared.kind, StructuredType::Char(None))
+        {
+            if shared.text == padded {
+                return;
+            }
+            if let Some(owned) = Arc::get_mut(shared) {
+                owned.text.clear();
+                owned.text.push_str(padded);
+                self.set_text(&mut owned.parts[0], content);
+                return;
+            }
+        }
+        *target =
+            StructuredType::Char(None).build(padded.to_owned(), vec![SqlValue::text(content)]);
+    }
+
+    fn set_text(&mut self, target: &mut SqlValue, text: &str) {
+        match target {
+            SqlValue::Text(string) => self.set_string(string, text),
+            _ => *target = SqlValue::Text(self.build_string(text)),
+        }
+    }
+
+    /// Assigns `text` to `target`, and keeps the old string for a later value of its length.
+    pub fn set_string(&mut self, target: &mut Arc<str>, text: &str) {
+        if !overwrite_string(target, text) {
+            let old = std::mem::replace(target, self.build_string(text));
+            self.keep_string(old);
+        }
+    }
+
+    /// Assigns `value` to `target`. If that held a string, it is kept for a later value.
+    #[inline]
+    pub fn replace_value(&mut self, target: &mut SqlValue, value: SqlValue) {
+        if let SqlValue::Text(old) = std::mem::replace(target, value) {
+            self.keep_string(old);
+        }
+    }
+
+    fn build_string(&mut self, text: &str) -> Arc<str> {
+        if let Some(mut spare) = self.spare_strings.get_mut(text.len()).and_then(Vec::pop) {
+            self.spare_bytes -= STRING_OVERHEAD_BYTES + text.len();
+            if overwrite_string(&mut spare, text) {
+                return spare;
+            }
+        }
+        text.into()
+    }
+
+    fn keep_string(&mut self, string: Arc<str>) {
+        let length = string.len();
+        if length > SPARE_STRING_BYTES_MAX
+            || self.spare_bytes >= SPARE_BYTES_MAX
+            || Arc::strong_count(&string) > 1
+        {
+            return;
+        }
+        if self.spare_strings.len() <= length {
+            self.spare_strings.resize_with(length + 1, Vec::new);
+        }
+        self.spare_bytes += STRING_OVERHEAD_BYTES + length;
+        self.spare_strings[length].push(string);
+    }
+}

@@ -1,0 +1,99 @@
+//! Checks the simple conditions of a scan on decoded columns. They replace the document filter that
+//! was derived from them, which would parse each document a second time.
+
+use std::mem::discriminant;
+
+use aerodb_sql::{ScanCondition, ScanOperator, ScanTest, SqlValue, TableField};
+
+use crate::catalog::sql::tables::{ID_FIELD, MappedTable};
+use crate::document::filter::{Filter, FilterCondition};
+
+/// A scan with more conditions keeps its filter, which charges for each of them.
+const CONDITIONS_MAX: usize = 16;
+/// The same holds for a larger operand.
+const OPERAND_BYTES_MAX: usize = 192;
+
+/// A comparison of a column with constants.
+pub(super) struct ColumnTest {
+    pub(super) column: usize,
+    /// Whether the column is stored as the document's ID.
+    pub(super) is_id: bool,
+    operator: ScanOperator,
+    /// Sorted, of one type, and without nulls. Only `IN` can have more than one.
+    operands: Vec<SqlValue>,
+}
+
+impl ColumnTest {
+    fn new(table: &MappedTable, test: &ScanTest<'_>) -> Option<Self> {
+        use ScanOperator::*;
+        use SqlValue::*;
+        let (TableField::Column(column), []) = (test.field, test.functions) else { return None };
+        let mut operands: Vec<SqlValue> = match (test.operator, &test.value) {
+            (Contains | Overlaps | Like | ILike, _) => return None,
+            (IsNull | IsNotNull, _) => Vec::new(),
+            (In, Array(items)) => items.iter().filter(|item| !item.is_null()).cloned().collect(),
+            (_, value) => vec![value.clone()],
+        };
+        let is_simple = |value: &SqlValue| match value {
+            _ if discriminant(value) != discriminant(&operands[0]) => false,
+            Bool(_) | Int(_) | Float(_) | Numeric(_) | Uuid(_) | Enum(..) => true,
+            Date(_) | Time(_) | Timestamp(_) | TimestampTz(_) => true,
+            // Their order depends on the collation.
+            Text(_) | Structured(_) => matches!(test.operator, Equal | NotEqual | In),
+            _ => false,
+        };
+        let is_small = |value: &SqlValue| {
+            SqlValue::count_bytes(std::slice::from_ref(value)) <= OPERAND_BYTES_MAX
+        };
+        if !operands.iter().all(|value| is_simple(value) && is_small(value)) {
+            return None;
+        }
+        operands.sort();
+        let is_id = table.field_name(test.field) == ID_FIELD;
+        Some(Self { column: *column, is_id, operator: test.operator, operands })
+    }
+
+    /// The tests that imply `residual`, in the order of their columns. `residual` must be derived
+    /// from `conditions` alone. Returns `None` if a part of it has no such test.
+    pub(super) fn replace_filter(
+        table: &MappedTable,
+        residual: &Filter,
+        conditions: &[ScanCondition<'_>],
+    ) -> Option<Vec<Self>> {
+        if residual.conditions.is_empty() || conditions.len() > CONDITIONS_MAX {
+            return None;
+        }
+        let mut fields = Vec::new();
+        for condition in &residual.conditions {
+            let FilterCondition::Field { path, .. } = condition else { return None };
+            fields.push(path.segments().first()?.name());
+        }
+        let mut tests = Vec::new();
+        for condition in conditions {
+            let ScanCondition::Test(test) = condition else { return None };
+            if fields.contains(&table.field_name(test.field)) {
+                tests.push(Self::new(table, test)?);
+            }
+        }
+        tests.sort_by_key(|test| test.column);
+        Some(tests)
+    }
+
+    /// Whether `value` passes. Returns `None` if it has another type than the operands.
+    pub(super) fn accepts(&self, value: &SqlValue) -> Option<bool> {
+        use ScanOperator::*;
+        Some(match (self.operator, &self.operands[..]) {
+            (operator, _) if value.is_null() => matches!(operator, IsNull),
+            (operator, []) => matches!(operator, IsNotNull),
+            (_, [first, ..]) if discriminant(value) != discriminant(first) => return None,
+            (Equal, [operand]) => value == operand,
+            (NotEqual, [operand]) => value != operand,
+            (Less, [operand]) => value < operand,
+            (LessOrEqual, [operand]) => value <= operand,
+            (Greater, [operand]) => value > operand,
+            (GreaterOrEqual, [operand]) => value >= operand,
+            (In, operands) => operands.binary_search(value).is_ok(),
+            _ => return None,
+        })
+    }
+}

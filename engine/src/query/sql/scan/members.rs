@@ -1,0 +1,101 @@
+//! Finds the stored bytes of columns in a document. It passes over the document once, and only as
+//! far as the columns that are asked for.
+
+use crate::catalog::sql::tables::MappedTable;
+use crate::document::body::BodyHeader;
+use crate::document::json;
+
+/// Where the value of a column is.
+#[derive(Clone, Copy, Default)]
+struct ValueSpan {
+    /// The number of the document for which the span is valid.
+    document: u64,
+    start: usize,
+    end: usize,
+}
+
+/// The state of the pass over the current document.
+#[derive(Default)]
+pub(super) struct ColumnLocator {
+    /// One for each declared column. The first search allocates them.
+    spans: Vec<ValueSpan>,
+    /// The column that is stored in the header, and so is never expected among the members.
+    id_column: Option<usize>,
+    /// Whether no field's name needs escapes, so that names can be compared with stored bytes.
+    has_plain_names: bool,
+    /// Counts the documents.
+    document: u64,
+    /// The end of the last member that was passed, or 0 before the header.
+    position: usize,
+    /// The column that probably comes next, because rows are written in the order of the columns.
+    expected: usize,
+}
+
+impl ColumnLocator {
+    /// Moves to the next document.
+    pub(super) fn begin_document(&mut self) {
+        self.document += 1;
+        self.position = 0;
+        self.expected = 0;
+    }
+
+    /// The JSON of the column `at` in `body`, which is empty if the document lacks it. Returns
+    /// `None` if the document needs the parser.
+    pub(super) fn find_value<'b>(
+        &mut self,
+        table: &MappedTable,
+        body: &'b [u8],
+        at: usize,
+    ) -> Option<&'b [u8]> {
+        let columns = &table.layout.columns[..];
+        if self.position == 0 {
+            self.skip_header(table, body)?;
+        }
+        let spans = &mut self.spans[..];
+        while spans[at].document != self.document {
+            if matches!(self.id_column, Some(id) if id == self.expected) {
+                self.expected += 1;
+            }
+            if self.has_plain_names
+                && self.expected < columns.len()
+                && let Some(value) = json::locate_expected(
+                    body,
+                    self.position,
+                    columns[self.expected].field.as_bytes(),
+                )
+            {
+                spans[self.expected] =
+                    ValueSpan { document: self.document, start: value.start, end: value.end };
+                self.position = value.end;
+                self.expected += 1;
+                continue;
+            }
+            let mut next = None;
+            json::each_member(body, self.position, |member| {
+                next = Some(member);
+                false
+            })?;
+            let Some(member) = next else { return Some(&[]) };
+            self.position += 1 + member.text.len();
+            if let Some(found) = columns.iter().position(|it| it.field.as_bytes() == member.name) {
+                let start = self.position - member.value.len();
+                spans[found] = ValueSpan { document: self.document, start, end: self.position };
+                self.expected = found + 1;
+            }
+        }
+        Some(&body[spans[at].start..spans[at].end])
+    }
+
+    fn skip_header(&mut self, table: &MappedTable, body: &[u8]) -> Option<()> {
+        if self.spans.is_empty() {
+            let columns = &table.layout.columns;
+            self.spans = vec![ValueSpan::default(); columns.len()];
+            self.id_column = table.id_column();
+            self.has_plain_names = columns
+                .iter()
+                .all(|it| memchr::memchr2(b'"', b'\\', it.field.as_bytes()).is_none());
+        }
+        self.position = BodyHeader::of(body)?.end;
+        Some(())
+    }
+}

@@ -140,8 +140,9 @@ impl DatabaseSession {
             Ok(Err(problem)) => {
                 // The leader has rolled back to a savepoint that the session may have released.
                 self.transaction.savepoints.clear();
-                self.fail();
-                Err(self.report_problem(&problem))
+                let error = self.report_problem(&problem);
+                self.transaction.refusal = Some(error.clone());
+                Err(error)
             }
             Err(error) => Err(self.report_leader_error(&error)),
         }

@@ -126,7 +126,7 @@ impl DatabaseSession {
                 "current transaction is aborted, commands ignored until end of transaction block";
             return Err(SqlError::new(sqlstate::IN_FAILED_SQL_TRANSACTION, message));
         }
-        Ok(())
+        self.transaction.refusal.clone().map_or(Ok(()), Err)
     }
 
     /// The definitions that the session sees, including those of its transaction.

@@ -44,6 +44,8 @@ pub(super) struct SessionTransaction {
     /// Whether the running statement ends it, unless it is a block.
     is_at_last: bool,
     pub(super) is_failed: bool,
+    /// A refusal by the leader between statements, which fails the next one or the commit.
+    pub(super) refusal: Option<SqlError>,
     /// Whether it has read data, after which its isolation level is fixed.
     pub(super) has_queried: bool,
     /// What a read-only transaction reads at a stricter level than `READ COMMITTED`.
@@ -138,6 +140,8 @@ impl DatabaseSession {
         if transaction.is_block && transaction.is_failed && transaction.savepoints.is_empty() {
             // Nothing can rescue the transaction, so others need not wait for its `ROLLBACK`.
             self.roll_back_on_leader().await;
+            self.transaction.effects.definitions = None;
+            self.transaction.snapshot = None;
         } else if transaction.is_block {
             self.keep_transaction_alive().await;
         } else if transaction.is_failed {

@@ -56,13 +56,14 @@ impl SqlSession<'_> {
         }
         let mut batch = std::mem::take(&mut self.deferred_triggers);
         if batch.is_empty() {
-            return;
+            return Ok(());
         }
         // The state is cloned for each statement, so keep the number of batches logarithmic.
         while let Some(earlier) = state.deferred_triggers.pop_if(|it| it.len() < 2 * batch.len()) {
             batch.splice(0..0, earlier.iter().cloned());
         }
         state.deferred_triggers.push(batch.into());
+        Ok(())
     }
 
     /// Fires the deferred triggers in `state`. The definitions of their tables must be unchanged.

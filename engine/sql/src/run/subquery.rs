@@ -122,7 +122,7 @@ impl SqlSession<'_> {
         state: &mut SubqueryState,
     ) -> SqlResult<SqlValue> {
         if let SubqueryReuse::Partitions(decorrelated) = &subquery.reuse
-            && let Some(rows) = self.find_partition(frame, decorrelated, state)?
+            && let Some(rows) = self.find_keyed_rows(frame, decorrelated, state)?
         {
             frame.buffers[decorrelated.buffer] = Some(rows);
             return self.run_subquery(frame, subquery, &decorrelated.plan);
@@ -137,7 +137,7 @@ impl SqlSession<'_> {
     }
 
     /// The rows for the current outer row, unless the original plan is expected to cost less.
-    fn find_partition(
+    fn find_keyed_rows(
         &mut self,
         frame: &mut QueryFrame<'_>,
         decorrelated: &DecorrelatedPlan,

@@ -33,6 +33,7 @@ mod probe;
 mod processes;
 mod product;
 mod relations;
+mod reports;
 mod restore;
 mod rows;
 mod search;
@@ -82,6 +83,8 @@ enum CompareCommand {
     Views(views::ViewBenchmarkArgs),
     /// Compare the requests of a multi-tenant app under row-level security with PostgreSQL
     App(app::AppBenchmarkArgs),
+    /// Compare analytical queries with PostgreSQL
+    Reports(reports::ReportBenchmarkArgs),
     /// Compare the cost of message fan-out with plain socket writes
     Messages(messages::MessageCostArgs),
     /// Measure small-request latency while another user runs expensive requests
@@ -134,6 +137,7 @@ fn main() -> Result<()> {
         CompareCommand::Sql(args) => runtime.block_on(sql::run(&args, &mut report)),
         CompareCommand::Views(args) => runtime.block_on(views::run(&args, &mut report)),
         CompareCommand::App(args) => runtime.block_on(app::run(&args, &mut report)),
+        CompareCommand::Reports(args) => runtime.block_on(reports::run(&args, &mut report)),
         CompareCommand::Messages(args) => runtime.block_on(messages::run(&args, &mut report)),
         CompareCommand::Neighbours(args) => runtime.block_on(neighbours::run(&args, &mut report)),
         CompareCommand::Abuse(args) => runtime.block_on(abuse::run(&args, &mut report)),

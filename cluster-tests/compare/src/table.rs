@@ -94,6 +94,19 @@ impl ComparisonTable {
         self.rows.push(cells);
     }
 
+    /// Adds rows with the geometric mean and the median of `ratios` in the last column.
+    pub(crate) fn summarize_ratios(&mut self, ratios: &[f64]) {
+        let count = ratios.len();
+        let mean = (ratios.iter().map(|ratio| ratio.ln()).sum::<f64>() / count as f64).exp();
+        let median = MedianSpread::of(ratios.iter().copied()).median;
+        for (name, value) in [("Geometric mean", mean), ("Median", median)] {
+            let mut cells = vec![format!("{name} of {count}")];
+            cells.resize(self.columns.len() - 1, String::new());
+            cells.push(format!("{value:.2}"));
+            self.row(cells);
+        }
+    }
+
     pub(crate) fn measured(&mut self, value: Value) {
         self.measured.push(value);
     }

@@ -10,6 +10,7 @@ use tokio::net::TcpListener;
 
 use super::AbuseArgs;
 use super::memory_cap::MemoryCap;
+use super::postgres::AbusingLogins;
 use super::scenarios::Abuse;
 use super::sql_functions::{SQL_ABUSES, define_functions, define_large_transactions};
 use crate::product::{Aerodb, READY_WITHIN};
@@ -29,6 +30,7 @@ pub(super) struct AbusedCluster {
     pub(super) abuser: String,
     pub(super) abuser_without_quota: String,
     pub(super) writer: String,
+    pub(super) logins: AbusingLogins,
     /// Stands for the OAuth provider, to which callers are only redirected.
     _provider: TcpListener,
     /// After `aerodb`, so that the nodes have exited when these are dropped.
@@ -40,7 +42,7 @@ impl AbusedCluster {
         let caps =
             args.cgroup.iter().flat_map(|parent| (1..=3).map(|id| MemoryCap::create(parent, id)));
         let caps = caps.collect::<Result<Vec<_>>>()?;
-        let aerodb = Aerodb::start(args.binary.as_ref(), 3, &[]).await?;
+        let aerodb = Aerodb::start_with_postgres(args.binary.as_ref(), 3).await?;
         if !caps.is_empty() {
             restart_capped(&aerodb, &caps, args).await?;
         }
@@ -69,7 +71,16 @@ impl AbusedCluster {
         let github = json!({ "issuer": issuer, "client_id": "id", "client_secret": "secret" });
         let settings = json!({ "public_url": aerodb.cluster.node(1).url(), "providers": { "github": github } });
         client.patch("/admin/settings/auth", &settings).await?.ok()?;
-        Ok(Self { aerodb, abuser, abuser_without_quota, writer, _provider: provider, _caps: caps })
+        let logins = AbusingLogins::create(&aerodb.cluster).await?;
+        Ok(Self {
+            aerodb,
+            logins,
+            abuser,
+            abuser_without_quota,
+            writer,
+            _provider: provider,
+            _caps: caps,
+        })
     }
 
     fn nodes(&self) -> impl Iterator<Item = &TestNode> {

@@ -3,6 +3,7 @@
 
 mod fixture;
 mod memory_cap;
+mod postgres;
 mod scenarios;
 mod sql_functions;
 mod traffic;
@@ -35,7 +36,7 @@ pub(crate) struct AbuseArgs {
     /// The abuses to run [default: all]
     #[arg(long, value_delimiter = ',')]
     abuse: Vec<Abuse>,
-    /// Only these services, such as api, rest, auth or storage [default: all]
+    /// Only these services, such as api, rest, auth, storage or postgres [default: all]
     #[arg(long, value_delimiter = ',')]
     service: Vec<String>,
     /// Seconds of each abuse against each service

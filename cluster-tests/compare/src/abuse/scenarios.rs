@@ -5,6 +5,8 @@ use base64::engine::general_purpose::STANDARD;
 use clap::ValueEnum;
 use serde_json::json;
 
+use super::postgres::POSTGRES_SERVICE;
+
 const MB: usize = 1_000_000;
 const SHOWN_LINE_BYTES_MAX: usize = 80;
 
@@ -56,13 +58,25 @@ pub(super) enum Abuse {
     SqlMemory,
     /// Transactions of 20,000 rows, with and without a read that the other user's writes invalidate
     LargeTransactions,
+    /// PostgreSQL connections that never finish their startup message
+    PostgresStartups,
+    /// PostgreSQL logins with a wrong password
+    PostgresPasswords,
+    /// Queries of a read-only login that run until the time limit or the memory limit
+    PostgresReads,
+    /// Results of 20 MB that a PostgreSQL client does not read
+    PostgresUnreadRows,
+    /// Distinct prepared statements that are never closed
+    PostgresStatements,
+    /// Transactions that stay open, and wait for each other's locks
+    PostgresTransactions,
 }
 
 /// One abuse against one route.
 pub(super) struct Scenario {
     pub(super) abuse: Abuse,
     pub(super) service: &'static str,
-    /// Method and path. `{n}` in it stands for a number that no other request has.
+    /// Method and path, or SQL. `{n}` in it stands for a number that no other request has.
     pub(super) line: &'static str,
     /// Header lines, each with its line break.
     pub(super) headers: String,
@@ -93,6 +107,7 @@ impl Abuse {
             body: body.into_bytes(),
         };
         let call = |line| at("rest", line, "{}".to_owned());
+        let connect = |line| at(POSTGRES_SERVICE, line, String::new());
         let blanks = |bytes| " ".repeat(bytes);
         let rows = || format!("[{}{{}}]", "{},".repeat(2 * MB));
         let rows_in = |member: &str| format!(r#"{{"{member}":{}}}"#, rows());
@@ -222,6 +237,17 @@ impl Abuse {
                 call("POST /rest/v1/rpc/rewrite_rows"),
                 call("POST /rest/v1/rpc/rewrite_rows_after_scan"),
             ],
+            Self::PostgresStartups => vec![connect("startup message")],
+            Self::PostgresPasswords => vec![connect("select 1")],
+            Self::PostgresReads => vec![
+                connect("select count(*) from slots a, slots b, slots c where a.n + b.n > c.n"),
+                connect(
+                    "select count(distinct repeat(a.n || ' ' || b.n, 99)) from slots a, slots b",
+                ),
+            ],
+            Self::PostgresUnreadRows => vec![connect("select repeat('x', 20000) from slots")],
+            Self::PostgresStatements => vec![connect("select '{n}' from slots")],
+            Self::PostgresTransactions => vec![connect("begin; update slots set n = id")],
             Self::FileMetadata => {
                 let metadata = STANDARD.encode(json!({ "note": "x".repeat(40_000) }).to_string());
                 let upload = |line| {

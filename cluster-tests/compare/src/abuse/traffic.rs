@@ -14,6 +14,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, interval, sleep};
 
 use super::fixture::AbusedCluster;
+use super::postgres::{AbusiveSession, POSTGRES_SERVICE};
 use super::scenarios::{Abuse, Scenario};
 
 /// The time between two writes of the other user.
@@ -27,7 +28,7 @@ pub(super) struct WriteLatency {
     pub(super) median_ms: f64,
     pub(super) p99_ms: f64,
     /// The writes without a 2xx response, by status.
-    pub(super) failed: BTreeMap<u16, u64>,
+    pub(super) failed: BTreeMap<String, u64>,
 }
 
 /// Writes at a steady pace for `time`, to all nodes in turn, without waiting for responses.
@@ -48,7 +49,7 @@ pub(super) async fn measure_writes(
         writes.spawn(async move {
             let began = Instant::now();
             let response = client.post("/rest/v1/writes", &json!({ "n": 1 })).await;
-            (began.elapsed(), response.map_or(0, |response| response.status.as_u16()))
+            (began.elapsed(), response.ok().map(|response| response.status.as_u16()))
         });
     }
     let mut writes = writes.join_all().await;
@@ -57,23 +58,34 @@ pub(super) async fn measure_writes(
     let median_ms = writes[writes.len() / 2].0.as_secs_f64() * 1e3;
     let p99_ms = writes[(writes.len() - 1) * 99 / 100].0.as_secs_f64() * 1e3;
     let mut failed = BTreeMap::new();
-    for (_, status) in writes.iter().filter(|(_, status)| !(200..300).contains(status)) {
-        *failed.entry(*status).or_default() += 1;
+    for (_, status) in writes.iter().filter(|(_, status)| !matches!(status, Some(200..300))) {
+        count_status(&mut failed, *status);
     }
     Ok(WriteLatency { median_ms, p99_ms, failed })
 }
 
-/// Lists how often each status occurred; 0 stands for a connection that failed.
-pub(super) fn describe_statuses(statuses: &BTreeMap<u16, u64>) -> String {
-    let counts = statuses.iter().map(|(status, count)| match status {
-        0 => format!("{count} × reset"),
-        status => format!("{count} × {status}"),
-    });
+/// Lists how often each status occurred.
+pub(super) fn describe_statuses(statuses: &BTreeMap<String, u64>) -> String {
+    let counts = statuses.iter().map(|(status, count)| format!("{count} × {status}"));
     if statuses.is_empty() { "none".to_owned() } else { counts.collect::<Vec<_>>().join(" + ") }
 }
 
-/// How often the abusers got each status; 0 stands for a connection that failed.
-type StatusCounts = Arc<Mutex<BTreeMap<u16, u64>>>;
+/// How often the abusers got each HTTP status or SQLSTATE.
+type StatusCounts = Arc<Mutex<BTreeMap<String, u64>>>;
+
+/// Counts a response, or a connection that failed without one.
+fn count_status(statuses: &mut BTreeMap<String, u64>, status: Option<impl ToString>) {
+    let name = status.map_or_else(|| "reset".to_owned(), |status| status.to_string());
+    *statuses.entry(name).or_default() += 1;
+}
+
+async fn repeat_session(session: AbusiveSession, statuses: StatusCounts) {
+    loop {
+        let sqlstate = session.run().await;
+        count_status(&mut statuses.lock().unwrap_or_else(PoisonError::into_inner), sqlstate);
+        sleep(RECONNECT_PAUSE).await;
+    }
+}
 
 /// The abusers' connections.
 pub(super) struct Abusers {
@@ -96,14 +108,21 @@ pub(super) async fn start_abuse(
     connections: usize,
 ) -> Result<Abusers> {
     let nodes = &cluster.aerodb.cluster;
-    let leader = nodes.node(nodes.wait_leader(LEADER_WITHIN).await?.id).url();
-    let address: SocketAddr = leader.trim_start_matches("http://").parse()?;
+    let leader = nodes.node(nodes.wait_leader(LEADER_WITHIN).await?.id);
+    let mut abusers = Abusers { connections: JoinSet::new(), statuses: StatusCounts::default() };
+    if scenario.service == POSTGRES_SERVICE {
+        for _ in 0..2 * connections {
+            let session = AbusiveSession::new(scenario, &cluster.logins, leader);
+            abusers.connections.spawn(repeat_session(session, abusers.statuses.clone()));
+        }
+        return Ok(abusers);
+    }
+    let address: SocketAddr = leader.url().trim_start_matches("http://").parse()?;
     let user = match scenario.abuse {
         Abuse::FileMetadata => &cluster.abuser_without_quota,
         _ => &cluster.abuser,
     };
     let body: Arc<[u8]> = scenario.body.as_slice().into();
-    let mut abusers = Abusers { connections: JoinSet::new(), statuses: StatusCounts::default() };
     for credential in [String::new(), format!("authorization: Bearer {user}\r\n")] {
         for number in 0..connections {
             let is_stalled = scenario.abuse == Abuse::StalledBodies;
@@ -134,9 +153,8 @@ impl AbusiveRequest {
     async fn repeat(self, statuses: StatusCounts) {
         loop {
             let sent = self.send().await;
-            let status = sent.as_ref().map_or(0, |(status, _)| *status);
-            *statuses.lock().unwrap_or_else(PoisonError::into_inner).entry(status).or_default() +=
-                1;
+            let status = sent.as_ref().ok().map(|(status, _)| *status);
+            count_status(&mut statuses.lock().unwrap_or_else(PoisonError::into_inner), status);
             match (self.abuse, sent) {
                 (Abuse::UnreadResponses, Ok((200, _open))) => std::future::pending().await,
                 // A streaming route responds before the body has ended.

@@ -182,14 +182,14 @@ async fn measure_latencies(
     sql.batch_execute(&build_sign_in(&user.account)).await?;
     let columns = [" operation", "AeroDB ms", "PostgreSQL ms", "ratio"];
     let mut table = ComparisonTable::new("A multi-tenant app", &columns);
-    let mut logarithms = Vec::new();
+    let mut ratios = Vec::new();
     for operation in &user.operations {
         let name = operation.name.as_str();
         match measure_operation(operation, &user.account.client, sql, rounds).await {
             Ok(micros) => {
                 table.measured(json!({ "operation": name, "microseconds": micros }));
                 let [own, peer] = micros.map(|all| MedianSpread::of(all).median);
-                logarithms.push((peer / own).ln());
+                ratios.push(peer / own);
                 table.row(vec![
                     name.to_owned(),
                     millis(own),
@@ -200,9 +200,7 @@ async fn measure_latencies(
             Err(error) => report.differ(format!("{name}: {error:#}")),
         }
     }
-    let mean = (logarithms.iter().sum::<f64>() / logarithms.len() as f64).exp();
-    let label = format!("Geometric mean of {}", logarithms.len());
-    table.row(vec![label, String::new(), String::new(), format!("{mean:.2}")]);
+    table.summarize_ratios(&ratios);
     report.add(table);
     Ok(())
 }

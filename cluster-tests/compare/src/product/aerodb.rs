@@ -53,8 +53,19 @@ impl Aerodb {
         args: &[&str],
     ) -> Result<Self> {
         let args = args.iter().map(|arg| (*arg).to_owned()).collect();
-        let options =
-            Options { proxy: false, args, ready_within: Some(READY_WITHIN), ..Options::default() };
+        Self::start_with(binary, nodes, Options { args, ..Options::default() }).await
+    }
+
+    /// Starts nodes that also accept PostgreSQL connections.
+    pub(crate) async fn start_with_postgres(
+        binary: Option<&PathBuf>,
+        nodes: usize,
+    ) -> Result<Self> {
+        Self::start_with(binary, nodes, Options { postgres: true, ..Options::default() }).await
+    }
+
+    async fn start_with(binary: Option<&PathBuf>, nodes: usize, options: Options) -> Result<Self> {
+        let options = Options { proxy: false, ready_within: Some(READY_WITHIN), ..options };
         let binary = binary.cloned().map_or_else(cluster_tests::binary, Ok)?;
         warn_unless_optimized(&binary)?;
         let cluster = Cluster::start_binary(&binary, nodes, options).await?;

@@ -64,6 +64,8 @@ const ROUTES: &[(&str, &str, [u16; 5])] = &[
     ("GET", "/admin/api-keys", [401, 403, 403, IN, IN]),
     ("POST", "/admin/api-keys", [401, 403, 403, IN, IN]),
     ("DELETE", "/admin/api-keys/{key}", [401, 403, 403, IN, IN]),
+    ("GET", "/admin/connections", [401, 403, 403, IN, IN]),
+    ("DELETE", "/admin/connections/{pid}", [401, 403, 403, IN, IN]),
     ("GET", "/admin/mails", [401, 403, 403, IN, IN]),
     ("POST", "/admin/mails", [401, 403, 403, IN, IN]),
     ("GET", "/admin/policies/templates", [401, 403, 403, IN, IN]),
@@ -479,6 +481,7 @@ async fn routes_admit_only_the_callers_they_declare() {
             "{topic}",
             "{event}",
             "{connection}",
+            "{pid}",
         ]
         .iter()
         .fold((*route).to_owned(), |path, part| {

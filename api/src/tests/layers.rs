@@ -4,8 +4,8 @@
 use std::path::Path;
 
 /// The crates of services.
-const SERVICES: [&str; 7] =
-    ["alerts", "auth", "backups", "functions", "postgrest", "realtime", "storage"];
+const SERVICES: [&str; 8] =
+    ["alerts", "auth", "backups", "functions", "postgres", "postgrest", "realtime", "storage"];
 
 /// Sources that see documents only through `aerodb_api_core::access`, where policies apply.
 const THROUGH_ACCESS: [&str; 3] = ["postgrest/src", "realtime/src", "src/routes/documents"];
@@ -20,7 +20,7 @@ fn api() -> &'static Path {
 /// Services that `manifest`, the one of `service`, depends on.
 fn services_in<'a>(manifest: &str, service: &str) -> Vec<&'a str> {
     let others = SERVICES.into_iter().filter(|other| *other != service);
-    others.filter(|other| manifest.contains(&format!("aerodb-api-{other}"))).collect()
+    others.filter(|other| manifest.contains(&format!("aerodb-api-{other}."))).collect()
 }
 
 /// How `text` reads documents around `access`.

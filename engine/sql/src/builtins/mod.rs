@@ -79,7 +79,7 @@ pub(crate) use sequences::SequenceValues;
 pub use settings::STORAGE_OPERATION_SETTING;
 pub(crate) use settings::SessionSettings;
 pub use signatures::{BuiltInSignature, list_built_in_signatures};
-pub use strings::quote_identifier;
+pub(crate) use strings::quote_identifier;
 
 use crate::catalog::SearchPath;
 use crate::plan::ValueComparison;

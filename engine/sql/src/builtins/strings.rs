@@ -139,7 +139,7 @@ fn quote_value(context: &mut CallContext<'_, '_>, arguments: &[SqlValue]) -> Sql
 }
 
 /// PostgreSQL's `quote_ident`.
-pub fn quote_identifier(name: &str) -> String {
+pub(crate) fn quote_identifier(name: &str) -> String {
     let is_plain = name.starts_with(|it: char| it.is_ascii_lowercase() || it == '_')
         && name.bytes().all(|it| it.is_ascii_lowercase() || it.is_ascii_digit() || it == b'_')
         && !QUOTED_KEYWORDS.split(' ').any(|keyword| keyword == name);

@@ -7,12 +7,12 @@ use super::overloads::{OverloadMatch, choose_overload};
 use super::printed::{ExprForm, PrintedExpr, list_types};
 use super::printer::{DefinitionPrinter, read_ident, read_name, read_path, report_unprintable};
 use super::query::ColumnLabels;
+use super::quoting::quote_identifier;
 use super::select::{SortKey, list_sort_keys};
-use super::signatures::{TypedOverload, list_built_in};
-use super::types::{ResolvedType, TypedField};
-use crate::builtins::quote_identifier;
+use super::signatures::{TypedOverload, find_cast, list_built_in};
+use super::types::{CastCategory, ResolvedType, TypedField};
 use crate::syntax::rewrite::VARIADIC_ARGUMENT;
-use crate::{ObjectClass, QualifiedName, SqlResult};
+use crate::{ObjectClass, QualifiedName, SqlResult, SqlType};
 
 #[derive(Clone, Default)]
 pub(super) struct CallArguments {
@@ -81,6 +81,23 @@ impl CallArguments {
 }
 
 impl ResolvedCall {
+    /// `unnest` in `FROM`, which has a column for each of several arrays.
+    pub(super) fn unnest_arrays(arguments: CallArguments) -> Self {
+        let elements = arguments.values.iter().filter_map(|array| array.result.element());
+        let outputs: Vec<_> = elements
+            .map(|element| TypedField {
+                name: "unnest".to_owned(),
+                field_type: element.without_modifiers(),
+            })
+            .collect();
+        Self {
+            name: "UNNEST".to_owned(),
+            arguments,
+            result: ResolvedType::record(outputs.clone()),
+            outputs,
+        }
+    }
+
     pub(super) fn print(&self) -> TextLayout {
         layout![self.name, "(", self.arguments.print(), ")"]
     }
@@ -142,11 +159,15 @@ impl DefinitionPrinter<'_> {
         let core = built_in.iter().filter(|it| it.key.0 == "pg_catalog");
         // An extension can be installed in any schema.
         let extensions = built_in.iter().filter(|it| it.key.0 != "pg_catalog");
-        let overloads: Vec<&TypedOverload> = match schema {
+        let mut overloads: Vec<&TypedOverload> = match schema {
             None => core.chain(&defined).chain(extensions).collect(),
             Some("pg_catalog") => core.collect(),
             Some(_) => defined.iter().chain(extensions).collect(),
         };
+        // Within a schema, a fixed parameter list takes precedence over a variadic one.
+        for group in overloads.chunk_by_mut(|a, b| a.key == b.key) {
+            group.sort_by_key(|overload| overload.is_variadic);
+        }
         let mut matches: Vec<OverloadMatch<'_>> = Vec::new();
         for overload in overloads {
             self.spend(1 + arguments.values.len() + matches.len())?;
@@ -219,14 +240,39 @@ impl DefinitionPrinter<'_> {
         Ok(printed)
     }
 
+    /// A call such as `date(value)` is a cast, unless a function performs that cast.
+    fn find_called_type(
+        &self,
+        name: &QualifiedName,
+        source: &ResolvedType,
+    ) -> Option<ResolvedType> {
+        SqlType::from_name(&name.name)?;
+        let target = ResolvedType::named(&name.name);
+        let is_direct = source.is_unknown()
+            || *source.base() == target
+            || [source.category(), target.category()].contains(&CastCategory::String);
+        let is_cast = is_direct && !find_cast(source, &target).calls_function;
+        (is_cast && self.schema.find_functions(name).is_empty()).then_some(target)
+    }
+
     fn print_call(
         &mut self,
         name: &QualifiedName,
         list: &ast::FunctionArgumentList,
     ) -> SqlResult<PrintedExpr> {
         let written = self.print_arguments(&list.args)?;
-        let call = self.resolve_call(name, written.clone())?;
+        if let [operand] = &written.values[..]
+            && let Some(target) = self.find_called_type(name, &operand.result)
+        {
+            return self.cast_explicitly(operand.clone(), &target);
+        }
+        let mut call = self.resolve_call(name, written.clone())?;
         let is_distinct = list.duplicate_treatment == Some(ast::DuplicateTreatment::Distinct);
+        if is_distinct {
+            for value in &mut call.arguments.values {
+                *value = self.default_to_text(value.clone());
+            }
+        }
         let mut text = layout![
             call.name,
             if is_distinct { "(DISTINCT " } else { "(" },
@@ -275,7 +321,12 @@ impl DefinitionPrinter<'_> {
             .zip(order)
             .map(|(value, key)| SortKey::new(self.print_sorted(value), key))
             .collect();
-        let text = layout![call.print(), " WITHIN GROUP (ORDER BY ", list_sort_keys(&keys), ")"];
+        let text = layout![
+            call.print(),
+            " WITHIN GROUP (ORDER BY ",
+            join_list(keys.iter().map(SortKey::print)),
+            ")"
+        ];
         Ok(PrintedExpr::new(text, ExprForm::Call, call.result))
     }
 }

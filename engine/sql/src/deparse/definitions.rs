@@ -6,11 +6,11 @@ use super::layout::QUERY_INDENT;
 use super::printed::{ExprForm, PrintedExpr};
 use super::printer::{DefinitionPrinter, report_unprintable};
 use super::query::ColumnLabels;
+use super::quoting::quote_identifier;
 use super::schema::FunctionSignature;
 use super::scopes::{FromScope, QueryLevel, ScopeRelation};
 use super::types::ResolvedType;
 use crate::SqlResult;
-use crate::builtins::quote_identifier;
 use crate::catalog::ObjectKey;
 
 /// What the names in an expression refer to.

@@ -10,9 +10,9 @@ use super::printer::{
     DefinitionPrinter, read_ident, read_name, read_path, report_unprintable, strip_parentheses,
 };
 use super::query::ColumnLabels;
+use super::quoting::quote_identifier;
 use super::types::{ResolvedType, TypedField};
 use crate::SqlResult;
-use crate::builtins::quote_identifier;
 use crate::limits::with_stack;
 
 pub(super) fn is_null(expr: &Expr) -> bool {
@@ -101,7 +101,7 @@ impl DefinitionPrinter<'_> {
             Expr::Case { operand, conditions, else_result, .. } => {
                 self.print_case(operand.as_deref(), conditions, else_result.as_deref())
             }
-            Expr::Array(array) => {
+            Expr::Array(array) if !array.elem.is_empty() => {
                 let mut items = self.print_all(&array.elem)?;
                 let element = self.unify(&mut items)?;
                 Ok(self.make_array(&items, &element))

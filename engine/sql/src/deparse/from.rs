@@ -9,9 +9,9 @@ use super::layout::{ITEM_INDENT, TextLayout, join_lines, join_list, start_clause
 use super::overloads::find_common_type;
 use super::printer::{DefinitionPrinter, read_ident, read_name, read_path, report_unprintable};
 use super::query::ColumnLabels;
-use super::scopes::{FromScope, ScopeColumn, ScopeRelation, choose_free_name};
+use super::quoting::quote_identifier;
+use super::scopes::{FromScope, QueryLevel, ScopeColumn, ScopeRelation, choose_free_name};
 use super::types::{ResolvedType, TypedField};
-use crate::builtins::quote_identifier;
 use crate::limits::with_stack;
 use crate::syntax::normalize::OMITTED_ALIAS;
 use crate::{ObjectClass, QualifiedName, SqlResult};
@@ -236,6 +236,12 @@ impl DefinitionPrinter<'_> {
                 kind: SourceKind::Cte,
             });
         }
+        // PostgreSQL reorders the items of `WITH RECURSIVE` if one reads a later one.
+        let is_later =
+            |level: &QueryLevel| level.is_recursive && level.cte_names.contains(&name.name);
+        if name.schema.is_none() && self.list_levels().any(is_later) {
+            return Err(report_unprintable("a reference to a later item of WITH"));
+        }
         let key = self
             .schema
             .find_relation(name)
@@ -269,7 +275,11 @@ impl DefinitionPrinter<'_> {
         };
         let is_lateral = matches!(item, TableFactor::Function { lateral: true, .. })
             || self.level.column_reads > reads_before;
-        let call = self.resolve_call(&name, arguments)?;
+        let call = if name.schema.is_none() && name.name == "unnest" && arguments.values.len() > 1 {
+            ResolvedCall::unnest_arrays(arguments)
+        } else {
+            self.resolve_call(&name, arguments)?
+        };
         let mut text = layout![if is_lateral { "LATERAL " } else { "" }, call.print()];
         let mut fields = self.list_result_fields(item, &call)?;
         let mut row_type = call.result.base().is_row().then_some(call.result);
@@ -337,7 +347,7 @@ impl DefinitionPrinter<'_> {
                 layout![quote_identifier(&it.name), " ", self.print_type(&it.field_type)]
             });
             text.push(&layout!["(", join_list(definitions), ")"]);
-        } else if lists_columns {
+        } else if lists_columns && !fields.is_empty() {
             text.push(&list_names(fields.iter().map(|field| &field.name)));
         }
         let scope =

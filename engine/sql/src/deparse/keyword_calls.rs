@@ -169,6 +169,9 @@ impl DefinitionPrinter<'_> {
             values.extend(self.print_all(length)?);
         }
         let call = self.resolve_built_in("substring", values)?;
+        if matches!(&call.arguments.values[..], [_, pattern] if pattern.result.is("text")) {
+            return Ok(PrintedExpr::new(call.print(), ExprForm::Call, call.result));
+        }
         if call.arguments.values.get(2).is_some_and(|it| it.result.is("text")) {
             return Ok(interleave(call, &["SUBSTRING(", " SIMILAR ", " ESCAPE "], ")"));
         }

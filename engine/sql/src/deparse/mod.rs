@@ -21,6 +21,7 @@ mod overloads;
 mod printed;
 mod printer;
 mod query;
+mod quoting;
 mod schema;
 mod scopes;
 mod select;
@@ -34,6 +35,5 @@ pub use schema::{
     DeclaredField, DefinitionSchema, FunctionSignature, RelationShape, UserTypeShape,
 };
 
+pub use quoting::quote_identifier;
 pub use types::STANDARD_TYPE_NAMES;
-
-pub use crate::builtins::quote_identifier;

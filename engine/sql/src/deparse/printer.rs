@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use sqlparser::ast;
 
 use super::printed::PrintedExpr;
+use super::quoting::quote_identifier;
 use super::schema::DefinitionSchema;
 use super::scopes::QueryLevel;
 use super::types::TypedField;
-use crate::builtins::quote_identifier;
 use crate::catalog::ObjectKey;
 use crate::limits::{BYTES_PER_STEP, too_complex};
 use crate::syntax::tokens::{parse_tree, tokenize};

@@ -12,10 +12,10 @@ use super::layout::{
 use super::overloads::find_common_type;
 use super::printed::{ExprForm, PrintedExpr};
 use super::printer::{DefinitionPrinter, read_ident, report_unprintable};
+use super::quoting::quote_identifier;
 use super::select::{SortKey, find_output, list_sort_keys};
 use super::types::{ResolvedType, TypedField};
 use crate::SqlResult;
-use crate::builtins::quote_identifier;
 use crate::limits::with_stack;
 use crate::syntax::lower_grouping::match_call;
 use crate::syntax::normalize::{QUERY_MARKER, WITH_TIES};
@@ -221,6 +221,7 @@ impl DefinitionPrinter<'_> {
     }
 
     fn print_with(&mut self, with: &ast::With) -> SqlResult<TextLayout> {
+        self.level.is_recursive = with.recursive;
         self.level.cte_names =
             with.cte_tables.iter().map(|it| read_ident(&it.alias.name)).collect();
         let mut items = Vec::new();

@@ -4,10 +4,10 @@ use super::layout::TextLayout;
 use super::printed::{ExprForm, PrintedExpr};
 use super::printer::{DefinitionPrinter, NAME_BYTES_MAX, report_unprintable};
 use super::query::ColumnLabels;
+use super::quoting::quote_identifier;
 use super::schema::RelationShape;
 use super::types::{ResolvedType, TypeKind, TypedField};
 use crate::SqlResult;
-use crate::builtins::quote_identifier;
 use crate::catalog::ObjectKey;
 use crate::limits::{VIEW_DEPTH_MAX, too_complex};
 
@@ -45,6 +45,7 @@ pub(super) struct QueryLevel {
     pub(super) printed_items: usize,
     /// The names of all its CTEs, including those that are not in scope yet.
     pub(super) cte_names: Vec<String>,
+    pub(super) is_recursive: bool,
     pub(super) ctes: Vec<(String, Vec<TypedField>)>,
     pub(super) windows: Vec<(String, TextLayout)>,
     /// Whether columns are printed with their relations.

@@ -11,9 +11,9 @@ use super::printer::{
     DefinitionPrinter, read_ident, read_path, report_unprintable, strip_parentheses,
 };
 use super::query::{ColumnLabels, OpenQuery, OutputColumn};
+use super::quoting::quote_identifier;
 use super::scopes::ScopeColumn;
 use crate::SqlResult;
-use crate::builtins::quote_identifier;
 use crate::syntax::lower_grouping::match_call;
 use crate::syntax::normalize::{DISTINCT_SETS, GROUPING_SETS};
 
@@ -43,12 +43,16 @@ impl SortKey {
         };
         Self { value, direction }
     }
+
+    pub(super) fn print(&self) -> TextLayout {
+        layout![self.value, self.direction]
+    }
 }
 
 pub(super) fn list_sort_keys(keys: &[SortKey]) -> TextLayout {
     let mut seen = BTreeSet::new();
     let distinct = keys.iter().filter(|key| seen.insert(key.value.render()));
-    join_list(distinct.map(|key| layout![key.value, key.direction]))
+    join_list(distinct.map(SortKey::print))
 }
 
 pub(super) fn remove_repeats(keys: impl IntoIterator<Item = TextLayout>) -> Vec<TextLayout> {
@@ -72,6 +76,18 @@ fn flatten_keys(key: &Expr) -> Vec<&Expr> {
         Expr::Tuple(keys) => keys.iter().flat_map(flatten_keys).collect(),
         single => vec![single],
     }
+}
+
+/// Removes `GROUPING SETS` around a single element.
+fn unwrap_single_set(mut element: &Expr) -> &Expr {
+    while let Some(&[only]) = match_call(element, GROUPING_SETS).as_deref() {
+        element = only;
+    }
+    element
+}
+
+fn has_several_sets(element: &Expr) -> bool {
+    ["rollup", "cube", GROUPING_SETS].iter().any(|name| match_call(element, name).is_some())
 }
 
 fn is_column_named(expr: &Expr, name: &str) -> bool {
@@ -215,6 +231,11 @@ impl DefinitionPrinter<'_> {
                 ListedValue::Written(expr) => self.print_expr(expr)?,
                 ListedValue::Expanded(column) => self.print_column(column),
             };
+            // A cast to the type that a column already has leaves the plain column.
+            let label = labels.names.get(outputs.len()).unwrap_or(&name);
+            if matches!(&value.form, ExprForm::Column(column) if column.field.name == *label) {
+                self.level.shadowing_names.retain(|other| other != label);
+            }
             outputs.push(OutputColumn { name, value });
         }
         Ok(outputs)
@@ -257,6 +278,11 @@ impl DefinitionPrinter<'_> {
         let mut prefix = "";
         let mut printed = Vec::new();
         let mut has_sets = false;
+        // A single grouping set that has keys is a plain list.
+        let unwrapped: Vec<_> = elements.iter().map(unwrap_single_set).collect();
+        let is_plain = !unwrapped.iter().any(|it| has_several_sets(it))
+            && unwrapped.iter().any(|it| !flatten_keys(it).is_empty());
+        let elements = if is_plain { unwrapped } else { elements.iter().collect() };
         for element in elements {
             if is_column_named(element, DISTINCT_SETS) {
                 prefix = "DISTINCT ";

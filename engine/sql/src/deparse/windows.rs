@@ -4,10 +4,10 @@ use sqlparser::ast;
 
 use super::layout::{TextLayout, join_list, join_with};
 use super::printer::{DefinitionPrinter, read_ident};
+use super::quoting::quote_identifier;
 use super::select::{SortKey, list_sort_keys, remove_repeats};
 use super::types::{CastCategory, ResolvedType};
 use crate::SqlResult;
-use crate::builtins::quote_identifier;
 use crate::syntax::lower_window::read_bound;
 use crate::syntax::window_frame::{FrameBound, FrameExclusion, WindowFrame};
 
@@ -47,6 +47,7 @@ impl DefinitionPrinter<'_> {
         if let Some(frame) = &window.window_frame {
             let offset_type = match sorted.first().map(|key| key.result.base()) {
                 _ if frame.units != ast::WindowFrameUnits::Range => ResolvedType::named("int8"),
+                Some(key) if key.is("float4") => ResolvedType::named("float8"),
                 Some(key) if key.category() == CastCategory::Number => key.clone(),
                 _ => ResolvedType::named("interval"),
             };

@@ -1,6 +1,7 @@
 //! Test fixtures of the engine: a node on real RocksDB that can crash, a leader whose log can
 //! delay, lose and void entries, scenarios written as text, and random commands.
 
+mod allocations;
 mod catalog_changes;
 mod commands;
 mod layers;
@@ -10,6 +11,7 @@ mod script;
 mod seeds;
 mod sequence;
 
+pub(crate) use allocations::count_allocations;
 pub(crate) use catalog_changes::{random_catalog_changes, together};
 pub(crate) use commands::{
     IDS, SECRET, SeededRandom, ack, bootstrap, caller, command, create, create_index, create_with,

@@ -4,6 +4,7 @@ mod definitions;
 mod foreign_keys;
 mod predicates;
 mod reading;
+mod reports;
 mod rows;
 mod scans;
 

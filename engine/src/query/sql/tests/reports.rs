@@ -1,0 +1,143 @@
+//! Large reads: what each row costs, and what limits them.
+
+use std::ops::Range;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use aerodb_sql::{ScalarExpression, SqlLimits, SqlValue, ValueDecoder};
+use serde_json::json;
+
+use super::*;
+use crate::Limits;
+use crate::document::json::{Value, parse_into};
+use crate::document::query_error::QueryError;
+use crate::document::sql_values::{StoredForm, read_value};
+use crate::testing::{count_allocations, insert, sign_in};
+
+/// Several pages, so that rows are reused.
+const ROWS: usize = 1_500;
+
+fn add_sales(leader: &mut TestLeader, numbers: Range<usize>) {
+    let build_row = |n: usize| {
+        let mut row = json!({
+            "id": format!("r{n:05}"), "n": n, "price": (n % 100) as f64 / 4.0,
+            "day": format!("2026-{:02}-15", n % 12 + 1), "flag": format!("{:<3}", n % 3),
+        });
+        if !n.is_multiple_of(5) {
+            row["note"] = json!(format!("{}{}", "é".repeat(n % 4), n % 7));
+        }
+        row
+    };
+    for rows in numbers.map(build_row).collect::<Vec<_>>().chunks(500) {
+        accept(leader, &insert("c", &json!(rows).to_string()));
+    }
+}
+
+fn create_sales(limits: Limits) -> TestLeader {
+    let mut leader = TestLeader::with(limits);
+    add_sales(&mut leader, 0..ROWS);
+    let columns = [
+        ("id", "text"),
+        ("n", "int!"),
+        ("price", "numeric(15,2)!"),
+        ("day", "date!"),
+        ("note", "text"),
+        ("flag", "character(3)!"),
+    ];
+    define(&mut leader, None, &[("c", table(&columns, &["id"]))]);
+    leader
+}
+
+#[test]
+fn filters_joins_and_aggregates_do_not_allocate_for_each_row() {
+    let sources = [
+        "select count(*) from c where price between 1 and 20 and note like '%1' and flag <> '2'",
+        "select flag, note, sum(price * (1 - price)), avg(n), max(day) from c group by 1, 2",
+        "select date_trunc('month', day), count(distinct n) from c group by rollup (1)",
+        "select count(*) from (select n, sum(price) from c group by n) totals",
+        "select count(*) from (select distinct n, day from c) pairs",
+        "select sum(a.price + b.price) from c a left join c b on b.n = a.n * 2",
+    ];
+    let count_all = |leader: &TestLeader| {
+        sources.map(|source| {
+            // The first run also prepares the statement.
+            let expected = query(leader, source);
+            assert!(expected.starts_with("[["), "{source}: {expected}");
+            count_allocations(|| assert_eq!(query(leader, source), expected))
+        })
+    };
+    let mut leader = create_sales(Limits::default());
+    let before = count_all(&leader);
+    add_sales(&mut leader, ROWS..2 * ROWS);
+    for ((source, before), after) in sources.iter().zip(before).zip(count_all(&leader)) {
+        // Each page allocates a few times.
+        assert!(after < before + ROWS / 2, "{source}: {before} allocations, then {after}");
+    }
+}
+
+#[test]
+fn reused_rows_change_no_value_that_is_kept() {
+    let leader = create_sales(Limits::default());
+    let source =
+        "select count(*) from (select * from c where n % 2 = 0 order by -n limit 9999) kept
+        where id = 'r' || lpad(n::text, 5, '0') and flag::text = (n % 3)::text
+          and note is not distinct from case when n % 5 > 0 then repeat('é', n % 4) || n % 7 end";
+    assert_eq!(query(&leader, source), format!("[[{}]]", ROWS / 2));
+}
+
+#[test]
+fn direct_decoding_agrees_with_the_general_conversion() {
+    let stored = r#"null|true|0|-0|0.0|-0.0|7|-32768|32768|2147483648|999999999999999999|26.0|1.50
+        |0.005|-99.99|999.99|1000|1e21|0.30000000000000004|99999999999999.99e0|[1]|""|"a  "|"abcd"
+        |"é  "|"a\n"|"0000000000000042"|"0.5"|"2024-02-29"|"2023-02-29"|"2024-01-02T03:04:05.6Z""#;
+    let types = "bool|int2|int4|int8|real|float8|numeric|numeric(5,2)|numeric(38,10)|text\
+        |varchar(3)|char(3)|date|timestamptz";
+    let mut decoder = ValueDecoder::default();
+    let mut decoded = SqlValue::Null;
+    for name in types.split('|') {
+        let column = ScalarExpression::parse_type(name).unwrap();
+        for text in stored.split('|').map(str::trim) {
+            if decoder.decode_json(text.as_bytes(), &column, &mut decoded) {
+                let mut value = Value::Null;
+                parse_into(text.as_bytes(), &mut value).unwrap();
+                let expected = read_value(&value, &column, StoredForm::Plain).unwrap();
+                assert_eq!(format!("{decoded:?}"), format!("{expected:?}"), "{text} as {name}");
+            }
+        }
+    }
+}
+
+#[test]
+fn only_trusted_callers_read_without_a_step_limit() {
+    let mut leader = TestLeader::new();
+    accept(&mut leader, &sign_in(ANN, "authenticated", "{}"));
+    accept(&mut leader, &sign_in(BOB, "admin", "{}"));
+    // Comparing a long string is charged by its size, but ends at its first byte.
+    let source = "create function compare() returns bigint language plpgsql as $$
+        declare long text := repeat('x', 1000000);
+        begin return (select count(*) from generate_series(1, 10000) n where n::text <> long); end $$";
+    define(&mut leader, Some(functions(&[source])), &[]);
+    for who in [Principal::Service, identify(&leader, BOB)] {
+        let outcome = run(&leader, &who, &rpc("compare"));
+        assert_eq!(show(&outcome), "10000");
+        assert!(outcome.steps > SqlLimits::timed(Limits::default().query_bytes_max).steps_max);
+    }
+    for who in [Principal::Anonymous, identify(&leader, ANN)] {
+        assert_eq!(call(&leader, &who, "compare"), "54000");
+    }
+}
+
+#[test]
+fn timed_reads_stop_at_their_deadline_and_their_memory_limit() {
+    let leader = create_sales(Limits { query_bytes_max: 1 << 20, ..Limits::default() });
+    let passing = "select count(*) from c where repeat(id, 1000) <> ''";
+    assert_eq!(query(&leader, passing), format!("[[{ROWS}]]"));
+    assert_eq!(query(&leader, "select count(distinct repeat(id, 1000)) from c"), "53200");
+
+    let checks = AtomicUsize::new(0);
+    let is_cancelled = &|| checks.fetch_add(1, Ordering::Relaxed) > 50;
+    let context =
+        SqlReadContext { who: &Principal::Service, now_ms: START_MS, seed: [7; 32], is_cancelled };
+    let endless = statement("select count(*) from c x, c y, c z");
+    let outcome = leader.node.view().run_sql(&endless, &context);
+    assert!(matches!(outcome, Err(QueryError::OutOfTime { .. })), "{outcome:?}");
+}

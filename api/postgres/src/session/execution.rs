@@ -5,6 +5,7 @@ use std::sync::Arc;
 use aerodb_sql::{
     DeclaredType, RowType, SessionCommand, SqlError, SqlResult, SqlType, SqlValue, sqlstate,
 };
+use futures::FutureExt;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -115,7 +116,8 @@ impl DatabaseSession {
         let deadline = timeout.map(|timeout| Instant::now() + timeout);
         self.interrupt = StatementInterrupt { cancel: run.cancel.clone(), deadline };
         // Boxed, so that an idle connection does not hold the memory of this future.
-        let result = Box::pin(self.execute_in_transaction(&run, sink)).await;
+        // Erasing its type also keeps its callers within the compiler's recursion limit.
+        let result = self.execute_in_transaction(&run, sink).boxed().await;
         self.interrupt = StatementInterrupt::default();
         self.idle_since = Instant::now();
         if result.is_err() {

@@ -6,6 +6,8 @@
 
 // Connections are outside the replicated state machine, so they can use the clock and randomness.
 #![allow(clippy::disallowed_methods)]
+// Proving that the nested futures of a statement are `Send` exceeds the default.
+#![recursion_limit = "256"]
 
 mod activity;
 mod connection;

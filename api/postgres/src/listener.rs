@@ -10,6 +10,7 @@ use aerodb_api_http::connection_slots::ConnectionSlots;
 use aerodb_api_http::https::TLS_FIRST;
 use aerodb_api_http::panics;
 use aerodb_sql::{SqlError, sqlstate};
+use futures::future::BoxFuture;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
@@ -18,7 +19,7 @@ use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::ServerConfig;
 
-use crate::activity::ConnectionRegistry;
+use crate::activity::ActivityRegistry;
 use crate::connection::ClientConnection;
 use crate::limits::STARTUP_TIME_MAX;
 use crate::service::{PostgresService, close_connections};
@@ -50,7 +51,7 @@ pub async fn serve(listener: PostgresListener, state: ApiState, drain: Duration)
         config.alpn_protocols = vec![b"postgresql".to_vec()];
         TlsAcceptor::from(Arc::new(config))
     });
-    state.service::<ConnectionRegistry>().address.get_or_init(|| advertised_address);
+    state.service::<ActivityRegistry>().address.get_or_init(|| advertised_address);
     let slots = ConnectionSlots::default();
     let mut tasks = JoinSet::new();
     loop {
@@ -107,14 +108,22 @@ pub async fn serve_stream(
     serve_client(state, ClientTransport::new(stream), ClientOrigin::Process(caller)).await;
 }
 
-async fn serve_client(state: ApiState, mut transport: ClientTransport, origin: ClientOrigin) {
-    let Some(service) = PostgresService::find(&state) else { return };
-    let running = Box::pin(run_client(&state, &service, &mut transport, origin));
-    let reason = panics::catch_panic(panics::of_connection(running)).await.unwrap_or_else(|_| {
-        let message = "terminating connection after an internal error: see the node's log";
-        ConnectionError::Fatal(SqlError::new(sqlstate::INTERNAL_ERROR, message))
-    });
-    transport.close(reason).await;
+/// Boxed, so that the crates which spawn it need not compile it again.
+fn serve_client(
+    state: ApiState,
+    mut transport: ClientTransport,
+    origin: ClientOrigin,
+) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let Some(service) = PostgresService::find(&state) else { return };
+        let running = Box::pin(run_client(&state, &service, &mut transport, origin));
+        let reason =
+            panics::catch_panic(panics::of_connection(running)).await.unwrap_or_else(|_| {
+                let message = "terminating connection after an internal error: see the node's log";
+                ConnectionError::Fatal(SqlError::new(sqlstate::INTERNAL_ERROR, message))
+            });
+        transport.close(reason).await;
+    })
 }
 
 /// Returns why the connection ended. Its session has been dropped by then.

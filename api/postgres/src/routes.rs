@@ -14,7 +14,7 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use crate::activity::{
-    ConnectionActivity, ConnectionList, ConnectionRegistry, ConnectionSignal, list_connections,
+    ActivityRegistry, ConnectionActivity, ConnectionList, ConnectionSignal, list_connections,
     list_locks, signal_connection,
 };
 use crate::logins::{build_local_url, find_local_key};
@@ -26,7 +26,7 @@ pub fn admin_routes() -> OpenApiRouter<ApiState> {
 
 /// Lists the PostgreSQL ports and connections of all nodes.
 #[utoipa::path(
-    get, path = "/admin/connections", tag = "admin", operation_id = "listConnections",
+    get, path = "/admin/connections", tag = "admin", operation_id = "listDatabaseConnections",
     responses((status = 200, body = ConnectionList), ProblemResponses)
 )]
 async fn list(
@@ -43,7 +43,7 @@ async fn list(
         list.connections.iter_mut().for_each(ConnectionActivity::redact);
     }
     if find_local_key(&state).is_some() {
-        let registry = state.service::<ConnectionRegistry>();
+        let registry = state.service::<ActivityRegistry>();
         list.local_url = registry.address.get().map(|address| build_local_url(address));
     }
     Ok(Json(list))
@@ -51,7 +51,7 @@ async fn list(
 
 /// Closes a PostgreSQL connection, and rolls its transaction back.
 #[utoipa::path(
-    delete, path = "/admin/connections/{pid}", tag = "admin", operation_id = "terminateConnection",
+    delete, path = "/admin/connections/{pid}", tag = "admin", operation_id = "terminateDatabaseConnection",
     params(("pid" = i32, Path, description = "The process ID of the connection")),
     responses((status = 204, description = "The connection is being closed"), ProblemResponses)
 )]

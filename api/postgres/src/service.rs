@@ -7,7 +7,7 @@ use aerodb_api_core::sql::CatalogExtensionCell;
 use aerodb_api_core::state::ApiState;
 use prometheus::Registry;
 
-use crate::activity::{ActivityExtension, ConnectionRegistry, serve_peer_requests};
+use crate::activity::{ActivityExtension, ActivityRegistry, serve_peer_requests};
 use crate::limits::{
     CONNECTION_MEMORY_BYTES_MAX, CONNECTION_SPOOL_BYTES_MAX, NODE_MEMORY_BYTES_MAX,
     NODE_SPOOL_BYTES_MAX,
@@ -55,7 +55,7 @@ pub fn set_paused(state: &ApiState, is_paused: bool) {
 
 /// Closes each connection on the port as soon as it is outside a transaction.
 pub fn close_connections(state: &ApiState) {
-    state.service::<ConnectionRegistry>().drain();
+    state.service::<ActivityRegistry>().drain();
 }
 
 impl PostgresService {

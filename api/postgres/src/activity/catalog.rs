@@ -19,7 +19,7 @@ use tokio::runtime::Handle;
 
 use super::peers::{list_connections, list_locks, signal_connection};
 use super::registry::{
-    ConnectionActivity, ConnectionSignal, ConnectionState, NamedValues, SharedConnection,
+    ActivityState, ConnectionActivity, ConnectionSignal, NamedValues, SharedConnection,
 };
 use crate::logins::DATABASE_NAME;
 use crate::session::{ActivitySource, convert_problem};
@@ -132,7 +132,7 @@ impl ActivityCatalog {
             let inet = SqlType::Structured(StructuredType::Inet);
             row.push(("client_addr", SqlValue::parse(address, &inet)?));
         }
-        if connection.state != ConnectionState::Active {
+        if connection.state != ActivityState::Active {
             row.push(("wait_event_type", SqlValue::text("Client")));
             row.push(("wait_event", SqlValue::text("ClientRead")));
         } else if let Some(lock) =

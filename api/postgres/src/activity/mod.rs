@@ -9,6 +9,5 @@ pub(crate) use peers::{
     ConnectionList, list_connections, list_locks, serve_peer_requests, signal_connection,
 };
 pub(crate) use registry::{
-    ConnectionActivity, ConnectionEntry, ConnectionRegistry, ConnectionSignal, ConnectionState,
-    ListedRow,
+    ActivityEntry, ActivityRegistry, ActivityState, ConnectionActivity, ConnectionSignal, ListedRow,
 };

@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::registry::{ConnectionActivity, ConnectionRegistry, ConnectionSignal, list_process_ids};
+use super::registry::{ActivityRegistry, ConnectionActivity, ConnectionSignal, list_process_ids};
 
 const TOPIC: &str = "postgres-activity";
 const REQUEST_TIME_MAX: Duration = Duration::from_secs(2);
@@ -65,7 +65,7 @@ impl ConnectionList {
 pub(crate) async fn serve_peer_requests(state: ApiState) {
     let mut inbox = state.messages().inbox(TOPIC);
     let stopped = state.handle().watch_stop();
-    let registry = state.service::<ConnectionRegistry>();
+    let registry = state.service::<ActivityRegistry>();
     while let Some(Some(message)) = stopped.run_until_cancelled(inbox.next()).await {
         let response = serde_json::from_slice(&message.body).and_then(|request| match request {
             PeerRequest::List => serde_json::to_vec(&NodeReport {

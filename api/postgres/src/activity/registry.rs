@@ -27,7 +27,7 @@ pub(super) fn list_process_ids(node: u64) -> std::ops::Range<i32> {
 
 /// The state of a connection, as in `pg_stat_activity`.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub(crate) enum ConnectionState {
+pub(crate) enum ActivityState {
     #[serde(rename = "active")]
     Active,
     #[default]
@@ -39,7 +39,7 @@ pub(crate) enum ConnectionState {
     InFailedTransaction,
 }
 
-impl ConnectionState {
+impl ActivityState {
     const NAMES: [&str; 4] =
         ["active", "idle", "idle in transaction", "idle in transaction (aborted)"];
 
@@ -59,7 +59,7 @@ pub(crate) struct ConnectionActivity {
     /// Null for a connection from a function.
     pub(crate) client_address: Option<String>,
     pub(crate) client_port: Option<u16>,
-    pub(crate) state: ConnectionState,
+    pub(crate) state: ActivityState,
     /// The start of its current or last statement. Only owners see the literals.
     pub(crate) query: String,
     pub(crate) connected_ms: u64,
@@ -103,13 +103,13 @@ pub(crate) struct SharedConnection {
 }
 
 #[derive(Default)]
-pub(crate) struct ConnectionRegistry {
+pub(crate) struct ActivityRegistry {
     /// Where clients reach the port, if it is open.
     pub(crate) address: OnceLock<String>,
     connections: Mutex<BTreeMap<i32, Arc<SharedConnection>>>,
 }
 
-impl ConnectionRegistry {
+impl ActivityRegistry {
     pub(super) fn list(&self) -> Vec<ConnectionActivity> {
         self.connections.lock().values().map(|it| it.activity.lock().clone()).collect()
     }
@@ -140,21 +140,21 @@ impl ConnectionRegistry {
 }
 
 /// Keeps a connection in the registry until it is dropped.
-pub(crate) struct ConnectionEntry {
+pub(crate) struct ActivityEntry {
     pub(crate) shared: Arc<SharedConnection>,
-    registry: Arc<ConnectionRegistry>,
+    registry: Arc<ActivityRegistry>,
     /// The number of connections in each state.
     gauges: [IntGauge; 4],
 }
 
-impl ConnectionEntry {
+impl ActivityEntry {
     /// Assigns the process ID.
     pub(crate) fn register(
         state: &ApiState,
         gauges: &IntGaugeVec,
         mut activity: ConnectionActivity,
     ) -> SqlResult<Self> {
-        let registry = state.service::<ConnectionRegistry>();
+        let registry = state.service::<ActivityRegistry>();
         let mut connections = registry.connections.lock();
         if connections.len() >= CONNECTIONS_MAX {
             let message = format!(
@@ -165,7 +165,7 @@ impl ConnectionEntry {
         while activity.pid == 0 || connections.contains_key(&activity.pid) {
             activity.pid = rand::random_range(list_process_ids(activity.node));
         }
-        let gauges = ConnectionState::NAMES.map(|name| gauges.with_label_values(&[name]));
+        let gauges = ActivityState::NAMES.map(|name| gauges.with_label_values(&[name]));
         gauges[activity.state as usize].inc();
         let shared = Arc::new(SharedConnection {
             process_id: activity.pid,
@@ -181,19 +181,19 @@ impl ConnectionEntry {
         Ok(Self { shared, registry, gauges })
     }
 
-    pub(crate) fn set_state(&self, state: ConnectionState, now_ms: u64) {
+    pub(crate) fn set_state(&self, state: ActivityState, now_ms: u64) {
         let mut activity = self.shared.activity.lock();
         self.gauges[activity.state as usize].dec();
         self.gauges[state as usize].inc();
         activity.state = state;
         activity.state_changed_ms = now_ms;
-        if state == ConnectionState::Idle {
+        if state == ActivityState::Idle {
             activity.transaction_started_ms = None;
         }
     }
 
     pub(crate) fn begin_statement(&self, query: &str, now_ms: u64) {
-        self.set_state(ConnectionState::Active, now_ms);
+        self.set_state(ActivityState::Active, now_ms);
         let mut activity = self.shared.activity.lock();
         query[..query.floor_char_boundary(ACTIVITY_QUERY_BYTES_MAX)]
             .clone_into(&mut activity.query);
@@ -228,7 +228,7 @@ impl ConnectionEntry {
     }
 }
 
-impl Drop for ConnectionEntry {
+impl Drop for ActivityEntry {
     fn drop(&mut self) {
         self.registry.connections.lock().remove(&self.shared.process_id);
         self.shared.statement.lock().cancel();

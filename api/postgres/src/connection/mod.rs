@@ -23,7 +23,7 @@ use tokio_util::sync::CancellationToken;
 
 use self::portals::ClientPortal;
 use self::statements::StoredStatement;
-use crate::activity::{ActivityViewer, ConnectionActivity, ConnectionEntry, ConnectionState};
+use crate::activity::{ActivityEntry, ActivityState, ActivityViewer, ConnectionActivity};
 use crate::service::PostgresService;
 use crate::session::{ChannelNotification, DatabaseSession, SessionOptions, TransactionStatus};
 use crate::wire::errors::{ConnectionError, ConnectionResult, build_error, build_notice};
@@ -55,7 +55,7 @@ pub(crate) struct ClientConnection<'a> {
     service: &'a PostgresService,
     transport: &'a mut ClientTransport,
     session: DatabaseSession,
-    entry: ConnectionEntry,
+    entry: ActivityEntry,
     storage: Arc<ConnectionStorage>,
     /// By name. The unnamed statement and portal have the empty name.
     statements: HashMap<String, StoredStatement>,
@@ -88,7 +88,7 @@ impl<'a> ClientConnection<'a> {
             connected_ms: state.now_ms(),
             ..ConnectionActivity::default()
         };
-        let entry = ConnectionEntry::register(state, &service.metrics.connections, activity)?;
+        let entry = ActivityEntry::register(state, &service.metrics.connections, activity)?;
         let viewer = ActivityViewer {
             state: state.clone(),
             caller: client.caller.clone(),
@@ -284,11 +284,9 @@ impl<'a> ClientConnection<'a> {
         self.send_notices();
         self.send_changed_parameters();
         let (status, state) = match self.session.status() {
-            TransactionStatus::Idle => (ReadyStatus::Idle, ConnectionState::Idle),
-            TransactionStatus::InBlock => {
-                (ReadyStatus::Transaction, ConnectionState::InTransaction)
-            }
-            TransactionStatus::Failed => (ReadyStatus::Error, ConnectionState::InFailedTransaction),
+            TransactionStatus::Idle => (ReadyStatus::Idle, ActivityState::Idle),
+            TransactionStatus::InBlock => (ReadyStatus::Transaction, ActivityState::InTransaction),
+            TransactionStatus::Failed => (ReadyStatus::Error, ActivityState::InFailedTransaction),
         };
         self.entry.set_state(state, self.state.now_ms());
         self.transport.send(&ReadyForQuery::new(status));
